@@ -84,12 +84,18 @@ impl<T> ByShard<T> {
         self.slot(shard).get_or_insert_with(|| Box::new(new()))
     }
 
+    #[inline]
     fn slot(&mut self, shard: u16) -> &mut Option<Box<T>> {
         let index = usize::from(shard);
         if self.slots.len() <= index {
-            self.slots.resize_with(index + 1, || None);
+            self.grow(index + 1);
         }
         &mut self.slots[index]
+    }
+
+    #[cold]
+    fn grow(&mut self, len: usize) {
+        self.slots.resize_with(len, || None);
     }
 }
 

@@ -11,7 +11,6 @@ mod budget;
 mod checkpoint;
 mod compaction;
 mod history;
-mod last_lookup;
 mod loads;
 mod lookup;
 mod open;
@@ -29,7 +28,7 @@ use crate::disk::Disk;
 use crate::identity::Identity;
 use crate::log::{FlushResult, Log, PendingFlush, Replay};
 use crate::manifest::Manifest;
-use crate::memtable::{HashSeed, Hashed, Memtable};
+use crate::memtable::{HashSeed, Hashed, Located, Memtable};
 use crate::options::{Millis, Options};
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{
@@ -39,7 +38,6 @@ use crate::store::{
 use crate::table::{Caches, Direction, Table};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
-use last_lookup::LastLookup;
 use lookup::below;
 
 pub use checkpoint::Work;
@@ -130,8 +128,6 @@ pub struct DurableStore {
     rows_bytes_max: usize,
     /// A row that was read and does not fit into memory.
     scratch: Vec<u8>,
-    /// The last lookup. A copied value is in `scratch`.
-    last_lookup: LastLookup,
     /// Background work owed when the last checkpoint began, including compactions.
     owed_bytes: usize,
     /// Background work done since then.
@@ -281,11 +277,15 @@ impl Store for DurableStore {
     }
 
     fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
-        let at = self.hashed(Row { shard, group, column: &[] });
-        if !self.memtable.knows_group(at) && self.load_group(at).ok()? == lookup::Loaded::Absent {
-            return Some([None, None]);
+        let row = Row { shard, group, column: &[] };
+        let mut located = self.memtable.locate(row);
+        if !located.is_complete && self.memtable.group(located).is_none() {
+            if self.load_group(located.at).ok()? == lookup::Loaded::Absent {
+                return Some([None, None]);
+            }
+            located = self.memtable.locate(row);
         }
-        self.memtable.opening(at)
+        self.memtable.opening(located)
     }
 
     fn has_any_rows_on_disk(&self) -> bool {
@@ -313,20 +313,18 @@ impl Store for DurableStore {
     }
 
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
-        self.last_lookup.forget();
         self.make_room(value.len());
-        let at = self.hashed(row);
+        let located @ Located { at, .. } = self.memtable.locate(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
         self.tombstone_runs.split(at.hash, row);
-        self.memtable.put(at, value, || below(tables, range_tombstones, &self.caches, at));
+        self.memtable.put(located, value, || below(tables, range_tombstones, &self.caches, at));
         Ok(())
     }
 
     fn delete(&mut self, row: Row<'_>) -> Result<(), StoreError> {
-        self.last_lookup.forget();
-        let at = self.hashed(row);
+        let located @ Located { at, .. } = self.memtable.locate(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
-        self.memtable.delete(at, || below(tables, range_tombstones, &self.caches, at));
+        self.memtable.delete(located, || below(tables, range_tombstones, &self.caches, at));
         Ok(())
     }
 
@@ -429,7 +427,6 @@ impl Store for DurableStore {
     }
 
     fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError> {
-        self.last_lookup.forget();
         self.drop_range(shard, from, to)
     }
 
@@ -444,7 +441,6 @@ impl Store for DurableStore {
     }
 
     fn drop_rows(&mut self, shard: u16) {
-        self.last_lookup.forget();
         self.cancel_load(shard);
         self.memtable.drop_shard(shard);
         if self.may_be_in_tables(shard) {

@@ -22,8 +22,6 @@ mod prefetch;
 mod shard;
 mod sorting;
 
-use std::ops::Bound;
-
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::by_shard::ByShard;
@@ -31,12 +29,12 @@ use crate::store::{FirstRows, Prefetched, Row};
 use drop::Dropped;
 use evict::Eviction;
 use freeze::Freeze;
-use group::{Body, Columns, Epoch, Group, LOADED};
+use group::{Body, Epoch, Group, LOADED};
 use one::One;
 use shard::ShardRows;
 
 pub(crate) use freeze::Slice;
-pub(crate) use group::RowLookup;
+pub(crate) use group::Columns;
 
 /// Sorting this many groups takes about 15 ms.
 const UNSORTED_COUNT_MAX: usize = 1 << 16;
@@ -77,6 +75,15 @@ pub(crate) struct Hashed<'a> {
     pub(crate) hash: u64,
 }
 
+/// A row's address, and where its group is. It holds until the memtable changes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Located<'a> {
+    pub(crate) at: Hashed<'a>,
+    slot: Option<u32>,
+    /// All live rows of the group are in memory, or it has none.
+    pub(crate) is_complete: bool,
+}
+
 /// The rows in memory, by shard.
 #[derive(Debug)]
 struct Shards {
@@ -88,9 +95,17 @@ struct Shards {
 }
 
 impl Shards {
+    #[inline]
     fn shard_mut(&mut self, shard: u16) -> &mut ShardRows {
-        let is_resident = self.are_resident;
-        self.rows.get_or_insert(shard, || ShardRows::new(is_resident))
+        if !self.rows.contains(shard) {
+            self.add(shard);
+        }
+        self.rows.get_mut(shard).expect("it has been added")
+    }
+
+    #[cold]
+    fn add(&mut self, shard: u16) {
+        self.rows.insert(shard, ShardRows::new(self.are_resident));
     }
 }
 
@@ -110,6 +125,9 @@ pub(crate) struct Memtable {
     changed_count: usize,
     eviction: Eviction,
     dropped: Vec<Dropped>,
+    /// The shard, slot and hash of the group that was found last. A command uses its key's group
+    /// many times in a row.
+    recent: (u16, u32, u64),
 }
 
 impl Memtable {
@@ -130,45 +148,65 @@ impl Memtable {
             changed_count: 0,
             eviction: Eviction::default(),
             dropped: Vec::new(),
+            recent: (0, u32::MAX, 0),
         }
     }
 
-    /// Looks up a row; also returns the slot of its group.
-    pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (RowLookup, u32) {
-        let rows = self.shards.shard_mut(at.row.shard);
-        let unknown = if rows.is_resident { RowLookup::Removed } else { RowLookup::Nothing };
-        let Some(slot) = rows.find(at.hash, at.row.group) else { return (unknown, 0) };
-        let group = rows.group_mut(slot);
-        group.is_used = true;
-        match group.known(at.row.column, short) {
-            RowLookup::Nothing => (unknown, slot),
-            known => (known, slot),
+    /// Finds the group of a row, and notes that it is in use.
+    #[inline]
+    pub(crate) fn locate<'a>(&mut self, row: Row<'a>) -> Located<'a> {
+        let rows = self.shards.shard_mut(row.shard);
+        let (hash, slot) = match self.recent {
+            (shard, slot, hash) if shard == row.shard && rows.has_at(slot, row.group) => {
+                debug_assert_eq!(
+                    rows.find(hash, row.group),
+                    Some(slot),
+                    "only groups are in slots"
+                );
+                (hash, Some(slot))
+            }
+            _ => {
+                let hash = self.seed.hash(row.shard, row.group);
+                let slot = rows.find(hash, row.group);
+                self.recent = (row.shard, slot.unwrap_or(u32::MAX), hash);
+                (hash, slot)
+            }
+        };
+        let mut is_complete = rows.is_resident;
+        if let Some(group) = slot.map(|slot| rows.group_mut(slot)) {
+            group.is_used = true;
+            is_complete |= group.is_complete;
         }
+        Located { at: Hashed { row, hash }, slot, is_complete }
+    }
+
+    /// Returns what is in memory of a group.
+    #[inline]
+    pub(crate) fn group(&self, located: Located<'_>) -> Option<&Group> {
+        Some(self.shards.rows.get(located.at.row.shard)?.group(located.slot?))
     }
 
     /// Returns the first live rows of a group that is in memory as a whole.
-    pub(crate) fn opening(&mut self, at: Hashed<'_>) -> Option<FirstRows<'_>> {
-        let rows = self.shards.shard_mut(at.row.shard);
-        let is_resident = rows.is_resident;
-        let Some(slot) = rows.find(at.hash, at.row.group) else {
-            return is_resident.then_some([None, None]);
-        };
-        let group = rows.group_mut(slot);
-        group.is_used = true;
-        if is_resident || group.is_complete { group.opening() } else { None }
+    pub(crate) fn opening(&self, located: Located<'_>) -> Option<FirstRows<'_>> {
+        let rows = || self.group(located).map_or(Some([None, None]), Group::opening);
+        located.is_complete.then(rows)?
     }
 
-    /// Returns the value of a row that is known to be live, given its group's slot.
-    pub(crate) fn value(&self, row: Row<'_>, slot: u32) -> Option<&[u8]> {
-        let group = self.shards.rows.get(row.shard)?.group(slot);
-        debug_assert!(group.key() == row.group && !group.is_gone(), "the slot is the group's");
-        group.value(row.column)
+    /// Returns the value of a row, if it is live and in memory.
+    #[inline]
+    pub(crate) fn value(&self, located: Located<'_>) -> Option<&[u8]> {
+        self.group(located)?.value(located.at.row.column)
     }
 
     /// Changes a row; `below` is called only when its group is not in memory yet.
-    pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> InTables) {
+    pub(crate) fn put(
+        &mut self,
+        Located { at, slot, .. }: Located<'_>,
+        value: &[u8],
+        below: impl FnOnce() -> InTables,
+    ) {
         let rows = self.shards.shard_mut(at.row.shard);
-        let Some(slot) = rows.find(at.hash, at.row.group) else {
+        let Some(slot) = slot else {
             let below = if rows.is_resident { InTables::Absent } else { below() };
             self.insert(at, Some(value), self.epoch, below);
             return;
@@ -186,16 +224,21 @@ impl Memtable {
     }
 
     /// Removes a row; `below` is called only when its group is not in memory yet.
-    pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> InTables) {
+    pub(crate) fn delete(
+        &mut self,
+        Located { at, slot, .. }: Located<'_>,
+        below: impl FnOnce() -> InTables,
+    ) {
         let rows = self.shards.shard_mut(at.row.shard);
-        let Some(slot) = rows.find(at.hash, at.row.group) else {
+        let Some(slot) = slot else {
             if !rows.is_resident && below() == InTables::Possible {
                 self.insert(at, None, self.epoch, InTables::Possible);
             }
             return;
         };
         let group = rows.group(slot);
-        if group.is_memory_only && self.freeze.is_none() {
+        if group.is_memory_only && self.freeze.is_none() || group.is_new(at.row.column, self.epoch)
+        {
             return self.take(at, slot);
         }
         if !group.is_complete || group.row(at.row.column).is_some() {
@@ -228,13 +271,6 @@ impl Memtable {
     pub(crate) fn note_loaded(&mut self, shard: u16) {
         self.shards.shard_mut(shard).is_resident = false;
         self.shards.has_lost_rows = true;
-    }
-
-    /// Returns whether anything of a group is in memory, or its absence is certain.
-    pub(crate) fn knows_group(&self, at: Hashed<'_>) -> bool {
-        let rows = self.shards.rows.get(at.row.shard);
-        self.is_resident(at.row.shard)
-            || rows.is_some_and(|rows| rows.find(at.hash, at.row.group).is_some())
     }
 
     /// Returns whether a lookup of a row needs no table.
@@ -284,16 +320,6 @@ impl Memtable {
         rows.sort_some(&mut left);
         self.bytes = self.bytes + rows.overhead_bytes() - before;
         true
-    }
-
-    /// Walks the rows of one group within a range of columns, removed ones too.
-    pub(crate) fn columns(
-        &self,
-        at: Hashed<'_>,
-        range: (Bound<&[u8]>, Bound<&[u8]>),
-    ) -> Option<Columns<'_>> {
-        let rows = self.shards.rows.get(at.row.shard)?;
-        Some(rows.group(rows.find(at.hash, at.row.group)?).columns(range))
     }
 
     /// Returns the groups of a sorted shard from a key on, in order.

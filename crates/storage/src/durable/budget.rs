@@ -62,7 +62,6 @@ impl DurableStore {
 
     /// Evicts all that can be read again, as if memory had been short.
     pub fn drop_caches(&mut self) {
-        self.last_lookup.forget();
         self.memtable.evict(0, usize::MAX);
         self.caches.resize(0, 0);
         self.share_memory();
@@ -80,7 +79,6 @@ impl DurableStore {
         if self.memtable.free_dropped() {
             return;
         }
-        self.last_lookup.forget();
         let room = ROOM_BYTES.min(self.rows_bytes_max / 16);
         self.memtable.evict(self.rows_bytes_max - room, steps_max);
     }

@@ -78,7 +78,6 @@ impl DurableStore {
     pub(super) fn end_joining(&mut self) {
         for (shard, _) in self.loads.extract_if(.., |_, load| matches!(load, Load::Joining(_))) {
             self.memtable.note_loaded(shard);
-            self.last_lookup.forget();
             self.tombstone_runs = TombstoneRuns::default();
         }
     }

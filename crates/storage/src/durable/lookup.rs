@@ -6,8 +6,7 @@
 use std::sync::Arc;
 
 use super::DurableStore;
-use super::last_lookup::Found;
-use crate::memtable::{Hashed, InTables, RowLookup};
+use crate::memtable::{Hashed, InTables, Located};
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{Row, StoreError};
 use crate::table::{Blocks, Caches, Direction, Table, row_hash};
@@ -30,34 +29,21 @@ pub(super) enum Loaded {
 impl DurableStore {
     #[inline]
     pub(super) fn look_up(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
-        match self.last_lookup.of(row) {
-            Some(Found::Value) => return Ok(Some(&self.scratch)),
-            Some(Found::Nothing) => return Ok(None),
-            Some(Found::Live(slot)) => return Ok(self.memtable.value(row, slot)),
-            None => {}
+        let located = self.memtable.locate(row);
+        if located.is_complete {
+            return Ok(self.memtable.value(located));
         }
-        let at = self.hashed(row);
-        match self.memtable.known(at, &mut self.scratch) {
-            (RowLookup::Copied, _) => {
-                self.last_lookup.remember(row, Found::Value);
-                Ok(Some(&self.scratch))
-            }
-            (RowLookup::Missing, _) => {
-                self.last_lookup.remember(row, Found::Nothing);
-                Ok(None)
-            }
-            (RowLookup::Removed, _) => Ok(None),
-            (RowLookup::Nothing, _) => self.look_up_in_tables(at),
-            (RowLookup::Live, slot) => {
-                self.last_lookup.remember(row, Found::Live(slot));
-                Ok(self.memtable.value(row, slot))
-            }
-        }
+        self.look_up_in_part(located)
     }
 
+    /// Looks up a row of a group that may have further rows in the tables.
     #[inline(never)]
-    fn look_up_in_tables(&mut self, at: Hashed<'_>) -> Result<Option<&[u8]>, StoreError> {
-        if !self.memtable.knows_group(at) {
+    fn look_up_in_part(&mut self, located: Located<'_>) -> Result<Option<&[u8]>, StoreError> {
+        let (at, group) = (located.at, self.memtable.group(located));
+        if group.is_some_and(|group| group.row(at.row.column).is_some()) {
+            return Ok(self.memtable.value(located));
+        }
+        if group.is_none() {
             // Damage next to the row is left to the reads that need what is damaged.
             match self.load_group(at) {
                 Ok(Loaded::Whole) => return self.look_up(at.row),
@@ -67,10 +53,10 @@ impl DurableStore {
         }
         let Some(value) = self.find_in_tables(at)? else { return Ok(None) };
         if self.has_room_for(value.len()) {
-            let slot = self.memtable.load(at, &value);
-            return Ok(self.memtable.value(at.row, slot));
+            self.memtable.load(at, &value);
+            let located = self.memtable.locate(at.row);
+            return Ok(self.memtable.value(located));
         }
-        self.last_lookup.forget();
         self.scratch = value;
         Ok(Some(&self.scratch))
     }

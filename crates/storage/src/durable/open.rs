@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::DurableStore;
-use super::last_lookup::LastLookup;
 use crate::checksummed::{Copies, Found};
 use crate::disk::{Disk, LockOutcome, WithReserve};
 use crate::identity::Identity;
@@ -74,7 +73,6 @@ impl DurableStore {
             loads: BTreeMap::new(),
             rows_bytes_max: options.memory_bytes,
             scratch: Vec::new(),
-            last_lookup: LastLookup::default(),
             is_checkpoint_asked: false,
             has_new_range_tombstone: false,
             failed_compaction_at: None,

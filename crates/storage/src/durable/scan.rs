@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::DurableStore;
 use super::lookup::tables_of_group;
+use crate::memtable::{Columns, Located};
 use crate::range_tombstones::Ranges;
 use crate::store::{Row, ScanControl, StoreError};
 use crate::table::{Blocks, Direction, Extent, Merge};
@@ -23,18 +24,21 @@ impl DurableStore {
         direction: Direction,
         visit: VisitColumn<'_>,
     ) -> Result<(), StoreError> {
-        let at = self.hashed(from);
+        let located @ Located { at, .. } = self.memtable.locate(from);
         // The first and last column of the current run of tombstones, once it is long.
         let mut run: Option<(Vec<u8>, Vec<u8>)> = None;
-        let mut skipped_to: Option<Vec<u8>> = None;
+        // A queue is scanned from the same column again and again, so a run includes the start.
+        let (mut skipped_to, mut unbroken_from) =
+            (self.tombstone_runs.skip(at.hash, from, direction), Some(from.column));
         loop {
             let start = skipped_to.take();
             let from = Row { column: start.as_deref().unwrap_or(from.column), ..from };
-            let mut merge = self.seek_group(from, direction)?;
+            let mut merge =
+                if located.is_complete { None } else { self.seek_group(from, direction)? };
             let (tombstone_runs, mut passed_count) = (&mut self.tombstone_runs, 0);
             let step = |column: &[u8], value: Option<&[u8]>| {
                 if let Some(value) = value {
-                    passed_count = 0;
+                    (passed_count, unbroken_from) = (0, None);
                     if let Some((first, last)) = run.take() {
                         tombstone_runs.insert(at.hash, Row { column: &first, ..from }, &last);
                     }
@@ -44,23 +48,17 @@ impl DurableStore {
                 if passed_count % PASSED_COUNT_MAX > 0 {
                     return ScanControl::Continue;
                 }
-                column.clone_into(&mut run.get_or_insert_with(|| (column.to_vec(), Vec::new())).1);
+                let begin = || (unbroken_from.unwrap_or(column).to_vec(), Vec::new());
+                column.clone_into(&mut run.get_or_insert_with(begin).1);
                 skipped_to = tombstone_runs.skip(at.hash, Row { column, ..from }, direction);
                 if skipped_to.is_some() { ScanControl::Stop } else { ScanControl::Continue }
             };
             let mut blocks = Blocks { disk: &mut *self.disk, caches: Some(&mut self.caches) };
-            let (bound, merge) = (Bound::Included(from.column), merge.as_mut());
-            if direction == Direction::Up {
-                let in_memory = self.memtable.columns(at, (bound, Bound::Unbounded));
-                let in_memory =
-                    in_memory.into_iter().flatten().map(|(column, _, value)| (column, value));
-                walk_group(from, in_memory, merge, &mut blocks, direction, step)?;
-            } else {
-                let in_memory = self.memtable.columns(at, (Bound::Unbounded, bound));
-                let in_memory = in_memory.into_iter().flat_map(Iterator::rev);
-                let in_memory = in_memory.map(|(column, _, value)| (column, value));
-                walk_group(from, in_memory, merge, &mut blocks, direction, step)?;
-            }
+            let in_memory = match self.memtable.group(located) {
+                Some(group) => group.columns(Bound::Included(from.column), direction),
+                None => Columns::One(None),
+            };
+            walk_group(from, in_memory, merge.as_mut(), &mut blocks, direction, step)?;
             if skipped_to.is_none() {
                 break;
             }
@@ -86,9 +84,8 @@ impl DurableStore {
         let mut merge = Merge::seek(&mut blocks, tables, from, Direction::Up, Extent::Shard)?;
         let ranges = &self.range_tombstones.ranges;
         merge.skip_dropped(&mut blocks, ranges)?;
-        let all = (Bound::Unbounded, Bound::Unbounded);
         for group in self.memtable.groups(shard, from_group) {
-            for (column, _, value) in group.columns(all) {
+            for (column, _, value) in group.columns(Bound::Unbounded, Direction::Up) {
                 let row = Row { shard, group: group.key(), column };
                 if walk_before(row, &mut merge, ranges, &mut blocks, visit)? == ScanControl::Stop {
                     return Ok(());
@@ -141,17 +138,21 @@ impl DurableStore {
 }
 
 /// Visits one group's rows from the memtable and the tables in column order, including tombstones.
-fn walk_group<'a>(
+fn walk_group(
     from: Row<'_>,
-    in_memory: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-    mut merge: Option<&mut Merge>,
+    mut in_memory: Columns<'_>,
+    merge: Option<&mut Merge>,
     blocks: &mut Blocks<'_>,
     direction: Direction,
     mut visit: impl FnMut(&[u8], Option<&[u8]>) -> ScanControl,
 ) -> Result<(), StoreError> {
-    let mut in_memory = in_memory.peekable();
+    let Some(merge) = merge else {
+        in_memory.all(|(column, _, value)| visit(column, value) == ScanControl::Continue);
+        return Ok(());
+    };
+    let mut in_memory = in_memory.map(|(column, _, value)| (column, value)).peekable();
     loop {
-        let stored = merge.as_deref().and_then(Merge::row);
+        let stored = merge.row();
         let stored = stored.filter(|(row, _)| row.shard == from.shard && row.group == from.group);
         let is_memory_next = match (in_memory.peek(), &stored) {
             (None, None) => return Ok(()),
@@ -176,9 +177,7 @@ fn walk_group<'a>(
             }
             true
         };
-        if let Some(merge) = &mut merge
-            && is_stored_taken
-        {
+        if is_stored_taken {
             merge.step(blocks)?;
         }
     }

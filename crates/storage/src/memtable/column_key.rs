@@ -32,6 +32,13 @@ impl ColumnKey {
     }
 }
 
+/// Compares two columns. Those of one group mostly differ in length or in their last byte, which
+/// saves calling `memcmp`.
+#[inline]
+pub(super) fn is_same(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len() && one.last() == other.last() && (one.len() == 1 || one == other)
+}
+
 impl PartialEq for ColumnKey {
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()

@@ -8,6 +8,7 @@ use super::group::{Body, Group};
 use super::many::Many;
 use super::one::One;
 use super::shard::ShardRows;
+use crate::table::Direction;
 
 /// How many groups, or rows of a large group, are freed at a time: about half a millisecond.
 const FREED_COUNT: usize = 4096;
@@ -93,7 +94,7 @@ impl Memtable {
             return self.remove_group(shard, self.seed.hash(shard, group.key()), slot);
         };
         // The checkpoint needs the rows, and finds them by their slot. A tombstone holds that.
-        let first = group.columns((Bound::Unbounded, Bound::Unbounded)).next();
+        let first = group.columns(Bound::Unbounded, Direction::Up).next();
         let body = Body::One(One::new(group.key(), first.map_or(&[], |row| row.0), None));
         let (epoch, is_used, is_complete) = (self.epoch, false, true);
         let empty = Group { epoch, is_used, is_complete, is_memory_only: false, body };

@@ -8,9 +8,11 @@
 //! So a lookup costs one cache miss, and the space overhead is small. A group larger than
 //! [`SIZE_MAX`] is held in leaves.
 
-use std::ops::{Bound, Range, RangeBounds};
+use std::ops::{Bound, Range};
 
-use super::group::{Column, Epoch};
+use super::column_key::is_same;
+use super::group::{Column, Epoch, is_passed};
+use crate::table::Direction;
 
 /// Small enough that shifting rows costs less than a hash table would.
 const SIZE_MAX: usize = 1024;
@@ -59,7 +61,7 @@ impl Few {
 
     /// The epoch of a row's last change, and its value.
     pub(crate) fn row(&self, column: &[u8]) -> Option<(Epoch, Option<&[u8]>)> {
-        let found = self.rows().find(|(held, _, _)| *held == column);
+        let found = self.rows().find(|(held, _, _)| is_same(held, column));
         found.map(|(_, epoch, value)| (epoch, value))
     }
 
@@ -67,21 +69,15 @@ impl Few {
         FewRows { data: &self.data[self.rows_at()..] }
     }
 
-    /// The rows within a range of columns.
-    pub(crate) fn range(&self, range: (Bound<&[u8]>, Bound<&[u8]>)) -> FewRows<'_> {
-        let mut rows = self.rows();
-        let is_in = |data| {
-            let first = FewRows { data }.next();
-            first.is_some_and(|(column, _, _)| range.contains(column))
-        };
-        while !rows.data.is_empty() && !is_in(rows.data) {
-            rows.next();
+    /// The rows that a walk from `start` visits, in ascending order.
+    pub(crate) fn rows_from(&self, start: Bound<&[u8]>, direction: Direction) -> FewRows<'_> {
+        let is_up = direction == Direction::Up;
+        let (all, mut upper) = (self.rows(), self.rows());
+        let mut rows = all.clone();
+        while rows.next().is_some_and(|row| is_passed(row.0, start, direction) == is_up) {
+            upper = rows.clone();
         }
-        let mut behind = rows.clone();
-        while is_in(behind.data) {
-            behind.next();
-        }
-        FewRows { data: &rows.data[..rows.data.len() - behind.data.len()] }
+        if is_up { upper } else { FewRows { data: &all.data[..all.data.len() - upper.data.len()] } }
     }
 
     /// Writes a row and returns its previous epoch, if it existed. The outer `None` means that it
@@ -126,17 +122,23 @@ impl Few {
 
     /// A row's byte range and epoch, or the empty range at which to insert it.
     fn place_of(&self, column: &[u8]) -> (Range<usize>, Option<Epoch>) {
-        let mut rows = self.rows();
-        loop {
-            let start = self.data.len() - rows.data.len();
-            match rows.next() {
-                Some((held, epoch, _)) if held == column => {
-                    return (start..self.data.len() - rows.data.len(), Some(epoch));
+        let place_of_first = |is_it: fn(&[u8], &[u8]) -> bool| {
+            let mut rows = self.rows();
+            loop {
+                let start = self.data.len() - rows.data.len();
+                let (held, epoch, _) = rows.next()?;
+                if is_it(held, column) {
+                    return Some((start..self.data.len() - rows.data.len(), epoch));
                 }
-                Some((held, _, _)) if held < column => {}
-                _ => return (start..start, None),
             }
+        };
+        // Most writes replace a row, and equality is much cheaper to test than order.
+        if let Some((place, epoch)) = place_of_first(is_same) {
+            return (place, Some(epoch));
         }
+        let next = place_of_first(|held, column| held > column);
+        let start = next.map_or(self.data.len(), |(place, _)| place.start);
+        (start..start, None)
     }
 
     /// Resizes a byte range, shifting the bytes after it.
@@ -159,6 +161,7 @@ impl Few {
 impl<'a> Iterator for FewRows<'a> {
     type Item = Column<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let ([e0, e1, e2, e3, c0, c1, v0, v1], rest) =
             self.data.split_first_chunk::<HEAD_SIZE>()?;
@@ -228,19 +231,20 @@ mod tests {
                     });
                 }
                 let bound = [rng.u8(..3)];
-                let range = match rng.u8(..3) {
-                    0 => (Bound::Unbounded, Bound::Excluded(&bound[..])),
-                    1 => (Bound::Included(&bound[..]), Bound::Unbounded),
-                    _ => (Bound::Excluded(&bound[..]), Bound::Included(&[2, 1][..])),
-                };
-                let expected: Vec<_> = (model.iter())
-                    .filter(|(column, _)| range.contains(&column[..]))
-                    .map(|(column, (epoch, value))| (column.clone(), *epoch, value.clone()))
-                    .collect();
-                assert_eq!(few.range(range).map(own).collect::<Vec<_>>(), expected);
-                let mut back: Vec<_> = few.range(range).rev().map(own).collect();
-                back.reverse();
-                assert_eq!(back, expected);
+                let starts =
+                    [Bound::Unbounded, Bound::Included(&bound[..]), Bound::Excluded(&bound)];
+                let start = starts[rng.usize(..3)];
+                for (direction, range) in [
+                    (Direction::Up, (start, Bound::Unbounded)),
+                    (Direction::Down, (Bound::Unbounded, start)),
+                ] {
+                    let expected: Vec<_> = (model.range::<[u8], _>(range))
+                        .map(|(column, (epoch, value))| (column.clone(), *epoch, value.clone()))
+                        .collect();
+                    let rows = few.rows_from(start, direction);
+                    assert_eq!(rows.clone().map(own).collect::<Vec<_>>(), expected);
+                    assert!(rows.rev().map(own).eq(expected.into_iter().rev()));
+                }
             }
         }
     }

@@ -11,6 +11,7 @@ use super::shard::ShardRows;
 use super::{HashSeed, Memtable, row_bytes};
 use crate::by_shard::ByShard;
 use crate::store::Row;
+use crate::table::Direction;
 
 /// A checkpoint that is being written.
 #[derive(Debug)]
@@ -237,7 +238,7 @@ fn frozen_group<E>(
     emit: &mut impl FnMut(Row<'_>, Option<&[u8]>) -> Result<(), E>,
 ) -> Result<Option<Vec<u8>>, E> {
     let start = behind.map_or(Bound::Unbounded, Bound::Excluded);
-    for held in group.columns((start, Bound::Unbounded)) {
+    for held in group.columns(start, Direction::Up) {
         let Some(value) = freeze.value((shard, slot), held) else { continue };
         let row = Row { shard, group: group.key(), column: held.0 };
         emit(row, value)?;

@@ -3,15 +3,18 @@
 //! Most groups are plain keys with one row, so that row shares one allocation with its group.
 //! Each row remembers the epoch of its last change; see the parent module.
 
+use std::cmp::Ordering;
 use std::hint::black_box;
-use std::ops::{Bound, RangeBounds};
+use std::ops::Bound;
 
-use super::HashSeed;
+use super::column_key::is_same;
 use super::few::{Few, FewRows};
 use super::many::{Many, ManyRows};
 use super::one::One;
 use super::prefetch::touch_lines;
+use super::{HashSeed, InTables};
 use crate::store::FirstRows;
+use crate::table::Direction;
 
 /// The number of checkpoints begun. Each row is stamped with the epoch of its last change.
 pub(crate) type Epoch = u32;
@@ -42,21 +45,6 @@ pub(crate) enum Body {
     Gone(Box<[u8]>),
 }
 
-/// The result of a row lookup in the memtable.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum RowLookup {
-    /// It is in memory.
-    Live,
-    /// It is in memory and short: its value was copied to the caller.
-    Copied,
-    Removed,
-    /// The collection is completely in memory and does not have it.
-    Missing,
-    Nothing,
-}
-
-/// The longest value that is copied rather than looked up twice.
-const SHORT_SIZE_MAX: usize = 1024;
 /// The most rows examined to find the first live ones.
 const OPENING_MAX: usize = 8;
 /// A collection with more rows is evicted row by row.
@@ -66,6 +54,7 @@ const WHOLE_MAX: usize = 1024;
 const _: () = assert!(size_of::<Group>() == 32);
 
 impl Group {
+    #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         match &self.body {
             Body::One(one) => one.group(),
@@ -87,10 +76,6 @@ impl Group {
         }
     }
 
-    const fn is_collection(&self) -> bool {
-        matches!(self.body, Body::Few(_) | Body::Many(_))
-    }
-
     pub(crate) fn is_gone(&self) -> bool {
         matches!(self.body, Body::Gone(_))
     }
@@ -105,25 +90,6 @@ impl Group {
         }
     }
 
-    /// Looks up a row. A short value of a large group is copied to `short`, which is cheaper than a
-    /// second lookup.
-    pub(crate) fn known(&self, column: &[u8], short: &mut Vec<u8>) -> RowLookup {
-        match self.row(column) {
-            Some((_, Some(value)))
-                if matches!(self.body, Body::Many(_)) && value.len() <= SHORT_SIZE_MAX =>
-            {
-                short.clear();
-                short.extend_from_slice(value);
-                RowLookup::Copied
-            }
-            Some((_, Some(_))) => RowLookup::Live,
-            Some((_, None)) => RowLookup::Removed,
-            None if self.is_complete && self.is_collection() => RowLookup::Missing,
-            None if self.is_complete => RowLookup::Removed,
-            None => RowLookup::Nothing,
-        }
-    }
-
     pub(crate) fn value(&self, column: &[u8]) -> Option<&[u8]> {
         self.row(column)?.1
     }
@@ -133,7 +99,7 @@ impl Group {
         match &self.body {
             Body::One(one) => {
                 let (held, value) = one.row();
-                (held == column).then_some((self.epoch, value))
+                is_same(held, column).then_some((self.epoch, value))
             }
             Body::Few(few) => few.row(column),
             Body::Many(many) => {
@@ -156,7 +122,7 @@ impl Group {
         let row = (column, epoch, value);
         if let Body::One(one) = &mut self.body {
             let (held, before) = one.row();
-            if held == column {
+            if is_same(held, column) {
                 one.set(value);
                 return Some(std::mem::replace(&mut self.epoch, epoch));
             }
@@ -176,7 +142,14 @@ impl Group {
         let Body::Many(many) = &mut self.body else {
             unreachable!("a group that is gone is not found")
         };
-        many.set(row)
+        many.set(row, if self.is_complete { InTables::Absent } else { InTables::Possible })
+    }
+
+    /// Whether a row of a large group has come since the last checkpoint began, and so can go
+    /// without a tombstone. Most elements of a queue, and most entries of an index, are gone before
+    /// the next. The last row is not among them: a checkpoint may still need its group.
+    pub(crate) fn is_new(&self, column: &[u8], epoch: Epoch) -> bool {
+        matches!(&self.body, Body::Many(many) if many.len() > 1 && many.is_new(column, epoch))
     }
 
     /// Returns the first two live rows; `None` if too many tombstones precede them.
@@ -207,17 +180,18 @@ impl Group {
         }
     }
 
-    /// Walks the rows within a range of columns; removed rows are `None`.
-    pub(crate) fn columns(&self, range: (Bound<&[u8]>, Bound<&[u8]>)) -> Columns<'_> {
-        match &self.body {
-            Body::One(one) => {
+    /// Walks the rows from `start` on; removed rows are `None`.
+    pub(crate) fn columns(&self, start: Bound<&[u8]>, direction: Direction) -> Columns<'_> {
+        match (&self.body, direction) {
+            (Body::One(one), _) => {
                 let (column, value) = one.row();
-                let is_in = range.contains(column);
-                Columns::One(is_in.then_some((column, self.epoch, value)))
+                let is_ahead = !is_passed(column, start, direction);
+                Columns::One(is_ahead.then_some((column, self.epoch, value)))
             }
-            Body::Few(few) => Columns::Few(few.range(range)),
-            Body::Many(many) if !is_empty(&range) => Columns::Many(many.range(range)),
-            _ => Columns::One(None),
+            (Body::Few(few), Direction::Up) => Columns::Few(few.rows_from(start, direction)),
+            (Body::Few(few), Direction::Down) => Columns::FewBack(few.rows_from(start, direction)),
+            (Body::Many(many), _) => Columns::Many(many.rows_from(start, direction)),
+            (Body::Gone(_), _) => Columns::One(None),
         }
     }
 
@@ -275,41 +249,37 @@ pub(super) fn allocated(bytes: usize) -> usize {
 /// A column, the epoch of its last change, and its value when it was not removed.
 pub(crate) type Column<'a> = (&'a [u8], Epoch, Option<&'a [u8]>);
 
-/// An iterator over the rows of a group, from either end.
+/// An iterator over the rows of a group.
 pub(crate) enum Columns<'a> {
     One(Option<Column<'a>>),
     Few(FewRows<'a>),
+    FewBack(FewRows<'a>),
     Many(ManyRows<'a>),
 }
 
 impl<'a> Iterator for Columns<'a> {
     type Item = Column<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             Self::One(one) => one.take(),
             Self::Few(rows) => rows.next(),
+            Self::FewBack(rows) => rows.next_back(),
             Self::Many(rows) => rows.next(),
         }
     }
 }
 
-impl DoubleEndedIterator for Columns<'_> {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        match self {
-            Self::One(one) => one.take(),
-            Self::Few(rows) => rows.next_back(),
-            Self::Many(rows) => rows.next_back(),
-        }
-    }
-}
-
-/// Returns whether a range's bounds are reversed, or equal and both exclusive.
-fn is_empty(range: &(Bound<&[u8]>, Bound<&[u8]>)) -> bool {
-    match range {
-        (Bound::Excluded(start), Bound::Excluded(end)) => start >= end,
-        (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end))
-        | (Bound::Included(start), Bound::Excluded(end)) => start > end,
-        _ => false,
+/// Whether a walk that begins at `start` has a column behind it.
+#[inline]
+pub(super) fn is_passed(column: &[u8], start: Bound<&[u8]>, direction: Direction) -> bool {
+    let behind = if direction == Direction::Up { Ordering::Less } else { Ordering::Greater };
+    // The first byte decides between the families of a key.
+    let order = |start: &[u8]| column.first().cmp(&start.first()).then_with(|| column.cmp(start));
+    match start {
+        Bound::Included(start) => order(start) == behind,
+        Bound::Excluded(start) => order(start) != behind.reverse(),
+        Bound::Unbounded => false,
     }
 }

@@ -5,10 +5,8 @@
 
 use std::hint::black_box;
 
-use memchr::memchr_iter;
-
 use super::bytes::Bytes;
-use super::column_key::ColumnKey;
+use super::column_key::{ColumnKey, is_same};
 use super::group::{Column, Epoch, allocated};
 use super::prefetch::touch_lines;
 
@@ -28,6 +26,8 @@ pub(super) struct Leaf {
 pub(super) struct LeafRow {
     pub(super) column: ColumnKey,
     pub(super) epoch: Epoch,
+    /// It was added in that epoch, and no table had it then.
+    pub(super) is_new: bool,
     /// `None` for a tombstone.
     pub(super) value: Option<Value>,
 }
@@ -60,7 +60,12 @@ impl Leaf {
     }
 
     pub(super) fn find(&self, hash: u64, column: &[u8]) -> Option<usize> {
-        self.places(hash).find(|at| self.rows[*at].column.as_bytes() == column)
+        self.places(hash).find(|at| self.has_at(*at, column))
+    }
+
+    #[inline]
+    pub(super) fn has_at(&self, at: usize, column: &[u8]) -> bool {
+        self.rows.get(at).is_some_and(|row| is_same(row.column.as_bytes(), column))
     }
 
     /// The rows whose tag matches a hash.
@@ -68,8 +73,24 @@ impl Leaf {
         self.places(hash).map(|at| &self.rows[at])
     }
 
+    /// The indexes of the rows with a hash's tag, and rarely of another. It compares eight tags at
+    /// a time: for so few, `memchr` takes three times as long.
     fn places(&self, hash: u64) -> impl Iterator<Item = usize> {
-        memchr_iter(tag(hash), &self.tags[..self.rows.len()])
+        const ONES: u64 = u64::from_ne_bytes([1; 8]);
+        /// Multiplying by it gathers the lowest bit of each byte in the highest byte.
+        const GATHER: u64 = 0x0102_0408_1020_4080;
+        let words = self.tags.as_chunks().0.iter().rev();
+        let found = words.fold(0, |found, word| {
+            let differing = u64::from_le_bytes(*word) ^ (ONES * u64::from(tag(hash)));
+            let equal = (differing.wrapping_sub(ONES) & !differing) >> 7 & ONES;
+            found << 8 | equal.wrapping_mul(GATHER) >> 56
+        });
+        let mut left = found & ((1 << self.rows.len()) - 1);
+        std::iter::from_fn(move || {
+            let at = (left > 0).then(|| left.trailing_zeros() as usize)?;
+            left &= left - 1;
+            Some(at)
+        })
     }
 
     /// Prefetches the leaf.
@@ -102,10 +123,11 @@ impl Leaf {
 }
 
 impl LeafRow {
-    pub(super) fn new((column, epoch, value): Column<'_>) -> Self {
-        Self { column: ColumnKey::new(column), epoch, value: value.map(Value::new) }
+    pub(super) fn new((column, epoch, value): Column<'_>, is_new: bool) -> Self {
+        Self { column: ColumnKey::new(column), epoch, is_new, value: value.map(Value::new) }
     }
 
+    #[inline]
     pub(super) fn row(&self) -> Column<'_> {
         (self.column.as_bytes(), self.epoch, self.value.as_deref())
     }

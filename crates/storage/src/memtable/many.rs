@@ -4,18 +4,20 @@
 //! three cache misses at any size, and prefetching overlaps those of several; a scan reads whole
 //! leaves.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, btree_map};
 use std::hint::black_box;
 use std::ops::Bound;
 use std::slice;
 
-use super::HashSeed;
 use super::bytes::Bytes;
 use super::column_key::ColumnKey;
 use super::group::{Column, Epoch};
 use super::leaf::{Leaf, LeafRow, SIZE_MAX};
 use super::partitioned_index::PartitionedIndex;
 use super::prefetch::touch_lines;
+use super::{HashSeed, InTables};
+use crate::table::Direction;
 
 /// Rows by column.
 #[derive(Debug)]
@@ -29,16 +31,21 @@ pub(crate) struct Many {
     order: BTreeMap<ColumnKey, u32>,
     free: Vec<u32>,
     removed_count: usize,
+    /// Where the row was that was found last. A write reads its row twice before it replaces it.
+    recent: Cell<(u32, usize)>,
     /// Memory of keys and values.
     pub(crate) bytes: usize,
 }
 
-/// The rows within a range of columns, from either end.
+/// The rows from a column on, in one direction.
 pub(crate) struct ManyRows<'a> {
-    leaves: &'a [Leaf],
-    front: slice::Iter<'a, LeafRow>,
-    between: btree_map::Range<'a, ColumnKey, u32>,
-    back: slice::Iter<'a, LeafRow>,
+    many: &'a Many,
+    direction: Direction,
+    rows: slice::Iter<'a, LeafRow>,
+    /// The lower bound of the first leaf.
+    first: &'a ColumnKey,
+    /// The leaves beyond it. Most walks end before they need them.
+    further: Option<btree_map::Range<'a, ColumnKey, u32>>,
 }
 
 /// A position between rows: the leaf's lower bound, the leaf, and the index in it.
@@ -58,10 +65,11 @@ impl Many {
             order: BTreeMap::from([(ColumnKey::new(&[]), 0)]),
             free: Vec::new(),
             removed_count: 0,
+            recent: Cell::default(),
             bytes: group.len(),
         };
         for row in rows {
-            many.set(row);
+            many.set(row, InTables::Possible);
         }
         many
     }
@@ -71,7 +79,7 @@ impl Many {
     }
 
     pub(super) fn get(&self, column: &[u8]) -> Option<Column<'_>> {
-        let (leaf, at) = self.find(self.hash(column), column)?;
+        let (leaf, at) = self.find(column).ok()?;
         Some(self.leaf(leaf).rows()[at].row())
     }
 
@@ -94,46 +102,47 @@ impl Many {
         rows.iter().filter_map(|stored| stored.value.as_deref()).for_each(touch_lines);
     }
 
-    /// The rows within a range, which must not end before it begins.
-    pub(super) fn range(&self, (start, end): (Bound<&[u8]>, Bound<&[u8]>)) -> ManyRows<'_> {
-        let place = |column, is_behind| self.place(&ColumnKey::new(column), is_behind);
-        let (first, of_first, front) = match start {
-            Bound::Included(column) => place(column, false),
-            Bound::Excluded(column) => place(column, true),
-            Bound::Unbounded => self.place(&ColumnKey::new(&[]), false),
-        };
-        let (last, of_last, back) = match end {
-            Bound::Included(column) => place(column, true),
-            Bound::Excluded(column) => place(column, false),
+    /// Walks the rows from `start` on.
+    pub(super) fn rows_from(&self, start: Bound<&[u8]>, direction: Direction) -> ManyRows<'_> {
+        let is_up = direction == Direction::Up;
+        let (first, leaf, at) = match start {
+            Bound::Included(column) => self.place(&ColumnKey::new(column), !is_up),
+            Bound::Excluded(column) => self.place(&ColumnKey::new(column), is_up),
+            Bound::Unbounded if is_up => self.place(&ColumnKey::new(&[]), false),
             Bound::Unbounded => self.end(),
         };
-        let (of_first, of_last) = (self.leaf(of_first).rows(), self.leaf(of_last).rows());
-        let (front, between, back) = if first == last {
-            (&of_first[front..back], btree_map::Range::default(), &[][..])
-        } else {
-            let between = self.order.range((Bound::Excluded(first), Bound::Excluded(last)));
-            (&of_first[front..], between, &of_last[..back])
-        };
-        ManyRows { leaves: &self.leaves, front: front.iter(), between, back: back.iter() }
+        let (lower, upper) = self.leaf(leaf).rows().split_at(at);
+        let rows = if is_up { upper } else { lower }.iter();
+        ManyRows { many: self, direction, rows, first, further: None }
     }
 
-    /// Inserts or overwrites a row, and returns the epoch of its previous change.
-    pub(super) fn set(&mut self, row: Column<'_>) -> Option<Epoch> {
+    /// Inserts or overwrites a row, and returns the epoch of its previous change. `below`
+    /// says whether a table may have a row that is not here.
+    pub(super) fn set(&mut self, row: Column<'_>, below: InTables) -> Option<Epoch> {
         let (column, epoch, value) = row;
-        let hash = self.hash(column);
         self.removed_count += usize::from(value.is_none());
-        let Some((leaf, at)) = self.find(hash, column) else {
-            let stored = LeafRow::new(row);
-            self.bytes += stored.bytes();
-            self.insert(hash, stored);
-            return None;
+        let (leaf, at) = match self.find(column) {
+            Ok(found) => found,
+            Err(hash) => {
+                let stored = LeafRow::new(row, below == InTables::Absent);
+                self.bytes += stored.bytes();
+                self.insert(hash, stored);
+                return None;
+            }
         };
         let stored = self.leaves[leaf as usize].row_mut(at);
         let (removed, bytes) = (usize::from(stored.value.is_none()), stored.bytes());
         Bytes::replace(&mut stored.value, value);
         self.bytes = self.bytes + stored.bytes() - bytes;
         self.removed_count -= removed;
+        stored.is_new &= stored.epoch == epoch;
         Some(std::mem::replace(&mut stored.epoch, epoch))
+    }
+
+    /// Whether a row was added in an epoch, and is in no table.
+    pub(super) fn is_new(&self, column: &[u8], epoch: Epoch) -> bool {
+        let stored = self.find(column).map(|(leaf, at)| &self.leaf(leaf).rows()[at]);
+        stored.is_ok_and(|stored| stored.is_new && stored.epoch == epoch)
     }
 
     /// Frees about `count` rows of a group that is no longer used. Returns whether any are left.
@@ -147,7 +156,7 @@ impl Many {
     }
 
     pub(super) fn remove(&mut self, column: &[u8]) {
-        if let Some((leaf, at)) = self.find(self.hash(column), column) {
+        if let Ok((leaf, at)) = self.find(column) {
             self.take(leaf, at);
         }
     }
@@ -160,7 +169,7 @@ impl Many {
         behind: Bound<&[u8]>,
         rows_max: usize,
     ) -> (usize, Option<Box<[u8]>>) {
-        let mut looked_at = self.range((behind, Bound::Unbounded));
+        let mut looked_at = self.rows_from(behind, Direction::Up);
         let next: Vec<_> = looked_at.by_ref().take(rows_max).collect();
         let count = next.len();
         let stopped = looked_at.next().and(next.last()).map(|(column, _, _)| (*column).into());
@@ -233,23 +242,46 @@ impl Many {
         self.seed.hash_column(column)
     }
 
-    /// The leaf of a row, and its index there.
-    fn find(&self, hash: u64, column: &[u8]) -> Option<(u32, usize)> {
-        let mut place = None;
+    /// The leaf of a row and its index there, or the hash of a column that has no row.
+    #[inline]
+    fn find(&self, column: &[u8]) -> Result<(u32, usize), u64> {
+        // The first row of a collection is its metadata, which every command reads.
+        let (leaf, at) = if column.len() == 1 { (0, 0) } else { self.recent.get() };
+        if self.leaves.get(leaf as usize).is_some_and(|leaf| leaf.has_at(at, column)) {
+            return Ok((leaf, at));
+        }
+        self.find_by_hash(column)
+    }
+
+    fn find_by_hash(&self, column: &[u8]) -> Result<(u32, usize), u64> {
+        let (hash, mut place) = (self.hash(column), None);
         let leaf = self.lookup.find(hash, |leaf| {
             place = self.leaf(leaf).find(hash, column);
             place.is_some()
         });
-        leaf.zip(place)
+        leaf.zip(place).inspect(|found| self.recent.set(*found)).ok_or(hash)
     }
 
     /// The position just before a column, or just after it.
     fn place(&self, column: &ColumnKey, is_behind: bool) -> Place<'_> {
-        let mut up_to = self.order.range(..=column);
-        let (from, leaf) = up_to.next_back().expect("there is a leaf for every column");
-        let is_before =
-            |stored: &LeafRow| stored.column < *column || is_behind && stored.column == *column;
-        (from, *leaf, self.leaf(*leaf).rows().partition_point(is_before))
+        let is_before = |stored: &LeafRow| match is_behind {
+            true => stored.column <= *column,
+            false => stored.column < *column,
+        };
+        // Queues, streams and indexes by time are used at their ends, which need no search.
+        let end @ (last, leaf, _) = self.end();
+        let (from, leaf) = if last <= column {
+            if self.leaf(leaf).rows().last().is_none_or(is_before) {
+                return end;
+            }
+            (last, leaf)
+        } else if self.leaf(0).rows().last().is_some_and(|stored| *column <= stored.column) {
+            (self.order.first_key_value().expect("the first leaf stays").0, 0)
+        } else {
+            let found = self.order.range(..=column).next_back();
+            found.map(|(from, leaf)| (from, *leaf)).expect("there is a leaf for every column")
+        };
+        (from, leaf, self.leaf(leaf).rows().partition_point(is_before))
     }
 
     /// The position after the last row.
@@ -263,32 +295,34 @@ impl Many {
     }
 }
 
-impl<'a> Iterator for ManyRows<'a> {
-    type Item = Column<'a>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some(stored) = self.front.next() {
-                return Some(stored.row());
+impl ManyRows<'_> {
+    fn enter_next_leaf(&mut self) -> Option<()> {
+        let (Many { order, .. }, first) = (self.many, Bound::Excluded(self.first));
+        let (_, leaf) = match self.direction {
+            Direction::Up => {
+                self.further.get_or_insert_with(|| order.range((first, Bound::Unbounded))).next()
             }
-            let Some((_, leaf)) = self.between.next() else {
-                return self.back.next().map(LeafRow::row);
-            };
-            self.front = self.leaves[*leaf as usize].prefetched_rows().iter();
-        }
+            Direction::Down => {
+                let further = || order.range((Bound::Unbounded, first));
+                self.further.get_or_insert_with(further).next_back()
+            }
+        }?;
+        self.rows = self.many.leaf(*leaf).prefetched_rows().iter();
+        Some(())
     }
 }
 
-impl DoubleEndedIterator for ManyRows<'_> {
-    fn next_back(&mut self) -> Option<Self::Item> {
+impl<'a> Iterator for ManyRows<'a> {
+    type Item = Column<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(stored) = self.back.next_back() {
-                return Some(stored.row());
+            let is_up = self.direction == Direction::Up;
+            match if is_up { self.rows.next() } else { self.rows.next_back() } {
+                Some(stored) => return Some(stored.row()),
+                None => self.enter_next_leaf()?,
             }
-            let Some((_, leaf)) = self.between.next_back() else {
-                return self.front.next_back().map(LeafRow::row);
-            };
-            self.back = self.leaves[*leaf as usize].prefetched_rows().iter();
         }
     }
 }
@@ -299,21 +333,17 @@ fn number(leaf: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use std::ops::RangeBounds;
-
     use super::*;
 
     type Model = BTreeMap<Vec<u8>, (Epoch, Option<Vec<u8>>)>;
 
-    fn check(many: &Many, model: &Model, range: (Bound<&[u8]>, Bound<&[u8]>)) {
-        let stored: Vec<Column<'_>> = (model.iter())
-            .filter(|(column, _)| range.contains(&column[..]))
-            .map(|(column, (epoch, value))| (&column[..], *epoch, value.as_deref()))
-            .collect();
-        assert_eq!(many.range(range).collect::<Vec<_>>(), stored);
-        let mut back: Vec<_> = many.range(range).rev().collect();
-        back.reverse();
-        assert_eq!(back, stored);
+    fn check(many: &Many, model: &Model, start: Bound<&[u8]>) {
+        let stored = |range| {
+            let rows = model.range::<[u8], _>(range);
+            rows.map(|(column, (epoch, value))| (&column[..], *epoch, value.as_deref()))
+        };
+        assert!(many.rows_from(start, Direction::Up).eq(stored((start, Bound::Unbounded))));
+        assert!(many.rows_from(start, Direction::Down).eq(stored((Bound::Unbounded, start)).rev()));
     }
 
     #[test]
@@ -330,7 +360,7 @@ mod tests {
                     model.remove(&column);
                 } else {
                     let value = rng.bool().then(|| vec![1; rng.usize(..60)]);
-                    let before = many.set((&column, epoch, value.as_deref()));
+                    let before = many.set((&column, epoch, value.as_deref()), InTables::Absent);
                     let known = model.insert(column.clone(), (epoch, value));
                     assert_eq!(before, known.map(|(epoch, _)| epoch));
                 }
@@ -338,12 +368,14 @@ mod tests {
                 assert_eq!(many.get(&column).map(|(_, epoch, value)| (epoch, value)), stored);
                 assert_eq!(many.len(), model.len());
                 if epoch % 1_000 == 0 {
-                    let bound = [rng.u8(..9)];
-                    check(&many, &model, (Bound::Unbounded, Bound::Excluded(&bound)));
-                    check(&many, &model, (Bound::Included(&bound), Bound::Included(&[9, 1])));
+                    let ends = [model.keys().next(), model.keys().last(), Some(&column)];
+                    for bound in ends.into_iter().flatten().chain([&vec![], &vec![rng.u8(..20)]]) {
+                        check(&many, &model, Bound::Included(bound));
+                        check(&many, &model, Bound::Excluded(bound));
+                    }
                     many.remove_tombstones(epoch / 2);
                     model.retain(|_, (stored, value)| value.is_some() || *stored > epoch / 2);
-                    check(&many, &model, (Bound::Excluded(&bound), Bound::Unbounded));
+                    check(&many, &model, Bound::Excluded(&column));
                 }
             }
             let (looked_at, stopped) = many.release(2_000, Bound::Unbounded, 500);
@@ -352,7 +384,7 @@ mod tests {
             assert_eq!(stopped.as_deref(), last.as_deref());
             let is_kept = |column: &Vec<u8>, stored| stored > 2_000 || Some(column) > last.as_ref();
             model.retain(|column, (stored, _)| is_kept(column, *stored));
-            check(&many, &model, (Bound::Unbounded, Bound::Unbounded));
+            check(&many, &model, Bound::Unbounded);
             let _ = many.release(Epoch::MAX, Bound::Unbounded, usize::MAX);
             assert_eq!((many.len(), many.bytes, many.removed_count), (0, b"group".len(), 0));
         }
@@ -362,7 +394,7 @@ mod tests {
     fn sequential_inserts_fill_their_leaves() {
         let mut many = Many::new(b"group", HashSeed(1), [].into_iter());
         for column in 0..10 * SIZE_MAX as u64 {
-            many.set((&column.to_be_bytes(), 1, None));
+            many.set((&column.to_be_bytes(), 1, None), InTables::Absent);
         }
         assert_eq!(many.leaves.len(), 10);
     }

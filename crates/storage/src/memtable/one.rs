@@ -39,12 +39,14 @@ impl One {
         Self { data }
     }
 
+    #[inline]
     pub(crate) fn group(&self) -> &[u8] {
         let parts = self.parts();
         &self.data[parts.group_at..parts.column_at]
     }
 
     /// Returns column and value together.
+    #[inline]
     pub(crate) fn row(&self) -> (&[u8], Option<&[u8]>) {
         let parts = self.parts();
         let is_removed = self.data[parts.flag_at] & 1 == 1;
@@ -71,15 +73,22 @@ impl One {
         self.data.capacity()
     }
 
+    #[inline]
     fn parts(&self) -> Parts {
-        let (group_len, flag_at) = len_at(&self.data, 0);
-        let (twice, group_at) = len_at(&self.data, flag_at);
+        let ((group_len, flag_at), (twice, group_at)) = match self.data[..] {
+            [group @ ..0x80, column @ ..0x80, ..] => ((group.into(), 1), (column.into(), 2)),
+            _ => {
+                let group = len_at(&self.data, 0);
+                (group, len_at(&self.data, group.1))
+            }
+        };
         let column_at = group_at + group_len;
         Parts { flag_at, group_at, column_at, value_at: column_at + twice / 2 }
     }
 }
 
 /// Reads a varint and returns it with the offset after it.
+#[cold]
 fn len_at(data: &[u8], mut at: usize) -> (usize, usize) {
     let (mut len, mut shift) = (0, 0);
     loop {

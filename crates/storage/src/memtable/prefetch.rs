@@ -62,7 +62,7 @@ pub(super) fn touch_lines(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{HashSeed, Hashed, InTables};
+    use super::super::{HashSeed, InTables};
     use super::*;
     use crate::store::Row;
 
@@ -70,19 +70,21 @@ mod tests {
     fn prefetching_any_kind_of_group_does_not_panic() {
         let seed = HashSeed(7);
         let mut rows = Memtable::new(seed, InTables::Absent);
-        let at = |group: &'static [u8], column: &'static [u8]| {
-            let row = Row { shard: 1, group, column };
-            Hashed { row, hash: seed.hash(1, group) }
+        let at = |group: &'static [u8], column: &'static [u8]| Row { shard: 1, group, column };
+        let write = |rows: &mut Memtable, row, value: Option<&[u8]>| match (rows.locate(row), value)
+        {
+            (located, Some(value)) => rows.put(located, value, || InTables::Absent),
+            (located, None) => rows.delete(located, || InTables::Absent),
         };
         rows.fetch(&[Prefetched { shard: 1, hash: 3, column_hash: 4 }]);
-        rows.put(at(b"one", b"a"), b"value", || InTables::Absent);
-        rows.put(at(b"empty", b""), b"", || InTables::Absent);
-        rows.put(at(b"gone", b"a"), b"value", || InTables::Absent);
-        rows.delete(at(b"gone", b"a"), || InTables::Absent);
+        write(&mut rows, at(b"one", b"a"), Some(b"value"));
+        write(&mut rows, at(b"empty", b""), Some(b""));
+        write(&mut rows, at(b"gone", b"a"), Some(b"value"));
+        write(&mut rows, at(b"gone", b"a"), None);
         for column in [b"a", b"b", b"c", b"d", b"e"] {
-            rows.put(at(b"many", column), &[1; 300], || InTables::Absent);
+            write(&mut rows, at(b"many", column), Some(&[1; 300]));
             let names = [&b"one"[..], b"empty", b"gone", b"many", b"never"];
-            let prefetched = names.map(|group| seed.prefetched(at(group, b"a").row));
+            let prefetched = names.map(|group| seed.prefetched(at(group, b"a")));
             rows.fetch(&prefetched.repeat(AT_ONCE));
         }
     }

@@ -53,6 +53,12 @@ impl ShardRows {
         self.lookup.find(hash, |slot| self.group(slot).key() == key)
     }
 
+    /// Whether a slot holds the group with a key.
+    #[inline]
+    pub(super) fn has_at(&self, slot: u32, key: &[u8]) -> bool {
+        self.slots.get(slot as usize).is_some_and(|group| !group.is_gone() && group.key() == key)
+    }
+
     /// Prefetches a hash's home bucket.
     pub(crate) fn touch_place(&self, hash: u64) {
         self.lookup.touch(hash);

@@ -99,3 +99,106 @@ fn the_memory_of_what_is_dropped_comes_back_in_slices() {
         assert!(store.usage().rows_bytes < full / 10, "{} of {full}", store.usage().rows_bytes);
     }
 }
+
+/// One group that is large enough for leaves, used as a queue and at random.
+struct Collection {
+    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    pushed_count: u16,
+}
+
+impl Collection {
+    fn row(column: &[u8]) -> Row<'_> {
+        Row { shard: SHARD, group: b"large", column }
+    }
+
+    fn change(&mut self, store: &mut DurableStore, rng: &mut fastrand::Rng, deleted_in_ten: u8) {
+        let is_deleted = rng.u8(..10) < deleted_in_ten;
+        let near_the_end = self.pushed_count.saturating_sub(rng.u16(..200)).to_be_bytes().to_vec();
+        let column = match (rng.bool(), is_deleted) {
+            (true, _) => near_the_end,
+            (false, true) => self.rows.keys().next().cloned().unwrap_or(near_the_end),
+            (false, false) => {
+                self.pushed_count += 1;
+                self.pushed_count.to_be_bytes().to_vec()
+            }
+        };
+        if is_deleted {
+            store.delete(Self::row(&column)).unwrap();
+            self.rows.remove(&column);
+        } else {
+            let value = vec![rng.u8(..); rng.usize(..20)];
+            store.put(Self::row(&column), &value).unwrap();
+            self.rows.insert(column.clone(), value);
+        }
+        let expected = self.rows.get(&column).map(Vec::as_slice);
+        assert_eq!(store.get(Self::row(&column)).unwrap(), expected);
+        self.check_scans(store, [&[][..], &[0xff; 2], &column][rng.usize(..3)], 2);
+    }
+
+    fn check_scans(&self, store: &mut DurableStore, from: &[u8], count: usize) {
+        let mut found = Vec::new();
+        let mut visit = |column: &[u8], value: &[u8]| {
+            found.push((column.to_vec(), value.to_vec()));
+            if found.len() < count { ScanControl::Continue } else { ScanControl::Stop }
+        };
+        let expected: Vec<_> = if self.pushed_count.is_multiple_of(2) {
+            store.scan_group(Self::row(from), &mut visit).unwrap();
+            self.rows.range(from.to_vec()..).take(count).collect()
+        } else {
+            store.scan_group_back(Self::row(from), &mut visit).unwrap();
+            self.rows.range(..=from.to_vec()).rev().take(count).collect()
+        };
+        assert!(found.iter().map(|(column, value)| (column, value)).eq(expected), "{from:?}");
+    }
+
+    fn check(&self, store: &mut DurableStore) {
+        let stored = content(store);
+        assert!(stored.iter().map(|((_, column), value)| (column, value)).eq(&self.rows));
+    }
+}
+
+#[test]
+fn a_large_group_keeps_exactly_its_rows_across_checkpoints_and_crashes() {
+    for seed in 0..seeds(30) {
+        let _guard = SeedGuard(seed);
+        let (mut rng, disk) = (fastrand::Rng::with_seed(seed), SimDisk::new(seed));
+        let mut store = open(&disk);
+        let mut large = Collection { rows: BTreeMap::new(), pushed_count: 0 };
+        for round in 0..12 {
+            let deleted_in_ten = if round % 4 == 0 { 1 } else { rng.u8(3..10) };
+            for _ in 0..rng.usize(..600) {
+                large.change(&mut store, &mut rng, deleted_in_ten);
+            }
+            let snapshot = large.rows.clone();
+            store.begin_checkpoint();
+            while store.maintain(rng.usize(1..400)).unwrap() == Work::More {
+                for _ in 0..rng.usize(..10) {
+                    large.change(&mut store, &mut rng, deleted_in_ten);
+                }
+            }
+            large.check(&mut store);
+            if rng.u8(..5) == 0 {
+                drop(store);
+                disk.crash(Crash::PowerLosesAll);
+                (store, large.rows) = (open(&disk), snapshot);
+                large.check(&mut store);
+            }
+        }
+    }
+}
+
+#[test]
+fn rows_that_come_and_go_between_two_checkpoints_are_never_written() {
+    let mut store = open(&SimDisk::new(1));
+    let mut written = Vec::new();
+    for round in 0..2_u32 {
+        for number in round * 20_000..(round + 1) * 20_000 {
+            store.put(Collection::row(&(number + 200).to_be_bytes()), b"value").unwrap();
+            store.delete(Collection::row(&number.to_be_bytes())).unwrap();
+        }
+        store.checkpoint().unwrap();
+        written.push(store.usage().table_bytes);
+    }
+    // 200 rows and 200 tombstones, not 20,000 tombstones.
+    assert!(written[1] - written[0] < 20_000, "{written:?}");
+}
