@@ -20,6 +20,7 @@ pub const ITEMS_MAX: usize = 1 << 24;
 pub const COUNTER_MAX: u64 = (1 << 48) - 1;
 
 /// Writes a dot.
+#[inline]
 pub fn put_dot(out: &mut Vec<u8>, dot: Dot) {
     dot.actor.put(out);
     put_varint(out, dot.counter);
@@ -29,6 +30,7 @@ pub fn put_dot(out: &mut Vec<u8>, dot: Dot) {
 ///
 /// # Errors
 /// The bytes are malformed.
+#[inline]
 pub fn read_dot(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
     let actor = Actor::read(reader)?;
     let counter = reader.varint()?;

@@ -59,6 +59,13 @@ pub const fn varint_len(value: u64) -> usize {
     bits.div_ceil(7)
 }
 
+/// Joins the lower seven bits of eight bytes.
+const fn packed(word: u64) -> u64 {
+    let pairs = word & 0x007f_007f_007f_007f | (word & 0x7f00_7f00_7f00_7f00) >> 1;
+    let fours = pairs & 0x0000_3fff_0000_3fff | (pairs & 0x3fff_0000_3fff_0000) >> 2;
+    fours & 0x0fff_ffff | (fours >> 32) << 28
+}
+
 /// A cursor over input that is read from front to back.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
@@ -117,18 +124,26 @@ impl<'a> Reader<'a> {
     }
 
     fn varint_rest(&mut self, mut value: u64) -> Result<u64, DecodeError> {
-        for shift in (7..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
+        // Counters and times take several bytes. With eight at hand, they need no loop.
+        if let Some(word) = self.rest.first_chunk().copied().map(u64::from_le_bytes)
+            && let ends @ 1.. = !word & 0x8080_8080_8080_8080
+        {
+            let last = ends.trailing_zeros() as usize / 8;
+            if self.rest[last] == 0 {
                 return Err(DecodeError::Number);
             }
-            value |= bits << shift;
+            self.rest = &self.rest[last + 1..];
+            return Ok(value | packed(word & (ends ^ (ends - 1))) << 7);
+        }
+        for (index, &byte) in self.rest.iter().enumerate().take(9) {
+            value |= u64::from(byte & 0x7f) << (7 * index + 7);
             if byte < 0x80 {
-                return if byte == 0 { Err(DecodeError::Number) } else { Ok(value) };
+                self.rest = &self.rest[index + 1..];
+                let is_valid = byte > 0 && (index < 8 || byte == 1);
+                return if is_valid { Ok(value) } else { Err(DecodeError::Number) };
             }
         }
-        Err(DecodeError::Number)
+        Err(if self.rest.len() < 9 { DecodeError::Truncated } else { DecodeError::Number })
     }
 
     /// Reads a count or length of at most `limit`; `what` names it in the error.
@@ -206,6 +221,25 @@ mod tests {
             let mut reader = Reader::new(&out);
             assert_eq!(reader.varint(), Ok(value));
             assert!(reader.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_varint_reads_the_same_whatever_follows_it() {
+        for bits in 0..64 {
+            for value in [1 << bits, (1 << bits) - 1, 0xa5c3_96f0_5a3c_690f >> bits] {
+                for following in [&[][..], &[0; 9], &[0xff; 9], &[0x80, 1]] {
+                    let mut bytes = Vec::new();
+                    put_varint(&mut bytes, value);
+                    let (mut padded, last) = (bytes.clone(), bytes.len() - 1);
+                    bytes.extend(following);
+                    let mut reader = Reader::new(&bytes);
+                    assert_eq!((reader.varint(), reader.rest()), (Ok(value), following));
+                    padded[last] |= 0x80;
+                    padded.extend([&[0], following].concat());
+                    assert_eq!(Reader::new(&padded).varint(), Err(DecodeError::Number));
+                }
+            }
         }
     }
 

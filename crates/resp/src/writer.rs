@@ -95,6 +95,11 @@ impl<'a> Writer<'a> {
         self.out.len()
     }
 
+    /// Makes room for about `size` bytes, so that a reply of many parts grows the buffer once.
+    pub fn reserve(&mut self, size: usize) {
+        self.out.reserve(size);
+    }
+
     /// Appends replies that are already encoded.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
@@ -353,11 +358,12 @@ pub fn encode_command(
 /// Appends a marker, a length and a line end.
 #[inline]
 fn put_header(out: &mut Vec<u8>, marker: u8, length: usize) {
-    match u8::try_from(length) {
-        Ok(digit @ 0..=9) => out.extend_from_slice(&[marker, b'0' + digit, b'\r', b'\n']),
-        Ok(small @ 10..=99) => {
-            let (tens, ones) = (b'0' + small / 10, b'0' + small % 10);
-            out.extend_from_slice(&[marker, tens, ones, b'\r', b'\n']);
+    let digit = |unit: usize| b"0123456789"[length / unit % 10];
+    match length {
+        ..10 => out.extend_from_slice(&[marker, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[marker, digit(10), digit(1), b'\r', b'\n']),
+        100..1000 => {
+            out.extend_from_slice(&[marker, digit(100), digit(10), digit(1), b'\r', b'\n']);
         }
         _ => put_number_line(out, marker, length),
     }
