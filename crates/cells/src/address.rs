@@ -88,6 +88,7 @@ pub struct CellAddress<'a> {
 impl Family {
     /// Returns the family of a column's first byte.
     #[must_use]
+    #[inline]
     pub const fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             1 => Self::Clear,
@@ -117,6 +118,7 @@ impl Family {
 
     /// Returns the family of a column, or `None` for one of a future format.
     #[must_use]
+    #[inline]
     pub fn of_column(column: &[u8]) -> Option<Self> {
         Self::from_byte(*column.first()?)
     }
@@ -152,6 +154,12 @@ impl Family {
         column.extend_from_slice(subkey);
         column
     }
+
+    /// Calls `see` with a column of this family, which is not allocated if it is short.
+    #[inline]
+    pub fn with_column<T>(self, subkey: &[u8], see: impl FnOnce(&[u8]) -> T) -> T {
+        with_concatenated([self as u8], [subkey, &[]], see)
+    }
 }
 
 impl KeyAddress<'_> {
@@ -171,6 +179,7 @@ impl<'a> CellAddress<'a> {
 
     /// Returns the family, or `None` for a column of a future format.
     #[must_use]
+    #[inline]
     pub fn family(self) -> Option<Family> {
         Family::of_column(self.column)
     }

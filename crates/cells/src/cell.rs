@@ -3,7 +3,7 @@
 use std::fmt;
 
 use causality::{Dot, Dots, HybridTime, Millis};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// One live value of a cell, named by its dot. Payloads are borrowed from a row or an operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,15 +23,16 @@ pub struct Version<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell<'a> {
     /// The live versions, by dot.
-    pub live: SmallVec<[Version<'a>; 2]>,
+    pub live: SmallVec<[Version<'a>; 1]>,
     /// Dots that some operation superseded and that have not been applied here yet.
     pub gone: Dots,
 }
 
 impl<'a> From<Version<'a>> for Cell<'a> {
     /// A cell with one live version and no gone dots.
+    #[inline]
     fn from(only: Version<'a>) -> Self {
-        Self { live: smallvec![only], gone: Dots::new() }
+        Self { live: SmallVec::from_buf([only]), gone: Dots::new() }
     }
 }
 
@@ -44,6 +45,7 @@ impl<'a> Cell<'a> {
 
     /// Returns whether a live version has an expiry.
     #[must_use]
+    #[inline]
     pub fn has_expiry(&self) -> bool {
         self.live.iter().any(|version| version.expiry.is_some())
     }
@@ -57,17 +59,22 @@ impl<'a> Cell<'a> {
     /// Returns the dots of the live versions.
     #[must_use]
     pub fn dots(&self) -> Dots {
-        self.live.iter().map(|version| version.dot).collect()
+        // Collecting takes three times as long.
+        let mut dots = Dots::new();
+        self.live.iter().for_each(|version| dots.push(version.dot));
+        dots
     }
 
     /// Returns the version that last-writer-wins shows: the highest (time, dot).
     #[must_use]
+    #[inline]
     pub fn winner(&self) -> Option<&Version<'a>> {
         self.live.iter().max_by_key(|version| version.rank())
     }
 
     /// Returns the newest time among the live versions.
     #[must_use]
+    #[inline]
     pub fn newest(&self) -> HybridTime {
         self.live.iter().map(|version| version.time).max().unwrap_or_default()
     }
@@ -108,6 +115,7 @@ impl Version<'_> {
 
     /// Returns whether the version has expired at `at`.
     #[must_use]
+    #[inline]
     pub fn is_expired(&self, at: Millis) -> bool {
         self.expiry.is_some_and(|expiry| expiry <= at)
     }

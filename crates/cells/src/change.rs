@@ -33,6 +33,16 @@ pub trait ReadCells {
     /// Reads one cell and hands it to `see`; an absent cell is an empty one.
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError>;
 
+    /// As [`Self::read`], for the cell of a family with a subkey.
+    fn read_in<T>(
+        &mut self,
+        family: Family,
+        subkey: &[u8],
+        see: impl FnOnce(&Cell<'_>) -> T,
+    ) -> Result<T, TypeError> {
+        family.with_column(subkey, |column| self.read(column, see))
+    }
+
     /// Visits the cells with live versions whose columns begin with `prefix`, in order from `from`
     /// (inclusive), until `visit` stops or fails. `visit` gets the column without the prefix.
     fn scan(
@@ -60,7 +70,8 @@ pub trait ReadCells {
 
     /// Returns the dots that are live in a cell: what a write or removal there supersedes.
     fn live_dots(&mut self, column: &[u8]) -> Result<Dots, TypeError> {
-        self.read(column, |cell| cell.live.iter().map(|version| version.dot).collect())
+        #[expect(clippy::redundant_closure_for_method_calls, reason = "it takes any lifetime")]
+        self.read(column, |cell| cell.dots())
     }
 
     /// Counts the cells of one family that have live versions, without visiting them.

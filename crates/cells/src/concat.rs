@@ -1,9 +1,11 @@
-//! Concatenation for hashing: a one-shot hash is several times faster than a streaming one.
+//! Concatenation on the stack, for lookups, and for hashing: a one-shot hash is several times
+//! faster than a streaming one.
 
 /// Inputs up to this size stay on the stack.
 const SHORT_SIZE_MAX: usize = 128;
 
 /// Calls `see` with the concatenation of `head` and `parts`.
+#[inline]
 pub(crate) fn with_concatenated<T, const HEAD_SIZE: usize>(
     head: [u8; HEAD_SIZE],
     parts: [&[u8]; 2],
@@ -20,8 +22,14 @@ pub(crate) fn with_concatenated<T, const HEAD_SIZE: usize>(
     let (start, rest) = whole.split_at_mut(HEAD_SIZE);
     start.copy_from_slice(&head);
     let (first, second) = rest.split_at_mut(parts[0].len());
-    first.copy_from_slice(parts[0]);
-    second.copy_from_slice(parts[1]);
+    for (place, part) in [(first, parts[0]), (second, parts[1])] {
+        // The column of a string is one byte, and its subkey none: no call of `memcpy` for those.
+        match (place, part) {
+            (_, []) => {}
+            ([place], [byte]) => *place = *byte,
+            (place, part) => place.copy_from_slice(part),
+        }
+    }
     see(whole)
 }
 

@@ -42,6 +42,19 @@ impl Families {
         self.possible & bit(family) != 0
     }
 
+    /// Whether a family that `others` may have may have visible versions here too.
+    pub(crate) const fn may_have_any(self, others: Self) -> bool {
+        self.possible & others.possible != 0
+    }
+
+    /// Rules out the families that `others` may have.
+    pub(crate) const fn without(self, others: Self) -> Self {
+        Self {
+            possible: self.possible & !others.possible,
+            certain: self.certain & !others.possible,
+        }
+    }
+
     /// Whether a family has visible versions; `true` is certain.
     #[must_use]
     pub const fn surely_has(self, family: Family) -> bool {

@@ -12,6 +12,7 @@ mod error;
 mod fixed;
 mod item;
 mod key_expiry;
+mod kind;
 mod number;
 mod position;
 

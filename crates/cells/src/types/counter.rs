@@ -233,7 +233,12 @@ impl Tally {
     /// Returns the sum of the increments that were not reset; `None` if there are none. That
     /// differs from zero: a counter that was incremented and decremented again exists.
     #[must_use]
+    #[inline]
     pub fn total(&self) -> Option<Fixed> {
+        if self.entries.is_empty() { None } else { self.sum() }
+    }
+
+    fn sum(&self) -> Option<Fixed> {
         let mut excesses = self.entries.iter().filter(|(_, entry)| !entry.is_reset()).peekable();
         excesses.peek()?;
         let differences = excesses.map(|(_, entry)| entry.excess().difference());
@@ -282,23 +287,33 @@ impl Tally {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
+#[inline]
 pub fn tally(cells: &mut impl ReadCells, part: Part, subkey: &[u8]) -> Result<Tally, TypeError> {
     let mut tally = Tally::default();
-    let families = cells.families();
-    if !families.may_have(part.count()) {
-        return Ok(tally);
+    if cells.families().may_have(part.count()) {
+        read_entries(cells, part, subkey, &mut tally)?;
     }
-    cells.scan_prefix(&part.count().column(subkey), |rest, cell| {
+    Ok(tally)
+}
+
+fn read_entries(
+    cells: &mut impl ReadCells,
+    part: Part,
+    subkey: &[u8],
+    tally: &mut Tally,
+) -> Result<(), TypeError> {
+    let read = |rest: &[u8], cell: &Cell<'_>| {
         let counted = Amounts::of(cell, part.count())?;
         let birth = read_birth(rest, part.count())?;
         let entry = tally.entry(birth);
         (entry.counted, entry.counted_dots) = (counted, cell.dots());
         Ok(ReadControl::Continue)
-    })?;
-    if !tally.entries.is_empty() && families.may_have(part.floor()) {
-        read_floors(cells, part, subkey, &mut tally)?;
+    };
+    part.count().with_column(subkey, |prefix| cells.scan_prefix(prefix, read))?;
+    if !tally.entries.is_empty() && cells.families().may_have(part.floor()) {
+        read_floors(cells, part, subkey, tally)?;
     }
-    Ok(tally)
+    Ok(())
 }
 
 /// Reads every counter of one part of the key, indexed by the subkey of its register.
@@ -310,6 +325,9 @@ pub fn tallies(
     part: Part,
 ) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
     let mut tallies: BTreeMap<Vec<u8>, Tally> = BTreeMap::new();
+    if ![part.count(), part.floor()].into_iter().any(|family| cells.families().may_have(family)) {
+        return Ok(tallies);
+    }
     cells.scan_prefix(&[part.count() as u8], |rest, cell| {
         let (subkey, birth) = split_birth(rest, part.count())?;
         let entry = tallies.entry(subkey.to_vec()).or_default().entry(birth);

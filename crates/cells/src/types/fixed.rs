@@ -34,6 +34,11 @@ impl Fixed {
         if !value.is_finite() {
             return None;
         }
+        #[expect(clippy::cast_possible_truncation, reason = "it is compared with the float")]
+        let whole = value as i64;
+        if whole.unsigned_abs() < 1 << f64::MANTISSA_DIGITS && whole as f64 == value {
+            return Some(Self::from_integer(whole));
+        }
         // Go through the shortest decimal text, so that 0.1 is exactly a tenth.
         Self::parse(format!("{value:e}").as_bytes())
     }
@@ -94,13 +99,14 @@ impl Fixed {
     /// Converts to an integer; `None` if there is a fraction.
     #[must_use]
     pub fn to_integer(self) -> Option<i64> {
-        (self.0 % ONE == 0).then(|| i64::try_from(self.0 / ONE).ok()).flatten()
+        i64::try_from(self.0 / ONE).ok().filter(|whole| Self::from_integer(*whole) == self)
     }
 
     /// Returns the nearest float.
     #[must_use]
     pub fn to_float(self) -> f64 {
-        self.to_string().parse().expect("the text of a number is a number")
+        let parsed = || self.to_string().parse().expect("the text of a number is a number");
+        self.to_integer().map_or_else(parsed, |whole| whole as f64)
     }
 
     /// Splits into what is added and what is subtracted, in units of the last place.
@@ -115,7 +121,8 @@ impl Fixed {
         let mask = i128::from(u64::MAX);
         let halves = parts.map(|part| (part >> 64, part & mask));
         let (high, low) = halves.fold((0i128, 0i128), |sum, part| (sum.0 + part.0, sum.1 + part.1));
-        let units = (high + (low >> 64)).checked_mul(1 << 64).map(|high| high + (low & mask));
+        let upper = i64::try_from(high + (low >> 64)).ok();
+        let units = upper.map(|upper| (i128::from(upper) << 64) + (low & mask));
         let limit = if high < 0 { i128::MIN } else { i128::MAX };
         Self(units.unwrap_or(limit)).clamp(Self::MIN, Self::MAX)
     }
@@ -127,6 +134,9 @@ impl Fixed {
 
 impl fmt::Display for Fixed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(whole) = self.to_integer() {
+            return write!(f, "{whole}");
+        }
         let units = self.0.unsigned_abs();
         let one = ONE.unsigned_abs();
         let sign = if self.0 < 0 { "-" } else { "" };

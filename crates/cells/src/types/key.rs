@@ -11,6 +11,8 @@ use super::counter::{Part, has_any, reset_entry, tallies};
 use super::{Draft, History, KeyExpiry, TypeError, bounded, key_expiry, register, string};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
+pub use super::kind::Kind;
+
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
 const CELL_COUNT_MAX: usize = 4;
 
@@ -20,31 +22,6 @@ const SAMPLED_COUNT_MAX: usize = 8;
 /// The lowest column of any data type; clears and the expiry record sort before it.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
 
-/// The type of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
-    /// A string with its counters.
-    String,
-    /// A set.
-    Set,
-    /// A map.
-    Map,
-    /// A sorted set.
-    Zset,
-    /// A list.
-    List,
-    /// A HyperLogLog.
-    Sketch,
-    /// A stream.
-    Stream,
-    /// A bounded counter.
-    Bounded,
-    /// A text.
-    Text,
-    /// A string in chunks.
-    Bitmap,
-}
-
 /// A key's visible type, and other types written concurrently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kinds {
@@ -52,72 +29,6 @@ pub struct Kinds {
     pub shown: Kind,
     /// The other types that have live data.
     pub hidden: Vec<Kind>,
-}
-
-impl Kind {
-    /// Every type, in the order of their families.
-    const ALL: [Self; 10] = [
-        Self::String,
-        Self::Set,
-        Self::Map,
-        Self::Zset,
-        Self::List,
-        Self::Sketch,
-        Self::Stream,
-        Self::Bounded,
-        Self::Text,
-        Self::Bitmap,
-    ];
-
-    /// Returns the type that a family belongs to, if any.
-    #[must_use]
-    pub const fn of(family: Family) -> Option<Self> {
-        match family {
-            Family::Clear | Family::KeyExpiry | Family::StreamMark | Family::Account => None,
-            Family::Generation => Some(Self::Bounded),
-            Family::StreamEntry | Family::StreamState => Some(Self::Stream),
-            Family::Register | Family::RegisterCount | Family::RegisterFloor => Some(Self::String),
-            Family::SetMember => Some(Self::Set),
-            Family::MapField | Family::MapCount | Family::MapFloor => Some(Self::Map),
-            Family::ZsetMember | Family::ZsetCount | Family::ZsetFloor => Some(Self::Zset),
-            Family::ListItem => Some(Self::List),
-            Family::Sketch => Some(Self::Sketch),
-            Family::Text => Some(Self::Text),
-            Family::Chunk => Some(Self::Bitmap),
-        }
-    }
-
-    /// Returns the first family of a type; the families of one type have consecutive numbers.
-    const fn first_family(self) -> Family {
-        match self {
-            Self::String => Family::Register,
-            Self::Set => Family::SetMember,
-            Self::Map => Family::MapField,
-            Self::Zset => Family::ZsetMember,
-            Self::List => Family::ListItem,
-            Self::Sketch => Family::Sketch,
-            Self::Stream => Family::StreamEntry,
-            Self::Text => Family::Text,
-            Self::Bitmap => Family::Chunk,
-            Self::Bounded => Family::Generation,
-        }
-    }
-
-    /// Returns the counters that are part of a type.
-    const fn part(self) -> Option<Part> {
-        match self {
-            Self::String => Some(Part::String),
-            Self::Map => Some(Part::Map),
-            Self::Zset => Some(Part::Zset),
-            Self::Set
-            | Self::List
-            | Self::Sketch
-            | Self::Stream
-            | Self::Bounded
-            | Self::Text
-            | Self::Bitmap => None,
-        }
-    }
 }
 
 /// Returns the key's types; `None` if it does not exist.
@@ -156,14 +67,16 @@ pub fn is_shown(cells: &mut impl ReadCells, kind: Kind) -> Result<bool, TypeErro
 }
 
 /// Returns true if the key is certain, without reading its cells, to be absent or of this type.
+#[inline]
 pub fn is_absent_or_kind(cells: &impl ReadCells, kind: Kind) -> bool {
-    let families = cells.families();
-    let may_have = |other: Kind| {
-        families.may_have(other.first_family())
-            || other == Kind::Stream && families.may_have(Family::StreamState)
-            || other.part().is_some_and(|part| families.may_have(part.count()))
+    const TYPELESS: Families = {
+        let (mut families, mut at) = (Families::UNKNOWN, 0);
+        while at < Kind::ALL.len() {
+            (families, at) = (families.without(Kind::ALL[at].showing()), at + 1);
+        }
+        families
     };
-    !Kind::ALL.into_iter().any(|other| other != kind && may_have(other))
+    !cells.families().without(TYPELESS).without(kind.showing()).may_have_any(Families::UNKNOWN)
 }
 
 /// Returns whether the key exists.
@@ -384,7 +297,9 @@ fn change_expiry(
     if !exists(cells)? {
         return Ok(false);
     }
-    register::touch(cells, &Family::Register.column(&[]), end, draft)?;
+    if cells.families().may_have(Family::Register) {
+        register::touch(cells, &[Family::Register as u8], end, draft)?;
+    }
     let now = cells.now();
     let record = KeyExpiry::read(cells)?;
     if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells)?) {
@@ -395,6 +310,9 @@ fn change_expiry(
 
 /// Returns whether a type has an element, or an increment that was not reset.
 fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<bool, TypeError> {
+    if !families.may_have_any(kind.showing()) {
+        return Ok(false);
+    }
     let mut has = |family| match families.surely_has(family) {
         false if families.may_have(family) => has_element(cells, family),
         is_sure => Ok(is_sure),
@@ -432,7 +350,7 @@ fn may_be_incremented(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
 
 fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {
     if family == Family::Register {
-        return cells.read(&family.column(&[]), |cell| !cell.live.is_empty());
+        return cells.read(&[family as u8], |cell| !cell.live.is_empty());
     }
     let mut is_found = false;
     cells.scan_prefix(&[family as u8], |_, _| {
@@ -456,6 +374,9 @@ fn newest(cells: &mut impl ReadCells, kind: Kind) -> Result<HybridTime, TypeErro
 }
 
 fn needs_expiry_record(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+    if cells.families().is_plain() {
+        return Ok(false);
+    }
     let mut found = false;
     scan_types(cells, &FIRST_TYPE, |family, _, _| {
         found = key_expiry::expires_with_key(family);

@@ -109,12 +109,26 @@ impl KeyExpiry {
         Ok(record)
     }
 
+    /// Whether a record certainly hides nothing at `now`, which is quicker to see than to read it.
+    #[must_use]
+    pub fn hides_nothing(cell: &Cell<'_>, now: Millis) -> bool {
+        cell.live.iter().all(|version| match version.payload.split_first_chunk() {
+            Some((expiry, [0, 0, 0, 0, 0, 0, 0, 0, UNNAMED, ..])) => {
+                Millis(u64::from_be_bytes(*expiry)) > now
+            }
+            _ => false,
+        })
+    }
+
     /// Reads the record of a key.
     ///
     /// # Errors
     /// Reading failed, or a `Malformed` cell.
     pub fn read(cells: &mut impl ReadCells) -> Result<Self, TypeError> {
-        cells.read(&Family::KeyExpiry.column(&[]), Self::of)?
+        match cells.families().may_have(Family::KeyExpiry) {
+            true => cells.read(&[Family::KeyExpiry as u8], Self::of)?,
+            false => Self::of(&Cell::default()),
+        }
     }
 
     /// Returns whether the record hides a version of a family. Registers have expiries of their

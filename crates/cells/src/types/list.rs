@@ -10,6 +10,8 @@ use crate::{Cell, Family, ReadCells, ReadControl};
 
 /// An element this close to an end is found by a scan from there.
 const NEAR: u64 = 256;
+/// The most elements for which room is made before they are read.
+const RESERVED_COUNT_MAX: usize = 1024;
 
 /// An end of the list; also the end at which a scan starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +59,11 @@ pub fn push(
     values: &[&[u8]],
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let mut outermost = first_items(cells, end, 1)?.pop().map(|item| item.position);
+    let mut outermost = None;
+    visit(cells, end, |position, _| {
+        outermost = Some(position.to_vec());
+        Ok(ReadControl::Stop)
+    })?;
     for value in values {
         let position = match end {
             End::Front => between(None, outermost.as_deref(), draft.next_dot()),
@@ -79,12 +85,15 @@ pub fn pop(
     limit: usize,
     draft: &mut Draft,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
-    let items = first_items(cells, end, limit)?;
-    let take = |item: Item| {
-        draft.remove(item.column(), item.dots);
-        item.value
-    };
-    Ok(items.into_iter().map(take).collect())
+    let mut values = Vec::new();
+    visit(cells, end, |position, cell| {
+        if values.len() < limit {
+            draft.remove(Family::ListItem.column(position), cell.dots());
+            values.push(value_of(cell));
+        }
+        Ok(if values.len() < limit { ReadControl::Continue } else { ReadControl::Stop })
+    })?;
+    Ok(values)
 }
 
 /// Inserts a value next to the first element that equals `pivot`; returns whether there was one.
@@ -188,8 +197,9 @@ pub fn get(cells: &mut impl ReadCells, index: i64) -> Result<Option<Vec<u8>>, Ty
 /// Reading failed.
 pub fn range(cells: &mut impl ReadCells, start: i64, stop: i64) -> Result<Vec<Vec<u8>>, TypeError> {
     let total = count(cells)?;
-    let mut values = Vec::new();
-    let end = visit_indices(cells, total, indices(total, start, stop), |_, cell| {
+    let wanted = indices(total, start, stop);
+    let mut values = Vec::with_capacity(wanted.clone().take(RESERVED_COUNT_MAX).count());
+    let end = visit_indices(cells, total, wanted, |_, cell| {
         values.push(value_of(cell));
     })?;
     if end == End::Back {
@@ -251,11 +261,16 @@ pub fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
 }
 
 fn item_at(cells: &mut impl ReadCells, index: i64) -> Result<Option<Item>, TypeError> {
+    let mut found = None;
     // The ends are found without the count, which takes a scan while some elements have expired.
     if let 0 | -1 = index {
-        return Ok(first_items(cells, if index == 0 { End::Front } else { End::Back }, 1)?.pop());
+        visit(cells, if index == 0 { End::Front } else { End::Back }, |position, cell| {
+            found = Some(Item::of(position, cell));
+            Ok(ReadControl::Stop)
+        })?;
+        return Ok(found);
     }
-    let (total, mut found) = (count(cells)?, None);
+    let total = count(cells)?;
     visit_indices(cells, total, indices(total, index, index), |position, cell| {
         found = Some(Item::of(position, cell));
     })?;
@@ -296,18 +311,6 @@ fn visit_indices(
 
 fn value_of(cell: &Cell<'_>) -> Vec<u8> {
     cell.winner().map(|version| version.payload.to_vec()).unwrap_or_default()
-}
-
-fn first_items(cells: &mut impl ReadCells, end: End, limit: usize) -> Result<Vec<Item>, TypeError> {
-    let mut items = Vec::new();
-    visit(cells, end, |position, cell| {
-        if items.len() == limit {
-            return Ok(ReadControl::Stop);
-        }
-        items.push(Item::of(position, cell));
-        Ok(if items.len() == limit { ReadControl::Stop } else { ReadControl::Continue })
-    })?;
-    Ok(items)
 }
 
 /// The positions of two adjacent elements; `None` stands for an end of the list.

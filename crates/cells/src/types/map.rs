@@ -3,14 +3,15 @@
 //! A field's subkey is its length-prefixed name. A field that was only ever incremented has no
 //! register; it exists as long as one of its increments has not been reset.
 
-use std::collections::BTreeMap;
-
 use causality::{Dot, HybridTime, Millis};
 
 use super::counter::{self, Part, name_subkey};
 use super::number::{self, Number, ValueAddress};
 use super::{Draft, Elements, TypeError, register};
 use crate::{Family, ReadCells, ReadControl};
+
+/// Room for this many fields is made before a map is read.
+const FIELDS_COUNT_USUAL: usize = 16;
 
 /// A field with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,24 +157,25 @@ pub fn increment_decimal(
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn fields(cells: &mut impl ReadCells) -> Result<Vec<Field>, TypeError> {
-    let mut registers = BTreeMap::new();
+    let (mut tallies, nothing) = (counter::tallies(cells, Part::Map)?, counter::Tally::default());
+    let mut fields = Vec::with_capacity(FIELDS_COUNT_USUAL);
     cells.scan_prefix(&[Family::MapField as u8], |subkey, cell| {
-        let winner = register::winner(cell)?;
-        let winner = winner.map(|winner| (winner.value.to_vec(), (winner.time, winner.dot)));
-        registers.insert(subkey.to_vec(), winner);
+        let (winner, tally) = (register::winner(cell)?, tallies.remove(subkey));
+        let value = number::show(winner.map(|one| one.value), tally.as_ref().unwrap_or(&nothing));
+        if let Some(value) = value {
+            let written = winner.map(|winner| (winner.time, winner.dot));
+            fields.push(Field { name: name_of(subkey)?, value, written });
+        }
         Ok(ReadControl::Continue)
     })?;
-    let tallies = counter::tallies(cells, Part::Map)?;
-    for subkey in tallies.keys() {
-        registers.entry(subkey.clone()).or_default();
-    }
-    let (mut fields, nothing) = (Vec::new(), counter::Tally::default());
-    for (subkey, register) in registers {
-        let (value, written) = register.unzip();
-        let tally = tallies.get(&subkey).unwrap_or(&nothing);
-        if let Some(value) = number::show(value.as_deref(), tally) {
-            fields.push(Field { name: name_of(&subkey)?, value, written });
+    let written_count = fields.len();
+    for (subkey, tally) in tallies {
+        if let Some(value) = number::show(None, &tally) {
+            fields.push(Field { name: name_of(&subkey)?, value, written: None });
         }
+    }
+    if fields.len() > written_count {
+        fields.sort_by_cached_key(|field| name_subkey(&field.name));
     }
     Ok(fields)
 }
@@ -221,7 +223,7 @@ pub fn name_of(subkey: &[u8]) -> Result<Vec<u8>, TypeError> {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn is_counter_field(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<bool, TypeError> {
-    Ok(cells.read(&Family::MapField.column(subkey), |cell| cell.live.is_empty())?
+    Ok(cells.read_in(Family::MapField, subkey, |cell| cell.live.is_empty())?
         && counter::tally(cells, Part::Map, subkey)?.total().is_some())
 }
 

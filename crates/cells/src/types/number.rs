@@ -34,7 +34,7 @@ impl ValueAddress<'_> {
         if !cells.families().may_have(self.register) {
             return Ok(Number { dots: Dots::new(), written: None, expiry: None, tally });
         }
-        cells.read(&self.column(), |cell| {
+        cells.read_in(self.register, self.subkey, |cell| {
             let winner = register::winner(cell)?;
             let written = winner.map(|winner| winner.value.to_vec());
             let expiry = winner.and_then(|winner| winner.expiry);
@@ -45,7 +45,7 @@ impl ValueAddress<'_> {
     /// Reads the value alone; `None` if there is none.
     pub(crate) fn show(self, cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
         let tally = counter::tally(cells, self.part, self.subkey)?;
-        cells.read(&self.column(), |cell| {
+        cells.read_in(self.register, self.subkey, |cell| {
             Ok(show(register::winner(cell)?.map(|winner| winner.value), &tally))
         })?
     }
@@ -87,7 +87,7 @@ impl ValueAddress<'_> {
         if by == 0 && number.show().is_none() {
             self.begin_at_zero(number, draft);
         } else if by != 0 {
-            self.count(number, Fixed::from_integer(by), sum.to_string().as_bytes(), draft);
+            self.count(number, Fixed::from_integer(by), Fixed::from_integer(sum), draft);
         }
         Ok(sum)
     }
@@ -110,7 +110,7 @@ impl ValueAddress<'_> {
         if by == Fixed::ZERO && shown.is_none() {
             self.begin_at_zero(number, draft);
         } else if by != Fixed::ZERO {
-            self.count(number, by, &text, draft);
+            self.count(number, by, sum, draft);
         } else if before != text {
             // Normalize the stored text: 1.0 becomes 1.
             self.replace(number, &text, draft);
@@ -120,13 +120,13 @@ impl ValueAddress<'_> {
 
     /// Records an increment. The sum is written as a value instead if the counter's total would
     /// overflow, or if the field has an expiry, which increments would outlive.
-    fn count(self, number: &Number, by: Fixed, sum: &[u8], draft: &mut Draft) {
+    fn count(self, number: &Number, by: Fixed, sum: Fixed, draft: &mut Draft) {
         let total = number.tally.total().unwrap_or_default();
         let is_expiring_field = self.part == Part::Map && number.expiry.is_some();
         if total.checked_add(by).is_some() && !is_expiring_field {
             number.tally.add(self.part, self.subkey, by, draft);
         } else {
-            self.replace(number, sum, draft);
+            self.replace(number, sum.to_string().as_bytes(), draft);
         }
     }
 

@@ -23,6 +23,7 @@
 
 use causality::{Actor, Dot};
 use codec::{DecodeError, Reader};
+use smallvec::SmallVec;
 
 use super::TypeError;
 use crate::Family;
@@ -83,7 +84,7 @@ struct Level {
 #[derive(Debug)]
 struct Parsed<'a> {
     bytes: &'a [u8],
-    levels: Vec<Level>,
+    levels: SmallVec<[Level; 1]>,
 }
 
 /// Returns a position between two neighbours, for the element that will get `dot`. An absent
@@ -152,10 +153,12 @@ impl Gap<'_> {
         let is_own = |neighbour: &&Parsed<'_>| neighbour.last().run.actor == me;
         let left = self.left.filter(is_own).map(|left| (left, Side::Behind));
         let right = self.right.filter(is_own).map(|right| (right, Side::Before));
-        let mut own: Vec<_> = left.into_iter().chain(right).collect();
+        let mut own = [left, right];
         // Prefer the actor's newest element: that is where it is currently inserting.
-        own.sort_unstable_by_key(|(neighbour, _)| std::cmp::Reverse(neighbour.last().counter()));
-        let mut own = own.into_iter();
+        if left.zip(right).is_some_and(|(l, r)| l.0.last().counter() < r.0.last().counter()) {
+            own.reverse();
+        }
+        let mut own = own.into_iter().flatten();
         own.find_map(|(neighbour, side)| {
             self.extend_run(neighbour, side).or_else(|| self.branch(neighbour, side))
         })
@@ -172,7 +175,8 @@ impl Gap<'_> {
         if last.direction != direction || offset <= last.offset {
             return None;
         }
-        let mut position = neighbour.bytes[..last.offset_at].to_vec();
+        let mut position = Vec::with_capacity(neighbour.bytes.len() + size_of::<u64>());
+        position.extend_from_slice(&neighbour.bytes[..last.offset_at]);
         put_flipped(&mut position, direction.flip(), offset);
         position.push(END);
         self.fits(position)
@@ -234,7 +238,7 @@ impl Gap<'_> {
 impl<'a> Parsed<'a> {
     fn new(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let mut levels: Vec<Level> = Vec::new();
+        let mut levels: SmallVec<[Level; 1]> = SmallVec::new();
         loop {
             let above = levels.last().map(|level| level.run.actor);
             levels.push(Level::read(&mut reader, bytes.len(), above)?);

@@ -15,6 +15,8 @@
 //! ancestor: actor 8 B | counter 8 B | until 8 B (all ones: never)             big-endian; n <= 2
 //! ```
 
+use std::mem::take;
+
 use causality::format::COUNTER_MAX;
 use causality::{Actor, Dot, Dots, HybridTime, Millis};
 use codec::{DecodeError, Reader};
@@ -30,6 +32,7 @@ const WRITE: u8 = 0;
 const TOUCH: u8 = 1;
 const TOUCH_MAX: u8 = TOUCH + 2;
 
+const ORIGIN_END: usize = 25;
 const ANCESTOR_SIZE: usize = 24;
 const NEVER: Millis = Millis(u64::MAX);
 
@@ -60,6 +63,7 @@ pub struct Sibling<'a> {
 }
 
 impl<'a> Sibling<'a> {
+    #[inline]
     fn read(version: &Version<'a>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(version.payload);
         let (origin, ancestors) = match reader.byte()? {
@@ -98,40 +102,50 @@ impl<'a> Sibling<'a> {
         })
     }
 
-    fn to_touch(self, replaced: Dots) -> Touch {
-        let until = self.expiry.unwrap_or(NEVER);
-        let older = self.ancestors().map(|one| Ancestor { until: one.until.min(until), ..one });
-        let line = older.chain([Ancestor { dot: self.dot, until }]).collect();
-        Touch { replaced, origin: self.origin, line, value: self.value.to_vec() }
+    /// The known ancestors of a touch of this value, oldest first.
+    fn line(&self) -> SmallVec<[Ancestor; 3]> {
+        let (until, mut line) = (self.expiry.unwrap_or(NEVER), SmallVec::new());
+        self.ancestors().for_each(|one| line.push(Ancestor { until: one.until.min(until), ..one }));
+        line.push(Ancestor { dot: self.dot, until });
+        line
     }
 }
 
 /// A touch that is about to be written.
 struct Touch {
     replaced: Dots,
-    origin: (HybridTime, Dot),
-    /// The known ancestors, oldest first.
     line: SmallVec<[Ancestor; 3]>,
-    value: Vec<u8>,
+    /// The payload without any ancestor, and with room for them.
+    payload: Vec<u8>,
 }
 
 impl Touch {
-    /// Keeps the newest ancestor that every owner has, and the one that will take its place. The
-    /// replaced version alone would not do: renewals may arrive in any order.
-    fn payload(&self, is_stable: impl Fn(Dot) -> bool) -> Vec<u8> {
-        let line = &self.line[self.line.iter().rposition(|one| is_stable(one.dot)).unwrap_or(0)..];
-        let (time, dot) = self.origin;
-        let mut payload = Vec::with_capacity(25 + 2 * ANCESTOR_SIZE + self.value.len());
+    fn of(sibling: &Sibling<'_>, replaced: Dots) -> Self {
+        let (time, dot) = sibling.origin;
+        let ancestors_size = sibling.ancestors.len().min(ANCESTOR_SIZE) + ANCESTOR_SIZE;
+        let mut payload = Vec::with_capacity(ORIGIN_END + ancestors_size + sibling.value.len());
         payload.push(TOUCH);
         let numbers = [time.bits(), dot.actor.bits(), dot.counter];
         payload.extend_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
-        for Ancestor { dot, until } in line.iter().take(usize::from(TOUCH_MAX - TOUCH)) {
-            payload[0] += 1;
+        payload.extend_from_slice(sibling.value);
+        Self { replaced, line: sibling.line(), payload }
+    }
+
+    /// Keeps the newest ancestor that every owner has, and the one that will take its place. The
+    /// replaced version alone would not do: renewals may arrive in any order.
+    fn add_ancestors(&mut self, is_stable: impl Fn(Dot) -> bool) {
+        let line = &self.line[self.line.iter().rposition(|one| is_stable(one.dot)).unwrap_or(0)..];
+        let line = &line[..line.len().min(usize::from(TOUCH_MAX - TOUCH))];
+        let (end, size) = (self.payload.len(), line.len() * ANCESTOR_SIZE);
+        self.payload.resize(end + size, 0);
+        self.payload.copy_within(ORIGIN_END..end, ORIGIN_END + size);
+        let (tag, places) = self.payload.split_at_mut(ORIGIN_END);
+        for (Ancestor { dot, until }, place) in line.iter().zip(places.as_chunks_mut().0) {
+            tag[0] += 1;
+            let place: &mut [u8; ANCESTOR_SIZE] = place;
             let numbers = [dot.actor.bits(), dot.counter, until.0];
-            payload.extend_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
+            place.copy_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
         }
-        payload.extend_from_slice(&self.value);
-        payload
     }
 }
 
@@ -139,9 +153,11 @@ impl Touch {
 ///
 /// # Errors
 /// `Malformed` payloads.
-pub fn siblings<'a>(cell: &Cell<'a>) -> Result<SmallVec<[Sibling<'a>; 2]>, TypeError> {
-    let read = cell.live.iter().map(Sibling::read).collect::<Result<SmallVec<[_; 2]>, _>>();
-    let mut siblings = read.map_err(|_| TypeError::Malformed(Family::Register))?;
+pub fn siblings<'a>(cell: &Cell<'a>) -> Result<SmallVec<[Sibling<'a>; 1]>, TypeError> {
+    let mut siblings = SmallVec::<[Sibling<'a>; 1]>::new();
+    for version in &cell.live {
+        siblings.push(Sibling::read(version).map_err(|_| TypeError::Malformed(Family::Register))?);
+    }
     siblings.sort_unstable_by_key(|sibling| std::cmp::Reverse(sibling.rank()));
     Ok(siblings)
 }
@@ -156,6 +172,7 @@ pub(super) fn written(cell: &Cell<'_>) -> HybridTime {
 ///
 /// # Errors
 /// `Malformed` payloads.
+#[inline]
 pub fn winner<'a>(cell: &Cell<'a>) -> Result<Option<Sibling<'a>>, TypeError> {
     if let [only] = cell.live.as_slice() {
         let read = Sibling::read(only).map_err(|_| TypeError::Malformed(Family::Register));
@@ -193,22 +210,24 @@ pub fn touch(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let touches = cells.read(column, |cell| {
+    let mut touches = SmallVec::<[Touch; 1]>::new();
+    cells.read(column, |cell| {
         // One touch replaces all touches of a write. One for each would double their number
         // whenever two datacenters renew at once.
-        let siblings = siblings(cell)?;
-        let writes = siblings.chunk_by(|left, right| left.origin == right.origin);
-        let changed = writes.filter(|same| same.iter().any(|one| one.expiry != expiry));
-        let touch = |same: &[Sibling<'_>]| {
-            let mut replaced: Dots = same.iter().map(|one| one.dot).collect();
-            replaced.sort_unstable();
-            same[0].to_touch(replaced)
-        };
-        Ok::<SmallVec<[_; 1]>, TypeError>(changed.map(touch).collect())
+        for same in siblings(cell)?.chunk_by(|left, right| left.origin == right.origin) {
+            if same.iter().any(|one| one.expiry != expiry) {
+                let mut replaced = Dots::new();
+                same.iter().for_each(|one| replaced.push(one.dot));
+                replaced.sort_unstable();
+                touches.push(Touch::of(&same[0], replaced));
+            }
+        }
+        Ok::<_, TypeError>(())
     })??;
-    for touch in touches {
-        let payload = touch.payload(|dot| cells.is_stable(dot));
-        draft.insert(column.to_vec(), touch.replaced, payload, expiry);
+    for touch in &mut touches {
+        touch.add_ancestors(|dot| cells.is_stable(dot));
+        let (replaced, payload) = (take(&mut touch.replaced), take(&mut touch.payload));
+        draft.insert(column.to_vec(), replaced, payload, expiry);
     }
     Ok(())
 }

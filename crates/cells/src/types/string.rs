@@ -59,7 +59,8 @@ pub fn with_value<T>(
     if cells.families().may_have(Family::RegisterCount) {
         return Ok(see(get(cells)?.as_deref()));
     }
-    cells.read(&ADDRESS.column(), |cell| Ok(see(register::winner(cell)?.map(|one| one.value))))?
+    let column = [Family::Register as u8];
+    cells.read(&column, |cell| Ok(see(register::winner(cell)?.map(|one| one.value))))?
 }
 
 /// Removes the value and resets its increments.

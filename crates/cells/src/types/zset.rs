@@ -92,8 +92,11 @@ pub fn member_of(column: &[u8]) -> Result<Option<&[u8]>, TypeError> {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn score(cells: &mut impl ReadCells, member: &[u8]) -> Result<Option<f64>, TypeError> {
-    let tally = counter::tally(cells, Part::Zset, &name_subkey(member))?;
-    cells.read(&Family::ZsetMember.column(member), |cell| visible_score(cell, &tally))?
+    let tally = match cells.families().may_have(Family::ZsetCount) {
+        true => counter::tally(cells, Part::Zset, &name_subkey(member))?,
+        false => Tally::default(),
+    };
+    cells.read_in(Family::ZsetMember, member, |cell| visible_score(cell, &tally))?
 }
 
 /// Gives a member a score; returns whether the member was new. Each member may occur only once per
@@ -129,8 +132,7 @@ pub fn increment(
 ) -> Result<f64, TypeError> {
     let subkey = name_subkey(member);
     let tally = counter::tally(cells, Part::Zset, &subkey)?;
-    let column = Family::ZsetMember.column(member);
-    let shown = cells.read(&column, |cell| visible_score(cell, &tally))??;
+    let shown = cells.read_in(Family::ZsetMember, member, |cell| visible_score(cell, &tally))??;
     let before = shown.unwrap_or(0.0);
     if (before + by).is_nan() {
         return Err(TypeError::NotFinite);
@@ -168,6 +170,9 @@ pub fn remove(
 
 /// Resets the observed increments of a member; returns whether there were any.
 fn reset(cells: &mut impl ReadCells, member: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
+    if !cells.families().may_have(Family::ZsetCount) {
+        return Ok(false);
+    }
     let subkey = name_subkey(member);
     let tally = counter::tally(cells, Part::Zset, &subkey)?;
     tally.reset(Part::Zset, &subkey, draft);

@@ -35,7 +35,7 @@ pub(super) fn run(
     match operation {
         Operation::MapSet { fields } | Operation::MapReplace { fields } => {
             // If a field is named twice, the last value wins. Fields are written in argument order.
-            let mut last: SmallVec<[Numbered<'_>; 4]> = fields.iter().enumerate().rev().collect();
+            let mut last: SmallVec<[Numbered<'_>; 8]> = fields.iter().enumerate().rev().collect();
             last.sort_by_key(|(_, (field, _))| field);
             last.dedup_by_key(|(_, (field, _))| field);
             last.sort_unstable_by_key(|(at, _)| *at);

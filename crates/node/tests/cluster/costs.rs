@@ -268,10 +268,10 @@ fn repeated_rank_queries_use_the_rank_index() {
     let by_score = ZsetRange::Score { min: score(30), max: score(69) };
     let (order, skip, limit) = (Order::Falling, 0, u64::MAX);
     for (what, operation, most) in [
-        ("a rank", ZsetOperation::Rank { member: name(50), order: Order::Rising }, 550),
-        ("a rank from the end", ZsetOperation::Rank { member: name(50), order }, 1_600),
-        ("a range in the middle", ZsetOperation::Range { range: by_rank, order, skip, limit }, 550),
-        ("a count", ZsetOperation::CountIn { range: by_score }, 2_200),
+        ("a rank", ZsetOperation::Rank { member: name(50), order: Order::Rising }, 150),
+        ("a rank from the end", ZsetOperation::Rank { member: name(50), order }, 1_200),
+        ("a range in the middle", ZsetOperation::Range { range: by_rank, order, skip, limit }, 150),
+        ("a count", ZsetOperation::CountIn { range: by_score }, 1_300),
     ] {
         let operation = Operation::Zset(operation);
         single.cost(operation.clone());

@@ -49,10 +49,16 @@ fn put_version(version: &Version<'_>, out: &mut Vec<u8>) {
 }
 
 /// Decodes a cell, borrowing the payloads from the row.
+#[inline]
 pub(crate) fn decode_cell(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
-    if let Some(only) = only_version(bytes) {
-        return Ok(only.into());
+    match only_version(bytes) {
+        Some(only) => Ok(only.into()),
+        None => decode_versions(bytes),
     }
+}
+
+#[inline(never)]
+fn decode_versions(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
     let mut reader = Reader::new(bytes);
     let mut cell = Cell::default();
     let header = reader.count("versions", ITEMS_MAX)?;

@@ -176,6 +176,22 @@ impl Replica {
         Ok(())
     }
 
+    /// Like [`Self::read_key_expiry`], but only for a record that may hide something at `now`.
+    pub(crate) fn read_passed_expiry(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+        now: Millis,
+    ) -> Result<Option<Box<KeyExpiry>>, ReplicaError> {
+        let at = Row { shard: self.rows, group, column: &[Family::KeyExpiry as u8] };
+        let Some(bytes) = store.get(at)? else { return Ok(None) };
+        let cell = self.decode_row(bytes)?;
+        if KeyExpiry::hides_nothing(&cell, now) {
+            return Ok(None);
+        }
+        Ok(KeyExpiry::of(&cell).ok().filter(|record| record.has_expired(now)).map(Box::new))
+    }
+
     /// Reads a key's expiry record. A malformed one counts as absent: losing the expiry is better
     /// than losing the data.
     pub(crate) fn read_key_expiry(

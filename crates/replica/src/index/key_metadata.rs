@@ -30,7 +30,7 @@ const SUMS: u8 = 0xf3;
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyMetadata {
-    counts: SmallVec<[(u8, u64); 4]>,
+    counts: SmallVec<[(u8, u64); 3]>,
     /// Only large keys have them.
     pub(crate) sums: Option<ElementSums>,
 }
@@ -58,12 +58,12 @@ pub(crate) const fn is_summed(family: Family) -> bool {
 }
 
 /// Whether a key exists according to its metadata row, ignoring expiry and the string's register.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Existence {
     Absent,
-    Present,
     /// There are increments, and floors that may hide them.
     Unsure,
+    Present,
 }
 
 /// Whether a live version of this family is enough to make its key exist.
@@ -92,6 +92,11 @@ impl KeyMetadata {
             metadata.counts.push((family, count));
         }
         Ok(metadata)
+    }
+
+    /// Whether a metadata row is long enough to have sums.
+    pub(crate) const fn may_have_sums(bytes: &[u8]) -> bool {
+        bytes.len() > size_of::<u128>()
     }
 
     /// Returns the only (kind, count) pair of a metadata row; `None` unless there is exactly one.
@@ -137,9 +142,7 @@ impl KeyMetadata {
             None if is_element(family) => Existence::Present,
             None => Existence::Absent,
         };
-        let has_any = |existence| self.families().any(|family| of(family) == existence);
-        let found = [Existence::Present, Existence::Unsure].into_iter().find(|one| has_any(*one));
-        found.unwrap_or(Existence::Absent)
+        self.families().map(of).max().unwrap_or(Existence::Absent)
     }
 
     fn count_of(&self, kind: u8) -> u64 {

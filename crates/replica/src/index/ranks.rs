@@ -20,7 +20,7 @@ use crate::read::reader::Reader;
 use crate::write::edit::Listed;
 
 /// The number of members between two marks when they are created.
-const STEP: u64 = 512;
+const STEP: u64 = 128;
 
 /// The most keys with marks; exceeding it drops all marks.
 const SETS_MAX: usize = 1_024;
@@ -79,6 +79,13 @@ impl Ranks {
     /// Drops all marks, after rows were replaced in bulk.
     pub(crate) fn clear(&mut self) {
         self.sets.get_mut().clear();
+    }
+
+    /// Whether marks have been left beyond a column.
+    fn is_marked(&self, group: &[u8], place: &[u8]) -> bool {
+        let sets = self.sets.borrow();
+        let marks = sets.get(group).filter(|marks| marks.is_of(place[0]));
+        marks.and_then(|marks| marks.marks.last()).is_some_and(|last| &*last.place > place)
     }
 
     /// Finds the last mark at or before a column.
@@ -181,6 +188,12 @@ impl Count {
 }
 
 impl Reader<'_> {
+    /// Whether [`Reader::count_before`] an index key can start at a mark nearby.
+    #[must_use]
+    pub fn is_rank_marked(&self, index_key: &[u8]) -> bool {
+        self.replica.ranks.is_marked(&self.group, &[&[SCORE_COLUMN], index_key].concat())
+    }
+
     /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
     pub(crate) fn rank_of(&mut self, index_key: &[u8]) -> Result<u64, ReplicaError> {
         let place = [&[SCORE_COLUMN], index_key].concat();

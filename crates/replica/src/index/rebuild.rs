@@ -56,6 +56,8 @@ impl Replica {
             ScanControl::Continue
         })?;
         stale.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
+        // A reader looks only for the families that the metadata counts.
+        self.write_metadata(store, group, &metadata)?;
         let members =
             self.stored_reader(store, key).and_then(|mut cells| zset::members(&mut cells));
         for (member, score) in members.unwrap_or_default() {

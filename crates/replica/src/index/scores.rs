@@ -80,15 +80,16 @@ impl Replica {
             let listed = if after.is_some() { Listed::Yes } else { Listed::No };
             self.count_in_metadata(store, group, SCORE_COLUMN, listed)?;
         }
+        let column = &mut self.scratch.index;
         if let Some(before) = scored.before {
-            let column = score_column(before, scored.member);
-            store.delete(Row { shard: self.rows, group, column: &column })?;
-            self.ranks.follow(group, &column, Listed::No);
+            put_score_column(before, scored.member, column);
+            store.delete(Row { shard: self.rows, group, column })?;
+            self.ranks.follow(group, column, Listed::No);
         }
         if let Some(after) = after {
-            let column = score_column(after, scored.member);
-            store.put(Row { shard: self.rows, group, column: &column }, &[])?;
-            self.ranks.follow(group, &column, Listed::Yes);
+            put_score_column(after, scored.member, column);
+            store.put(Row { shard: self.rows, group, column }, &[])?;
+            self.ranks.follow(group, column, Listed::Yes);
         }
         Ok(())
     }
@@ -137,5 +138,14 @@ pub(crate) fn written_score(address: CellAddress<'_>, cell: &Cell<'_>) -> Option
 }
 
 pub(crate) fn score_column(score: f64, member: &[u8]) -> Vec<u8> {
-    [&[SCORE_COLUMN], &zset::score_key(score)[..], member].concat()
+    let mut column = Vec::new();
+    put_score_column(score, member, &mut column);
+    column
+}
+
+fn put_score_column(score: f64, member: &[u8], out: &mut Vec<u8>) {
+    out.clear();
+    out.push(SCORE_COLUMN);
+    out.extend_from_slice(&zset::score_key(score));
+    out.extend_from_slice(member);
 }

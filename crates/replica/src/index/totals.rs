@@ -347,6 +347,28 @@ impl Replica {
         Ok(!cell.live.is_empty())
     }
 
+    /// Returns a key's metadata, and whether it may have a string's register, which that does not
+    /// count.
+    #[inline]
+    pub(crate) fn read_first_rows(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+    ) -> Result<(KeyMetadata, bool), ReplicaError> {
+        let (metadata, lacks_register) = match store.opening(self.rows, group) {
+            Some([None | Some((REGISTER, _)), _]) => return Ok((KeyMetadata::default(), true)),
+            Some([Some((METADATA_COLUMN, bytes)), second]) => {
+                let is_behind = second.is_none_or(|(column, _)| column.first() > REGISTER.first());
+                (self.decode_metadata(bytes)?, is_behind)
+            }
+            _ => (self.read_metadata(store, group)?, false),
+        };
+        let register = Row { shard: self.rows, group, column: REGISTER };
+        let may_be_string =
+            metadata.is_empty() || !lacks_register && store.get(register)?.is_some();
+        Ok((metadata, may_be_string))
+    }
+
     pub(crate) fn read_metadata(
         &self,
         store: &mut dyn Store,
@@ -354,6 +376,11 @@ impl Replica {
     ) -> Result<KeyMetadata, ReplicaError> {
         let at = Row { shard: self.rows, group, column: METADATA_COLUMN };
         let Some(bytes) = store.get(at)? else { return Ok(KeyMetadata::default()) };
+        self.decode_metadata(bytes)
+    }
+
+    #[inline]
+    pub(crate) fn decode_metadata(&self, bytes: &[u8]) -> Result<KeyMetadata, ReplicaError> {
         KeyMetadata::decode(bytes).map_err(|source| self.damaged("head", source))
     }
 }

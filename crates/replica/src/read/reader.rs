@@ -42,7 +42,7 @@ pub struct LastGroup(Vec<u8>);
 struct Expiries {
     now: Millis,
     /// The key's expiry record, if it has one that can hide anything by now.
-    record: Option<KeyExpiry>,
+    record: Option<Box<KeyExpiry>>,
 }
 
 type Visit<'v> = dyn FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
@@ -50,7 +50,14 @@ type VisitScore<'v> = dyn FnMut(&[u8]) -> ReadControl + 'v;
 
 impl Expiries {
     /// Removes the expired versions from a cell.
+    #[inline]
     fn hide(&self, column: &[u8], cell: &mut Cell<'_>) {
+        if self.record.is_some() || cell.live.iter().any(|version| version.is_expired(self.now)) {
+            self.remove_expired(column, cell);
+        }
+    }
+
+    fn remove_expired(&self, column: &[u8], cell: &mut Cell<'_>) {
         let expired_with_key =
             |version: &Version<'_>| match (&self.record, Family::of_column(column)) {
                 (Some(record), Some(family)) => record.hides(family, version, self.now),
@@ -76,6 +83,7 @@ impl Replica {
 
     /// As [`Self::reader`], with the group of [`Self::lend_group`], which saves hashing if the key
     /// is the same.
+    #[inline]
     pub fn reader_over<'a>(
         &'a self,
         store: &'a mut dyn Store,
@@ -135,17 +143,13 @@ impl<'a> Reader<'a> {
         mut group: Vec<u8>,
     ) -> Result<Self, ReplicaError> {
         put_group(key, &mut group);
-        let metadata = replica.read_metadata(store, &group)?;
+        let (metadata, may_be_string) = replica.read_first_rows(store, &group)?;
         let mut expiries = Expiries { now: now.unwrap_or_default(), record: None };
         if metadata.count(Family::KeyExpiry) > 0
             && let Some(now) = now
         {
-            expiries.record =
-                replica.read_key_expiry(store, &group)?.filter(|record| record.has_expired(now));
+            expiries.record = replica.read_passed_expiry(store, &group, now)?;
         }
-        // The metadata does not count a string's register.
-        let register = Row { shard: replica.rows, group: &group, column: REGISTER };
-        let may_be_string = metadata.is_empty() || store.get(register)?.is_some();
         let mut families = if may_be_string { Families::PLAIN } else { Families::NONE };
         for family in metadata.families() {
             // A family is certainly visible unless its versions expire, with the key or alone.
@@ -289,7 +293,13 @@ impl<'a> Reader<'a> {
         visit: &mut Visit<'_>,
     ) -> Result<(), TypeError> {
         let mut visit_row = |column: &[u8], bytes: &[u8]| {
-            let Some(subkey) = column.strip_prefix(prefix) else { return Ok(ReadControl::Stop) };
+            // A prefix is mostly a family, or empty.
+            let subkey = match (prefix, column) {
+                ([], subkey) => Some(subkey),
+                ([family], [first, subkey @ ..]) => (family == first).then_some(subkey),
+                _ => column.strip_prefix(prefix),
+            };
+            let Some(subkey) = subkey else { return Ok(ReadControl::Stop) };
             if !is_cell_column(column) {
                 // After the cells are derived rows, one per member of a sorted set.
                 let is_past = column.first() >= Some(&SCORE_COLUMN);
@@ -311,7 +321,7 @@ impl<'a> Reader<'a> {
                 ScanControl::Stop
             }
         };
-        let from = from.min(&[SCORE_COLUMN]);
+        let from = if from.first() < Some(&SCORE_COLUMN) { from } else { &[SCORE_COLUMN] };
         let at = Row { shard: self.replica.rows, group: &self.group, column: from };
         let scanned = match toward {
             Toward::Up => self.store.scan_group(at, &mut step),

@@ -30,7 +30,6 @@ pub enum Applied {
 }
 
 /// How an operation changes its cell, apart from the row's bytes.
-#[expect(clippy::large_enum_variant, reason = "it lives for a moment, and nothing is allocated")]
 enum Change {
     Nothing,
     Overwrite(Overwrite),

@@ -25,13 +25,13 @@ use crate::replica::Replica;
 use crate::tracking::conflicts::NewConflicts;
 
 /// An inserted or dropped version; the expiry is for the index.
-type DotAndExpiry = (Dot, Option<Millis>);
+pub(crate) type DotAndExpiry = (Dot, Option<Millis>);
 
 /// A change of one cell, apart from its row's bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Edit {
-    dropped: SmallVec<[DotAndExpiry; 2]>,
-    inserted: SmallVec<[DotAndExpiry; 2]>,
+    dropped: SmallVec<[DotAndExpiry; 1]>,
+    inserted: SmallVec<[DotAndExpiry; 1]>,
     pub(crate) before: CellSummary,
     pub(crate) after: CellSummary,
     conflicts: NewConflicts,
@@ -88,9 +88,12 @@ impl Edit {
         effect: &Effect<'_>,
     ) -> Self {
         let dot_and_expiry = |version: &cells::Version<'_>| (version.dot, version.expiry);
+        let (mut dropped, mut inserted) = (SmallVec::new(), SmallVec::new());
+        effect.dropped.iter().for_each(|version| dropped.push(dot_and_expiry(version)));
+        effect.inserted.iter().for_each(|version| inserted.push(dot_and_expiry(version)));
         Self {
-            dropped: effect.dropped.iter().map(dot_and_expiry).collect(),
-            inserted: effect.inserted.iter().map(dot_and_expiry).collect(),
+            dropped,
+            inserted,
             before,
             after: CellSummary::of(address, cell),
             conflicts: NewConflicts::of(address, cell, effect),
@@ -112,9 +115,9 @@ impl Edit {
     }
 
     /// Whether one version replaced another, and nothing else changed.
-    pub(crate) fn is_overwrite(&self, from: Dot, to: Dot) -> bool {
-        self.dropped[..] == [(from, None)]
-            && self.inserted[..] == [(to, None)]
+    pub(crate) fn is_overwrite(&self, from: DotAndExpiry, to: DotAndExpiry) -> bool {
+        self.dropped[..] == [from]
+            && self.inserted[..] == [to]
             && self.before.live
             && self.after.live
             && !self.before.gone
@@ -313,7 +316,9 @@ impl Replica {
         if !address.family().is_some_and(is_summed) {
             return Ok(());
         }
-        let mut metadata = self.read_metadata(store, group)?;
+        let row = store.get(Row { shard: self.rows, group, column: METADATA_COLUMN })?;
+        let Some(row) = row.filter(|row| KeyMetadata::may_have_sums(row)) else { return Ok(()) };
+        let mut metadata = self.decode_metadata(row)?;
         let Some(sums) = &mut metadata.sums else { return Ok(()) };
         sums.add(added);
         self.write_metadata(store, group, &metadata)
@@ -354,19 +359,32 @@ impl Replica {
         edit: &Edit,
     ) -> Result<(), ReplicaError> {
         for (versions, listed) in [(&edit.dropped, Listed::No), (&edit.inserted, Listed::Yes)] {
-            for (dot, expiry) in versions {
-                let Some(expiry) = *expiry else { continue };
-                put_expiry_column(expiry, *dot, address, &mut self.scratch.index);
-                self.list(store, Index::Expiry, listed)?;
-                if address.family().is_some_and(is_summed) {
-                    self.count_in_metadata(store, group, EXPIRING_FIELDS, listed)?;
-                }
+            for version in versions {
+                self.index_expiry(store, (address, group), *version, listed)?;
             }
         }
         if edit.before.gone != edit.after.gone {
             let listed = if edit.after.gone { Listed::Yes } else { Listed::No };
             put_gone_column(address, &mut self.scratch.index);
             self.list(store, Index::Gone, listed)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a version to the index by expiry or removes it, if it has an expiry.
+    #[inline]
+    pub(crate) fn index_expiry(
+        &mut self,
+        store: &mut dyn Store,
+        (address, group): (CellAddress<'_>, &[u8]),
+        (dot, expiry): DotAndExpiry,
+        listed: Listed,
+    ) -> Result<(), ReplicaError> {
+        let Some(expiry) = expiry else { return Ok(()) };
+        put_expiry_column(expiry, dot, address, &mut self.scratch.index);
+        self.list(store, Index::Expiry, listed)?;
+        if address.family().is_some_and(is_summed) {
+            self.count_in_metadata(store, group, EXPIRING_FIELDS, listed)?;
         }
         Ok(())
     }

@@ -1,14 +1,13 @@
 //! The fast path for overwriting a single value, which most writes do.
 //!
 //! It applies when a cell holds exactly one version and the operation replaces that version. Then
-//! no key is created or deleted and no index changes: only the row, the digests and the size are
+//! no key is created or deleted: only the row, the digests, the size and the index by expiry are
 //! updated. This code fits in the L1 instruction cache, which the general path of
 //! [`crate::write::edit`] does not.
 //!
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
 
-use causality::Dot;
 use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};
 use storage::{Row, Store};
 
@@ -16,13 +15,13 @@ use crate::error::ReplicaError;
 use crate::format::encode_only;
 use crate::index::key_metadata::ElementSums;
 use crate::replica::Replica;
-use crate::write::edit::Target;
+use crate::write::edit::{DotAndExpiry, Listed, Target};
 
 /// One version replaced by another.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overwrite {
-    removed: Dot,
-    inserted: Dot,
+    removed: DotAndExpiry,
+    inserted: DotAndExpiry,
     size_before: u64,
     size_after: u64,
 }
@@ -35,7 +34,7 @@ impl Replica {
         op: &Op<'a>,
         row: &mut Vec<u8>,
     ) -> Option<Overwrite> {
-        let Body::Insert(Insert { payload, expiry: None }) = op.body else { return None };
+        let Body::Insert(Insert { payload, expiry }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
         let is_independent = match op.cell.family()? {
             Family::Register
@@ -47,19 +46,20 @@ impl Replica {
             Family::RegisterCount | Family::MapCount => !self.totals.has_floors(),
             _ => false,
         };
-        let is_superseded = old.dot == *removed && old.expiry.is_none() && cell.gone.is_empty();
+        let is_superseded = old.dot == *removed && cell.gone.is_empty();
         let is_refused = || {
             self.state.clears.cover(op.cell.key, op.dot)
                 || self.state.sealed.is_retired(op.dot.actor)
+                || expiry.is_some_and(|expiry| expiry <= self.state.horizon)
         };
         if !is_independent || !is_superseded || is_refused() {
             return None;
         }
-        encode_only(&Version { dot: op.dot, time: op.time, expiry: None, payload }, row);
+        encode_only(&Version { dot: op.dot, time: op.time, expiry, payload }, row);
         debug_assert!(self.matches_general_path(cell, op, row), "{op:?} over {cell:?}");
         Some(Overwrite {
-            removed: old.dot,
-            inserted: op.dot,
+            removed: (old.dot, old.expiry),
+            inserted: (op.dot, expiry),
             size_before: old.payload.len() as u64,
             size_after: payload.len() as u64,
         })
@@ -75,19 +75,22 @@ impl Replica {
         let Target { address, key_hash, group, row } = *target;
         store.put(Row { shard: self.rows, group, column: address.column }, row)?;
         let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
-        self.subtract_version(cell, key_hash, overwrite.removed);
-        self.add_version(cell, key_hash, overwrite.inserted);
+        self.subtract_version(cell, key_hash, overwrite.removed.0);
+        self.add_version(cell, key_hash, overwrite.inserted.0);
         if overwrite.size_before != overwrite.size_after {
             self.totals.note_bytes(address.key, overwrite.size_before, overwrite.size_after);
         }
         let digest = self.state.digest.wrapping_sub(before);
         let bytes = overwrite.size_after.wrapping_sub(overwrite.size_before);
-        self.add_to_sums(store, target, ElementSums { digest, version_count: 0, bytes })
+        self.add_to_sums(store, target, ElementSums { digest, version_count: 0, bytes })?;
+        self.index_expiry(store, (address, group), overwrite.removed, Listed::No)?;
+        self.index_expiry(store, (address, group), overwrite.inserted, Listed::Yes)
     }
 
     fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {
         let mut whole = Vec::new();
         let edit = self.edit_row(cell.clone(), op, &mut whole);
-        whole == row && edit.is_some_and(|edit| edit.is_overwrite(cell.live[0].dot, op.dot))
+        let (old, new) = ((cell.live[0].dot, cell.live[0].expiry), (op.dot, op.body.expiry()));
+        whole == row && edit.is_some_and(|edit| edit.is_overwrite(old, new))
     }
 }

@@ -98,14 +98,17 @@ pub(super) fn rank(cells: &mut Reader<'_>, member: &[u8], order: Order) -> Evalu
 /// Counts the members after an existing one.
 fn count_behind(cells: &mut Reader<'_>, place: &[u8]) -> Result<u64, TypeError> {
     let (mut behind, mut is_near) = (0, false);
-    cells.scan_scores(None, Toward::Down, |here| {
-        is_near = here == place;
-        if is_near || behind == NEAR {
-            return ReadControl::Stop;
-        }
-        behind += 1;
-        ReadControl::Continue
-    })?;
+    // The first lookup counts from the beginning, which the leaders of a large set can do without.
+    if !cells.is_rank_marked(place) {
+        cells.scan_scores(None, Toward::Down, |here| {
+            is_near = here == place;
+            if is_near || behind == NEAR {
+                return ReadControl::Stop;
+            }
+            behind += 1;
+            ReadControl::Continue
+        })?;
+    }
     if is_near {
         return Ok(behind);
     }
@@ -170,9 +173,13 @@ fn by_rank(
     Ok(found)
 }
 
+fn with_room(count: u64) -> Scored {
+    Vec::with_capacity(usize::try_from(count.min(NEAR)).unwrap_or_default())
+}
+
 /// Returns members in ascending order, from a rank on.
 fn walk(cells: &mut Reader<'_>, from: u64, wanted: u64) -> Result<Scored, TypeError> {
-    let (mut left, mut found) = (wanted, Vec::new());
+    let (mut left, mut found) = (wanted, with_room(wanted));
     cells.scan_ranks(from, |place| {
         found.extend(split(place));
         left -= 1;
@@ -183,7 +190,7 @@ fn walk(cells: &mut Reader<'_>, from: u64, wanted: u64) -> Result<Scored, TypeEr
 
 /// Returns members in descending order, after skipping some from the end.
 fn walk_back(cells: &mut Reader<'_>, skipped: u64, wanted: u64) -> Result<Scored, TypeError> {
-    let (mut at, mut found) = (0, Vec::new());
+    let (mut at, mut found) = (0, with_room(wanted));
     cells.scan_scores(None, Toward::Down, |place| {
         if at >= skipped {
             found.extend(split(place));
