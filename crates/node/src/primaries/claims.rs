@@ -100,6 +100,12 @@ impl Primaries {
                 (state.heard, state.vacancy) = (cx.now, Vacancy::No);
             }
         }
+        // Only owners count for a lease. In a large cluster most nodes are none.
+        let is_owner =
+            |(shard, _)| near(cx.topology.all_owners(shard)).any(|it| it == cx.config.me);
+        if lost.is_empty() && !by_shard(from, terms).any(is_owner) {
+            return;
+        }
         let unserved = self.unserved.get(&cx.config.me).cloned().unwrap_or_default();
         if self.knows_own_votes(cx) {
             send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
