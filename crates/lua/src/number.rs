@@ -17,7 +17,7 @@ pub(crate) fn general(value: f64, digits: usize) -> String {
         return "-0".into();
     }
     if digits >= 15 && value.fract() == 0.0 && value.abs() < EXACT_MAX {
-        return format!("{value:.0}");
+        return truncate(value).to_string();
     }
     let scientific = format!("{:.*e}", digits - 1, value);
     let (mantissa, exponent) = scientific.split_once('e').expect("it has an exponent");

@@ -75,7 +75,7 @@ fn to_value(lua: &Lua, budget: &Budget, reply: &Reply, protocol: Protocol) -> ml
         Reply::Array(elements) | Reply::Push(elements) => {
             let table = lua.create_table_with_capacity(elements.len(), 0)?;
             for (index, element) in elements.iter().enumerate() {
-                table.raw_set(index + 1, to_value(lua, budget, element, protocol)?)?;
+                table.raw_seti(index + 1, to_value(lua, budget, element, protocol)?)?;
             }
             Ok(Value::Table(table))
         }

@@ -114,7 +114,11 @@ impl Runtime {
     }
 
     fn script(&mut self, script: &Script) -> Fallible<Function> {
-        if let Some(cached) = self.scripts.raw_get(script.sha().as_str())? {
+        // Without a limit `mlua` needs no protected call to make a string of the hash.
+        self.lua.set_memory_limit(0)?;
+        let cached = self.scripts.raw_get(script.sha().as_str());
+        self.lua.set_memory_limit(MEMORY_MAX)?;
+        if let Some(cached) = cached? {
             return Ok(Ok(cached));
         }
         let compiled = match self.compile(script.code(), "@user_script", "scripts")? {
@@ -229,7 +233,7 @@ impl Runtime {
     fn strings(&self, all: &[Vec<u8>]) -> mlua::Result<Table> {
         let table = self.lua.create_table_with_capacity(all.len(), 0)?;
         for (index, bytes) in all.iter().enumerate() {
-            table.raw_set(index + 1, self.shared.budget.string(&self.lua, bytes)?)?;
+            table.raw_seti(index + 1, self.shared.budget.string(&self.lua, bytes)?)?;
         }
         Ok(table)
     }

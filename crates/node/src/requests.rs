@@ -114,7 +114,9 @@ impl Deadlines {
     }
 
     pub(crate) fn remove(&mut self, at: Instant, request: RequestId) {
-        let Ok(index) = self.due.binary_search_by_key(&(at, request), |due| due.at) else { return };
+        let is_first = self.first() == Some((at, request));
+        let search = || self.due.binary_search_by_key(&(at, request), |due| due.at);
+        let Ok(index) = (if is_first { Ok(0) } else { search() }) else { return };
         let due = &mut self.due[index];
         if !std::mem::replace(&mut due.is_empty, true) {
             self.empty_count += 1;

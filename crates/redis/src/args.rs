@@ -200,7 +200,7 @@ pub(crate) fn pairs<'a>(args: &[&'a [u8]]) -> Result<Vec<Pair<'a>>, Refusal> {
     let (chunks, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Arity);
     };
-    let mut sorted: SmallVec<[Numbered<'_>; 4]> = chunks.iter().copied().zip(0..).collect();
+    let mut sorted: SmallVec<[Numbered<'_>; 8]> = chunks.iter().copied().zip(0..).collect();
     sorted.sort_unstable_by_key(|([name, _], index)| (*name, Reverse(*index)));
     sorted.dedup_by_key(|([name, _], _)| *name);
     sorted.sort_unstable_by_key(|(_, index)| *index);

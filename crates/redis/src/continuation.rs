@@ -302,11 +302,19 @@ impl Caller {
             Next::Wait(wait) => return Ok(Step::Wait(Blocked { wait, caller: self })),
             Next::Call(calls, then) => (calls, then),
             Next::Run(operations, then) => {
-                let calls =
-                    operations.into_iter().map(|(key, operation)| self.call(key, operation));
-                (calls.collect::<Result<_, _>>()?, then)
+                let mut calls = Vec::with_capacity(operations.len());
+                for (key, operation) in operations {
+                    calls.push(self.call(key, operation)?);
+                }
+                (calls, then)
             }
         };
+        self.begin(calls, then)
+    }
+
+    /// Begins a round, if the user may make its calls.
+    #[inline]
+    pub(crate) fn begin(self, calls: Vec<Call>, then: Then) -> Result<Step, Refusal> {
         let needs_none = matches!(then, Then::Act(_) | Then::Later(_));
         assert!(!calls.is_empty() || needs_none, "a round that needs outcomes makes a call");
         if let Some(permissions) = &self.permissions {
@@ -316,6 +324,7 @@ impl Caller {
     }
 
     /// Builds a call, rejecting the empty key.
+    #[inline]
     pub(crate) fn call(&self, key: Vec<u8>, operation: Operation) -> Result<Call, Refusal> {
         if key.is_empty() && !matches!(operation, Operation::OnShard { .. }) {
             return Err(Refusal::EmptyKey);
@@ -324,6 +333,7 @@ impl Caller {
     }
 
     /// Builds a call without checking the key.
+    #[inline]
     pub(crate) fn make(&self, key: Vec<u8>, operation: Operation) -> Call {
         let Self { keyspace, consistency, session, .. } = *self;
         let Consistency { read, write, staleness, order, .. } = consistency;
@@ -379,7 +389,10 @@ impl Pending {
         writer.set_protocol(self.caller.protocol);
         let shown = self.caller.permissions.as_ref().map(|one| one.hide_keys(outcomes));
         let outcomes = shown.as_deref().unwrap_or(outcomes);
-        let step = self.then.run(outcomes, writer).and_then(|next| self.caller.start(next));
+        let step = match self.then.run(outcomes, writer) {
+            Ok(Next::Answered) => return Step::Reply,
+            next => next.and_then(|next| self.caller.start(next)),
+        };
         step.unwrap_or_else(|refusal| Step::refused(&refusal, command, writer))
     }
 }

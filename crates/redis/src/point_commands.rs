@@ -12,7 +12,7 @@ use resp::Writer;
 
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
-use crate::command::Command;
+use crate::command::{Command, Flag};
 use crate::command_timer::CommandRow;
 use crate::dispatch::{begin_named, run};
 use crate::families::table;
@@ -46,11 +46,11 @@ pub fn prefetch_target<'a>(
 ) -> (KeyAddress<'a>, Item<'a>, bool) {
     // The argument count is not known yet, so each one is tried.
     let words = [name, key, next, &[]];
-    let operation = table()
-        .command(name)
+    let command = table().command(name);
+    let operation = command
         .and_then(|command| (2..=4).find_map(|count| operation_of(command, &words[..count])));
-    let (item, is_write) =
-        operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
+    let item = operation.map_or(Item::String, PointOperation::item);
+    let is_write = command.is_some_and(|command| command.flags.contains(&Flag::Write));
     (KeyAddress { keyspace, key }, item, is_write)
 }
 

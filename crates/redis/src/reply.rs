@@ -11,6 +11,9 @@ use crate::clock::Now;
 use crate::expiry::TimeFormat;
 use crate::refusal::{Refusal, write_failure};
 
+/// Room for what precedes and follows a bulk string.
+const FRAME_SIZE_USUAL: usize = 12;
+
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyShape {
@@ -215,6 +218,7 @@ fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(),
     if !outcomes.iter().all(fits) {
         return Err(unexpected_outcome());
     }
+    writer.reserve(outcomes.iter().map(|outcome| FRAME_SIZE_USUAL + outcome.size()).sum());
     writer.array(outcomes.len());
     for outcome in outcomes {
         match outcome {

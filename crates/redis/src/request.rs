@@ -44,8 +44,9 @@ impl<'t> Request<'t, '_> {
         operation: Operation,
         then: impl Into<Then>,
     ) -> Result<Step, Refusal> {
-        let call = self.caller().call(key.to_vec(), operation)?;
-        self.start(Next::Call(vec![call], then.into()))
+        let caller = self.caller();
+        let calls = vec![caller.call(key.to_vec(), operation)?];
+        caller.begin(calls, then.into())
     }
 
     /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a

@@ -71,7 +71,7 @@ impl Client {
             waiting: None,
             wait: None,
             has_slow_request: false,
-            used_fast_path: false,
+            ran_directly: false,
             is_listening: false,
             paused_until: None,
             unparsed: Unparsed::Nothing,

@@ -48,8 +48,7 @@ pub(super) enum Started {
 }
 
 impl State {
-    /// Prefetches for the next [`PREFETCH_COUNT`] commands, if they are likely to take the fast
-    /// path.
+    /// Prefetches for the next [`PREFETCH_COUNT`] commands, if they are likely to run at once.
     pub(super) fn prefetch(&self, clients: &Clients, input: &[u8]) {
         let Some(keyspace) = self.prefetched_in() else { return };
         let commands = resp::peek_commands(input).take(PREFETCH_COUNT);
@@ -120,11 +119,11 @@ impl State {
     #[inline]
     pub(super) fn take(&mut self, incoming: &mut Incoming<'_>) -> Started {
         let classified = self.session.classify(incoming.args);
-        self.used_fast_path = match &classified {
+        self.ran_directly = match &classified {
             Classified::Point(point) => self.serve_point_command(point, incoming),
             Classified::Other(_) => false,
         };
-        if self.used_fast_path { Started::Now } else { self.begin(&classified, incoming) }
+        if self.ran_directly { Started::Now } else { self.begin(&classified, incoming) }
     }
 
     /// Begins a command that needs more than the fast path.
@@ -147,6 +146,7 @@ impl State {
             Step::Calls { calls, pending } => {
                 let Some((pending, calls)) = self.serve_unreplicated(pending, calls, incoming)
                 else {
+                    self.ran_directly = true;
                     return Started::Now;
                 };
                 let ticket = self.replies.open(pending, calls.len(), args);

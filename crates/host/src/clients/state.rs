@@ -29,8 +29,8 @@ pub(super) struct State {
     pub(super) wait: Option<u64>,
     /// A slow request, such as a login, is pending, and no later command may begin.
     pub(super) has_slow_request: bool,
-    /// The last command ran on the fast path.
-    pub(super) used_fast_path: bool,
+    /// The last command ran at once, without going through the inbox.
+    pub(super) ran_directly: bool,
     /// The connection's task waits only for the next command.
     pub(super) is_listening: bool,
     /// The next command waits until this instant, because of `CLIENT PAUSE`.
@@ -115,8 +115,9 @@ impl State {
             && (self.replies.unsent_size() < ANONYMOUS_OUTPUT_SIZE_MAX || self.is_known())
     }
 
-    /// The keyspace of the next commands, if they are likely to take the fast path.
+    /// The keyspace of the next commands, if they are likely to run at once. Others are
+    /// prefetched from the inbox.
     pub(super) fn prefetched_in(&self) -> Option<Keyspace> {
-        self.used_fast_path.then(|| self.session.keyspace())
+        self.ran_directly.then(|| self.session.keyspace())
     }
 }

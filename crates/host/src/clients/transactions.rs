@@ -63,6 +63,10 @@ impl World for NodeWorld<'_> {
         outcome
     }
 
+    fn prefetch(&mut self, calls: &[Call]) {
+        self.node.prefetch_calls(calls);
+    }
+
     fn should_yield(&mut self) -> bool {
         let should_yield = self.slice.is_over();
         if should_yield {

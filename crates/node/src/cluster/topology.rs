@@ -40,6 +40,10 @@ pub(crate) struct Topology {
     rows: Vec<Row>,
     has_same_candidates: bool,
     is_one_scope: bool,
+    /// This node is a reader of every shard.
+    reads_all: bool,
+    /// The members in this node's datacenter.
+    near: Vec<NodeId>,
     /// The empty row for invalid shard numbers, which peers may send.
     nowhere: Row,
 }
@@ -81,6 +85,8 @@ impl Topology {
             rows: Vec::new(),
             has_same_candidates: false,
             is_one_scope: false,
+            reads_all: false,
+            near: Vec::new(),
             nowhere: Row::default(),
         };
         topology.fill(view);
@@ -251,6 +257,11 @@ impl Topology {
         self.row(shard).readers.iter().any(|owner| owner.node == node)
     }
 
+    /// Whether this node serves reads of every shard.
+    pub(crate) const fn reads_all(&self) -> bool {
+        self.reads_all
+    }
+
     /// Whether a node owns a shard, before or after the current change.
     pub(crate) fn is_owner(&self, shard: u16, node: NodeId) -> bool {
         self.everyone(shard).contains(&node)
@@ -258,8 +269,7 @@ impl Topology {
 
     /// Whether a node is in this node's datacenter.
     pub(crate) fn is_near(&self, node: NodeId) -> bool {
-        let mine = self.datacenters.get(&self.me);
-        mine.is_some() && self.datacenters.get(&node) == mine
+        self.near.binary_search(&node).is_ok()
     }
 
     /// The readers in this datacenter, in order of preference as primary.
@@ -340,6 +350,10 @@ impl Topology {
         let mut are_needed = vec![false; self.earlier.len()];
         let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_needed));
         self.rows = rows.collect();
+        self.reads_all = (0..self.shards.get()).all(|shard| self.is_reader(shard, self.me));
+        let mine = self.datacenters.get(&self.me);
+        let near = self.datacenters.iter().filter(|(_, datacenter)| Some(*datacenter) == mine);
+        self.near = near.map(|(node, _)| *node).collect();
         self.rank_candidates(view.settings().now.primaries);
         let mut are_needed = are_needed.into_iter();
         self.earlier.retain(|_| are_needed.next() == Some(true));

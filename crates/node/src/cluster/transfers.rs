@@ -60,6 +60,11 @@ impl Transfers {
         self.bootstrapping.contains_key(&shard)
     }
 
+    /// Whether no shard is being fetched, and none may turn out to need that.
+    pub(crate) fn has_all(&self) -> bool {
+        !self.is_unconfirmed && self.bootstrapping.is_empty()
+    }
+
     /// Whether a snapshot sync of a shard is running or queued.
     pub(crate) fn is_syncing(&self, shard: u16) -> bool {
         self.syncing.contains(&shard)

@@ -72,7 +72,11 @@ impl Context {
 
     /// Whether this node serves every shard of the cluster.
     pub(crate) fn serves_all(&self) -> bool {
-        (0..self.topology.shard_count()).all(|shard| self.serves(shard))
+        // Every script asks this, so what holds for all shards at once is not asked of each.
+        let serves = |shard| self.is_writable(shard) || self.serves(shard);
+        self.topology.reads_all()
+            && self.transfers.has_all()
+            && (0..self.topology.shard_count()).all(serves)
     }
 
     /// Whether the replica serves reads, or will once startup or a membership change is over.

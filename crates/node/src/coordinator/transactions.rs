@@ -13,6 +13,7 @@ use cells::{Keyspace, OwnedOp};
 use smallvec::SmallVec;
 
 use super::Coordinator;
+use super::fast_path::execute_point;
 use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_under, tentatively};
@@ -54,7 +55,7 @@ struct Admitted {
     foreign: Keyspaces,
     is_ordered: bool,
     /// The shards that it has read or written.
-    used: SmallVec<[u16; 8]>,
+    used: SmallVec<[u16; 16]>,
     /// What it has written, by message and shard.
     written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
     /// The approximate size of `written`, in bytes.
@@ -287,7 +288,11 @@ impl Coordinator {
                 Finality::Tentative => may_withdraw(cx, &self.primaries, shard),
                 Finality::Deposed => true,
             };
-        let run = |cx: &mut Context| execute(cx, &self.primaries, at, call);
+        let run = |cx: &mut Context| {
+            let may_be_point = !is_write && at.1 == ReplicaKind::Owned;
+            let point = may_be_point.then(|| execute_point(cx, &self.primaries, shard, call));
+            point.flatten().map_or_else(|| execute(cx, &self.primaries, at, call), Ok)
+        };
         let executed = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
             cx.store.end_transaction();

@@ -1,6 +1,6 @@
 //! Prefetching: loads the memory that the next events will read, for all of them at once.
 
-use api::PointOperation;
+use api::{Call, PointOperation};
 use cells::KeyAddress;
 use cells::types::Item;
 use replica::{Prefetch, prefetch};
@@ -46,22 +46,29 @@ impl Node<dyn Store> {
         prefetch(&self.cx.store, &self.cx.replicas, ahead);
     }
 
+    /// Prefetches for the calls that a transaction makes next.
+    pub fn prefetch_calls(&self, calls: &[Call]) {
+        let ahead = calls.iter().filter_map(|call| self.prefetch_of_call(call));
+        prefetch(&self.cx.store, &self.cx.replicas, ahead);
+    }
+
+    /// The main item that a call accesses, with its shard.
+    fn prefetch_of_call<'a>(&self, call: &'a Call) -> Option<(u16, Prefetch<'a>)> {
+        let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+        let item = PointOperation::of(&call.operation).map_or(Item::String, PointOperation::item);
+        let access = Prefetch::Item { key, item, is_write: call.operation.is_write() };
+        (!key.key.is_empty()).then(|| (self.cx.topology.shard_of(key.key), access))
+    }
+
     /// The main items that an event accesses, each with its shard.
     fn prefetch_of<'a>(
         &self,
         event: &'a Event,
     ) -> impl Iterator<Item = (u16, Prefetch<'a>)> + use<'a> {
         let called = match event {
-            Event::Called { call, .. } if !call.key.is_empty() => Some(call),
+            Event::Called { call, .. } => self.prefetch_of_call(call),
             _ => None,
         };
-        let called = called.map(|call| {
-            let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-            let operation = PointOperation::of(&call.operation);
-            let (item, is_write) =
-                operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
-            (self.cx.topology.shard_of(key.key), Prefetch::Item { key, item, is_write })
-        });
         let first = match event {
             Event::Received { message: Message::Unit(unit), .. } => unit.parts.first(),
             _ => None,

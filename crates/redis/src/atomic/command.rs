@@ -9,6 +9,9 @@ use super::world::World;
 use crate::continuation::{Pending, finish};
 use crate::step::Step;
 
+/// How many calls are prefetched at once.
+const PREFETCH_COUNT: usize = 16;
+
 /// A command that has calls left to run.
 #[derive(Debug)]
 pub(super) struct RunningCommand {
@@ -36,6 +39,9 @@ impl RunningCommand {
         writer: &mut Writer<'_>,
     ) -> Option<Box<Self>> {
         loop {
+            if self.calls.len() > 1 && self.outcomes.len().is_multiple_of(PREFETCH_COUNT) {
+                world.prefetch(&self.calls.as_slice()[..self.calls.len().min(PREFETCH_COUNT)]);
+            }
             if let Some(call) = self.calls.next() {
                 let outcome = match self.size > ANSWER_SIZE_MAX && !call.operation.is_write() {
                     true => Outcome::Failed(too_large()),

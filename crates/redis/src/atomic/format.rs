@@ -109,6 +109,7 @@ impl Header {
 
 impl<'a> Item<'a> {
     pub(super) fn put_command(out: &mut Vec<u8>, words: &[&[u8]]) {
+        out.reserve(words.iter().map(|word| word.len() + 2).sum());
         out.push(0);
         put_words(out, words);
     }

@@ -7,6 +7,11 @@ pub trait World {
     /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
 
+    /// Announces calls that are executed next, so that their rows can be prefetched together.
+    fn prefetch(&mut self, calls: &[Call]) {
+        let _ = calls;
+    }
+
     /// Whether execution should yield. True once per share of work.
     fn should_yield(&mut self) -> bool;
 

@@ -105,7 +105,7 @@ impl Statistics {
         // Table rows are static, so their address identifies them.
         let address = std::ptr::from_ref(command).addr();
         let (_, measured) =
-            self.measured.entry(address).or_insert((command, CommandStats::default()));
+            self.measured.entry(address).or_insert_with(|| (command, CommandStats::default()));
         measured.count += 1;
         measured.micros += micros;
         measured.buckets[bucket_of(micros)] += 1;

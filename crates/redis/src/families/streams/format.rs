@@ -99,7 +99,9 @@ impl Missing {
 }
 
 pub(super) fn write_id(id: StreamId, writer: &mut Writer<'_>) {
-    writer.bulk(id.to_string().as_bytes());
+    let (mut millis, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let parts = [millis.format(id.millis), "-", sequence.format(id.sequence)];
+    writer.bulk(parts.concat().as_bytes());
 }
 
 pub(super) fn write_entry(entry: &Entry, writer: &mut Writer<'_>) {
