@@ -166,6 +166,21 @@ fn a_certificate_authenticates_a_user_only_if_configured() {
 }
 
 #[test]
+fn io_threads_encrypt_and_know_the_user_of_a_certificate() {
+    let certificates = Certificates::new();
+    certificates.make(&["user", "default"]);
+    let (text, value) = (certificates.settings(), "v".repeat(100_000));
+    let node = start::guarded(&format!("{text}tls_clients = \"user\"\nio_threads = 1\n"));
+    let [ca, holder, key] =
+        ["ca.pem", "default.pem", "default.key"].map(|it| format!("{}/{it}", certificates.path()));
+    let access = ["--tls-ca", &ca, "--tls-certificate", &holder, "--tls-key", &key];
+    assert!(run(&["set", "k", &value], node.redis(1), &access).status.success());
+    let read = run(&["get", "k"], node.redis(1), &access);
+    assert!(String::from_utf8_lossy(&read.stdout).contains(&value), "{:?}", read.status);
+    check_refused(&run(&["get", "k"], node.redis(1), &access[..2]), "requires a certificate");
+}
+
+#[test]
 fn unfinished_handshakes_block_no_client() {
     let certificates = Certificates::new();
     let node = start::lone(&format!("{}clients_count_max = 20\n", certificates.settings()));

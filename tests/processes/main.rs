@@ -16,6 +16,7 @@ mod eviction;
 mod growth;
 mod homes;
 mod hostile;
+mod io_threads;
 mod large_data;
 mod large_keys;
 mod local_cluster;

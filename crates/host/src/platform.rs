@@ -136,6 +136,11 @@ pub trait Stream: fmt::Debug {
     fn has_unsent(&self) -> bool;
     /// Sends buffered bytes, as many as fit.
     fn flush(&self) -> io::Result<()>;
+    /// Says that nothing more will be written. Returns whether the stream can be dropped without
+    /// loss; if not, it is to be asked again once it is writable.
+    fn finish(&self) -> bool {
+        !self.has_unsent()
+    }
     /// Whether the other end has hung up. Unread input may remain.
     fn is_abandoned(&self) -> bool;
     /// Shuts down the sending side.

@@ -85,6 +85,8 @@ pub struct Config {
     pub redis_parameters: Vec<(String, String)>,
     /// Origins of web pages that may send requests, besides the node's own.
     pub http_origins: Vec<String>,
+    /// How many threads read, write and encrypt for clients; `None` leaves it to the machine.
+    pub io_threads: Option<usize>,
     /// How many clients may be connected.
     pub clients_count_max: usize,
     /// The largest request of a client, in bytes.

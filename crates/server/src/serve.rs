@@ -23,6 +23,7 @@ use crate::config::{Config, sharding};
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::{DataDirectory, saved_time, store};
 use crate::net::client;
+use crate::net::io_threads::IoThreads;
 use crate::net::open_files::Connections;
 use crate::peers::{PeerLinks, Peers};
 use crate::serve::joining::{Join, JoinError};
@@ -31,6 +32,10 @@ use crate::{clock, system};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
+/// More IO threads than this would wait for the one that executes.
+const IO_THREADS_COUNT_USUAL: usize = 4;
+/// So few connections do not keep a core busy, and a change of threads would only delay them.
+const DIRECT_COUNT_MAX: usize = 8;
 /// How often the node checks that its parent process is alive.
 const PARENT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -153,14 +158,15 @@ async fn run_until_stopped(
         spawn_local(renewal::run(Rc::clone(tls), config.log));
     }
     links.start(config, peers);
-    let listen = |port, accept: fn(&Host, _)| {
+    let listen = |port, threads, accept: fn(&Host, _)| {
         let host = Rc::clone(&host);
-        spawn_local(client::listen(port, (tls.clone(), config.log), move |one| accept(&host, one)))
+        let serve = move |one| accept(&host, one);
+        spawn_local(client::listen(port, (tls.clone(), config.log), threads, serve))
     };
-    let mut accepting = vec![listen(redis, Host::accept_redis)];
+    let mut accepting = vec![listen(redis, io_threads(config.io_threads)?, Host::accept_redis)];
     if let Some(port) = http_port {
         host.keep_history();
-        accepting.push(listen(port, Host::accept_http));
+        accepting.push(listen(port, io_threads(Some(0))?, Host::accept_http));
     }
     config.log.info(format_args!("the cluster is {}", sharding(host.node().settings().now)));
     let members = host.node().members();
@@ -187,6 +193,17 @@ async fn run_until_stopped(
         },
         stopped = stopped => stopped,
     }
+}
+
+/// Starts the IO threads of a port, and says how many connections do without them.
+fn io_threads(configured: Option<usize>) -> io::Result<(IoThreads, usize)> {
+    // One core executes, and one flushes the log and runs the kernel's share.
+    let spare_count = std::thread::available_parallelism().map_or(0, |it| it.get().max(2) - 2);
+    let (count, direct_count_max) = match configured {
+        Some(count) => (count, 0),
+        None => (spare_count.min(IO_THREADS_COUNT_USUAL), DIRECT_COUNT_MAX),
+    };
+    Ok((IoThreads::start(count)?, direct_count_max))
 }
 
 fn ready_line(config: &Config, count: usize) -> String {

@@ -226,7 +226,6 @@ impl Client {
     fn wants(&self, clients: &Clients) -> Option<Wants> {
         let unread = self.arrived.borrow().unread().len();
         let state = &mut *self.state.borrow_mut();
-        let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
         let is_suspended = is_waiting || state.paused_until.is_some();
         // A blocked or paused command must not write for a client that has disconnected.
@@ -234,7 +233,9 @@ impl Client {
         let stays = clients.shared.platform.is_mutated(Mutation::BlockedAfterHangUp);
         let is_gone = is_cut_off || is_suspended && state.has_ended && !stays;
         let is_answered = state.replies.is_empty() && !state.has_slow_request;
-        let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
+        let is_over = state.is_closing && is_answered;
+        let has_unsent = if is_over { !self.socket.finish() } else { self.socket.has_unsent() };
+        let is_done = is_over && !has_unsent || is_gone;
         let is_behind = is_suspended || state.unparsed != Unparsed::Nothing || self.is_queued.get();
         // Its disconnect shows only behind all that it has sent, so its budget is the only limit.
         let has_room = is_suspended || unread < READ_AHEAD_SIZE_MAX;

@@ -64,6 +64,7 @@ impl Settings {
             verification,
             http_origins: http_origins(settings.http_origins.unwrap_or_default())?,
             redis_parameters: redis_parameters(settings.redis_parameters.unwrap_or_default())?,
+            io_threads: settings.io_threads.map(usize::from),
             clients_count_max: required(settings.clients_count_max, "clients_count_max")?,
             request_size_max: memory(settings.request_size_max, "request_size_max")?,
             clients_memory: MemoryLimits {

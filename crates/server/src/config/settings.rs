@@ -138,6 +138,8 @@ settings! {
     /// A parameter of Redis with its value, as CONFIG SET takes it; several, or joined by ';'
     #[arg(value_delimiter = ';')]
     redis_parameters: Vec<String>, "NAME VALUE", "STARLING_REDIS_PARAMETERS";
+    /// How many threads read, write and encrypt for clients; by default, by the number of cores
+    io_threads: u8, "COUNT", "STARLING_IO_THREADS";
     /// How many clients may be connected
     clients_count_max: usize, "COUNT", "STARLING_CLIENTS_COUNT_MAX";
     /// The largest request of a client

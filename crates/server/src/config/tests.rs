@@ -75,7 +75,9 @@ fn the_default_file_is_valid_when_uncommented() {
     assert_eq!(filled.stated, Setting::ALL);
     assert_eq!(filled.store_memory_max, 4 << 30);
     let (stated, store_memory_max) = (Vec::new(), store_memory(1));
-    let plain = Config { simulated_cuts: None, tls: None, stated, store_memory_max, ..filled };
+    assert_eq!(filled.io_threads, Some(2));
+    let unset = Config { simulated_cuts: None, tls: None, io_threads: None, ..filled };
+    let plain = Config { stated, store_memory_max, ..unset };
     assert_eq!(plain, config("node_id = 1").unwrap());
 }
 

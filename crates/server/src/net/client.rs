@@ -9,6 +9,7 @@ use host::platform::{Stream, Task};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 
+use super::io_threads::IoThreads;
 use super::socket::Socket;
 use crate::log::Log;
 use crate::tls::Tls;
@@ -19,22 +20,31 @@ struct ClientStream {
     address: IpAddr,
     /// Whether the common name in the client's certificate is its user.
     names_user: bool,
+    /// Counts the connections of its port that the executing thread serves itself.
+    _direct: Rc<()>,
 }
 
-/// Accepts clients for ever, and hands each to `serve`.
+/// Accepts clients for ever, and hands each to `serve`. Beyond `direct_count_max` connections they
+/// go to the IO threads, if there are any.
 pub(crate) async fn listen(
     listener: TcpListener,
     (tls, log): (Option<Rc<Tls>>, Log),
+    (threads, direct_count_max): (IoThreads, usize),
     serve: impl Fn(Box<dyn Stream>),
 ) {
-    let names_user = tls.as_ref().is_some_and(|tls| tls.names_user());
+    let (names_user, direct) = (tls.as_ref().is_some_and(|tls| tls.names_user()), Rc::new(()));
     loop {
         let (tcp, address) = super::accept(&listener, log, "a client").await;
-        let config = tls.as_ref().and_then(|tls| tls.clients());
+        let open = |tcp| Socket::incoming(tcp, tls.as_ref().and_then(|tls| tls.clients()));
+        let stream = prepare(&tcp).and_then(|()| {
+            if !threads.is_empty() && Rc::strong_count(&direct) > direct_count_max {
+                return threads.adopt(tcp, (address, names_user), open);
+            }
+            let (socket, _direct) = (open(tcp)?, Rc::clone(&direct));
+            Ok(Box::new(ClientStream { socket, address, names_user, _direct }))
+        });
         // It fails if the client has already disconnected.
-        if let Ok(socket) = prepare(&tcp).and_then(|()| Socket::incoming(tcp, config)) {
-            serve(Box::new(ClientStream { socket, address, names_user }));
-        }
+        stream.into_iter().for_each(&serve);
     }
 }
 
@@ -52,12 +62,11 @@ impl Stream for ClientStream {
     }
 
     fn ends(&self) -> io::Result<(String, String)> {
-        Ok((self.socket.peer_addr()?.to_string(), self.socket.tcp.local_addr()?.to_string()))
+        self.socket.ends()
     }
 
     fn reject(&self, bytes: &[u8]) {
-        // The client may have disconnected already.
-        let _ = self.socket.tcp.try_write(bytes);
+        self.socket.reject(bytes);
     }
 
     fn handshake(&self) -> Option<Task<'_, io::Result<()>>> {

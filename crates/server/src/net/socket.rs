@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use rustls::pki_types::{IpAddr, ServerName};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
@@ -80,21 +80,25 @@ impl Socket {
     }
 
     pub(super) async fn handshake(&self) -> io::Result<()> {
+        poll_fn(|context| self.poll_handshake(context)).await
+    }
+
+    pub(super) fn poll_handshake(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.is_handshaking() {
             self.flush()?;
             if self.has_unsent() {
-                self.tcp.writable().await?;
+                ready!(self.tcp.poll_write_ready(context))?;
             } else if self.is_handshaking() {
-                self.tcp.readable().await?;
+                ready!(self.tcp.poll_read_ready(context))?;
                 match self.receive() {
-                    Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                    Ok(0) => return Poll::Ready(Err(ErrorKind::UnexpectedEof.into())),
                     Ok(_) => {}
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                    Err(error) => return Err(error),
+                    Err(error) => return Poll::Ready(Err(error)),
                 }
             }
         }
-        self.flush()
+        Poll::Ready(self.flush())
     }
 
     pub(super) fn is_handshaking(&self) -> bool {
@@ -235,6 +239,17 @@ impl Socket {
 
     pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.peer_addr()
+    }
+
+    /// The other end and this one, with their ports.
+    pub(super) fn ends(&self) -> io::Result<(String, String)> {
+        Ok((self.peer_addr()?.to_string(), self.tcp.local_addr()?.to_string()))
+    }
+
+    /// Sends a last word without a handshake, if that does not block.
+    pub(super) fn reject(&self, bytes: &[u8]) {
+        // The client may have disconnected already.
+        let _ = SockRef::from(&self.tcp).send(bytes);
     }
 
     /// `None` without TLS.
