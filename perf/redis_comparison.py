@@ -1,182 +1,258 @@
-"""Compares Starling with Redis and writes docs/benchmarks.md: `perf/run redis [--quick]`.
+"""Compares Starling with Valkey and Redis and writes docs/benchmarks.md: `perf/run redis`.
 
-All servers start empty and get the same load, in alternating rounds (A B A B), from the same client
-on the same machine. Reports medians over the rounds, the per-round ratios with their range, and
-server CPU time per operation, which is least affected by background load. No round is discarded.
---quick runs two short rounds and writes nothing.
+The servers start empty for each load, and get it in turn (A B C A B C), from the same client on the
+same machine. The measure is the processor time of all processes of a server, which depends least on
+what else the machine does. No round is discarded. With --quick or --only nothing is written.
 
-redis-server and redis-benchmark are installed (apt-get, as root) if they are not there;
-valkey-server is measured too where it is there.
+The peers are installed with micromamba, and BullMQ with npm, below target/.
 """
 
 import argparse
 import os
 import platform
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from statistics import median
 
 import redis_report as report
 import servers
+from redis_report import REDIS, US, VALKEY
 from servers import ROOT, STARLING
 
-PEERS = ("redis-server", "valkey-server")
+PEERS = {VALKEY: "valkey-server=9.1", REDIS: "redis-server=8.8"}
+KEYS_COUNT = 100_000
 VALUE_SIZE = 100
-MEMBER = "element:__rand_int__"
+# For each mix of `starling bench`, the requests of a round: about a second's worth.
 COMMANDS = {
-    "GET": ["get", "key:__rand_int__"],
-    "SET": ["set", "key:__rand_int__", "v" * VALUE_SIZE],
-    "INCR": ["incr", "counter:__rand_int__"],
-    "HSET": ["hset", "hash", MEMBER, "v" * VALUE_SIZE],
-    "SADD": ["sadd", "set", MEMBER],
-    "ZADD": ["zadd", "zset", "__rand_int__", MEMBER],
+    "get": 400_000,
+    "set": 300_000,
+    "incr": 300_000,
+    "publish": 400_000,
+    "lrange": 30_000,
+    "zrange": 150_000,
+    "hgetall": 100_000,
+    "lpush": 200_000,
+    "zadd": 150_000,
+    "lock": 300_000,
+    "setex": 200_000,
+    "xadd": 200_000,
+    "hset5": 100_000,
+    "rpop": 200_000,
+    "expire": 200_000,
+    "limit": 100_000,
+    "mget": 80_000,
 }
-# Requests per round of about two seconds, by pipeline depth.
-REQUESTS = {1: 60_000, 16: 320_000}
-REQUESTS_DURABLE = {1: 8_000, 16: 60_000}
-# The open-loop rate, as a fraction of the closed-loop rate.
-HALF = 0.5
+MIXES = {"sessions": 200_000, "leaderboard": 100_000}
+JOBS_COUNT = 3_000
+# Work that a server has put off gets this long to be done, and counts.
+SETTLING_SECONDS = 0.1
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
-    parser.add_argument("--quick", action="store_true", help="two short rounds, nothing written")
-    parser.add_argument("--rounds", type=int, default=None, help="how many rounds (5)")
-    parser.add_argument("--keys", type=int, default=1_000_000, help="how many keys")
-    parser.add_argument("--only", choices=list(PARTS), action="append")
+    parser.add_argument("--quick", action="store_true", help="two short rounds")
+    parser.add_argument("--rounds", type=int, default=None, help="how many rounds (3)")
+    parser.add_argument("--only", choices=list(PARTS), action="append", help="only this part")
     arguments = parser.parse_args()
-    plan = Plan(arguments)
-    install()
-    begun = time.time()
-    load = [os.getloadavg()]
-    parts = {}
+    begun, parts = time.time(), {}
     with tempfile.TemporaryDirectory(dir=ROOT / "target") as folder:
+        plan = Plan(arguments, folder)
         for name, measure in PARTS.items():
             if arguments.only is None or name in arguments.only:
-                parts[name] = measure(plan, folder)
-                load.append(os.getloadavg())
-    page = report.page(parts, about(plan, load, time.time() - begun))
+                parts[name] = measure(plan)
+    page, plots = report.page(parts, about(plan, time.time() - begun))
     if arguments.quick or arguments.only:
         print(page)
-    else:
-        (ROOT / "docs" / "benchmarks.md").write_text(page)
-        print("wrote docs/benchmarks.md", file=sys.stderr)
+        return
+    (ROOT / "docs" / "benchmarks").mkdir(exist_ok=True)
+    for name, text in {"benchmarks.md": page, **plots}.items():
+        (ROOT / "docs" / name).write_text(text)
+        say("wrote", f"docs/{name}")
+
+
+def say(*words):
+    print(*words, file=sys.stderr)
 
 
 class Plan:
-    """The size of a run."""
+    """The size of a run, and its servers."""
 
-    def __init__(self, arguments):
-        self.rounds = arguments.rounds or (2 if arguments.quick else 5)
-        self.keys = arguments.keys if not arguments.quick else min(arguments.keys, 100_000)
+    def __init__(self, arguments, folder):
+        self.rounds = arguments.rounds or (2 if arguments.quick else 3)
         self.part = 0.2 if arguments.quick else 1.0
+        self.folder = folder
+        self.peers = {name: install(package) for name, package in PEERS.items()}
 
-    def requests(self, pipeline, table):
-        return int(table[pipeline] * self.part)
+    def alone(self, is_durable=False):
+        """One process of each server, with a log, by name."""
+        ours, theirs = ("always", "always") if is_durable else ("periodic", "everysec")
+        peers = {name: servers.Redis(one, self.folder, theirs) for name, one in self.peers.items()}
+        return {US: servers.Starling(STARLING, self.folder, 1, ours), **peers}
 
-
-def install():
-    """Installs redis-server and redis-benchmark if they are missing."""
-    if shutil.which("redis-server") and shutil.which("redis-benchmark"):
-        return
-    if os.geteuid() != 0 or not shutil.which("apt-get"):
-        sys.exit("redis-server and redis-benchmark are needed (on Debian: apt-get install redis)")
-    print("installing redis-server and redis-tools", file=sys.stderr)
-    quiet = {"stdout": subprocess.DEVNULL, "check": True}
-    subprocess.run(["apt-get", "update", "-q"], **quiet)
-    command = ["apt-get", "install", "-y", "-q", "--no-install-recommends"]
-    subprocess.run([*command, "redis-server", "redis-tools"], **quiet)
+    def replicated(self):
+        return {
+            US: servers.Starling(STARLING, self.folder, 3, "periodic"),
+            VALKEY: servers.Redis(self.peers[VALKEY], self.folder, "everysec", replica_count=2),
+        }
 
 
-def contestants(folder, is_durable):
-    """Starling and each installed Redis-compatible server, with persistence on, by name."""
-    flush = "always" if is_durable else "periodic"
-    rivals = {report.US: servers.Starling(STARLING, folder, 1, flush)}
-    flush = "always" if is_durable else "everysec"
-    there = [name for name in PEERS if shutil.which(name)]
-    return rivals | {name: servers.Redis(name, folder, flush) for name in there}
+def install(package):
+    """Returns the path of a peer's server."""
+    command = [ROOT / "tests/migration/run", "--server", package]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f"cannot install {package}: is micromamba there?")
+    return f"{done.stdout.splitlines()[-1]}/{package.split('=')[0]}"
 
 
-def one_node(plan, folder):
-    """Every command on one node, at pipeline depths 1 and 16."""
-    return versus(plan, folder, COMMANDS, REQUESTS, False)
-
-
-def durable(plan, folder):
-    """Writes that are fsynced before the reply."""
-    return versus(plan, folder, {"SET": COMMANDS["SET"]}, REQUESTS_DURABLE, True)
-
-
-def versus(plan, folder, commands, requests, is_durable):
-    figures = {}
+@contextmanager
+def running(rivals):
     with ExitStack() as stack:
-        rivals = contestants(folder, is_durable)
+        yield {name: stack.enter_context(server) for name, server in rivals.items()}
+
+
+def in_turn(plan, rivals, prepare, load):
+    """Returns each server's rounds. `load` returns how many operations it made, and how quickly."""
+    rounds = {name: [] for name in rivals}
+    with running(rivals):
         for server in rivals.values():
-            stack.enter_context(server)
-            for command in commands.values():
-                servers.closed(server, (plan.keys, plan.keys, 16), command)
+            prepare(server)
         for turn in range(plan.rounds):
-            for pipeline in requests:
-                for name, command in commands.items():
-                    for rival, server in rivals.items():
-                        count = plan.requests(pipeline, requests)
-                        found = servers.closed(server, (plan.keys, count, pipeline), command)
-                        figures.setdefault((pipeline, name), {}).setdefault(rival, []).append(found)
-                        print(f"round {turn + 1}", pipeline, name, rival, found, file=sys.stderr)
-    return figures
+            for name, server in rivals.items():
+                before = server.cpu_seconds()
+                count, per_second = load(server, turn)
+                time.sleep(SETTLING_SECONDS)
+                cpu_us = (server.cpu_seconds() - before) * 1e6 / count
+                rounds[name].append(report.Round(cpu_us, per_second))
+    return rounds
 
 
-def steady(plan, folder):
-    """Open-loop writes at a sustainable rate, right after the preload."""
-    keys = ["--keys", str(plan.keys)]
-    load = ["--mix", "set", *keys, "--no-fill", "--rate", str(report.STEADY_RATE)]
+def versus(plan, rivals, mix, count, pipeline=16):
+    """A mix of `starling bench` on the first process of each server."""
+    count = int(count * plan.part)
+    # Every pop must find an element, of which there is one for each key.
+    keys = count * (plan.rounds + 1) if mix == "rpop" else KEYS_COUNT
+
+    def bench(server, *options):
+        shape = ["--mix", mix, "--keys", str(keys), "--pipeline", str(pipeline), *options]
+        return servers.latencies(STARLING, server, shape, server.ports[:1])[0]
+
+    def load(server, turn):
+        found = bench(server, "--requests", str(count), "--no-fill", "--seed", str(turn + 2))
+        return count, found["per_second"]
+
+    rounds = in_turn(plan, rivals, lambda one: bench(one, "--requests", str(count // 2)), load)
+    say(mix, {name: round(median(one.cpu_us for one in all), 2) for name, all in rounds.items()})
+    return rounds
+
+
+def commands(plan):
+    return {mix: versus(plan, plan.alone(), mix, count) for mix, count in COMMANDS.items()}
+
+
+def applications(plan):
+    found = {mix: versus(plan, plan.alone(), mix, count) for mix, count in MIXES.items()}
+    if shutil.which("npm") is None:
+        say("BullMQ is left out: it needs npm")
+        return found
+    prefix, count = ROOT / "target/ci/bullmq", int(JOBS_COUNT * plan.part)
+    listed = (ROOT / "tests/applications/packages.txt").read_text().split()
+    packages = [one for one in listed if one.startswith(("bullmq@", "ioredis@"))]
+    subprocess.run(["npm", "install", "--silent", "--prefix", prefix, *packages], check=True)
+
+    def load(server, _=None):
+        command = ["node", ROOT / "perf/bullmq.cjs", str(server.ports[0]), str(count)]
+        environment = os.environ | {"NODE_PATH": str(prefix / "node_modules")}
+        return count, float(subprocess.check_output(command, env=environment, timeout=300))
+
+    return found | {"bullmq": in_turn(plan, plan.alone(), load, load)}
+
+
+def unpipelined(plan):
+    return {mix: versus(plan, plan.alone(), mix, 60_000, pipeline=1) for mix in ("get", "set")}
+
+
+def durable(plan):
+    return {"set": versus(plan, plan.alone(is_durable=True), "set", 150_000)}
+
+
+def three_nodes(plan):
+    return {mix: versus(plan, plan.replicated(), mix, COMMANDS[mix]) for mix in ("set", "limit")}
+
+
+def steady(plan):
+    """Open-loop writes at a rate that every server sustains."""
+    load = ["--mix", "set", "--keys", str(KEYS_COUNT), "--rate", str(report.STEADY_RATE)]
     found = {}
-    for turn in range(min(plan.rounds, 3)):
-        for name, server in contestants(folder, False).items():
-            with server:
-                servers.latencies(STARLING, server, ["--mix", "get", *keys, "--duration", "1s"])
-                span = f"{int(15 * plan.part)}s"
-                _, at = servers.latencies(STARLING, server, [*load, "--duration", span])
-            found.setdefault(name, []).append(at)
-            print(f"round {turn + 1}", "steady", name, at, file=sys.stderr)
+    with running(plan.alone()) as rivals:
+        for turn in range(plan.rounds):
+            for name, server in rivals.items():
+                options = [*load, "--duration", f"{int(5000 * plan.part)}ms", "--warmup", "200ms"]
+                _, at = servers.latencies(STARLING, server, options + ["--no-fill"] * (turn > 0))
+                found.setdefault(name, []).append(at)
     return found
 
 
-THREE = {
-    "LOCAL_QUORUM write": ("set", "LOCAL_QUORUM", 16),
-    "LOCAL_QUORUM read": ("get", "LOCAL_QUORUM", 16),
-    "ONE read": ("get", "ONE", 1),
-}
+def one_client(plan):
+    """A `SET` with the defaults, and what it cannot do without; medians in milliseconds."""
+    load = ["--mix", "set", "--connections", "1", "--no-fill", "--warmup", "200ms"]
+    load += ["--duration", f"{int(2000 * plan.part)}ms"]
+    rounds = []
+    with servers.Starling(STARLING, plan.folder, 3, "always") as cluster:
+        for _ in range(plan.rounds):
+            _, at = servers.latencies(STARLING, cluster, load, cluster.ports[:1])
+            rounds.append((at[0.5], flush_ms(plan.folder), round_trip_ms()))
+    return rounds
 
 
-def three_nodes(plan, folder):
-    """Three nodes with three copies of everything, on this one machine."""
-    figures, span = {}, f"{int(3000 * plan.part)}ms"
-    with servers.Starling(STARLING, folder, 3, "periodic") as cluster:
-        keys = min(plan.keys, 100_000)
-        servers.bench(cluster, ["--mix", "set", "--keys", str(keys), "--duration", "1s"])
-        for turn in range(plan.rounds):
-            for what, (mix, level, pipeline_max) in THREE.items():
-                for pipeline in sorted({1, pipeline_max}):
-                    load = three_load(mix, level, keys) + ["--pipeline", str(pipeline)]
-                    found = servers.bench(cluster, [*load, "--duration", span])
-                    figures.setdefault((what, pipeline), []).append(found)
-                    print(f"round {turn + 1}", what, pipeline, found, file=sys.stderr)
-            rate = int(HALF * figures["LOCAL_QUORUM write", 1][-1].per_second)
-            load = three_load("set", "LOCAL_QUORUM", keys) + ["--rate", str(rate)]
-            found = servers.bench(cluster, [*load, "--duration", span])
-            figures.setdefault(("LOCAL_QUORUM write at half load", 1), []).append(found)
-            print(f"round {turn + 1}", "half load", rate, found, file=sys.stderr)
-    return figures
+def median_ms(step):
+    spans = []
+    for number in range(1000):
+        begun = time.perf_counter()
+        step(number)
+        spans.append(time.perf_counter() - begun)
+    return median(spans) * 1000
 
 
-def three_load(mix, level, keys):
-    levels = ["--read", level, "--write", "LOCAL_QUORUM"]
-    return ["--mix", mix, "--keys", str(keys), "--no-fill", "--warmup", "300ms", *levels]
+def flush_ms(folder):
+    """Writes and flushes a record in a file that has its size already, as the log's segments do."""
+    with tempfile.TemporaryFile(dir=folder) as file:
+        os.write(file.fileno(), bytes(1 << 20))
+        os.fsync(file.fileno())
+
+        def flush(number):
+            os.pwrite(file.fileno(), b"v" * 2 * VALUE_SIZE, number * 2 * VALUE_SIZE)
+            os.fdatasync(file.fileno())
+
+        return median_ms(flush)
+
+
+def round_trip_ms():
+    """Has `cat` send a message back over loopback."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        near, far = socket.create_connection(listener.getsockname()), listener.accept()[0]
+    with far, subprocess.Popen(["cat"], stdin=far, stdout=far), near:
+        return median_ms(lambda _: (near.send(bytes(VALUE_SIZE)), near.recv(VALUE_SIZE)))
+
+
+def idle(plan):
+    """The part of a core that a node takes without clients, by the size of its cluster."""
+    found = {}
+    for count in report.IDLE_COUNTS:
+        settings = {"primaries": "spread", "store_memory_max": "64mb"}
+        with servers.Starling(STARLING, plan.folder, count, "always", **settings) as cluster:
+            time.sleep(10 * plan.part)
+            for _ in range(plan.rounds):
+                before, span = cluster.cpu_seconds(), 4 * plan.part
+                time.sleep(span)
+                found.setdefault(count, []).append((cluster.cpu_seconds() - before) / span / count)
+    return found
 
 
 FIVE = [b"number:%d" % at for at in range(5)]
@@ -189,50 +265,45 @@ SHAPES = {
 }
 
 
-def memory(plan, folder):
-    """Memory per 16-byte key, by value type."""
-    found = {}
+def memory(plan):
+    """The resident bytes that a key of 16 bytes adds, by its value."""
+    found, count = {}, int(report.MEMORY_KEYS_COUNT * plan.part)
     for shape, words in SHAPES.items():
-        for name, server in contestants(folder, False).items():
-            with server:
-                before = server.resident_bytes()
-                servers.insert(server, plan.keys, lambda at, words=words: words(b"key:%012d" % at))
-                now = server.resident_bytes()
-            found.setdefault(shape, {})[name] = (now - before, now)
-            print("memory", shape, name, found[shape][name], file=sys.stderr)
-    return {"keys": plan.keys, "bytes": found}
+        with running(plan.alone()) as rivals:
+            before = {name: server.resident_bytes() for name, server in rivals.items()}
+            servers.insert(rivals.values(), count, lambda at, of=words: of(b"key:%012d" % at))
+            grown = {name: one.resident_bytes() - before[name] for name, one in rivals.items()}
+        found[shape] = {name: size / count for name, size in grown.items()}
+    return found
 
 
 PARTS = {
-    "one": one_node,
-    "steady": steady,
+    "commands": commands,
+    "applications": applications,
+    "unpipelined": unpipelined,
     "durable": durable,
+    "steady": steady,
     "three": three_nodes,
+    "client": one_client,
+    "idle": idle,
     "memory": memory,
 }
 
 
-def about(plan, load, seconds):
+def about(plan, seconds):
     """The environment of the run."""
-    processor = next(
-        (
-            line.split(":", 1)[1].strip()
-            for line in Path("/proc/cpuinfo").read_text().splitlines()
-            if line.startswith("model name")
-        ),
-        platform.machine(),
-    )
+    lines = Path("/proc/cpuinfo").read_text().splitlines()
+    names = (line.split(":", 1)[1].strip() for line in lines if line.startswith("model name"))
     command = ["git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"]
     commit = subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
     return {
         "commit": commit,
-        "peers": [servers.version(one) for one in PEERS],
-        "processor": f"{os.cpu_count()} x {processor}",
+        "peers": [f"{name} {servers.version(binary)}" for name, binary in plan.peers.items()],
+        "processor": f"{os.cpu_count()} x {next(names, platform.machine())}",
         "kernel": platform.release(),
-        "keys": plan.keys,
+        "keys": KEYS_COUNT,
         "rounds": plan.rounds,
         "value": VALUE_SIZE,
-        "load": [one[0] for one in load],
         "minutes": seconds / 60,
     }
 

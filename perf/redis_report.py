@@ -1,239 +1,315 @@
-"""Renders the results of perf/run redis as Markdown."""
+"""Renders the results of perf/run redis as Markdown, and as plots."""
 
+import math
 import textwrap
-from statistics import median
+from statistics import fmean, geometric_mean, median
+from typing import NamedTuple
 
 import servers
 
-# Measured once on a machine of this class (two cores shared with the client, keys drawn from
-# 100,000, values of 100 bytes, medians of three to six rounds). CPU in microseconds of all server
-# processes for each operation: pipeline 1 SET, GET, then pipeline 16 SET, GET.
-RECORDED = [
-    ("valkey 9.1", "log every second", 10.9, None, 1.90, None),
-    ("valkey 9.1", "no log", 10.0, 10.3, 1.10, 0.91),
-    ("valkey 9.1, 3 primaries, 3 replicas", "no log, asynchronous", 14.1, 8.6, 3.46, 1.13),
-    ("valkey 9.1, 1 primary, 2 replicas", "log every second; WAIT 1", 25.3, 10.0, None, None),
-    ("KeyDB, 3 active replicas", "no log, asynchronous", 67.9, 20.9, 23.9, 2.9),
-    ("Dynomite 0.7, 3 nodes, 3 copies", "in memory, quorum", 29.3, 30.3, 25.9, 27.6),
-    ("Cassandra 4.0, 1 node", "periodic flush", 76, 65, None, None),
-    ("Cassandra 4.0, 3 nodes, 3 copies", "periodic flush, quorum", 423, 388, None, None),
-    ("etcd 3.5, 3 nodes", "consensus", 259, 170, None, None),
-]
-BARS = {1: {}, 16: {"GET": 1.3, "SET": 1.0, "INCR": 0.9, "HSET": 0.8, "SADD": 0.8, "ZADD": 0.8}}
-DURABLE_BAR = 1.5
-CPU_BARS = {
-    ("LOCAL_QUORUM write", 1): 30,
-    ("LOCAL_QUORUM read", 1): 25,
-    ("LOCAL_QUORUM write", 16): 10,
-    ("LOCAL_QUORUM read", 16): 6,
-    ("ONE read", 1): 9,
+US, VALKEY, REDIS = "Starling", "Valkey", "Redis"
+STEADY_RATE = 20_000
+IDLE_COUNTS = (3, 48)
+MEMORY_KEYS_COUNT = 1_000_000
+PERCENTILES = {0.5: "p50", 0.95: "p95", 0.99: "p99", 0.999: "p99.9", 1.0: "slowest"}
+NAMES = {
+    "lrange": "LRANGE of 100",
+    "zrange": "ZRANGE of 10",
+    "hgetall": "HGETALL of 10",
+    "lock": "SET NX PX",
+    "setex": "SET EX",
+    "hset5": "HSET of 5",
+    "limit": "EVALSHA, a rate limiter",
+    "mget": "MGET of 10",
+    "sessions": "a session cache",
+    "leaderboard": "a leaderboard",
+    "bullmq": "a BullMQ job",
 }
-HALF_LOAD_P99_MS = 5
-# CPU per unpipelined redis-server GET on the machine where the targets were set.
-YARDSTICK_US = 10.2
-# An open-loop rate, in requests per second, that every server can sustain.
-STEADY_RATE = 40_000
-MEMORY_BAR = 1.6
-US = "starling"
+
+
+class Round(NamedTuple):
+    """One server under one load."""
+
+    cpu_us: float
+    per_second: float
+
+
+class Ratio(NamedTuple):
+    """Starling's processor time over a peer's: of all rounds together, and the extremes."""
+
+    whole: float
+    least: float
+    most: float
+
+    @classmethod
+    def of(cls, rounds, peer):
+        ours, theirs = ([one.cpu_us for one in rounds[name]] for name in (US, peer))
+        each = [one / other for one, other in zip(ours, theirs)]
+        return cls(sum(ours) / sum(theirs), min(each), max(each))
+
+    def __str__(self):
+        return f"{self.whole:.2f} ({self.least:.2f} to {self.most:.2f})"
 
 
 def page(parts, about):
-    sections = [heading(about)]
-    for name, section in SECTIONS.items():
-        if name in parts:
-            sections.append(section(parts[name]))
-            if name == "three" and "one" in parts:
-                sections.append(in_gets(parts))
-    if "three" in parts:
-        sections.append(recorded())
-    return "\n\n".join(section.strip() for section in sections) + "\n"
+    """Returns the page, and its plots by their paths beside it."""
+    sections = [heading(about), *(SECTIONS[name](found) for name, found in parts.items())]
+    plots = {f"benchmarks/{name}.svg": PLOTS[name](parts[name]) for name in PLOTS if name in parts}
+    return "\n\n".join(block for section in sections for block in section) + "\n", plots
+
+
+def prose(text):
+    return textwrap.fill(text, 100, break_long_words=False, break_on_hyphens=False)
+
+
+def table(head, rows):
+    lines = [head, ["---", *["---:"] * (len(head) - 1)], *rows]
+    return "\n".join("| " + " | ".join(line) + " |" for line in lines)
+
+
+def name_of(mix):
+    return NAMES.get(mix, mix.upper())
 
 
 def heading(about):
-    peers = ", ".join(peer for peer in about["peers"] if peer)
-    load = " ".join(f"{one:.1f}" for one in about["load"])
-    paragraphs = [
-        "`perf/run redis` wrote this page; run it and see your own. It installs redis-server where "
-        "it can.",
-        f"Starling {about['commit']} beside {peers}, on {about['processor']}, Linux "
-        f"{about['kernel']}. Servers and client share the machine. The load average was {load} "
-        "before, between and after the parts, the measured programs included: where it is above "
-        "the number of processors by more than two, others had their share too, and rates say "
-        "less than processor time.",
-        f"{servers.CONNECTIONS} connections, values of {about['value']} bytes, "
-        f"{about['keys']:,} keys (or members of one collection) drawn at random, all in memory; "
-        f"{about['rounds']} rounds in turn, {about['minutes']:.0f} minutes in all. Figures are "
-        "medians. A ratio is of two runs of one round: Starling's figure as a part of the peer's, "
-        "the median, and in brackets the least and the most. CPU is user and system time of all "
-        "processes of a server for each operation. Starling keeps its log small while it runs; "
-        "the peers do not rewrite theirs here.",
+    return [
+        "# Benchmarks",
+        prose(
+            "`perf/run redis` wrote this page; run it and see your own. "
+            "[Performance](performance.md#where-the-time-goes) says where the time goes."
+        ),
+        prose(
+            f"Starling {about['commit']} beside {' and '.join(about['peers'])}, on "
+            f"{about['processor']}, Linux {about['kernel']}. Servers and client share the machine, "
+            "so processor time says more than rates do. Unless a section says otherwise: "
+            f"{servers.CONNECTIONS} connections, 16 requests in a pipeline, values of "
+            f"{about['value']} bytes, {about['keys']:,} keys (or members of 16 collections) drawn "
+            f"at random, all in memory; {about['rounds']} rounds in turn, {about['minutes']:.0f} "
+            "minutes in all."
+        ),
+        prose(
+            "Times are microseconds of user and system time, of all processes of a server, for one "
+            "request. A ratio is Starling's time over the peer's in all rounds together, so that "
+            "rare background work counts; the least and the most of one round are in brackets. "
+            "Below 1, Starling takes less."
+        ),
     ]
-    return "\n\n".join(["# Benchmarks", *map(wrapped, paragraphs)])
 
 
-def wrapped(paragraph):
-    return textwrap.fill(paragraph, 100, break_long_words=False, break_on_hyphens=False)
+def costs(found):
+    """The table of processor times, for loads that the same servers have had."""
+    names = list(next(iter(found.values())))
+    head = ["", *(f"{name}, µs" for name in names), *(f"over {name}" for name in names[1:])]
+    rows = [
+        [
+            name_of(mix),
+            *(f"{fmean(one.cpu_us for one in rounds[name]):.2f}" for name in names),
+            *(str(Ratio.of(rounds, name)) for name in names[1:]),
+            *(f"{median(one.per_second for one in rounds[name]) / 1e3:.1f}" for name in names[:2]),
+        ]
+        for mix, rounds in found.items()
+    ]
+    return table([*head, *(f"{name}, k/s" for name in names[:2])], rows)
 
 
-def one_node(figures):
-    text = """
-## One node
+def by_ratio(found):
+    return dict(sorted(found.items(), key=lambda one: Ratio.of(one[1], VALKEY).whole))
 
-Starling with one node, flushing each second, beside servers that flush their append-only log each
-second. The bar is the rate as a part of redis-server's.
 
-"""
-    return text + table(figures, lambda pipeline, name: BARS[pipeline].get(name, 1.0))
+def commands(found):
+    means = [
+        f"{geometric_mean(Ratio.of(rounds, peer).whole for rounds in found.values()):.2f}"
+        for peer in (VALKEY, REDIS)
+    ]
+    return [
+        "## One node",
+        prose(
+            "Every server writes its log before it answers and flushes it each second, so a power "
+            "failure can lose a second. Starling also keeps a clock and a hash tree for repair, "
+            "and writes checkpoints to keep its log short. The peers do not rewrite their logs "
+            "here, which favours them."
+        ),
+        "![Processor time for each command, over Valkey's](benchmarks/commands.svg)",
+        f"The geometric mean is **{means[0]}** times Valkey's time, and {means[1]} times Redis's.",
+        costs(by_ratio(found)),
+    ]
+
+
+def applications(found):
+    return [
+        "### Applications",
+        prose(
+            "The session cache and the leaderboard are [mixes](bench.md#what-is-sent) of commands. "
+            "BullMQ is the library itself: a job is added, fetched and completed by its scripts, "
+            "50 at a time, and Node.js limits the rate."
+        ),
+        costs(found),
+    ]
+
+
+def unpipelined(found):
+    return ["### One request at a time", "Most of this time is the kernel's.", costs(found)]
+
+
+def durable(found):
+    text = "`flush = \"always\"`, which is Starling's default, beside `appendfsync always`."
+    return ["### Flushed before the answer", text, costs(found)]
+
+
+def tails(found):
+    return {
+        name: [median(at[part] for at in rounds) for part in PERCENTILES]
+        for name, rounds in found.items()
+    }
 
 
 def steady(found):
-    text = f"""
-### A steady load
-
-{STEADY_RATE:,} `SET` a second, whether or not answers come, right after all keys were written.
-Latencies in milliseconds, from when a request was due, medians of {len(found[US])} rounds in turn.
-
-| server | p50 | p95 | p99 | p99.9 | slowest |
-|---|---:|---:|---:|---:|---:|
-"""
-    for name, rounds in found.items():
-        parts = (median(at[part] for at in rounds) for part in (0.5, 0.95, 0.99, 0.999, 1.0))
-        text += f"| {name} | " + " | ".join(f"{part:.2f}" for part in parts) + " |\n"
-    return text
-
-
-def durable(figures):
-    text = """
-## Durable before it is answered
-
-The same with `--flush always` beside `appendfsync always`.
-
-"""
-    return text + table(figures, lambda *_: DURABLE_BAR)
-
-
-def table(figures, bar_of):
-    rows = [
-        "| pipeline | command | server | k/s | p50 ms | p99 ms | CPU us | rate ratio | CPU ratio "
-        "| bar |",
-        "|---:|---|---|---:|---:|---:|---:|---:|---:|---|",
+    rows = [[name, *(f"{ms:.2f}" for ms in spans)] for name, spans in tails(found).items()]
+    return [
+        "### A steady load",
+        prose(
+            f"{STEADY_RATE:,} `SET` a second without pipelines, whether or not answers come. "
+            "Latencies are in milliseconds from when a request was due, medians of the rounds."
+        ),
+        "![Latency by percentile](benchmarks/steady.svg)",
+        table(["", *PERCENTILES.values()], rows),
     ]
-    for (pipeline, name), rivals in figures.items():
-        for rival, rounds in rivals.items():
-            row = [str(pipeline), name, rival, *shown(rounds)]
-            if rival == US:
-                row += ["", "", ""]
-            else:
-                rate, cpu = (ratios(rivals[US], rounds, of) for of in ("per_second", "cpu_us"))
-                bar = bar_of(pipeline, name)
-                held = verdict(median(rate) >= bar) if rival == "redis-server" else ""
-                row += [spread(rate), spread(cpu), f">= {bar}: {held}" if held else ""]
-            rows.append("| " + " | ".join(row) + " |")
-    return "\n".join(rows) + "\n"
 
 
-def three_nodes(figures):
-    text = """
-## Three nodes
-
-Three nodes with three copies on the same machine, flushing each second, 100,000 keys. CPU is that
-of all nodes together. Half load is an open load of half the rate reached with one request at a
-time; its latency counts from when a request was due.
-
-| load | pipeline | k/s | p50 ms | p99 ms | CPU us (least to most) | bar |
-|---|---:|---:|---:|---:|---:|---|
-"""
-    for (what, pipeline), rounds in figures.items():
-        rate, p50, p99, cpu = shown(rounds)
-        spans = [one.cpu_us for one in rounds]
-        bar = ""
-        if (what, pipeline) in CPU_BARS:
-            limit = CPU_BARS[what, pipeline]
-            bar = f"<= {limit} us: {verdict(median(spans) <= limit)}"
-        elif "half load" in what:
-            is_held = median(one.p99_ms for one in rounds) <= HALF_LOAD_P99_MS
-            bar = f"p99 <= {HALF_LOAD_P99_MS} ms: {verdict(is_held)}"
-        span = f"{cpu} ({min(spans):.1f} to {max(spans):.1f})"
-        text += f"| {what} | {pipeline} | {rate} | {p50} | {p99} | {span} | {bar} |\n"
-    return text
+def three_nodes(found):
+    return [
+        "## Three nodes",
+        prose(
+            "Three nodes beside a Valkey primary with two replicas. All flush each second, and "
+            "clients connect to the primary. The promises differ: Starling answers once two nodes "
+            "have a write, so the write survives the loss of any one. Valkey answers before a "
+            "replica has it, and a failover loses what was on its way."
+        ),
+        costs(found),
+    ]
 
 
-def in_gets(parts):
-    """The CPU cost of three nodes, in a machine-independent unit."""
-    unit = median(one.cpu_us for one in parts["one"][1, "GET"]["redis-server"])
-    text = wrapped(
-        f"These bars were set on a machine where redis-server took {YARDSTICK_US} us for a GET, "
-        f"one at a time. Here it took {unit:.1f} us. In such GETs:"
-    )
-    text += "\n\n| load | pipeline | CPU | bar |\n|---|---:|---:|---:|\n"
-    for (what, pipeline), limit in CPU_BARS.items():
-        took = median(one.cpu_us for one in parts["three"][what, pipeline]) / unit
-        text += f"| {what} | {pipeline} | {took:.2f} | {limit / YARDSTICK_US:.2f} |\n"
-    return text
+def one_client(rounds):
+    took, flush, trip = (median(column) for column in zip(*rounds))
+    each = [took / (flush + 2 * trip) for took, flush, trip in rounds]
+    row = [f"{ms:.3f}" for ms in (took, flush, trip)]
+    head = ["", "`SET`", "a flush", "a round trip", "`SET` over a flush and two round trips"]
+    return [
+        "### One client",
+        prose(
+            "With the defaults a `SET` is flushed on two nodes before it is answered. That takes "
+            "at least one flush and two round trips on loopback, which are measured beside it, "
+            "with nothing else running. The three nodes share this machine's cores and disk."
+        ),
+        table(head, [["median, ms", *row, str(Ratio(median(each), min(each), max(each)))]]),
+    ]
 
 
-def recorded():
-    text = """
-### Peers that no package installs
-
-Recorded earlier on a machine of this class, and not measured by this run: servers and client on two
-shared cores, 50 connections, values of 100 bytes, 100,000 keys. CPU in microseconds of all server
-processes for each operation.
-
-| peer | setting | SET | GET | SET, pipeline 16 | GET, pipeline 16 |
-|---|---|---:|---:|---:|---:|
-"""
-    for peer, setting, *figures in RECORDED:
-        cells = ["-" if one is None else f"{one}" for one in figures]
-        text += "| " + " | ".join([peer, setting, *cells]) + " |\n"
-    return text
+def idle(found):
+    few = median(found[IDLE_COUNTS[0]])
+    rows = [
+        [f"among {count}", f"{100 * median(parts):.2f}", f"{median(parts) / few:.2f}"]
+        for count, parts in found.items()
+    ]
+    return [
+        "## Without clients",
+        "A node of a sharded cluster, with three copies of each of its 64 shards.",
+        table(["a node", "% of a core", f"over one among {IDLE_COUNTS[0]}"], rows),
+    ]
 
 
 def memory(found):
-    text = f"""
-## Memory
-
-{found["keys"]:,} keys of 16 bytes, inserted into one node; a ratio is of resident memory.
-
-| each key holds | server | resident MB | for each key, start apart | ratio to redis-server |
-|---|---|---:|---:|---|
-"""
-    for shape, held in found["bytes"].items():
-        redis = held.get("redis-server")
-        for name, (grown, resident) in held.items():
-            ratio = ""
-            if redis and name == US:
-                part = resident / redis[1]
-                ratio = f"{part:.2f}"
-                if "string" in shape:
-                    ratio += f" (bar <= {MEMORY_BAR}: {verdict(part <= MEMORY_BAR)})"
-            each = grown / found["keys"]
-            text += f"| {shape} | {name} | {resident / 1e6:.0f} | {each:.0f} B | {ratio} |\n"
-    return text
+    rows = [
+        [
+            shape,
+            *(f"{size:.0f}" for size in sizes.values()),
+            *(f"{sizes[US] / sizes[peer]:.2f}" for peer in (VALKEY, REDIS)),
+        ]
+        for shape, sizes in found.items()
+    ]
+    return [
+        "## Memory",
+        f"The resident bytes that each of {MEMORY_KEYS_COUNT:,} keys of 16 bytes adds to one node.",
+        table(["a key with", US, VALKEY, REDIS, f"over {VALKEY}", f"over {REDIS}"], rows),
+    ]
 
 
 SECTIONS = {
-    "one": one_node,
-    "steady": steady,
+    "commands": commands,
+    "applications": applications,
+    "unpipelined": unpipelined,
     "durable": durable,
+    "steady": steady,
     "three": three_nodes,
+    "client": one_client,
+    "idle": idle,
     "memory": memory,
 }
 
-
-def shown(rounds):
-    """Medians of rate, latencies and processor time."""
-    rate, p50, p99, cpu = (median(column) for column in zip(*rounds))
-    return f"{rate / 1000:.1f}", f"{p50:.2f}", f"{p99:.2f}", f"{cpu:.2f}"
-
-
-def ratios(ours, theirs, of):
-    return [getattr(a, of) / getattr(b, of) for a, b in zip(ours, theirs) if getattr(b, of) > 0]
-
-
-def spread(values):
-    return f"{median(values):.2f} ({min(values):.2f} to {max(values):.2f})"
+STYLE = """<style>
+svg { --ink: #1c2430; --paper: #ffffff; --soft: #d9dee6; --c0: #1f6feb; --c1: #c2410c;
+  --c2: #15803d; }
+@media (prefers-color-scheme: dark) { svg { --ink: #e6eaf0; --paper: #12161c; --soft: #333c48;
+  --c0: #6ea8fe; --c1: #fdba74; --c2: #86efac; } }
+text { fill: var(--ink); font: 11px system-ui, sans-serif; }
+.title { font-size: 14px; font-weight: 600; }
+</style>"""
+WIDTH, LEFT, RIGHT, TOP, ROW = 720, 160, 670, 40, 20
 
 
-def verdict(is_held):
-    return "held" if is_held else "missed"
+def bars(title, rows, ticks, place):
+    """A bar chart. A row has a label, a colour, a value, and optionally its least and its most."""
+    bottom = TOP + ROW * len(rows)
+
+    def x(value):
+        return round(LEFT + (RIGHT - LEFT) * place(value), 1)
+
+    def line(colour, x1, y1, x2, y2):
+        return f'<path d="M{x1} {y1}L{x2} {y2}" style="stroke: var(--{colour})"/>'
+
+    def text(words, x, y, anchor="start"):
+        return f'<text x="{x}" y="{y}" text-anchor="{anchor}">{words}</text>'
+
+    shapes = []
+    for tick in ticks:
+        shapes += [line("soft", x(tick), TOP, x(tick), bottom)]
+        shapes += [text(f"{tick:g}", x(tick), bottom + 14, "middle")]
+    for index, (label, colour, value, *extremes) in enumerate(rows):
+        y, size = TOP + ROW * index + ROW // 2, f'width="{x(value) - LEFT:.1f}" height="14"'
+        shapes += [f'<rect x="{LEFT}" y="{y - 7}" {size} style="fill: var(--c{colour})"/>']
+        shapes += [line("ink", x(extremes[0]), y, x(extremes[1]), y)] if extremes else []
+        shapes += [text(label, LEFT - 8, y + 4, "end")]
+        shapes += [text(f"{value:.2f}", x(max([value, *extremes])) + 5, y + 4)]
+    box = f'viewBox="0 0 {WIDTH} {bottom + 26}" role="img" aria-label="{title}"'
+    head = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" {box}>',
+        STYLE,
+        '<rect width="100%" height="100%" style="fill: var(--paper)"/>',
+        f'<text class="title" x="16" y="24">{title}</text>',
+    ]
+    return "\n".join([*head, *shapes, "</svg>"]) + "\n"
+
+
+def plot_commands(found):
+    ratios = {name_of(mix): Ratio.of(rounds, VALKEY) for mix, rounds in by_ratio(found).items()}
+    end = math.ceil(max(ratio.most for ratio in ratios.values()))
+    rows = [(name, 0, *ratio) for name, ratio in ratios.items()]
+    title = "Processor time over Valkey's, with the range of the rounds"
+    return bars(title, rows, [half / 2 for half in range(2 * end + 1)], lambda value: value / end)
+
+
+def plot_steady(found):
+    spans = tails(found)
+    rows = [
+        (f"{name}, {label}", colour, spans[name][index])
+        for index, label in enumerate(PERCENTILES.values())
+        for colour, name in enumerate(spans)
+    ]
+    powers = [math.log10(row[2]) for row in rows]
+    low, high = math.floor(min(powers)), math.ceil(max(powers))
+    ticks = [10**power for power in range(low, high + 1)]
+    title = f"Latency in milliseconds at {STEADY_RATE:,} writes a second, on a logarithmic scale"
+    return bars(title, rows, ticks, lambda value: (math.log10(value) - low) / (high - low))
+
+
+PLOTS = {"commands": plot_commands, "steady": plot_steady}

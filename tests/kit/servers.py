@@ -8,26 +8,16 @@ import socket
 import subprocess
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
-from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 STARLING = os.environ.get("STARLING", str(ROOT / "target/release/starling"))
-TICKS = os.sysconf("SC_CLK_TCK")
 CONNECTIONS = 50
 # All data stays in memory, as the compared servers require.
 MEMORY_MAX = 8 << 30
 TIMEOUT_SECONDS = 30
 INSERTS_AT_ONCE = 10_000
-
-
-class Figures(NamedTuple):
-    """The results of one benchmark round."""
-
-    per_second: float
-    p50_ms: float
-    p99_ms: float
-    cpu_us: float
 
 
 class Server:
@@ -71,8 +61,8 @@ class Server:
 
     def cpu_seconds(self):
         """User and system time of all processes."""
-        fields = [stat(process) for process in self.processes]
-        return sum(int(value) for one in fields for value in one[11:13]) / TICKS
+        # The id that `clock_getcpuclockid` gives on Linux. /proc counts only hundredths.
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
 
     def resident_bytes(self):
         pages = (open(f"/proc/{one.pid}/statm").read().split()[1] for one in self.processes)
@@ -80,7 +70,7 @@ class Server:
 
 
 class Starling(Server):
-    """A Starling cluster in which every node holds all data."""
+    """A Starling cluster in one datacenter."""
 
     def __init__(self, binary, folder, node_count, flush, **settings):
         super().__init__(folder)
@@ -110,16 +100,24 @@ class Redis(Server):
     """redis-server or a compatible server, with AOF on. AOF rewriting is off: it takes seconds and
     would distort some rounds but not others."""
 
-    def __init__(self, binary, folder, flush):
+    def __init__(self, binary, folder, flush, replica_count=0):
         super().__init__(folder)
-        self.binary, self.flush = binary, flush
+        self.binary, self.flush, self.replica_count = binary, flush, replica_count
 
     def __enter__(self):
-        self.ports = free_ports(1)
-        command = [self.binary, "--port", str(self.ports[0]), "--dir", self.folder, "--save", ""]
-        command += ["--appendonly", "yes", "--appendfsync", self.flush]
-        self.start([*command, "--auto-aof-rewrite-percentage", "0"])
+        self.ports = free_ports(1 + self.replica_count)
+        for at, port in enumerate(self.ports):
+            os.mkdir(f"{self.folder}/{at}")
+            command = [self.binary, "--port", str(port), "--dir", f"{self.folder}/{at}"]
+            command += ["--save", "", "--appendonly", "yes", "--appendfsync", self.flush]
+            command += ["--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0"]
+            self.start(command + ["--replicaof", "127.0.0.1", str(self.ports[0])] * (at > 0))
         self.wait_for_all()
+        end = time.time() + TIMEOUT_SECONDS
+        for port in self.ports[1:]:
+            while b"master_link_status:up" not in (ask(port, "INFO replication") or b""):
+                assert time.time() < end, f"the replica at port {port} has not synced"
+                time.sleep(0.05)
         return self
 
 
@@ -164,11 +162,6 @@ class Client:
         raise SystemExit(f"unexpected reply: {line!r}")
 
 
-def stat(process):
-    """A process's stat fields after its name, which may contain any character."""
-    return open(f"/proc/{process.pid}/stat").read().rsplit(")", 1)[1].split()
-
-
 def free_ports(count):
     held = [socket.socket() for _ in range(count)]
     for one in held:
@@ -191,29 +184,8 @@ def ask(port, line):
 
 
 def version(binary):
-    if not shutil.which(binary):
-        return None
     text = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout
-    return f"{binary} {text.split('v=')[1].split()[0]}"
-
-
-def closed(server, plan, command):
-    """One closed-loop round of redis-benchmark; `plan` is (keys, requests, pipeline)."""
-    keys, requests, pipeline = plan
-    tool = ["redis-benchmark", "-p", str(server.ports[0]), "-c", str(CONNECTIONS)]
-    tool += ["-r", str(keys), "-n", str(requests), "-P", str(pipeline), "--csv", *command]
-    before = server.cpu_seconds()
-    out = subprocess.run(tool, capture_output=True, text=True, check=True).stdout
-    spent = server.cpu_seconds() - before
-    fields = [field.strip('"') for field in out.splitlines()[-1].rsplit(",", 7)]
-    assert len(fields) == 8, f"not a row of figures: {out}"
-    return Figures(float(fields[1]), float(fields[4]), float(fields[6]), spent * 1e6 / requests)
-
-
-def bench(server, options):
-    """One round of `starling bench`, spread over all nodes."""
-    found, at = latencies(server.binary, server, options)
-    return Figures(found["per_second"], at[0.5], at[0.99], found["server_cpu_us"])
+    return text.split("v=")[1].split()[0]
 
 
 def latencies(starling, server, options, ports=None):
@@ -231,16 +203,21 @@ def latencies(starling, server, options, ports=None):
     return found | every, at
 
 
-def insert(server, keys, words):
-    """Sends one command per key, built by `words`."""
-    with socket.create_connection(("127.0.0.1", server.ports[0])) as connection:
+def insert(servers, keys, words):
+    """Sends each server one command per key, built by `words`."""
+    with ExitStack() as stack:
+        addresses = [("127.0.0.1", server.ports[0]) for server in servers]
+        connections = [stack.enter_context(socket.create_connection(one)) for one in addresses]
         for first in range(0, keys, INSERTS_AT_ONCE):
-            missing = min(INSERTS_AT_ONCE, keys - first)
-            connection.sendall(b"".join(encode(words(first + at)) for at in range(missing)))
-            while missing > 0:
-                answer = connection.recv(65536)
-                assert answer and b"-" not in answer, answer
-                missing -= answer.count(b"\n")
+            count = min(INSERTS_AT_ONCE, keys - first)
+            commands = b"".join(encode(words(first + at)) for at in range(count))
+            for connection in connections:
+                connection.sendall(commands)
+                missing = count
+                while missing > 0:
+                    answer = connection.recv(65536)
+                    assert answer and b"-" not in answer, answer
+                    missing -= answer.count(b"\n")
 
 
 def encode(words):
