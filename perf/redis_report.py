@@ -99,7 +99,7 @@ def heading(about):
 def costs(found):
     """The table of processor times, for loads that the same servers have had."""
     names = list(next(iter(found.values())))
-    head = ["", *(f"{name}, µs" for name in names), *(f"over {name}" for name in names[1:])]
+    head = ["", *(f"{name}, \u00b5s" for name in names), *(f"over {name}" for name in names[1:])]
     rows = [
         [
             name_of(mix),

@@ -40,10 +40,8 @@ impl Settings {
         let (tls, secret) = (tls(&settings)?, secret(&settings)?);
         let is_guarded = choice(&settings.auth, "auth", &[("on", true), ("off", false)])?;
         let given_memory = settings.store_memory_max.map(Size::in_memory);
-        let password = settings.password_file.as_deref();
-        let password = password.map(|path| secret_in("password_file", path)).transpose()?;
         let config = Config {
-            password: password.map(|password| Secret::new(password.as_bytes())),
+            password: password(&settings)?,
             me,
             members,
             listen,
@@ -99,6 +97,11 @@ impl Settings {
         }
         Ok(config)
     }
+}
+
+fn password(settings: &Settings) -> Result<Option<Secret>, ConfigError> {
+    let Some(path) = &settings.password_file else { return Ok(None) };
+    Ok(Some(Secret::new(secret_in("password_file", path)?.as_bytes())))
 }
 
 fn required<T>(value: Option<T>, key: &'static str) -> Result<T, ConfigError> {
