@@ -269,7 +269,7 @@ fn repeated_rank_queries_use_the_rank_index() {
     let (order, skip, limit) = (Order::Falling, 0, u64::MAX);
     for (what, operation, most) in [
         ("a rank", ZsetOperation::Rank { member: name(50), order: Order::Rising }, 150),
-        ("a rank from the end", ZsetOperation::Rank { member: name(50), order }, 1_200),
+        ("a rank from the end", ZsetOperation::Rank { member: name(50), order }, 150),
         ("a range in the middle", ZsetOperation::Range { range: by_rank, order, skip, limit }, 150),
         ("a count", ZsetOperation::CountIn { range: by_score }, 1_300),
     ] {

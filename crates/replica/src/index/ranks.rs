@@ -81,13 +81,6 @@ impl Ranks {
         self.sets.get_mut().clear();
     }
 
-    /// Whether marks have been left beyond a column.
-    fn is_marked(&self, group: &[u8], place: &[u8]) -> bool {
-        let sets = self.sets.borrow();
-        let marks = sets.get(group).filter(|marks| marks.is_of(place[0]));
-        marks.and_then(|marks| marks.marks.last()).is_some_and(|last| &*last.place > place)
-    }
-
     /// Finds the last mark at or before a column.
     fn near_place(&self, group: &[u8], place: &[u8]) -> RankedKey {
         self.near(group, place[0], |marks| marks.successor(place))
@@ -188,10 +181,11 @@ impl Count {
 }
 
 impl Reader<'_> {
-    /// Whether [`Reader::count_before`] an index key can start at a mark nearby.
+    /// Whether earlier queries have left marks for [`Reader::count_before`].
     #[must_use]
-    pub fn is_rank_marked(&self, index_key: &[u8]) -> bool {
-        self.replica.ranks.is_marked(&self.group, &[&[SCORE_COLUMN], index_key].concat())
+    pub fn has_rank_marks(&self) -> bool {
+        let sets = self.replica.ranks.sets.borrow();
+        sets.get(&self.group).is_some_and(|marks| marks.is_of(SCORE_COLUMN))
     }
 
     /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
