@@ -52,6 +52,22 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 }
 
 #[test]
+fn a_killed_client_goes_even_if_it_does_not_read() {
+    for settings in ["io_threads = 0", "io_threads = 1"] {
+        let node = start::lone(settings);
+        let (mut operator, mut stuck) = (node.client(1), node.client(1));
+        assert!(operator.set("large", &"v".repeat(32 * MB)));
+        let Reply::Integer(id) = stuck.call(&["CLIENT", "ID"]).unwrap() else { panic!() };
+        stuck.send(&["GET", "large"]).unwrap();
+        let mut listed = |words: &[&str]| text(&operator.call(words).unwrap());
+        let (id, list) = (id.to_string(), ["CLIENT", "LIST"]);
+        until("it has asked", TIMEOUT, || listed(&list).contains("cmd=get").then_some(()));
+        listed(&["CLIENT", "KILL", "ID", &id]);
+        until("it is gone", TIMEOUT, || (listed(&list).lines().count() == 1).then_some(()));
+    }
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
     let cluster = start::cluster_with(SMALL_BUDGETS);

@@ -67,6 +67,7 @@ impl Client {
             session,
             has_ended: false,
             is_closing: false,
+            is_killed: false,
             is_dismissed: false,
             waiting: None,
             wait: None,
@@ -156,11 +157,18 @@ impl Client {
         self.changed.notify();
     }
 
+    /// As [`Self::close`], but does not wait for a client that has stopped reading.
+    pub(crate) fn kill(&self) {
+        self.state.borrow_mut().is_killed = true;
+        self.close();
+    }
+
     /// Queues a push message; [`Self::flush`] sends it. Closes the connection instead if the user
     /// has lost the permission to receive it.
     pub(crate) fn push(&self, push: &Push) {
         let state = &mut *self.state.borrow_mut();
         if !state.session.may_receive(push) {
+            state.is_killed = true;
             state.close();
             return;
         }

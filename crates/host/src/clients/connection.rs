@@ -235,7 +235,6 @@ impl Client {
         let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_over = state.is_closing && is_answered;
         let has_unsent = if is_over { !self.socket.finish() } else { self.socket.has_unsent() };
-        let is_done = is_over && !has_unsent || is_gone;
         let is_behind = is_suspended || state.unparsed != Unparsed::Nothing || self.is_queued.get();
         // Its disconnect shows only behind all that it has sent, so its budget is the only limit.
         let has_room = is_suspended || unread < READ_AHEAD_SIZE_MAX;
@@ -244,7 +243,9 @@ impl Client {
         let is_writing = has_unsent || !state.replies.output().is_empty();
         let is_held_up = is_writing && !may_read && state.is_known() && !state.is_closing;
         let is_reading = (may_read || is_held_up && self.is_stuck.get()) && !state.has_ended;
-        let may_get_stuck = is_held_up && !self.is_stuck.get();
+        let is_overdue = is_writing && state.is_killed;
+        let may_get_stuck = (is_held_up || is_overdue) && !self.is_stuck.get();
+        let is_done = is_over && !has_unsent || is_gone || is_overdue && self.is_stuck.get();
         state.is_listening = is_reading && !is_writing && !is_waiting;
         (!is_done).then_some(Wants { is_reading, is_writing, may_get_stuck })
     }

@@ -103,7 +103,7 @@ impl Clients {
                 Some(client)
             }
             ClientAction::Close(id) => {
-                client(id)?.close();
+                client(id)?.kill();
                 None
             }
             ClientAction::Resume => {

@@ -22,6 +22,8 @@ pub(super) struct State {
     pub(super) has_ended: bool,
     /// No more commands are accepted. Open commands are still answered.
     pub(super) is_closing: bool,
+    /// It is being closed against the client's will, so replies that are not read are dropped.
+    pub(super) is_killed: bool,
     /// The node is about to stop: the connection ends right behind its next reply.
     pub(super) is_dismissed: bool,
     pub(super) waiting: Option<Waiting>,
