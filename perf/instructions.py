@@ -1,11 +1,13 @@
 """Counts the instructions of hot paths: `perf/run instructions [FLAG ...] [SCENARIO ...]`.
 
 Every scenario of crates/replica/examples/hot_paths runs under callgrind with N and with 2N
-operations; the difference is the cost of N operations, without startup. Allocations and
-instructions (excluding libc) hardly vary between runs, so they are compared with
-perf/instructions.baseline: over 5 % more instructions, or 0.01 more allocations per operation,
-is a failure. Wall time is the best of several runs without valgrind; it varies, so it only has a
-generous limit, and `--counts` skips it. `--update` rewrites the baseline.
+operations; the difference is the cost of N operations, without startup. A scenario such as
+`get-on-1` sends a command to that many simulated nodes, and counts all that they do for it, from
+the bytes of the request to those of the reply. Allocations and instructions (excluding libc)
+hardly vary between runs, so they are compared with perf/instructions.baseline: over 5 % more
+instructions, or 0.01 more allocations per operation (0.1 per command), is a failure. Wall time is
+the best of several runs without valgrind; it varies, so it only has a generous limit, and
+`--counts` skips it. `--update` rewrites the baseline.
 
 Without valgrind nothing is measured and nothing fails.
 """
@@ -18,6 +20,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+import redis_comparison
+
 ROOT = Path(__file__).resolve().parent.parent
 BASELINE = ROOT / "perf" / "instructions.baseline"
 # A multiple of the example's 1024 keys, so that N and 2N do the same.
@@ -25,6 +29,8 @@ COUNT = 4096
 TIMED_COUNT = 64 * 1024
 TIMED_RUNS = 7
 TOLERANCE = 0.05
+COMMANDS = [*(f"{mix}-on-1" for mix in redis_comparison.COMMANDS), "set-on-3", "limit-on-3"]
+COMMANDS_COUNT = 1024
 # A scenario's overhead is measured as another scenario and subtracted.
 OVERHEADS = {
     "apply-fresh": "store-fresh",
@@ -46,8 +52,8 @@ def main():
     if shutil.which("valgrind") is None:
         print("skipped: valgrind is not installed (on Debian: apt-get install valgrind)")
         return 0
-    binary = build()
-    scenarios = output([binary, "--list"]).split()
+    binary = build("--profile", "dist", "-p", "replica", "--example", "hot_paths")
+    scenarios = output([binary, "--list"]).split() + COMMANDS
     if unknown := sorted(set(wanted) - set(scenarios)):
         print(f"unknown: {' '.join(unknown)}; there are: {' '.join(scenarios)}")
         return 2
@@ -56,7 +62,11 @@ def main():
         return 2
     chosen = [one for one in scenarios if not wanted or one in with_overheads(wanted)]
     baseline = {} if is_update else read_baseline()
-    measured = {name: measure(binary, name, timed_runs) for name in chosen}
+    measured = {name: measure(binary, name, timed_runs) for name in chosen if name not in COMMANDS}
+    if commands := [name for name in chosen if name in COMMANDS]:
+        # With the flags of the server's build, whose crates it then shares.
+        sender = build("--release", "--bin", "commands", "--features", "s3")
+        measured |= {name: measure_command(sender, name) for name in commands}
     report(measured, baseline)
     if is_update:
         write_baseline(measured)
@@ -67,13 +77,12 @@ def main():
     return verdict(measured, baseline, set(scenarios) if not wanted else set(chosen))
 
 
-def build():
-    """Builds the example and returns where cargo put it."""
-    command = ["cargo", "build", "--profile", "dist", "-p", "replica", "--example", "hot_paths"]
-    messages = output(command + ["--message-format=json-render-diagnostics"])
+def build(*target):
+    """Builds a program and returns where cargo put it."""
+    messages = output(["cargo", "build", *target, "--message-format=json-render-diagnostics"])
     built = [json.loads(line) for line in messages.splitlines() if line.startswith("{")]
     paths = [one["executable"] for one in built if one.get("executable")]
-    assert len(paths) == 1, "one example was asked for"
+    assert len(paths) == 1, "one program was asked for"
     return paths[0]
 
 
@@ -88,19 +97,26 @@ def with_overheads(names):
 
 def measure(binary, name, timed_runs):
     """Returns instructions, allocations and nanoseconds of one operation."""
-    once, twice = (count(binary, name, times * COUNT) for times in (1, 2))
+    once, twice = (count([binary, name, times * COUNT]) for times in (1, 2))
     instructions, allocations = ((two - one) / COUNT for one, two in zip(once, twice))
     runs = [float(output([binary, name, str(TIMED_COUNT)])) for _ in range(timed_runs)]
     return instructions, allocations, min(runs, default=0)
 
 
-def count(binary, name, operations):
-    """Returns the instructions and allocations of one whole run."""
+def measure_command(binary, name):
+    """Like `measure`, without a time. The client is left out, and the nodes' start."""
+    only_nodes = ["--zero-before=commands::measure", "--toggle-collect=*SimPlatform::run"]
+    counts = count([binary, *name.split("-on-"), COMMANDS_COUNT], only_nodes)
+    return *(one / COMMANDS_COUNT for one in counts), 0
+
+
+def count(command, flags=()):
+    """Returns the instructions and allocations of one run."""
     with tempfile.TemporaryDirectory() as folder:
         profile = Path(folder) / "callgrind.out"
-        tool = ["valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={profile}"]
-        output(tool + [binary, name, str(operations)])
-        return read_profile(profile.read_text(), str(Path(binary).resolve()))
+        tool = ["valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={profile}", *flags]
+        output([*tool, *map(str, command)])
+        return read_profile(profile.read_text(), str(Path(command[0]).resolve()))
 
 
 def read_profile(text, binary):
@@ -165,7 +181,7 @@ def verdict(measured, baseline, expected):
         if instructions > held_instructions * (1 + TOLERANCE):
             rise = 100 * (instructions / held_instructions - 1)
             failures.append(f"{name}: {rise:.1f} % more instructions than the baseline")
-        if allocations > held_allocations + 0.01:
+        if allocations > held_allocations + (0.1 if name in COMMANDS else 0.01):
             failures.append(f"{name}: {allocations:.2f} allocations, {held_allocations:.2f} before")
     for name, limit in BARS.items():
         if name in measured and apart(measured, name)[1] > limit:

@@ -23,6 +23,7 @@ mod describe;
 mod faults;
 mod history;
 mod links;
+mod load;
 mod machine;
 mod measures;
 mod mutation;
@@ -44,6 +45,7 @@ mod waiting;
 mod world;
 
 pub use actions::Mix;
+pub use load::Loaded;
 pub use measures::{Measures, Moment, Path, Sent, percentile};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;

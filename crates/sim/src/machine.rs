@@ -165,27 +165,29 @@ impl Machine {
 
     fn options(&mut self, setup: &Setup) -> Options {
         self.opened += 1;
+        let (store, flush) = (u128::from(self.seed), setup.flush);
+        let usual = Options { cluster: 7, store, flush, free_bytes_min: 0, ..Options::default() };
+        if !setup.is_scaled {
+            return usual;
+        }
         Options {
-            cluster: 7,
-            store: u128::from(self.seed),
-            flush: setup.flush,
             segment_bytes: 4 << 10,
             free_bytes_min: if setup.faults.contains(&"low") { FREE_BYTES_MIN } else { 0 },
             replay_bytes_max: 32 << 10,
             log_bytes_max: setup.log_bytes_max,
-            load_bytes_min: self.scaled(Options::default().load_bytes_min, 0),
-            ..Options::default()
+            load_bytes_min: self.scaled(setup, usual.load_bytes_min, 0),
+            ..usual
         }
     }
 
     /// Half of the machines treat the few rows of a run as if they were many.
-    fn scaled<T>(&self, usual: T, small: T) -> T {
-        if self.seed.count_ones().is_multiple_of(2) { usual } else { small }
+    fn scaled<T>(&self, setup: &Setup, usual: T, small: T) -> T {
+        if !setup.is_scaled || self.seed.count_ones().is_multiple_of(2) { usual } else { small }
     }
 
     /// Makes a scaled machine read its rows from disk again, as if its memory were too small.
-    pub(crate) fn drop_caches(&self) {
-        if let Some(process) = self.scaled(None, self.process.as_ref()) {
+    pub(crate) fn drop_caches(&self, setup: &Setup) {
+        if let Some(process) = self.scaled(setup, None, self.process.as_ref()) {
             process.host.node_mut().store_mut().drop_caches();
         }
     }
@@ -422,12 +424,12 @@ impl Machine {
                 ..GossipConfig::default()
             },
             coordination: node::CoordinationConfig {
-                page_size: self.scaled(setup.coordination.page_size, 96),
-                bulk_clear_min: self.scaled(setup.coordination.bulk_clear_min, 5),
+                page_size: self.scaled(setup, setup.coordination.page_size, 96),
+                bulk_clear_min: self.scaled(setup, setup.coordination.bulk_clear_min, 5),
                 ..setup.coordination
             },
             verification: node::VerificationConfig {
-                read_at_start_max: self.scaled(verification.read_at_start_max, 0),
+                read_at_start_max: self.scaled(setup, verification.read_at_start_max, 0),
                 ..verification
             },
         }

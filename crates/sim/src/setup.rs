@@ -75,6 +75,8 @@ pub struct Setup {
     pub flush_ms_max: u64,
     /// Turns do this many times less work than in production.
     pub work_divisor: u64,
+    /// Whether small limits make the few rows of a run meet what many rows meet.
+    pub is_scaled: bool,
     /// How many bytes of replies can be on their way to a client.
     pub window_size: usize,
     /// Above this size, logs are not kept for owners that are down.
@@ -301,6 +303,7 @@ impl Default for Setup {
             flush: store.flush,
             flush_ms_max: 3,
             work_divisor: 64,
+            is_scaled: true,
             window_size: 1 << 16,
             log_bytes_max: store.log_bytes_max,
             request_timeout_ms: Config::REQUEST_TIMEOUT_MS,

@@ -357,7 +357,7 @@ impl<'a> World<'a> {
             Due::Sample => self.sample(),
             Due::Survey => {
                 self.survey();
-                self.machines.iter().for_each(Machine::drop_caches);
+                self.machines.iter().for_each(|machine| machine.drop_caches(self.setup));
                 self.after(SURVEY_MS.max(self.setup.exchange_interval_ms), Due::Survey);
             }
         }

@@ -44,7 +44,7 @@ impl World<'_> {
         self.reschedule_wake(connection.at);
     }
 
-    pub(super) fn send_bytes(&mut self, connection: &Connection, bytes: &[u8]) {
+    pub(crate) fn send_bytes(&mut self, connection: &Connection, bytes: &[u8]) {
         connection.stream.send(bytes);
         self.reschedule_wake(connection.at);
     }
