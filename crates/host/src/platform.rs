@@ -136,6 +136,8 @@ pub trait Stream: fmt::Debug {
     fn has_unsent(&self) -> bool;
     /// Sends buffered bytes, as many as fit.
     fn flush(&self) -> io::Result<()>;
+    /// Holds output back for a moment, so that it arrives together with the end of the stream.
+    fn cork(&self) {}
     /// Says that nothing more will be written. Returns whether the stream can be dropped without
     /// loss; if not, it is to be asked again once it is writable.
     fn finish(&self) -> bool {

@@ -186,6 +186,10 @@ impl Client {
         if state.replies.output().is_empty() {
             return self.socket.flush();
         }
+        // A client that is woken by the reply could send its next command before the close.
+        if state.is_dismissed && state.is_closing {
+            self.socket.cork();
+        }
         for _ in 0..WRITES_COUNT_MAX {
             let size = state.replies.output().len();
             let count = match self.socket.try_write(state.replies.output()) {

@@ -105,6 +105,10 @@ impl Stream for ClientStream {
         self.socket.is_abandoned()
     }
 
+    fn cork(&self) {
+        self.socket.cork();
+    }
+
     fn shut_down(&self) -> io::Result<()> {
         self.socket.shut_down()
     }

@@ -280,6 +280,10 @@ impl Stream for PipedStream {
         self.pipe().check()
     }
 
+    fn cork(&self) {
+        lock(&self.shared.socket).cork();
+    }
+
     fn finish(&self) -> bool {
         let mut pipe = self.pipe();
         let is_sent = pipe.unsent_size == 0;

@@ -226,6 +226,13 @@ impl Socket {
         Ok(())
     }
 
+    /// Has the kernel keep a partial segment until the socket is closed, or for 200 ms.
+    pub(super) fn cork(&self) {
+        // The client may have disconnected already.
+        #[cfg(target_os = "linux")]
+        let _ = SockRef::from(&self.tcp).set_tcp_cork(true);
+    }
+
     /// Shuts down the sending side.
     pub(crate) fn shut_down(&self) -> io::Result<()> {
         self.send_close_notify();
