@@ -85,3 +85,34 @@ fn a_rolling_restart_fails_no_request_that_is_tried_twice_and_loses_none() {
         assert_eq!(client.get(&key), Some(key));
     }
 }
+
+/// Sends one command after the other, and looks for a close before each, as a client's pool does.
+#[cfg(target_os = "linux")]
+fn increment_until_closed(mut socket: &std::net::TcpStream) {
+    use std::io::{Read as _, Write as _};
+    loop {
+        socket.write_all(b"INCR n\r\n").unwrap();
+        let count = socket.read(&mut [0; 64]);
+        assert!(count.is_ok_and(|count| count > 0), "the connection closed under a command");
+        socket.set_nonblocking(true).unwrap();
+        if socket.peek(&mut [0]).is_ok() {
+            return;
+        }
+        socket.set_nonblocking(false).unwrap();
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_stopping_node_closes_together_with_its_last_reply() {
+    for io_threads in [0, 0, 0, 0, 0, 1] {
+        let mut node = start::lone(&format!("io_threads = {io_threads}"));
+        let socket = std::net::TcpStream::connect(node.addresses()[0]).unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| increment_until_closed(&socket));
+            let exists = |client: &mut Client| kit::text(&client.call(&["EXISTS", "n"]).unwrap());
+            until("it counts", TIMEOUT, || (exists(&mut node.client(1)) == "1").then_some(()));
+            node.stop(1);
+        });
+    }
+}
