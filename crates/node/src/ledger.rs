@@ -50,6 +50,7 @@ pub(crate) struct Ledger {
     open: Incarnations,
     peers: BTreeMap<NodeId, PeerStats>,
     watched: usize,
+    open_count: u64,
     minted: u64,
     converged: u64,
     answered: Histogram,
@@ -70,11 +71,13 @@ impl Ledger {
         if owners.len() > OWNERS_MAX {
             return;
         }
+        let new_count = if minted.is_resumed { 0 } else { minted.count };
         if owners.len() == 0 {
-            self.minted_alone(minted.count);
+            self.minted_alone(new_count);
             return;
         }
-        self.minted += minted.count;
+        self.minted += new_count;
+        self.open_count += minted.count;
         let open = self.open.entry(at);
         if open.is_empty() {
             open.set_owners(owners);
@@ -96,7 +99,8 @@ impl Ledger {
     /// Counts operations that need no replication.
     pub(crate) fn minted_alone(&mut self, count: u64) {
         self.minted += count;
-        self.note_converged(count, 0);
+        self.converged += count;
+        self.everywhere.record_many(0, count);
     }
 
     /// Records that an owner has acknowledged the operations of a request.
@@ -131,7 +135,8 @@ impl Ledger {
             let Some(counters) = clock.get(at.1) else { continue };
             let Some(open) = self.open.get_mut(at) else { continue };
             let closed = open.covered(owner, counters);
-            self.closed_by_clock += closed.iter().map(|closed| closed.count).sum::<u64>();
+            let new = closed.iter().filter(|closed| !closed.is_resumed);
+            self.closed_by_clock += new.map(|closed| closed.count).sum::<u64>();
             self.close(now, owner, &closed);
             self.forget_closed(at);
         }
@@ -155,7 +160,7 @@ impl Ledger {
                 stats.behind = stats.behind.saturating_sub(count);
             }
             for closed in converged {
-                self.note_converged(closed.count, now.since(closed.minted));
+                self.note_converged(now, &closed);
             }
             self.forget_closed(at);
         }
@@ -164,7 +169,8 @@ impl Ledger {
     /// Forgets open writes that every replica has lost: they are never reported.
     pub(crate) fn lost(&mut self, at: (u16, Actor)) {
         let Some(open) = self.open.get_mut(at) else { return };
-        self.minted -= open.count();
+        self.open_count -= open.count();
+        self.minted = self.minted.saturating_sub(open.count() - open.resumed_count());
         for (owner, count) in open.counts_behind() {
             let stats = self.peers.entry(owner).or_default();
             stats.behind = stats.behind.saturating_sub(count);
@@ -185,7 +191,7 @@ impl Ledger {
 
     /// Operations that some owner is not known to have.
     pub(crate) const fn open_writes(&self) -> u64 {
-        self.minted - self.converged
+        self.open_count
     }
 
     /// Operations that a peer is not known to have.
@@ -221,16 +227,21 @@ impl Ledger {
         for closed in closed {
             let stats = self.peers.entry(owner).or_default();
             stats.behind = stats.behind.saturating_sub(closed.count);
-            stats.heard.record_many(now.since(closed.minted), closed.count);
+            if !closed.is_resumed {
+                stats.heard.record_many(now.since(closed.minted), closed.count);
+            }
             if closed.is_everywhere {
-                self.note_converged(closed.count, now.since(closed.minted));
+                self.note_converged(now, closed);
             }
         }
     }
 
-    fn note_converged(&mut self, count: u64, micros: u64) {
-        self.converged += count;
-        self.everywhere.record_many(micros, count);
+    fn note_converged(&mut self, now: Micros, closed: &Closed) {
+        self.open_count -= closed.count;
+        if !closed.is_resumed {
+            self.converged += closed.count;
+            self.everywhere.record_many(now.since(closed.minted), closed.count);
+        }
     }
 
     fn forget_closed(&mut self, at: (u16, Actor)) {

@@ -16,7 +16,7 @@ pub(crate) fn describe(seen: &Introspection) -> Value {
     json!({
         "minted": ledger.minted,
         "converged": ledger.converged,
-        "open": ledger.open(),
+        "open": ledger.open,
         "answered_us": describe_times(&ledger.answered),
         "everywhere_us": describe_times(&ledger.everywhere),
         "datacenters": arrivals.collect::<Map<_, _>>(),

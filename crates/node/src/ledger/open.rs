@@ -26,6 +26,9 @@ pub(crate) struct Minted {
     /// The number of operations.
     pub(crate) count: u64,
     pub(crate) at: Micros,
+    /// They were found in the replica, after a restart or a withdrawal. Most of those have
+    /// converged long ago, so they are awaited, but neither counted nor timed again.
+    pub(crate) is_resumed: bool,
 }
 
 /// Writes that have reached an owner.
@@ -35,6 +38,7 @@ pub(super) struct Closed {
     pub(super) minted: Micros,
     /// Whether that owner was the last one awaited.
     pub(super) is_everywhere: bool,
+    pub(super) is_resumed: bool,
 }
 
 /// One bit for each owner that has not confirmed a write.
@@ -60,8 +64,8 @@ impl Entry {
     }
 
     const fn closed(&self) -> Closed {
-        let Minted { count, at, .. } = self.minted;
-        Closed { count, minted: at, is_everywhere: self.waiting == 0 }
+        let Minted { count, at, is_resumed, .. } = self.minted;
+        Closed { count, minted: at, is_everywhere: self.waiting == 0, is_resumed }
     }
 }
 
@@ -159,7 +163,8 @@ impl OpenWrites {
     pub(super) fn collapse(&mut self) -> Collapsed {
         let watched = self.ring.len();
         for entry in std::mem::take(&mut self.ring).into_iter().filter(|one| one.waiting != 0) {
-            match self.ranges.iter_mut().find(|range| range.waiting == entry.waiting) {
+            let sort = |one: &Entry| (one.waiting, one.minted.is_resumed);
+            match self.ranges.iter_mut().find(|range| sort(range) == sort(&entry)) {
                 Some(range) => {
                     range.minted.last = entry.minted.last;
                     range.minted.count += entry.minted.count;
@@ -177,6 +182,12 @@ impl OpenWrites {
     /// How many operations some owner is not known to have.
     pub(super) fn count(&self) -> u64 {
         self.count_waiting_for(Waiting::MAX)
+    }
+
+    /// How many of those were resumed.
+    pub(super) fn resumed_count(&self) -> u64 {
+        let open = self.ranges.iter().chain(&self.ring).filter(|entry| entry.waiting != 0);
+        open.filter(|entry| entry.minted.is_resumed).map(|entry| entry.minted.count).sum()
     }
 
     /// How many open operations each owner is not known to have.

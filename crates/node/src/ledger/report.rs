@@ -10,10 +10,12 @@ use super::histogram::{Histogram, Micros};
 /// The convergence of this node's writes. Times are in microseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LedgerReport {
-    /// Operations minted here, or found unconverged when the node started.
+    /// Operations minted here since the node started.
     pub minted: u64,
     /// The minted operations that every owner has confirmed.
     pub converged: u64,
+    /// Operations that some owner is not known to have, also from before the start.
+    pub open: u64,
     /// From minting to the answer to the client, one value per write request.
     pub answered: Histogram,
     /// From minting to the last owner's confirmation.
@@ -76,14 +78,6 @@ impl Reads {
     }
 }
 
-impl LedgerReport {
-    /// Operations that some owner is not known to have.
-    #[must_use]
-    pub const fn open(&self) -> u64 {
-        self.minted - self.converged
-    }
-}
-
 impl Ledger {
     /// Builds the report; `datacenter_of` returns a peer's datacenter.
     pub(crate) fn report(
@@ -110,6 +104,7 @@ impl Ledger {
         LedgerReport {
             minted: self.minted,
             converged: self.converged,
+            open: self.open_count,
             answered: self.answered.clone(),
             everywhere: self.everywhere.clone(),
             closed_by_answer: self.closed_by_answer,

@@ -48,7 +48,8 @@ impl Model {
         let next = self.next.entry(shard).or_insert(1);
         let count = self.rng.u64(1..4);
         let request = wire::RequestId(self.writes.len() as u64 + 1);
-        let minted = Minted { request, last: *next + count - 1, count, at: self.now };
+        let minted =
+            Minted { request, last: *next + count - 1, count, at: self.now, is_resumed: false };
         *next += count;
         self.ledger.minted((shard, me()), self.owners.iter().copied(), minted);
         let lacking = self.owners.iter().copied().collect();
@@ -127,7 +128,7 @@ impl Model {
         }
         self.check();
         let report = self.ledger.report(self.now, |_| None);
-        assert_eq!(report.open(), 0);
+        assert_eq!(report.open, 0);
         assert!(report.peers.iter().all(|peer| peer.writes_behind == 0), "{:?}", report.peers);
         assert!(self.ledger.open_shards().is_empty());
         assert_eq!(self.ledger.watched, 0);
@@ -200,7 +201,13 @@ fn merging_many_owner_sets_keeps_counts_exact() {
     let all: Vec<NodeId> = (2..10).map(NodeId).collect();
     let mut rng = fastrand::Rng::with_seed(1);
     for n in 1..=10_000 {
-        let minted = Minted { request: wire::RequestId(n), last: n, count: 1, at: Micros(n) };
+        let minted = Minted {
+            request: wire::RequestId(n),
+            last: n,
+            count: 1,
+            at: Micros(n),
+            is_resumed: false,
+        };
         ledger.minted((3, me()), all.iter().copied(), minted);
         for owner in all.iter().filter(|_| rng.bool()) {
             ledger.acknowledged(Micros(n), 3, wire::RequestId(n), *owner);
@@ -216,7 +223,8 @@ fn merging_many_owner_sets_keeps_counts_exact() {
 #[test]
 fn writes_to_a_single_owner_converge_immediately() {
     let mut ledger = Ledger::default();
-    let minted = Minted { request: wire::RequestId(1), last: 3, count: 3, at: Micros(5) };
+    let minted =
+        Minted { request: wire::RequestId(1), last: 3, count: 3, at: Micros(5), is_resumed: false };
     ledger.minted((1, me()), std::iter::empty(), minted);
     let report = ledger.report(Micros(9), |_| None);
     assert_eq!((report.minted, report.converged, report.everywhere.max()), (3, 3, 0));
@@ -225,7 +233,13 @@ fn writes_to_a_single_owner_converge_immediately() {
 #[test]
 fn latency_is_measured_from_minting_to_acknowledgement() {
     let mut ledger = Ledger::default();
-    let minted = Minted { request: wire::RequestId(1), last: 1, count: 1, at: Micros(1_000) };
+    let minted = Minted {
+        request: wire::RequestId(1),
+        last: 1,
+        count: 1,
+        at: Micros(1_000),
+        is_resumed: false,
+    };
     ledger.minted((1, me()), owners(&[2, 3]).into_iter(), minted);
     ledger.acknowledged(Micros(1_004), 1, wire::RequestId(1), NodeId(2));
     ledger.level_met(Micros(1_004), 1, wire::RequestId(1));

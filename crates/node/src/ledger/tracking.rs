@@ -21,7 +21,7 @@ pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &[Own
     let owners = cx.topology.others(shard);
     let owners = owners.iter().map(|owner| owner.node);
     let (first, last, at) = (first.dot, last.dot.counter, cx.steady_time());
-    let minted = Minted { request, last, count: last + 1 - first.counter, at };
+    let minted = Minted { request, last, count: last + 1 - first.counter, at, is_resumed: false };
     cx.ledger.minted((shard, first.actor), owners, minted);
 }
 
@@ -55,7 +55,8 @@ pub(crate) fn track_again(cx: &mut Context, shard: u16, actor: Actor) {
         let time = replica.time_of(&mut cx.store, dot).ok().flatten();
         let age_ms = time.map_or(0, |time| cx.time().minus(time.millis().0).0);
         let at = Micros::from_millis(cx.now.minus(age_ms));
-        let minted = Minted { request: RequestId(0), last, count: last + 1 - first, at };
+        let minted =
+            Minted { request: RequestId(0), last, count: last + 1 - first, at, is_resumed: true };
         let owners = cx.topology.other_owners(shard);
         cx.ledger.minted((shard, actor), owners.iter().copied(), minted);
     }

@@ -103,7 +103,7 @@ fn convergence_is_reported_eventually_and_never_early() {
         net.run(20_000);
         assert!(net.is_converged(), "seed {seed}");
         for ledger in ledgers(&net) {
-            assert_eq!(ledger.open(), 0, "seed {seed}: {:?}", ledger.peers);
+            assert_eq!(ledger.open, 0, "seed {seed}: {:?}", ledger.peers);
             assert!(ledger.peers.iter().all(|peer| peer.writes_behind == 0), "seed {seed}");
         }
     }
@@ -120,7 +120,7 @@ fn one_dead_link_does_not_hide_convergence() {
     net.run(10_000);
     assert!(net.is_converged(), "writes propagate through node 3");
     for ledger in ledgers(&net) {
-        assert_eq!(ledger.open(), 0, "{:?}", ledger.peers);
+        assert_eq!(ledger.open, 0, "{:?}", ledger.peers);
     }
 }
 
@@ -133,7 +133,7 @@ fn reported_latencies_match_the_network_delay() {
     }
     net.run(50);
     for ledger in ledgers(&net) {
-        assert_eq!(ledger.open(), 0);
+        assert_eq!(ledger.open, 0);
         // One way takes 1 to 7 ms, so a round trip takes 2 to 14, within a bucket's width.
         let (least, most) = (ledger.everywhere.quantile(0.0), ledger.everywhere.max());
         assert!(least >= 2_000 && most <= 14_000, "{least} to {most}");
@@ -158,7 +158,7 @@ fn an_unreachable_peers_lag_is_reported_in_writes_and_time() {
     assert_eq!(lag(&ledger, 3).writes_behind, 40);
     assert_eq!(lag(&ledger, 3).behind_micros, Some(4_000_000));
     assert_eq!(lag(&ledger, 2).writes_behind, 0);
-    assert_eq!((ledger.open(), ledger.converged), (40, 0));
+    assert_eq!((ledger.open, ledger.converged), (40, 0));
     net.heal();
     // Allow time for node 3 to catch up and for node 1 to learn of it.
     net.run(4_000);
@@ -225,12 +225,27 @@ fn a_restarted_node_resumes_tracking_unconverged_writes() {
     }
     net.restart(id(1));
     let ledger = introspect(&net, 1).ledger;
-    assert_eq!((ledger.minted, ledger.converged), (20, 0), "recovered from the log");
+    assert_eq!((ledger.open, ledger.minted), (20, 0), "recovered from the log");
     net.heal();
     net.run(4_000);
     let ledger = introspect(&net, 1).ledger;
-    assert_eq!((ledger.open(), ledger.converged), (0, 20));
-    check(&net, 8);
+    assert_eq!(ledger.open, 0);
+}
+
+#[test]
+fn writes_are_not_counted_or_timed_again_after_a_restart() {
+    let mut net = Net::start(&[3], 8);
+    for n in 0..20 {
+        write(&mut net, 1, &format!("k{n}"));
+    }
+    net.run(300);
+    assert_eq!(introspect(&net, 1).ledger.converged, 20);
+    net.restart(id(1));
+    net.run(4_000);
+    let ledger = introspect(&net, 1).ledger;
+    assert_eq!((ledger.open, ledger.minted, ledger.converged), (0, 0, 0));
+    assert_eq!(ledger.everywhere.max(), 0);
+    assert!(ledger.peers.iter().all(|peer| peer.heard.count() == 0), "{:?}", ledger.peers);
 }
 
 /// Node 1 writes while some nodes are cut off and all logs are too large, and then restarts.
