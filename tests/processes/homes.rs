@@ -187,7 +187,7 @@ fn a_job_that_two_datacenters_have_taken_is_noticed() {
     assert_eq!(first.status().unwrap()["keyspaces"][0]["taken_twice"], 3);
     assert!(status(&up).contains("STARLING KEYSPACE db0 HOME"), "{}", status(&up));
     assert_eq!(ask(&mut first, "STARLING KEYSPACE db0 HOME dc1"), "OK");
-    assert!(!status(&up).contains("STARLING KEYSPACE"));
+    assert!(!status(&up).contains("home-needed"));
     up.stop();
 }
 

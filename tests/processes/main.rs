@@ -24,6 +24,7 @@ mod members;
 mod moving;
 mod notifications;
 mod ordering;
+mod problems;
 mod races;
 mod rolling;
 mod scripts;

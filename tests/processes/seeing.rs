@@ -60,7 +60,7 @@ fn a_key_is_traced_and_the_lag_is_shown() {
     let refused = run(&cluster, &["repair", "--only", "--shards", "60000"]);
     assert_eq!(refused.status.code(), Some(4), "{}", text(&refused));
     let top = run(&cluster, &["top", "--once"]);
-    assert!(text(&top).contains("of 3 nodes answer node 1"), "{}", text(&top));
+    assert!(text(&top).contains("primary of"), "{}", text(&top));
     cluster.kill(3);
     until("the lag of node 3 is not known", TIMEOUT, || {
         let lag = run(&cluster, &["lag"]);

@@ -10,4 +10,5 @@ mod prediction;
 mod settings;
 pub(crate) mod status;
 pub(crate) mod trace;
+mod traffic;
 pub(crate) mod wait_converged;

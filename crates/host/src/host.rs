@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::Call;
 use futures_lite::future::zip;
+use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
 use redis::{Guard, MemoryBudget};
 use storage::DurableStore;
@@ -18,6 +19,7 @@ use crate::error::HostError;
 use crate::http::Http;
 use crate::metadata::Metadata;
 use crate::platform::{Directory, Links, Platform, Stream};
+use crate::problems::state::Problems;
 use crate::shared::Shared;
 use crate::space::{self, FreeSpace};
 use crate::throttle::Throttle;
@@ -67,6 +69,9 @@ impl Host {
             peers_convergence: RefCell::new(node::Histogram::new()),
             clients_count: Cell::new(0),
             memory: Rc::new(MemoryBudget::new(config.clients_memory)),
+            requests: Rc::default(),
+            problems: Problems::default(),
+            started: platform.now(),
             metadata,
             backups: Backups::open(&*directory),
             admissions: Throttle::new("cluster secret in a request to join", &platform),
@@ -93,6 +98,17 @@ impl Host {
             zip(metadata.keep_reloading(&**platform), shared.announce_records()).await;
         }));
         Turns::new(&self.shared, &self.clients).run().await
+    }
+
+    /// Measures requests, and exchanges and logs problems, for ever.
+    pub fn keep_watch(&self) {
+        self.shared.platform.spawn(Box::pin(crate::problems::watch(Rc::clone(&self.shared))));
+    }
+
+    /// Returns the problems of the cluster, as far as this node has heard.
+    #[must_use]
+    pub fn diagnose(&self) -> Diagnosis {
+        self.shared.diagnose()
     }
 
     /// Keeps the statistics of the last day for the dashboard, for ever.

@@ -22,6 +22,8 @@ mod http;
 mod metadata;
 mod mutation;
 pub mod platform;
+mod problems;
+mod requests;
 mod shared;
 mod signal;
 pub mod simulated;
@@ -37,6 +39,7 @@ pub use evictable::{Evictable, EvictableConnections};
 pub use host::Host;
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
+pub use problems::symptoms::span;
 pub use throttle::Throttle;
 pub use turns::delay::BUSY_INTERVAL;
 pub use turns::inbox::Inbox;

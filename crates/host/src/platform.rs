@@ -98,6 +98,10 @@ pub trait Links {
     fn state(&self, peer: NodeId) -> LinkState;
     /// Whether a node that is no member yet could prove that it belongs to the cluster.
     fn lets_nodes_join(&self) -> bool;
+    /// When this node's certificate expires, if it has one.
+    fn certificate_expiry(&self) -> Option<Millis> {
+        None
+    }
 }
 
 /// What the driver knows about one link.

@@ -18,6 +18,8 @@ use crate::config::Config;
 use crate::error::HostError;
 use crate::metadata::Metadata;
 use crate::platform::{Directory, Links, Platform};
+use crate::problems::state::Problems;
+use crate::requests::Requests;
 use crate::space::FreeSpace;
 use crate::throttle::Throttle;
 use crate::turns::caller::Caller;
@@ -43,6 +45,10 @@ pub(crate) struct Shared {
     pub(crate) clients_count: Cell<usize>,
     /// What is held for Redis and HTTP connections.
     pub(crate) memory: Rc<MemoryBudget>,
+    pub(crate) requests: Rc<Requests>,
+    pub(crate) problems: Problems,
+    /// When the host was opened.
+    pub(crate) started: Instant,
     pub(crate) metadata: Metadata,
     pub(crate) backups: Backups,
     /// Throttles the proofs of nodes that ask to join.

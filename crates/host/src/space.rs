@@ -16,8 +16,6 @@ const CHECKS_PER_SAMPLE: usize = 10;
 const SAMPLES_COUNT: usize = 360;
 /// The minimum sampling period for a forecast: free space fluctuates with every compaction.
 const SPAN_MIN_MS: u64 = 5 * 60 * 1_000;
-/// A warning is logged when the disk will be full within this time.
-const SOON_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Free space of the last hour.
 #[derive(Debug, Default)]
@@ -46,34 +44,11 @@ impl FreeSpace {
     }
 }
 
-/// Samples free space for ever, and warns when it is low or soon will be.
+/// Samples free space for ever.
 pub(crate) async fn watch(shared: Rc<Shared>) {
-    let (space, log) = (&shared.space, &shared.platform);
-    let (mut was_low, mut was_soon) = (false, false);
     for check in 0_usize.. {
-        let (usage, least) = (shared.usage(), shared.config.disk_free_min);
-        let free = usage.disk_free_bytes;
         if check.is_multiple_of(CHECKS_PER_SAMPLE) {
-            space.note(shared.platform.now(), free);
-        }
-        if usage.is_disk_low != std::mem::replace(&mut was_low, usage.is_disk_low) {
-            if usage.is_disk_low {
-                log.warn(format_args!(
-                    "the disk is nearly full: {free} bytes are free, fewer than {least} \
-                     (`disk_free_min`). Writes are refused; reads and removals continue"
-                ));
-            } else {
-                log.info("the disk has free space again: writes are accepted");
-            }
-        }
-        let lasts = space.full_in_ms(least).filter(|lasts| *lasts < SOON_MS && !usage.is_disk_low);
-        if lasts.is_some() != std::mem::replace(&mut was_soon, lasts.is_some())
-            && let Some(lasts) = lasts
-        {
-            log.warn(format_args!(
-                "the disk will be nearly full in {} hours at the rate of the last hour",
-                lasts / 3_600_000
-            ));
+            shared.space.note(shared.platform.now(), shared.usage().disk_free_bytes);
         }
         shared.limit_history();
         shared.platform.sleep(INTERVAL).await;

@@ -9,6 +9,7 @@ pub mod changes;
 pub mod cluster;
 pub mod data;
 pub mod node;
+pub mod operators;
 pub(crate) mod problems;
 pub(crate) mod requests;
 pub(crate) mod strict;

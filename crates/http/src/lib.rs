@@ -90,6 +90,10 @@ pub enum Query {
     Metrics(TextFormat),
     /// This node's status.
     Node,
+    /// The problems of the cluster.
+    Problems,
+    /// The recent requests of all nodes.
+    Traffic,
     /// The default consistency of each keyspace.
     Keyspaces,
     /// The versions of a key at each owner.

@@ -11,6 +11,7 @@ pub(crate) mod keys;
 mod operations;
 mod ordered;
 mod repairs;
+mod runbook;
 mod texts;
 
 use crate::route::Route;
@@ -27,5 +28,6 @@ pub(crate) const TABLES: &[&[Route]] = &[
     changes::ROUTES,
     operations::ROUTES,
     repairs::ROUTES,
+    runbook::ROUTES,
     dashboard::ROUTES,
 ];

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use api::Consistency;
 use causality::Instant;
 use cells::Keyspace;
 use resp::Protocol;
@@ -43,6 +44,8 @@ pub(crate) struct ClientInfo {
     pub(crate) library_name: RefCell<Vec<u8>>,
     pub(crate) library_version: RefCell<Vec<u8>>,
     pub(crate) database: Cell<u32>,
+    /// Overrides the keyspace's default consistency.
+    pub(crate) consistency: Cell<Option<Consistency>>,
     pub(crate) protocol: Cell<Protocol>,
     /// The number of queued commands; -1 outside `MULTI`.
     pub(crate) multi: Cell<i64>,
@@ -64,6 +67,7 @@ impl ClientInfo {
             library_name: RefCell::default(),
             library_version: RefCell::default(),
             database: Cell::new(0),
+            consistency: Cell::new(None),
             protocol: Cell::new(Protocol::Resp2),
             multi: Cell::new(-1),
             command: Cell::new(None),

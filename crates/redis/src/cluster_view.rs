@@ -27,6 +27,17 @@ pub struct ClusterView {
     pub command_elements_max: usize,
 }
 
+/// What the node's list of problems amounts to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterHealth {
+    /// `well`, `warning` or `critical`.
+    pub name: &'static str,
+    /// How many problems there are.
+    pub problem_count: usize,
+    /// How many shards cannot be read or written here at the default levels of database 0.
+    pub unavailable_count: usize,
+}
+
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNode {

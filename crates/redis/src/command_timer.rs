@@ -8,10 +8,11 @@ use std::rc::Rc;
 use causality::Millis;
 
 use crate::args::is_keyword;
-use crate::client_info::ClientInfo;
-use crate::command::Command;
+use crate::client_info::{ClientInfo, Database};
+use crate::command::{Command, Flag, Group};
 use crate::hub::ClientHub;
 use crate::hub::command_stats::{decode_slow_args, encode_slow_args, shown};
+use crate::request_class::{Ending, RequestClass};
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +36,36 @@ pub struct SlowLogArgs {
     first: usize,
 }
 
+impl CommandRow {
+    /// Returns how the command has ended, by its reply.
+    #[must_use]
+    #[inline]
+    pub fn ending(self, reply: &[u8]) -> Ending {
+        match reply {
+            // The pieces of a dump begin with any byte.
+            [b'-', ..] if self.0.name != "sync" => Ending::of_error(reply),
+            _ => Ending::Done,
+        }
+    }
+}
+
 impl CommandTimer {
+    /// Returns the class of a command that begins now. Scripts and transactions count as writes.
+    #[must_use]
+    #[inline]
+    pub fn class(&self, CommandRow(command): CommandRow) -> RequestClass {
+        let usual =
+            || self.hub.default_consistency.of(Database(self.info.database.get()).keyspace());
+        let consistency = || self.info.consistency.get().unwrap_or_else(usual);
+        let is_unit = || command.group == Group::Scripting && command.container.is_none();
+        let level = match command.flags.first() {
+            Some(Flag::Readonly) => Some(consistency().read),
+            Some(Flag::Write) => Some(consistency().write),
+            _ => (is_unit() || command.name == "exec").then(|| consistency().write),
+        };
+        RequestClass { group: Some(command.group), level }
+    }
+
     /// Returns the most recently started command; `None` if its name was unknown.
     #[must_use]
     pub fn last(&self) -> Option<CommandRow> {

@@ -102,6 +102,8 @@ pub struct ClientHub {
     pub work: Work,
     /// How far causal order holds at this node, for `INFO`; the driver keeps it current.
     pub causal_order: Cell<&'static str>,
+    /// For `CLUSTER INFO`; the driver sets it before that runs.
+    pub health: Cell<Option<crate::cluster_view::ClusterHealth>>,
     /// The keyspaces that have a home.
     pub(crate) homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
     /// The primary of all keys in this datacenter, and whether that is this node.

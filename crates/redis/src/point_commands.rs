@@ -73,6 +73,13 @@ fn operation_of<'a>(command: &Command, args: &[&'a [u8]]) -> Option<PointOperati
 }
 
 impl Session {
+    /// Returns the first key of a command, if the client is logged in.
+    #[must_use]
+    pub fn first_key<'a>(&self, args: &'a [&'a [u8]]) -> Option<(Keyspace, &'a [u8])> {
+        let command = table().find(args).ok().filter(|it| it.takes(args.len()))?;
+        self.user().and(command.keys_in(args).next()).map(|key| (self.keyspace(), key))
+    }
+
     /// Looks a command up, and decides whether it is a point command.
     #[must_use]
     #[inline]

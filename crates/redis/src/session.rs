@@ -52,8 +52,6 @@ pub struct Session {
     pub(crate) id: ClientId,
     /// The part that other connections can see.
     pub(crate) info: Rc<ClientInfo>,
-    /// Overrides the keyspace's default consistency.
-    pub(crate) consistency: Option<Consistency>,
     /// This is a temporary session that executes a forwarded command.
     pub(crate) is_atomic: bool,
     /// The shard to which a forwarded command is confined, if any.
@@ -99,7 +97,6 @@ impl Session {
         let (id, now, info) = (info.id, info.since, Rc::new(info));
         Self {
             id,
-            consistency: None,
             is_atomic: false,
             only_shard: None,
             script_lines: None,
@@ -177,7 +174,7 @@ impl Session {
     /// Returns the session's consistency, or else the keyspace's default.
     pub(crate) fn consistency(&self) -> Consistency {
         let usual = || self.hub.default_consistency.of(self.database().keyspace());
-        let chosen = self.consistency.unwrap_or_else(usual);
+        let chosen = self.info.consistency.get().unwrap_or_else(usual);
         match self.caching {
             // Cached values must be read at the primary, which sends the invalidations.
             Some(_) => Consistency { order: CallOrder::Primary, staleness: None, ..chosen },
@@ -281,7 +278,7 @@ impl Session {
     pub(crate) fn reset(&mut self) {
         self.set_protocol(Protocol::Resp2);
         self.set_database(Database::default());
-        self.consistency = None;
+        self.info.consistency.set(None);
         self.reads_near = false;
         self.on_doubt = OnDoubt::Close;
         self.set_name(&[]);

@@ -78,6 +78,8 @@ impl Step {
 pub enum Query {
     /// The node's status: a bulk string of JSON.
     Status,
+    /// The status of every node, and the problems of the cluster: a bulk string of JSON.
+    ClusterStatus,
     /// The versions of a key on each of its owners: a bulk string of JSON, or an error.
     Trace {
         /// The keyspace.

@@ -33,6 +33,7 @@ pub use point_operations::Overwritten;
 pub use read::key_scan::{Leftover, Leftovers};
 pub use read::prefetch::{PREFETCH_ENTRIES, Prefetch, prefetch, prefetch_entries};
 pub use read::reader::{LastGroup, Reader};
+pub use read::sizes::{KeySize, LargestKeys};
 pub use repair::diff::Differences;
 pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};

@@ -6,3 +6,4 @@ pub(crate) mod key_scan;
 pub(crate) mod prefetch;
 pub(crate) mod reader;
 mod sampling;
+pub(crate) mod sizes;

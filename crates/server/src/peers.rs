@@ -437,6 +437,10 @@ impl Links for PeerLinks {
         self.0.link(peer).inspect(|link| link.reset());
     }
 
+    fn certificate_expiry(&self) -> Option<causality::Millis> {
+        self.0.tls.as_ref().map(|tls| causality::Millis(tls.expires() * 1_000))
+    }
+
     fn report_busy(&self) {
         self.0.heartbeats.report_busy();
     }

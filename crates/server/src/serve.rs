@@ -158,6 +158,7 @@ async fn run_until_stopped(
         spawn_local(renewal::run(Rc::clone(tls), config.log));
     }
     links.start(config, peers);
+    host.keep_watch();
     let listen = |port, threads, accept: fn(&Host, _)| {
         let host = Rc::clone(&host);
         let serve = move |one| accept(&host, one);

@@ -11,6 +11,7 @@ mod linearizable;
 mod lost;
 mod monotonic;
 mod names;
+pub(crate) mod problems;
 mod quorums;
 mod quotas;
 mod removal;

@@ -293,7 +293,7 @@ impl Fault {
 
 impl World<'_> {
     /// Crashes a machine, which does not start again before it is released.
-    fn keep_down(&mut self, at: usize, crash: Crash) {
+    pub(crate) fn keep_down(&mut self, at: usize, crash: Crash) {
         self.machines[at].held += 1;
         self.crash(at, crash);
     }

@@ -154,6 +154,7 @@ impl Machine {
             Process::start(self.host_config(setup), node, platform, Rc::clone(&self.files));
         #[cfg(feature = "mutation")]
         process.host.node_mut().mutate(setup.mutation.and_then(Mutation::of_node));
+        setup.is_watched.then(|| process.host.keep_watch());
         self.process = Some(process);
         Ok(())
     }

@@ -29,7 +29,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -56,6 +56,7 @@ impl Profile {
         Self { name: "linearizable", draw: linearizable },
         Self { name: "backups", draw: backups },
         Self { name: "deposed", draw: deposed },
+        Self { name: "watched", draw: watched },
     ];
 
     /// Finds a profile by name.
@@ -336,6 +337,14 @@ fn deposed(rng: &mut Rng) -> Setup {
         fault_every_ms: Some(1_500),
         ..Setup::default()
     }
+}
+
+/// Changes of members, or all other faults, while the nodes tell each other their problems. No
+/// message is lost: the checker asks each node once.
+fn watched(rng: &mut Rng) -> Setup {
+    let setup = if rng.bool() { members(rng) } else { narrow(rng) };
+    let (near, far) = (Delay::between(1, 5), Delay::between(20, 60));
+    Setup { is_watched: true, noise: Noise::default(), skew_ms: 0, near, far, ..setup }
 }
 
 /// Wall clocks drift and are hours off, at one node or all, while keys of every type expire.

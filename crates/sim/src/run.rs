@@ -123,6 +123,9 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     world.end_backups();
     let verdict = world.check_order();
+    if setup.is_watched {
+        check::problems::check(world).map_err(|text| world.violation("true problems", text))?;
+    }
     world.verdict()?;
     Ok(Report {
         ordered_count: verdict.ordered_count,

@@ -102,6 +102,8 @@ pub struct Setup {
     pub is_linearizable: bool,
     /// Whether archivers run beside the cluster.
     pub has_archive: bool,
+    /// Whether nodes exchange their problems, as servers do, and the lists are checked at the end.
+    pub is_watched: bool,
     /// How much of the old log nodes keep for them.
     pub log_history_size: u64,
     /// Read and write levels; each command takes one of these.
@@ -316,6 +318,7 @@ impl Default for Setup {
             has_homes: false,
             is_linearizable: false,
             has_archive: false,
+            is_watched: false,
             log_history_size: host::Config::LOG_HISTORY_SIZE,
             levels: vec![(consistency.read, consistency.write)],
             order: consistency.order,

@@ -1,6 +1,6 @@
-//! `starling status`: every node of a cluster, as it sees itself.
+//! `starling status`: whether a cluster is well, what is wrong, and every node as it sees itself.
 
-use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -13,15 +13,15 @@ use crate::node::settings::summary;
 use crate::table::Table;
 use crate::{Exit, output};
 
-/// Warn about a disk that will be full within a day.
-const DISK_SOON_MS: u64 = 24 * 3_600 * 1_000;
 const TIMEOUT: Duration = Duration::from_millis(500);
+/// The node waits for its peers.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Show every node of a cluster
+/// Show whether a cluster is well, its problems, and every node
 ///
-/// Gets the member list from one node, then the status from each member.
+/// Asks one node, which asks the others.
 #[derive(Args, Debug)]
-#[command(after_help = "Exits with 4 when a node does not answer or a link is down.\n\n\
+#[command(after_help = "Exits with 4 when the cluster has a problem.\n\n\
                         Example:\n  starling status --node 127.0.0.1:7002 --json")]
 pub(crate) struct Status {
     #[command(flatten)]
@@ -33,103 +33,51 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
-        let node = self.address.endpoint()?;
-        let first = ask(&node)?;
-        let others = first["peers"].as_array().into_iter().flatten().map(|peer| {
-            let address = peer["redis"].as_str().and_then(|text| node.at(text).ok());
-            let answer = address.and_then(|address| ask(&address).ok());
-            answer.unwrap_or_else(|| json!({ "node": peer["node"], "redis": peer["redis"] }))
-        });
-        let mut nodes: Vec<Value> = others.collect();
-        let settings = summary(&first["settings"]);
-        nodes.push(first);
-        nodes.sort_by_key(|node| node["node"].as_u64());
-        match self.json {
-            true => _ = output::line(json!({ "nodes": nodes }).to_string())?,
-            false => {
-                output::line(table(&nodes).text())?;
-                output::line(settings)?;
-                for (warning, seen_by) in warnings(&nodes) {
-                    output::line(format!("! {warning} (seen by node {})", seen_by.join(", ")))?;
-                }
-            }
-        }
-        let is_well = |node: &Value| is_answering(node) && links_down_count(node) == 0;
-        Ok(if nodes.iter().all(is_well) { Exit::Done } else { Exit::Degraded })
+        let all = request(&self.address.endpoint()?, &[b"CLUSTER"], CLUSTER_TIMEOUT)?;
+        let nodes = all["nodes"].as_array().context("the node's status lists no nodes")?;
+        let asked = nodes.iter().find(|node| node["node"] == all["node"]);
+        let settings = asked.map(|node| summary(&node["settings"])).unwrap_or_default();
+        output::line(match self.json {
+            true => all.to_string(),
+            false => format!("{}\n\n{}\n{settings}", problems(&all), table(nodes).text()),
+        })?;
+        Ok(if all["health"] == "well" { Exit::Done } else { Exit::Degraded })
     }
 }
 
-/// Each warning, with the nodes that report it.
-fn warnings(nodes: &[Value]) -> BTreeMap<String, Vec<String>> {
-    let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for node in nodes {
-        for warning in warnings_of(node) {
-            found.entry(warning).or_default().push(node["node"].to_string());
+/// The node's list of problems as text, from a document that has it.
+pub(crate) fn problems(all: &Value) -> String {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let list = all["problems"].as_array().map_or(&[][..], Vec::as_slice);
+    let mut lines = match list.len() {
+        0 => return format!("well: {}", text(&all["headline"])),
+        1 => format!("{}: 1 problem", text(&all["health"])),
+        count => format!("{}: {count} problems", text(&all["health"])),
+    };
+    let advice = |problem: &Value| (text(&problem["effect"]), text(&problem["action"]));
+    for (index, problem) in list.iter().enumerate() {
+        let [now, since] =
+            [&all["now_ms"], &problem["since_ms"]].map(|ms| ms.as_u64().unwrap_or(0));
+        let (kind, lasted) = (text(&problem["kind"]), host::span(now.saturating_sub(since)));
+        let mark = if problem["severity"] == "critical" { "!!" } else { "! " };
+        _ = write!(lines, "\n{mark} {} ({kind}, for {lasted})", text(&problem["what"]));
+        // Problems of one kind share their advice.
+        if list.get(index + 1).is_none_or(|next| advice(next) != advice(problem)) {
+            let (effect, action) = advice(problem);
+            _ = write!(lines, "\n     for clients: {effect}\n     what to do:  {action}");
         }
     }
-    found
-}
-
-fn warnings_of(node: &Value) -> Vec<String> {
-    let (id, disk, coverage) = (&node["node"], &node["disk"], &node["coverage"]);
-    let mut warnings = Vec::new();
-    if disk["is_low"] == true {
-        let free = disk["free_bytes"].as_u64().unwrap_or(0) >> 20;
-        warnings.push(format!("node {id} refuses writes: only {free} MiB of its disk are free"));
-    } else if let Some(lasts) = disk["lasts_ms"].as_u64().filter(|lasts| *lasts < DISK_SOON_MS) {
-        let hours = lasts / 3_600_000;
-        warnings.push(format!("the disk of node {id} will be full in {hours} hours at this rate"));
-    }
-    warnings.extend(node["fetching"].as_str().map(|line| format!("node {id} has {line}")));
-    if node["causal_order"] == "suspended" {
-        warnings.push(format!(
-            "node {id} may show half a transaction: a repair has suspended causal order, until it \
-             has been compared with every owner"
-        ));
-    }
-    warnings.extend(
-        node["keyspaces"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|one| home_warning(node, one)),
-    );
-    let all = coverage["shards"].as_u64().unwrap_or(0);
-    let short = coverage["under_replicated"].as_u64().unwrap_or(0);
-    match coverage["unavailable"]["local_quorum"].as_u64() {
-        Some(1..) => warnings.push(format!(
-            "{} of {all} shards cannot be read or written at LOCAL_QUORUM",
-            coverage["unavailable"]["local_quorum"]
-        )),
-        _ if short > 0 => warnings.push(format!("{short} of {all} shards are under-replicated")),
-        _ => {}
-    }
-    warnings
-}
-
-fn home_warning(node: &Value, keyspace: &Value) -> Option<String> {
-    let (name, here) = (keyspace["name"].as_str()?, node["datacenter"].as_str()?);
-    Some(match (keyspace["state"].as_str()?, keyspace["home"].as_str()) {
-        ("moving", _) => {
-            format!("calls on {name} wait: its change of home needs nodes {}", keyspace["awaited"])
-        }
-        ("away", Some(home)) if keyspace["away"] == "merge" => {
-            format!("{here} does not reach {home}, the home of {name}: ids and jobs may repeat")
-        }
-        ("away", Some(home)) => {
-            format!("{here} does not reach {home}, the home of {name}, and refuses its calls")
-        }
-        (_, None) => format!(
-            "two datacenters have taken the same element in {name}. Queues, ids and locks need \
-             one order: STARLING KEYSPACE {name} HOME <datacenter>"
-        ),
-        _ => return None,
-    })
+    lines
 }
 
 /// Fetches a node's status.
 pub(crate) fn ask(address: &Endpoint) -> anyhow::Result<Value> {
-    let reply = Client::connect(address, TIMEOUT)?.call(&[b"STARLING", b"STATUS"])?;
+    request(address, &[], TIMEOUT)
+}
+
+fn request(address: &Endpoint, words: &[&[u8]], timeout: Duration) -> anyhow::Result<Value> {
+    let command = [&[&b"STARLING"[..], b"STATUS"], words].concat();
+    let reply = Client::connect(address, timeout)?.call(&command)?;
     let text = reply.as_bytes().context("the node's status is not text")?;
     serde_json::from_slice(text).context("the node's status is not JSON")
 }
@@ -164,19 +112,57 @@ fn table(nodes: &[Value]) -> Table {
         "primary of",
         "elements",
         "clients",
+        "requests/s",
         "open writes",
         "p99 to all",
     ]);
     for node in nodes {
         let is_answering = is_answering(node);
-        let state = json!(if is_answering { "up" } else { "does not answer" });
+        let state = json!(match node["primaries"]["shards"].as_u64() {
+            _ if !is_answering => "does not answer",
+            Some(1..) => "primary",
+            _ => "up",
+        });
         let links_down = json!(is_answering.then(|| links_down_count(node)));
         let keys = ["datacenter", "redis"].map(|key| &node[key]);
         let counts =
             [&node["shards"], &node["primaries"]["shards"], &node["elements"], &node["clients"]];
         let (open, p99) = convergence(node);
         let state = [&node["node"], &state].into_iter().chain(keys).chain([&links_down]);
-        table.row(state.chain(counts).chain([&open, &p99]));
+        table.row(state.chain(counts).chain([&rate(&node["load"]["requests_per_s"]), &open, &p99]));
     }
     table
+}
+
+/// A rate without its fraction.
+pub(crate) fn rate(per_second: &Value) -> Value {
+    json!(per_second.as_f64().map(|rate| format!("{rate:.0}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn problems_of_one_kind_share_their_advice() {
+        let problem = |severity, kind: &str, what| {
+            json!({
+                "severity": severity, "kind": kind, "what": what, "since_ms": 1_000,
+                "effect": format!("{kind} hurts."), "action": "Act.",
+            })
+        };
+        let list = [("critical", "a", "A"), ("warning", "b", "B1"), ("warning", "b", "B2")];
+        let list = list.map(|(severity, kind, what)| problem(severity, kind, what));
+        assert_eq!(
+            problems(&json!({ "health": "critical", "now_ms": 8_000, "problems": list })),
+            "critical: 3 problems
+!! A (a, for 7 s)
+     for clients: a hurts.
+     what to do:  Act.
+!  B1 (b, for 7 s)
+!  B2 (b, for 7 s)
+     for clients: b hurts.
+     what to do:  Act."
+        );
+    }
 }

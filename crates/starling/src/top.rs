@@ -9,9 +9,12 @@ use serde_json::{Value, json};
 use crate::address::NodeAddress;
 use crate::clock::sleep;
 use crate::table::Table;
-use crate::{Exit, http_client, lag, output};
+use crate::{Exit, http_client, lag, output, status};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How many families and keys are shown, and how many characters of a key.
+const ROWS_COUNT: usize = 5;
+const NAME_SIZE_MAX: usize = 40;
 /// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
@@ -33,7 +36,11 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let address = http_client::address_of(&self.address)?;
-        let fetch = || http_client::get(&address, "/v1/convergence");
+        let fetch = || -> anyhow::Result<Value> {
+            let mut now = http_client::get(&address, "/v1/convergence")?;
+            now["requests"] = http_client::get(&address, "/v1/requests")?;
+            Ok(now)
+        };
         if self.json {
             return output::line(fetch()?.to_string());
         }
@@ -52,39 +59,27 @@ impl Top {
 
 /// Renders one screen.
 fn screen(now: &Value) -> String {
-    let latest: String = latest(now).map(|(name, value)| format!("{name} {value}   ")).collect();
-    format!("{}\n{latest}\n\n{}\n\n{}", headline(now), nodes(now).text(), lag::table(now).text())
+    let tables = [Some(nodes(now)), families(now), keys(now), Some(lag::table(now))];
+    let tables: Vec<String> = tables.iter().flatten().map(Table::text).collect();
+    format!("{}\n{}\n\n{}", status::problems(now), figures(now), tables.join("\n\n"))
 }
 
-fn headline(now: &Value) -> String {
-    let count = lag::nodes(now).count();
-    let answering = lag::nodes(now).filter(|node| lag::is_fresh(node)).count();
-    let fresh = lag::nodes(now).filter(|node| lag::is_fresh(node));
-    let rows: Vec<&Value> = fresh.flat_map(lag::peers).collect();
-    let down = rows.iter().filter(|row| row[1] != "up").count();
-    let apart = rows.iter().filter(|row| row[1] == "up" && row[3] != 0).count();
-    let state = match (count - answering, down, apart) {
-        (0, 0, 0) => "converged",
-        (0, 0, _) => "converging",
-        _ => "NOT WHOLE",
-    };
-    format!(
-        "{state}: {answering} of {count} nodes answer node {}, {down} of {} links down, \
-         {apart} pairs differ",
-        now["node"],
-        rows.len()
-    )
-}
-
-/// The latest sample of the queried node's history, as names and values.
-fn latest(now: &Value) -> impl Iterator<Item = (&str, String)> {
-    let series = now["history"]["series"].as_array().into_iter().flatten();
+/// The latest sample of the queried node's history.
+fn figures(now: &Value) -> String {
     let last = now["history"]["seconds"].as_array().and_then(|rows| rows.last());
-    let value = move |index: usize| match last.map(|row| &row[index + 1]) {
-        None | Some(Value::Null) => "-".to_owned(),
-        Some(value) => value.to_string(),
+    let figure = |name: &str| {
+        let place = rows(&now["history"]["series"]).iter().position(|series| series == name);
+        last.zip(place).and_then(|(row, place)| row[place + 1].as_f64())
     };
-    series.enumerate().map(move |(index, name)| (name.as_str().unwrap_or_default(), value(index)))
+    let rate = |name| figure(name).map_or("-".into(), |rate| format!("{rate:.0}"));
+    let time = |name| figure(name).map_or("-".into(), |ms| format!("{ms:.2} ms"));
+    format!(
+        "requests/s {}   errors/s {}   p99 {}   p99 to all owners {}",
+        rate("requests_per_s"),
+        rate("errors_per_s"),
+        time("request_p99_ms"),
+        time("convergence_p99_ms")
+    )
 }
 
 fn nodes(now: &Value) -> Table {
@@ -93,31 +88,59 @@ fn nodes(now: &Value) -> Table {
         "datacenter",
         "answered",
         "shards",
+        "primary of",
         "versions",
         "clients",
-        "by write",
-        "by exchange",
+        "requests/s",
+        "errors/s",
+        "p99 ms",
     ]);
     for node in lag::nodes(now) {
-        let report = &node["report"];
+        let (report, load) = (&node["report"], &node["report"]["load"]);
         let age = match node["age_ms"].as_u64() {
             None => json!("never"),
             Some(_) if lag::is_fresh(node) => json!("now"),
             Some(age) => json!(format!("{} s ago", age / 1000)),
         };
-        let delivered = &report["delivered"];
-        table.row([
-            &node["node"],
-            &node["datacenter"],
-            &age,
-            &report["shards"],
-            &report["elements"],
-            &report["clients"],
-            &delivered["write"],
-            &delivered["exchange"],
-        ]);
+        let counts = ["shards", "primary_shards", "elements", "clients"].map(|name| &report[name]);
+        let rates = ["requests_per_s", "errors_per_s"].map(|name| status::rate(&load[name]));
+        let start = [&node["node"], &node["datacenter"], &age].into_iter();
+        table.row(start.chain(counts).chain(&rates).chain([&load["p99_ms"]]));
     }
     table
+}
+
+/// The busiest families of commands, if there are any.
+fn families(now: &Value) -> Option<Table> {
+    let all = rows(&now["requests"]["families"]);
+    let mut table = Table::new(&["family", "level", "requests/s", "errors/s", "p50 ms", "p99 ms"]);
+    for one in all.iter().take(ROWS_COUNT) {
+        let [rate, errors] = ["per_s", "errors_per_s"].map(|name| status::rate(&one[name]));
+        table.row([&one["family"], &one["level"], &rate, &errors, &one["p50_ms"], &one["p99_ms"]]);
+    }
+    (!all.is_empty()).then_some(table)
+}
+
+/// The hottest keys beside the largest, if there are any.
+fn keys(now: &Value) -> Option<Table> {
+    let [hottest, largest] = ["hottest", "largest"].map(|name| &now["requests"][name]);
+    let count = rows(hottest).len().max(rows(largest).len()).min(ROWS_COUNT);
+    // A name is any bytes, and must not reach the terminal as control characters.
+    let name = |one: &Value| {
+        let key = one["key"].as_str().or(one["key"]["base64"].as_str());
+        let key = key.map(|key| key.escape_debug().take(NAME_SIZE_MAX).collect::<String>());
+        json!(one["keyspace"].as_str().zip(key).map(|(keyspace, key)| format!("{keyspace} {key}")))
+    };
+    let mut table = Table::new(&["hottest", "requests/s", "largest", "type", "elements", "bytes"]);
+    for (hot, large) in (0..count).map(|index| (&hottest[index], &largest[index])) {
+        let start = [name(hot), status::rate(&hot["per_s"]), name(large)];
+        table.row(start.iter().chain(["type", "elements", "bytes"].map(|name| &large[name])));
+    }
+    (count > 0).then_some(table)
+}
+
+fn rows(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 #[cfg(test)]
@@ -125,22 +148,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_screen_starts_with_cluster_health() {
-        let peers = |link: &str| json!({ "peers": [[2, link, 5, 0, 0, "alive"]] });
-        let now = |link: &str, age: u64| {
-            json!({
-                "node": 1,
-                "nodes": [
-                    { "node": 1, "datacenter": "a", "age_ms": 0, "report": peers(link) },
-                    { "node": 2, "datacenter": "a", "age_ms": age, "report": null },
-                ],
-                "history": { "series": ["links_down"], "seconds": [[7, 0], [8, 3]] },
-            })
-        };
-        assert!(screen(&now("up", 0)).starts_with("converged: 2 of 2 nodes answer node 1, 0 of 1"));
-        assert!(screen(&now("cut", 0)).starts_with("NOT WHOLE: 2 of 2"));
-        let text = screen(&now("up", 60_000));
-        assert!(text.starts_with("NOT WHOLE: 1 of 2") && text.contains("60 s ago"), "{text}");
-        assert!(text.contains("links_down 3"), "{text}");
+    fn the_screen_starts_with_the_verdict_of_the_node() {
+        let text = screen(&json!({
+            "node": 1, "health": "well", "headline": "Fine", "problems": [],
+            "nodes": [
+                { "node": 1, "datacenter": "a", "age_ms": 0, "report": {} },
+                { "node": 2, "datacenter": "a", "age_ms": 60_000, "report": null },
+            ],
+            "history": { "series": ["errors_per_s"], "seconds": [[7, 0], [8, 3]] },
+            "requests": { "hottest": [{ "keyspace": "db0", "key": "a\u{1b}[J", "per_s": 9.5 }] },
+        }));
+        assert!(text.starts_with("well: Fine\nrequests/s -   errors/s 3 "), "{text}");
+        assert!(text.contains("60 s ago") && text.contains("db0 a\\u{1b}[J"), "{text}");
     }
 }

@@ -231,6 +231,7 @@ impl Shared {
 
     /// Every member with its latest report and the age of that report.
     pub(crate) fn describe_cluster(&self) -> Cluster {
+        let diagnosis = self.diagnose();
         let (now, last_reports) = (self.platform.steady(), self.peer_queries.last_reports.borrow());
         let me = self.config.node.me;
         let node = |member: &MemberStatus| {
@@ -248,6 +249,7 @@ impl Shared {
                 rack: member.rack.clone(),
                 redis: member.redis.clone(),
                 http: report["http"].as_str().map(str::to_owned),
+                state: member.state.to_string(),
                 age_ms,
                 report,
             }
@@ -264,6 +266,7 @@ impl Shared {
             node: me.0,
             shard_count: config.node.shard_count,
             replication: self.node.borrow().settings().now.copies().min(largest.unwrap_or(u8::MAX)),
+            diagnosis,
             nodes,
             history: None,
         }

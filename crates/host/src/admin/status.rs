@@ -1,6 +1,7 @@
 //! A node's status as JSON: the reply to `STARLING STATUS`.
 
 use causality::{Instant, NodeId};
+use futures_lite::future::zip;
 use http::documents::cluster::{Basics, Node, Peer, Report};
 use node::{
     ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
@@ -8,6 +9,7 @@ use node::{
 };
 use serde_json::{Value, json};
 
+use crate::admin::peer_queries::REPORT_TIMEOUT;
 use crate::admin::{convergence, settings};
 use crate::platform::LinkState;
 use crate::shared::Shared;
@@ -34,6 +36,13 @@ impl Shared {
     pub(crate) fn answer_query(&self, query: &Value) -> Value {
         match query["what"].as_str() {
             Some("report") => json!(self.report()),
+            Some("status") => json!(self.describe()),
+            Some("problems") => self.answer_problems(query),
+            Some("traffic") => json!(self.own_traffic()),
+            Some("load") => {
+                self.note_load(query);
+                Value::Null
+            }
             Some("measurements") => json!(self.measurements()),
             Some("convergence") => {
                 let buckets: Vec<(u64, u32)> =
@@ -106,11 +115,34 @@ impl Shared {
         }
     }
 
+    /// The problems of the cluster, and the status of each member that answers.
+    pub(crate) async fn describe_all(&self) -> Value {
+        let query = json!({ "what": "status" });
+        let asked = zip(self.ask_peers(&query, REPORT_TIMEOUT), self.cluster_problems());
+        let (mut answers, problems) = asked.await;
+        answers.insert(self.config.node.me, json!(self.describe()));
+        let nodes = self.active_members().into_iter().map(|member| {
+            let MemberStatus { id, datacenter, redis, .. } = member;
+            let answer = answers.remove(&id).filter(Value::is_object);
+            answer.unwrap_or_else(
+                || json!({ "node": id.0, "datacenter": datacenter, "redis": redis }),
+            )
+        });
+        let mut all = json!(problems);
+        all["nodes"] = nodes.collect();
+        all
+    }
+
     /// The fields that the compact report and the full status share.
     fn describe_basics(&self, status: &Status) -> Basics {
-        let usage = self.usage();
+        let (usage, memory, disk) = (self.usage(), self.memory_by_use(), self.disk_by_use());
         let node = self.node.borrow();
         Basics {
+            version: env!("CARGO_PKG_VERSION"),
+            uptime_ms: self.platform.now().since(self.started),
+            load: self.requests.own_rate().load(),
+            primary_shards: status.primary_count,
+            memory,
             http: self.config.own().http.as_ref().map(ToString::to_string),
             clients: self.clients_count.get(),
             shards: status.shard_count,
@@ -127,6 +159,7 @@ impl Shared {
             disk: json!({
                 "free_bytes": usage.disk_free_bytes,
                 "used_bytes": usage.log_bytes + usage.table_bytes,
+                "by_use": disk,
                 "is_low": usage.is_disk_low,
                 "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
             }),

@@ -62,8 +62,9 @@ impl Client {
         let signal = Rc::clone(&changed);
         let account = shared.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify());
         session.charge_to(account.clone());
+        let timing = (session.timer(), Rc::clone(&shared.requests));
         let state = State {
-            replies: Replies::new(session.timer(), &account, Rc::clone(platform)),
+            replies: Replies::new(timing, &account, Rc::clone(platform)),
             session,
             has_ended: false,
             is_closing: false,

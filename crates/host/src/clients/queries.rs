@@ -64,6 +64,7 @@ pub(super) async fn answer_later(
             let document = trace::trace(shared, keyspace, &key).await;
             Ok(Answer::Text(json!(document.ok_or("NOREPLICAS no owner answered")?).to_string()))
         }
+        Query::ClusterStatus => Ok(Answer::Text(shared.describe_all().await.to_string())),
         Query::AwaitConverged(ms) => {
             Ok(Answer::Count(shared.await_converged(Duration::from_millis(ms)).await.into()))
         }

@@ -14,8 +14,8 @@ use std::rc::Rc;
 use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
 use node::Micros;
 use redis::{
-    Account, Blocked, Charge, CommandRow, CommandTimer, OverBudget, Pending, Push, SlowLogArgs,
-    Step, UnblockReason,
+    Account, Blocked, Charge, CommandRow, CommandTimer, Ending, OverBudget, Pending, Push,
+    RequestClass, SlowLogArgs, Step, UnblockReason,
 };
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
@@ -24,6 +24,7 @@ use super::output::Output;
 use super::span::Span;
 use crate::mutation::Mutation;
 use crate::platform::Platform;
+use crate::requests::Requests;
 use crate::turns::slice::Slice;
 
 /// Replies are charged in steps of this size, so that most short ones cost no bookkeeping.
@@ -73,6 +74,7 @@ pub(crate) struct Replies {
     open_calls_count: usize,
     /// Measures command durations.
     timer: CommandTimer,
+    requests: Rc<Requests>,
     platform: Rc<dyn Platform>,
     /// The arguments of open commands, for the slow log.
     slow_log_args: SlowLogArgs,
@@ -81,6 +83,7 @@ pub(crate) struct Replies {
 /// The time that a command has taken so far, and the size of its entry in `slow_log_args`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Timing {
+    class: RequestClass,
     work: Span,
     args_size: usize,
 }
@@ -126,7 +129,11 @@ impl Outcomes {
 }
 
 impl Replies {
-    pub(crate) fn new(timer: CommandTimer, account: &Account, platform: Rc<dyn Platform>) -> Self {
+    pub(crate) fn new(
+        (timer, requests): (CommandTimer, Rc<Requests>),
+        account: &Account,
+        platform: Rc<dyn Platform>,
+    ) -> Self {
         Self {
             is_lost: false,
             is_cut_off: false,
@@ -142,6 +149,7 @@ impl Replies {
             front: 0,
             open_calls_count: 0,
             timer,
+            requests,
             platform,
             slow_log_args: SlowLogArgs::default(),
         }
@@ -164,13 +172,9 @@ impl Replies {
             let last =
                 self.open.back().filter(|_| !self.platform.is_mutated(Mutation::ReplyOvertakes));
             let written = last.map_or(&self.output, |open| &open.behind);
-            self.timer.answered(
-                command,
-                took,
-                || self.platform.wall(),
-                args,
-                &written.bytes[start..],
-            );
+            let reply = &written.bytes[start..];
+            self.timer.answered(command, took, || self.platform.wall(), args, reply);
+            self.requests.record(self.timer.class(command), took, command.ending(reply));
         }
         self.charge_or_cut_off();
         step
@@ -186,13 +190,9 @@ impl Replies {
         let (command, start) = self.write_from(write);
         let begun = std::mem::replace(at, self.platform.steady());
         let took = at.0.saturating_sub(begun.0);
-        self.timer.answered(
-            command,
-            took,
-            || self.platform.wall(),
-            args,
-            &self.output.bytes[start..],
-        );
+        let reply = &self.output.bytes[start..];
+        self.timer.answered(command, took, || self.platform.wall(), args, reply);
+        self.requests.record(self.timer.class(command), took, command.ending(reply));
         self.charge_or_cut_off();
     }
 
@@ -263,8 +263,9 @@ impl Replies {
 
     /// Opens a command with `count` calls. A command without calls is answered by [`Self::settle`].
     pub(crate) fn open(&mut self, pending: Pending, count: usize, args: &[&[u8]]) -> Ticket {
-        let args_size = self.slow_log_args.put(args);
-        self.open_again(pending, count, Timing { work: Span::default(), args_size })
+        let (class, args_size) =
+            (self.timer.class(pending.command()), self.slow_log_args.put(args));
+        self.open_again(pending, count, Timing { class, work: Span::default(), args_size })
     }
 
     fn open_again(&mut self, pending: Pending, count: usize, timing: Timing) -> Ticket {
@@ -293,7 +294,9 @@ impl Replies {
         match self.blocked.take()?.retry() {
             Step::Calls { calls, pending } => {
                 // Time spent blocked is not measured.
-                Some((self.open_again(pending, calls.len(), Timing::default()), calls))
+                let timing =
+                    Timing { class: self.timer.class(pending.command()), ..Timing::default() };
+                Some((self.open_again(pending, calls.len(), timing), calls))
             }
             Step::Wait(blocked) => {
                 self.blocked = Some(blocked);
@@ -437,6 +440,7 @@ impl Replies {
                     return Some((ticket, calls));
                 }
                 _ if self.is_lost => {
+                    self.requests.record(timing.class, timing.work.micros(), Ending::Refused);
                     self.slow_log_args.drop_first(timing.args_size);
                     self.output.bytes.truncate(before);
                     self.behind_size -= behind.bytes.len();
@@ -461,14 +465,9 @@ impl Replies {
     /// Records the statistics of a command whose reply starts at offset `reply`.
     fn measure(&mut self, command: CommandRow, timing: Timing, reply: usize) {
         let entry = (&mut self.slow_log_args, timing.args_size);
-        let took = timing.work.micros();
-        self.timer.answered_later(
-            command,
-            took,
-            || self.platform.wall(),
-            entry,
-            &self.output.bytes[reply..],
-        );
+        let (took, reply) = (timing.work.micros(), &self.output.bytes[reply..]);
+        self.timer.answered_later(command, took, || self.platform.wall(), entry, reply);
+        self.requests.record(timing.class, took, command.ending(reply));
     }
 
     /// Updates the estimated reply size: it rises at once and decays slowly.

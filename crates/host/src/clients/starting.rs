@@ -118,6 +118,10 @@ impl State {
     /// Takes one command: classifies it, and runs it on the fast path if it can.
     #[inline]
     pub(super) fn take(&mut self, incoming: &mut Incoming<'_>) -> Started {
+        let requests = &incoming.clients.shared.requests;
+        if requests.is_sample_due() {
+            requests.sample(self.session.first_key(incoming.args));
+        }
         let classified = self.session.classify(incoming.args);
         self.ran_directly = match &classified {
             Classified::Point(point) => self.serve_point_command(point, incoming),
@@ -133,10 +137,13 @@ impl State {
             return Started::Paused(until);
         }
         let (session, view) = (&mut self.session, clients.view());
-        if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"))
-            && session.user().is_some()
-        {
-            clients.measure_for_info(now);
+        let is_info = |arg: &[u8]| arg.eq_ignore_ascii_case(b"info") && session.user().is_some();
+        match args {
+            [name, ..] if is_info(name) => clients.measure_for_info(now),
+            [name, word] if is_info(word) && name.eq_ignore_ascii_case(b"cluster") => {
+                clients.hub.health.set(Some(clients.shared.cluster_health()));
+            }
+            _ => {}
         }
         let begin = |writer: &mut Writer<'_>| {
             session.begin_classified(classified, args, now, &view, writer)

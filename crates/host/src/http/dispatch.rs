@@ -10,6 +10,7 @@ use http::{
     TextFormat, finish,
 };
 use node::Reply;
+use redis::{Ending, RequestClass};
 
 use super::access::ClientIdentity;
 use super::{Http, background_tasks, health, metrics, repairs};
@@ -39,10 +40,18 @@ impl Http {
             Step::Reply(response) => response,
             Step::Query(Query::Watch) => return None,
             Step::Query(query) => self.answer(query, &user).await,
-            Step::Calls { calls, pending, session } => self
-                .call(UserTag::of(&user), calls, pending, session)
-                .await
-                .unwrap_or_else(Problem::response),
+            Step::Calls { calls, pending, session } => {
+                let level = calls
+                    .first()
+                    .map(|it| if it.operation.is_write() { it.write } else { it.read });
+                let began = self.shared.platform.steady();
+                let response = self.call(UserTag::of(&user), calls, pending, session).await;
+                let response = response.unwrap_or_else(Problem::response);
+                let took = self.shared.platform.steady().since(began);
+                let class = level.map(RequestClass::http).unwrap_or_default();
+                self.shared.requests.record(class, took, ending(response.status));
+                response
+            }
         })
     }
 
@@ -129,6 +138,15 @@ impl Http {
                 }
                 Response::json(200, &cluster)
             }
+            Query::Problems => Response::json(200, &self.shared.cluster_problems().await),
+            Query::Traffic => {
+                let mut traffic = self.shared.traffic().await;
+                // Like the conflicts, the lists reveal the key names of all users.
+                if self.authorize(Some(user), &mut Step::Query(Query::Conflicts)).is_err() {
+                    (traffic.hottest, traffic.largest) = (Vec::new(), Vec::new());
+                }
+                Response::json(200, &traffic)
+            }
             Query::Node => Response::json(200, &self.shared.describe()),
             Query::Keyspaces => Response::json(200, &self.keyspaces()),
         }
@@ -155,6 +173,15 @@ impl Http {
     fn metrics(&self, format: TextFormat) -> Response {
         let text = metrics::text(format, &self.shared, self.connections_count.get());
         Response::new(200, format.media(), text.into_bytes())
+    }
+}
+
+/// A key that is absent, or a condition that does not hold, is an answer like any other.
+const fn ending(status: u16) -> Ending {
+    match status {
+        ..400 | 404 | 412 => Ending::Done,
+        500.. => Ending::Refused,
+        _ => Ending::Failed,
     }
 }
 

@@ -35,7 +35,9 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
     let links = if up == all { Pass } else { Warn };
     let (disk, space) = disk(shared);
     let (time, clocks) = time(shared.node.borrow().clock_status());
-    let status = if [links, disk, time] == [Pass; 3] { Pass } else { Warn };
+    let diagnosis = shared.diagnose();
+    let cluster = if diagnosis.problems.is_empty() { Pass } else { Warn };
+    let status = if [links, disk, time, cluster] == [Pass; 4] { Pass } else { Warn };
     let check = |name, status, detail| Check { name, status, detail };
     let shards = format!("{} shards are open", shared.node.borrow().status().shard_count);
     let checks = vec![
@@ -44,6 +46,7 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
         check("clock", time, clocks),
         check("links", links, format!("{up} of {all} peers are linked")),
         check("lag", Pass, format!("at most {} ms behind reachable peers", behind.0)),
+        check("cluster", cluster, diagnosis.headline),
     ];
     Response::json(200, &Health { status, checks })
 }

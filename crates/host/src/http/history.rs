@@ -22,7 +22,7 @@ const MINUTES_COUNT: usize = 1440;
 const SECONDS_PER_MINUTE: usize = 60;
 
 /// The names of a sample's values, in order.
-const SERIES: [&str; 10] = [
+const SERIES: [&str; 14] = [
     "convergence_p50_ms",
     "convergence_p95_ms",
     "convergence_p99_ms",
@@ -33,6 +33,10 @@ const SERIES: [&str; 10] = [
     "minted_per_s",
     "delivered_per_s",
     "elements",
+    "requests_per_s",
+    "errors_per_s",
+    "request_p50_ms",
+    "request_p99_ms",
 ];
 
 /// The window of the convergence quantiles, in seconds. A single second may have few writes.
@@ -161,6 +165,7 @@ impl Rings {
         let recent = self.window.advance(&all, WINDOW_COUNT);
         let behind = reports.iter().filter_map(|peer| peer.behind_ms).max();
         let millis = |part: f64| recent.quantile(part).map(|micros| float(micros) / 1000.0);
+        let load = shared.requests.cluster_rate().load();
         self.push(Sample {
             at_ms: shared.platform.wall().0,
             numbers: [
@@ -174,6 +179,10 @@ impl Rings {
                 rate(0),
                 rate(1),
                 Some(float(seen.status.element_count)),
+                Some(load.requests_per_s),
+                Some(load.errors_per_s),
+                load.p50_ms,
+                load.p99_ms,
             ],
         });
     }

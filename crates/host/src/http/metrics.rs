@@ -1,12 +1,17 @@
 //! The node's metrics: one table of metric families, each with the source of its values.
 //!
-//! Cardinality is bounded by the number of members. Values are collected at scrape time.
+//! Cardinality is bounded by the members, and the families of commands. Values are collected at
+//! scrape time.
 
+use std::collections::BTreeMap;
+
+use http::documents::operators::{ClusterProblem, Severity};
 use http::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
 use node::{ClockStatus, Coverage, Histogram, HomeState, Introspection, KeyspaceStatus, Status};
 use storage::Usage;
 
 use crate::admin::status::PeerReport;
+use crate::requests::{Names, Tally};
 use crate::shared::Shared;
 
 /// What the node reports at the moment of a scrape.
@@ -19,6 +24,8 @@ struct Scrape<'a> {
     coverage: Coverage,
     clock: ClockStatus,
     http_count: usize,
+    problems: Vec<ClusterProblem>,
+    requests: BTreeMap<Names, Tally>,
 }
 
 type Samples = Vec<(Labels, Sample)>;
@@ -38,6 +45,23 @@ macro_rules! families {
 families! { |it|
     Gauge "starling_build_info" "Always 1; the labels say which release runs."
         => by("version", [(env!("CARGO_PKG_VERSION"), 1)]);
+    Gauge "starling_problems" "Problems of the cluster, by severity."
+        => by("severity", [Severity::Critical, Severity::Warning].map(|severity| {
+            let of = it.problems.iter().filter(|problem| problem.severity == severity);
+            (severity.name(), of.count() as u64)
+        }));
+    Gauge "starling_problem" "1 for each problem of the cluster, while it lasts."
+        => it.problems.iter().map(problem).collect();
+    Histogram "starling_request_seconds" "Time from a request's start until its reply is ready."
+        => it.by_class(|tally| histogram(&tally.micros));
+    Counter "starling_request_errors" "Requests that got an error."
+        => it.by_class(|tally| Sample::Number(float(tally.failed)));
+    Counter "starling_requests_refused" "Requests that the cluster could not serve."
+        => it.by_class(|tally| Sample::Number(float(tally.refused)));
+    Gauge "starling_memory_bytes" "Memory of the process, by use."
+        => by("use", it.shared.memory_by_use());
+    Gauge "starling_disk_bytes" "Disk space of the store, by use."
+        => by("use", it.shared.disk_by_use());
     Gauge "starling_shards" "Shards that this node owns."
         => count(it.status.shard_count as u64);
     Gauge "starling_elements" "Live versions that this node holds."
@@ -224,7 +248,9 @@ families! { |it|
 }
 
 /// The bucket bounds of all latency histograms, in microseconds. Recorded values are exact to 1/16.
-const BOUNDS_MICROS: [u64; 17] = [
+const BOUNDS_MICROS: [u64; 19] = [
+    25,
+    100,
     250,
     500,
     1_000,
@@ -247,9 +273,21 @@ const BOUNDS_MICROS: [u64; 17] = [
 /// Writes all metrics. `http_count` is the number of HTTP connections.
 pub(super) fn text(format: TextFormat, shared: &Shared, http_count: usize) -> String {
     let (seen, peers, usage) = (&shared.introspect(), shared.peer_reports(), shared.usage());
-    let node = shared.node.borrow();
-    let (status, coverage, clock) = (&seen.status, node.coverage(), node.clock_status());
-    let scrape = Scrape { shared, seen, status, peers, usage, coverage, clock, http_count };
+    let (problems, requests) = (shared.diagnose().problems, shared.requests.totals());
+    let (coverage, clock) = (shared.node.borrow().coverage(), shared.node.borrow().clock_status());
+    let status = &seen.status;
+    let scrape = Scrape {
+        shared,
+        seen,
+        status,
+        peers,
+        usage,
+        coverage,
+        clock,
+        http_count,
+        problems,
+        requests,
+    };
     let mut text = Exposition::new(format);
     for (family, samples) in FAMILIES {
         text.family(family, samples(&scrape));
@@ -264,6 +302,13 @@ impl Scrape<'_> {
             Some((vec![("peer", peer.id.0.to_string())], Sample::Number(value(peer)?)))
         };
         self.peers.iter().filter_map(sample).collect()
+    }
+
+    fn by_class(&self, sample: fn(&Tally) -> Sample) -> Samples {
+        let samples = self.requests.iter().map(|((family, level), tally)| {
+            (vec![("family", (*family).into()), ("level", (*level).into())], sample(tally))
+        });
+        samples.collect()
     }
 
     fn by_keyspace(&self, value: fn(&KeyspaceStatus) -> u64) -> Samples {
@@ -284,6 +329,12 @@ impl Scrape<'_> {
         });
         arrivals.collect()
     }
+}
+
+fn problem(problem: &ClusterProblem) -> (Labels, Sample) {
+    let ClusterProblem { kind, severity, subject, .. } = problem;
+    let labels = [("kind", kind.as_str()), ("severity", severity.name()), ("subject", subject)];
+    (labels.map(|(name, value)| (name, value.to_owned())).to_vec(), Sample::Number(1.0))
 }
 
 /// A sample for each value of one label.

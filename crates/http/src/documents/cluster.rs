@@ -2,9 +2,12 @@
 //!
 //! Groups of counters are plain JSON: their members change with the code, and no schema names them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::operators::{Diagnosis, Load};
 use super::values::Bytes;
 
 /// A node, as it sees itself and its peers.
@@ -27,9 +30,15 @@ pub struct Node {
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Basics {
+    /// Its release.
+    pub version: &'static str,
+    pub uptime_ms: u64,
     pub http: Option<String>,
     pub clients: usize,
+    pub load: Load,
     pub shards: usize,
+    /// The shards of which it is the primary in its datacenter.
+    pub primary_shards: usize,
     pub elements: u64,
     pub waiting: usize,
     pub delivered: Value,
@@ -38,6 +47,8 @@ pub struct Basics {
     pub clock: Value,
     pub coverage: Value,
     pub disk: Value,
+    /// Bytes by use.
+    pub memory: BTreeMap<&'static str, u64>,
     /// How far it has got with fetching shards, or what it waits for; null if it has all.
     pub fetching: Option<String>,
     /// Across which keys it shows whole transactions and causes first; a repair may suspend that.
@@ -95,6 +106,8 @@ pub struct Cluster {
     pub shard_count: u16,
     /// The most copies of a shard in one datacenter.
     pub replication: u8,
+    #[serde(flatten)]
+    pub diagnosis: Diagnosis,
     pub nodes: Vec<Member>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
@@ -108,6 +121,8 @@ pub struct Member {
     pub rack: String,
     pub redis: String,
     pub http: Option<String>,
+    #[cfg_attr(test, schemars(extend("enum" = ["joining", "active", "leaving"])))]
+    pub state: String,
     /// How old the report is; null when there has been none.
     pub age_ms: Option<u64>,
     // Passed on as the member sent it.

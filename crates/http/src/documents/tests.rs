@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
-use super::{changes, cluster, data, node, problems, requests};
+use super::{changes, cluster, data, node, operators, problems, requests};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
 
@@ -49,6 +49,8 @@ fn derive() -> Map<String, Value> {
         node::Prediction,
         node::Repairs,
         node::Tasks,
+        operators::ClusterProblems,
+        operators::Traffic,
         problems::Problem,
         problems::ProblemKind,
     ));

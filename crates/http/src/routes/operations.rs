@@ -49,6 +49,20 @@ pub(crate) const ROUTES: &[Route] = &[
         metrics,
     ),
     Route::get(
+        "/v1/problems",
+        "problems",
+        "What is wrong in the cluster, what it means for clients, and what to do",
+        &[ResponseSpec { status: 200, about: "The list", media: &[document("ClusterProblems")] }],
+        |_| Ok(Step::Query(Query::Problems)),
+    ),
+    Route::get(
+        "/v1/requests",
+        "requests",
+        "Rates, errors and latencies of recent requests; the hottest and the largest keys",
+        &[ResponseSpec { status: 200, about: "The requests", media: &[document("Traffic")] }],
+        |_| Ok(Step::Query(Query::Traffic)),
+    ),
+    Route::get(
         "/v1/node",
         "node",
         "The status of this node and its view of its peers",

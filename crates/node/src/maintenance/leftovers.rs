@@ -15,7 +15,7 @@
 //! - The accounts of deleted bounded counters: [`super::accounts`].
 //!
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
-//! over all keys repeats for ever, a few keys per round.
+//! over all keys repeats for ever, a few keys per round. It also notes the largest keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ use causality::{Actor, Dot, Instant, Millis, SKEW_BOUND_MS};
 use cells::types::counter::{Fate, sweep};
 use cells::types::key::{ReapLimits, reap};
 use cells::{Draft, KeyAddress};
-use replica::Leftover;
+use replica::{LargestKeys, Leftover};
 use wire::ShardId;
 
 use super::accounts::DeadGenerations;
@@ -75,6 +75,9 @@ pub(crate) struct Walk {
     waited_count: u8,
     orphans: BTreeMap<u16, Orphans>,
     dead: BTreeMap<u16, DeadGenerations>,
+    /// The largest keys of each shard at its last walk, and those of the current shard so far.
+    largest: BTreeMap<u16, LargestKeys>,
+    largest_next: LargestKeys,
 }
 
 /// A position in a shard: the key and the column to resume at; `None` means the beginning.
@@ -140,6 +143,15 @@ fn read_ahead(cx: &mut Context, shard: u16, at: &Cursor) -> bool {
 }
 
 impl Walk {
+    /// The largest keys of the shards that are here, as the walk has last seen them.
+    pub(crate) fn largest(&self, cx: &Context) -> LargestKeys {
+        let here = self.largest.iter().filter(|(shard, _)| cx.replicas.get(**shard).is_some());
+        let mut all = LargestKeys::default();
+        here.flat_map(|(_, keys)| &keys.0).for_each(|key| all.offer(key));
+        self.largest_next.0.iter().for_each(|key| all.offer(key));
+        all
+    }
+
     /// Scans the next few keys, and removes leftovers that are no longer needed.
     pub(crate) fn remove_leftovers(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
         if cx.now < self.due || !cx.may_remove_by_time() {
@@ -188,11 +200,13 @@ impl Walk {
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
         if at.key.is_none() {
             self.orphans.entry(shard).or_default().next.clear();
+            self.largest_next.0.clear();
         }
         // Unreadable rows are left to verification.
         let Ok(found) = replica.find_leftovers(&mut cx.store, at.key.as_deref(), count_max) else {
             return (0, None);
         };
+        found.largest.0.iter().for_each(|key| self.largest_next.offer(key));
         let (mut column, mut minted) = (at.column, 0);
         for leftover in &found.keys {
             let from = column.take().filter(|_| at.key.as_ref() == Some(&leftover.place));
@@ -223,6 +237,7 @@ impl Walk {
     }
 
     fn end_walk_of(&mut self, shard: u16) {
+        self.largest.insert(shard, std::mem::take(&mut self.largest_next));
         let orphans = &mut self.orphans;
         if orphans.get_mut(&shard).is_some_and(Orphans::end) {
             orphans.remove(&shard);

@@ -1,9 +1,10 @@
 //! Which shards can be read and written now, and which have fewer copies than they should.
 
 use api::Level;
+use causality::Instant;
 use storage::Store;
 
-use crate::cluster::levels::Requirement;
+use crate::cluster::levels::meet_level;
 use crate::node::Node;
 
 /// The reported levels, weakest first.
@@ -37,13 +38,27 @@ impl Node<dyn Store> {
     /// Computes the availability of every shard.
     #[must_use]
     pub fn coverage(&self) -> Coverage {
+        let unavailable = LEVELS.map(|level| (level, self.unavailable_at(level))).to_vec();
+        Coverage { shards: self.cx.config.shard_count.into(), unavailable }
+    }
+
+    /// Returns how many shards have too few reachable owners for a level.
+    #[must_use]
+    pub fn unavailable_at(&self, level: Level) -> usize {
+        (0..self.cx.config.shard_count).filter(|shard| !self.can_meet(*shard, level)).count()
+    }
+
+    /// Returns how many shards have a majority in this datacenter, and yet no primary.
+    #[must_use]
+    pub fn shards_without_primary(&self, now: Instant) -> usize {
+        let primaries = &self.coordinator.primaries;
+        let is_led =
+            |shard| primaries.leads(now, shard) || primaries.primary_of(now, shard).is_some();
         let shards = 0..self.cx.config.shard_count;
-        let is_there = |node| self.cx.is_reachable(node);
-        let is_met = |shard, level| {
-            Requirement::across(level, self.cx.write_sets(shard)).can_be_met(is_there)
-        };
-        let unavailable = LEVELS
-            .map(|level| (level, shards.clone().filter(|shard| !is_met(*shard, level)).count()));
-        Coverage { shards: shards.len(), unavailable: unavailable.to_vec() }
+        shards.filter(|shard| !is_led(*shard) && self.can_meet(*shard, Level::LocalQuorum)).count()
+    }
+
+    fn can_meet(&self, shard: u16, level: Level) -> bool {
+        meet_level(level, self.cx.write_sets(shard), |node| self.cx.is_reachable(node))
     }
 }

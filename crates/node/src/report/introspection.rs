@@ -1,7 +1,7 @@
 //! A node's status and measurements as plain data, which all surfaces read.
 
 use causality::{Instant, NodeId};
-use replica::Conflict;
+use replica::{Conflict, KeySize};
 use storage::Store;
 
 use super::status::Status;
@@ -54,6 +54,12 @@ impl Node<dyn Store> {
         all.sort_by_key(|one| std::cmp::Reverse(latest(one)));
         all.truncate(CONFLICTS_COUNT_MAX);
         all
+    }
+
+    /// Returns the largest keys that the walk over all keys has seen, the largest first.
+    #[must_use]
+    pub fn largest_keys(&self) -> Vec<KeySize> {
+        self.maintenance.walk.largest(&self.cx).0
     }
 
     /// Collects the status and all measurements.

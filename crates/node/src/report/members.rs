@@ -65,6 +65,12 @@ impl Node<dyn Store> {
         self.cx.membership.roster.clone()
     }
 
+    /// Returns whether no change of members or settings is under way.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        self.cx.membership.roster.view.is_at_rest()
+    }
+
     /// Returns how often the view has changed.
     #[must_use]
     pub const fn view_epoch(&self) -> Epoch {

@@ -78,7 +78,7 @@ impl Execution {
         session.set_user(Some(header.user));
         enter(&mut session, header.context);
         let (read, write) = header.levels;
-        session.consistency = Some(Consistency { read, write, ..Consistency::default() });
+        session.info.consistency.set(Some(Consistency { read, write, ..Consistency::default() }));
 
         let mut answer = Answer::default();
         if let Form::Array(count) = header.form {

@@ -8,7 +8,7 @@ use causality::NodeId;
 use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
-use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
+use crate::cluster_view::{ClusterHealth, ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
 use crate::command::{Category, Flag};
 use crate::families::command_info::HELP;
 use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
@@ -128,12 +128,16 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let is_reachable =
         |range: &&SlotRange| view.owners(range).any(|node| node.liveness == Liveness::Up);
     let reachable: u32 = view.ranges.iter().filter(is_reachable).map(SlotRange::count).sum();
+    let health = request.session.hub.health.get();
+    let shards = health.and_then(|it| u32::try_from(it.unavailable_count).ok()).unwrap_or(0);
+    let lacking = shards * u32::from(SLOT_COUNT) / u32::from(view.shard_count.max(1));
+    let reachable = reachable.min(assigned.saturating_sub(lacking));
     let state = if reachable == u32::from(SLOT_COUNT) { "ok" } else { "fail" };
     let masters =
         view.nodes.iter().filter(|node| ranges_led_by(view, node.id).next().is_some()).count();
     let (failed, known) = (assigned.saturating_sub(reachable), view.nodes.len());
     // Redis Cluster's epochs have no equivalent here.
-    let text = format!(
+    let mut text = format!(
         "cluster_state:{state}\r\n\
          cluster_slots_assigned:{assigned}\r\n\
          cluster_slots_ok:{reachable}\r\n\
@@ -144,6 +148,9 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
          cluster_current_epoch:0\r\n\
          cluster_my_epoch:0\r\n"
     );
+    if let Some(ClusterHealth { name, problem_count, .. }) = health {
+        text += &format!("starling_health:{name}\r\nstarling_problems:{problem_count}\r\n");
+    }
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }

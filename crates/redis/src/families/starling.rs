@@ -94,9 +94,9 @@ pub(crate) const COMMANDS: &[Row] =
         )
         .flags(ANYTIME_FAST)
         .run(setting),
-        subcommand("status", 2, "Get the node's status as JSON")
+        subcommand("status", -2, "Get as JSON the node's status, or with CLUSTER that of all")
             .flags(ANYTIME_FAST)
-            .run(|_| Ok(Step::Query(Query::Status))),
+            .run(status),
         subcommand(
             "streams",
             -2,
@@ -150,8 +150,16 @@ fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         set(&mut consistency, &what, &value)?;
     }
-    request.session.consistency = Some(consistency);
+    request.session.info.consistency.set(Some(consistency));
     request.ok()
+}
+
+fn status(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    match request.args_after_name() {
+        [] => Ok(Step::Query(Query::Status)),
+        [word] if is_keyword(word, "cluster") => Ok(Step::Query(Query::ClusterStatus)),
+        _ => Err(Refusal::Syntax),
+    }
 }
 
 /// Gets or sets the consistency option that has the subcommand's name.
@@ -165,7 +173,7 @@ fn setting(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         [value] => {
             set(&mut consistency, name, &String::from_utf8_lossy(value))?;
-            request.session.consistency = Some(consistency);
+            request.session.info.consistency.set(Some(consistency));
             request.ok()
         }
         _ => Err(Refusal::Syntax),

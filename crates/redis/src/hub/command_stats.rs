@@ -10,7 +10,7 @@ use causality::Millis;
 use codec::Reader;
 
 use crate::client_info::ClientInfo;
-use crate::command::{Command, Flag};
+use crate::command::{Command, Flag, HandlerIndex};
 
 /// How many arguments an entry of the slow log shows, and how many bytes of each.
 const SHOWN_ARGS_MAX: usize = 32;
@@ -71,7 +71,9 @@ pub(crate) struct Statistics {
     pub(crate) slow: VecDeque<SlowEntry>,
     last_id: i64,
     pub(crate) events: BTreeMap<&'static str, Samples>,
-    measured: BTreeMap<usize, (&'static Command, CommandStats)>,
+    measured: Vec<(&'static Command, CommandStats)>,
+    /// The places in `measured` of the commands that have handlers, by their indexes.
+    places: Vec<Option<usize>>,
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -102,10 +104,9 @@ impl Statistics {
         now: impl Fn() -> Millis,
         reply: &[u8],
     ) {
-        // Table rows are static, so their address identifies them.
-        let address = std::ptr::from_ref(command).addr();
-        let (_, measured) =
-            self.measured.entry(address).or_insert_with(|| (command, CommandStats::default()));
+        let known = command.handler.and_then(|HandlerIndex(index)| *self.places.get(index)?);
+        let place = known.unwrap_or_else(|| self.make_place(command));
+        let (_, measured) = &mut self.measured[place];
         measured.count += 1;
         measured.micros += micros;
         measured.buckets[bucket_of(micros)] += 1;
@@ -127,12 +128,30 @@ impl Statistics {
         }
     }
 
+    #[cold]
+    fn make_place(&mut self, command: &'static Command) -> usize {
+        let place = self.place_of(command).unwrap_or_else(|| {
+            self.measured.push((command, CommandStats::default()));
+            self.measured.len() - 1
+        });
+        if let Some(HandlerIndex(index)) = command.handler {
+            self.places.resize(self.places.len().max(index + 1), None);
+            self.places[index] = Some(place);
+        }
+        place
+    }
+
+    /// Table rows are static, so their address identifies them.
+    fn place_of(&self, command: &'static Command) -> Option<usize> {
+        self.measured.iter().position(|(known, _)| std::ptr::eq(*known, command))
+    }
+
     /// Counts the reads of keys that have found something, and those that have not.
     pub(crate) fn hits_and_misses(&self) -> (u64, u64) {
         let is_read = |command: &Command| {
             command.flags.contains(&Flag::Readonly) && command.key_specs().next().is_some()
         };
-        let reads = self.measured.values().filter(|(command, _)| is_read(command));
+        let reads = self.measured.iter().filter(|(command, _)| is_read(command));
         reads.fold((0, 0), |(hits, misses), (_, it)| {
             (hits + it.count - it.failed_count - it.empty_count, misses + it.empty_count)
         })
@@ -182,19 +201,19 @@ impl Statistics {
 
     /// The statistics of all commands that have run, sorted by name.
     pub(crate) fn measured(&self) -> Vec<(&'static Command, CommandStats)> {
-        let mut all: Vec<_> = self.measured.values().copied().collect();
+        let mut all = self.measured.clone();
         all.sort_unstable_by_key(|(command, _)| command.full_name());
         all
     }
 
     pub(crate) fn measured_of(&self, command: &'static Command) -> Option<CommandStats> {
-        let address = std::ptr::from_ref(command).addr();
-        self.measured.get(&address).map(|(_, measured)| *measured)
+        self.place_of(command).map(|place| self.measured[place].1)
     }
 
     /// Resets the command and error statistics.
     pub(crate) fn reset(&mut self) {
         self.measured.clear();
+        self.places.clear();
         self.errors.clear();
     }
 }

@@ -397,6 +397,7 @@ fn driver_commands_are_passed_to_the_driver() {
         other => panic!("{line} asks the driver, not {other:?}"),
     };
     assert_eq!(asked("STARLING STATUS"), Query::Status);
+    assert_eq!(asked("STARLING STATUS cluster"), Query::ClusterStatus);
     assert_eq!(asked("starling token"), Query::Token);
     assert_eq!(asked("STARLING TOKEN GET"), Query::Token);
     let token = api::Token(vec![0, 255]);

@@ -1,6 +1,8 @@
 //! Key scans, which visit each key once however many rows it has, and the search for keys that need
 //! cleanup.
 
+use std::cell::RefCell;
+
 use causality::Millis;
 use cells::{Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
@@ -11,6 +13,7 @@ use crate::format::layout::{
     split_group, successor,
 };
 use crate::index::key_metadata::KeyMetadata;
+use crate::read::sizes::{LargestKeys, Measuring};
 use crate::replica::Replica;
 
 /// After this many rows of one key, a scan seeks to the next key.
@@ -45,6 +48,8 @@ pub struct Leftovers {
     pub keys: Vec<Leftover>,
     /// How many keys were scanned.
     pub passed: usize,
+    /// The largest of them.
+    pub largest: LargestKeys,
     /// Where to resume; `None` at the end.
     pub next: Option<Vec<u8>>,
 }
@@ -70,7 +75,8 @@ impl Replica {
         let first = first_group(Keyspace::OWN, 0);
         let (mut found, mut failed) = (Leftovers::default(), Ok(()));
         let mut size_left = if store.has_rows_on_disk(self.rows) { STEP_SIZE } else { usize::MAX };
-        self.scan_first_rows(store, from.unwrap_or(&first), &mut |row, (key, _), value| {
+        let sizes = RefCell::new(Measuring::new());
+        let visit: &mut VisitRow<'_> = &mut |row, (key, _), value| {
             if found.passed == count_max || size_left == 0 {
                 found.next = Some(row.group.to_vec());
                 return ScanControl::Stop;
@@ -78,14 +84,19 @@ impl Replica {
             found.passed += 1;
             size_left = size_left.saturating_sub(row.group.len() + value.len());
             // Only a plain string has no metadata row, and it has no leftovers.
-            if row.column == METADATA_COLUMN {
-                match KeyMetadata::decode(value) {
-                    Ok(metadata) => found.keys.extend(leftover(row.group, key, &metadata)),
-                    Err(source) => failed = Err(self.damaged("head", source)),
+            match (row.column == METADATA_COLUMN).then(|| KeyMetadata::decode(value)) {
+                None => sizes.borrow_mut().begin(key, Err(value.len())),
+                Some(Ok(metadata)) => {
+                    sizes.borrow_mut().begin(key, Ok(&metadata));
+                    found.keys.extend(leftover(row.group, key, &metadata));
                 }
+                Some(Err(source)) => failed = Err(self.damaged("head", source)),
             }
             ScanControl::Continue
-        })?;
+        };
+        let further = |column: &[u8], size| sizes.borrow_mut().add(column, size);
+        self.scan_first_rows(store, from.unwrap_or(&first), further, visit)?;
+        found.largest = sizes.into_inner().finish();
         failed.map(|()| found)
     }
 
@@ -132,7 +143,8 @@ impl Replica {
         from_hash: u64,
         visit: &mut dyn FnMut(&[u8], u64) -> ScanControl,
     ) -> Result<(), ReplicaError> {
-        self.scan_first_rows(store, &first_group(keyspace, from_hash), &mut |_, (key, hash), _| {
+        let from = first_group(keyspace, from_hash);
+        self.scan_first_rows(store, &from, |_, _| {}, &mut |_, (key, hash), _| {
             if key.keyspace == keyspace { visit(key.key, hash) } else { ScanControl::Stop }
         })
     }
@@ -158,11 +170,13 @@ impl Replica {
         Ok(has_any)
     }
 
-    /// Visits the first row of each key, from a group on.
+    /// Visits the first row of each key, from a group on. `further` gets the columns and sizes of
+    /// the rows that are passed on the way to the next key.
     fn scan_first_rows(
         &self,
         store: &mut dyn Store,
         from: &[u8],
+        mut further: impl FnMut(&[u8], usize),
         visit: &mut VisitRow<'_>,
     ) -> Result<(), ReplicaError> {
         let mut from = Some(from.to_vec());
@@ -174,6 +188,7 @@ impl Replica {
                     row.group.clone_into(&mut last);
                     return visit(row, key, bytes);
                 }
+                further(row.column, bytes.len());
                 rows += 1;
                 if rows < ROWS_MAX {
                     return ScanControl::Continue;

@@ -179,6 +179,11 @@ fn deposed() {
     check("deposed", 4, 30);
 }
 
+#[test]
+fn watched() {
+    check("watched", 4, 30);
+}
+
 /// A follower had it, and its primary never learned that.
 #[test]
 fn a_withdrawn_write_is_archived_from_when_it_comes_back() {

@@ -19,7 +19,7 @@ fn session() -> Session {
 }
 
 fn unlimited() -> Replies {
-    Replies::new(session().timer(), &Account::default(), SimPlatform::new(0, 0))
+    Replies::new((session().timer(), Rc::default()), &Account::default(), SimPlatform::new(0, 0))
 }
 
 fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
@@ -234,8 +234,10 @@ fn a_long_payload_is_sent_in_its_place_without_a_copy() {
 #[test]
 fn an_outcome_over_the_budget_becomes_an_error_and_other_output_cuts_the_client_off() {
     let account = Rc::new(MemoryBudget::default()).open(100_000, || {});
-    let (mut replies, long) =
-        (Replies::new(session().timer(), &account, SimPlatform::new(0, 0)), "x".repeat(60_000));
+    let (mut replies, long) = (
+        Replies::new((session().timer(), Rc::default()), &account, SimPlatform::new(0, 0)),
+        "x".repeat(60_000),
+    );
     for ticket in [open(&mut replies, 1), open(&mut replies, 1)] {
         close(&mut replies, ticket, 0, value(&long));
     }

@@ -1,0 +1,143 @@
+//! The one list of the cluster's problems. The dashboard, `starling status`, `CLUSTER INFO`, the
+//! log and the alerts show this list, and judge nothing themselves.
+//!
+//! Each node looks for its own symptoms once a second, and whenever it is asked. While it has any
+//! it exchanges them with its peers every second; a cluster that is well sends nothing.
+
+mod facts;
+mod kinds;
+mod list;
+pub(crate) mod state;
+pub(crate) mod symptoms;
+mod trends;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use causality::NodeId;
+use http::documents::operators::{ClusterProblem, ClusterProblems, Diagnosis, Severity};
+use redis::ClusterHealth;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::admin::peer_queries::REPORT_TIMEOUT;
+use crate::platform::Level;
+use crate::shared::Shared;
+use list::Word;
+use symptoms::{BACKUP_AGE_MS, span};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Measures requests, and exchanges and logs problems, for ever.
+pub(crate) async fn watch(shared: Rc<Shared>) {
+    let (mut due, mut was_well) = (shared.platform.steady(), true);
+    loop {
+        // Seconds that a stall has missed are not made up for.
+        while due <= shared.platform.steady() {
+            due = due + INTERVAL;
+        }
+        shared.platform.sleep_until(due).await;
+        shared.end_second();
+        shared.observe();
+        let is_backup_late = shared.backup_age_ms().is_some_and(|ms| ms > BACKUP_AGE_MS);
+        let is_well = shared.problems.list.borrow().own().is_empty() && !is_backup_late;
+        if !(std::mem::replace(&mut was_well, is_well) && is_well) {
+            shared.exchange_problems(Freshness::LastSecond).await;
+        }
+        shared.log_problems();
+    }
+}
+
+impl Shared {
+    /// The list now, with what the peers have told in the last seconds.
+    pub(crate) fn diagnose(&self) -> Diagnosis {
+        self.observe();
+        self.last_diagnosis()
+    }
+
+    /// The list, after asking the peers.
+    pub(crate) async fn cluster_problems(&self) -> ClusterProblems {
+        self.observe();
+        self.exchange_problems(Freshness::Now).await;
+        let (node, now_ms) = (self.config.node.me.0, self.platform.wall().0);
+        ClusterProblems { node, now_ms, diagnosis: self.last_diagnosis() }
+    }
+
+    /// Takes a peer's word, and answers with this node's.
+    pub(crate) fn answer_problems(&self, query: &Value) -> Value {
+        self.hear(&query["word"]);
+        // Only an operator's question is worth a new look: all peers may ask in every second.
+        if query["is_fresh"] == true {
+            self.observe();
+        }
+        json!(self.word())
+    }
+
+    /// What `CLUSTER INFO` says. Cluster clients use only the first keyspace, and
+    /// give up on a node that says `fail`.
+    pub(crate) fn cluster_health(&self) -> ClusterHealth {
+        let Diagnosis { health, problems, .. } = self.diagnose();
+        let usual = self.metadata.default_consistency().of(cells::Keyspace(1));
+        let counts = [usual.read, usual.write].map(|it| self.node.borrow().unavailable_at(it));
+        let unavailable_count = counts[0].max(counts[1]);
+        ClusterHealth { name: health, problem_count: problems.len(), unavailable_count }
+    }
+
+    fn observe(&self) {
+        let symptoms = symptoms::of(&self.facts());
+        let now = (self.platform.now(), self.platform.wall());
+        self.problems.list.borrow_mut().observe(symptoms, now);
+    }
+
+    fn last_diagnosis(&self) -> Diagnosis {
+        self.problems.list.borrow().diagnosis(self.config.node.me.0, self.active_members().len())
+    }
+
+    fn word(&self) -> Word {
+        Word {
+            node: self.config.node.me.0,
+            now_ms: self.platform.wall().0,
+            problems: self.problems.list.borrow().own().to_vec(),
+            progress: self.fetching_progress(),
+            backup_age_ms: self.backup_age_ms(),
+            is_relayed: false,
+        }
+    }
+
+    fn hear(&self, word: &Value) {
+        if let Ok(mut word) = Word::deserialize(word) {
+            word.is_relayed = !self.peers.state(NodeId(word.node)).is_up;
+            self.problems.list.borrow_mut().hear(word, (self.platform.now(), self.platform.wall()));
+        }
+    }
+
+    async fn exchange_problems(&self, freshness: Freshness) {
+        let is_fresh = freshness == Freshness::Now;
+        let query = json!({ "what": "problems", "word": self.word(), "is_fresh": is_fresh });
+        self.ask_peers(&query, REPORT_TIMEOUT).await.values().for_each(|word| self.hear(word));
+        self.observe();
+    }
+
+    fn log_problems(&self) {
+        let all = self.last_diagnosis().problems;
+        let [begun, ended] = self.problems.list.borrow_mut().changes(&all);
+        for ClusterProblem { kind, what, since_ms, .. } in ended {
+            let lasted = span(self.platform.wall().minus(since_ms).0);
+            self.platform.info(format_args!("problem {kind} is over after {lasted}: {what}"));
+        }
+        for ClusterProblem { kind, severity, what, effect, action, .. } in begun {
+            let level = if severity == Severity::Critical { Level::Error } else { Level::Warn };
+            self.platform.log(level, &format_args!("problem {kind}: {what}. {effect} {action}"));
+        }
+    }
+}
+
+/// How recent the peers' answers must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Freshness {
+    Now,
+    LastSecond,
+}
+
+#[cfg(test)]
+mod tests;

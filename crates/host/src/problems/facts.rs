@@ -1,0 +1,157 @@
+//! Gathers the facts from which a node's symptoms follow.
+
+use std::collections::BTreeMap;
+
+use api::{Home, Level, keyspaces};
+use causality::NodeId;
+use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, MemberStatus};
+use placement::MemberState;
+
+use super::symptoms::{Facts, Peer, Reach, UsualLevel};
+use crate::shared::Shared;
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+
+impl Shared {
+    pub(super) fn facts(&self) -> Facts {
+        let (seen, members, usage) = (self.introspect(), self.active_members(), self.usage());
+        let (node, now, status) = (self.node.borrow(), self.platform.now(), &seen.status);
+        let (homes, verification) = (node.keyspace_statuses(), &status.verification);
+        let mut facts = Facts {
+            me: status.id.0,
+            datacenter: status.datacenter.clone(),
+            is_starting: node.is_starting(),
+            peers: self.peer_facts(&members),
+            shard_count: self.config.node.shard_count.into(),
+            levels: self.usual_levels(&homes),
+            under_replicated_count: node.unavailable_at(Level::All),
+            leaderless_count: node.shards_without_primary(now),
+            keyspaces: homes,
+            disk_low: usage.is_disk_low.then_some(usage.disk_free_bytes),
+            disk_lasts_ms: self.space.full_in_ms(self.config.disk_free_min),
+            damaged_count: verification.damaged_count,
+            fetching: self.fetching(),
+            is_order_suspended: status.causal_order == CausalOrder::Suspended,
+            waiting_count: status.waiting_count,
+            clock: Some(node.clock_status().agreement),
+            backup_age_ms: self.cluster_backup_age_ms(),
+            certificate_left_ms: self
+                .peers
+                .certificate_expiry()
+                .map(|end| end.minus(self.platform.wall().0).0),
+            change: self.change_under_way(&members),
+            ..Facts::default()
+        };
+        self.add_trends(&mut facts, &seen);
+        facts
+    }
+
+    /// A number that changes while this node fetches shards.
+    pub(super) fn fetching_progress(&self) -> u64 {
+        let progress = self.node.borrow().progress();
+        if progress.is_under_way() { progress.shards_done + progress.bytes_done + 1 } else { 0 }
+    }
+
+    fn add_trends(&self, facts: &mut Facts, seen: &Introspection) {
+        let (mut trends, now) = (self.problems.trends.borrow_mut(), self.platform.now());
+        let (status, reads) = (&seen.status, &seen.ledger.reads);
+        let counts = &status.verification.counts;
+        facts.has_unrepaired =
+            trends.has_grown(("unrepaired", 0), counts.unrepaired, (now, HOUR_MS));
+        facts.has_lost_rows = trends.has_grown(("restored", 0), counts.restored, (now, HOUR_MS))
+            || status.verification.repairing_count > 0;
+        let delivered = status.delivered;
+        let writes =
+            seen.ledger.minted + delivered.by_write + delivered.by_hint + delivered.by_exchange;
+        let mut growth = |name, value| trends.growth(name, value, now);
+        facts.conflicts = (growth("conflicts", seen.conflicts), growth("writes", writes));
+        facts.stale_reads = (growth("stale", reads.stale), growth("compared", reads.compared));
+        let (requests, _) = self.requests.last(2);
+        facts.refused = (requests.refused, requests.micros.count());
+    }
+
+    fn peer_facts(&self, members: &[MemberStatus]) -> Vec<Peer> {
+        let (reports, now) = (self.peer_reports(), self.platform.now());
+        let report_of = |id: NodeId| reports.iter().find(|report| report.id == id);
+        let is_linked = |id: NodeId| {
+            let member = members.iter().find(|member| member.id == id);
+            member.is_some_and(|member| member.liveness != Liveness::Down)
+                && report_of(id).is_some_and(|report| report.link == "up")
+        };
+        let mut list = self.problems.list.borrow_mut();
+        list.forget(now, is_linked);
+        let mut trends = self.problems.trends.borrow_mut();
+        let others = members.iter().filter(|member| member.id != self.config.node.me);
+        let peer = |member: &MemberStatus| {
+            let (NodeId(id), report) = (member.id, report_of(member.id));
+            let dropped = report.map_or(0, |it| it.dropped_count);
+            Peer {
+                id,
+                datacenter: member.datacenter.clone(),
+                reach: match is_linked(member.id) {
+                    true => Reach::Linked,
+                    false if list.words().any(|word| word.node == id) => Reach::Relayed,
+                    false => Reach::Silent,
+                },
+                behind: report.map_or((0, 0), |it| (it.writes_behind, it.behind_ms.unwrap_or(0))),
+                has_dropped: trends.has_grown(("dropped", id), dropped, (now, MINUTE_MS)),
+            }
+        };
+        others.map(peer).collect()
+    }
+
+    /// The default levels of the keyspaces. One that is linearizable across all datacenters needs
+    /// a majority, whatever its levels are.
+    fn usual_levels(&self, homes: &[KeyspaceStatus]) -> Vec<UsualLevel> {
+        let (defaults, node) = (self.metadata.default_consistency(), self.node.borrow());
+        let mut levels: BTreeMap<Level, UsualLevel> = BTreeMap::new();
+        for (keyspace, name) in keyspaces() {
+            let home =
+                homes.iter().find(|it| it.keyspace == keyspace).and_then(|it| it.home.as_ref());
+            let (read, write) = match home.is_some_and(Home::is_everywhere) {
+                true => (Level::Quorum, Level::Quorum),
+                false => (defaults.of(keyspace).read, defaults.of(keyspace).write),
+            };
+            for level in [read, write].into_iter().filter(|level| *level != Level::Any) {
+                let usual = levels.entry(level).or_insert_with(|| UsualLevel {
+                    level,
+                    is_for_reads: false,
+                    is_for_writes: false,
+                    keyspaces: Vec::new(),
+                    unavailable_count: node.unavailable_at(level),
+                });
+                usual.is_for_reads |= level == read;
+                usual.is_for_writes |= level == write;
+                usual
+                    .keyspaces
+                    .extend((usual.keyspaces.last() != Some(&name)).then(|| name.clone()));
+            }
+        }
+        let all = levels.values_mut().filter(|it| it.keyspaces.len() == keyspaces().count());
+        all.for_each(|usual| usual.keyspaces.clear());
+        levels.into_values().collect()
+    }
+
+    /// A node that the archiver does not reach has an old figure, so the newest counts.
+    fn cluster_backup_age_ms(&self) -> Option<u64> {
+        let (own, list) = (self.backup_age_ms()?, self.problems.list.borrow());
+        list.words().filter_map(|word| word.backup_age_ms).chain([own]).min()
+    }
+
+    fn change_under_way(&self, members: &[MemberStatus]) -> Option<(String, u64)> {
+        let node = self.node.borrow();
+        let fetched = self.problems.list.borrow().words().fold(0, |sum, word| sum ^ word.progress);
+        let progress = (node.view_epoch().0 << 40) ^ fetched ^ self.fetching_progress();
+        let progress = if node.is_at_rest() { 0 } else { progress | 1 << 63 };
+        let mut trends = self.problems.trends.borrow_mut();
+        let still_ms = trends.unchanged_ms(("change", 0), progress, self.platform.now());
+        let moving = members.iter().find(|member| member.state != MemberState::Active);
+        let what = match moving.map(|member| (member.state, member.id.0)) {
+            Some((MemberState::Joining, id)) => format!("The joining of node {id}"),
+            Some((_, id)) => format!("The leaving of node {id}"),
+            None => "A change of members or settings".into(),
+        };
+        still_ms.filter(|_| !node.is_at_rest()).map(|ms| (what, ms))
+    }
+}

@@ -1,0 +1,335 @@
+//! What is wrong, as far as one node can see by itself: a function of plain facts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{Away, Level, keyspace_name};
+use causality::NodeId;
+use node::{ClockAgreement, HomeState, KeyspaceStatus};
+
+use super::kinds::{self, Kind};
+
+/// A peer that lacks a write for longer than this lags.
+const LAG_MS: u64 = 5_000;
+const CALLS_WAITING_MAX: usize = 10_000;
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+const CERTIFICATE_MS: u64 = 14 * DAY_MS;
+pub(super) const BACKUP_AGE_MS: u64 = 300_000;
+/// A change of members that makes no progress for this long stands still.
+const STALL_MS: u64 = 60_000;
+
+/// Something that is wrong.
+#[derive(Debug)]
+pub(super) struct Symptom {
+    pub(super) kind: &'static Kind,
+    /// What tells it from others of its kind, in the same words at every node.
+    pub(super) subject: String,
+    pub(super) nodes: Vec<u32>,
+    pub(super) what: String,
+    /// In place of its kind's.
+    pub(super) action: Option<String>,
+}
+
+/// What a node knows at one moment. The default is a single node that is well.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    pub(super) me: u32,
+    pub(super) datacenter: String,
+    pub(super) is_starting: bool,
+    pub(super) peers: Vec<Peer>,
+    pub(super) shard_count: usize,
+    pub(super) levels: Vec<UsualLevel>,
+    pub(super) under_replicated_count: usize,
+    pub(super) leaderless_count: usize,
+    pub(super) keyspaces: Vec<KeyspaceStatus>,
+    /// The free bytes, if they are too few.
+    pub(super) disk_low: Option<u64>,
+    pub(super) disk_lasts_ms: Option<u64>,
+    pub(super) damaged_count: usize,
+    pub(super) fetching: Option<String>,
+    pub(super) is_order_suspended: bool,
+    pub(super) waiting_count: usize,
+    pub(super) clock: Option<ClockAgreement>,
+    pub(super) backup_age_ms: Option<u64>,
+    pub(super) certificate_left_ms: Option<u64>,
+    /// What a change of members or settings is about, and for how long it has made no progress.
+    pub(super) change: Option<(String, u64)>,
+    pub(super) has_lost_rows: bool,
+    pub(super) has_unrepaired: bool,
+    /// Parts of wholes: refused requests, conflicting writes, stale reads.
+    pub(super) refused: (u64, u64),
+    pub(super) conflicts: (u64, u64),
+    pub(super) stale_reads: (u64, u64),
+}
+
+/// Another member.
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) id: u32,
+    pub(super) datacenter: String,
+    pub(super) reach: Reach,
+    /// How many writes of this node it lacks, and for how long.
+    pub(super) behind: (u64, u64),
+    pub(super) has_dropped: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    Linked,
+    /// It answers only through another node.
+    Relayed,
+    Silent,
+}
+
+/// A level that keyspaces have as their default, and the shards that cannot meet it.
+#[derive(Debug)]
+pub(super) struct UsualLevel {
+    pub(super) level: Level,
+    pub(super) is_for_reads: bool,
+    pub(super) is_for_writes: bool,
+    /// Empty if it is all of them.
+    pub(super) keyspaces: Vec<String>,
+    pub(super) unavailable_count: usize,
+}
+
+/// Collects the symptoms of one node.
+struct Found<'a>(&'a Facts, Vec<Symptom>);
+
+/// Everything that is wrong by these facts.
+pub(super) fn of(facts: &Facts) -> Vec<Symptom> {
+    let mut found = Found(facts, Vec::new());
+    found.keys();
+    found.members();
+    found.replication();
+    found.data();
+    found.upkeep();
+    found.traffic();
+    facts.keyspaces.iter().for_each(|keyspace| found.home(keyspace));
+    found.1
+}
+
+impl Found<'_> {
+    fn add(&mut self, kind: &'static Kind, subject: String, nodes: Vec<u32>, what: String) {
+        self.1.push(Symptom { kind, subject, nodes, what, action: None });
+    }
+
+    /// Adds a symptom of this node itself.
+    fn own(&mut self, kind: &'static Kind, what: String) {
+        self.add(kind, format!("node {}", self.0.me), vec![self.0.me], what);
+    }
+
+    fn keys(&mut self) {
+        let Facts { me, datacenter, shard_count: all, .. } = self.0;
+        for usual in self.0.levels.iter().filter(|usual| usual.unavailable_count > 0) {
+            let UsualLevel { level, unavailable_count: count, keyspaces, .. } = usual;
+            let done = match (usual.is_for_reads, usual.is_for_writes) {
+                (true, true) => "read or written",
+                (true, false) => "read",
+                (false, _) => "written",
+            };
+            let of = if keyspaces.is_empty() { "" } else { " of " };
+            let keys = if count == all { "No key".into() } else { part(*count, *all) };
+            let can = if count == all { "can" } else { "cannot" };
+            let keyspaces = keyspaces.join(", ");
+            let what =
+                format!("{keys}{of}{keyspaces} {can} be {done} at level {level} in {datacenter}");
+            self.add(kinds::KEYS_UNAVAILABLE, format!("{datacenter} {level}"), vec![*me], what);
+        }
+        // A node without a link to the primary does not hear its claims, and uses a proxy.
+        let is_cut = |peer: &Peer| peer.reach == Reach::Relayed && peer.datacenter == *datacenter;
+        if self.0.leaderless_count > 0 && !self.0.peers.iter().any(is_cut) && !self.0.is_starting {
+            let shards = part(self.0.leaderless_count, *all);
+            let what = format!("{shards} have no primary in {datacenter}");
+            self.add(kinds::NO_PRIMARY, datacenter.clone(), vec![*me], what);
+        }
+    }
+
+    fn members(&mut self) {
+        let Facts { me, datacenter: here, peers, .. } = self.0;
+        let mut by_datacenter: BTreeMap<&String, Vec<&Peer>> = BTreeMap::new();
+        peers.iter().for_each(|peer| by_datacenter.entry(&peer.datacenter).or_default().push(peer));
+        for (name, peers) in by_datacenter {
+            if name != here && peers.iter().all(|peer| peer.reach == Reach::Silent) {
+                let what = format!("{name} does not answer {here}: it is down, or cut off");
+                let nodes = peers.iter().map(|peer| peer.id).collect();
+                self.add(kinds::DATACENTER_DOWN, name.clone(), nodes, what);
+                continue;
+            }
+            for Peer { id, reach, .. } in peers {
+                let (a, b) = (*me.min(id), *me.max(id));
+                match reach {
+                    Reach::Linked => {}
+                    Reach::Relayed => {
+                        let what = format!("Nodes {a} and {b} have no link to each other");
+                        self.add(kinds::LINK_DOWN, format!("nodes {a} and {b}"), vec![a, b], what);
+                    }
+                    Reach::Silent => {
+                        let what = format!("Node {id} in {name} does not answer");
+                        self.add(kinds::NODE_DOWN, format!("node {id}"), vec![*id], what);
+                    }
+                }
+            }
+        }
+        let silent = peers.iter().filter(|peer| peer.reach == Reach::Silent);
+        let silent: Vec<u32> = silent.map(|peer| peer.id).collect();
+        if self.0.under_replicated_count > 0 && !silent.is_empty() {
+            let shards = part(self.0.under_replicated_count, self.0.shard_count);
+            let what = format!("{shards} have fewer copies in reach than they should");
+            self.add(kinds::COPIES_MISSING, String::new(), silent, what);
+        }
+        if self.0.is_starting {
+            self.own(
+                kinds::NODE_STARTING,
+                format!("Node {me} is checking its data with its peers"),
+            );
+        }
+        if let Some((change, _)) = self.0.change.as_ref().filter(|(_, ms)| *ms >= STALL_MS) {
+            self.add(
+                kinds::CHANGE_STALLED,
+                String::new(),
+                Vec::new(),
+                format!("{change} stands still"),
+            );
+        }
+    }
+
+    fn replication(&mut self) {
+        let me = self.0.me;
+        for peer in self.0.peers.iter().filter(|peer| peer.reach != Reach::Silent) {
+            let Peer { id, behind: (count, ms), .. } = *peer;
+            if ms > LAG_MS {
+                let what = format!("Node {id} lacks {count} writes of node {me}, for {}", span(ms));
+                self.add(kinds::REPLICATION_LAG, format!("node {id}"), vec![id], what);
+            }
+            if peer.has_dropped {
+                let what = format!("Node {id} reads too slowly, and messages to it are dropped");
+                self.add(kinds::MESSAGES_DROPPED, format!("node {id}"), vec![id], what);
+            }
+        }
+        if self.0.is_order_suspended {
+            let what = format!("A repair has suspended causal order at node {me}");
+            self.own(kinds::ORDER_SUSPENDED, what);
+        }
+        if let Some(line) = &self.0.fetching {
+            self.own(kinds::SHARDS_FILLING, format!("Node {me} has {line}"));
+        }
+    }
+
+    fn data(&mut self) {
+        let Facts { me, damaged_count, .. } = self.0;
+        if let Some(free) = self.0.disk_low {
+            let what = format!("The disk of node {me} is nearly full: {} MiB are free", free >> 20);
+            self.own(kinds::DISK_LOW, what);
+        } else if let Some(ms) = self.0.disk_lasts_ms.filter(|ms| *ms < DAY_MS) {
+            let what = format!("The disk of node {me} will be nearly full in {}", span(ms));
+            self.own(kinds::DISK_FILLING, what);
+        }
+        if *damaged_count > 0 {
+            let what = format!("Node {me} has {damaged_count} damaged shards");
+            self.own(kinds::SHARDS_DAMAGED, what);
+        }
+        if self.0.has_unrepaired {
+            let what = format!("Node {me} differs from another owner, and repair has not helped");
+            self.own(kinds::COPIES_DIFFER, what);
+        }
+        if self.0.has_lost_rows {
+            let what = format!("Node {me} has lost rows, which are restored from other owners");
+            self.own(kinds::ROWS_LOST, what);
+        }
+    }
+
+    fn upkeep(&mut self) {
+        let me = self.0.me;
+        if let Some(ms) = self.0.backup_age_ms.filter(|ms| *ms > BACKUP_AGE_MS) {
+            let what = format!("The newest moment that can be restored is {} old", span(ms));
+            self.add(kinds::BACKUP_LATE, String::new(), Vec::new(), what);
+        }
+        if let Some(ms) = self.0.certificate_left_ms.filter(|ms| *ms < CERTIFICATE_MS) {
+            let ends = if ms == 0 { "has expired".into() } else { format!("ends in {}", span(ms)) };
+            self.own(kinds::CERTIFICATE_ENDING, format!("The certificate of node {me} {ends}"));
+        }
+        match self.0.clock {
+            Some(ClockAgreement::Wrong { ahead_ms }) => {
+                let by = span(ahead_ms.unsigned_abs());
+                let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+                let what = format!("The clock of node {me} is {by} {side} most others");
+                self.own(kinds::CLOCK_WRONG, what);
+            }
+            Some(ClockAgreement::NoMajority) => {
+                let what = "No majority of the nodes shows the same time".into();
+                self.add(kinds::CLOCKS_DISAGREE, String::new(), Vec::new(), what);
+            }
+            Some(ClockAgreement::Right | ClockAgreement::Unknown) | None => {}
+        }
+    }
+
+    fn traffic(&mut self) {
+        let Facts { me, waiting_count, .. } = self.0;
+        let above = |(part, whole): (u64, u64), percent| {
+            (part * 100 > whole * percent).then(|| (part * 100 / whole.max(1)).min(100))
+        };
+        if let Some(percent) = above(self.0.refused, 5) {
+            let what = format!("Node {me} refuses {percent} % of its requests");
+            self.own(kinds::REQUESTS_REFUSED, what);
+        }
+        if *waiting_count > CALLS_WAITING_MAX {
+            let what = format!("{waiting_count} commands at node {me} wait for other owners");
+            self.own(kinds::CALLS_PILING, what);
+        }
+        if let Some(percent) = above(self.0.conflicts, 1) {
+            let what = format!("{percent} % of the writes at node {me} meet a concurrent one");
+            self.own(kinds::CONFLICTS, what);
+        }
+        if let Some(percent) = above(self.0.stale_reads, 10) {
+            let what = format!("{percent} % of the compared reads at node {me} are stale");
+            self.own(kinds::STALE_READS, what);
+        }
+    }
+
+    fn home(&mut self, keyspace: &KeyspaceStatus) {
+        let Facts { me, datacenter: here, .. } = self.0;
+        let name = keyspace_name(keyspace.keyspace);
+        let (kind, subject, what, action) = match (keyspace.state, &keyspace.home) {
+            (HomeState::Moving, _) => {
+                let awaited: BTreeSet<u32> =
+                    keyspace.awaited.iter().map(|NodeId(id)| *id).collect();
+                let awaited: Vec<String> = awaited.iter().map(u32::to_string).collect();
+                let awaited = awaited.join(", ");
+                let what = format!("The change of the home of {name} waits for node {awaited}");
+                (kinds::HOME_MOVING, name, what, None)
+            }
+            (HomeState::Away, Some(home)) => {
+                let there = &home.datacenter;
+                let verb = if home.is_linearizable { "LINEARIZABLE" } else { "HOME" };
+                let action = format!(
+                    "Repair the network. If {there} is lost for good: \
+                     `STARLING KEYSPACE {name} {verb} {here} FORCE`"
+                );
+                let is_merging = home.away == Away::Merge;
+                let kind = if is_merging { kinds::HOME_MERGING } else { kinds::HOME_AWAY };
+                let what = format!("{here} does not reach {there}, the home of {name}");
+                (kind, format!("{name} in {here}"), what, Some(action))
+            }
+            (_, None) => {
+                let what = format!("Two datacenters have taken the same element in {name}");
+                let action = format!(
+                    "Queues, ids and locks need one order: `STARLING KEYSPACE {name} HOME {here}`"
+                );
+                (kinds::HOME_NEEDED, name, what, Some(action))
+            }
+            (_, Some(_)) => return,
+        };
+        self.1.push(Symptom { kind, subject, nodes: vec![*me], what, action });
+    }
+}
+
+fn part(count: usize, all: usize) -> String {
+    if count == all { format!("All {all} shards") } else { format!("{count} of {all} shards") }
+}
+
+/// A duration in the largest unit of which it has two.
+#[must_use]
+pub fn span(ms: u64) -> String {
+    let units = [(DAY_MS, "days"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
+    let (unit, name) = units.into_iter().find(|(unit, _)| ms >= 2 * unit).unwrap_or((1, "ms"));
+    format!("{} {name}", ms / unit)
+}

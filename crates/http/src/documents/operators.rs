@@ -1,0 +1,127 @@
+//! What an operator asks first: what is wrong, and what the clients are doing.
+
+use serde::{Deserialize, Serialize};
+
+use super::values::Bytes;
+
+/// The problems of the cluster, as one node knows them.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ClusterProblems {
+    /// The node that answers.
+    pub node: u32,
+    /// The time there.
+    pub now_ms: u64,
+    #[serde(flatten)]
+    pub diagnosis: Diagnosis,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Diagnosis {
+    /// The severity of the worst problem.
+    #[cfg_attr(test, schemars(extend("enum" = ["well", "warning", "critical"])))]
+    pub health: &'static str,
+    /// The worst problem, or that there is none.
+    pub headline: String,
+    /// The worst first.
+    pub problems: Vec<ClusterProblem>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ClusterProblem {
+    /// Its section in the runbook.
+    #[cfg_attr(test, schemars(example = &"disk-low"))]
+    pub kind: String,
+    pub severity: Severity,
+    /// What tells it from others of its kind; it may be empty.
+    pub subject: String,
+    /// The nodes that it concerns.
+    pub nodes: Vec<u32>,
+    pub what: String,
+    /// What it means for clients.
+    pub effect: String,
+    /// What to do.
+    pub action: String,
+    /// When it was first seen, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// The path of its section, on any node.
+    pub runbook: String,
+}
+
+/// critical: some clients are not served, or data is in danger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Critical,
+    Warning,
+}
+
+/// The requests of one node in the last second.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Load {
+    pub requests_per_s: f64,
+    pub errors_per_s: f64,
+    pub p50_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
+
+/// The requests of all nodes in the last ten seconds.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Traffic {
+    /// The busiest first.
+    pub families: Vec<FamilyTraffic>,
+    /// From a sample of the Redis commands. Empty unless the user may run `STARLING NODE`.
+    pub hottest: Vec<HotKey>,
+    /// From a slow walk over all keys. Empty unless the user may run `STARLING NODE`.
+    pub largest: Vec<LargeKey>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FamilyTraffic {
+    /// The group of the commands, as in `COMMAND DOCS`; or `http`.
+    pub family: String,
+    /// `none` for commands that touch no data.
+    pub level: String,
+    pub per_s: f64,
+    pub errors_per_s: f64,
+    pub p50_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct HotKey {
+    pub keyspace: String,
+    /// Its first 256 bytes.
+    pub key: Bytes,
+    pub per_s: f64,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct LargeKey {
+    pub keyspace: String,
+    /// Its first 256 bytes.
+    pub key: Bytes,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub elements: u64,
+    /// An estimate.
+    pub bytes: u64,
+}
+
+impl Severity {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
