@@ -83,6 +83,24 @@ fn a_cut_link_is_not_taken_for_a_dead_node() {
 }
 
 #[test]
+fn nodes_that_hang_are_listed_at_once_and_then_their_keys() {
+    let up = start::up(&[]);
+    assert!(up.client(1).set("k", "v"));
+    up.order(&["pause", "2"]);
+    up.order(&["pause", "3"]);
+    let kinds = || {
+        let list = get(up.http(1), "/v1/problems").json();
+        Vec::from_iter(list["problems"].as_array().unwrap().iter().map(|it| it["kind"].clone()))
+    };
+    assert!(kinds().contains(&json!("node-down")));
+    until("keys are unavailable", TIMEOUT, || (kinds()[0] == "keys-unavailable").then_some(()));
+    up.order(&["resume", "2"]);
+    up.order(&["resume", "3"]);
+    until("all is well", TIMEOUT, || kinds().is_empty().then_some(()));
+    up.stop();
+}
+
+#[test]
 fn requests_are_counted_once_by_family_and_level() {
     let cluster = start::cluster();
     let mut client = cluster.client(2);

@@ -11,11 +11,13 @@ pub(crate) mod state;
 pub(crate) mod symptoms;
 mod trends;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use causality::NodeId;
 use http::documents::operators::{ClusterProblem, ClusterProblems, Diagnosis, Severity};
+use node::Liveness;
 use redis::ClusterHealth;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -39,8 +41,7 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
         shared.platform.sleep_until(due).await;
         shared.end_second();
         shared.observe();
-        let is_backup_late = shared.backup_age_ms().is_some_and(|ms| ms > BACKUP_AGE_MS);
-        let is_well = shared.problems.list.borrow().own().is_empty() && !is_backup_late;
+        let is_well = shared.problems.list.borrow().own().is_empty() && !shared.has_doubts();
         if !(std::mem::replace(&mut was_well, is_well) && is_well) {
             shared.exchange_problems(Freshness::LastSecond).await;
         }
@@ -78,9 +79,29 @@ impl Shared {
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
         let Diagnosis { health, problems, .. } = self.diagnose();
         let usual = self.metadata.default_consistency().of(cells::Keyspace(1));
-        let counts = [usual.read, usual.write].map(|it| self.node.borrow().unavailable_at(it));
+        let unlinked = self.unlinked_members();
+        let counts =
+            [usual.read, usual.write].map(|it| self.node.borrow().unavailable_at(it, &unlinked));
         let unavailable_count = counts[0].max(counts[1]);
         ClusterHealth { name: health, problem_count: problems.len(), unavailable_count }
+    }
+
+    /// Queries the peers. One that does not answer counts as down until it is heard again.
+    pub(crate) async fn poll_peers(&self, query: &Value) -> BTreeMap<NodeId, Value> {
+        let asked = self.platform.now();
+        let answers = self.ask_peers(query, REPORT_TIMEOUT).await;
+        // A query that was not sent, because too many are open, has not waited.
+        let has_waited = u128::from(self.platform.now().since(asked)) >= REPORT_TIMEOUT.as_millis();
+        let members = self.active_members().into_iter().map(|member| member.id);
+        let silent = members.filter(|id| has_waited && !answers.contains_key(id));
+        self.problems.unanswered.replace(silent.map(|id| (id, asked)).collect());
+        answers
+    }
+
+    /// Whether only the peers can tell if there is a problem.
+    fn has_doubts(&self) -> bool {
+        self.backup_age_ms().is_some_and(|ms| ms > BACKUP_AGE_MS)
+            || self.active_members().iter().any(|member| member.liveness == Liveness::Suspect)
     }
 
     fn observe(&self) {
@@ -114,7 +135,7 @@ impl Shared {
     async fn exchange_problems(&self, freshness: Freshness) {
         let is_fresh = freshness == Freshness::Now;
         let query = json!({ "what": "problems", "word": self.word(), "is_fresh": is_fresh });
-        self.ask_peers(&query, REPORT_TIMEOUT).await.values().for_each(|word| self.hear(word));
+        self.poll_peers(&query).await.values().for_each(|word| self.hear(word));
         self.observe();
     }
 

@@ -88,7 +88,7 @@ pub(crate) type Names = (&'static str, &'static str);
 
 impl Default for Sampler {
     fn default() -> Self {
-        Self { weight: 1, samples: Vec::new(), rng: Rng::with_seed(0) }
+        Self { weight: 1_024, samples: Vec::new(), rng: Rng::with_seed(0) }
     }
 }
 

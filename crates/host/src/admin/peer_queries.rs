@@ -222,7 +222,7 @@ impl Shared {
 
     /// Asks every peer for its report.
     pub(crate) async fn gather_reports(&self) {
-        let answers = self.ask_peers(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
+        let answers = self.poll_peers(&json!({ "what": "report" })).await;
         let at = self.platform.steady();
         let mut last_reports = self.peer_queries.last_reports.borrow_mut();
         last_reports

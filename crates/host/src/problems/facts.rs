@@ -18,15 +18,16 @@ impl Shared {
         let (seen, members, usage) = (self.introspect(), self.active_members(), self.usage());
         let (node, now, status) = (self.node.borrow(), self.platform.now(), &seen.status);
         let (homes, verification) = (node.keyspace_statuses(), &status.verification);
+        let unlinked = self.unlinked_members();
         let mut facts = Facts {
             me: status.id.0,
             datacenter: status.datacenter.clone(),
             is_starting: node.is_starting(),
-            peers: self.peer_facts(&members),
+            peers: self.peer_facts(&members, &unlinked),
             shard_count: self.config.node.shard_count.into(),
-            levels: self.usual_levels(&homes),
-            under_replicated_count: node.unavailable_at(Level::All),
-            leaderless_count: node.shards_without_primary(now),
+            levels: self.usual_levels(&homes, &unlinked),
+            under_replicated_count: node.unavailable_at(Level::All, &unlinked),
+            leaderless_count: node.shards_without_primary(now, &unlinked),
             keyspaces: homes,
             disk_low: usage.is_disk_low.then_some(usage.disk_free_bytes),
             disk_lasts_ms: self.space.full_in_ms(self.config.disk_free_min),
@@ -45,6 +46,22 @@ impl Shared {
         };
         self.add_trends(&mut facts, &seen);
         facts
+    }
+
+    /// The members that have no link to this node, or do not answer on it.
+    pub(super) fn unlinked_members(&self) -> Vec<NodeId> {
+        let (reports, now) = (self.peer_reports(), self.platform.now());
+        let is_linked = |member: &MemberStatus| {
+            let asked_ms =
+                self.problems.unanswered.borrow().get(&member.id).map(|at| now.since(*at));
+            let report = reports.iter().find(|it| it.id == member.id && it.link == "up");
+            let is_heard = |silence_ms: Option<u64>| {
+                asked_ms.zip(silence_ms).is_none_or(|(asked, silent)| silent < asked)
+            };
+            member.liveness != Liveness::Down && report.is_some_and(|it| is_heard(it.silence_ms))
+        };
+        let others = self.active_members().into_iter().filter(|it| it.id != self.config.node.me);
+        others.filter(|member| !is_linked(member)).map(|member| member.id).collect()
     }
 
     /// A number that changes while this node fetches shards.
@@ -71,14 +88,10 @@ impl Shared {
         facts.refused = (requests.refused, requests.micros.count());
     }
 
-    fn peer_facts(&self, members: &[MemberStatus]) -> Vec<Peer> {
+    fn peer_facts(&self, members: &[MemberStatus], unlinked: &[NodeId]) -> Vec<Peer> {
         let (reports, now) = (self.peer_reports(), self.platform.now());
         let report_of = |id: NodeId| reports.iter().find(|report| report.id == id);
-        let is_linked = |id: NodeId| {
-            let member = members.iter().find(|member| member.id == id);
-            member.is_some_and(|member| member.liveness != Liveness::Down)
-                && report_of(id).is_some_and(|report| report.link == "up")
-        };
+        let is_linked = |id: NodeId| !unlinked.contains(&id);
         let mut list = self.problems.list.borrow_mut();
         list.forget(now, is_linked);
         let mut trends = self.problems.trends.borrow_mut();
@@ -103,7 +116,7 @@ impl Shared {
 
     /// The default levels of the keyspaces. One that is linearizable across all datacenters needs
     /// a majority, whatever its levels are.
-    fn usual_levels(&self, homes: &[KeyspaceStatus]) -> Vec<UsualLevel> {
+    fn usual_levels(&self, homes: &[KeyspaceStatus], unlinked: &[NodeId]) -> Vec<UsualLevel> {
         let (defaults, node) = (self.metadata.default_consistency(), self.node.borrow());
         let mut levels: BTreeMap<Level, UsualLevel> = BTreeMap::new();
         for (keyspace, name) in keyspaces() {
@@ -119,7 +132,7 @@ impl Shared {
                     is_for_reads: false,
                     is_for_writes: false,
                     keyspaces: Vec::new(),
-                    unavailable_count: node.unavailable_at(level),
+                    unavailable_count: node.unavailable_at(level, unlinked),
                 });
                 usual.is_for_reads |= level == read;
                 usual.is_for_writes |= level == write;

@@ -65,7 +65,7 @@ kinds! {
         "Its clients must connect to another node. Writes are kept for it."
         "Start it, or repair its network: it catches up by itself. If it is lost, replace it.";
     COPIES_MISSING "copies-missing" Warning 0
-        "Level all fails, and a further failure may make keys unavailable."
+        "Commands at level `all` fail, and a further failure may make keys unavailable."
         "Bring back or replace the nodes that are down, before you stop another.";
     LINK_DOWN "link-down" Warning 0
         "Writes reach them through other nodes, a little later."

@@ -1,17 +1,18 @@
 //! Which shards can be read and written now, and which have fewer copies than they should.
 
 use api::Level;
-use causality::Instant;
+use causality::{Instant, NodeId};
 use storage::Store;
 
 use crate::cluster::levels::meet_level;
+use crate::cluster::liveness::Liveness;
 use crate::node::Node;
 
 /// The reported levels, weakest first.
 const LEVELS: [Level; 5] =
     [Level::LocalOne, Level::LocalQuorum, Level::Quorum, Level::EachQuorum, Level::All];
 
-/// The availability of all shards, judged by this node's links.
+/// The availability of all shards, judged by this node's links and by gossip.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// How many shards there are.
@@ -38,27 +39,31 @@ impl Node<dyn Store> {
     /// Computes the availability of every shard.
     #[must_use]
     pub fn coverage(&self) -> Coverage {
-        let unavailable = LEVELS.map(|level| (level, self.unavailable_at(level))).to_vec();
+        let unavailable = LEVELS.map(|level| (level, self.unavailable_at(level, &[]))).to_vec();
         Coverage { shards: self.cx.config.shard_count.into(), unavailable }
     }
 
-    /// Returns how many shards have too few reachable owners for a level.
+    /// Returns how many shards have too few owners in reach for a level. The driver may know of
+    /// `silent` nodes before gossip does.
     #[must_use]
-    pub fn unavailable_at(&self, level: Level) -> usize {
-        (0..self.cx.config.shard_count).filter(|shard| !self.can_meet(*shard, level)).count()
+    pub fn unavailable_at(&self, level: Level, silent: &[NodeId]) -> usize {
+        let shards = 0..self.cx.config.shard_count;
+        shards.filter(|shard| !self.can_meet(*shard, level, silent)).count()
     }
 
     /// Returns how many shards have a majority in this datacenter, and yet no primary.
     #[must_use]
-    pub fn shards_without_primary(&self, now: Instant) -> usize {
+    pub fn shards_without_primary(&self, now: Instant, silent: &[NodeId]) -> usize {
         let primaries = &self.coordinator.primaries;
         let is_led =
             |shard| primaries.leads(now, shard) || primaries.primary_of(now, shard).is_some();
-        let shards = 0..self.cx.config.shard_count;
-        shards.filter(|shard| !is_led(*shard) && self.can_meet(*shard, Level::LocalQuorum)).count()
+        let vacant = (0..self.cx.config.shard_count).filter(|shard| !is_led(*shard));
+        vacant.filter(|shard| self.can_meet(*shard, Level::LocalQuorum, silent)).count()
     }
 
-    fn can_meet(&self, shard: u16, level: Level) -> bool {
-        meet_level(level, self.cx.write_sets(shard), |node| self.cx.is_reachable(node))
+    fn can_meet(&self, shard: u16, level: Level, silent: &[NodeId]) -> bool {
+        // A process that hangs keeps its links.
+        let is_there = |node| self.cx.liveness(node) != Liveness::Down && !silent.contains(&node);
+        meet_level(level, self.cx.write_sets(shard), is_there)
     }
 }
