@@ -22,7 +22,7 @@ use redis::ClusterHealth;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::admin::peer_queries::REPORT_TIMEOUT;
+use crate::admin::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
 use crate::platform::Level;
 use crate::shared::Shared;
 use list::Word;
@@ -86,15 +86,15 @@ impl Shared {
         ClusterHealth { name: health, problem_count: problems.len(), unavailable_count }
     }
 
-    /// Queries the peers. One that does not answer counts as down until it is heard again.
-    pub(crate) async fn poll_peers(&self, query: &Value) -> BTreeMap<NodeId, Value> {
-        let asked = self.platform.now();
-        let answers = self.ask_peers(query, REPORT_TIMEOUT).await;
-        // A query that was not sent, because too many are open, has not waited.
-        let has_waited = u128::from(self.platform.now().since(asked)) >= REPORT_TIMEOUT.as_millis();
+    /// Queries the peers, and notes which of them do not answer.
+    pub(crate) async fn poll_peers(
+        &self,
+        query: &Value,
+        limit: Duration,
+    ) -> BTreeMap<NodeId, Value> {
+        let answers = self.ask_peers(query, limit).await;
         let members = self.active_members().into_iter().map(|member| member.id);
-        let silent = members.filter(|id| has_waited && !answers.contains_key(id));
-        self.problems.unanswered.replace(silent.map(|id| (id, asked)).collect());
+        self.problems.unanswered.replace(members.filter(|id| !answers.contains_key(id)).collect());
         answers
     }
 
@@ -135,7 +135,8 @@ impl Shared {
     async fn exchange_problems(&self, freshness: Freshness) {
         let is_fresh = freshness == Freshness::Now;
         let query = json!({ "what": "problems", "word": self.word(), "is_fresh": is_fresh });
-        self.poll_peers(&query).await.values().for_each(|word| self.hear(word));
+        let limit = if is_fresh { OPERATOR_TIMEOUT } else { REPORT_TIMEOUT };
+        self.poll_peers(&query, limit).await.values().for_each(|word| self.hear(word));
         self.observe();
     }
 

@@ -1,6 +1,6 @@
 //! Rates, errors and latencies of requests by family and level, and a sample of their keys.
 //!
-//! A request costs one entry in a histogram; all else is done once a second. Bounds: a tally for
+//! A request costs one increment; all else is done once a second. Bounds: a tally for
 //! each family and level, for ten seconds, and a few hundred keys for each second.
 
 use std::cell::{Cell, RefCell};
@@ -43,14 +43,23 @@ pub(crate) struct Rate {
 }
 
 /// The requests of one node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Requests {
-    /// Since the last tick, by the index of their class.
+    /// Since the last tick, by the index of their class: the quick ones, and all others.
+    quick: Box<[Quick; RequestClass::COUNT]>,
     current: RefCell<Vec<(RequestClass, Tally)>>,
     /// How many commands pass before the next is sampled.
     skipped_count: Cell<u64>,
     sampler: RefCell<Sampler>,
     past: RefCell<Past>,
+}
+
+/// The requests of a class that succeeded within microseconds, by how many. A histogram would add
+/// 3 % to a `GET`.
+#[derive(Debug, Default)]
+struct Quick {
+    class: Cell<RequestClass>,
+    counts: [Cell<u32>; 16],
 }
 
 #[derive(Debug)]
@@ -86,26 +95,52 @@ struct Second {
 /// A family and a level.
 pub(crate) type Names = (&'static str, &'static str);
 
-impl Default for Sampler {
+impl Default for Requests {
     fn default() -> Self {
-        Self { weight: 1_024, samples: Vec::new(), rng: Rng::with_seed(0) }
+        // The weight is a guess, until the first tick knows the rate.
+        let sampler = Sampler { weight: 1_024, samples: Vec::new(), rng: Rng::with_seed(0) };
+        Self {
+            quick: Box::new(std::array::from_fn(|_| Quick::default())),
+            current: RefCell::default(),
+            skipped_count: Cell::new(0),
+            sampler: RefCell::new(sampler),
+            past: RefCell::default(),
+        }
     }
 }
 
 impl Requests {
     /// Counts a request that has been answered.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record(&self, class: RequestClass, micros: u64, ending: Ending) {
+        let quick = &self.quick[class.index()];
+        match usize::try_from(micros).ok().and_then(|micros| quick.counts.get(micros)) {
+            Some(count) if ending == Ending::Done => {
+                quick.class.set(class);
+                count.set(count.get().wrapping_add(1));
+            }
+            _ => self.record_many(class, (micros, 1), ending),
+        }
+    }
+
+    fn record_many(&self, class: RequestClass, (micros, count): (u64, u64), ending: Ending) {
         let mut current = self.current.borrow_mut();
         if class.index() >= current.len() {
             current.resize_with(class.index() + 1, Default::default);
         }
         let (of, tally) = &mut current[class.index()];
         *of = class;
-        tally.micros.record(micros);
-        if ending != Ending::Done {
-            tally.failed += 1;
-            tally.refused += u64::from(ending == Ending::Refused);
+        tally.micros.record_many(micros, count);
+        tally.failed += if ending == Ending::Done { 0 } else { count };
+        tally.refused += if ending == Ending::Refused { count } else { 0 };
+    }
+
+    /// Moves the quick requests to the others.
+    fn gather_quick(&self) {
+        for Quick { class, counts } in &*self.quick {
+            for (micros, count) in (0..).zip(counts).filter(|(_, count)| count.get() > 0) {
+                self.record_many(class.get(), (micros, count.take().into()), Ending::Done);
+            }
         }
     }
 
@@ -133,6 +168,7 @@ impl Requests {
     pub(crate) fn tick(&self, now: Instant) {
         let (mut past, mut sampler) = (self.past.borrow_mut(), self.sampler.borrow_mut());
         let mut tallies = BTreeMap::new();
+        self.gather_quick();
         add_current(&mut tallies, &self.current.take());
         tallies.iter().for_each(|(names, tally)| past.totals.entry(*names).or_default().add(tally));
         let count: u64 = tallies.values().map(|tally| tally.micros.count()).sum();
@@ -155,6 +191,7 @@ impl Requests {
     /// All requests since the start.
     pub(crate) fn totals(&self) -> BTreeMap<Names, Tally> {
         let mut totals = self.past.borrow().totals.clone();
+        self.gather_quick();
         add_current(&mut totals, &self.current.borrow());
         totals
     }

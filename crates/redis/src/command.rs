@@ -35,7 +35,7 @@ pub(crate) struct Command<H: 'static = HandlerIndex> {
     pub(crate) subcommands: &'static [Self],
 }
 
-/// Groups as `COMMAND DOCS` names them.
+/// Groups as `COMMAND DOCS` names them. `Starling` is the last: request classes count by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Group {
     Generic,

@@ -17,6 +17,7 @@ use crate::command_timer::CommandRow;
 use crate::dispatch::{begin_named, run};
 use crate::families::table;
 use crate::request::Request;
+use crate::request_class::RequestClass;
 use crate::session::{ReplyMode, Session};
 use crate::step::Step;
 
@@ -35,6 +36,17 @@ pub enum Classified<'a> {
     Point(PointCommand<'a>),
     /// Any other command; `None` if its name is unknown.
     Other(Option<CommandRow>),
+}
+
+impl PointCommand<'_> {
+    /// Returns the class in which it is measured.
+    #[must_use]
+    #[inline]
+    pub const fn class(&self) -> RequestClass {
+        let PointCall { operation, consistency, .. } = self.call;
+        let level = if operation.is_write() { consistency.write } else { consistency.read };
+        RequestClass { group: Some(self.command.group), level: Some(level) }
+    }
 }
 
 /// Guesses from a command's name and first two arguments which item to prefetch, and whether the

@@ -27,17 +27,20 @@ pub enum Ending {
 }
 
 impl RequestClass {
+    /// How many classes there are.
+    pub const COUNT: usize = (Group::Starling as usize + 2) * LEVELS_COUNT;
+
     /// The class of requests for data over HTTP.
     #[must_use]
     pub const fn http(level: Level) -> Self {
         Self { group: None, level: Some(level) }
     }
 
-    /// A small number that no other class has.
+    /// A number below [`Self::COUNT`] that no other class has.
     #[must_use]
     #[inline]
     pub fn index(self) -> usize {
-        self.group.map_or(0, |group| group as usize + 1) * LEVELS_COUNT
+        self.group.map_or(Group::Starling as usize + 1, |group| group as usize) * LEVELS_COUNT
             + self.level.map_or(LEVELS_COUNT - 1, |level| level as usize)
     }
 

@@ -24,6 +24,8 @@ const OPEN_COUNT_MAX: usize = 256;
 const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
 /// The timeout of a report; shorter than `REPORT_INTERVAL`.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
+/// How long an operator's question waits for a peer: long enough to tell hanging from slow.
+pub(crate) const OPERATOR_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of round-trip times kept per peer.
 const TRIPS_COUNT: usize = 64;
 /// How often reports are gathered while a client watches.
@@ -222,7 +224,7 @@ impl Shared {
 
     /// Asks every peer for its report.
     pub(crate) async fn gather_reports(&self) {
-        let answers = self.poll_peers(&json!({ "what": "report" })).await;
+        let answers = self.poll_peers(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
         let at = self.platform.steady();
         let mut last_reports = self.peer_queries.last_reports.borrow_mut();
         last_reports

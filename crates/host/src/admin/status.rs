@@ -9,7 +9,7 @@ use node::{
 };
 use serde_json::{Value, json};
 
-use crate::admin::peer_queries::REPORT_TIMEOUT;
+use crate::admin::peer_queries::OPERATOR_TIMEOUT;
 use crate::admin::{convergence, settings};
 use crate::platform::LinkState;
 use crate::shared::Shared;
@@ -118,7 +118,7 @@ impl Shared {
     /// The problems of the cluster, and the status of each member that answers.
     pub(crate) async fn describe_all(&self) -> Value {
         let query = json!({ "what": "status" });
-        let asked = zip(self.ask_peers(&query, REPORT_TIMEOUT), self.cluster_problems());
+        let asked = zip(self.ask_peers(&query, OPERATOR_TIMEOUT), self.cluster_problems());
         let (mut answers, problems) = asked.await;
         answers.insert(self.config.node.me, json!(self.describe()));
         let nodes = self.active_members().into_iter().map(|member| {

@@ -183,7 +183,7 @@ impl Replies {
     /// Writes and times the reply of a command that started at `at`, and advances `at` to now.
     pub(crate) fn answer(
         &mut self,
-        args: &[&[u8]],
+        (args, class): (&[&[u8]], RequestClass),
         at: &mut Micros,
         write: impl FnOnce(&mut Writer<'_>) -> CommandRow,
     ) {
@@ -192,8 +192,12 @@ impl Replies {
         let took = at.0.saturating_sub(begun.0);
         let reply = &self.output.bytes[start..];
         self.timer.answered(command, took, || self.platform.wall(), args, reply);
-        self.requests.record(self.timer.class(command), took, command.ending(reply));
+        self.requests.record(class, took, command.ending(reply));
         self.charge_or_cut_off();
+    }
+
+    pub(crate) fn class(&self, command: CommandRow) -> RequestClass {
+        self.timer.class(command)
     }
 
     /// Writes a reply after those of all earlier commands.

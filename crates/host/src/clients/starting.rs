@@ -79,7 +79,7 @@ impl State {
                 clients.held_replies.note_written();
             }
             clients.held_replies.serve(client, has_more, |turn| replies.hold(turn));
-            replies.answer(args, incoming.at, |writer| {
+            replies.answer((args, point.class()), incoming.at, |writer| {
                 session.answer_point_command(point, done, now.instant, writer)
             });
         };
@@ -106,7 +106,8 @@ impl State {
         };
         clients.held_replies.note_written();
         clients.held_replies.serve(client, false, |turn| self.replies.hold(turn));
-        self.replies.answer(args, incoming.at, |writer| {
+        let class = self.replies.class(pending.command());
+        self.replies.answer((args, class), incoming.at, |writer| {
             let command = pending.command();
             let step = redis::finish(pending, &[outcome], writer);
             assert!(matches!(step, Step::Reply), "it was the last round");

@@ -10,6 +10,8 @@ use placement::MemberState;
 use super::symptoms::{Facts, Peer, Reach, UsualLevel};
 use crate::shared::Shared;
 
+/// A peer that has missed a query and sent nothing for this long is not just slow.
+const SILENCE_MS: u64 = 1_500;
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
@@ -50,15 +52,12 @@ impl Shared {
 
     /// The members that have no link to this node, or do not answer on it.
     pub(super) fn unlinked_members(&self) -> Vec<NodeId> {
-        let (reports, now) = (self.peer_reports(), self.platform.now());
+        let (reports, unanswered) = (self.peer_reports(), self.problems.unanswered.borrow());
         let is_linked = |member: &MemberStatus| {
-            let asked_ms =
-                self.problems.unanswered.borrow().get(&member.id).map(|at| now.since(*at));
             let report = reports.iter().find(|it| it.id == member.id && it.link == "up");
-            let is_heard = |silence_ms: Option<u64>| {
-                asked_ms.zip(silence_ms).is_none_or(|(asked, silent)| silent < asked)
-            };
-            member.liveness != Liveness::Down && report.is_some_and(|it| is_heard(it.silence_ms))
+            let is_silent = report.and_then(|it| it.silence_ms).is_some_and(|ms| ms >= SILENCE_MS);
+            let hangs = is_silent && unanswered.contains(&member.id);
+            report.is_some() && member.liveness != Liveness::Down && !hangs
         };
         let others = self.active_members().into_iter().filter(|it| it.id != self.config.node.me);
         others.filter(|member| !is_linked(member)).map(|member| member.id).collect()
