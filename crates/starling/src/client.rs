@@ -13,6 +13,8 @@ use crate::address::{Credentials, Endpoint};
 
 /// The first byte from a server that expected TLS; no RESP reply starts with it.
 const TLS_ALERT: u8 = 0x15;
+/// The first byte from an HTTP server; no RESP reply starts with it either.
+const HTTP_STATUS: u8 = b'H';
 
 /// A connection to one node.
 pub(crate) struct Client {
@@ -70,6 +72,9 @@ impl Client {
         loop {
             if self.replies.pending().first() == Some(&TLS_ALERT) {
                 bail!("{} requires TLS: pass --tls-ca FILE", self.address);
+            }
+            if self.replies.pending().first() == Some(&HTTP_STATUS) {
+                bail!("{} speaks HTTP: name the node's port for Redis clients", self.address);
             }
             if let Some(reply) = self.replies.take()? {
                 return Ok(reply);
