@@ -92,6 +92,7 @@ fn class(operation: &Operation) -> Class {
         O::Get
         | O::ExpiryOf
         | O::Siblings
+        | O::ElementSiblings { .. }
         | O::Page { .. }
         | O::SetMembers
         | O::SetPick { .. }

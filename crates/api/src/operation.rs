@@ -195,6 +195,11 @@ pub enum Operation {
     },
     /// Returns the string with all live versions as `Siblings`, even if there are none.
     Siblings,
+    /// The same for a field of a map, or the score of a sorted set's member. The context is empty.
+    ElementSiblings {
+        /// The field or member.
+        name: Vec<u8>,
+    },
     /// Returns an `Integer` that changes whenever the key does; 0 if the key does not exist.
     Version,
     /// Like `Version`, but negative if the key does not exist. A later check then also fails if the
@@ -254,6 +259,7 @@ coded_enum!(Operation {
     36 => Fields(operation),
     37 => MapReplace { fields },
     38 => Bounded(operation),
+    39 => ElementSiblings { name },
     48 => Text(operation),
     200 => OnShard { shard, operation },
     201 => Batch(batch),

@@ -1,4 +1,4 @@
-//! The concurrent values of a string, and the causal context of a read.
+//! The concurrent values of a string, a field or a score, and the causal context of a read.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,7 +18,8 @@ pub struct Siblings {
     pub expiry: Option<Millis>,
     /// Every live version, the winner first.
     pub versions: Vec<Sibling>,
-    /// Identifies these versions: a write with this context supersedes exactly them.
+    /// Identifies these versions: a write with this context supersedes exactly them. Only a
+    /// string has one; else it is empty.
     pub context: SealedContext,
 }
 coded_struct!(Siblings { value, expiry, context, versions });

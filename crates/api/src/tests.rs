@@ -269,6 +269,7 @@ fn others() -> Vec<Operation> {
         Operation::Page { of: Paged::Map, after: Some(Vec::new()), limit: u64::MAX },
         Operation::Page { of: Paged::Zset, after: Some(b"m".to_vec()), limit: 0 },
         Operation::SketchMerge { sketches },
+        Operation::ElementSiblings { name: b"f".to_vec() },
     ]
 }
 

@@ -15,6 +15,7 @@ mod receipts;
 pub(crate) mod said;
 mod sets;
 mod shards;
+mod siblings;
 mod sketches;
 mod streams;
 mod strings;
@@ -255,6 +256,7 @@ fn run(
             strings::run(cells, operation, draft, said)
         }
         Operation::Siblings => strings::siblings(cells, contexts),
+        Operation::ElementSiblings { name } => siblings::of_element(cells, name),
         Operation::String(StringOperation::Resolve { value, lifetime, context }) => {
             let seen = contexts.open(context)?;
             strings::resolve(cells, value.as_deref(), *lifetime, &seen, draft, said)

@@ -268,7 +268,8 @@ fn write_siblings(siblings: &Siblings, writer: &mut Writer<'_>) {
         Some(Millis(at)) => writer.count(at),
         None => writer.null(),
     }
-    writer.field("context").bulk(siblings.context.to_string().as_bytes());
+    let context = Some(siblings.context.to_string()).filter(|text| !text.is_empty());
+    writer.field("context").optional(context.as_ref().map(String::as_bytes));
     writer.field("versions").array(siblings.versions.len());
     siblings.versions.iter().for_each(|sibling| write_sibling(sibling, writer));
 }

@@ -218,6 +218,18 @@ pub fn name_of(subkey: &[u8]) -> Result<Vec<u8>, TypeError> {
     counter::read_name(subkey, Family::MapField).map(<[u8]>::to_vec)
 }
 
+/// Returns the field whose value a cell is part of; `None` for other cells, and malformed ones.
+#[must_use]
+pub fn field_of(column: &[u8]) -> Option<&[u8]> {
+    let (family, subkey) = (Family::of_column(column)?, column.get(1..)?);
+    let name = match family {
+        Family::MapField => subkey,
+        Family::MapCount | Family::MapFloor => counter::split_birth(subkey, family).ok()?.0,
+        _ => return None,
+    };
+    counter::read_name(name, family).ok()
+}
+
 /// Whether a field has increments that were not reset, and no register.
 ///
 /// # Errors

@@ -250,7 +250,11 @@ fn tallies(cells: &mut impl ReadCells) -> Result<BTreeMap<Vec<u8>, Tally>, TypeE
     named.collect()
 }
 
-fn read_score(payload: &[u8]) -> Result<f64, TypeError> {
+/// Returns the score that a version has written.
+///
+/// # Errors
+/// A `Malformed` payload.
+pub fn read_score(payload: &[u8]) -> Result<f64, TypeError> {
     let key = <[u8; 8]>::try_from(payload).ok();
     key.and_then(score_of_key).ok_or(TypeError::Malformed(Family::ZsetMember))
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::hexadecimal;
 use causality::{Actor, Dot, Incarnation, NodeId};
+use cells::types::{map, zset};
 use cells::{Family, KeyAddress, Keyspace};
 use http::documents::cluster::{AtOwner, LiveVersion, Owner, Trace, TracedVersion, VersionState};
 use http::text;
@@ -154,11 +155,17 @@ pub(crate) fn place(column: &[u8]) -> String {
         }
         Some(Family::Clear) | None => "other",
     };
+    let subkey = element(column).unwrap_or(subkey);
     match (subkey.is_empty(), std::str::from_utf8(subkey)) {
         (true, _) => name.to_owned(),
         (false, Ok(text)) if !text.chars().any(char::is_control) => format!("{name} {text}"),
         (false, _) => format!("{name} {}", hexadecimal::encode(subkey)),
     }
+}
+
+/// The field of a map, or the member of a sorted set, that a cell belongs to.
+pub(crate) fn element(column: &[u8]) -> Option<&[u8]> {
+    map::field_of(column).or_else(|| zset::member_of(column).ok()?)
 }
 
 fn ids(value: &Value) -> Vec<NodeId> {
@@ -198,7 +205,9 @@ mod tests {
     #[test]
     fn columns_have_readable_names() {
         assert_eq!(place(&Family::Register.column(b"")), "string");
-        assert_eq!(place(&Family::MapField.column(b"name")), "field name");
+        assert_eq!(place(&Family::MapField.column(b"\x04item")), "field item");
+        let increments = Family::MapCount.column(&[&b"\x01n"[..], &[0; 15], &[1]].concat());
+        assert_eq!(place(&increments), "increments of field n");
         assert_eq!(place(&Family::SetMember.column(b"\x01")), "member 01");
     }
 

@@ -79,14 +79,12 @@ pub(crate) const COMMANDS: &[Row] =
         .run(resolve),
         subcommand(
             "siblings",
-            3,
-            "Get a string with every live version, and the context that names them",
+            -3,
+            "Get every live version of a string, of a hash's field, or of a member's score",
         )
         .flags(READ)
         .keys(Keys::one(2, &["RO", "access"]))
-        .run(|request| {
-            request.call(request.first_arg(), Operation::Siblings, ReplyShape::Siblings)
-        }),
+        .run(siblings),
         subcommand(
             "staleness",
             -2,
@@ -308,6 +306,15 @@ fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => Err(Refusal::Syntax),
     }
+}
+
+fn siblings(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (key, operation) = match request.args_after_name() {
+        [key] => (*key, Operation::Siblings),
+        [key, name] => (*key, Operation::ElementSiblings { name: name.to_vec() }),
+        _ => return Err(Refusal::Syntax),
+    };
+    request.call(key, operation, ReplyShape::Siblings)
 }
 
 fn resolve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

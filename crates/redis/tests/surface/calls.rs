@@ -144,6 +144,7 @@ fn hashes() {
 #[test]
 fn starling() {
     check("STARLING SIBLINGS k", &[("k", Operation::Siblings)]);
+    check("STARLING SIBLINGS k f", &[("k", Operation::ElementSiblings { name: b"f".to_vec() })]);
     for (line, value) in
         [("STARLING RESOLVE k 00Ff v", Some(b"v".to_vec())), ("STARLING RESOLVE k 00ff", None)]
     {
