@@ -6,6 +6,7 @@ import sys
 from generated import Client, models
 from generated.api.data import add_to_counter, change_list, change_set, delete_key, get_keys
 from generated.api.data import get_set, get_value, get_versions, pop_list, put_value
+from generated.api.operations import backups, members
 from generated.api.operations import cluster, conflicts, convergence, keyspaces, node, predict
 from generated.api.operations import repairs, tasks, trace
 from generated.types import File
@@ -35,6 +36,8 @@ call(change_list, "db0", "q", body=models.ListChange(push_back=["x", "y"]))
 assert call(pop_list, "db0", "q", body=models.ListPop.from_dict({"end": "front"})).elements == ["x"]
 call(get_keys, "db0")
 
-for operation in (cluster, conflicts, convergence, keyspaces, node, predict, repairs, tasks):
+for operation in (
+    backups, cluster, conflicts, convergence, keyspaces, members, node, predict, repairs, tasks
+):
     assert call(operation) is not None, operation
 print("a generated client works")

@@ -100,3 +100,40 @@ fn a_healthy_cluster_passes_the_check_and_its_history_can_be_checked_again() {
     assert_eq!(broken.status.code(), Some(5));
     assert!(text(&broken).contains("broken: session 0.0 wrote"), "{}", text(&broken));
 }
+
+#[test]
+fn members_homes_and_backups_are_shown_over_http() {
+    let archive = tempfile::TempDir::new().unwrap();
+    let up = start::up(&["--archive", archive.path().join("archive").to_str().unwrap()]);
+    let get = |path| crate::web::get(up.http(1), path).json();
+    until("every node tells of the archiver", TIMEOUT, || {
+        let nodes = get("/v1/backups")["nodes"].as_array().unwrap().clone();
+        let is_asked = |one: &Value| {
+            one["age_ms"].is_u64()
+                && one["asked_ms_ago"].is_u64()
+                && one["is_archive_empty"] == false
+        };
+        (nodes.len() == 3 && nodes.iter().any(is_asked)).then_some(())
+    });
+    until("the home is chosen", TIMEOUT, || {
+        (crate::tools::say(&mut up.client(1), "STARLING KEYSPACE db1 HOME dc1") == "OK")
+            .then_some(())
+    });
+    let keyspaces = &get("/v1/keyspaces")["keyspaces"];
+    assert!(keyspaces[0]["home"].is_null() && keyspaces[1]["home"] == "dc1", "{keyspaces}");
+    up.order(&["kill", "3"]);
+    until("the members that run tell their progress", TIMEOUT, || {
+        let members = &get("/v1/members")["members"];
+        let told = [0, 1, 2].map(|at| members[at]["progress"]["shards_done"].is_u64());
+        (told == [true, true, false]).then_some(())
+    });
+    up.stop();
+}
+
+#[test]
+fn the_port_for_http_is_recognised() {
+    let cluster = start::cluster();
+    let output = starling().args(["status", "--node", &cluster.http(1).to_string()]).output();
+    let told = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(told.contains("speaks HTTP: name the node's port for Redis clients"), "{told}");
+}

@@ -145,6 +145,13 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     check(&mut writer, "SET news:1 x GET", "NOPERM No permissions to access a key");
     check(&mut writer, "GET news:1", "NOPERM User writer");
 
+    check(&mut admin, "ACL SETUSER counter on >count ~* +type +pttl +strlen", "OK");
+    let challenge = |headers| {
+        ask(node.http(1), "GET /v1/cluster", headers, b"").header("WWW-Authenticate").to_owned()
+    };
+    assert!(challenge("").starts_with("Basic "));
+    assert!(challenge("X-Requested-With: page\r\n").starts_with("Bearer "));
+
     let key = |name: &str| format!("/v1/keyspaces/db0/keys/{name}");
     for (who, method, path, expected) in [
         (None, "GET", key("news%3A1"), 401),
@@ -152,6 +159,13 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
         (Some("reader:peek"), "GET", key("news%3A1"), 200),
         (Some("reader:peek"), "GET", key("secret"), 403),
         (Some("reader:peek"), "GET", key("secret/trace"), 403),
+        (Some("reader:peek"), "GET", key("secret/summary"), 403),
+        (Some("reader:peek"), "GET", key("secret/versions?element=f"), 403),
+        (Some("reader:peek"), "GET", key("news%3A1/summary?elements=1"), 200),
+        (Some("counter:count"), "GET", key("news%3A1/summary"), 200),
+        (Some("counter:count"), "GET", key("news%3A1/summary?elements=1"), 403),
+        (Some("reader:peek"), "GET", "/v1/members".into(), 403),
+        (Some("reader:peek"), "GET", "/v1/backups".into(), 403),
         (Some("reader:peek"), "PUT", key("news%3A1"), 403),
         (Some("reader:peek"), "DELETE", key("news%3A1"), 403),
         (Some("reader:peek"), "GET", key("news%3A1").replace("db0", "db1"), 403),

@@ -6,6 +6,7 @@ use kit::{TIMEOUT, until};
 use serde_json::{Value, json};
 
 use crate::start;
+use crate::tools::say;
 use crate::web::{ask, exchange, get};
 
 const KEY: &str = "/v1/keyspaces/db0/keys/draft";
@@ -186,4 +187,83 @@ fn http_1_0_keep_alive_is_confirmed() {
     let answers = String::from_utf8(answers).unwrap();
     let counts = [" 200 ", "Connection: keep-alive"].map(|part| answers.matches(part).count());
     assert_eq!(counts, [2, 1], "{answers}");
+}
+
+#[test]
+fn keys_are_found_by_pattern_and_summarised() {
+    let cluster = start::cluster();
+    let (mut client, address) = (cluster.client(1), cluster.http(2));
+    let long = "\u{20ac}".repeat(2_000);
+    assert!(client.set("long", &long));
+    for line in [
+        "SET my:string hello EX 1000",
+        "SADD my:set a b c",
+        "HSET my:hash a 1 b 2 c 3",
+        "ZADD my:zset 3 a 1.5 b 2 c",
+        "RPUSH my:list x y z",
+        "XADD my:stream 7-1 f v",
+        "BOUNDED.ADD my:bounded 9",
+    ] {
+        say(&mut client, line);
+    }
+    let found = get(address, "/v1/keyspaces/db0/keys?match=my:%3Fs*&level=all").json();
+    assert_eq!(found["keys"], json!([{ "key": "my:zset", "type": "zset" }]));
+
+    let summary = |rest: &str| get(address, &format!("/v1/keyspaces/db0/keys/{rest}&level=all"));
+    for (kind, length, elements) in [
+        ("string", json!(5), json!([[null, "hello"]])),
+        ("set", json!(3), json!([[null, "a"], [null, "b"]])),
+        ("hash", json!(3), json!([["a", "1"], ["b", "2"]])),
+        ("zset", json!(3), json!([["b", "1.5"], ["c", "2"]])),
+        ("list", json!(3), json!([[null, "x"], [null, "y"]])),
+        ("stream", json!(1), json!([["7-1", "f v"]])),
+        ("bounded", Value::Null, json!([[null, "9"]])),
+    ] {
+        let key = summary(&format!("my:{kind}/summary?elements=2")).json();
+        let shown = key["elements"].as_array().unwrap().iter();
+        let shown: Value = shown.map(|one| json!([one["name"], one["value"]])).collect();
+        assert_eq!((&key["type"], &key["length"], shown), (&json!(kind), &length, elements));
+        let is_expiring = key["ttl_ms"].as_u64().is_some_and(|ms| ms.abs_diff(900_000) <= 100_000);
+        assert_eq!(is_expiring, kind == "string", "{key}");
+    }
+    let cut = json!([{ "name": null, "value": long[..4_095], "is_cut_off": true }]);
+    assert_eq!(summary("long/summary?elements=1").json()["elements"], cut);
+    assert_eq!(summary("long/summary?elements=0").json()["elements"], json!([]));
+    assert_eq!(summary("long/summary?elements=101").status, 400);
+    assert_eq!(summary("none/summary?elements=1").status, 404);
+}
+
+#[test]
+fn concurrent_fields_and_scores_are_shown_until_they_are_written() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let call = |node, line: &str| say(&mut up.client(node), line);
+    up.order(&["cut", "dc1", "dc2"]);
+    for node in [1, 2] {
+        call(node, &format!("HSET cart item {node}"));
+        call(node, &format!("ZADD board {node} item"));
+    }
+    up.order(&["heal"]);
+    let path = |key: &str| format!("/v1/keyspaces/db0/keys/{key}/versions?element=item");
+    let values = |key: &str| -> Vec<Value> {
+        let found = get(up.http(1), &path(key)).json();
+        assert!(found.get("context").is_none() && found["value"] == found["versions"][0]["value"]);
+        found["versions"].as_array().unwrap().iter().map(|one| one["value"].clone()).collect()
+    };
+    for (key, kind, line) in
+        [("cart", "hash", "HSET cart item 3"), ("board", "zset", "ZADD board 3 item")]
+    {
+        until("the values have met", TIMEOUT, || (values(key).len() == 2).then_some(()));
+        assert!(values(key).contains(&json!("1")) && values(key).contains(&json!("2")));
+        let conflicts = get(up.http(1), "/v1/conflicts").json();
+        let listed = conflicts["last"].as_array().unwrap().iter().find(|one| one["key"] == key);
+        let listed = listed.unwrap();
+        assert_eq!((&listed["type"], &listed["element"]), (&json!(kind), &json!("item")));
+        call(1, line);
+        assert_eq!(values(key), ["3"]);
+    }
+    let traced = get(up.http(1), "/v1/keyspaces/db0/keys/cart/trace").json();
+    assert_eq!(traced["versions"][0]["place"], "field item");
+    call(1, "SADD set item");
+    assert_eq!(get(up.http(1), &path("set")).json()["type"], "/problems/wrong-type");
+    up.stop();
 }

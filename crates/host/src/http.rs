@@ -12,6 +12,7 @@ mod event_stream;
 mod health;
 pub(crate) mod history;
 mod key_pages;
+mod key_summary;
 mod metrics;
 pub(crate) mod repairs;
 

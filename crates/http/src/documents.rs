@@ -5,9 +5,11 @@
 
 #![expect(missing_docs, reason = "a comment becomes a description, which not every member needs")]
 
+pub mod backups;
 pub mod changes;
 pub mod cluster;
 pub mod data;
+pub mod members;
 pub mod node;
 pub mod operators;
 pub(crate) mod problems;

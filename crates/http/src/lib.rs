@@ -43,7 +43,7 @@ pub use response::{Persistence, Response, Shape};
 pub use route::Matched;
 pub use routes::changes::ChangesQuery;
 use routes::data::{Part, ResponseFormat};
-pub use routes::keys::{KeyScan, cursor};
+pub use routes::keys::{KeyScan, KeySummary, cursor};
 
 /// The next step for a request.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ pub enum Query {
     Problems,
     /// The recent requests of all nodes.
     Traffic,
-    /// The default consistency of each keyspace.
+    /// The default consistency and the home of each keyspace.
     Keyspaces,
     /// The versions of a key at each owner.
     Trace {
@@ -109,6 +109,12 @@ pub enum Query {
     Changes(ChangesQuery),
     /// A page of keys.
     Keys(KeyScan),
+    /// A key's type, length, expiry and first elements.
+    Summary(KeySummary),
+    /// The members, with the progress of a change.
+    Members,
+    /// What each node knows of archivers.
+    Backups,
     /// Accept the remaining rows of a damaged shard as correct.
     AcceptLosses {
         /// The damaged shard.

@@ -4,6 +4,7 @@ use api::{CallError, TextError};
 
 use crate::documents::problems::{self, Particulars};
 use crate::parser::ParseError;
+use crate::request::Request;
 use crate::response::Response;
 
 /// A kind of problem: one row of [`PROBLEMS`].
@@ -155,6 +156,22 @@ impl Problem {
     pub fn unauthorized(detail: &str) -> Self {
         let challenge = "Basic realm=\"starling\", charset=\"UTF-8\"";
         Self::new(UNAUTHORIZED, detail).with_header("WWW-Authenticate", challenge)
+    }
+
+    /// Keeps a browser from opening its own login dialog over a page that has one: a request that
+    /// says it comes from a script is challenged with `Bearer`, which browsers leave alone.
+    #[must_use]
+    pub fn fitted_to(mut self, request: &Request) -> Self {
+        if self.kind.name == UNAUTHORIZED.name && request.header("x-requested-with").is_some() {
+            self.headers = vec![("WWW-Authenticate", "Bearer realm=\"starling\"".into())];
+        }
+        self
+    }
+
+    /// The key does not exist.
+    #[must_use]
+    pub fn no_such_key() -> Self {
+        Self::new(NO_SUCH_KEY, "the owners that were asked have no value for the key")
     }
 
     /// The user lacks permission.

@@ -3,9 +3,13 @@
 pub(crate) mod state;
 
 use codec::Coded;
+use http::documents::backups::{Backups, NodeBackup};
 use node::Event;
+use serde::Deserialize as _;
+use serde_json::json;
 use wire::archive::{Report, Request};
 
+use super::peer_queries::REPORT_TIMEOUT;
 use crate::shared::Shared;
 use state::FILE;
 
@@ -65,10 +69,32 @@ impl Shared {
         (self.platform.now().since(at) < LEASE_MS).then_some(url)
     }
 
+    /// What the nodes that answer know of archivers. An archiver asks only some of them.
+    pub(crate) async fn describe_backups(&self) -> Backups {
+        let answers = self.ask_peers(&json!({ "what": "backup" }), REPORT_TIMEOUT).await;
+        let told = answers.values().filter_map(|answer| NodeBackup::deserialize(answer).ok());
+        let mut nodes: Vec<NodeBackup> = told.chain([self.backup_here()]).collect();
+        nodes.sort_by_key(|one| one.node);
+        Backups { nodes }
+    }
+
+    pub(crate) fn backup_here(&self) -> NodeBackup {
+        NodeBackup {
+            node: self.config.node.me.0,
+            age_ms: self.backup_age_ms(),
+            is_archive_empty: self.backups.is_archive_empty.get(),
+            asked_ms_ago: self.backups.asked_at.get().map(|at| self.platform.now().since(at)),
+            history_bytes: self.usage().history_bytes,
+            history_bytes_max: self.config.log_history_size,
+            changes_url: self.changes_url(),
+        }
+    }
+
     fn note_report(&self, Report { restorable, changes_url }: &Report) {
         let backups = &self.backups;
         let date = restorable.or(backups.restorable.get()).unwrap_or_else(|| self.now().date);
         backups.restorable.set(Some(date));
+        backups.is_archive_empty.set(restorable.is_none());
         // It goes into a header.
         if let Some(url) =
             changes_url.clone().filter(|it| it.bytes().all(|it| it.is_ascii_graphic()))

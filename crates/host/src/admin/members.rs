@@ -16,12 +16,14 @@ use std::collections::BTreeMap;
 use api::hexadecimal;
 use causality::{ContextKey, Incarnation, NodeId};
 use codec::Coded;
-use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, Progress};
+use http::documents::members::{ListedMember, Membership, Transfers};
+use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus};
 use placement::PrimaryMode;
 use redis::ClientHub;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::peer_queries::REPORT_TIMEOUT;
 use super::settings;
 use crate::shared::Shared;
 
@@ -161,25 +163,65 @@ impl Shared {
         Ok(answer)
     }
 
-    fn list(&self) -> Value {
+    /// The members, each with the transfers that it reports itself.
+    pub(crate) async fn describe_members(&self) -> Membership {
+        let mut answers = self.ask_peers(&json!({ "what": "transfers" }), REPORT_TIMEOUT).await;
+        answers.insert(self.config.node.me, json!(self.transfers_here()));
+        let mut membership = self.membership();
+        for member in &mut membership.members {
+            let answer = answers.get(&NodeId(member.node));
+            member.progress = answer.and_then(|answer| Transfers::deserialize(answer).ok());
+        }
+        membership
+    }
+
+    pub(crate) fn transfers_here(&self) -> Transfers {
+        let progress = self.node.borrow().progress();
+        Transfers {
+            shards_total: progress.shards_total,
+            shards_done: progress.shards_done,
+            elements_total: progress.elements_total,
+            elements_done: progress.elements_done,
+            bytes_done: progress.bytes_done,
+            shards_to_drop: progress.shards_to_drop,
+            eta_ms: progress.eta_ms(),
+            summary: progress.is_under_way().then(|| progress.to_string()),
+        }
+    }
+
+    fn membership(&self) -> Membership {
         let node = self.node.borrow();
-        let members = node.members();
         let owners = node.owners();
-        let shard_count = |id| owners.iter().filter(|owners| owners.contains(&id)).count();
-        let members = members.iter().map(|one| member(one, shard_count(one.id)));
-        json!({
-            "node": self.config.node.me.0,
-            "state": node.own_state().to_string(),
-            "view": node.view_hash().to_string(),
-            "epoch": node.view_epoch().0,
-            "at_rest": node.roster().view.is_at_rest(),
-            "settings": settings::describe(&node.settings().now),
-            "next_settings": settings::describe(&node.settings().next),
-            "primary_of": node.status().primary_count,
-            "view_acknowledged": node.is_view_acknowledged(),
-            "members": members.collect::<Vec<_>>(),
-            "progress": progress(&node.progress()),
-        })
+        let listed = |member: MemberStatus| ListedMember {
+            node: member.id.0,
+            state: member.state.to_string(),
+            datacenter: member.datacenter,
+            rack: member.rack,
+            redis: member.redis,
+            peers: member.peers,
+            liveness: member.liveness.name(),
+            agrees: member.agrees,
+            shards: owners.iter().filter(|owners| owners.contains(&member.id)).count(),
+            progress: None,
+        };
+        Membership {
+            node: self.config.node.me.0,
+            at_rest: node.roster().view.is_at_rest(),
+            settings: settings::describe(&node.settings().now),
+            next_settings: settings::describe(&node.settings().next),
+            members: node.members().into_iter().map(listed).collect(),
+        }
+    }
+
+    fn list(&self) -> Value {
+        let (mut list, node) = (json!(self.membership()), self.node.borrow());
+        list["state"] = json!(node.own_state().to_string());
+        list["view"] = json!(node.view_hash().to_string());
+        list["epoch"] = json!(node.view_epoch().0);
+        list["primary_of"] = json!(node.status().primary_count);
+        list["view_acknowledged"] = json!(node.is_view_acknowledged());
+        list["progress"] = json!(self.transfers_here());
+        list
     }
 
     fn describe_forecast(&self, forecast: &Forecast) -> Value {
@@ -235,31 +277,4 @@ fn refusal(error: ChangeError) -> String {
 
 fn node_id(text: &str) -> Result<NodeId, String> {
     text.parse().map(NodeId).map_err(|_| format!("ERR `{text}` is not a node id"))
-}
-
-fn member(member: &MemberStatus, shards: usize) -> Value {
-    json!({
-        "node": member.id.0,
-        "state": member.state.to_string(),
-        "datacenter": member.datacenter,
-        "rack": member.rack,
-        "redis": member.redis,
-        "peers": member.peers,
-        "liveness": member.liveness.name(),
-        "agrees": member.agrees,
-        "shards": shards,
-    })
-}
-
-fn progress(progress: &Progress) -> Value {
-    json!({
-        "shards_total": progress.shards_total,
-        "shards_done": progress.shards_done,
-        "elements_total": progress.elements_total,
-        "elements_done": progress.elements_done,
-        "bytes_done": progress.bytes_done,
-        "shards_to_drop": progress.shards_to_drop,
-        "eta_ms": progress.eta_ms(),
-        "summary": progress.is_under_way().then(|| progress.to_string()),
-    })
 }

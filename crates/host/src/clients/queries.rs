@@ -121,11 +121,12 @@ pub(super) fn write_answer(
 impl Clients {
     /// Answers a JSON query from a peer, or from this node.
     pub(crate) fn answer_query(&self, query: &Value) -> Value {
-        if query["what"] == "crossings" {
-            return self.shared.crossings_here(&self.hub);
-        }
-        if query["what"] != "end_script" {
-            return self.shared.answer_query(query);
+        match query["what"].as_str() {
+            Some("crossings") => return self.shared.crossings_here(&self.hub),
+            Some("transfers") => return serde_json::json!(self.shared.transfers_here()),
+            Some("backup") => return serde_json::json!(self.shared.backup_here()),
+            Some("end_script") => {}
+            _ => return self.shared.answer_query(query),
         }
         match self.end_script(query["function"] == true) {
             Some(Ok(())) => Value::Bool(true),

@@ -6,15 +6,18 @@
 
 use core::net::IpAddr;
 use std::cell::Cell;
+use std::rc::Rc;
 
 use api::bounded::BoundedOperation;
+use api::streams::StreamOperation;
 use api::{
-    Batch, ListEnd, ListOperation, Operation, StringOperation, TextOperation, ZsetOperation,
+    Batch, Call, ListEnd, ListOperation, Operation, Paged, StringOperation, TextOperation,
+    ZsetOperation,
 };
 use cells::Keyspace;
 use futures_lite::FutureExt as _;
 use http::{Problem, Query, Request, Step};
-use redis::{AccessRequest, Account};
+use redis::{AccessRequest, Account, User};
 
 use super::Http;
 use crate::metadata::logins::LastLogin;
@@ -39,24 +42,16 @@ impl Http {
             return Ok(());
         }
         let name = name.ok_or_else(anonymous)?;
-        let user = self.shared.metadata.accounts.guard().active(name);
-        let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
+        let user = self.active_user(name)?;
         let check = |request: AccessRequest<'_>| {
             user.check_access(request).map_err(|denial| Problem::forbidden(&denial.text(name)))
         };
         match step {
-            Step::Calls { calls, pending, .. } => pending.admit(calls, |call| {
-                match &call.operation {
-                    Operation::Batch(Batch { parts, .. }) => {
-                        for part in parts {
-                            check(access(command(&part.operation), part.keyspace))?;
-                        }
-                    }
-                    operation => check(access(command(operation), call.keyspace))?,
-                }
-                let checked = user.check_call(call);
-                checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
-            }),
+            Step::Calls { calls, pending, .. } => {
+                pending.admit(calls, |call| check_call(&user, name, call))
+            }
+            // Its further calls are checked as they are made.
+            Step::Query(Query::Summary(summary)) => check_call(&user, name, &summary.call),
             Step::Query(Query::Trace { keyspace, key }) => {
                 check(AccessRequest { key: Some(key), ..access("starling|siblings", *keyspace) })
             }
@@ -65,11 +60,24 @@ impl Http {
             Step::Query(Query::Changes(_)) => Ok(()),
             // The list of conflicts reveals the key names of all users.
             Step::Query(
-                Query::Conflicts | Query::BeginRepair { .. } | Query::AcceptLosses { .. },
+                Query::Conflicts
+                | Query::Members
+                | Query::BeginRepair { .. }
+                | Query::AcceptLosses { .. },
             ) => check(access("starling|node", Keyspace::OWN)),
             Step::Query(_) => check(access("starling|status", Keyspace::OWN)),
             Step::Reply(_) => Ok(()),
         }
+    }
+
+    /// Checks a call that depends on the outcome of an earlier one.
+    pub(super) fn authorize_call(&self, name: &str, call: &Call) -> Result<(), Problem> {
+        check_call(&*self.active_user(name)?, name, call)
+    }
+
+    fn active_user(&self, name: &str) -> Result<Rc<User>, Problem> {
+        let user = self.shared.metadata.accounts.guard().active(name);
+        user.ok_or_else(|| Problem::unauthorized("the user is disabled"))
     }
 
     /// Authenticates a request. Where neither a password nor a certificate stands between a web
@@ -119,6 +127,18 @@ impl Http {
     }
 }
 
+fn check_call(user: &User, name: &str, call: &Call) -> Result<(), Problem> {
+    let may_run = |operation, keyspace| user.check_access(access(command(operation), keyspace));
+    let checked = match &call.operation {
+        Operation::Batch(Batch { parts, .. }) => {
+            parts.iter().try_for_each(|part| may_run(&part.operation, part.keyspace))
+        }
+        operation => may_run(operation, call.keyspace),
+    };
+    let checked = checked.and_then(|()| user.check_call(call));
+    checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
+}
+
 fn anonymous() -> Problem {
     Problem::unauthorized("authentication required: send a user and a password")
 }
@@ -132,28 +152,43 @@ fn access(command: &'static str, keyspace: Keyspace) -> AccessRequest<'static> {
 fn command(operation: &Operation) -> &'static str {
     match operation {
         Operation::Get | Operation::Siblings => "get",
+        Operation::ElementSiblings { .. } => "starling|siblings",
+        Operation::Type => "type",
+        Operation::ExpiryOf => "pttl",
         Operation::Set { .. } => "set",
         Operation::Increment { .. } => "incrby",
         Operation::Delete => "del",
         Operation::SetAdd { .. } => "sadd",
         Operation::SetRemove { .. } => "srem",
         Operation::SetMembers => "smembers",
+        Operation::SetCount => "scard",
+        Operation::Page { of: Paged::Set, .. } => "sscan",
+        Operation::Page { of: Paged::Map, .. } => "hscan",
+        Operation::MapCount => "hlen",
         Operation::MapSet { .. } => "hset",
         Operation::MapRemove { .. } => "hdel",
         Operation::MapAll => "hgetall",
         Operation::OnShard { .. } => "scan",
+        Operation::List(ListOperation::Count) => "llen",
         Operation::List(ListOperation::Range { .. }) => "lrange",
         Operation::List(ListOperation::Push { end: ListEnd::Front, .. }) => "lpush",
         Operation::List(ListOperation::Push { end: ListEnd::Back, .. }) => "rpush",
         Operation::List(ListOperation::Pop { end: ListEnd::Front, .. }) => "lpop",
         Operation::List(ListOperation::Pop { end: ListEnd::Back, .. }) => "rpop",
+        Operation::Zset(ZsetOperation::Count) => "zcard",
         Operation::Zset(ZsetOperation::Range { .. }) => "zrange",
         Operation::Zset(ZsetOperation::Add { .. }) => "zadd",
         Operation::Zset(ZsetOperation::Remove { .. }) => "zrem",
         Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
         Operation::String(StringOperation::Resolve { .. }) => "starling|resolve",
         Operation::String(StringOperation::Range { .. }) => "getrange",
-        Operation::Text(TextOperation::GetWithContext) => "text.get",
+        Operation::String(StringOperation::Length) => "strlen",
+        Operation::Stream(operation) if **operation == StreamOperation::Length => "xlen",
+        Operation::Stream(operation) if matches!(**operation, StreamOperation::Range { .. }) => {
+            "xrange"
+        }
+        Operation::Text(TextOperation::Length) => "text.len",
+        Operation::Text(TextOperation::Get | TextOperation::GetWithContext) => "text.get",
         Operation::Text(TextOperation::Edit { .. }) => "text.edit",
         Operation::Bounded(operation) => match **operation {
             BoundedOperation::Add { .. } => "bounded.add",

@@ -1,13 +1,15 @@
 //! A node's background tasks and recent conflicts, as JSON.
 
+use api::KeyType;
 use causality::{HybridTime, Instant};
+use cells::Family;
 use http::documents::node::{
     Conflict, ConflictingVersion, Conflicts, Task, TaskKind, TaskUnit, Tasks,
 };
 use http::{Response, text};
 use node::BackgroundTask;
 
-use crate::admin::trace::place;
+use crate::admin::trace::{element, place};
 use crate::http::repairs::{progress, rate};
 use crate::shared::Shared;
 
@@ -60,10 +62,17 @@ fn conflict(conflict: &replica::Conflict) -> Conflict {
         dot: text::dot(*dot),
         time_ms: time.millis().0,
     };
+    let kind = match Family::of_column(&conflict.column) {
+        Some(Family::MapField) => KeyType::Hash,
+        Some(Family::ZsetMember) => KeyType::Zset,
+        _ => KeyType::String,
+    };
     Conflict {
         keyspace: format!("db{}", conflict.keyspace.0.saturating_sub(1)),
         key: conflict.key.clone().into(),
         place: place(&conflict.column),
+        r#type: kind.name(),
+        element: element(&conflict.column).map(|name| name.to_vec().into()),
         versions: conflict.versions.iter().map(version).collect(),
     }
 }

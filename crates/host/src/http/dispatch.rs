@@ -34,7 +34,7 @@ impl Http {
     ) -> Option<Response> {
         let (step, user) = match self.begin(request, client).await {
             Ok(begun) => begun,
-            Err(problem) => return Some(problem.response()),
+            Err(problem) => return Some(problem.fitted_to(request).response()),
         };
         Some(match step {
             Step::Reply(response) => response,
@@ -124,6 +124,11 @@ impl Http {
             }
             Query::Predict => Response::json(200, &self.shared.predict().await),
             Query::Keys(scan) => self.scan(scan, user).await,
+            Query::Summary(summary) => {
+                self.summarise(summary, user).await.unwrap_or_else(Problem::response)
+            }
+            Query::Members => Response::json(200, &self.shared.describe_members().await),
+            Query::Backups => Response::json(200, &self.shared.describe_backups().await),
             Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
             Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
             Query::Repairs => repairs::list(&self.shared),
@@ -152,12 +157,15 @@ impl Http {
         }
     }
 
-    /// The default consistency of each keyspace.
+    /// The default consistency and the home of each keyspace.
     fn keyspaces(&self) -> Keyspaces {
+        let statuses = self.shared.node.borrow().keyspace_statuses();
         let describe = |(keyspace, name): (Keyspace, String)| {
             let Consistency { read, write, staleness, order, streams, .. } =
                 self.shared.metadata.default_consistency().of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
+            let status = statuses.iter().find(|one| one.keyspace == keyspace);
+            let home = status.and_then(|status| status.home.as_ref());
             KeyspaceDefaults {
                 name,
                 read: read.name(),
@@ -165,6 +173,9 @@ impl Http {
                 max_staleness_ms: staleness,
                 order: order.name(),
                 streams: streams.name(),
+                home: home.map(|home| home.datacenter.clone()),
+                away: home.map(|home| home.away.name()),
+                is_linearizable: home.is_some_and(|home| home.is_linearizable),
             }
         };
         Keyspaces { keyspaces: keyspaces().map(describe).collect() }

@@ -10,7 +10,7 @@ use super::Http;
 const SHARDS_COUNT_MAX: usize = 256;
 
 impl Http {
-    /// Returns a page of the keys that a user may name, and the cursor of the next page.
+    /// Returns a page of the keys that match and that a user may name, and the next cursor.
     pub(super) async fn scan(&self, scan: KeyScan, user: &str) -> Response {
         let is_shard = |at: &(u16, Position)| at.0 < self.shared.config.node.shard_count;
         let (mut found, mut next) = (Vec::new(), Some(scan.from).filter(is_shard));
@@ -35,6 +35,9 @@ impl Http {
         }
         let user = self.shared.metadata.accounts.guard().active(user);
         found.retain(|(key, _)| user.as_ref().is_some_and(|user| user.may_name(key)));
+        if let Some(pattern) = &scan.pattern {
+            found.retain(|(key, _)| redis::matches_exactly(pattern, key));
+        }
         let keys =
             found.into_iter().map(|(key, kind)| Key { key: key.into(), r#type: kind.name() });
         Response::json(200, &Keys { keys: keys.collect(), next: next.map(cursor) })

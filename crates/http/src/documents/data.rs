@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::values::{Bytes, Field, Score, ScoredMember};
 
-/// A string with every live version.
+/// A string, a field or a score with every live version.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[cfg_attr(test, schemars(rename = "Value"))]
@@ -14,8 +14,9 @@ pub(crate) struct VersionedValue {
     pub(crate) value: Bytes,
     /// When it expires, in milliseconds since 1970; null for never.
     pub(crate) expires_ms: Option<u64>,
-    /// Names exactly these versions; for Starling-Context of a write.
-    pub(crate) context: String,
+    /// Names exactly these versions; for Starling-Context of a write. Only a string has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) context: Option<String>,
     /// Concurrent values, the shown one first; increments are in `value` only.
     pub(crate) versions: Vec<Version>,
 }
@@ -129,6 +130,30 @@ pub struct Keys {
 pub struct Key {
     pub key: Bytes,
     pub r#type: &'static str,
+}
+
+/// A key of any type, in bounded size.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Summary {
+    pub key: Bytes,
+    pub r#type: &'static str,
+    /// The bytes of a string, the characters of a text, or the elements of a collection.
+    pub length: Option<u64>,
+    /// Milliseconds until it expires; null for never.
+    pub ttl_ms: Option<u64>,
+    /// The beginning of its content. A string, a text and a counter are one element.
+    pub elements: Vec<ShownElement>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ShownElement {
+    /// A field, a scored member, or the id of a stream's entry.
+    pub name: Option<Bytes>,
+    pub value: Bytes,
+    /// Whether the name or the value goes on.
+    pub is_cut_off: bool,
 }
 
 #[derive(Debug, Serialize)]

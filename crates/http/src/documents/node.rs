@@ -50,6 +50,12 @@ pub struct KeyspaceDefaults {
     pub order: &'static str,
     /// Which entries XREAD is given.
     pub streams: &'static str,
+    /// The datacenter that runs its calls; null if each runs its own.
+    pub home: Option<String>,
+    /// What the others do while they cannot reach the home: `refuse` or `merge`.
+    pub away: Option<&'static str>,
+    /// Whether a majority there agrees on each call. The home may then be `all`.
+    pub is_linearizable: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -180,6 +186,10 @@ pub struct Conflict {
     pub key: Bytes,
     /// Which of the key's cells.
     pub place: String,
+    /// `string`, `hash` or `zset`.
+    pub r#type: &'static str,
+    /// The field of the hash, or the member of the sorted set.
+    pub element: Option<Bytes>,
     pub versions: Vec<ConflictingVersion>,
 }
 

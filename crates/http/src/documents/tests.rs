@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
-use super::{changes, cluster, data, node, operators, problems, requests};
+use super::{backups, changes, cluster, data, members, node, operators, problems, requests};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
 
@@ -26,6 +26,7 @@ fn derive() -> Map<String, Value> {
     all.insert("Text".into(), json!({ "type": "string" }));
     all.extend(schemas!(
         settings().for_serialize(),
+        backups::Backups,
         changes::Changes,
         changes::FeedAccess,
         cluster::Cluster,
@@ -40,8 +41,10 @@ fn derive() -> Map<String, Value> {
         data::Numbers,
         data::Responses,
         data::ScoredMembers,
+        data::Summary,
         data::TextContent,
         data::VersionedValue,
+        members::Membership,
         node::AcceptedLosses,
         node::Conflicts,
         node::Health,

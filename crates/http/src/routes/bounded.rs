@@ -5,7 +5,7 @@ use api::bounded::{BoundedOperation, Holding, Reach};
 
 use super::body::{body, invalid_value};
 use super::collections::{answer, change, read};
-use super::data::{Number, ResponseFormat, no_such_key, one};
+use super::data::{Number, ResponseFormat, one};
 use crate::Step;
 use crate::documents::data::{BoundedCounter, DatacenterRights};
 use crate::documents::requests::BoundedChange;
@@ -99,7 +99,7 @@ fn change_counter(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
 }
 
 fn counter(outcome: Outcome) -> Response {
-    let Outcome::Bounded(info) = outcome else { return no_such_key().response() };
+    let Outcome::Bounded(info) = outcome else { return Problem::no_such_key().response() };
     let show = |Holding { name, rights, debt, incoming, is_stranded }| DatacenterRights {
         name,
         rights,

@@ -8,7 +8,8 @@ use api::{
 use super::{batch, collections};
 use crate::documents::data::{Version, VersionedValue};
 use crate::parameter::{
-    self, CONTEXT, KEY, KEYSPACE, MAX_STALENESS, READ_LEVEL, SESSION, TTL, WRITE_LEVEL, session,
+    self, CONTEXT, KEY, KEYSPACE, Location, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, TTL,
+    WRITE_LEVEL, session,
 };
 use crate::problem::{
     BAD_CONTEXT, BAD_PARAMETER, BAD_REQUEST, BAD_SESSION, BUSY, INTERNAL, NO_OWNER,
@@ -23,6 +24,13 @@ use crate::{Pending, Step, text};
 const BYTES: Media = Media { name: "application/octet-stream", schema: None };
 const DOCUMENT: Media = Media { name: "application/json", schema: Some("Value") };
 const PATH: &str = "/v1/keyspaces/{keyspace}/keys/{key}";
+
+const ELEMENT: Parameter = Parameter {
+    name: "element",
+    location: Location::Query,
+    about: "A field of a map, or a member of a sorted set",
+    schema: || serde_json::json!({ "type": "string" }),
+};
 
 // Generated clients send no `Accept`, so each operation is described with one media type.
 const GET_VALUE: Route = Route {
@@ -56,7 +64,9 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         path: "/v1/keyspaces/{keyspace}/keys/{key}/versions",
         id: "getVersions",
-        summary: "Read a string with every live version, and the context that names them",
+        summary: "Read every live version of a string, with the context that names them; or \
+                  those of a field or a score",
+        parameters: &[KEYSPACE, KEY, ELEMENT, READ_LEVEL, MAX_STALENESS, SESSION],
         answers: &[ResponseSpec {
             status: 200,
             about: "The value and its versions",
@@ -198,7 +208,11 @@ fn write(routed: &RoutedRequest<'_>, operation: Operation) -> Result<Step, Probl
 }
 
 fn versions(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    one(routed, Operation::Siblings, ResponseFormat::Document { key: routed.value(1).to_vec() })
+    let operation = match routed.request.query(ELEMENT.name) {
+        Some(name) => Operation::ElementSiblings { name: name.to_vec() },
+        None => Operation::Siblings,
+    };
+    one(routed, operation, ResponseFormat::Document { key: routed.value(1).to_vec() })
 }
 
 fn put(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -299,13 +313,13 @@ impl ResponseFormat {
                 Some(Outcome::Value(bytes)) => {
                     Ok(Response::new(200, BYTES.name, bytes).with("Vary", "Accept"))
                 }
-                _ => Err(no_such_key()),
+                _ => Err(Problem::no_such_key()),
             },
             Self::Tagged => match outcomes[..] {
                 [_, Outcome::Integer(version)] => {
                     Ok(Self::Bytes.finish(outcomes)?.with("ETag", format!("\"{version}\"")))
                 }
-                _ => Err(no_such_key()),
+                _ => Err(Problem::no_such_key()),
             },
             Self::Document { key } => document(key, outcomes),
             Self::Numbers(names) => Ok(collections::numbers(&names, &outcomes)),
@@ -324,23 +338,20 @@ fn failure(outcome: &Outcome) -> Option<&CallError> {
     }
 }
 
-pub(super) fn no_such_key() -> Problem {
-    Problem::new(NO_SUCH_KEY, "the owners that were asked have no value for the key")
-}
-
 fn document(key: Vec<u8>, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
     let Some(Outcome::Siblings(siblings)) = outcomes.into_iter().next() else {
-        return Err(no_such_key());
+        return Err(Problem::no_such_key());
     };
-    let Siblings { value: Some(value), expiry, versions, context } = siblings else {
+    let context = Some(siblings.context.to_string()).filter(|text| !text.is_empty());
+    let Siblings { value: Some(value), expiry, versions, .. } = siblings else {
         // With this context the client can write without replacing anything written since.
-        return Err(no_such_key().with(|it| it.context = Some(siblings.context.to_string())));
+        return Err(Problem::no_such_key().with(|it| it.context = context));
     };
     let document = VersionedValue {
         key: key.into(),
         value: value.into(),
         expires_ms: expiry.map(|at| at.0),
-        context: context.to_string(),
+        context,
         versions: versions.into_iter().map(version).collect(),
     };
     Ok(Response::json(200, &document).with("Vary", "Accept"))

@@ -1,13 +1,16 @@
-//! The keys of a keyspace, page by page.
+//! The keys of a keyspace, page by page, and a summary of one key.
 
-use api::{Level, Position};
+use api::{Call, Level, Operation, Position};
 use cells::Keyspace;
 use serde_json::json;
 
-use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse};
+use super::data;
+use crate::parameter::{
+    self, KEY, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse,
+};
 use crate::problem::{
-    BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY, Problem,
-    TOO_STALE, UNANSWERED,
+    BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY,
+    Problem, TOO_STALE, UNANSWERED,
 };
 use crate::request::Method;
 use crate::route::{ResponseSpec, Route, RoutedRequest, document};
@@ -16,6 +19,8 @@ use crate::{Query, Step};
 /// The most keys per page.
 const LIMIT_MAX: u32 = 10_000;
 const LIMIT: u32 = 1_000;
+/// The most elements in a summary.
+const SHOWN_MAX: u16 = 100;
 
 const CURSOR: Parameter = Parameter {
     name: "cursor",
@@ -27,18 +32,32 @@ const CURSOR: Parameter = Parameter {
 const PAGE_LIMIT: Parameter = Parameter {
     name: "limit",
     location: Location::Query,
-    about: "The page size; approximate, as keys at the same cursor position stay together",
+    about: "How many keys are scanned; approximate, as keys at one position stay together",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT }),
 };
 
-pub(crate) const ROUTES: &[Route] = &[Route {
+const MATCH: Parameter = Parameter {
+    name: "match",
+    location: Location::Query,
+    about: "A pattern as for SCAN; of the scanned keys only those that match are returned",
+    schema: || json!({ "type": "string", "example": "cart:*" }),
+};
+
+const ELEMENTS: Parameter = Parameter {
+    name: "elements",
+    location: Location::Query,
+    about: "How many elements of the content are shown",
+    schema: || json!({ "type": "integer", "minimum": 0, "maximum": SHOWN_MAX, "default": 0 }),
+};
+
+const GET_KEYS: Route = Route {
     method: Method::Get,
     path: "/v1/keyspaces/{keyspace}/keys",
     id: "getKeys",
     tag: "Data",
     is_public: false,
     summary: "Scan the keys of a keyspace, in an arbitrary but stable order",
-    parameters: &[KEYSPACE, CURSOR, PAGE_LIMIT, READ_LEVEL],
+    parameters: &[KEYSPACE, CURSOR, PAGE_LIMIT, MATCH, READ_LEVEL],
     body: None,
     answers: &[ResponseSpec { status: 200, about: "A page of keys", media: &[document("Keys")] }],
     problems: &[
@@ -52,10 +71,33 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         UNANSWERED,
     ],
     run: scan,
-}];
+};
+
+pub(crate) const ROUTES: &[Route] = &[
+    GET_KEYS,
+    Route {
+        path: "/v1/keyspaces/{keyspace}/keys/{key}/summary",
+        id: "getSummary",
+        summary: "Read the type, the length, the expiry and the first elements of any key",
+        parameters: &[KEYSPACE, KEY, ELEMENTS, READ_LEVEL],
+        answers: &[ResponseSpec { status: 200, about: "The key", media: &[document("Summary")] }],
+        problems: &[
+            NO_SUCH_KEY,
+            BAD_PARAMETER,
+            NO_SUCH_KEYSPACE,
+            BUSY,
+            NOT_ENOUGH_REPLICAS,
+            NO_OWNER,
+            TOO_STALE,
+            UNANSWERED,
+        ],
+        run: summary,
+        ..GET_KEYS
+    },
+];
 
 /// A request for a page of keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyScan {
     /// The keyspace to scan.
     pub keyspace: Keyspace,
@@ -63,8 +105,19 @@ pub struct KeyScan {
     pub level: Level,
     /// The shard and the position to begin at.
     pub from: (u16, Position),
-    /// The page size, in keys.
+    /// How many keys to scan.
     pub limit: u32,
+    /// The glob pattern that returned keys match.
+    pub pattern: Option<Vec<u8>>,
+}
+
+/// A request for the summary of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeySummary {
+    /// Reads the key's type, on which the further calls depend.
+    pub call: Box<Call>,
+    /// How many elements to show.
+    pub elements_count: u16,
 }
 
 fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -85,7 +138,17 @@ fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         }
         None => LIMIT,
     };
-    Ok(Step::Query(Query::Keys(KeyScan { keyspace, level, from, limit })))
+    let pattern = routed.request.query(MATCH.name).map(<[u8]>::to_vec);
+    Ok(Step::Query(Query::Keys(KeyScan { keyspace, level, from, limit, pattern })))
+}
+
+fn summary(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let raw = routed.request.query(ELEMENTS.name).unwrap_or(b"0");
+    let count = parse(raw).filter(|count| *count <= SHOWN_MAX);
+    let elements_count =
+        count.ok_or_else(|| invalid_value(&ELEMENTS, raw, "expected a number from 0 to 100"))?;
+    let call = Box::new(data::call(routed, Operation::Type)?);
+    Ok(Step::Query(Query::Summary(KeySummary { call, elements_count })))
 }
 
 /// Encodes a scan position as a cursor.

@@ -83,9 +83,23 @@ pub(crate) const ROUTES: &[Route] = &[
     Route::get(
         "/v1/keyspaces",
         "keyspaces",
-        "The default consistency settings of each keyspace",
+        "The default consistency settings and the home of each keyspace",
         &[ResponseSpec { status: 200, about: "The keyspaces", media: &[document("Keyspaces")] }],
         |_| Ok(Step::Query(Query::Keyspaces)),
+    ),
+    Route::get(
+        "/v1/members",
+        "members",
+        "The members, and the progress of those that join or leave",
+        &[ResponseSpec { status: 200, about: "The members", media: &[document("Membership")] }],
+        |_| Ok(Step::Query(Query::Members)),
+    ),
+    Route::get(
+        "/v1/backups",
+        "backups",
+        "What each node knows of archivers",
+        &[ResponseSpec { status: 200, about: "The nodes", media: &[document("Backups")] }],
+        |_| Ok(Step::Query(Query::Backups)),
     ),
     Route::get(
         "/v1/predict",

@@ -76,8 +76,9 @@ fn keys_are_paginated() {
         Step::Reply(response) => Err(document(&response)["type"].clone()),
         Step::Calls { .. } => panic!("{query}"),
     };
-    let keys =
-        |level, from, limit| Query::Keys(KeyScan { keyspace: Keyspace(3), level, from, limit });
+    let keys = |level, from, limit| {
+        Query::Keys(KeyScan { keyspace: Keyspace(3), level, from, limit, pattern: None })
+    };
     assert_eq!(routed(""), Ok(keys(Level::LocalOne, (0, Position::START), 1_000)));
     let from = (700, Position::new(99).unwrap());
     let query = format!("?cursor={}&limit=7&level=quorum", cursor(from));

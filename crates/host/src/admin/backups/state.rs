@@ -16,6 +16,8 @@ pub(super) const FILE: &str = "backup";
 pub(crate) struct Backups {
     /// The newest date that can be restored, or that at which an archiver came and had none.
     pub(super) restorable: Cell<Option<Millis>>,
+    /// The last report had no date that can be restored.
+    pub(super) is_archive_empty: Cell<bool>,
     pub(super) saved: Cell<Option<Millis>>,
     pub(super) asked_at: Cell<Option<Instant>>,
     pub(super) changes_url: RefCell<Option<(Instant, String)>>,
