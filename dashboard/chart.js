@@ -1,108 +1,152 @@
-// Small SVG time series charts, with text alternatives.
+// Charts of the node's history. All of them show the moment under the pointer.
 
-const SVG = "http://www.w3.org/2000/svg";
-const HEIGHT = 150;
-const LEFT = 44;
-const BOTTOM = 18;
-const TOP = 8;
+import { ask, feed } from "./api.js";
+import { h, redraw } from "./dom.js";
+import { age, clock, rate, short, span } from "./format.js";
 
-function make(name, attributes, text) {
-  const element = document.createElementNS(SVG, name);
-  for (const [attribute, value] of Object.entries(attributes)) {
-    element.setAttribute(attribute, value);
+const MINUTE_MS = 60 * 1000;
+const RANGES = [
+  { name: "15 min", rows: "seconds", spanMs: 15 * MINUTE_MS, gapMs: 5000 },
+  { name: "24 h", rows: "minutes", spanMs: 24 * 60 * MINUTE_MS, gapMs: 3 * MINUTE_MS },
+];
+/// Convergence counts only writes that have arrived. Beyond this wait, the oldest of the others
+/// is shown instead.
+const WAITED_MS_MIN = 3000;
+/// The drawing's own units; it is stretched to its box.
+const [WIDTH, HEIGHT] = [1000, 100];
+
+/// Each line is a series and its label. The first is the large number, or else `idle` is said.
+const CHARTS = {
+  requests: { title: "Requests", format: rate, lines: [["requests_per_s", "requests"]] },
+  errors: { title: "Errors", format: rate, lines: [["errors_per_s", "errors"]], tone: "critical" },
+  latency: { title: "Latency", format: span, idle: "no requests",
+    lines: [["request_p99_ms", "p99"], ["request_p50_ms", "p50"]] },
+  convergence: { title: "Convergence", about: "until every owner has a write", format: span,
+    idle: "no writes", lines: [["convergence_p99_ms", "p99"], ["convergence_p50_ms", "p50"]] },
+  behind: { title: "Backlog", about: "oldest write that an owner lacks", format: span,
+    lines: [["behind_ms", "oldest"]] },
+  divergence: { title: "Divergence", about: "as this node sees it", format: short,
+    lines: [["shards_differing", "shards"], ["links_down", "links down"]] },
+  writes: { title: "Writes", about: "at this node", format: rate,
+    lines: [["minted_per_s", "made here"], ["delivered_per_s", "of others"]] },
+};
+
+let range = RANGES[0];
+/// How far along a chart the pointer is, from 0 to 1.
+let pointed = null;
+
+/// A row of charts, with the choice of their range.
+export function charts(cluster, ...names) {
+  const choice = (one) => h("button", {
+    type: "button", "aria-pressed": String(one === range),
+    onclick: () => { range = one; redraw(); },
+  }, one.name);
+  const shown = { ...visibleRows(), waitedMs: cluster.waitedMs };
+  return h("section.charts", { "aria-label": "Charts" }, names.map((name) => chart(name, shown)),
+    h("div.range", { role: "group", "aria-label": "Range" }, RANGES.map(choice)));
+}
+
+function visibleRows() {
+  let all = feed.history[range.rows];
+  // The stream brings the minutes only once.
+  if (range.rows === "minutes" && feed.report.now_ms - (all.at(-1)?.[0] ?? 0) > 2 * MINUTE_MS) {
+    all = ask("/v1/convergence", { everyMs: MINUTE_MS }).data?.history.minutes ?? all;
   }
-  if (text !== undefined) {
-    element.textContent = text;
+  const end = all.at(-1)?.[0] ?? feed.report.now_ms;
+  const rows = all.filter((row) => row[0] >= end - range.spanMs);
+  // A short history fills the chart.
+  const start = Math.min(rows[0]?.[0] ?? end, end - range.spanMs / 30);
+  const part = (ms) => (ms - start) / (end - start);
+  const distance = (row) => Math.abs(part(row[0]) - pointed);
+  const nearest = pointed !== null && rows.length > 0 &&
+    rows.reduce((best, row) => distance(row) < distance(best) ? row : best);
+  return { rows, start, end, part, nearest };
+}
+
+function chart(name, { rows, start, end, part, nearest, waitedMs }) {
+  const { title, about, format, tone } = CHARTS[name];
+  const lines = CHARTS[name].lines.map(([series, label], number) =>
+    ({ label, number, column: feed.history.series.indexOf(series) + 1 || NaN }));
+  const most = Math.max(0, ...lines.flatMap(({ column }) => rows.map((row) => row[column] ?? 0)));
+  const top = ceiling(most);
+  const latest = feed.history.seconds.at(-1) ?? [];
+  const isQuiet = tone && !latest[lines[0].column];
+  const reading = (row) => lines.map(({ label, column }) => `${label} ${format(row[column])}`);
+  const point = (row, column) => [part(row[0]) * WIDTH, (1 - row[column] / top) * HEIGHT];
+  return h("figure.chart.card", { id: `chart-${name}`, "data-tone": !isQuiet && tone },
+    h("figcaption", {}, h("h2", {}, title), about && h("span", { title: about }, about)),
+    h("p.now", {}, name === "convergence" && waitedMs > WAITED_MS_MIN
+      ? h("span.line0.waiting", {}, h("b", {}, age(waitedMs)), h("small", {}, "and counting"))
+      : present(CHARTS[name], lines, latest)),
+    h("div.plot", {
+      tabindex: 0, role: "img", ...pointing(),
+      "aria-label": `${title}: ${reading(nearest || latest).join(", ")}; at most ${format(most)}`,
+    },
+    h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none" },
+      h("path.grid", { d: `M0 0H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT}H${WIDTH}` }),
+      lines.map((line) => curve(line, rows, point)).reverse()),
+    h("span.top", {}, format(top)),
+    nearest && h("div.cursor", { style: { left: `${100 * part(nearest[0])}%` } },
+      lines.map(({ number, column }) => Number.isFinite(nearest[column]) &&
+        h(`i.line${number}`, { style: { top: `${point(nearest, column)[1]}%` } })),
+      h("div.tip", { "data-side": part(nearest[0]) > 0.5 ? "left" : "right" },
+        h("time", {}, clock(nearest[0])), reading(nearest).map((text) => h("span", {}, text))))),
+    h("p.axis", {}, h("time", {}, clock(start)), h("time", {}, clock(end))));
+}
+
+function present({ format, idle }, lines, latest) {
+  if (idle && !Number.isFinite(latest[lines[0].column])) {
+    return h("span.line0.idle", {}, h("b", {}, format(null)), h("small", {}, idle));
   }
-  return element;
+  return lines.map(({ label, number, column }) => h(`span.line${number}`, {},
+    h("b", {}, format(latest[column])), lines.length > 1 && h("small", {}, label)));
+}
+
+// One series; a gap in the samples is a gap in the line.
+function curve({ number, column }, rows, point) {
+  const runs = [];
+  let last = -Infinity;
+  for (const row of rows) {
+    if (Number.isFinite(row[column])) {
+      if (row[0] - last > range.gapMs) {
+        runs.push([]);
+      }
+      runs.at(-1).push(point(row, column).map((one) => Math.round(one * 10) / 10));
+    }
+    last = Number.isFinite(row[column]) ? row[0] : -Infinity;
+  }
+  const line = runs.map((run) => `M${run.join("L")}h0`);
+  const area = runs.map((run, index) => `${line[index]}V${HEIGHT}H${run[0][0]}Z`);
+  return h(`g.line${number}`, {}, number === 0 && h("path.area", { d: area.join("") }),
+    h("path.line", { d: line.join("") }));
+}
+
+function pointing() {
+  const point = (part) => {
+    pointed = part === null ? null : Math.max(0, Math.min(1, part));
+    redraw();
+  };
+  const follow = (event) => {
+    const { left, width } = event.currentTarget.getBoundingClientRect();
+    point((event.clientX - left) / width);
+  };
+  const step = (event) => {
+    const by = { ArrowLeft: -0.02, ArrowRight: 0.02 }[event.key];
+    if (by) {
+      point((pointed ?? 1) + by);
+    }
+  };
+  return {
+    onpointermove: follow, onpointerdown: follow, onkeydown: step, onblur: () => point(null),
+    // A finger that is lifted leaves its reading.
+    onpointerleave: (event) => { if (event.pointerType === "mouse") { point(null); } },
+  };
 }
 
 // A round number at or above a value, so that the scale does not jump about.
 function ceiling(value) {
-  if (value <= 1) {
-    return 1;
-  }
-  const power = 10 ** Math.floor(Math.log10(value));
-  return [1, 2, 5, 10].map((step) => step * power).find((step) => step >= value);
+  const power = 10 ** Math.floor(Math.log10(Math.max(value, 1)));
+  return [1, 2, 3, 5, 10].map((step) => step * power).find((step) => step >= value);
 }
 
-function clock(ms) {
-  const time = new Date(ms);
-  const two = (number) => String(number).padStart(2, "0");
-  return `${two(time.getHours())}:${two(time.getMinutes())}`;
-}
-
-// The path of one series; a gap in time is a gap in the line.
-function path(rows, index, x, y, gap) {
-  let text = "";
-  let last = null;
-  for (const row of rows) {
-    const value = row[index];
-    if (value === null) {
-      last = null;
-      continue;
-    }
-    const isJoined = last !== null && row[0] - last <= gap;
-    text += `${isJoined ? "L" : "M"}${x(row[0]).toFixed(1)} ${y(value).toFixed(1)}`;
-    last = row[0];
-  }
-  return text;
-}
-
-/// Draws a chart of the given width; `lines` lists the series and their labels.
-export function draw(box, { title, unit, lines }, rows, { spanMs, width }) {
-  const top = ceiling(Math.max(0, ...rows.flatMap((row) => lines.map((line) => row[line.index]))));
-  const end = rows.length > 0 ? rows[rows.length - 1][0] : Date.now();
-  const start = end - spanMs;
-  const x = (ms) => LEFT + ((ms - start) / spanMs) * (width - LEFT - 4);
-  const y = (value) => TOP + (1 - value / top) * (HEIGHT - TOP - BOTTOM);
-  const shown = rows.filter((row) => row[0] >= start);
-  const last = shown[shown.length - 1];
-
-  const heading = document.createElement("h3");
-  heading.append(title);
-  const words = [];
-  lines.forEach((line, number) => {
-    const now = last ? last[line.index] : null;
-    const most = Math.max(0, ...shown.map((row) => row[line.index]));
-    words.push(`${line.name}: now ${show(now)} ${unit}, at most ${show(most)} ${unit}`);
-    const legend = document.createElement("span");
-    legend.className = `k${number}`;
-    legend.textContent = `${line.name} ${show(now)}${unit ? ` ${unit}` : ""}`;
-    heading.append(legend);
-  });
-
-  const svg = make("svg", {
-    viewBox: `0 0 ${width} ${HEIGHT}`, height: HEIGHT, role: "img",
-    "aria-label": `${title}. ${words.join("; ")}.`,
-  });
-  for (const part of [0, 0.5, 1]) {
-    const at = y(part * top);
-    svg.append(make("line", { class: "grid", x1: LEFT, x2: width, y1: at, y2: at }));
-    svg.append(make("text", { x: LEFT - 6, y: at + 4, "text-anchor": "end" }, show(part * top)));
-  }
-  for (const part of [0, 0.5, 1]) {
-    const anchor = ["start", "middle", "end"][part * 2];
-    const at = LEFT + part * (width - LEFT - 4);
-    const label = clock(start + part * spanMs);
-    svg.append(make("text", { x: at, y: HEIGHT - 4, "text-anchor": anchor }, label));
-  }
-  const gap = spanMs / 120;
-  lines.forEach((line, number) => {
-    svg.append(make("path", { class: `s${number}`, d: path(shown, line.index, x, y, gap) }));
-  });
-  const chart = document.createElement("div");
-  chart.className = "chart";
-  chart.append(heading, svg);
-  box.append(chart);
-}
-
-function show(value) {
-  if (value === null || value === undefined) {
-    return "-";
-  }
-  if (value >= 10000) {
-    return `${Math.round(value / 1000)}k`;
-  }
-  return String(Math.round(value * 10) / 10);
-}
+addEventListener("hashchange", () => { pointed = null; });

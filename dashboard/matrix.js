@@ -1,154 +1,78 @@
-// The table of node pairs: one cell per direction, selectable by pointer or arrow keys.
+// How each node sees each other one: a cell per direction, chosen by pointer or arrow keys.
 
-import { key, span } from "./model.js";
+import { h, redraw } from "./dom.js";
+import { plural, span } from "./format.js";
+import { view } from "./model.js";
 
-// From this node count on, cells are small and without text.
+/// From this node count on, cells are small and without text.
 const DENSE_COUNT = 16;
-
 const SIGNS = { equal: "=", down: "\u00d7", unknown: "?" };
+const NAMES = { equal: "the same", behind: "shards differ", down: "no link", unknown: "not known" };
+const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };
 
-let shape = "";
-// The cells by their pair, with what they show.
-let cells = new Map();
+/// The row and the column of the chosen cell.
 let chosen = null;
 
-/// Renders the matrix in one element and details of the selected pair in another.
-export function showMatrix(box, teller, facts) {
-  const wanted = facts.nodes.map((node) => `${node.datacenter}/${node.node}`).join();
-  if (wanted !== shape) {
-    shape = wanted;
-    build(box, teller, facts);
+export function matrix({ nodes }) {
+  const isDense = nodes.length >= DENSE_COUNT;
+  const apart = (index) =>
+    index > 0 && nodes[index].datacenter !== nodes[index - 1].datacenter && "apart";
+  const [from, to] = (chosen ?? []).map((index) => nodes[index]);
+  const [focusRow, focusColumn] = from && to ? chosen : [0, 0];
+  const cell = (row, column) => {
+    const { state, differing } = view(nodes[row], nodes[column]);
+    const isSelf = row === column;
+    return h("td", {
+      class: apart(column), "data-state": isSelf ? "self" : state,
+      "aria-label": isSelf ? "itself" : NAMES[state],
+      tabindex: row === focusRow && column === focusColumn ? 0 : -1,
+    }, !isDense && !isSelf && (SIGNS[state] ?? differing));
+  };
+  return [
+    h("div.scroll", {}, h(isDense ? "table.matrix.dense" : "table.matrix",
+      { role: "grid", "aria-label": "Each node's view", onkeydown: move, onclick: choose },
+      h("thead", {}, h("tr", {}, h("th"), nodes.map((node, index) =>
+        h("th", { scope: "col", class: apart(index) }, node.node)))),
+      h("tbody", {}, nodes.map((node, row) => h("tr", { class: apart(row) },
+        h("th", { scope: "row" }, !isDense && `${node.datacenter} \u00b7 `, node.node),
+        nodes.map((_, column) => cell(row, column))))))),
+    h("ul.legend", {}, Object.entries(NAMES).map(([state, name]) =>
+      h("li", {}, h("b", { "data-state": state }, SIGNS[state] ?? 3), name))),
+    h("p.note", { id: "cell", "aria-live": "polite" }, from && to ? sentence(from, to)
+      : "Choose a cell to read it as a sentence."),
+  ];
+}
+
+function sentence(from, to) {
+  if (from === to) {
+    return `Node ${from.node} itself.`;
   }
-  box.facts = facts;
-  // There may be thousands of cells: update only visible properties that have changed.
-  for (const [name, cell] of cells) {
-    const pair = facts.pairs.get(name);
-    const text = pair.state === "behind" ? String(pair.differing) : SIGNS[pair.state];
-    if (cell.state !== pair.state || cell.text !== text) {
-      [cell.state, cell.text] = [pair.state, text];
-      cell.element.dataset.state = pair.state;
-      cell.element.textContent = text;
-      cell.element.setAttribute("aria-label", sentence(pair));
-    }
+  const { state, silenceMs, differing, lacking, lackingMs } = view(from, to);
+  const names = `Node ${from.node} (${from.datacenter}) on node ${to.node} (${to.datacenter})`;
+  if (state === "unknown") {
+    return `${names}: not known, because node ${from.node} does not answer here.`;
   }
-  if (chosen !== null && facts.pairs.has(chosen)) {
-    const pair = facts.pairs.get(chosen);
-    cells.get(chosen).element.setAttribute("aria-label", sentence(pair));
-    tell(teller, pair);
+  return `${names}: ` + [
+    state === "down" ? "no link" : `${differing || "no"} shard${differing > 1 ? "s" : ""} ` +
+      `differ${differing > 1 ? "" : "s"}`,
+    lacking > 0 && `it lacks ${plural(lacking, "write")}, the oldest for ${span(lackingMs)}`,
+    silenceMs === null ? "never heard." : `last heard ${span(silenceMs)} ago.`,
+  ].filter(Boolean).join("; ");
+}
+
+function choose({ target }) {
+  if (target?.tagName === "TD") {
+    chosen = [target.parentElement.rowIndex - 1, target.cellIndex - 1];
+    target.focus();
+    redraw();
   }
 }
 
-function tell(teller, pair) {
-  const text = sentence(pair);
-  if (teller.textContent !== text) {
-    teller.textContent = text;
-  }
-}
-
-function sentence(pair) {
-  const names = `Node ${pair.from.node} (${pair.from.datacenter}) on node ${pair.to.node} ` +
-    `(${pair.to.datacenter}): `;
-  if (pair.state === "unknown") {
-    return `${names}not known, because node ${pair.from.node} does not answer here.`;
-  }
-  const heard = pair.silence === null ? "never heard" : `last heard ${span(pair.silence)} ago`;
-  if (pair.state === "down") {
-    return `${names}no link, ${heard}.`;
-  }
-  const shards = pair.differing === 0 ? "no shard differs" : `${pair.differing} shards differ`;
-  const writes = pair.lacking > 0
-    ? `; node ${pair.to.node} lacks ${pair.lacking} writes, the oldest for ${span(pair.lackingMs)}`
-    : "";
-  return `${names}${shards}${writes}, ${heard}.`;
-}
-
-function build(box, teller, facts) {
-  const table = document.createElement("table");
-  table.className = facts.nodes.length >= DENSE_COUNT ? "matrix dense" : "matrix";
-  table.setAttribute("role", "grid");
-  table.setAttribute("aria-labelledby", "matrix-title");
-  const isFirst = (index) => index > 0 &&
-    facts.nodes[index].datacenter !== facts.nodes[index - 1].datacenter;
-  table.append(head(facts, isFirst));
-  const body = table.createTBody();
-  facts.nodes.forEach((from, index) => {
-    const row = body.insertRow();
-    row.className = isFirst(index) ? "apart" : "";
-    const title = document.createElement("th");
-    title.scope = "row";
-    title.textContent = facts.nodes.length >= DENSE_COUNT ? from.node
-      : `${from.datacenter} ${from.node}`;
-    row.append(title);
-    facts.nodes.forEach((to, column) => {
-      const cell = row.insertCell();
-      cell.className = isFirst(column) ? "apart" : "";
-      cell.setAttribute("role", "gridcell");
-      cell.tabIndex = -1;
-      if (from === to) {
-        cell.dataset.state = "self";
-        cell.setAttribute("aria-label", `Node ${from.node} itself`);
-      } else {
-        cell.dataset.pair = key(from, to);
-      }
-    });
-  });
-  const first = table.querySelector("td");
-  if (first) {
-    first.tabIndex = 0;
-  }
-  table.addEventListener("keydown", (event) => move(event, table));
-  table.addEventListener("focusin", (event) => choose(event.target, box, teller));
-  table.addEventListener("click", (event) => choose(event.target, box, teller));
-  cells = new Map([...table.querySelectorAll("td[data-pair]")].map((element) =>
-    [element.dataset.pair, { element, state: null, text: null }]));
-  box.replaceChildren(table);
-}
-
-function head(facts, isFirst) {
-  const section = document.createElement("thead");
-  const row = section.insertRow();
-  row.append(document.createElement("th"));
-  facts.nodes.forEach((node, index) => {
-    const title = document.createElement("th");
-    title.scope = "col";
-    title.className = isFirst(index) ? "apart" : "";
-    title.textContent = node.node;
-    row.append(title);
-  });
-  return section;
-}
-
-function choose(cell, box, teller) {
-  if (cell.tagName !== "TD") {
-    return;
-  }
-  for (const other of box.querySelectorAll("td[aria-selected]")) {
-    other.removeAttribute("aria-selected");
-  }
-  for (const other of box.querySelectorAll("td[tabindex='0']")) {
-    other.tabIndex = -1;
-  }
-  cell.tabIndex = 0;
-  cell.setAttribute("aria-selected", "true");
-  chosen = cell.dataset.pair || null;
-  if (chosen === null) {
-    teller.textContent = cell.getAttribute("aria-label");
-  } else {
-    tell(teller, box.facts.pairs.get(chosen));
-  }
-}
-
-function move(event, table) {
-  const steps = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };
-  const step = steps[event.key];
-  const cell = event.target;
-  if (!step || cell.tagName !== "TD") {
-    return;
-  }
-  event.preventDefault();
-  const row = table.rows[cell.parentElement.rowIndex + step[0]];
-  const next = row && row.cells[cell.cellIndex + step[1]];
-  if (next && next.tagName === "TD") {
-    next.focus();
+function move(event) {
+  const [step, cell] = [STEPS[event.key], event.target];
+  if (step && cell.tagName === "TD") {
+    event.preventDefault();
+    const row = event.currentTarget.rows[cell.parentElement.rowIndex + step[0]];
+    choose({ target: row?.cells[cell.cellIndex + step[1]] });
   }
 }

@@ -106,7 +106,7 @@ export async function open(browser, { width, height, scheme }) {
     const { cssContentSize } = await send("Page.getLayoutMetrics");
     const clip = { x: 0, y: 0, width, height: Math.min(cssContentSize.height, 6000), scale: 1 };
     const { data } = await send("Page.captureScreenshot",
-      { clip, captureBeyondViewport: true });
+      { clip, captureBeyondViewport: clip.height > height });
     writeFileSync(path, Buffer.from(data, "base64"));
   };
   page.until = async (what, condition, timeout = 20000) => {

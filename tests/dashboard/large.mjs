@@ -1,5 +1,5 @@
 // A fake large cluster: a real node's report, scaled to sixty nodes in three datacenters and a day
-// of history.
+// of history, while a node joins.
 
 import { createServer } from "node:http";
 
@@ -18,6 +18,11 @@ export async function serve(origin) {
       return;
     }
     const answer = await fetch(new URL(request.url, origin));
+    const change = { members: joining, trace: lacking }[request.url.split("/").at(-1)];
+    if (change) {
+      response.end(JSON.stringify(change(await answer.json())));
+      return;
+    }
     const headers = ["content-type", "content-security-policy"].map((name) =>
       [name, answer.headers.get(name)]).filter(([, value]) => value !== null);
     response.writeHead(answer.status, Object.fromEntries(headers));
@@ -58,8 +63,25 @@ function cluster(real) {
       .map((other) => [other, ...model.report.peers[0].slice(1)]);
     peers[at % peers.length][3] = 1 + at % 7;
     const datacenter = `dc${1 + Math.floor(at * DATACENTERS / NODES)}`;
-    return { ...model, node, datacenter, report: { ...model.report, peers } };
+    const primary = at % (NODES / DATACENTERS) === 0 ? real.shard_count : 0;
+    const report = { ...model.report, peers, primary_shards: primary };
+    return { ...model, node, datacenter, report };
   });
   const now = Date.now();
   return { ...real, history: undefined, now_ms: now, nodes, last: row(real, now) };
+}
+
+/// The real members, of which the last has fetched a quarter of its shards.
+function joining(real) {
+  const last = real.members.pop();
+  const progress = { ...last.progress, shards_total: 64, shards_done: 16,
+    summary: "fetched 16 of 64 shards" };
+  const members = [...real.members, { ...last, state: "joining", progress }];
+  return { ...real, at_rest: false, members };
+}
+
+/// A real trace, with a version that has not reached node 4.
+function lacking(real) {
+  real.versions[0].at.find(({ node }) => node === 4).state = "missing";
+  return real;
 }

@@ -1,10 +1,10 @@
 #!/usr/bin/env node
-// Tests the dashboard in a real browser against a real cluster: live updates, a partition and its
-// healing, key traces, keyboard use, sixty nodes with a day of history, no console errors and no
-// external requests.
+// Tests the dashboard in a real browser against a real cluster: every view, wide and on a phone; a
+// cut and its healing; keys and conflicts; the keyboard; a login; sixty nodes with a day of
+// history; no console errors and no external requests.
 //
-// Needs target/release/starling (or the program that STARLING names) and chromium; uses ports 7501
-// to 7504, 8501 to 8504 and 9501 to 9504. PICTURES=FOLDER saves screenshots.
+// Needs target/release/starling (or the program that STARLING names) and chromium; uses four ports
+// each from 7501 (or PORT), and from 1000, 2000 and 3000 above. PICTURES=FOLDER saves screenshots.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
@@ -18,19 +18,36 @@ import { serve } from "./large.mjs";
 
 const starling = process.env.STARLING ?? "target/release/starling";
 const pictures = process.env.PICTURES;
-const page8501 = "http://127.0.0.1:8501/";
+const port = Number(process.env.PORT ?? 7501);
+const origin = `http://127.0.0.1:${port + 1000}/`;
 const folder = mkdtempSync(join(tmpdir(), "starling-dashboard-"));
-const LARGE_SECONDS = 8;
-// The time limit for an update, as a multiple of `yardstick()`; two machines measured 0.8 to 1.1.
+const data = join(folder, "data");
+const LARGE_SECONDS = 4;
+// The time limit for an update, as a multiple of `yardstick()`.
 const LARGE_UPDATE_MAX = 1.25;
+const MARKUP = "<img src=x onerror=console.error(1)>";
+/// Each view, a part of it, and what that says once it is loaded.
+const VIEWS = [
+  ["nodes", "#nodes", /node 4\s+up/],
+  ["nodes/2", "#peers", /node 4\s+dc2\s+up/],
+  ["requests", "#families", /Family|No requests/],
+  ["replication", "#tasks", /Task\s|Nothing to fetch/],
+  ["keys/db0/cart", "#versions", /field item/],
+  ["conflicts", "#view", /cart/],
+  ["keyspaces", "#keyspaces", /db15\s+LOCAL_ONE\s+LOCAL_QUORUM/],
+  ["members", "#change", /No change is under way/],
+  ["backups", "#backups", /Restorable up to/],
+  ["overview", "#problems", /4 of 4/],
+];
 
 function order(...words) {
-  execFileSync(starling, ["up", ...words, "--data", folder]);
+  execFileSync(starling, ["up", ...words, "--data", data]);
 }
 
 async function cluster() {
-  const flags = ["--nodes", "4", "--dcs", "2", "--port", "7501", "--data", folder];
-  const child = spawn(starling, ["up", ...flags], { stdio: ["ignore", "pipe", "inherit"] });
+  const flags = ["--nodes", "4", "--dcs", "2", "--port", `${port}`, "--data", data];
+  const child = spawn(starling, ["up", ...flags, "--archive", join(folder, "archive")],
+    { stdio: ["ignore", "pipe", "inherit"] });
   await new Promise((resolve, reject) => {
     child.stdout.on("data", (text) => text.includes("ready") && resolve());
     child.on("exit", () => reject(new Error("the cluster did not start")));
@@ -38,107 +55,205 @@ async function cluster() {
   return child;
 }
 
-function write(port, ...words) {
+/// Sends an inline command to a node, and returns the raw reply.
+function call(node, line) {
   return new Promise((resolve, reject) => {
-    const socket = connect(port, "127.0.0.1", () => socket.write(`${words.join(" ")}\r\n`));
+    const socket = connect(port + node - 1, "127.0.0.1", () => socket.write(`${line}\r\n`));
     socket.once("data", (reply) => { socket.end(); resolve(reply.toString()); });
     socket.once("error", reject);
   });
 }
 
+async function write(node, ...lines) {
+  for (const line of lines) {
+    assert.doesNotMatch(await call(node, line), /^-/, line);
+  }
+}
+
 async function picture(page, name) {
   if (pictures) {
-    await page.picture(join(pictures, `${name}.png`));
+    await page.picture(join(pictures, `${name.replaceAll("/", "-")}.png`));
   }
 }
 
 function quiet(page) {
   assert.deepEqual(page.complaints, []);
-  const foreign = page.requests.filter((url) => !url.startsWith(page8501) && url !== "data:,");
+  const foreign = page.requests.filter((url) => !url.startsWith(origin) && !/^data:/.test(url));
   assert.deepEqual(foreign, [], "the page makes no external requests");
 }
 
-const says = (page, text) => async () => (await page.text("#verdict .headline")).includes(text);
+const all = (selector) => `[...document.querySelectorAll(${JSON.stringify(selector)})]`;
+const count = (page, selector) => page.run(`${all(selector)}.length`);
+const visit = (page, view) => page.run(`location.hash = ${JSON.stringify(`#/${view}`)}`);
+const has = (page, selector, wanted = 1) =>
+  page.until(`${wanted} of ${selector}`, async () => await count(page, selector) === wanted);
+const shows = (page, selector, pattern) => page.until(`${selector} shows ${pattern}`, async () =>
+  pattern.test(await page.text(selector)));
+const isWell = (page) => has(page, "#verdict[data-tone=good]");
+
+/// Clicks a button, within the first `scope` that has some text.
+function click(page, label, scope = "body", text = "") {
+  return page.until(`a button "${label}" at "${text}"`, () => page.run(`(() => {
+    const scope = ${all(scope)}.find((one) => one.innerText.includes(${JSON.stringify(text)}));
+    const button = [...scope?.querySelectorAll("button") ?? []]
+      .find((one) => one.innerText === ${JSON.stringify(label)});
+    button?.click();
+    return button !== undefined;
+  })()`));
+}
+
+async function fill(page, name, text) {
+  await page.run(`${all(`input[name=${name}]`)}.forEach((one) => { one.focus(); one.select(); })`);
+  await page.type(text);
+}
+
+async function fitsTheScreen(page) {
+  const fits = "document.documentElement.scrollHeight <= innerHeight";
+  assert.ok(await page.run(fits), "the first screen needs no scrolling");
+}
 
 async function loads(page) {
-  await page.go(page8501);
-  await page.until("the first report", says(page, "Converg"));
+  await page.go(origin);
+  await isWell(page);
   const paint = await page.run("performance.getEntriesByType('paint').at(-1).startTime");
   const sizes = await page.run("performance.getEntriesByType('resource')" +
     ".filter((one) => one.initiatorType !== 'fetch').reduce((sum, one) => sum + " +
     "one.transferSize, performance.getEntriesByType('navigation')[0].transferSize)");
   console.log(`first paint after ${Math.round(paint)} ms, ${Math.round(sizes / 1024)} KiB`);
   assert.ok(paint < 1000 && sizes < 150 * 1024);
-  for (const name of ["converging", "wrong", "trace", "holds", "repair", "cost"]) {
-    assert.ok((await page.text(`#${name}`)).endsWith("?"), name);
-  }
-  assert.equal(await page.run("document.querySelectorAll('#nodes tbody tr').length"), 4);
-  const wide = await page.run("document.documentElement.scrollWidth <= innerWidth");
-  assert.ok(wide, "nothing overflows the page");
+  await has(page, ".map .node", 4);
+  await has(page, ".map .node[data-kind=primary]", 2);
+  await fitsTheScreen(page);
 }
 
-async function lives(page) {
-  const count = () => page.run("document.querySelector('#charts .chart:last-child path').getAttribute('d').length");
-  const before = await count();
-  await page.until("the chart grows", async () => await count() > before);
+async function chartsRequests(page) {
+  await page.until("requests are counted", async () => {
+    await write(1, "INCR visits");
+    return /^[1-9]/.test(await page.text("#chart-requests .now"));
+  });
+  const plot = `${all("#chart-requests .plot")}[0]`;
+  const { x, y } = await page.run(`${plot}.getBoundingClientRect().toJSON()`);
+  await page.send("Input.dispatchMouseEvent", { type: "mouseMoved", x: x + 20, y: y + 20 });
+  await shows(page, "#chart-requests .tip", /^\d\d:\d\d:\d\d\s+requests [\d.]+\/s$/);
+  await has(page, ".chart .cursor", 4);
+  await page.send("Input.dispatchMouseEvent", { type: "mouseMoved", x: 0, y: 0 });
+  await has(page, ".chart .cursor", 0);
+}
+
+async function findsKeys(page) {
+  const many = Array.from({ length: 60 }, (_, at) => `many:${at} v`).join(" ");
+  await write(2, "SET greeting hello EX 7300", `MSET ${many}`, `SET "${MARKUP}" "${MARKUP}"`,
+    'HSET "bytes\\xff/?" "\\x00" "\\xfe"');
+  const find = async (text) => {
+    await fill(page, "match", text);
+    await page.press("Enter", "\r");
+  };
+  const choose = () => page.run(`${all("#found tbody a")}[0].click()`);
+  await visit(page, "keys");
+  await has(page, "#found tbody tr", 50);
+  await click(page, "Show more");
+  await shows(page, "#found .more", /^64 keys$/);
+  await find("many:?");
+  await has(page, "#found tbody tr", 10);
+  await find("greet");
+  await shows(page, "#found tbody", /^greeting\s+string\s+5 B\s+2 h( 1 min)?$/);
+  await choose();
+  await shows(page, "#value .content", /^hello$/);
+  await shows(page, "#versions tbody", /(has it\s*){4}/);
+  await find("bytes*");
+  await shows(page, "#found tbody", /^bytes\\xff\/\?\s+hash\s+1 field/);
+  await choose();
+  await shows(page, "#value tbody", /^\\x00\s+\\xfe$/);
+  await find("<img");
+  await shows(page, "#found tbody", /^<img/);
+  await choose();
+  await page.until("markup is text", async () => await page.text("#value .content") === MARKUP);
+  assert.equal(await count(page, "img"), 0);
+  quiet(page);
+  await visit(page, "keys/db0/nothing");
+  await shows(page, "#key", /has no such key[^]*No owner that answered has a live version/);
+  assert.match(page.complaints.splice(0).join("\n"), /^.*404.*nothing\/summary.*$/);
+}
+
+async function worksByKeyboard(page) {
+  await visit(page, "replication");
+  await has(page, ".matrix td", 16);
+  await click(page, "Skip to the content");
+  for (let steps = 0; !await page.run("document.activeElement.matches('td')"); steps += 1) {
+    assert.ok(steps < 10, "the matrix is reached with Tab");
+    await page.press("Tab");
+  }
+  await page.press("ArrowRight");
+  await shows(page, "#cell", /^Node 1 \(dc1\) on node 2 \(dc1\): no shard differs/);
+  await page.press("ArrowDown");
+  await shows(page, "#cell", /^Node 2 itself/);
 }
 
 async function showsACut(page) {
   order("cut", "dc1", "dc2");
-  await page.until("the cut is seen", says(page, "Cut: dc1 and dc2"));
-  assert.match(await page.text("#datacenters"), /dc1\s+dc2\s+cut/);
-  assert.match(await page.text("#alerts"), /dc1 and dc2 cannot reach each other/);
-  const states = "[...document.querySelectorAll('#matrix td')].map((cell) => cell.dataset.state)";
-  const seen = await page.until("the other side is distinguished from unknown", async () => {
-    const seen = await page.run(states);
-    return seen.includes("unknown") && seen;
+  await has(page, ".matrix td[data-state=unknown]", 6);
+  await has(page, ".matrix td[data-state=down]", 4);
+  for (const [node, side] of [[1, "west"], [3, "east"]]) {
+    await write(node, `SET title ${side} EX 9000`, `HSET cart item ${side}`, `SET late ${side}`,
+      `ZADD board ${node}.5 ann`);
+  }
+  await visit(page, "keys/db0/title");
+  await shows(page, "#versions .aside", /no answer from nodes 3, 4/);
+  await visit(page, "overview");
+  await shows(page, "#problems", /dc2/);
+  await page.until("the page says what the node says", async () => {
+    const { headline, health, problems } = await (await fetch(`${origin}v1/problems`)).json();
+    return await page.text(`#verdict[data-tone=${health}] h1`) === headline.replaceAll("`", "") &&
+      await count(page, "#problems details") === problems.length;
   });
-  assert.equal(seen.filter((state) => state === "down").length, 4);
-  assert.equal(seen.filter((state) => state === "equal").length, 2);
+  assert.ok((await fetch(await page.run(`${all("#problems .button")}[0].href`))).ok);
+  await has(page, ".trunk[data-state=down]");
+  await has(page, ".map .backlog");
+  await shows(page, "#chart-convergence .now", /and counting/);
+  await has(page, ".map .node[data-kind=silent]", 2);
+  await fitsTheScreen(page);
 }
 
 async function heals(page) {
   order("heal");
-  await page.until("the healing is shown", says(page, "Converged"));
-  assert.match(await page.text("#alerts"), /Nothing is wrong/);
+  await isWell(page);
+  await has(page, ".trunk[data-state=up]");
+  await shows(page, "#problems .ended", /dc2/);
 }
 
-async function tracesAKey(page) {
-  assert.equal(await write(7502, "SET", "greeting", "hello"), "+OK\r\n");
-  await page.run("document.querySelector('#trace-key').focus()");
-  await page.type("greeting");
-  await page.press("Enter", "\r");
-  const found = await page.until("the key is found", async () => {
-    const text = await page.text("#trace-result");
-    return text.includes("hello") && text;
-  });
-  assert.match(found, /One live version/);
-  assert.equal(found.match(/has it/g).length, 4);
-  await page.run("document.querySelector('#trace-key').select()");
-  await page.type("no such key");
-  await page.press("Enter", "\r");
-  await page.until("nothing is found", async () =>
-    (await page.text("#trace-result")).includes("No owner that answered has a live version"));
-}
-
-async function worksByKeyboard(page) {
-  await page.run("document.activeElement.blur(); scrollTo(0, 0)");
-  await page.run("document.querySelector('.skip').focus()");
-  await page.press("Enter", "\r");
-  const focused = "document.activeElement";
-  for (let steps = 0; steps < 5; steps += 1) {
-    await page.press("Tab");
-    if (await page.run(`${focused}.closest('#matrix') !== null`)) {
-      break;
-    }
+async function resolvesConflicts(page) {
+  await visit(page, "conflicts");
+  await has(page, ".candidates li", 8);
+  await picture(page, "conflicts-open");
+  const card = (key) => `.conflict:has(a[title=${key}])`;
+  // Each is the earlier write, which clients do not read.
+  for (const [key, kept, read] of [["title", "west", "GET title"],
+    ["cart", "west", "HGET cart item"], ["board", "1.5", "ZSCORE board ann"]]) {
+    assert.ok(!(await call(3, read)).includes(kept));
+    await click(page, "Keep this", `${card(key)} li`, kept);
+    await click(page, "Resolve", card(key));
+    await shows(page, card(key), /resolved/);
+    await page.until(read, async () => (await call(3, read)).includes(kept));
   }
-  await page.press("ArrowRight");
-  assert.match(await page.text("#cell"), /^Node 1 \(dc1\) on node 2 \(dc1\): no shard differs/);
-  await page.press("ArrowDown");
-  assert.match(await page.text("#cell"), /^Node 2 itself/);
-  const unnamed = await page.run("[...document.querySelectorAll('button,input,select,a,svg')]" +
-    ".filter((one) => !(one.innerText || one.labels?.length || one.ariaLabel)).length");
-  assert.equal(unnamed, 0, "everything has an accessible name");
+  assert.match(await call(3, "TTL title"), /^:8\d\d\d\r/);
+  await click(page, "Keep this", `${card("late")} li`, "west");
+  await write(1, "SET late newer");
+  await click(page, "Resolve", card("late"));
+  await shows(page, card("late"), /has been written meanwhile/);
+  assert.match(await call(1, "GET late"), /newer/);
+}
+
+async function showsEveryView(page, suffix = "") {
+  for (const [view, part, pattern] of VIEWS) {
+    await visit(page, view);
+    await shows(page, part, pattern);
+    assert.doesNotMatch(await page.text("body"), /undefined|NaN|Infinity|\[object/, view);
+    assert.ok(await page.run("document.documentElement.scrollWidth <= innerWidth"), view);
+    const unnamed = await page.run(`${all("button, input, select, a, [role=img], [role=meter]")}` +
+      ".filter((one) => !(one.textContent || one.labels?.length || one.ariaLabel)).length");
+    assert.equal(unnamed, 0, `everything in ${view} has an accessible name`);
+    await picture(page, `${view}${suffix}`);
+  }
 }
 
 /// Times a fixed workload, in ms, to calibrate for the machine and its load.
@@ -156,65 +271,113 @@ async function yardstick(page) {
   return Math.min(...spans);
 }
 
+async function measureUpdates(page, what) {
+  // CPU time, so background load does not count.
+  await page.send("Performance.enable", { timeDomain: "threadTicks" });
+  const before = await page.seconds();
+  await new Promise((resolve) => setTimeout(resolve, LARGE_SECONDS * 1000));
+  const after = await page.seconds();
+  const each = (name) => (after[name] - before[name]) * 1000 / LARGE_SECONDS;
+  const parts = ["ScriptDuration", "RecalcStyleDuration", "LayoutDuration"].map(each);
+  const own = parts.reduce((sum, part) => sum + part, 0);
+  const measure = await yardstick(page);
+  const told = [own, each("TaskDuration"), measure].map(Math.round);
+  console.log(`an update of ${what}: ${told[0]} ms for script, styles and layout, ` +
+    `${told[1]} ms with painting, where the yardstick takes ${told[2]} ms`);
+  assert.ok(own < LARGE_UPDATE_MAX * measure, "an update blocks the page");
+}
+
 /// Sixty nodes, and the charts of a day: an update must not block scrolling.
 async function bearsALargeCluster(page) {
-  const large = await serve(page8501);
+  const large = await serve(origin);
   try {
     await page.go(large.url);
-    await page.until("all nodes", async () =>
-      await page.run("document.querySelectorAll('#matrix td').length") >= 3600);
-    await page.run("document.querySelector('#range input[value=minutes]').click()");
-    // CPU time, so background load does not count.
-    await page.send("Performance.enable", { timeDomain: "threadTicks" });
-    const before = await page.seconds();
-    await new Promise((resolve) => setTimeout(resolve, LARGE_SECONDS * 1000));
-    const after = await page.seconds();
-    const each = (name) => (after[name] - before[name]) * 1000 / LARGE_SECONDS;
-    const parts = ["ScriptDuration", "RecalcStyleDuration", "LayoutDuration"].map(each);
-    const own = parts.reduce((sum, part) => sum + part, 0);
-    const measure = await yardstick(page);
-    const told = [own, each("TaskDuration"), measure].map(Math.round);
-    console.log(`an update of 60 nodes: ${told[0]} ms for script, styles and layout, ${told[1]} ms ` +
-      `with painting, where the yardstick takes ${told[2]} ms`);
-    assert.ok(own < LARGE_UPDATE_MAX * measure, "an update blocks the page");
-    await picture(page, "bearsALargeCluster");
+    await has(page, ".map .node", 60);
+    await click(page, "24 h");
+    await fitsTheScreen(page);
+    const overlaps = await page.run(`${all(".node > circle")}
+      .map((one) => one.getBoundingClientRect()).filter((a, index, boxes) => boxes.slice(0, index)
+        .some((b) => Math.hypot(a.x - b.x, a.y - b.y) < a.width)).length`);
+    assert.equal(overlaps, 0, "no node covers another");
+    await measureUpdates(page, "the map of 60 nodes");
+    await picture(page, "large-overview");
+    await visit(page, "replication");
+    await has(page, ".matrix td", 3600);
+    await measureUpdates(page, "their matrix");
+    await picture(page, "large-replication");
+    await visit(page, "keys/db0/greeting");
+    await shows(page, "#versions", /a write is missing at node 4[^]*lacks it/);
+    await visit(page, "members");
+    await shows(page, "#change", /node 4\s+joining\s+fetched 16 of 64 shards/);
+    await has(page, "#change [aria-valuenow='25']");
+    await picture(page, "large-members");
+    assert.deepEqual(page.complaints, []);
+    await page.go("about:blank");
   } finally {
     large.end();
   }
-  assert.deepEqual(page.complaints, []);
 }
 
 async function saysWhenItIsAlone(page) {
   order("kill", "1");
-  await page.until("the node is shown as unreachable", says(page, "This node is unreachable"));
-  assert.match(await page.text("#link"), /disconnected/);
-  assert.equal(await page.run("document.querySelectorAll('#nodes tbody tr').length"), 4);
-  page.complaints.length = 0;
+  await shows(page, "#verdict", /This node is unreachable[^]*node 2/);
+  assert.equal(await page.text("#connection"), "disconnected");
+  await has(page, ".map .node", 4);
+  await picture(page, "alone");
   order("start", "1");
-  await page.until("the page reconnects", says(page, "Converged"));
+  await isWell(page);
+  page.complaints.length = 0;
+}
+
+async function asksForALogin(page) {
+  await write(1, "ACL SETUSER shop on >p\u00e4ss ~greeting +@read", "ACL SETUSER default >secret");
+  const logIn = async (user, password) => {
+    await has(page, "#login");
+    await fill(page, "user", user);
+    await fill(page, "password", password);
+    await page.press("Enter", "\r");
+  };
+  await visit(page, "nodes");
+  await page.send("Page.reload");
+  await logIn("default", "wrong");
+  await shows(page, "#login", /The user or the password is wrong/);
+  await picture(page, "login");
+  await logIn("default", "secret");
+  await has(page, "#nodes tbody tr", 4);
+  await click(page, "Log out default");
+  await logIn("shop", "p\u00e4ss");
+  await shows(page, "#verdict", /You may not see the cluster's status/);
+  await visit(page, "keys");
+  await shows(page, "#found", /greeting[^]*\s1 key$/);
+  assert.deepEqual(page.complaints.splice(0).filter((one) => !/status of 40[13]/.test(one)), []);
+}
+
+async function fitsAPhone() {
+  const phone = await open(browser, { width: 390, height: 844, scheme: "dark" });
+  await phone.go(origin);
+  await isWell(phone);
+  await showsEveryView(phone, "-phone");
+  quiet(phone);
+  await phone.go("about:blank");
+}
+
+async function fitsSixtyNodes() {
+  await bearsALargeCluster(await open(browser, { width: 1440, height: 900, scheme: "dark" }));
 }
 
 const browser = await start(process.env.CHROMIUM ?? "chromium");
 const child = await cluster();
 try {
-  const page = await open(browser, { width: 1400, height: 900, scheme: "light" });
-  const steps = [loads, lives, tracesAKey, worksByKeyboard, showsACut, heals];
-  for (const step of steps) {
+  const page = await open(browser, { width: 1440, height: 900, scheme: "light" });
+  for (const step of [loads, chartsRequests, findsKeys, worksByKeyboard, showsACut, heals,
+    resolvesConflicts, showsEveryView, fitsAPhone, fitsSixtyNodes, saysWhenItIsAlone,
+    asksForALogin]) {
     await step(page);
+    await page.send("Page.bringToFront");
     quiet(page);
     await picture(page, step.name);
     console.log(`ok: ${step.name}`);
   }
-  const narrow = await open(browser, { width: 390, height: 844, scheme: "dark" });
-  await loads(narrow);
-  quiet(narrow);
-  await picture(narrow, "narrow");
-  console.log("ok: narrow and dark");
-  await bearsALargeCluster(await open(browser, { width: 1900, height: 1200, scheme: "dark" }));
-  console.log("ok: bearsALargeCluster");
-  await page.send("Page.bringToFront");
-  await saysWhenItIsAlone(page);
-  console.log("ok: saysWhenItIsAlone");
 } finally {
   await browser.close();
   child.kill("SIGINT");

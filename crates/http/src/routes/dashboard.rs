@@ -14,7 +14,7 @@ struct File {
 }
 
 macro_rules! files {
-    ($($name:literal: $media:literal,)*) => {
+    ($($name:literal: $media:expr,)*) => {
         &[$(File {
             name: $name,
             media: $media,
@@ -23,17 +23,33 @@ macro_rules! files {
     };
 }
 
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
 const INDEX: &[File] = files! { "index.html": "text/html; charset=utf-8", };
 
 /// The dashboard's assets.
 const FILES: &[File] = files! {
     "style.css": "text/css; charset=utf-8",
-    "app.js": "text/javascript; charset=utf-8",
-    "chart.js": "text/javascript; charset=utf-8",
-    "matrix.js": "text/javascript; charset=utf-8",
-    "model.js": "text/javascript; charset=utf-8",
-    "tables.js": "text/javascript; charset=utf-8",
-    "trace.js": "text/javascript; charset=utf-8",
+    "api.js": SCRIPT,
+    "app.js": SCRIPT,
+    "backups.js": SCRIPT,
+    "chart.js": SCRIPT,
+    "conflicts.js": SCRIPT,
+    "dom.js": SCRIPT,
+    "format.js": SCRIPT,
+    "keys.js": SCRIPT,
+    "keyspaces.js": SCRIPT,
+    "login.js": SCRIPT,
+    "map.js": SCRIPT,
+    "matrix.js": SCRIPT,
+    "members.js": SCRIPT,
+    "model.js": SCRIPT,
+    "nodes.js": SCRIPT,
+    "overview.js": SCRIPT,
+    "parts.js": SCRIPT,
+    "problems.js": SCRIPT,
+    "replication.js": SCRIPT,
+    "requests.js": SCRIPT,
 };
 
 const NAME: Parameter = Parameter {
