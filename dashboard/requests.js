@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { level, rate, size, span, sum, whole } from "./format.js";
 import { badge, bar, card, keyLink, loaded, table } from "./parts.js";
 
+const NO_KEYS = "None is known, or you may not see the names of all keys.";
 const KEY = ["Key", (row) => keyLink(row.keyspace, row.key), "grow"];
 const KEYSPACE = ["Keyspace", (row) => row.keyspace];
 
@@ -18,12 +19,11 @@ export function requests(cluster) {
     h("div.columns", {},
       card({ id: "hottest", title: "Hottest keys" }, loaded(answer, ({ hottest }) =>
         table(hottest, [KEY, KEYSPACE, ["Requests", (row) => rate(row.per_s), "number"]],
-          "No key that you may read is busy."))),
+          NO_KEYS))),
       card({ id: "largest", title: "Largest keys" }, loaded(answer, ({ largest }) =>
         table(largest, [KEY, KEYSPACE, ["Type", (row) => badge("plain", row.type)],
           ["Elements", (row) => whole(row.elements), "number"],
-          ["Size", (row) => size(row.bytes), "number"]],
-        "No key that you may read stands out.")))),
+          ["Size", (row) => size(row.bytes), "number"]], NO_KEYS)))),
   ];
 }
 

@@ -35,6 +35,8 @@ pub(super) async fn stream(http: &Http, socket: &Socket, shape: Shape) -> io::Re
     };
     let watcher = http.shared.peer_queries.watch();
     send("history", &json!(http.history.describe())).await?;
+    // Reports from before a client watched are old, and would show every peer as silent.
+    http.shared.gather_reports().await;
     send("cluster", &http.now()).await?;
     while !http.is_closing.get() {
         let changed = unless(watcher.changed(), http.closing());
