@@ -44,6 +44,14 @@ fn printed_output_parses_back() {
 }
 
 #[test]
+fn commands_have_manual_pages() {
+    let directory = TempDir::new().unwrap();
+    assert!(run(&["manual", directory.path().to_str().unwrap()]).status.success());
+    let page = fs::read_to_string(directory.path().join("starling-config-check.1")).unwrap();
+    assert!(page.contains("STARLING_DATA_DIRECTORY"), "{page}");
+}
+
+#[test]
 fn a_startup_error_is_one_sentence() {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("starling.toml");

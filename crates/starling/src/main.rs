@@ -19,6 +19,7 @@ mod http_client;
 mod import;
 mod keyspace;
 mod lag;
+mod manual;
 mod node;
 mod output;
 mod predict;
@@ -81,6 +82,7 @@ enum Command {
     Config(config::Config),
     Cert(cert::Cert),
     Completions(completions::Completions),
+    Manual(manual::Manual),
     /// Print the release
     Version,
 }
@@ -133,6 +135,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Config(config) => config.run(),
         Command::Cert(cert) => cert.run(),
         Command::Completions(completions) => completions.run(),
+        Command::Manual(manual) => manual.run(),
         Command::Version => output::line(concat!("starling ", env!("CARGO_PKG_VERSION"))),
     }
 }
