@@ -174,10 +174,14 @@ fn clients(
         ClientsTls::On | ClientsTls::Off => verifier.allow_unauthenticated(),
     };
     let verifier = verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
-    Ok(ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(own.chain, own.key)?)
+        .with_single_cert(own.chain, own.key)?;
+    // Tickets follow the handshake. A client that sends commands and closes without reading would
+    // answer them with a reset, which takes its commands along.
+    config.send_tls13_tickets = 0;
+    Ok(config)
 }
 
 /// Explains why a connection was refused.
