@@ -1,13 +1,15 @@
 //! TLS between real nodes and with real clients: which are admitted, and the errors.
 
 use std::fs;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Output;
 use std::time::Duration;
 
-use kit::Client;
+use kit::{Client, TIMEOUT, until};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
+use rustix::process::Signal;
+use server::tls::{self, ClientTls};
 use tempfile::TempDir;
 
 use crate::start::{self, starling};
@@ -113,6 +115,65 @@ fn an_expired_certificate_prevents_startup() {
     fs::write(&config, text + &certificates.settings()).unwrap();
     let output = starling().args(["serve", "--config"]).arg(&config).output().unwrap();
     check_refused(&output, "node.pem: this certificate has expired");
+}
+
+#[test]
+fn config_check_reads_the_certificates() {
+    let certificates = Certificates::new();
+    let node = start::configured_alone(&certificates.settings());
+    let check = || starling().args(["config", "check"]).arg(node.file(1, "toml")).output().unwrap();
+    assert!(check().status.success());
+    fs::write(node.data(1), "").unwrap();
+    check_refused(&check(), "cannot use the data directory");
+    certificates.expire();
+    check_refused(&check(), "node.pem: this certificate has expired");
+    fs::remove_file(certificates.0.path().join("node.key")).unwrap();
+    check_refused(&check(), "`tls_key` is ");
+}
+
+#[test]
+fn a_reload_takes_other_certificates_only_if_they_are_valid() {
+    let (old, expired, new) = (Certificates::new(), Certificates::new(), Certificates::new());
+    expired.expire();
+    let node = start::lone(&old.settings());
+    let is_trusted_by = |certificates: &Certificates| {
+        let ca = format!("{}/ca.pem", certificates.path());
+        run(&["set", "k", "v"], node.redis(1), &["--tls-ca", &ca]).status.success()
+    };
+    node.edit(1, &old.settings(), &expired.settings());
+    node.signal(1, Signal::HUP);
+    node.wait_for_log(1, "not reloaded, the old settings stay: `tls_certificate` is ");
+    assert!(is_trusted_by(&old));
+
+    node.edit(1, &expired.settings(), &format!("{}tls_clients = \"off\"\n", new.settings()));
+    node.signal(1, Signal::HUP);
+    node.wait_for_log(1, "reloaded: applied certificates\n");
+    node.wait_for_log(1, "a restart is needed for tls_clients\n");
+    assert!(is_trusted_by(&new) && !is_trusted_by(&old));
+
+    node.edit(1, &new.settings(), "");
+    node.signal(1, Signal::HUP);
+    node.wait_for_log(1, "a restart is needed for tls_ca, tls_certificate, tls_key, tls_clients");
+    assert!(is_trusted_by(&new));
+}
+
+#[test]
+fn the_command_of_a_client_that_closes_without_reading_runs() {
+    let certificates = Certificates::new();
+    let ca = format!("{}/ca.pem", certificates.path());
+    let trust = ClientTls::new(ca.as_ref(), None).unwrap();
+    for threads in [0, 1] {
+        let node = start::lone(&format!("{}io_threads = {threads}\n", certificates.settings()));
+        assert!(run(&["set", "count", "0"], node.redis(1), &["--tls-ca", &ca]).status.success());
+        for _ in 0..100 {
+            let mut stream = tls::connect(&node.redis(1).to_string(), Some(&trust), TIMEOUT);
+            stream.as_mut().unwrap().write_all(b"INCR count\r\n").unwrap();
+        }
+        until("all commands have run", TIMEOUT, || {
+            let count = run(&["get", "count"], node.redis(1), &["--tls-ca", &ca]).stdout;
+            (count == b"100\n").then_some(())
+        });
+    }
 }
 
 #[test]

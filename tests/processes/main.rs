@@ -26,6 +26,7 @@ mod notifications;
 mod ordering;
 mod problems;
 mod races;
+mod reloading;
 mod rolling;
 mod scripts;
 mod seeing;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use kit::{Cluster, Member, TIMEOUT, Up};
 
-const BINARY: &str = env!("CARGO_BIN_EXE_starling");
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_starling");
 
 /// What every node with peers is configured with.
 pub(crate) const SETTINGS: &str = "cluster_secret = \"s\"\nexchange_interval_ms = 100";

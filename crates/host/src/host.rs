@@ -8,7 +8,7 @@ use api::Call;
 use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
-use redis::{Guard, MemoryBudget};
+use redis::{Guard, MemoryBudget, Secret};
 use storage::DurableStore;
 
 use crate::admin::backups::state::Backups;
@@ -161,6 +161,16 @@ impl Host {
     #[must_use]
     pub fn accept_rows(&self, shard: u16) -> bool {
         crate::http::repairs::accept(&self.shared, shard).status == 200
+    }
+
+    /// Replaces the configured password of the user `default`.
+    pub async fn set_password(&self, password: &Secret) {
+        self.shared.metadata.accounts.set_default_password(password).await;
+    }
+
+    /// Sets configured parameters of Redis. Those of the cluster still override them.
+    pub fn set_parameters(&self, pairs: &[(String, String)]) {
+        self.shared.metadata.parameters.configure(pairs);
     }
 
     /// Waits until a client sends `SHUTDOWN`.

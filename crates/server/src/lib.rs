@@ -21,4 +21,5 @@ pub use host::platform::Level;
 pub use log::{Format, Log, Timestamp};
 pub use restore::RestoredDirectory;
 pub use serve::joining::{Join, JoinError, join_request};
-pub use serve::{ServeError, serve, stop_requested};
+pub use serve::reload::Sources;
+pub use serve::{ServeError, check_files, serve, stop_requested};

@@ -8,6 +8,7 @@
 
 use std::fmt;
 use std::io::Write as _;
+use std::sync::{PoisonError, RwLock};
 
 use causality::{Millis, NodeId};
 use host::platform::Level;
@@ -23,6 +24,9 @@ pub(crate) const LEVELS: [(&str, Level); 4] = [
     ("info", Level::Info),
     ("debug", Level::Debug),
 ];
+
+/// The logger of the last reload. It stands in for the copies that tasks and threads hold.
+static RELOADED: RwLock<Option<Log>> = RwLock::new(None);
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +49,11 @@ pub struct Log {
 }
 
 impl Log {
+    /// Gives all loggers of this process the level and format of this one.
+    pub(crate) fn use_everywhere(self) {
+        *RELOADED.write().unwrap_or_else(PoisonError::into_inner) = Some(self);
+    }
+
     pub(crate) fn error(self, what: impl fmt::Display) {
         self.line(Level::Error, &what);
     }
@@ -62,8 +71,9 @@ impl Log {
     }
 
     pub(crate) fn line(self, level: Level, what: &dyn fmt::Display) {
-        if level <= self.level {
-            let line = self.write(Timestamp(clock::wall()), level, what);
+        let log = RELOADED.read().unwrap_or_else(PoisonError::into_inner).unwrap_or(self);
+        if level <= log.level {
+            let line = log.write(Timestamp(clock::wall()), level, what);
             // A log that cannot be written is no reason to stop serving.
             let _ = std::io::stderr().lock().write_all(line.as_bytes());
         }

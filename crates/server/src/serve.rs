@@ -1,6 +1,8 @@
 //! The lifecycle of a node: open, listen, serve, drain, save.
 
 pub(crate) mod joining;
+pub(crate) mod reload;
+mod systemd;
 
 use std::cell::RefCell;
 use std::io;
@@ -27,6 +29,8 @@ use crate::net::io_threads::IoThreads;
 use crate::net::open_files::Connections;
 use crate::peers::{PeerLinks, Peers};
 use crate::serve::joining::{Join, JoinError};
+use crate::serve::reload::{Reloads, Sources};
+use crate::serve::systemd::State;
 use crate::tls::{Tls, TlsError, renewal};
 use crate::{clock, system};
 
@@ -100,17 +104,31 @@ fn taken_or(cause: &io::Error, address: &SocketAddr) -> String {
     }
 }
 
+/// Checks, without changing anything, that this process could use the certificates and the data
+/// directory.
+///
+/// # Errors
+/// What a start would fail with.
+pub fn check_files(config: &Config) -> Result<(), ServeError> {
+    config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000)).transpose()?;
+    Ok(Identity::check_access(&config.data)?)
+}
+
 /// Runs a node until a signal stops it or the process `parent` exits. With `join`, it first asks to
 /// be admitted, which is harmless for a member. `ready` gets one line once the ports are open.
+/// `SIGHUP` reads the `sources` of the configuration again.
 ///
 /// # Errors
 /// [`ServeError`] gives the reason why it did not start, or stopped.
 pub fn serve(
     config: &Config,
+    sources: Sources,
     join: Option<Join>,
     parent: Option<u32>,
     ready: impl FnOnce(&str),
 ) -> Result<(), ServeError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;
     let identity = Identity::open(config, clock::wall())?;
     if config.is_restored && identity.is_new() && join.is_none() {
         return Err(DirectoryError::NotRestored(config.data.clone()).into());
@@ -119,8 +137,8 @@ pub fn serve(
     let ports = Ports::bind(config)?;
     let origin = origin(config, &identity, join)?;
     identity.save()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let running = run_until_stopped(config, identity, origin, ports, parent, ready);
+    systemd::notify(config.log, State::Starting, "opening the store");
+    let running = run_until_stopped(config, identity, origin, ports, (parent, reloads), ready);
     let host = LocalSet::new().block_on(&runtime, running)?;
     Rc::into_inner(host).expect("the tasks that shared it ended with their set").close()?;
     config.log.info("stopped");
@@ -130,6 +148,7 @@ pub fn serve(
 /// Joins the cluster if requested. A node that has run before starts even if that fails.
 fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Origin, JoinError> {
     let Some(join) = join else { return Ok(Origin::Founder) };
+    systemd::notify(config.log, State::Starting, "asking to join the cluster");
     match joining::ask(config, identity.incarnation(), &join) {
         Ok(roster) => Ok(Origin::Admitted(roster)),
         Err(error) if identity.is_new() => Err(error),
@@ -146,7 +165,7 @@ async fn run_until_stopped(
     identity: Identity,
     origin: Origin,
     ports: Ports,
-    parent: Option<u32>,
+    (parent, mut reloads): (Option<u32>, Reloads),
     ready: impl FnOnce(&str),
 ) -> Result<Rc<Host>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
@@ -171,14 +190,23 @@ async fn run_until_stopped(
     }
     config.log.info(format_args!("the cluster is {}", sharding(host.node().settings().now)));
     let members = host.node().members();
-    ready(&ready_line(config, members.iter().filter(|member| !member.state.is_out()).count()));
+    if let Some(address) = config.unguarded_address() {
+        config.log.warn(format_args!("no `password_file` guards {address}: `auth` is \"off\""));
+    }
+    let line = ready_line(config, members.iter().filter(|member| !member.state.is_out()).count());
+    let signalled = stop_signal()?;
+    ready(&line);
+    systemd::notify(config.log, State::Ready, &line);
     let stopped = async {
         tokio::select! {
+            () = reloads.run(&host, tls.as_deref(), &line) => {}
             () = links.displaced() => return Err(ServeError::InUse(config.me.0)),
-            stopped = stop_requested(parent) => stopped?,
+            () = signalled => {}
+            () = parent_gone(parent) => {}
             () = host.stop_requested() => config.log.info("a client has sent SHUTDOWN"),
         }
         config.log.info("stopping");
+        systemd::notify(config.log, State::Stopping, "stopping");
         host.hand_over().await;
         accepting.iter().for_each(JoinHandle::abort);
         host.drain().await;
@@ -297,14 +325,23 @@ impl Port {
 /// # Errors
 /// A signal handler cannot be set up.
 pub async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
-    let mut interrupted = signal(SignalKind::interrupt())?;
-    let mut terminated = signal(SignalKind::terminate())?;
     tokio::select! {
-        _ = interrupted.recv() => {}
-        _ = terminated.recv() => {}
+        () = stop_signal()? => {}
         () = parent_gone(parent) => {}
     }
     Ok(())
+}
+
+/// Catches the signals to stop from now on, and returns the wait for one.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut interrupted = signal(SignalKind::interrupt())?;
+    let mut terminated = signal(SignalKind::terminate())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupted.recv() => {}
+            _ = terminated.recv() => {}
+        }
+    })
 }
 
 /// Waits until the process `parent` has exited; for ever if it is `None`.

@@ -38,7 +38,7 @@ pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
 /// The certificates of a node, ready for use; replaced when their files change.
 pub(crate) struct Tls {
-    config: TlsConfig,
+    config: RefCell<TlsConfig>,
     current: RefCell<Current>,
 }
 
@@ -62,17 +62,24 @@ impl Tls {
     /// Reads the files.
     pub(crate) fn open(config: &TlsConfig, now_seconds: u64) -> Result<Self, TlsError> {
         let current = RefCell::new(Current::read(config, now_seconds)?);
-        Ok(Self { config: config.clone(), current })
+        Ok(Self { config: RefCell::new(config.clone()), current })
     }
 
     /// Reloads the files if they were modified, and returns whether they were.
     pub(crate) fn renew(&self, now_seconds: u64) -> Result<bool, TlsError> {
-        if self.current.borrow().written == files::written(&self.config) {
+        let config = self.config.borrow().clone();
+        if self.current.borrow().written == files::written(&config) {
             return Ok(false);
         }
-        let next = Current::read(&self.config, now_seconds)?;
-        *self.current.borrow_mut() = next;
-        Ok(true)
+        self.replace(&config, now_seconds).map(|()| true)
+    }
+
+    /// Reads the files that `files` names, and uses them from now on. The mode for clients stays.
+    pub(crate) fn replace(&self, files: &TlsConfig, now_seconds: u64) -> Result<(), TlsError> {
+        let config = TlsConfig { clients: self.config.borrow().clients, ..files.clone() };
+        self.current.replace(Current::read(&config, now_seconds)?);
+        self.config.replace(config);
+        Ok(())
     }
 
     /// For a node that connects to us.
@@ -87,14 +94,14 @@ impl Tls {
 
     /// For clients; `None` if they use no TLS.
     pub(crate) fn clients(&self) -> Option<Arc<ServerConfig>> {
-        let is_spoken = self.config.clients != ClientsTls::Off;
+        let is_spoken = self.config.borrow().clients != ClientsTls::Off;
         is_spoken.then(|| Arc::clone(&self.current.borrow().clients))
     }
 
     /// The user that a client's certificate names. This is opt-in, because the CA may also sign
     /// certificates for other services.
     pub(crate) fn names_user(&self) -> bool {
-        self.config.clients == ClientsTls::User
+        self.config.borrow().clients == ClientsTls::User
     }
 
     /// When the certificate expires, in seconds since 1970.

@@ -1,5 +1,7 @@
 //! `starling config`: prints the defaults or the effective settings, or checks a file.
 
+mod service;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -25,6 +27,9 @@ enum Action {
     #[command(after_help = "Example:\n  starling config show --config starling.toml --node-id 2")]
     Show(Box<Show>),
     /// Say what a node with this configuration would do, or what is wrong with it
+    ///
+    /// It reads the secrets and certificates, and tests that the data directory can be written. For
+    /// root, a file in /etc/starling is checked with the rights of the service's user.
     Check {
         /// The file; without it, only flags and the environment are used
         file: Option<PathBuf>,
@@ -55,8 +60,12 @@ impl Config {
                 let name = || file.as_ref().map_or("it".into(), |file| file.display().to_string());
                 let in_file =
                     file.as_ref().map_or(Ok(Settings::default()), |one| Settings::from_file(one));
-                let config = in_file.and_then(|in_file| settings.over(in_file).into_config());
-                let config = config.with_context(name)?;
+                let settings = settings.over(in_file.with_context(name)?);
+                if let Some(file) = file.as_deref().filter(|file| service::is_needed_for(file)) {
+                    return service::check(file, &settings).with_context(name);
+                }
+                let config = settings.into_config().with_context(name)?;
+                server::check_files(&config).with_context(name)?;
                 output::line(explain(&config).trim_end())
             }
         }

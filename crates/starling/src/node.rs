@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::Value;
-use server::Join;
-use server::config::Config;
+use server::config::{Config, Settings};
+use server::{Join, Sources};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
@@ -236,8 +236,8 @@ fn join_cluster(
     replaces: Option<u32>,
     options: &ChangeOptions,
 ) -> anyhow::Result<Exit> {
-    let settings = crate::config::read_file(Some(path))?;
-    let config: Config = settings.into_config()?;
+    let in_file = crate::config::read_file(Some(path))?;
+    let config: Config = in_file.clone().into_config()?;
     let [request, proof] = server::join_request(&config, replaces);
     let node = options.address.endpoint()?;
     let forecast = ask(&node, &["PLAN", "ADMIT", &request, &proof])?;
@@ -248,7 +248,8 @@ fn join_cluster(
     let exit = plan::show(&forecast, &title, options.yes, options.json)?;
     if options.yes {
         let join = Join { address: node.to_string(), replaces };
-        server::serve(&config, Some(join), None, |ready| {
+        let sources = Sources { file: Some(path.into()), in_file, given: Settings::default() };
+        server::serve(&config, sources, Some(join), None, |ready| {
             // The node serves even if its output is closed.
             let _ = output::line(ready);
         })?;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use server::Join;
 use server::config::Settings;
+use server::{Join, Sources};
 
 use crate::{Exit, output};
 
@@ -12,7 +12,8 @@ use crate::{Exit, output};
 #[derive(Args, Debug)]
 #[command(after_help = "Every key of the configuration is also a flag and an environment \
                         variable; flags win over the environment, the environment over the \
-                        file.\n\nExample:\n  starling serve --config starling.toml\n  \
+                        file. SIGHUP reloads the file and the certificates.\n\n\
+                        Example:\n  starling serve --config starling.toml\n  \
                         starling serve --node-id 1 --data-directory data\n  \
                         starling serve --config new.toml --join 127.0.0.1:7001")]
 pub(crate) struct Serve {
@@ -34,10 +35,11 @@ pub(crate) struct Serve {
 
 impl Serve {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        let file = crate::config::read_file(self.config.as_deref())?;
-        let config = self.settings.over(file).into_config()?;
+        let in_file = crate::config::read_file(self.config.as_deref())?;
+        let config = self.settings.clone().over(in_file.clone()).into_config()?;
+        let sources = Sources { file: self.config, in_file, given: self.settings };
         let join = self.join.map(|address| Join { address, replaces: self.replace });
-        server::serve(&config, join, self.parent, |ready| {
+        server::serve(&config, sources, join, self.parent, |ready| {
             // The node serves even if its output is closed.
             let _ = output::line(ready);
         })?;

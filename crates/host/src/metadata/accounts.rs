@@ -1,12 +1,12 @@
 //! The users of the cluster at one node.
 
 use core::net::IpAddr;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Operation, Outcome};
-use redis::{Guard, User, Users};
+use redis::{Guard, Secret, User, Users};
 
 use super::logins::{Attempt, LastLogin, Logins};
 use super::passwords::{self, Work};
@@ -21,7 +21,7 @@ pub(crate) struct Accounts {
     guard: Rc<Guard>,
     record: Record,
     /// The user `default`, unless the cluster stores its own.
-    default: User,
+    default: RefCell<User>,
     logins: Logins,
     refusal: Cell<Work>,
 }
@@ -32,7 +32,7 @@ impl Accounts {
         let default = password.map_or_else(User::unrestricted, |password| {
             User::with_password(passwords::hash(password.bytes(), record.platform.random()))
         });
-        let logins = Logins::new(&record.platform);
+        let (default, logins) = (RefCell::new(default), Logins::new(&record.platform));
         let accounts =
             Self { guard: Rc::default(), record, default, logins, refusal: Cell::default() };
         accounts.adopt_users();
@@ -41,6 +41,19 @@ impl Accounts {
 
     pub(crate) fn guard(&self) -> Rc<Guard> {
         Rc::clone(&self.guard)
+    }
+
+    /// Replaces the configured password. Connections that have logged in stay so.
+    pub(crate) async fn set_default_password(&self, password: &Secret) {
+        let stored = self.hash(password.bytes()).await;
+        self.default.replace(User::with_password(stored));
+        self.adopt_users();
+    }
+
+    async fn hash(&self, password: &[u8]) -> String {
+        let platform = &self.record.platform;
+        let (password, salt) = (password.to_vec(), platform.random());
+        platform.compute(Duration::ZERO, move || passwords::hash(&password, salt)).await.0
     }
 
     /// Checks a user's password. That may wait for long, while others guess.
@@ -90,10 +103,7 @@ impl Accounts {
     async fn without_password(&self, user: &User, word: &str) -> Option<String> {
         let platform = &self.record.platform;
         if let Some(password) = word.strip_prefix('>') {
-            let (password, salt) = (password.as_bytes().to_vec(), platform.random());
-            let hash = move || passwords::hash(&password, salt);
-            let (stored, _) = platform.compute(Duration::ZERO, hash).await;
-            return Some(format!("#{stored}"));
+            return Some(format!("#{}", self.hash(password.as_bytes()).await));
         }
         let password = word.strip_prefix('<')?;
         let (hashes, password) = (user.passwords().to_vec(), password.as_bytes().to_vec());
@@ -134,7 +144,8 @@ impl Accounts {
             });
             (name, user)
         };
-        let users = Users::new(self.record.known().into_iter().map(read), self.default.clone());
+        let default = self.default.borrow().clone();
+        let users = Users::new(self.record.known().into_iter().map(read), default);
         self.refusal.set(Work::of_refusal(users.iter().map(|(_, user)| user.passwords())));
         self.guard.set(users);
     }

@@ -23,6 +23,12 @@ impl Parameters {
         self.apply(&self.record.known());
     }
 
+    /// Sets parameters of the node's file.
+    pub(crate) fn configure(&self, pairs: &[(String, String)]) {
+        self.apply(pairs);
+        self.apply(&self.record.known());
+    }
+
     /// Applies the record even if it is unchanged: a value that a peer has announced may have lost
     /// to a concurrent one.
     pub(super) async fn reload(&self) -> Result<(), String> {

@@ -99,6 +99,13 @@ impl Settings {
     }
 }
 
+impl Config {
+    /// Returns a client port beyond loopback, if there is one and no password.
+    pub(crate) fn unguarded_address(&self) -> Option<SocketAddr> {
+        public_client_port(self).filter(|_| self.password.is_none()).map(|port| port.1)
+    }
+}
+
 fn password(settings: &Settings) -> Result<Option<Secret>, ConfigError> {
     let Some(path) = &settings.password_file else { return Ok(None) };
     Ok(Some(Secret::new(secret_in("password_file", path)?.as_bytes())))

@@ -3,6 +3,7 @@
 //! Invariant: a value that is absent here was not set; `default.toml` and the layers below apply
 //! then. Flags and environment are merged by the command line parser.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -30,7 +31,6 @@ macro_rules! settings {
 
         impl Settings {
             /// Every key, in the order of the file.
-            #[cfg(test)]
             pub(super) const KEYS: &[&str] = &[$(stringify!($key)),*];
 
             /// Fills unset keys from `below`.
@@ -192,6 +192,13 @@ impl Settings {
     #[must_use]
     pub fn defaults() -> Self {
         toml::from_str(super::DEFAULT_TOML).expect("the defaults are part of the program")
+    }
+
+    /// Returns the keys whose values differ, with defaults for those that are not set.
+    pub(crate) fn differences(&self, other: &Self) -> Vec<&'static str> {
+        let values = |it: &Self| BTreeMap::from_iter(it.clone().over(Self::defaults()).pairs());
+        let (ours, theirs) = (values(self), values(other));
+        Self::KEYS.iter().copied().filter(|key| ours.get(key) != theirs.get(key)).collect()
     }
 
     /// Formats the set keys as TOML, without secrets.

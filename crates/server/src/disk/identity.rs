@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 
 use causality::{Incarnation, Millis};
 use node::{incarnation_after, incarnation_at};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use serde::Deserialize;
 use storage::RealDisk;
 use thiserror::Error;
@@ -112,6 +114,15 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
+    /// Checks that this process may write the directory, or create it.
+    pub(crate) fn check_access(directory: &Path) -> Result<(), DirectoryError> {
+        let wanted = Access::WRITE_OK | Access::EXEC_OK;
+        // With the dot, a file in place of a directory fails, and an empty path has a meaning.
+        let mut tried = directory.ancestors().map(|path| access(path.join("."), wanted));
+        let nearest = tried.find(|result| *result != Err(Errno::NOENT));
+        nearest.unwrap_or(Ok(())).map_err(io::Error::from).map_err(unusable(directory))
+    }
+
     /// Locks the directory, and creates it if needed. A new one gets no identity until
     /// [`Identity::save`], so that a refused join leaves none behind.
     pub(crate) fn open(config: &Config, now: Millis) -> Result<Self, DirectoryError> {
