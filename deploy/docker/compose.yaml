@@ -1,15 +1,15 @@
 # Three containers on one machine: for evaluation, not for production.
+#   docker load -i starling-0.1.0-amd64.docker.tar.gz
 #   openssl rand -hex 32 > deploy/docker/secret
 #   openssl rand -hex 32 > deploy/docker/password
-#   docker compose -f deploy/docker/compose.yaml up --build
+#   docker compose -f deploy/docker/compose.yaml up
 # Traffic between the containers is plain: `insecure` says that their network is trusted.
 name: starling
 
 x-node: &node
-  image: starling
-  build:
-    context: ../..
-    dockerfile: deploy/docker/Dockerfile
+  image: starling:0.1.0
+  pull_policy: never
+  command: [serve]
   restart: unless-stopped
   stop_grace_period: 30s
   secrets: [secret, password]
