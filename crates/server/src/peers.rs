@@ -391,8 +391,8 @@ impl Peers {
     }
 
     async fn use_link(&self, link: &Link, framed: Framed) {
-        let peer = link.peer.0;
-        self.log.info(format_args!("link to node {peer} is up"));
+        let (peer, version) = (link.peer.0, framed.encoder.version());
+        self.log.info(format_args!("link to node {peer} is up, in protocol version {version}"));
         let end = tokio::select! {
             biased;
             end = link.run(framed, &self.inbox) => end,

@@ -100,6 +100,9 @@ pub struct TooLong {
     pub max: u32,
 }
 
+/// The kinds that a handshake is made of. Their numbers and layouts never change.
+const HANDSHAKE_KINDS: [Kind; 3] = [Kind::Hello, Kind::Refused, Kind::Busy];
+
 /// The largest `Refused` frame: a request id of up to ten bytes, a reason, a length and a text.
 const REFUSED_SIZE_MAX: usize = VERSION_AND_KIND_SIZE + 10 + 1 + 2 + TEXT_SIZE_MAX;
 const _: () = assert!(REFUSED_SIZE_MAX <= 1040, "a handshake holds a refusal");
@@ -145,13 +148,14 @@ fn checked_length(found: u32, limit: FrameLimit) -> Result<usize, WireError> {
     if VERSION_AND_KIND_SIZE <= length && found <= limit.0 { Ok(length) } else { Err(refused) }
 }
 
-/// Reads version and kind; `None` if they have not arrived. A hello may have any version, since it
-/// is used to negotiate one.
+/// Reads version and kind; `None` if they have not arrived. The frames of a handshake may have any
+/// version, since they are sent before one is agreed.
 fn checked_header(rest: &[u8]) -> Result<Option<(ProtocolVersion, Kind)>, WireError> {
     let [version, kind, ..] = *rest else { return Ok(None) };
     let found = ProtocolVersion(version);
     let supported = ProtocolRange::SUPPORTED;
-    if kind != Kind::Hello as u8 && !supported.contains(found) {
+    let is_handshake = HANDSHAKE_KINDS.iter().any(|one| *one as u8 == kind);
+    if !is_handshake && !supported.contains(found) {
         return Err(WireError::Version { found, supported });
     }
     let kind = Kind::from_bytes(&[kind]).map_err(|_| WireError::Kind(kind))?;
@@ -237,11 +241,13 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_of_any_version_is_accepted() {
-        for version in 0..=255 {
-            let bytes = frame(version, Kind::Hello as u8, b"");
-            let scanned = scan(&bytes, LIMIT).unwrap();
-            assert!(matches!(scanned, Scan::Complete { frame, .. } if frame.version.0 == version));
+    fn a_handshake_of_any_version_is_accepted() {
+        for kind in [Kind::Hello, Kind::Refused, Kind::Busy] {
+            for version in 0..=255 {
+                let bytes = frame(version, kind as u8, b"");
+                let Ok(Scan::Complete { frame, .. }) = scan(&bytes, LIMIT) else { panic!() };
+                assert_eq!((frame.version.0, frame.kind), (version, kind));
+            }
         }
     }
 

@@ -66,6 +66,12 @@ impl Encoder {
         });
         written.inspect_err(|_| self.actors.forget_from(first_new))
     }
+
+    /// Returns the version that frames are written in.
+    #[must_use]
+    pub const fn version(&self) -> ProtocolVersion {
+        self.version
+    }
 }
 
 impl Decoder {

@@ -21,7 +21,10 @@ pub struct ProtocolRange {
 
 /// Two nodes have no version in common; no link was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("this node speaks protocol versions {ours}, the peer speaks {theirs}: none is common")]
+#[error(
+    "this node speaks protocol versions {ours}, the peer speaks {theirs}: their releases are too \
+     far apart; upgrade one minor release at a time"
+)]
 pub struct VersionError {
     /// What this node speaks.
     pub ours: ProtocolRange,

@@ -41,6 +41,7 @@ pub(super) struct Handshaker {
     me: NodeId,
     pub(super) incarnation: Cell<Incarnation>,
     cluster: ClusterId,
+    versions: ProtocolRange,
     secret: String,
     /// Throttles the proofs of nodes that connect.
     throttle: Rc<Throttle>,
@@ -110,6 +111,7 @@ impl Handshaker {
             me: config.me,
             incarnation: Cell::new(incarnation),
             cluster: ClusterId(config.cluster),
+            versions: ProtocolRange::SUPPORTED,
             secret: config.secret.clone(),
             throttle: Throttle::new(
                 "cluster secret at the peer port",
@@ -130,6 +132,7 @@ impl Handshaker {
         expect: impl AsyncFnOnce(NodeId) -> Result<(), HandshakeError>,
     ) -> Result<Established, HandshakeError> {
         let mut framed = Framed::new(socket);
+        framed.encoder.set_version(self.versions.newest());
         let established = self.exchange(&mut framed, side, expect).await;
         if let Err(error) = &established
             && let Some(reason) = error.reason()
@@ -149,7 +152,7 @@ impl Handshaker {
         expect: impl AsyncFnOnce(NodeId) -> Result<(), HandshakeError>,
     ) -> Result<NodeId, HandshakeError> {
         let ours = Hello {
-            versions: ProtocolRange::SUPPORTED,
+            versions: self.versions,
             cluster: self.cluster,
             node: self.me,
             incarnation: self.incarnation.get(),

@@ -11,6 +11,7 @@ fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
         me: NodeId(me),
         incarnation: Cell::new(Incarnation(7)),
         cluster: ClusterId(cluster),
+        versions: ProtocolRange::SUPPORTED,
         secret: secret.into(),
         throttle: Throttle::new(
             "",
@@ -53,6 +54,44 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 fn members_of_one_cluster_with_one_secret_connect() {
     let (a, b) = new_peer(&handshaker(1, 9, "s"), &handshaker(2, 9, "s"));
     assert_eq!((a.unwrap().0, b.unwrap().0), (NodeId(2), NodeId(1)));
+}
+
+/// A member of a release with this protocol version.
+fn of_release(me: u32, version: u8) -> Handshaker {
+    let versions = ProtocolRange::of_release(ProtocolVersion(version));
+    Handshaker { versions, ..handshaker(me, 9, "s") }
+}
+
+#[test]
+fn both_ends_of_a_link_use_the_newest_common_version() {
+    for (ours, theirs, common) in [(1, 1, 1), (1, 2, 1), (2, 1, 1), (7, 7, 7), (8, 7, 7)] {
+        for side in [Side::Connects, Side::ConnectsForHeartbeats] {
+            let (us, them) = (of_release(1, ours), of_release(2, theirs));
+            let (a, b) = run(async {
+                let (dialled, accepted) = sockets().await;
+                let dialled = us.handshake(dialled.into(), side, expect);
+                tokio::join!(dialled, them.handshake(accepted.into(), Side::Accepts, expect))
+            });
+            assert_eq!([a, b].map(|end| end.unwrap().1.encoder.version().0), [common; 2]);
+        }
+    }
+}
+
+#[test]
+fn without_a_common_version_both_ends_name_both_ranges() {
+    let (a, b) = new_peer(&of_release(1, 1), &of_release(2, 3));
+    let (a, b) = (a.unwrap_err().to_string(), b.unwrap_err().to_string());
+    assert!(a.starts_with("this node speaks protocol versions 1 to 1, the peer speaks 2 to 3"));
+    assert!(b.starts_with("this node speaks protocol versions 2 to 3, the peer speaks 1 to 1"));
+}
+
+#[test]
+fn the_refusal_of_a_newer_release_is_understood() {
+    let (refused, _) = new_peer(&of_release(3, 1), &of_release(1, 2));
+    let (_, by_dialler) = new_peer(&of_release(1, 2), &of_release(3, 1));
+    for refused in [refused, by_dialler] {
+        assert_eq!(refused.unwrap_err().to_string(), "it refuses: another process runs as node 3");
+    }
 }
 
 #[track_caller]
