@@ -35,6 +35,17 @@ pub enum Error {
         /// What is wrong with it.
         what: String,
     },
+    /// The archive has a later format. Nothing was written.
+    #[error(
+        "the archive was written by a newer release: it has format {found}, and this release \
+         reads up to {known}. Use the newer release; nothing was changed"
+    )]
+    Newer {
+        /// The archive's format.
+        found: u8,
+        /// The newest that this release reads.
+        known: u8,
+    },
     /// The key does not fit. Nothing was read or written.
     #[error("{0}")]
     Key(&'static str),

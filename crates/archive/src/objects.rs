@@ -101,7 +101,7 @@ impl Archive {
         random: Random,
     ) -> Result<Self, Error> {
         let bytes = bucket.get(LABEL).map_err(failed("read", LABEL))?.ok_or(Error::NoArchive)?;
-        let label = read_label(&bytes).map_err(|what| Error::damaged(LABEL, what))?;
+        let label = read_label(&bytes)?;
         let archive = Self { bucket, label, key: key.map(Arc::from), random, mutation: None };
         let refusal = match (&archive.label.probe, key) {
             (None, Some(_)) => "the archive is not encrypted, but a key is given",
@@ -297,12 +297,16 @@ impl fmt::Debug for Archive {
     }
 }
 
-fn read_label(bytes: &[u8]) -> Result<Label, &'static str> {
+fn read_label(bytes: &[u8]) -> Result<Label, Error> {
+    let damaged = |what| Error::damaged(LABEL, what);
     let checked = bytes.split_last_chunk().filter(|(it, sum)| xxh3_64(it).to_le_bytes() == **sum);
-    let (bytes, _) = checked.ok_or("its checksum does not match")?;
+    let (bytes, _) = checked.ok_or_else(|| damaged("its checksum does not match"))?;
     match bytes.strip_prefix(MAGIC) {
-        Some([FORMAT, label @ ..]) => Label::from_bytes(label).map_err(|_| "it is malformed"),
-        _ => Err("it has a format that this release does not know"),
+        Some([FORMAT, label @ ..]) => {
+            Label::from_bytes(label).map_err(|_| damaged("it is malformed"))
+        }
+        Some(&[found, ..]) if found > FORMAT => Err(Error::Newer { found, known: FORMAT }),
+        _ => Err(damaged("it is not the label of an archive")),
     }
 }
 

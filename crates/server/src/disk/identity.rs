@@ -6,6 +6,9 @@
 //! DIR/identity.toml   cluster, node, incarnation, and a checksum of all
 //! ```
 //!
+//! A release that writes anything which older ones cannot read first adds `format = N` to the
+//! identity, so that those refuse the directory before they touch it. Without it the format is 1.
+//!
 //! Invariant: every start takes a new incarnation, durably, before anything is minted. The store
 //! may be a restored old copy, or have lost its log tail, and no two operations may have the same
 //! dot. Incarnations start from a timestamp, so they do not repeat even if the directory is lost.
@@ -28,6 +31,9 @@ use crate::config::Config;
 
 /// The file by which an unfinished restore is known.
 pub(crate) const RESTORING: &str = "restoring";
+
+/// The newest format of a data directory that this release reads.
+const FORMAT: u32 = 1;
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
@@ -67,6 +73,17 @@ pub enum DirectoryError {
          --config` here too. If the cluster has run and only this node's data is lost, pass --join"
     )]
     NotRestored(PathBuf),
+    /// A newer release has changed its format.
+    #[error(
+        "{path} was written by a newer release: it has format {found}, and this release reads up \
+         to {FORMAT}. Start the newer release; nothing was changed"
+    )]
+    Newer {
+        /// The identity file's path.
+        path: PathBuf,
+        /// The directory's format.
+        found: u32,
+    },
     /// The identity file is corrupt.
     #[error(
         "{path} is damaged ({what}): remove the whole data directory to have this node fetch \
@@ -78,6 +95,12 @@ pub enum DirectoryError {
         /// What is wrong with it.
         what: String,
     },
+}
+
+/// What every release can read of any identity file.
+#[derive(Debug, Deserialize)]
+struct Header {
+    format: Option<u32>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -223,6 +246,11 @@ fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
     };
     let damaged = |what: &str| DirectoryError::Damaged { path: path.into(), what: what.into() };
     let text = String::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
+    if let Ok(Header { format: Some(found) }) = toml::from_str(&text)
+        && found > FORMAT
+    {
+        return Err(DirectoryError::Newer { path: path.into(), found });
+    }
     let record: Record = toml::from_str(&text).map_err(|error| damaged(error.message()))?;
     if record.checksum != record.expected_checksum() {
         return Err(damaged("its checksum does not match"));
