@@ -191,6 +191,35 @@ fn moving_shards_lose_no_acknowledged_write() {
 }
 
 #[test]
+fn a_node_with_seeds_founds_nothing_and_comes_back_with_or_without_its_disk() {
+    let mut cluster = start::cluster_with(LINES);
+    until("a write succeeds", TIMEOUT, || cluster.client(1).set("kept", "yes").then_some(()));
+    let id = cluster.add(Member::in_rack(4));
+    let seeds = ["nowhere.invalid:1".to_owned(), cluster.redis(2).to_string()];
+    cluster.configure_alone(id, &format!("{LINES}\n{}\nseeds = {seeds:?}", start::SETTINGS));
+    let has_data = |cluster: &Cluster| {
+        until("it has the data", TIMEOUT, || cluster.client(id).get("kept"));
+        wait_for(cluster.redis(1), id, "active");
+    };
+    cluster.stop(2);
+    cluster.start_node(id);
+    cluster.wait_for_log(id, &format!("waiting to join: no node answers at {}", seeds[1]));
+    assert!(Client::connect(cluster.redis(id)).is_err());
+    cluster.start_node(2);
+    has_data(&cluster);
+
+    cluster.kill(id);
+    cluster.lose_directory(id);
+    cluster.start_node(id);
+    has_data(&cluster);
+
+    cluster.stop(2);
+    cluster.stop(id);
+    cluster.start_until_ready(id);
+    has_data(&cluster);
+}
+
+#[test]
 fn an_application_is_correct_while_a_member_joins_and_leaves() {
     let mut cluster = start::cluster_with(LINES);
     let addresses = cluster.addresses();

@@ -61,6 +61,8 @@ pub struct Config {
     pub data: PathBuf,
     /// All members including this node, sorted by id.
     pub members: Vec<Member>,
+    /// Where this node asks to join; empty if it is a founder.
+    pub seeds: Vec<Address>,
     /// The listen addresses, which may differ from the advertised ones.
     pub listen: Listen,
     /// How many shards the keys are spread over, in a cluster that this node founds.

@@ -130,7 +130,7 @@ pub fn serve(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;
     let identity = Identity::open(config, clock::wall())?;
-    if config.is_restored && identity.is_new() && join.is_none() {
+    if config.is_restored && identity.is_new() && join.is_none() && config.seeds.is_empty() {
         return Err(DirectoryError::NotRestored(config.data.clone()).into());
     }
     // Bind before joining: an admitted node must be able to serve.
@@ -147,9 +147,20 @@ pub fn serve(
 
 /// Joins the cluster if requested. A node that has run before starts even if that fails.
 fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Origin, JoinError> {
-    let Some(join) = join else { return Ok(Origin::Founder) };
+    if join.is_none() && config.seeds.is_empty() {
+        return Ok(Origin::Founder);
+    }
     systemd::notify(config.log, State::Starting, "asking to join the cluster");
-    match joining::ask(config, identity.incarnation(), &join) {
+    let answer = match join {
+        Some(join) => joining::ask(config, identity.incarnation(), &join),
+        None if identity.is_new() => joining::wait_for_seeds(config, identity.incarnation()),
+        // A member needs no answer, unless it has crashed before it could save its admission.
+        None => {
+            let answer = joining::ask_seeds(config, identity.incarnation(), drop);
+            return Ok(answer.map_or(Origin::Member, Origin::Admitted));
+        }
+    };
+    match answer {
         Ok(roster) => Ok(Origin::Admitted(roster)),
         Err(error) if identity.is_new() => Err(error),
         Err(error) => {

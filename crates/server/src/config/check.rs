@@ -44,6 +44,7 @@ impl Settings {
             password: password(&settings)?,
             me,
             members,
+            seeds: seeds(&settings, me).to_vec(),
             listen,
             is_restored: settings.cluster_id.as_deref().and_then(Timestamp::in_name).is_some(),
             cluster: xxh3_64(required(settings.cluster_id, "cluster_id")?.as_bytes()),
@@ -314,12 +315,18 @@ fn invalid(key: &'static str, value: impl Display, expected: impl Into<String>) 
     ConfigError::Invalid { key, value: value.to_string(), expected: expected.into() }
 }
 
-/// The members, sorted by id. Without a member list, this node is the only member.
+/// The seeds, unless the member list makes this node a founder.
+fn seeds(settings: &Settings, me: NodeId) -> &[Address] {
+    let is_listed = settings.members.iter().flatten().any(|member| member.id() == me);
+    settings.seeds.as_deref().filter(|_| !is_listed).unwrap_or_default()
+}
+
+/// The members, sorted by id. A node that is alone, or joins through seeds, adds itself.
 fn members(settings: &Settings, me: NodeId) -> Result<Vec<Member>, ConfigError> {
-    let mut members = match &settings.members {
-        Some(list) if !list.is_empty() => list.clone(),
-        _ => vec![alone(settings, me)?],
-    };
+    let mut members = settings.members.clone().unwrap_or_default();
+    if members.is_empty() || !seeds(settings, me).is_empty() {
+        members.push(unlisted(settings, me)?);
+    }
     members.sort_by_key(|member| member.id);
     if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
         return Err(ConfigError::Members(format!("two members have the id {}", pair[0].id)));
@@ -339,17 +346,26 @@ fn members(settings: &Settings, me: NodeId) -> Result<Vec<Member>, ConfigError> 
     Ok(members)
 }
 
-fn alone(settings: &Settings, me: NodeId) -> Result<Member, ConfigError> {
+fn unlisted(settings: &Settings, me: NodeId) -> Result<Member, ConfigError> {
     let redis = settings.redis_address.as_deref().unwrap_or("127.0.0.1:7001");
     let peers = settings.peer_address.as_deref().unwrap_or("127.0.0.1:9001");
     let http = settings.http_address.as_deref().unwrap_or("127.0.0.1:8001");
+    let advertised = |listen: SocketAddr| match &settings.advertised_host {
+        None => Ok(listen.into()),
+        Some(host) => match host.parse() {
+            Ok(ip) => Ok(SocketAddr::new(ip, listen.port()).into()),
+            Err(_) => format!("{host}:{}", listen.port()).parse::<Address>().map_err(|_| {
+                invalid("advertised_host", host, "a host name or an IP address, without a port")
+            }),
+        },
+    };
     Ok(Member {
         id: me.0,
         datacenter: settings.datacenter.clone().unwrap_or_else(|| "dc1".into()),
         rack: settings.rack.clone().unwrap_or_else(|| "r1".into()),
-        redis: address("redis_address", redis)?.into(),
-        peers: address("peer_address", peers)?.into(),
-        http: http_address(http)?.map(Address::from),
+        redis: advertised(address("redis_address", redis)?)?,
+        peers: advertised(address("peer_address", peers)?)?,
+        http: http_address(http)?.map(advertised).transpose()?,
     })
 }
 

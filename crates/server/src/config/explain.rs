@@ -24,6 +24,11 @@ pub fn explain(config: &Config) -> String {
         None => "clients need not authenticate, unless ACL SETUSER default sets a password".into(),
     });
     say(format!("data is kept in {}, {}", config.data.display(), durability(config.flush)));
+    if !config.seeds.is_empty() {
+        let seeds: Vec<String> = config.seeds.iter().map(ToString::to_string).collect();
+        say(format!("it founds no cluster, and joins through {}", seeds.join(" or ")));
+        return text;
+    }
     let mut datacenters: BTreeMap<&str, usize> = BTreeMap::new();
     for member in &config.members {
         *datacenters.entry(&member.datacenter).or_default() += 1;

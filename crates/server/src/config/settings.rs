@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::error::ConfigError;
 use super::spelling;
 use super::units::{Size, Span};
-use host::Member;
+use host::{Address, Member};
 
 /// Declares the keys: the struct, the list of their names, and the layering. A row is a key, its
 /// type, the placeholder in `--help`, and its environment variable.
@@ -72,6 +72,11 @@ settings! {
     http_origins: Vec<String>, "ORIGIN", "STARLING_HTTP_ORIGINS";
     /// Where peers connect
     peer_address: String, "ADDRESS", "STARLING_PEER_ADDRESS";
+    /// The host name under which a node that is not among the members is reached
+    advertised_host: String, "HOST", "STARLING_ADVERTISED_HOST";
+    /// The Redis address of a member to join through; several, or joined by ';'
+    #[arg(value_delimiter = ';')]
+    seeds: Vec<Address>, "ADDRESS", "STARLING_JOIN_SEEDS";
     /// A file that holds the password of the user `default`
     password_file: PathBuf, "FILE", "STARLING_SERVE_PASSWORD_FILE";
     /// Whether clients beyond loopback must authenticate: on, off

@@ -90,6 +90,28 @@ fn members_are_sorted_and_locate_this_node() {
 }
 
 #[test]
+fn seeds_are_for_nodes_that_are_not_listed() {
+    let lines = r#"
+seeds = ["db1:7001"]
+advertised_host = "db4"
+redis_address = "127.0.0.1:7"
+peer_address = "127.0.0.1:9"
+"#;
+    let founder = config(&format!("{lines}{THREE}")).unwrap();
+    assert_eq!((founder.seeds.len(), founder.own().redis.host()), (0, "127.0.0.1"));
+    let text = format!("{lines}{}", THREE.replace("node_id = 2", "node_id = 4"));
+    let joiner = config(&text).unwrap();
+    assert_eq!((joiner.seeds.len(), joiner.members.len()), (1, 4));
+    assert_eq!(
+        [&joiner.own().redis, &joiner.own().peers].map(Address::to_string),
+        ["db4:7", "db4:9"]
+    );
+    assert_eq!(config(&text.replace("db4", "::1")).unwrap().own().redis.to_string(), "[::1]:7");
+    let error = config(&text.replace("db4", "db4:7")).unwrap_err().to_string();
+    assert!(error.contains("advertised_host") && error.contains("without a port"), "{error}");
+}
+
+#[test]
 fn later_layers_win() {
     let file = Settings::from_toml("node_id = 1\nreplication = 5\nrack = \"x\"").unwrap();
     let flags = Settings { replication: Some(2), ..Settings::default() };

@@ -2,7 +2,7 @@
 //!
 //! The secret is not sent: the request carries a proof made with it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
 use std::time::Duration;
 
@@ -89,9 +89,7 @@ pub(crate) fn ask(
     join: &Join,
 ) -> Result<Roster, JoinError> {
     let [request, proof] = request(config, incarnation, join.replaces);
-    let unexpected = || JoinError::Unexpected(join.address.clone());
-    let args: [&[u8]; 5] = [b"STARLING", b"NODE", b"ADMIT", request.as_bytes(), proof.as_bytes()];
-    let unreachable = |cause| JoinError::Unreachable { address: join.address.clone(), cause };
+    let args = admit(&request, &proof);
     let tls = client_tls(config)?;
     let mut reply = call(&join.address, tls.as_ref(), &args);
     let mut last_reason = None;
@@ -101,10 +99,64 @@ pub(crate) fn ask(
             config.log.info(format_args!("waiting to join: {reason}"));
             last_reason = Some(reason);
         }
-        #[expect(clippy::disallowed_methods, reason = "nothing else runs before a node starts")]
-        std::thread::sleep(PAUSE);
+        pause();
         reply = call(&join.address, tls.as_ref(), &args);
     }
+    roster_in(reply, &join.address)
+}
+
+/// Asks the seeds until one admits this node. Any failure may pass: a seed's name may not resolve
+/// yet, and the cluster may still count the process that had this node's lost disk as up.
+pub(crate) fn wait_for_seeds(
+    config: &Config,
+    incarnation: Incarnation,
+) -> Result<Roster, JoinError> {
+    let mut logged = BTreeSet::new();
+    for _ in 0..ATTEMPTS {
+        let answer = ask_seeds(config, incarnation, |reason| {
+            if logged.insert(reason.clone()) {
+                config.log.info(format_args!("waiting to join: {reason}"));
+            }
+        });
+        match answer {
+            Ok(_) | Err(JoinError::Tls(_)) => return answer,
+            Err(_) => pause(),
+        }
+    }
+    ask_seeds(config, incarnation, drop)
+}
+
+/// Asks each seed once, until one admits this node; `failed` gets the reasons of the others.
+pub(crate) fn ask_seeds(
+    config: &Config,
+    incarnation: Incarnation,
+    mut failed: impl FnMut(String),
+) -> Result<Roster, JoinError> {
+    let [request, proof] = request(config, incarnation, None);
+    let tls = client_tls(config)?;
+    let mut last_error = None;
+    for seed in config.seeds.iter().map(ToString::to_string) {
+        match roster_in(call(&seed, tls.as_ref(), &admit(&request, &proof)), &seed) {
+            Ok(roster) => return Ok(roster),
+            Err(error) => failed(last_error.insert(error).to_string()),
+        }
+    }
+    Err(last_error.expect("only a node with seeds asks them"))
+}
+
+fn admit<'a>(request: &'a str, proof: &'a str) -> [&'a [u8]; 5] {
+    [b"STARLING", b"NODE", b"ADMIT", request.as_bytes(), proof.as_bytes()]
+}
+
+#[expect(clippy::disallowed_methods, reason = "nothing else runs before a node starts")]
+fn pause() {
+    std::thread::sleep(PAUSE);
+}
+
+/// Reads the reply to a join request.
+fn roster_in(reply: io::Result<Option<Reply>>, address: &str) -> Result<Roster, JoinError> {
+    let unexpected = || JoinError::Unexpected(address.into());
+    let unreachable = |cause| JoinError::Unreachable { address: address.into(), cause };
     let text = match reply.map_err(unreachable)? {
         Some(Reply::Error(text)) => {
             return Err(JoinError::Refused(String::from_utf8_lossy(&text).into_owned()));
