@@ -9,6 +9,7 @@ mod bounds;
 mod caching;
 mod causal;
 mod command_line;
+mod compatibility;
 mod disks;
 mod durability;
 mod encryption;

@@ -4,6 +4,7 @@
 //! actor. Any difference is a protocol change and needs a new protocol version.
 
 use std::fmt::Write;
+use std::fs;
 
 use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run, Sealed,
@@ -23,6 +24,7 @@ use wire::{
 use crate::links::{encoded, encoder, frame};
 
 const GOLDEN: &str = include_str!("golden.txt");
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compatibility/releases");
 const NOW: Millis = Millis(1_760_000_000_000);
 const LATER: Millis = Millis(1_760_000_060_000);
 const SHARD: ShardId = ShardId(513);
@@ -106,7 +108,7 @@ fn sample(kind: Kind) -> Message {
     let (digest, element_count) = (DIGEST, 300);
     match kind {
         Kind::Hello => Message::Hello(Hello {
-            versions: ProtocolRange::of_release(ProtocolVersion::CURRENT),
+            versions: ProtocolRange::of_release(ProtocolVersion(1)),
             cluster: ClusterId(0x1122_3344_5566_7788),
             node: NodeId(5),
             incarnation: Incarnation(6),
@@ -261,6 +263,28 @@ fn every_kind_matches_its_golden_bytes() {
         }
     }
     assert_eq!(text, GOLDEN, "the protocol has changed; it is now:\n{text}");
+}
+
+#[test]
+fn the_messages_of_every_release_are_read() {
+    let releases: Vec<_> = fs::read_dir(RELEASES).unwrap().map(|it| it.unwrap().path()).collect();
+    assert!(!releases.is_empty());
+    for release in releases {
+        let text = fs::read_to_string(release.join("messages.txt")).unwrap();
+        let mut frames: Vec<(&str, Vec<u8>)> = Vec::new();
+        for word in text.split_whitespace() {
+            match u8::from_str_radix(word, 16) {
+                Ok(byte) => frames.last_mut().unwrap().1.push(byte),
+                Err(_) => frames.push((word, Vec::new())),
+            }
+        }
+        assert!(!frames.is_empty());
+        let mut decoder = Decoder::new();
+        for (name, bytes) in frames {
+            let frame = frame(&bytes);
+            assert_eq!(decoder.message(&frame), Ok(sample(frame.kind)), "{release:?}: {name}");
+        }
+    }
 }
 
 #[test]
