@@ -1,13 +1,13 @@
 //! Defines and runs a scenario: starts a cluster, injects faults under load, verifies the data.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kit::{Cluster, sleep};
 
 use crate::shape::Shape;
-use crate::world::Surroundings;
+use crate::world::{Surroundings, World};
 use crate::{load, verify};
 
 // The command-line options shared by all scenarios.
@@ -28,6 +28,15 @@ pub(crate) struct Settings {
     /// The program under test
     #[arg(long, value_name = "FILE", default_value = "target/release/starling")]
     pub(crate) binary: PathBuf,
+    /// The release that is upgraded from; without it, the program under test
+    #[arg(long, value_name = "FILE")]
+    old_binary: Option<PathBuf>,
+}
+
+impl Settings {
+    pub(crate) fn old_binary(&self) -> &Path {
+        self.old_binary.as_ref().unwrap_or(&self.binary)
+    }
 }
 
 /// A cluster topology and the faults to inject.
@@ -44,6 +53,7 @@ pub(crate) struct Scenario {
 pub(crate) struct Stage<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) surroundings: &'a Surroundings,
+    pub(crate) settings: &'a Settings,
     pub(crate) rng: fastrand::Rng,
     /// The scenario's duration, excluding waits for nodes.
     pub(crate) span: Duration,
@@ -62,7 +72,8 @@ impl Stage<'_> {
 
     /// Returns a stage on the same cluster for a nested scenario.
     pub(crate) fn part(&mut self, span: Duration) -> Stage<'_> {
-        Stage { cluster: self.cluster, surroundings: self.surroundings, rng: self.rng.fork(), span }
+        let Self { surroundings, settings, .. } = *self;
+        Stage { cluster: self.cluster, surroundings, settings, rng: self.rng.fork(), span }
     }
 
     /// Picks a random node.
@@ -106,12 +117,16 @@ pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<O
     if settings.keep {
         cluster.keep();
     }
+    if scenario.shape.world == World::OldRelease {
+        (1..=scenario.shape.nodes).for_each(|node| cluster.install(node, settings.old_binary()));
+    }
     cluster.start_all();
     let addresses = cluster.addresses();
     let (load, played) = load::run(&addresses, settings.rate, settings.seed, || {
         let rng = fastrand::Rng::with_seed(settings.seed);
         let span = Duration::from_secs(settings.seconds);
-        Stage { cluster: &mut cluster, surroundings: &surroundings, rng, span }.play(scenario)
+        Stage { cluster: &mut cluster, surroundings: &surroundings, settings, rng, span }
+            .play(scenario)
     });
     played?;
     let findings = verify::check(&cluster.addresses(), &load.promises)?;

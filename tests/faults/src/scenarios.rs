@@ -9,11 +9,14 @@ mod members;
 mod mixed;
 mod network;
 mod overload;
+mod upgrade;
 
 use crate::scenario::Scenario;
 
 /// Every scenario.
 pub(crate) fn all() -> impl Iterator<Item = &'static Scenario> {
     let groups = [crashes::ALL, cuts::ALL, network::ALL, disks::ALL, clocks::ALL, members::ALL];
-    groups.into_iter().chain([&[clients::HOSTILE], overload::ALL, &[mixed::MIXED]]).flatten()
+    let more: [&[Scenario]; 4] =
+        [&[upgrade::ROLLING], &[clients::HOSTILE], overload::ALL, &[mixed::MIXED]];
+    groups.into_iter().chain(more).flatten()
 }

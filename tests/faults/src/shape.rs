@@ -40,7 +40,7 @@ impl Shape {
             let mut member = Member::in_rack(node.div_ceil(self.nodes_per_machine));
             member.datacenter = (node - 1) * self.datacenters / self.nodes + 1;
             match self.world {
-                World::Plain => {}
+                World::Plain | World::OldRelease => {}
                 World::Hosts => {
                     member.addresses = surroundings.hosts().addresses(node);
                     member.wrapper = surroundings.hosts().wrapper(node);

@@ -23,6 +23,8 @@ pub(crate) enum World {
     SmallDisks,
     /// An adjustable wall clock for each node.
     Clocks,
+    /// The nodes begin with the old release.
+    OldRelease,
 }
 
 impl World {
@@ -30,7 +32,7 @@ impl World {
     pub(crate) fn lacks(self) -> Option<&'static str> {
         let is_root = rustix::process::geteuid().is_root();
         match self {
-            Self::Plain => None,
+            Self::Plain | Self::OldRelease => None,
             Self::Hosts if is_root && has("ip") && has("nft") => None,
             Self::Hosts => Some("needs root, ip and nft (packages iproute2 and nftables)"),
             Self::SmallDisks if is_root => None,

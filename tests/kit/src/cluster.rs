@@ -43,6 +43,7 @@ pub struct Member {
 
 struct Node {
     member: Member,
+    binary: PathBuf,
     process: Option<Process>,
     /// It has left, or is lost for good.
     is_gone: bool,
@@ -64,7 +65,12 @@ impl Cluster {
 
     /// Adds a node that is neither configured nor started; returns its id.
     pub fn add(&mut self, member: Member) -> usize {
-        self.nodes.push(Node { member, process: None, is_gone: false });
+        self.nodes.push(Node {
+            member,
+            binary: self.binary.clone(),
+            process: None,
+            is_gone: false,
+        });
         self.nodes.len()
     }
 
@@ -78,6 +84,11 @@ impl Cluster {
         let to = Addresses::free().peers;
         let from = std::mem::replace(&mut self.nodes[id - 1].member.addresses.peers, to);
         self.edit(id, &from.to_string(), &to.to_string());
+    }
+
+    /// Changes a node's program from its next start.
+    pub fn install(&mut self, id: usize, binary: &Path) {
+        self.nodes[id - 1].binary = binary.into();
     }
 
     /// Keeps the directory when the cluster is dropped.
@@ -210,7 +221,7 @@ impl Cluster {
 
     fn spawn(&self, id: usize, config: &Path, args: &[&str]) -> Process {
         let wrapper = self.nodes[id - 1].member.wrapper.iter().map(Path::new);
-        let mut words = wrapper.chain([self.binary.as_path()]);
+        let mut words = wrapper.chain([self.nodes[id - 1].binary.as_path()]);
         let mut command = Command::new(words.next().unwrap());
         command.args(words).args(["serve", "--config"]).arg(config).args(args);
         let log = fs::File::options().create(true).append(true).open(config.with_extension("log"));
@@ -297,7 +308,7 @@ impl Cluster {
         self.nodes[id - 1].process.as_ref().expect("the node was started")
     }
 
-    /// A command of the binary that the nodes run.
+    /// A command of the binary that the cluster was made with.
     pub fn starling(&self) -> Command {
         Command::new(&self.binary)
     }
