@@ -96,6 +96,7 @@ seeds = ["db1:7001"]
 advertised_host = "db4"
 redis_address = "127.0.0.1:7"
 peer_address = "127.0.0.1:9"
+http_address = "127.0.0.1:8"
 "#;
     let founder = config(&format!("{lines}{THREE}")).unwrap();
     assert_eq!((founder.seeds.len(), founder.own().redis.host()), (0, "127.0.0.1"));
