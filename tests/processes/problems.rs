@@ -58,6 +58,53 @@ fn lost_nodes_are_a_warning_until_keys_are_unavailable() {
 }
 
 #[test]
+fn what_a_keyspace_needs_beyond_its_levels_counts_too() {
+    let mut cluster = start::cluster();
+    for line in ["db0 STALENESS 500", "db1 LINEARIZABLE dc1", "db1 WRITE one"] {
+        let words = ["STARLING", "KEYSPACE"].into_iter().chain(line.split(' ')).collect::<Vec<_>>();
+        until(line, TIMEOUT, || cluster.client(1).call(&words).ok().filter(|it| !it.is_error()));
+    }
+    cluster.kill(3);
+    let list = check(&cluster, 1, "critical", &["keys-unavailable", "node-down", "copies-missing"]);
+    assert_eq!(list["headline"], "No key of db0 can be read within the bound on staleness in dc1");
+    cluster.kill(2);
+    until("the majority is missed", TIMEOUT, || {
+        let list = get(cluster.http(1), "/v1/problems");
+        list.text().contains("No key of db1 can be read or written by a majority").then_some(())
+    });
+}
+
+#[test]
+fn keys_that_fallback_nodes_serve_are_not_called_unavailable() {
+    let up = start::up(&["--nodes", "5"]);
+    let set = ["node", "set", "quorum", "sloppy", "--yes", "--wait", "--node"];
+    let output = up.starling().args(set).arg(up.redis(1).to_string()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    up.order(&["kill", "4"]);
+    up.order(&["kill", "5"]);
+    until("it is a warning", TIMEOUT, || {
+        let list = get(up.http(1), "/v1/problems").json();
+        (list["health"] == "warning" && list["problems"][1]["kind"] == "node-down").then_some(())
+    });
+    up.stop();
+}
+
+#[test]
+fn a_script_that_does_not_end_is_listed_while_it_blocks_all_else() {
+    let cluster = start::cluster();
+    assert!(cluster.client(1).set("k", "v"));
+    cluster.client(1).call(&["CONFIG", "SET", "busy-reply-threshold", "100"]).unwrap();
+    let mut looping = cluster.client(1);
+    looping.send(&["EVAL", "while true do end", "1", "k"]).unwrap();
+    until("status names it", TIMEOUT, || {
+        let (code, status) = run(&cluster, 2, &["status"]);
+        (code == Some(4) && status.contains("script-busy")).then_some(())
+    });
+    cluster.client(2).call(&["SCRIPT", "KILL"]).unwrap();
+    check(&cluster, 2, "well", &[]);
+}
+
+#[test]
 fn a_low_disk_is_known_at_every_node() {
     let mut cluster = start::cluster();
     cluster.stop(3);

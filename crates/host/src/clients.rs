@@ -76,7 +76,7 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) fn new(shared: Rc<Shared>, view: ClusterView) -> Rc<Self> {
-        let hub = ClientHub::new(shared.metadata.default_consistency(), Rc::clone(&shared.memory));
+        let hub = Rc::clone(&shared.hub);
         for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
@@ -85,7 +85,6 @@ impl Clients {
             hub.mutation.set(Some(mutation));
         }
         hub.follow_primary(&view);
-        let hub = Rc::new(hub);
         shared.metadata.parameters.follow_in(&hub);
         Rc::new_cyclic(|this| Self {
             this: Weak::clone(this),

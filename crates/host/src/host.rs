@@ -8,7 +8,7 @@ use api::Call;
 use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
-use redis::{Guard, MemoryBudget, Secret};
+use redis::{ClientHub, Guard, MemoryBudget, Secret};
 use storage::DurableStore;
 
 use crate::admin::backups::state::Backups;
@@ -60,6 +60,7 @@ impl Host {
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
         let metadata = Metadata::new(&config, &caller, (&platform, &directory));
+        let memory = Rc::new(MemoryBudget::new(config.clients_memory));
         let shared = Rc::new(Shared {
             node: RefCell::new(node),
             peers: links(Rc::clone(&inbox), metadata.accounts.guard()),
@@ -68,7 +69,8 @@ impl Host {
             peer_queries: PeerQueries::default(),
             peers_convergence: RefCell::new(node::Histogram::new()),
             clients_count: Cell::new(0),
-            memory: Rc::new(MemoryBudget::new(config.clients_memory)),
+            hub: Rc::new(ClientHub::new(metadata.default_consistency(), Rc::clone(&memory))),
+            memory,
             requests: Rc::default(),
             problems: Problems::default(),
             started: platform.now(),

@@ -78,11 +78,7 @@ impl Shared {
     /// give up on a node that says `fail`.
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
         let Diagnosis { health, problems, .. } = self.diagnose();
-        let usual = self.metadata.default_consistency().of(cells::Keyspace(1));
-        let unlinked = self.unlinked_members();
-        let counts =
-            [usual.read, usual.write].map(|it| self.node.borrow().unavailable_at(it, &unlinked));
-        let unavailable_count = counts[0].max(counts[1]);
+        let unavailable_count = self.unavailable_in(cells::Keyspace(1));
         ClusterHealth { name: health, problem_count: problems.len(), unavailable_count }
     }
 

@@ -20,6 +20,9 @@ use serde::{Deserialize, Serialize};
 const RECENT_COUNT: usize = 10;
 /// How many keys should be sampled in a second. Twice as many lower the rate at once.
 const SAMPLES_COUNT: u64 = 100;
+/// Refusals in fewer seconds may be those of a failover.
+const REFUSING_COUNT: usize = 3;
+const NO_LEVEL: &str = "none";
 const KEY_SIZE_MAX: usize = 256;
 /// For how long a peer's last second counts as its current one.
 const TOLD_MS: u64 = 2_500;
@@ -196,20 +199,26 @@ impl Requests {
         totals
     }
 
-    /// The requests of the last few seconds, of all classes, and how many milliseconds those took.
-    pub(crate) fn last(&self, seconds_count: usize) -> (Tally, u64) {
-        let (mut all, mut span_ms) = (Tally::default(), 0);
-        for second in self.past.borrow().seconds.iter().rev().take(seconds_count) {
-            second.tallies.values().for_each(|tally| all.add(tally));
-            span_ms += second.span_ms;
-        }
-        (all, span_ms)
+    /// How many of the recent requests for data were refused, and how many there were. Both are 0
+    /// unless that has happened in several seconds, and in the last one that had such requests.
+    pub(crate) fn lasting_refusals(&self) -> (u64, u64) {
+        let past = self.past.borrow();
+        let seconds = past.seconds.iter().map(|second| {
+            let for_data = second.tallies.iter().filter(|((_, level), _)| *level != NO_LEVEL);
+            sum(for_data.map(|(_, tally)| tally))
+        });
+        let seconds: Vec<Tally> = seconds.filter(|tally| tally.micros.count() > 0).collect();
+        let is_lasting = seconds.iter().filter(|tally| tally.refused > 0).count() >= REFUSING_COUNT
+            && seconds.last().is_some_and(|tally| tally.refused > 0);
+        let all = sum(seconds.iter().filter(|_| is_lasting));
+        (all.refused, all.micros.count())
     }
 
     /// The last second of this node.
     pub(crate) fn own_rate(&self) -> Rate {
-        let (tally, span_ms) = self.last(1);
-        Rate::of(&tally, span_ms)
+        let past = self.past.borrow();
+        let rate = |last: &Second| Rate::of(&sum(last.tallies.values()), last.span_ms);
+        past.seconds.back().map(rate).unwrap_or_default()
     }
 
     /// The last second of all nodes.
@@ -289,9 +298,15 @@ impl Rate {
 
 fn add_current(all: &mut BTreeMap<Names, Tally>, current: &[(RequestClass, Tally)]) {
     for (class, tally) in current.iter().filter(|(_, tally)| tally.micros.count() > 0) {
-        let names = (class.family(), class.level().map_or("none", Level::name));
+        let names = (class.family(), class.level().map_or(NO_LEVEL, Level::name));
         all.entry(names).or_default().add(tally);
     }
+}
+
+fn sum<'a>(tallies: impl Iterator<Item = &'a Tally>) -> Tally {
+    let mut all = Tally::default();
+    tallies.for_each(|tally| all.add(tally));
+    all
 }
 
 fn per_s(count: u64, span_ms: u64) -> f64 {
@@ -329,6 +344,23 @@ mod tests {
             assert!((rate / float(count / 5) - 1.0).abs() < 0.3, "{rate} of {count}");
             assert!(hottest.len() == 1, "keys that were used once are not hot");
         }
+    }
+
+    #[test]
+    fn refusals_last_through_quiet_seconds_and_end_with_a_success() {
+        let (requests, mut now) = (Requests::default(), Instant(0));
+        let mut second = |ending: Option<Ending>| {
+            ending.inspect(|ending| requests.record(RequestClass::http(Level::One), 1, *ending));
+            now = now.plus(1_000);
+            requests.tick(now);
+            requests.lasting_refusals()
+        };
+        let refused = Some(Ending::Refused);
+        for ending in [refused, None, None, refused, None, None] {
+            assert_eq!(second(ending), (0, 0));
+        }
+        assert_eq!([second(refused), second(None)], [(3, 3); 2]);
+        assert_eq!(second(Some(Ending::Done)), (0, 0));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use causality::{Instant, Millis};
 use node::Node;
-use redis::{MemoryBudget, Now};
+use redis::{ClientHub, MemoryBudget, Now};
 use storage::{DurableStore, Usage};
 
 use crate::admin::backups::state::Backups;
@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) clients_count: Cell<usize>,
     /// What is held for Redis and HTTP connections.
     pub(crate) memory: Rc<MemoryBudget>,
+    /// What all Redis connections share.
+    pub(crate) hub: Rc<ClientHub>,
     pub(crate) requests: Rc<Requests>,
     pub(crate) problems: Problems,
     /// When the host was opened.

@@ -12,7 +12,7 @@ pub(crate) mod calls;
 pub(crate) mod disk_reads;
 mod doubts;
 mod envelope;
-mod fallback_nodes;
+pub(crate) mod fallback_nodes;
 pub(crate) mod fast_path;
 mod forwarding;
 pub(crate) mod forwards;

@@ -57,11 +57,15 @@ impl CommandTimer {
         let usual =
             || self.hub.default_consistency.of(Database(self.info.database.get()).keyspace());
         let consistency = || self.info.consistency.get().unwrap_or_else(usual);
-        let is_unit = || command.group == Group::Scripting && command.container.is_none();
+        let is_unit = || match command.group {
+            Group::Scripting => command.container.is_none(),
+            Group::Transactions => command.name == "exec",
+            _ => false,
+        };
         let level = match command.flags.first() {
             Some(Flag::Readonly) => Some(consistency().read),
             Some(Flag::Write) => Some(consistency().write),
-            _ => (is_unit() || command.name == "exec").then(|| consistency().write),
+            _ => is_unit().then(|| consistency().write),
         };
         RequestClass { group: Some(command.group), level }
     }

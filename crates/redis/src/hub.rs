@@ -258,6 +258,12 @@ impl ClientHub {
         self.busy.replace(script.map(|script| (script, now.minus(took.0))));
     }
 
+    /// Returns for how many milliseconds a script has run, if it blocks all clients.
+    #[must_use]
+    pub fn busy_ms(&self, now: Instant) -> Option<u64> {
+        self.busy(now).map(|(_, started)| now.since(started))
+    }
+
     /// The script that blocks all clients, and when it started.
     pub(crate) fn busy(&self, now: Instant) -> Option<(BusyScript, Instant)> {
         self.busy_until.get().filter(|until| now < *until)?;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api::{Home, Level, keyspaces};
+use api::{Consistency, Level, Staleness, keyspaces};
 use causality::NodeId;
+use cells::Keyspace;
 use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, MemberStatus};
 use placement::MemberState;
 
-use super::symptoms::{Facts, Peer, Reach, UsualLevel};
+use super::symptoms::{Facts, Need, Peer, Reach, UsualNeed};
 use crate::shared::Shared;
 
 /// A peer that has missed a query and sent nothing for this long is not just slow.
@@ -27,7 +28,8 @@ impl Shared {
             is_starting: node.is_starting(),
             peers: self.peer_facts(&members, &unlinked),
             shard_count: self.config.node.shard_count.into(),
-            levels: self.usual_levels(&homes, &unlinked),
+            needs: self.usual_needs(&homes, &unlinked),
+            busy_ms: self.hub.busy_ms(now),
             under_replicated_count: node.unavailable_at(Level::All, &unlinked),
             leaderless_count: node.shards_without_primary(now, &unlinked),
             keyspaces: homes,
@@ -51,7 +53,7 @@ impl Shared {
     }
 
     /// The members that have no link to this node, or do not answer on it.
-    pub(super) fn unlinked_members(&self) -> Vec<NodeId> {
+    fn unlinked_members(&self) -> Vec<NodeId> {
         let (reports, unanswered) = (self.peer_reports(), self.problems.unanswered.borrow());
         let is_linked = |member: &MemberStatus| {
             let report = reports.iter().find(|it| it.id == member.id && it.link == "up");
@@ -83,8 +85,7 @@ impl Shared {
         let mut growth = |name, value| trends.growth(name, value, now);
         facts.conflicts = (growth("conflicts", seen.conflicts), growth("writes", writes));
         facts.stale_reads = (growth("stale", reads.stale), growth("compared", reads.compared));
-        let (requests, _) = self.requests.last(2);
-        facts.refused = (requests.refused, requests.micros.count());
+        facts.refused = self.requests.lasting_refusals();
     }
 
     fn peer_facts(&self, members: &[MemberStatus], unlinked: &[NodeId]) -> Vec<Peer> {
@@ -113,36 +114,69 @@ impl Shared {
         others.map(peer).collect()
     }
 
-    /// The default levels of the keyspaces. One that is linearizable across all datacenters needs
-    /// a majority, whatever its levels are.
-    fn usual_levels(&self, homes: &[KeyspaceStatus], unlinked: &[NodeId]) -> Vec<UsualLevel> {
-        let (defaults, node) = (self.metadata.default_consistency(), self.node.borrow());
-        let mut levels: BTreeMap<Level, UsualLevel> = BTreeMap::new();
+    /// How many shards of a keyspace cannot be read, or written, with its defaults.
+    pub(super) fn unavailable_in(&self, keyspace: Keyspace) -> usize {
+        let (homes, unlinked) = (self.node.borrow().keyspace_statuses(), self.unlinked_members());
+        let needs = self.needs_of(keyspace, &homes, self.longest_silence_ms(&unlinked));
+        needs.map(|need| self.lacking(need, &unlinked)).into_iter().max().unwrap_or(0)
+    }
+
+    fn usual_needs(&self, homes: &[KeyspaceStatus], unlinked: &[NodeId]) -> Vec<UsualNeed> {
+        let silence_ms = self.longest_silence_ms(unlinked);
+        let mut needs: BTreeMap<Need, UsualNeed> = BTreeMap::new();
         for (keyspace, name) in keyspaces() {
-            let home =
-                homes.iter().find(|it| it.keyspace == keyspace).and_then(|it| it.home.as_ref());
-            let (read, write) = match home.is_some_and(Home::is_everywhere) {
-                true => (Level::Quorum, Level::Quorum),
-                false => (defaults.of(keyspace).read, defaults.of(keyspace).write),
-            };
-            for level in [read, write].into_iter().filter(|level| *level != Level::Any) {
-                let usual = levels.entry(level).or_insert_with(|| UsualLevel {
-                    level,
+            let [read, write] = self.needs_of(keyspace, homes, silence_ms);
+            for need in [read, write] {
+                let usual = needs.entry(need).or_insert_with(|| UsualNeed {
+                    need,
                     is_for_reads: false,
                     is_for_writes: false,
                     keyspaces: Vec::new(),
-                    unavailable_count: node.unavailable_at(level, unlinked),
+                    unavailable_count: self.lacking(need, unlinked),
                 });
-                usual.is_for_reads |= level == read;
-                usual.is_for_writes |= level == write;
-                usual
-                    .keyspaces
-                    .extend((usual.keyspaces.last() != Some(&name)).then(|| name.clone()));
+                usual.is_for_reads |= need == read;
+                usual.is_for_writes |= need == write;
+                if usual.keyspaces.last() != Some(&name) {
+                    usual.keyspaces.push(name.clone());
+                }
             }
         }
-        let all = levels.values_mut().filter(|it| it.keyspaces.len() == keyspaces().count());
+        let all = needs.values_mut().filter(|it| it.keyspaces.len() == keyspaces().count());
         all.for_each(|usual| usual.keyspaces.clear());
-        levels.into_values().collect()
+        needs.into_values().collect()
+    }
+
+    /// What a keyspace's reads and writes need by default. A home elsewhere is a problem apart.
+    fn needs_of(&self, keyspace: Keyspace, homes: &[KeyspaceStatus], silence_ms: u64) -> [Need; 2] {
+        let home = homes.iter().find(|it| it.keyspace == keyspace).and_then(|it| it.home.as_ref());
+        let Consistency { read, write, staleness, .. } =
+            self.metadata.default_consistency().of(keyspace);
+        match (home.filter(|home| home.is_linearizable), staleness) {
+            (Some(home), _) if home.is_everywhere() => [Need::Majority(Level::Quorum); 2],
+            (Some(home), _) if home.datacenter == self.config.own().datacenter => {
+                [Need::Majority(Level::LocalQuorum); 2]
+            }
+            (_, Some(Staleness(bound_ms))) if silence_ms > bound_ms => {
+                [Need::Freshness, Need::Level(write)]
+            }
+            _ => [Need::Level(read), Need::Level(write)],
+        }
+    }
+
+    fn lacking(&self, need: Need, unlinked: &[NodeId]) -> usize {
+        let node = self.node.borrow();
+        match need {
+            Need::Level(Level::Any) => 0,
+            Need::Level(level) => node.unserved_at(level, unlinked),
+            Need::Majority(level) => node.unavailable_at(level, unlinked),
+            Need::Freshness => node.unavailable_at(Level::All, unlinked),
+        }
+    }
+
+    fn longest_silence_ms(&self, unlinked: &[NodeId]) -> u64 {
+        let reports = if unlinked.is_empty() { Vec::new() } else { self.peer_reports() };
+        let silent = reports.iter().filter(|report| unlinked.contains(&report.id));
+        silent.map(|report| report.silence_ms.unwrap_or(u64::MAX)).max().unwrap_or(0)
     }
 
     /// A node that the archiver does not reach has an old figure, so the newest counts.

@@ -34,11 +34,14 @@ macro_rules! kinds {
 
 kinds! {
     KEYS_UNAVAILABLE "keys-unavailable" Critical 0
-        "Commands on their keys fail, unless they ask for a lower level."
+        "Those commands fail. Others, or those at a lower level, may still work."
         "Bring back the nodes that are down, or the network to them.";
     NO_PRIMARY "no-primary" Critical 5
         "Commands on their keys wait, and then fail."
         "Look at the owners' load, disks and logs: none of them wins an election.";
+    SCRIPT_BUSY "script-busy" Critical 0
+        "All other commands in that datacenter get BUSY."
+        "`SCRIPT KILL` or `FUNCTION KILL` ends it, unless it has written.";
     DISK_LOW "disk-low" Critical 0
         "It takes no new data. Writes fail where they need it; reads and deletes go on."
         "Free or add space.";
@@ -58,7 +61,7 @@ kinds! {
     COPIES_DIFFER "copies-differ" Critical 0
         "Reads may depend on which owner answers."
         "Run `starling repair`. If that does not help, keep the logs and report it as a bug.";
-    REQUESTS_REFUSED "requests-refused" Critical 5
+    REQUESTS_REFUSED "requests-refused" Critical 2
         "Clients get NOREPLICAS, TRYAGAIN, OOM or BUSY, or lose their connections."
         "If no other problem explains it, `INFO errorstats` at that node names the errors.";
     NODE_DOWN "node-down" Warning 0

@@ -37,7 +37,8 @@ pub(super) struct Facts {
     pub(super) is_starting: bool,
     pub(super) peers: Vec<Peer>,
     pub(super) shard_count: usize,
-    pub(super) levels: Vec<UsualLevel>,
+    pub(super) needs: Vec<UsualNeed>,
+    pub(super) busy_ms: Option<u64>,
     pub(super) under_replicated_count: usize,
     pub(super) leaderless_count: usize,
     pub(super) keyspaces: Vec<KeyspaceStatus>,
@@ -80,10 +81,20 @@ pub(super) enum Reach {
     Silent,
 }
 
-/// A level that keyspaces have as their default, and the shards that cannot meet it.
+/// Which owners a command needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    Level(Level),
+    /// In a linearizable keyspace: those of this level, whatever its defaults say.
+    Majority(Level),
+    /// All, because one has been silent for longer than a bound on staleness.
+    Freshness,
+}
+
+/// What some keyspaces need by default, and the shards that lack it.
 #[derive(Debug)]
-pub(super) struct UsualLevel {
-    pub(super) level: Level,
+pub(super) struct UsualNeed {
+    pub(super) need: Need,
     pub(super) is_for_reads: bool,
     pub(super) is_for_writes: bool,
     /// Empty if it is all of them.
@@ -119,8 +130,18 @@ impl Found<'_> {
 
     fn keys(&mut self) {
         let Facts { me, datacenter, shard_count: all, .. } = self.0;
-        for usual in self.0.levels.iter().filter(|usual| usual.unavailable_count > 0) {
-            let UsualLevel { level, unavailable_count: count, keyspaces, .. } = usual;
+        let is_cut = |peer: &Peer| peer.reach == Reach::Relayed && peer.datacenter == *datacenter;
+        let is_cut = self.0.peers.iter().any(is_cut);
+        // Behind a cut link a node may lack what the others of its datacenter have.
+        let (word, place) =
+            if is_cut { ("at", format!("node {me}")) } else { ("in", datacenter.clone()) };
+        for usual in self.0.needs.iter().filter(|usual| usual.unavailable_count > 0) {
+            let UsualNeed { unavailable_count: count, keyspaces, .. } = usual;
+            let (name, how) = match usual.need {
+                Need::Level(level) => (level.name(), format!("at level {level}")),
+                Need::Majority(_) => ("majority", "by a majority".into()),
+                Need::Freshness => ("staleness", "within the bound on staleness".into()),
+            };
             let done = match (usual.is_for_reads, usual.is_for_writes) {
                 (true, true) => "read or written",
                 (true, false) => "read",
@@ -130,13 +151,15 @@ impl Found<'_> {
             let keys = if count == all { "No key".into() } else { part(*count, *all) };
             let can = if count == all { "can" } else { "cannot" };
             let keyspaces = keyspaces.join(", ");
-            let what =
-                format!("{keys}{of}{keyspaces} {can} be {done} at level {level} in {datacenter}");
-            self.add(kinds::KEYS_UNAVAILABLE, format!("{datacenter} {level}"), vec![*me], what);
+            let what = format!("{keys}{of}{keyspaces} {can} be {done} {how} {word} {place}");
+            self.add(kinds::KEYS_UNAVAILABLE, format!("{place} {name}"), vec![*me], what);
+        }
+        if let Some(ms) = self.0.busy_ms {
+            let what = format!("A script in {datacenter} has run for {}", span(ms));
+            self.add(kinds::SCRIPT_BUSY, datacenter.clone(), Vec::new(), what);
         }
         // A node without a link to the primary does not hear its claims, and uses a proxy.
-        let is_cut = |peer: &Peer| peer.reach == Reach::Relayed && peer.datacenter == *datacenter;
-        if self.0.leaderless_count > 0 && !self.0.peers.iter().any(is_cut) && !self.0.is_starting {
+        if self.0.leaderless_count > 0 && !is_cut && !self.0.is_starting {
             let shards = part(self.0.leaderless_count, *all);
             let what = format!("{shards} have no primary in {datacenter}");
             self.add(kinds::NO_PRIMARY, datacenter.clone(), vec![*me], what);
@@ -206,7 +229,7 @@ impl Found<'_> {
             }
         }
         if self.0.is_order_suspended {
-            let what = format!("A repair has suspended causal order at node {me}");
+            let what = format!("Causal order is suspended at node {me}, after a copy or a repair");
             self.own(kinds::ORDER_SUSPENDED, what);
         }
         if let Some(line) = &self.0.fetching {
@@ -300,13 +323,22 @@ impl Found<'_> {
             (HomeState::Away, Some(home)) => {
                 let there = &home.datacenter;
                 let verb = if home.is_linearizable { "LINEARIZABLE" } else { "HOME" };
-                let action = format!(
-                    "Repair the network. If {there} is lost for good: \
-                     `STARLING KEYSPACE {name} {verb} {here} FORCE`"
-                );
+                let mut peers = self.0.peers.iter().filter(|peer| peer.datacenter == *there);
+                let (what, action) = match peers.any(|peer| peer.reach != Reach::Silent) {
+                    true => (
+                        format!("{here} reaches no primary in {there}, the home of {name}"),
+                        format!("{there} answers. Start its nodes that are down, or repair links."),
+                    ),
+                    false => (
+                        format!("{here} does not reach {there}, the home of {name}"),
+                        format!(
+                            "Repair the network. If {there} is lost for good: \
+                             `STARLING KEYSPACE {name} {verb} {here} FORCE`"
+                        ),
+                    ),
+                };
                 let is_merging = home.away == Away::Merge;
                 let kind = if is_merging { kinds::HOME_MERGING } else { kinds::HOME_AWAY };
-                let what = format!("{here} does not reach {there}, the home of {name}");
                 (kind, format!("{name} in {here}"), what, Some(action))
             }
             (_, None) => {

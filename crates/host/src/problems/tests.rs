@@ -5,7 +5,7 @@ use causality::{Instant, Millis};
 use node::ClockAgreement;
 
 use super::list::{List, Word};
-use super::symptoms::{self, Facts, Peer, Reach, UsualLevel};
+use super::symptoms::{self, Facts, Need, Peer, Reach, UsualNeed};
 
 const DATE: u64 = 1_700_000_000_000;
 
@@ -59,16 +59,16 @@ fn check(facts: &Facts, expected: &[&str]) {
 #[test]
 fn lost_nodes_are_named_after_what_they_cost_clients() {
     check(&well(1), &[]);
-    let usual = |level, keyspaces: &[&str], unavailable_count| UsualLevel {
-        level,
+    let usual = |level, keyspaces: &[&str], unavailable_count| UsualNeed {
+        need: Need::Level(level),
         is_for_reads: level != Level::All,
         is_for_writes: true,
         keyspaces: keyspaces.iter().map(ToString::to_string).collect(),
         unavailable_count,
     };
-    let levels = vec![usual(Level::LocalQuorum, &[], 64), usual(Level::All, &["db3"], 20)];
+    let needs = vec![usual(Level::LocalQuorum, &[], 64), usual(Level::All, &["db3"], 20)];
     check(
-        &Facts { levels, ..silent(1, &[2, 3]) },
+        &Facts { needs, ..silent(1, &[2, 3]) },
         &[
             "keys-unavailable: 20 of 64 shards of db3 cannot be written at level all in dc1",
             "keys-unavailable: No key can be read or written at level local_quorum in dc1",
@@ -84,10 +84,14 @@ fn lost_nodes_are_named_after_what_they_cost_clients() {
             "copies-missing: All 64 shards have fewer copies in reach than they should",
         ],
     );
+    let needs = vec![usual(Level::Two, &[], 9)];
     let cut = facts(1, |id| if id == 2 { Reach::Relayed } else { Reach::Linked });
     check(
-        &Facts { under_replicated_count: 64, leaderless_count: 64, ..cut },
-        &["link-down: Nodes 1 and 2 have no link to each other"],
+        &Facts { under_replicated_count: 64, leaderless_count: 64, needs, ..cut },
+        &[
+            "keys-unavailable: 9 of 64 shards cannot be read or written at level two at node 1",
+            "link-down: Nodes 1 and 2 have no link to each other",
+        ],
     );
 }
 

@@ -12,7 +12,7 @@ use crate::mutation::Mutation;
 
 /// Finds a fallback node for each owner that is down, one node for one owner; none in strict
 /// mode.
-pub(super) fn fallback_nodes(cx: &Context, shard: u16) -> Vec<FallbackNode> {
+pub(crate) fn fallback_nodes(cx: &Context, shard: u16) -> Vec<FallbackNode> {
     let mut found: Vec<FallbackNode> = Vec::new();
     if !cx.is_sloppy() && !cx.is_mutated(Mutation::FallbacksCountAsOwners) {
         return found;

@@ -6,6 +6,7 @@ use storage::Store;
 
 use crate::cluster::levels::meet_level;
 use crate::cluster::liveness::Liveness;
+use crate::coordinator::fallback_nodes::fallback_nodes;
 use crate::node::Node;
 
 /// The reported levels, weakest first.
@@ -51,6 +52,18 @@ impl Node<dyn Store> {
         shards.filter(|shard| !self.can_meet(*shard, level, silent)).count()
     }
 
+    /// Like [`Self::unavailable_at`], but in a sloppy quorum fallback nodes count for owners.
+    #[must_use]
+    pub fn unserved_at(&self, level: Level, silent: &[NodeId]) -> usize {
+        let is_served = |shard| {
+            let replaced = fallback_nodes(&self.cx, shard);
+            let is_replaced = |node| replaced.iter().any(|one| one.owner == node);
+            let counts = |node| self.is_there(node, silent) || is_replaced(node);
+            meet_level(level, self.cx.write_sets(shard), counts)
+        };
+        (0..self.cx.config.shard_count).filter(|shard| !is_served(*shard)).count()
+    }
+
     /// Returns how many shards have a majority in this datacenter, and yet no primary.
     #[must_use]
     pub fn shards_without_primary(&self, now: Instant, silent: &[NodeId]) -> usize {
@@ -62,8 +75,11 @@ impl Node<dyn Store> {
     }
 
     fn can_meet(&self, shard: u16, level: Level, silent: &[NodeId]) -> bool {
-        // A process that hangs keeps its links.
-        let is_there = |node| self.cx.liveness(node) != Liveness::Down && !silent.contains(&node);
-        meet_level(level, self.cx.write_sets(shard), is_there)
+        meet_level(level, self.cx.write_sets(shard), |node| self.is_there(node, silent))
+    }
+
+    /// A process that hangs keeps its links.
+    fn is_there(&self, node: NodeId, silent: &[NodeId]) -> bool {
+        self.cx.liveness(node) != Liveness::Down && !silent.contains(&node)
     }
 }

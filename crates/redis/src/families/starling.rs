@@ -93,7 +93,7 @@ pub(crate) const COMMANDS: &[Row] =
         .flags(ANYTIME_FAST)
         .run(setting),
         subcommand("status", -2, "Get as JSON the node's status, or with CLUSTER that of all")
-            .flags(ANYTIME_FAST)
+            .flags(&[Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy])
             .run(status),
         subcommand(
             "streams",
