@@ -206,7 +206,7 @@ impl Shared {
         };
         Membership {
             node: self.config.node.me.0,
-            at_rest: node.roster().view.is_at_rest(),
+            at_rest: node.is_at_rest(),
             settings: settings::describe(&node.settings().now),
             next_settings: settings::describe(&node.settings().next),
             members: node.members().into_iter().map(listed).collect(),

@@ -9,6 +9,7 @@ use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, MemberStatus};
 use placement::MemberState;
 
 use super::symptoms::{Facts, Need, Peer, Reach, UsualNeed};
+use crate::admin::status::PeerReport;
 use crate::shared::Shared;
 
 /// A peer that has missed a query and sent nothing for this long is not just slow.
@@ -21,14 +22,15 @@ impl Shared {
         let (seen, members, usage) = (self.introspect(), self.active_members(), self.usage());
         let (node, now, status) = (self.node.borrow(), self.platform.now(), &seen.status);
         let (homes, verification) = (node.keyspace_statuses(), &status.verification);
-        let unlinked = self.unlinked_members();
+        let reports = self.peer_reports();
+        let unlinked = self.unlinked_members(&members, &reports);
         let mut facts = Facts {
             me: status.id.0,
             datacenter: status.datacenter.clone(),
             is_starting: node.is_starting(),
-            peers: self.peer_facts(&members, &unlinked),
+            peers: self.peer_facts(&members, &reports, &unlinked),
             shard_count: self.config.node.shard_count.into(),
-            needs: self.usual_needs(&homes, &unlinked),
+            needs: self.usual_needs(&homes, &reports, &unlinked),
             busy_ms: self.hub.busy_ms(now),
             under_replicated_count: node.unavailable_at(Level::All, &unlinked),
             leaderless_count: node.shards_without_primary(now, &unlinked),
@@ -53,15 +55,15 @@ impl Shared {
     }
 
     /// The members that have no link to this node, or do not answer on it.
-    fn unlinked_members(&self) -> Vec<NodeId> {
-        let (reports, unanswered) = (self.peer_reports(), self.problems.unanswered.borrow());
+    fn unlinked_members(&self, members: &[MemberStatus], reports: &[PeerReport]) -> Vec<NodeId> {
+        let unanswered = self.problems.unanswered.borrow();
         let is_linked = |member: &MemberStatus| {
             let report = reports.iter().find(|it| it.id == member.id && it.link == "up");
             let is_silent = report.and_then(|it| it.silence_ms).is_some_and(|ms| ms >= SILENCE_MS);
             let hangs = is_silent && unanswered.contains(&member.id);
             report.is_some() && member.liveness != Liveness::Down && !hangs
         };
-        let others = self.active_members().into_iter().filter(|it| it.id != self.config.node.me);
+        let others = members.iter().filter(|it| it.id != self.config.node.me);
         others.filter(|member| !is_linked(member)).map(|member| member.id).collect()
     }
 
@@ -88,8 +90,13 @@ impl Shared {
         facts.refused = self.requests.lasting_refusals();
     }
 
-    fn peer_facts(&self, members: &[MemberStatus], unlinked: &[NodeId]) -> Vec<Peer> {
-        let (reports, now) = (self.peer_reports(), self.platform.now());
+    fn peer_facts(
+        &self,
+        members: &[MemberStatus],
+        reports: &[PeerReport],
+        unlinked: &[NodeId],
+    ) -> Vec<Peer> {
+        let now = self.platform.now();
         let report_of = |id: NodeId| reports.iter().find(|report| report.id == id);
         let is_linked = |id: NodeId| !unlinked.contains(&id);
         let mut list = self.problems.list.borrow_mut();
@@ -116,13 +123,19 @@ impl Shared {
 
     /// How many shards of a keyspace cannot be read, or written, with its defaults.
     pub(super) fn unavailable_in(&self, keyspace: Keyspace) -> usize {
-        let (homes, unlinked) = (self.node.borrow().keyspace_statuses(), self.unlinked_members());
-        let needs = self.needs_of(keyspace, &homes, self.longest_silence_ms(&unlinked));
+        let (homes, reports) = (self.node.borrow().keyspace_statuses(), self.peer_reports());
+        let unlinked = self.unlinked_members(&self.active_members(), &reports);
+        let needs = self.needs_of(keyspace, &homes, longest_silence_ms(&reports, &unlinked));
         needs.map(|need| self.lacking(need, &unlinked)).into_iter().max().unwrap_or(0)
     }
 
-    fn usual_needs(&self, homes: &[KeyspaceStatus], unlinked: &[NodeId]) -> Vec<UsualNeed> {
-        let silence_ms = self.longest_silence_ms(unlinked);
+    fn usual_needs(
+        &self,
+        homes: &[KeyspaceStatus],
+        reports: &[PeerReport],
+        unlinked: &[NodeId],
+    ) -> Vec<UsualNeed> {
+        let silence_ms = longest_silence_ms(reports, unlinked);
         let mut needs: BTreeMap<Need, UsualNeed> = BTreeMap::new();
         for (keyspace, name) in keyspaces() {
             let [read, write] = self.needs_of(keyspace, homes, silence_ms);
@@ -173,12 +186,6 @@ impl Shared {
         }
     }
 
-    fn longest_silence_ms(&self, unlinked: &[NodeId]) -> u64 {
-        let reports = if unlinked.is_empty() { Vec::new() } else { self.peer_reports() };
-        let silent = reports.iter().filter(|report| unlinked.contains(&report.id));
-        silent.map(|report| report.silence_ms.unwrap_or(u64::MAX)).max().unwrap_or(0)
-    }
-
     /// A node that the archiver does not reach has an old figure, so the newest counts.
     fn cluster_backup_age_ms(&self) -> Option<u64> {
         let (own, list) = (self.backup_age_ms()?, self.problems.list.borrow());
@@ -200,4 +207,9 @@ impl Shared {
         };
         still_ms.filter(|_| !node.is_at_rest()).map(|ms| (what, ms))
     }
+}
+
+fn longest_silence_ms(reports: &[PeerReport], unlinked: &[NodeId]) -> u64 {
+    let silent = reports.iter().filter(|report| unlinked.contains(&report.id));
+    silent.map(|report| report.silence_ms.unwrap_or(u64::MAX)).max().unwrap_or(0)
 }
