@@ -90,6 +90,25 @@ fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn the_replies_of_a_transaction_in_parts_are_not_collected_before_they_are_written() {
+    let cluster = start::cluster_with("primaries = \"spread\"");
+    let client = &mut cluster.client(1);
+    assert!(
+        !client.call(&["STARLING", "KEYSPACE", "db0", "ATOMICITY", "shard"]).unwrap().is_error()
+    );
+    let keys: Vec<String> = (0..50).map(|number| format!("key{number}")).collect();
+    keys.iter().for_each(|key| assert!(client.set(key, &"v".repeat(MB / 10))));
+    let before = cluster.peak_memory(1);
+    let reads = keys.iter().cycle().take(1_000).map(|key| vec!["GET", key]);
+    let replies = client.pipeline([vec!["MULTI"]].into_iter().chain(reads).chain([vec!["EXEC"]]));
+    let Some(Reply::Array(values)) = replies.unwrap().pop() else { panic!("EXEC has failed") };
+    assert!(values.len() == 1_000 && values.iter().all(|it| text(it).len() == MB / 10));
+    let taken = cluster.peak_memory(1) - before;
+    assert!(taken < 320 * MB, "{} MB for a reply of 100", taken / MB);
+}
+
+#[test]
 fn a_pipeline_may_be_sent_whole_before_a_reply_is_read_as_far_as_the_budget_goes() {
     let cluster = start::cluster_with("client_memory_max = 67108864");
     let (key, value) = ("k".repeat(1_000), "v".repeat(1_000));

@@ -75,14 +75,24 @@ pub(super) enum Item<'a> {
 
 /// The answer if the header asks for more than the reply.
 #[derive(Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct Answer<Reply = Vec<u8>> {
     /// What `MONITOR` shows of the commands that scripts have called.
     pub(super) lines: Vec<Vec<u8>>,
     /// Where each item's reply ends. There is none if nothing has run; the reply then says why.
     pub(super) ends: Vec<usize>,
-    pub(super) reply: Vec<u8>,
+    pub(super) reply: Reply,
 }
 coded_struct!(Answer { lines, ends, reply });
+
+impl<'a> Answer<&'a [u8]> {
+    /// Decodes it without a copy of the reply, which may be large.
+    pub(super) fn borrow(bytes: &'a [u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let (lines, ends) = Coded::read(&mut reader)?;
+        let reply = reader.slice("reply", bytes.len())?;
+        reader.finish().map(|()| Self { lines, ends, reply })
+    }
+}
 
 impl Header {
     /// The header of a command of the default user that comes from no connection.

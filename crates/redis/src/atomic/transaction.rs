@@ -5,6 +5,7 @@
 //! are one for each shard, and a command that takes several rounds on several shards runs alone,
 //! between the units of the commands before and after it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -13,7 +14,7 @@ use codec::Coded;
 use resp::Writer;
 
 use super::crossing::{check_transaction, is_of_data, runs_script};
-use super::format::{Answer, Form};
+use super::format::Form;
 use super::script_lookup::ScriptLookup;
 use super::scripts::Brought;
 use super::units::{Place, Unit, open_answer, shard_of_command};
@@ -35,6 +36,10 @@ const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
 
 /// The units of a transaction that are sent together.
 type Units = BTreeMap<Place, Unit>;
+
+/// The replies of the units that were sent last, from the next one on. They stay in the outcomes of
+/// their round unless they must outlast it.
+type Answers<'a> = BTreeMap<Place, Result<VecDeque<Cow<'a, [u8]>>, CallError>>;
 
 /// A step of a transaction. Each but the first two writes the reply of one command.
 enum Piece {
@@ -106,12 +111,11 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     // The calls of each command were checked as it started, or will be where it runs.
     request.permissions = None;
-    let (hub, answers) = (Rc::clone(&request.session.hub), BTreeMap::new());
-    let replies = Vec::new();
-    let progress = Progress { pieces, count, only_reads, answers, replies, hub, client, database };
+    let (hub, replies, none) = (Rc::clone(&request.session.hub), Vec::new(), Answers::new());
+    let progress = Progress { pieces, count, only_reads, replies, hub, client, database };
     let next = match scripts.is_empty() {
-        true => progress.next(request.writer),
-        false => scripts.run(|brought, writer| progress.bringing(&brought).next(writer)),
+        true => progress.next(none, request.writer),
+        false => scripts.run(|brought, writer| progress.bringing(&brought).next(none, writer)),
     };
     Ok(request.start(next)?.holding(charge))
 }
@@ -245,8 +249,6 @@ struct Progress {
     pieces: VecDeque<Piece>,
     count: usize,
     only_reads: bool,
-    /// The replies of the units that were sent last, from the next one on.
-    answers: BTreeMap<Place, Result<VecDeque<Vec<u8>>, CallError>>,
     replies: Vec<u8>,
     hub: Rc<ClientHub>,
     client: Rc<ClientInfo>,
@@ -266,22 +268,33 @@ impl Progress {
     }
 
     /// Takes pieces until one needs a round, or writes the reply.
-    fn next(mut self, writer: &mut Writer<'_>) -> Next {
+    fn next(mut self, mut answers: Answers<'_>, writer: &mut Writer<'_>) -> Next {
+        let is_round =
+            |piece: &Piece| matches!(piece, Piece::Decide(_) | Piece::Send(_) | Piece::Alone(..));
+        // After the last round each reply goes out as it is made, and is not collected first.
+        let (is_last, mut written_size) = (!self.pieces.iter().any(is_round), 0);
+        if is_last {
+            writer.array(self.count);
+            let left = answers.values().flatten().flatten().map(|reply| reply.len());
+            writer.reserve(self.replies.len() + left.sum::<usize>());
+        }
         while let Some(piece) = self.pieces.pop_front() {
             let start = self.replies.len();
             let own = &mut Writer::new(&mut self.replies, writer.protocol());
             match piece {
                 Piece::Decide(units) => return self.send(units, Self::decide),
-                Piece::Send(units) => return self.send(units, |one, _, writer| one.next(writer)),
-                Piece::Alone(calls, pending) => return self.round(calls, pending),
+                Piece::Send(units) => {
+                    return self.send(units, |one, (answers, _), writer| one.next(answers, writer));
+                }
+                Piece::Alone(calls, pending) => return self.round(owned(answers), calls, pending),
                 Piece::Replied(reply) => own.raw(&reply),
-                Piece::Sent(place) => match take(&mut self.answers, place) {
+                Piece::Sent(place) => match take(&mut answers, place) {
                     Ok(reply) => own.raw(&reply),
                     Err(error) => write_failure(&error, own),
                 },
                 Piece::Spread(places, pending) => {
                     let outcomes = places.into_iter().map(|place| {
-                        let reply = take(&mut self.answers, place)?;
+                        let reply = take(&mut answers, place)?;
                         Outcome::from_bytes(&reply).map_err(|_| incomplete())
                     });
                     let outcomes = outcomes.map(|one| one.unwrap_or_else(Outcome::Failed));
@@ -289,18 +302,22 @@ impl Progress {
                     assert!(matches!(step, Step::Reply), "it was the last round");
                 }
             }
-            bound_reply(&mut self.replies, start, start);
+            bound_reply(&mut self.replies, start, written_size + start);
+            if is_last {
+                writer.raw(&self.replies);
+                written_size += self.replies.len();
+                self.replies.clear();
+            }
         }
-        writer.array(self.count);
         writer.raw(&self.replies);
         Next::Answered
     }
 
     /// Sends units, and goes on with their replies.
     fn send(
-        mut self,
+        self,
         units: Units,
-        go_on: fn(Self, Option<Stop>, &mut Writer<'_>) -> Next,
+        go_on: fn(Self, (Answers<'_>, Option<Stop>), &mut Writer<'_>) -> Next,
     ) -> Next {
         let places: Vec<Place> = units.keys().copied().collect();
         let then = Then::next_any(move |outcomes, writer| {
@@ -313,31 +330,32 @@ impl Progress {
             };
             if let Some(dropped) = outcomes.iter().find(is_dropped).filter(|_| self.only_reads) {
                 let stop = check_failures(std::slice::from_ref(dropped)).err().map(Stop::Failed);
-                return Ok(self.decide(stop, writer));
+                return Ok(self.decide((Answers::new(), stop), writer));
             }
             let mut stop = check_failures(outcomes).err().map(Stop::Failed);
+            let mut answers = Answers::new();
             for (place, outcome) in places.into_iter().zip(outcomes) {
                 let replies = match outcome {
                     Outcome::Value(bytes) => {
-                        let answer = open_answer(&self.hub, bytes);
-                        if answer.ends.is_empty() && !answer.reply.is_empty() {
-                            stop = Some(Stop::Replied(answer.reply.clone()));
+                        let (ends, reply) = open_answer(&self.hub, bytes);
+                        if ends.is_empty() && !reply.is_empty() {
+                            stop = Some(Stop::Replied(reply.to_vec()));
                         }
-                        Ok(replies_of(&answer))
+                        Ok(replies_of(&ends, reply))
                     }
                     Outcome::Failed(error) => Err(error.clone()),
                     _ => Err(incomplete()),
                 };
-                self.answers.insert(place, replies);
+                answers.insert(place, replies);
             }
-            Ok(go_on(self, stop, writer))
+            Ok(go_on(self, (answers, stop), writer))
         });
         Next::Call(units.into_values().map(Unit::into_call).collect(), then)
     }
 
-    fn decide(self, stop: Option<Stop>, writer: &mut Writer<'_>) -> Next {
+    fn decide(self, (answers, stop): (Answers<'_>, Option<Stop>), writer: &mut Writer<'_>) -> Next {
         match stop {
-            None => return self.next(writer),
+            None => return self.next(answers, writer),
             Some(Stop::Failed(refusal)) => refusal.write("exec", writer),
             Some(Stop::Replied(reply)) => writer.raw(&reply),
         }
@@ -349,15 +367,15 @@ impl Progress {
     }
 
     /// Runs a round of a command that makes its calls itself.
-    fn round(mut self, calls: Vec<Call>, pending: Pending) -> Next {
+    fn round(mut self, answers: Answers<'static>, calls: Vec<Call>, pending: Pending) -> Next {
         let next = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
             let start = self.replies.len();
             let own = &mut Writer::new(&mut self.replies, writer.protocol());
             if let Some((calls, pending)) = finish(pending, outcomes, own).into_calls(own) {
-                return Ok(self.round(calls, pending));
+                return Ok(self.round(answers, calls, pending));
             }
             bound_reply(&mut self.replies, start, start);
-            Ok(self.next(writer))
+            Ok(self.next(answers, writer))
         };
         let then =
             if calls.is_empty() { Then::Later(Box::new(next)) } else { Then::next_any(next) };
@@ -372,15 +390,19 @@ enum Stop {
     Replied(Vec<u8>),
 }
 
-fn replies_of(Answer { ends, reply, .. }: &Answer) -> VecDeque<Vec<u8>> {
+fn replies_of<'a>(ends: &[usize], reply: &'a [u8]) -> VecDeque<Cow<'a, [u8]>> {
     let starts = std::iter::once(&0).chain(ends);
-    starts.zip(ends).map_while(|(start, end)| reply.get(*start..*end).map(Vec::from)).collect()
+    starts.zip(ends).map_while(|(start, end)| reply.get(*start..*end).map(Cow::from)).collect()
 }
 
-fn take(
-    answers: &mut BTreeMap<Place, Result<VecDeque<Vec<u8>>, CallError>>,
-    place: Place,
-) -> Result<Vec<u8>, CallError> {
+fn owned(answers: Answers<'_>) -> Answers<'static> {
+    let own = |replies: VecDeque<Cow<'_, [u8]>>| {
+        replies.into_iter().map(|reply| Cow::Owned(reply.into_owned())).collect()
+    };
+    answers.into_iter().map(|(place, replies)| (place, replies.map(own))).collect()
+}
+
+fn take<'a>(answers: &mut Answers<'a>, place: Place) -> Result<Cow<'a, [u8]>, CallError> {
     let replies = answers.get_mut(&place).ok_or_else(incomplete)?;
     replies.as_mut().map_err(|error| error.clone())?.pop_front().ok_or_else(incomplete)
 }

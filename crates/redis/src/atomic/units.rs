@@ -205,7 +205,7 @@ impl Unit {
                 return Err(unexpected_outcome());
             };
             match hub {
-                Some(hub) => writer.raw(&open_answer(&hub, reply).reply),
+                Some(hub) => writer.raw(open_answer(&hub, reply).1),
                 None => writer.raw(reply),
             }
             Ok(())
@@ -313,11 +313,11 @@ pub(crate) fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
     Pending { then, caller: Caller { permissions: None, ..request.caller() } }
 }
 
-/// Decodes an answer, and shows its lines to this node's monitors.
-pub(super) fn open_answer(hub: &ClientHub, bytes: &[u8]) -> Answer {
+/// Decodes an answer, and shows its lines to this node's monitors. Returns where the replies of its
+/// items end, and their bytes.
+pub(super) fn open_answer<'a>(hub: &ClientHub, bytes: &'a [u8]) -> (Vec<usize>, &'a [u8]) {
     // A node that cannot read a request answers with a plain error.
-    let plain = |_| Answer { reply: bytes.to_vec(), ..Answer::default() };
-    let answer = Answer::from_bytes(bytes).unwrap_or_else(plain);
+    let Ok(answer) = Answer::borrow(bytes) else { return (Vec::new(), bytes) };
     answer.lines.iter().for_each(|line| monitors::show(hub, line));
-    answer
+    (answer.ends, answer.reply)
 }
