@@ -53,8 +53,16 @@ impl Changes {
     /// that was only deleted keeps that event, unless deleting it is what the name means.
     pub(crate) fn rename(&mut self, first: usize, key: KeyAddress<'_>, name: ChangeKind) {
         use ChangeKind::{
-            Created, Deleted, Evicted, Expired, MoveFrom, MoveTo, RenameFrom, RenameTo,
+            CopyTo, Created, Deleted, Evicted, Expired, MoveFrom, MoveTo, RenameFrom, RenameTo,
+            Restore,
         };
+        let is_created = |one: &KeyChange| {
+            (one.keyspace, &one.key[..], one.kind) == (key.keyspace, key.key, Created)
+        };
+        // Redis deletes the key that these replace, so it is new even if it was there.
+        let is_renewed = self.listeners.has_subscribers
+            && matches!(name, RenameTo | CopyTo | Restore)
+            && !self.said[first..].iter().any(is_created);
         let is_part = |one: &&mut KeyChange| {
             (one.keyspace, &one.key[..]) == (key.keyspace, key.key)
                 && !matches!(one.kind, Created | Expired)
@@ -63,6 +71,7 @@ impl Changes {
         let is_removal = matches!(name, RenameFrom | MoveFrom | Evicted);
         if parts.peek().is_some_and(|last| last.kind != Deleted || is_removal) {
             parts.for_each(|part| part.kind = part.kind.unnamed());
+            is_renewed.then(|| self.say(key, Created));
             self.say(key, name);
         }
         // The target is written before the source goes, but Redis names the source first.
