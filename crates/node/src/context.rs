@@ -114,6 +114,8 @@ pub struct LeftoverCounts {
     pub passed: u64,
     /// Operations minted to remove the leftovers of deleted and expired keys.
     pub removed: u64,
+    /// Expired keys whose rows were removed, in the shards that this node maintains.
+    pub expired: u64,
 }
 
 impl Context {

@@ -114,6 +114,8 @@ pub struct Replica {
     pub(crate) cached_hash: Option<CachedHash>,
     pub(crate) conflict_log: ConflictLog,
     pub(crate) orphans: Vec<Orphan>,
+    /// How many clients' strings the horizon has dropped since that was last asked.
+    pub(crate) expired_count: u64,
     pub(crate) changes: ChangedKeys,
     pub(crate) watches: Watches,
     pub(crate) undo: UndoLog,
@@ -203,6 +205,7 @@ impl Replica {
             condition: Condition::Serving,
             tree: Tree::new(),
             resize: None,
+            expired_count: 0,
             is_unverified: false,
             sync: None,
             reported: BTreeMap::new(),

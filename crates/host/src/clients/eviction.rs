@@ -31,6 +31,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
             |keyspace| node.borrow().key_count_of(keyspace),
             node.borrow().data_size().bytes,
         );
+        hub.set_expired_count(node.borrow().expired_count());
         while let Some(eviction) = hub.eviction() {
             let leaving = choose(&clients, eviction);
             if leaving.is_empty() || remove(hub, caller, leaving).await == 0 {

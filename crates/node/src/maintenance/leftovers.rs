@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Dot, Instant, Millis, SKEW_BOUND_MS};
 use cells::types::counter::{Fate, sweep};
-use cells::types::key::{ReapLimits, reap};
-use cells::{Draft, KeyAddress};
+use cells::types::key::{ReapLimits, exists, reap};
+use cells::{Change, Draft, Family, KeyAddress, Keyspace};
 use replica::{LargestKeys, Leftover};
 use wire::ShardId;
 
@@ -278,6 +278,12 @@ impl Walk {
                 Err(_) => return (0, None),
             }
         }
+        let is_data = |change: &Change| change.column != [Family::KeyExpiry as u8];
+        // A counter that was deleted before its expiry has rows too, but did not exist.
+        let has_expired = next.is_none()
+            && (draft.clears_key() || draft.changes().iter().any(is_data))
+            && key.keyspace != Keyspace::OWN
+            && exists(&mut stored) == Ok(true);
         if found.has_floors && draft.is_empty() {
             let sealed = replica.sealed();
             let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
@@ -295,6 +301,7 @@ impl Walk {
             return (0, next);
         }
         let count = mint_unawaited(cx, shard, key, draft);
+        cx.counts.leftovers.expired += u64::from(has_expired && count > 0);
         (count, next.filter(|_| count > 0))
     }
 

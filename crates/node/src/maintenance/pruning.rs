@@ -35,9 +35,15 @@ impl Pruning {
             if may_expire {
                 let _ = replica.expire(&mut cx.store, expired_by);
             }
+            // Every owner drops them, and one counts.
+            let expired_count = replica.take_expired_count();
+            if expired_count > 0 && cx.maintains(shard) {
+                cx.counts.leftovers.expired += expired_count;
+            }
             if !is_unstable {
                 continue;
             }
+            let Some(replica) = cx.replicas.get_mut(shard) else { continue };
             replica.forget_recent(time);
             let owners = cx.topology.everyone(shard);
             let awaited = awaited.as_deref().unwrap_or(owners);

@@ -41,6 +41,12 @@ impl Node<dyn Store> {
         self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
     }
 
+    /// Returns how many expired keys this node has removed from the shards that it maintains.
+    #[must_use]
+    pub const fn expired_count(&self) -> u64 {
+        self.cx.counts.leftovers.expired
+    }
+
     /// Visits the expiries of some keys of each shard, until the visitor stops.
     pub fn sample_expiries(
         &mut self,

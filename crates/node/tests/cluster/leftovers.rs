@@ -303,3 +303,26 @@ fn a_deleted_hash_of_many_counters_leaves_no_rows() {
     net.run(HOUR_MS);
     assert_eq!(rows(&mut net), 0);
 }
+
+#[test]
+fn each_expired_key_is_counted_once_in_a_datacenter() {
+    let mut net = slow(1, None);
+    let many: Vec<String> = (0..800).map(|at| at.to_string()).collect();
+    let (many, increment) =
+        (Vec::from_iter(many.iter().map(String::as_str)), |by| Operation::Increment { by });
+    for (key, operation) in [
+        ("string", set("x")),
+        ("set", add(&["a"])),
+        ("large", add(&many)),
+        ("counter", increment(1)),
+        ("deleted", increment(1)),
+        ("kept", set("x")),
+    ] {
+        net.ask(id(1), call(key, operation));
+        net.ask(id(1), call(key, Operation::ExpireAt { at: net.now.plus(60 * SECOND_MS) }));
+    }
+    net.ask(id(1), call("deleted", Operation::Delete));
+    net.ask(id(1), call("kept", set("y")));
+    net.run_in_bursts(26 * HOUR_MS, HOUR_MS);
+    assert_eq!(net.nodes.values().map(|node| node.expired_count()).sum::<u64>(), 4);
+}

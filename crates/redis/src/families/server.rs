@@ -229,11 +229,13 @@ fn statistics_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
     let count = |kind| hub.channels.borrow().active(kind).len();
     let (hits, misses) = hub.statistics.borrow().hits_and_misses();
+    let expired_count = hub.usage.expired_count.get() - hub.usage.expired_count_reset.get();
     let mut lines = vec![
         format!("total_connections_received:{}", hub.connections_count.get()),
         format!("total_commands_processed:{}", hub.commands_count.get()),
         format!("keyspace_hits:{hits}"),
         format!("keyspace_misses:{misses}"),
+        format!("expired_keys:{expired_count}"),
         format!("evicted_keys:{}", hub.usage.evicted_count.get()),
         format!("evicted_clients:{}", hub.memory.evicted_count()),
         format!("pubsub_channels:{}", count(Kind::Channel)),

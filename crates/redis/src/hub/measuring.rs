@@ -49,6 +49,11 @@ impl ClientHub {
         self.usage.measured.set(Some(now));
     }
 
+    /// Records how many expired keys the node has removed since its start.
+    pub fn set_expired_count(&self, count: u64) {
+        self.usage.expired_count.set(count);
+    }
+
     /// Counts an evicted key.
     pub fn note_evicted(&self) {
         self.usage.evicted_count.set(self.usage.evicted_count.get() + 1);

@@ -48,4 +48,7 @@ pub(crate) struct Usage {
     pub(super) measured: Cell<Option<Instant>>,
     pub(crate) bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
+    /// The expired keys since the start, and what that was at the last `CONFIG RESETSTAT`.
+    pub(crate) expired_count: Cell<u64>,
+    pub(crate) expired_count_reset: Cell<u64>,
 }

@@ -7,11 +7,11 @@
 //! grid, and is in the past for every node within the skew bound.
 
 use causality::Millis;
-use cells::{Body, Op, OwnedCellAddress};
+use cells::{Body, Keyspace, Op, OwnedCellAddress};
 use storage::{ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::{Index, read_expiry_column};
+use crate::format::layout::{Index, REGISTER, read_expiry_column};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 
@@ -30,6 +30,11 @@ impl Replica {
     pub fn expire(&mut self, store: &mut dyn Store, now: Millis) -> Result<(), ReplicaError> {
         self.check_serving()?;
         self.advance_horizon(store, self.horizon_limit(now))
+    }
+
+    /// Returns how many strings have been dropped for their expiry since the last call.
+    pub fn take_expired_count(&mut self) -> u64 {
+        std::mem::take(&mut self.expired_count)
     }
 
     /// Advances to a peer's horizon, so that both can be compared. Clock skew may put it past the
@@ -80,9 +85,14 @@ impl Replica {
             Ok(ScanControl::Continue)
         })?;
         for address in expired {
+            let mut is_emptied = false;
             self.update_cell(store, address.borrow(), |_, cell| {
+                let had_versions = !cell.live.is_empty();
                 cell.live.retain(|version| !version.is_expired(horizon));
+                is_emptied = had_versions && cell.live.is_empty();
             })?;
+            let is_string = *address.column == *REGISTER && address.keyspace != Keyspace::OWN;
+            self.expired_count += u64::from(is_emptied && is_string);
         }
         if !self.is_mutated(Mutation::ExpiredDroppedEarly) {
             self.state.horizon = horizon;
