@@ -15,6 +15,7 @@ use hashbrown::HashSet;
 use crate::cluster::notice::ClusterNotice;
 use crate::cluster::topology::Topology;
 use crate::context::Context;
+use crate::mutation::Mutation;
 use crate::notice::Notice;
 
 const COUNT_MAX: usize = 16_384;
@@ -70,7 +71,7 @@ pub(crate) fn note_handouts(cx: &mut Context, shard: u16, operation: &Operation,
         Operation::List(ListOperation::Pop { .. })
             | Operation::Zset(ZsetOperation::Pop { .. })
             | Operation::SetPop { .. }
-    );
+    ) || cx.is_mutated(Mutation::AlarmOnAnyRemoval);
     if !is_pop || cx.topology.all_owners(shard).iter().all(|owner| owner.is_local) {
         return;
     }

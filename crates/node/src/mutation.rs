@@ -5,6 +5,8 @@
 
 pub(crate) mod bounded;
 pub(crate) mod calls;
+#[cfg(feature = "mutation")]
+mod groups;
 
 /// One wrong rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,23 @@ pub enum Mutation {
     TimePerOperation,
     /// A node that takes something out of order does not say so.
     DisorderUnsaid,
+    /// A unit does not name its node's previous one.
+    OwnPredecessorOmitted,
+    /// After a start, a node's first unit does not name what the node had before.
+    #[cfg(feature = "mutation")]
+    CausesForgottenAtStart,
+    /// A unit does not name what a snapshot sync has brought.
+    CausesForgottenAtSnapshot,
+    /// A unit that has waited too long is applied without its causes.
+    AppliedWhenOverdue,
+    /// A page of the log has only the operations that its source has minted.
+    OwnOperationsOnly,
+    /// A page that lacks truncated operations counts as whole.
+    SkippedTakenForWhole,
+    /// A primary passes a page on without its own causes.
+    PassedOnWithoutCauses,
+    /// The owners of a datacenter take turns as its relay.
+    RelaysRotate,
     /// A primary answers a read at a quorum from its own data.
     PrimaryReadsAlone,
     /// The log does not set a transaction apart, so what a crash leaves of it is replayed.
@@ -220,6 +239,21 @@ pub enum Mutation {
     NothingRevived,
     /// A write that changes nothing is answered although the one before it may be withdrawn.
     UnchangedAnsweredAtOnce,
+    /// Answers to fetches have tentative operations without the term.
+    AnswerNotStamped,
+    /// What was held back for other datacenters is sent when it is withdrawn.
+    HeldSentLater,
+    /// A new link does not bring the tentative writes.
+    TentativeNotResent,
+    /// A withdrawal removes its versions, without bringing back those that they superseded.
+    #[cfg(feature = "mutation")]
+    OldRowsNotRestored,
+    /// A node goes on as the same actor after a withdrawal.
+    WithdrawnDotsReused,
+    /// A write at a lower level does not settle the tentative ones that it rests on.
+    OtherWritesIgnored,
+    /// A withdrawn write that comes back is revived without those before it.
+    RevivedSingly,
     /// A candidate leads as soon as it has fetched from a majority.
     CaughtUpFromFirstMajority,
     /// Rows are compared even if the clocks differ.
@@ -314,6 +348,8 @@ pub enum Mutation {
     NearBesideHome,
     /// A datacenter that cannot reach the home runs calls although it should refuse them.
     AwayMerges,
+    /// Every removal counts as an element that was handed out.
+    AlarmOnAnyRemoval,
     /// A batch counts as decided once it is written, without the check.
     DecisionUnchecked,
     /// A batch that only reads is answered without the check.
@@ -328,131 +364,10 @@ pub enum Mutation {
     AppliedUndecided,
     /// An owner acknowledges a record before it is durable.
     AgreementUnflushed,
-}
-
-#[cfg(feature = "mutation")]
-impl Mutation {
-    /// Wrong rules of membership.
-    pub const OF_MEMBERS: [Self; 5] = [
-        Self::DroppedEarly,
-        Self::LevelInOldOwnersOnly,
-        Self::ServedBeforeReady,
-        Self::IdReused,
-        Self::DetectorRemoves,
-    ];
-
-    /// Wrong rules of calls, exchanges and snapshot syncs.
-    pub const OF_CALLS: [Self; 24] = [
-        Self::WriteAnsweredEarly,
-        Self::ReadAnsweredEarly,
-        Self::ReadResponsesIgnored,
-        Self::BusyCounts,
-        Self::AcknowledgedUnapplied,
-        Self::AcknowledgementOfAnyCall,
-        Self::TimeoutIsSuccess,
-        Self::TwoIsOne,
-        Self::ThreeIsTwo,
-        Self::QuorumIsOne,
-        Self::LocalQuorumIsOne,
-        Self::EachQuorumIsLocal,
-        Self::AllIsQuorum,
-        Self::ForwardedTwice,
-        Self::AnswerToAnyCall,
-        Self::SessionForgotten,
-        Self::SessionOfFirstShard,
-        Self::RemovalNotMade,
-        Self::RemovalNotSent,
-        Self::FetchedRemovalDropped,
-        Self::ExpiryForgotten,
-        Self::TimeStandsStill,
-        Self::ExpiredEarly,
-        Self::SnapshotSyncEarly,
-    ];
-
-    /// Wrong rules of snapshot syncs that are caught only in runs with many syncs.
-    pub const OF_SNAPSHOT_SYNCS: [Self; 3] =
-        [Self::SnapshotSyncUnsaved, Self::SnapshotNotReplayed, Self::SnapshotNotJoined];
-
-    /// The wrong rules of retiring actors.
-    pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
-
-    /// The wrong rules of the cleanup after deleted and expired keys.
-    pub const OF_LEFTOVERS: [Self; 3] =
-        [Self::ReapedByClock, Self::FloorsForgotten, Self::RetiredDespiteHints];
-
-    /// The wrong rules of time that the simulator catches.
-    pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];
-
-    /// The wrong rules of incarnations.
-    pub const OF_INCARNATIONS: [Self; 1] = [Self::RollbackIgnored];
-
-    /// The wrong rules of verification.
-    pub const OF_VERIFICATION: [Self; 7] = [
-        Self::ComparedUnsettled,
-        Self::DifferenceUnseen,
-        Self::RepairedByRemoval,
-        Self::RepairedUnproven,
-        Self::RepairedUncounted,
-        Self::VerificationUnpaced,
-        Self::OneOwnerVerified,
-    ];
-
-    /// The wrong rules of bounded counters.
-    pub const OF_BOUNDED: [Self; 10] = [
-        Self::BoundedWithoutPrimary,
-        Self::AccountSiblingsIgnored,
-        Self::GiftReadFromGiver,
-        Self::GiftToldEarly,
-        Self::EmptyGiftNotWritten,
-        Self::DebtIgnored,
-        Self::ReceiveAdds,
-        Self::BoundedValueIsNet,
-        Self::GenerationReused,
-        Self::AccountsSweptEarly,
-    ];
-
-    /// The wrong rules of homes that the simulator catches.
-    pub const OF_HOMES: [Self; 4] =
-        [Self::HomeChangedAtOnce, Self::HomeNotCaughtUp, Self::NearBesideHome, Self::AwayMerges];
-
-    /// The wrong rules of linearizable keyspaces that the simulator catches.
-    pub const OF_AGREEMENT: [Self; 4] = [
-        Self::ProposalDropped,
-        Self::AppliedUndecided,
-        Self::DecisionUnchecked,
-        Self::LongestProposalWins,
-    ];
-
-    /// The wrong rules of damaged shards.
-    pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedWithoutCopy];
-
-    /// The wrong rules of coordination.
-    pub const COORDINATION: [Self; 26] = [
-        Self::ContextIgnored,
-        Self::HintCountsAsOwner,
-        Self::RepeatedAnswerCounts,
-        Self::FallbacksCountAsOwners,
-        Self::OneFallbackForAll,
-        Self::FallbacksForgotten,
-        Self::FallbackNotSealed,
-        Self::FallbackActorReused,
-        Self::LastCopyHintExpires,
-        Self::HintDroppedWhenSent,
-        Self::TimeoutNotHinted,
-        Self::LostWriteRetried,
-        Self::LocalMetElsewhere,
-        Self::RemovalReadsLocalOnly,
-        Self::SessionFetchesKeysOnly,
-        Self::TruncationIgnored,
-        Self::RelayCountsForAll,
-        Self::RelayDoesNotForward,
-        Self::LostRelayNotReplaced,
-        Self::WritesHedged,
-        Self::PipelineUnordered,
-        Self::SequenceContinued,
-        Self::SequenceNotHeld,
-        Self::RepairedLater,
-        Self::ReadNeverHedged,
-        Self::DeadlineIgnored,
-    ];
+    /// The check of a batch begins together with its write.
+    CheckOverlapsWrite,
+    /// A decided batch leaves the record before a quorum has its operations.
+    BatchForgottenEarly,
+    /// A new leader answers reads before the proposal that it has found is decided.
+    ReadBeforeTakeover,
 }

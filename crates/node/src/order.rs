@@ -100,6 +100,12 @@ impl Order {
         after
     }
 
+    #[cfg(feature = "mutation")]
+    pub(crate) fn forget_news(&mut self) {
+        self.news.iter_mut().for_each(SmallVec::clear);
+        self.with_news.clear();
+    }
+
     pub(crate) const fn unordered_at(&self) -> Option<Millis> {
         self.unordered_at
     }
@@ -129,7 +135,9 @@ impl Context {
             self.order.news[usize::from(cause.shard.0)].clear();
         }
         self.order.with_news.clear();
-        self.order.note(shard, last);
+        if !self.is_mutated(Mutation::OwnPredecessorOmitted) {
+            self.order.note(shard, last);
+        }
         if self.is_mutated(Mutation::AfterPerShard) {
             after.retain(|cause| cause.shard.0 == shard);
         } else if self.is_mutated(Mutation::OwnOrderOnly) {

@@ -75,8 +75,12 @@ impl Withdrawal {
         let Some(last) = self.writes.iter().rposition(|write| ops_of(write).any(is_back)) else {
             return;
         };
-        let is_skipped = cx.is_mutated(Mutation::NothingRevived);
-        let done = self.writes[..=last].iter().take_while(|write| is_skipped || apply(cx, write));
+        let first = match () {
+            () if cx.is_mutated(Mutation::NothingRevived) => usize::MAX,
+            () if cx.is_mutated(Mutation::RevivedSingly) => last,
+            () => 0,
+        };
+        let done = (0..=last).take_while(|at| *at < first || apply(cx, &self.writes[*at]));
         let done_count = done.count();
         for (shard, dots) in &self.dots {
             dots.iter().for_each(|(actor, _)| track_again(cx, *shard, actor));

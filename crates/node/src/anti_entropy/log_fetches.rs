@@ -359,7 +359,8 @@ fn apply_pages(
         return false;
     }
     let (known_count, mut after) = (counts.applied, cx.order.causes(scope));
-    let mut is_whole = !is_partial && pages.iter().all(|page| page.skipped.is_empty());
+    let has_all = pages.iter().all(|page| page.skipped.is_empty());
+    let mut is_whole = !is_partial && (has_all || cx.is_mutated(Mutation::SkippedTakenForWhole));
     let unordered_at = pages.iter().map(|page| page.unordered_at).max().unwrap_or_default();
     let is_single = pages.len() == 1;
     let mut parts: Parts = taken_parts(cx, pages.into_iter().flat_map(|page| page.parts).collect());
@@ -379,6 +380,9 @@ fn apply_pages(
         && !cx.topology.is_near(peer)
         && primaries.own_term(scope).is_some()
     {
+        if cx.is_mutated(Mutation::PassedOnWithoutCauses) {
+            after.clear();
+        }
         for part in &mut parts {
             (part.request, part.after) = (cx.new_request(), std::mem::take(&mut after));
         }

@@ -82,6 +82,9 @@ pub(super) fn next_page(cx: &mut Context, queries: &[ShardQuery]) -> LogPage {
     let mut merge = Merge::default();
     for (shard, dots) in &missing {
         for (actor, counters) in dots.iter() {
+            if cx.is_mutated(Mutation::OwnOperationsOnly) && actor.node() != cx.config.me {
+                continue;
+            }
             let dots = Box::new(counters.iter().map(move |counter| Dot::new(actor, counter)));
             merge.streams.push(Stream { shard: *shard, dots });
             let is_ascending = cx.replicas[*shard].is_logged_in_order(&cx.store, actor);

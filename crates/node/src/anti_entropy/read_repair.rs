@@ -124,7 +124,9 @@ impl ReadRepairs {
         let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };
         let has_ops = matches!(response, OpsResponse::Groups { .. } | OpsResponse::Dots { .. });
         let is_behind = has_ops && asked.repair != Repair::No && replica.is_behind(query, keys);
-        let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
+        // The repair would bring a group's record too, and so hide the second of these.
+        let rules = [Mutation::RepairedLater, Mutation::CheckOverlapsWrite];
+        let is_first = asked.repair == Repair::First && !rules.iter().any(|it| cx.is_mutated(*it));
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
             return rpc.send_ops(cx, response);
         }

@@ -20,7 +20,7 @@ use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
-use crate::mutation::calls::mutate_snapshot_sync;
+use crate::mutation::calls::mutate_replica;
 use crate::notice::Notice;
 use sources::Sources;
 use window::Window;
@@ -184,7 +184,7 @@ impl SnapshotSyncs {
         let Some(state) = SnapshotState::decode(state) else { return self.abort(cx, shard, None) };
         detect_rollback(cx, from, shard, state.applied());
         learn_sealed(cx, from, shard, state.sealed());
-        mutate_snapshot_sync(cx, shard);
+        mutate_replica(cx, shard);
         let time = cx.time();
         match cx.replicas.get_mut(shard).map(|it| it.begin_copying(&mut cx.store, time, state)) {
             Some(Ok(())) => self.ask_for_pages(cx),
@@ -265,7 +265,9 @@ impl SnapshotSyncs {
                     cx.transfers.end_sync(shard, replica.summary().element_count);
                     cx.unstable.insert(shard);
                     cx.note_unordered();
-                    cx.renew_causes();
+                    if !cx.is_mutated(Mutation::CausesForgottenAtSnapshot) {
+                        cx.renew_causes();
+                    }
                     cx.emit(Effect::Applied { shard });
                     self.close(cx, shard);
                 }

@@ -61,7 +61,7 @@ pub(super) struct Part {
     since: Instant,
     size: usize,
     /// Messages that leave when it has settled.
-    held: Vec<(NodeId, Message)>,
+    pub(super) held: Vec<(NodeId, Message)>,
     /// The replies of later writes that changed nothing, with their deadlines.
     pub(super) replies: Vec<(Instant, Queued)>,
 }
@@ -221,6 +221,9 @@ impl Coordinator {
 
     /// Sends the tentative writes again on a new link, so that they settle without a fetch.
     pub(crate) fn resend_tentative(&self, cx: &mut Context, peer: NodeId) {
+        if cx.is_mutated(Mutation::TentativeNotResent) {
+            return;
+        }
         for list in &self.tentative.lists {
             let is_its = |part: &&Part| is_local_owner(cx, part.batch.shard.0, peer);
             let parts: Vec<&Part> = list.iter().filter(is_its).collect();
@@ -244,9 +247,11 @@ impl Coordinator {
         let shard_of = |message: &Message| find_op(message, |at, dot| is_tentative(cx, at, dot));
         let is_held = |(to, message): &mut (NodeId, Message)| {
             shard_of(message).is_some_and(|shard| {
+                let is_answer = || !matches!(message, Message::Unit(_));
+                let is_skipped = cx.is_mutated(Mutation::AnswerNotStamped) && is_answer();
                 let is_stamped = is_local_owner(cx, shard, *to)
                     && primaries.own_term(shard).is_some()
-                    && stamp(primaries, message);
+                    && (is_skipped || stamp(primaries, message));
                 !is_stamped && !cx.is_mutated(Mutation::TentativeNotHeld)
             })
         };
@@ -328,7 +333,9 @@ pub(super) fn rests_on_tentative(cx: &Context, shard: u16, call: &Call, outcome:
 /// Settles what a write that is not tentative itself may rely on, even if it changes nothing.
 #[inline]
 pub(super) fn settle_under(cx: &mut Context, shard: u16, call: &Call) {
-    if let Some(replica) = cx.replicas.get_mut(shard) {
+    if !cx.is_mutated(Mutation::OtherWritesIgnored)
+        && let Some(replica) = cx.replicas.get_mut(shard)
+    {
         replica.settle_key(key_of(call));
     }
 }

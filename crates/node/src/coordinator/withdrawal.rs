@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::ledger::tracking::track_again;
 use crate::mutation::Mutation;
+use crate::mutation::calls::mutate_replica;
 use crate::notice::Notice;
 use crate::withdrawn::{WithdrawnWrite, keep_withdrawn};
 
@@ -60,7 +61,9 @@ impl Coordinator {
         if cx.changes.listeners.has_readers {
             cx.changes.add(Keyspace::OWN, Vec::new(), ChangeKind::Other);
         }
-        advance_incarnation(cx);
+        if !cx.is_mutated(Mutation::WithdrawnDotsReused) {
+            advance_incarnation(cx);
+        }
     }
 
     /// Fails the calls that wait for the writes of a list, and keeps the writes for revival.
@@ -71,7 +74,10 @@ impl Coordinator {
         if !list.is_empty() {
             keep_withdrawn(cx, list.chunk_by(Part::is_with).map(write).collect());
         }
-        for Part { batch, replies, .. } in list {
+        for Part { batch, replies, held, .. } in list {
+            if cx.is_mutated(Mutation::HeldSentLater) {
+                cx.out.sends.extend(held);
+            }
             let pending = self.calls.remove(batch.request).map(|call| call.reply_to.requester);
             let unchanged = replies.into_iter().map(|(_, reply)| reply.requester);
             for requester in pending.into_iter().chain(unchanged) {
@@ -85,6 +91,7 @@ impl Coordinator {
 fn undo(cx: &mut Context) -> BTreeMap<u16, Clock> {
     let (time, mut all) = (cx.time(), BTreeMap::new());
     for shard in cx.replicas.shards().collect::<Vec<_>>() {
+        mutate_replica(cx, shard);
         let Some(replica) = cx.replicas.get_mut(shard) else { continue };
         match replica.withdraw(&mut cx.store, time) {
             Ok(dots) if dots.is_empty() => {}

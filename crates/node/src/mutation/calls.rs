@@ -144,18 +144,19 @@ pub(crate) fn expiry_time(cx: &Context) -> Millis {
     if cx.is_mutated(Mutation::ExpiredEarly) { time.plus(3_600_000) } else { time }
 }
 
-/// Passes a wrong rule of the snapshot sync on to the replica that has to follow it.
+/// Passes a wrong rule on to the replica that has to follow it.
 #[cfg(feature = "mutation")]
-pub(crate) fn mutate_snapshot_sync(cx: &mut Context, shard: u16) {
+pub(crate) fn mutate_replica(cx: &mut Context, shard: u16) {
     let mutation = match cx.mutation {
         Some(Mutation::SnapshotSyncEarly) => replica::Mutation::SourceUnverified,
         Some(Mutation::SnapshotSyncUnsaved) => replica::Mutation::InstalledUnsaved,
         Some(Mutation::SnapshotNotReplayed) => replica::Mutation::NoReplay,
         Some(Mutation::SnapshotNotJoined) => replica::Mutation::ReplacesAlways,
+        Some(Mutation::OldRowsNotRestored) => replica::Mutation::OldRowsNotRestored,
         _ => return,
     };
     cx.replicas.get_mut(shard).into_iter().for_each(|replica| replica.mutate(Some(mutation)));
 }
 
 #[cfg(not(feature = "mutation"))]
-pub(crate) const fn mutate_snapshot_sync(_: &mut Context, _: u16) {}
+pub(crate) const fn mutate_replica(_: &mut Context, _: u16) {}

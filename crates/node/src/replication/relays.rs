@@ -115,7 +115,10 @@ impl Relays {
         let Some(&ShardOps { shard, request, .. }) = parts.last() else { return };
         let mut groups = Vec::new();
         for mut others in by_datacenter.into_values() {
-            let relay = self.relay_of(cx, shard.0, &others);
+            let relay = match cx.is_mutated(Mutation::RelaysRotate) {
+                true => others[usize::from(shard.0) % others.len()],
+                false => self.relay_of(cx, shard.0, &others),
+            };
             others.retain(|node| *node != relay);
             self.counts.saved += others.len() as u64;
             let unit = Unit { origin: None, targets: others.clone(), parts: parts.clone() };

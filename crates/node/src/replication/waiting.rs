@@ -120,7 +120,10 @@ impl WaitingUnits {
         for ((_, origin), queue) in &mut self.queues {
             while let Some(first) = queue.pop_front_if(|first| cx.due(first.deadline) <= cx.now) {
                 self.size -= first.size;
-                refuse(cx, primaries, *origin, &first.unit);
+                match cx.is_mutated(Mutation::AppliedWhenOverdue) {
+                    true => take(cx, primaries, *origin, &first.unit),
+                    false => refuse(cx, primaries, *origin, &first.unit),
+                }
             }
         }
         self.apply_ready(cx, primaries);

@@ -1,10 +1,10 @@
 //! Whole transactions and causal order, where the simulator cannot see them: who wins, what it
 //! costs on healthy links, and what the status says.
 
-use api::{Call, CallOrder, Lifetime, Operation, Outcome, Reads, SetCondition};
+use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use node::{CausalOrder, Mutation, Outbox, RunTime};
-use wire::Kind;
+use wire::{Kind, Message};
 
 use crate::net::{Net, call, id};
 
@@ -81,21 +81,75 @@ fn a_long_transaction_that_only_reads_sees_no_half_of_another() {
     assert_eq!(net.ask(id(2), call("b", Operation::Get)), Outcome::Value("1".into()));
 }
 
+fn writes(message: &Message, key: &str) -> bool {
+    message.ops().any(|(_, op)| *op.cell.key == *key.as_bytes())
+}
+
+fn has(net: &mut Net, at: NodeId, key: &str) -> bool {
+    net.ask(at, Call { read: Level::One, ..call(key, Operation::Get) }) != Outcome::Nothing
+}
+
+#[test]
+fn a_unit_whose_cause_does_not_come_is_never_applied() {
+    let has_effect = |mutation| {
+        let mut net = Net::start(&[1, 1], 1);
+        net.mutate(mutation);
+        net.run(2_000);
+        net.tap = Some(Box::new(|_, _, message| writes(message, "cause")));
+        for key in ["cause", "effect"] {
+            net.ask(id(1), set(key, "v"));
+        }
+        net.run(5_000);
+        has(&mut net, id(2), "effect")
+    };
+    assert!(!has_effect(None));
+    assert!(has_effect(Some(Mutation::AppliedWhenOverdue)));
+}
+
+#[test]
+fn a_page_that_a_primary_passes_on_waits_for_what_that_primary_had() {
+    let has_effect = |mutation| {
+        let mut net = Net::start(&[3, 1], 1);
+        net.mutate(mutation);
+        net.run(2_000);
+        assert_eq!(net.nodes[&id(1)].primary_of(net.instant(), 0), Some(id(1)));
+        // Node 3 never gets the cause, and only the primary gets the effect, by a fetch.
+        net.tap = Some(Box::new(|from, to, message| {
+            let is_fetched = to == id(1) && message.kind() == Kind::LogResponse;
+            to == id(3) && writes(message, "cause")
+                || from == id(4) && writes(message, "effect") && !is_fetched
+        }));
+        for (node, key) in [(1, "cause"), (4, "effect")] {
+            net.ask(id(node), set(key, "v"));
+            net.run(8_000);
+        }
+        assert!(has(&mut net, id(2), "effect"));
+        has(&mut net, id(3), "effect")
+    };
+    assert!(!has_effect(None));
+    assert!(has_effect(Some(Mutation::PassedOnWithoutCauses)));
+}
+
 #[test]
 fn on_healthy_links_nothing_is_fetched() {
-    let mut net = Net::start(&[3, 3], 1);
-    net.run(2_000);
-    net.sizes.clear();
-    net.keeps_order = true;
-    for round in 0..1_000 {
-        for node in [1, 4] {
-            net.ask_later(id(node), set(&format!("k{round}"), "v"));
+    let fetches = |mutation| {
+        let mut net = Net::start(&[3, 3], 1);
+        net.mutate(mutation);
+        net.run(2_000);
+        net.sizes.clear();
+        net.keeps_order = true;
+        for round in 0..1_000 {
+            for node in [1, 4] {
+                net.ask_later(id(node), set(&format!("k{round}"), "v"));
+            }
+            net.run(1);
         }
-        net.run(1);
-    }
-    net.run(1_000);
-    assert!(net.is_converged());
-    assert_eq!(net.sizes.get(&Kind::LogRequest), None);
+        net.run(1_000);
+        assert!(net.is_converged());
+        net.sizes.contains_key(&Kind::LogRequest)
+    };
+    assert!(!fetches(None));
+    assert!(fetches(Some(Mutation::RelaysRotate)));
 }
 
 #[test]
@@ -111,15 +165,38 @@ fn a_backlog_crosses_to_the_other_datacenter_about_once() {
     assert!((2_000..3_000).contains(&net.fetched_from_afar), "{}", net.fetched_from_afar);
 }
 
-#[test]
-fn a_snapshot_sync_suspends_the_order_until_all_owners_are_compared() {
+/// Node 3 gets a key by a snapshot sync from node 1, and does not reach node 2.
+fn after_snapshot_sync(mutation: Option<Mutation>) -> Net {
     let mut net = Net::start(&[3], 1);
+    net.mutate(mutation);
     net.nodes.values_mut().for_each(|node| node.store_mut().limit_log());
     net.isolate(id(3));
     net.ask(id(1), call("k", Operation::Increment { by: 1 }));
     net.run(5_000);
     net.rejoin(id(1), id(3));
     net.run(5_000);
+    net
+}
+
+#[test]
+fn what_a_snapshot_sync_has_brought_is_a_cause_of_the_next_write() {
+    let is_named = |mutation| {
+        let mut net = after_snapshot_sync(mutation);
+        let write = Call { order: CallOrder::Near, write: Level::One, ..set("other", "v") };
+        net.ask_later(id(3), write);
+        let unit = net.in_flight().find_map(|(_, _, message)| match message {
+            Message::Unit(unit) if writes(message, "other") => Some(unit),
+            _ => None,
+        });
+        unit.unwrap().parts[0].after.iter().any(|cause| cause.shard.0 == net.shard_of("k"))
+    };
+    assert!(is_named(None));
+    assert!(!is_named(Some(Mutation::CausesForgottenAtSnapshot)));
+}
+
+#[test]
+fn a_snapshot_sync_suspends_the_order_until_all_owners_are_compared() {
+    let mut net = after_snapshot_sync(None);
     let orders = |net: &Net| [1, 3].map(|node| net.nodes[&id(node)].causal_order());
     assert_eq!(net.nodes[&id(3)].status().delivered.snapshot_syncs, 1);
     assert_eq!(orders(&net), [CausalOrder::Cluster, CausalOrder::Suspended]);

@@ -164,6 +164,51 @@ fn an_owner_flushes_what_it_agrees_to() {
     assert_eq!(flushes_count(Some(Mutation::AgreementUnflushed)), 0);
 }
 
+#[test]
+fn a_batch_is_checked_only_when_a_majority_has_it() {
+    let outcome = |mutation| {
+        let mut net = start(&[1, 1, 1], 1, true);
+        net.mutate(mutation);
+        [2, 3].into_iter().for_each(|node| net.starve(id(node), true));
+        net.ask(id(1), set("k", "v", Lifetime::Forever))
+    };
+    assert_eq!(outcome(None), Outcome::Failed(CallError::Unanswered));
+    assert_eq!(outcome(Some(Mutation::CheckOverlapsWrite)), Outcome::Done);
+}
+
+/// Reads a counter after its leader is lost, whose last increments are only in the records.
+fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Outcome {
+    let mut net = start(&[1, 1, 1], 1, true);
+    net.mutate(mutation);
+    net.tap = Some(Box::new(|_, _, message| {
+        // As after a repair out of order. Otherwise a record would wait for the batch before it.
+        if let Message::Unit(unit) = message {
+            unit.parts.iter_mut().for_each(|part| part.after.clear());
+        }
+        message.ops().any(|(_, op)| node::is_group_actor(op.dot.actor))
+    }));
+    for count in 1..=increments_count {
+        let outcome = net.ask(id(1), ordered("k", Operation::Increment { by: 1 }));
+        assert_eq!(outcome, Outcome::Integer(count));
+    }
+    net.kill(id(1));
+    net.tap = None;
+    get(&mut net, id(2))
+}
+
+#[test]
+fn a_new_leader_answers_no_read_before_it_has_decided_what_it_found() {
+    assert_eq!(count_after_takeover(1, None), Outcome::Value("1".into()));
+    assert_eq!(count_after_takeover(1, Some(Mutation::ReadBeforeTakeover)), Outcome::Nothing);
+}
+
+#[test]
+fn a_batch_stays_in_the_record_until_a_majority_has_its_operations() {
+    assert_eq!(count_after_takeover(2, None), Outcome::Value("2".into()));
+    let lost = count_after_takeover(2, Some(Mutation::BatchForgottenEarly));
+    assert!(matches!(lost, Outcome::Failed(_)), "{lost:?}");
+}
+
 /// Node 1 leads, and node 3 hears it. Node 2 hears only node 3, and so takes over.
 #[test]
 fn two_leaders_give_no_number_twice() {
@@ -201,4 +246,24 @@ fn a_write_from_afar_gets_its_true_reply_when_the_primary_of_the_home_dies() {
     net.kill(primary);
     net.run(3_000);
     assert_eq!(net.take_replies(), [(request, Outcome::Integer(1), false)]);
+}
+
+#[test]
+fn only_an_element_that_two_datacenters_have_popped_calls_for_a_home() {
+    let twice_count = |operation: Operation, mutation| {
+        let mut net = Net::start(&[1, 1], 1);
+        net.mutate(mutation);
+        net.run(2_000);
+        net.ask(id(1), ordered("k", Operation::SetAdd { members: vec!["job".into()] }));
+        net.run(100);
+        for node in [1, 2] {
+            net.ask_later(id(node), ordered("k", operation.clone()));
+        }
+        net.run(100);
+        net.nodes[&id(1)].keyspace_statuses().iter().map(|it| it.taken_twice_count).sum::<u64>()
+    };
+    let remove = || Operation::SetRemove { members: vec!["job".into()] };
+    assert_eq!(twice_count(Operation::SetPop { limit: 1, seed: 0 }, None), 1);
+    assert_eq!(twice_count(remove(), None), 0);
+    assert_eq!(twice_count(remove(), Some(Mutation::AlarmOnAnyRemoval)), 1);
 }

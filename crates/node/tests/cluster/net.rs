@@ -12,7 +12,11 @@ use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
 /// Orders in-flight messages by arrival time, then by send order.
 type Flight = (Millis, u64);
 
+/// Sees a message with its sender and its recipient, may change it, and says whether it is lost.
+type Tap = Box<dyn FnMut(NodeId, NodeId, &mut Message) -> bool>;
+
 pub struct Net {
+    pub tap: Option<Tap>,
     loses_elections: bool,
     pub nodes: BTreeMap<NodeId, Node<MemoryStore>>,
     pub now: Millis,
@@ -203,6 +207,7 @@ impl Net {
             notices: Vec::new(),
             failed: BTreeMap::new(),
             rng: fastrand::Rng::with_seed(seed),
+            tap: None,
             withheld: None,
             stalled_fetch: None,
             answers_size_max: 0,
@@ -599,8 +604,10 @@ impl Net {
             self.configs.get_mut(&to).unwrap().incarnation = incarnation;
         }
         self.notices.extend(out.notices.into_iter().map(|notice| (to, notice)));
-        for (peer, message) in out.sends {
-            if self.cuts.contains(&(to, peer)) {
+        for (peer, mut message) in out.sends {
+            if self.cuts.contains(&(to, peer))
+                || self.tap.as_mut().is_some_and(|tap| tap(to, peer, &mut message))
+            {
                 continue;
             }
             if self.loses_elections && matches!(message.kind(), Kind::Primaries | Kind::Heartbeat) {

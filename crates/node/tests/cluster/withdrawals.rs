@@ -119,6 +119,32 @@ fn a_failed_transfer_does_not_come_after_the_next_primarys() {
     assert_eq!(balances(&[3], Some(Mutation::NothingWithdrawn)), wrong);
     assert_eq!(balances(&[3], Some(Mutation::StaleTermApplied)), wrong);
     assert_eq!(balances(&[3, 3], Some(Mutation::TentativeNotHeld)), wrong);
+    assert_eq!(balances(&[3, 3], Some(Mutation::HeldSentLater)), wrong);
+}
+
+#[test]
+fn a_failed_transfer_does_not_come_late_with_the_answer_to_a_fetch() {
+    let balances = |mutation| {
+        let mut net = start(&[3], mutation);
+        transfer(&mut net);
+        let (sender, answers) = std::sync::mpsc::channel();
+        net.tap = Some(Box::new(move |_, to, message| {
+            let has_ops = message.ops().next().is_some();
+            if has_ops && to == id(2) && matches!(message, Message::LogResponse { .. }) {
+                sender.send(message.clone()).unwrap();
+            }
+            has_ops
+        }));
+        net.stop_dropping();
+        let asked = (0..1_500).find_map(|_| answers.try_recv().inspect_err(|_| net.run(1)).ok());
+        net.tap = None;
+        silence(&mut net);
+        fail_over(&mut net);
+        receive(&mut net, id(2), asked.expect("node 2 fetches"));
+        heal(&mut net, &["a", "b"])
+    };
+    assert_eq!(balances(None), ["100", "-"]);
+    assert_eq!(balances(Some(Mutation::AnswerNotStamped)), ["0", "100"]);
 }
 
 #[test]
@@ -166,16 +192,20 @@ fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
 
 #[test]
 fn a_write_at_a_lower_level_keeps_what_it_rests_on() {
-    let mut net = start(&[3], None);
-    silence(&mut net);
-    net.ask_later(id(1), add("b", 1));
-    net.ask_later(id(1), ordered("a", Operation::Delete));
-    net.ask_later(id(1), add("c", 1));
-    let weak = |call| Call { write: Level::One, ..call };
-    assert_eq!(net.ask(id(1), weak(add("d", 1))), Outcome::Integer(1));
-    assert_eq!(net.ask(id(1), weak(ordered("a", Operation::Delete))), Outcome::Integer(0));
-    fail_over(&mut net);
-    assert_eq!(heal(&mut net, &["a", "b", "c", "d"]), ["-", "1", "-", "1"]);
+    let values = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        net.ask_later(id(1), add("b", 1));
+        net.ask_later(id(1), ordered("a", Operation::Delete));
+        net.ask_later(id(1), add("c", 1));
+        let weak = |call| Call { write: Level::One, ..call };
+        assert_eq!(net.ask(id(1), weak(add("d", 1))), Outcome::Integer(1));
+        assert_eq!(net.ask(id(1), weak(ordered("a", Operation::Delete))), Outcome::Integer(0));
+        fail_over(&mut net);
+        heal(&mut net, &["a", "b", "c", "d"])
+    };
+    assert_eq!(values(None), ["-", "1", "-", "1"]);
+    assert_eq!(values(Some(Mutation::OtherWritesIgnored))[0], "100");
 }
 
 #[test]
@@ -210,6 +240,7 @@ fn a_transaction_of_which_an_owner_has_a_part_is_revived_with_what_came_before()
     };
     assert_eq!(values(None), ["1", "0", "100", "-"]);
     assert_eq!(values(Some(Mutation::NothingRevived)), ["-", "100", "100", "-"]);
+    assert_eq!(values(Some(Mutation::RevivedSingly)), ["-", "0", "100", "-"]);
 }
 
 #[test]
@@ -230,17 +261,22 @@ fn a_running_transaction_is_withdrawn_at_its_end() {
 
 #[test]
 fn a_new_link_brings_the_tentative_writes_whole() {
-    let mut net = start(&[3], None);
-    transfer(&mut net);
-    net.stop_dropping();
-    net.cut(id(1), id(2));
-    net.heal();
     let is_whole = |(.., message): &(_, _, Message)| match message {
         Message::Unit(unit) => unit.parts.len() == 2,
         _ => false,
     };
-    assert!(net.in_flight().any(is_whole));
-    assert_eq!(heal(&mut net, &["a", "b"]), ["0", "100"]);
+    let is_sent = |mutation| {
+        let mut net = start(&[3], mutation);
+        transfer(&mut net);
+        net.stop_dropping();
+        net.cut(id(1), id(2));
+        net.heal();
+        let is_sent = net.in_flight().any(is_whole);
+        assert_eq!(heal(&mut net, &["a", "b"]), ["0", "100"]);
+        is_sent
+    };
+    assert!(is_sent(None));
+    assert!(!is_sent(Some(Mutation::TentativeNotResent)));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use storage::{EntryId, Store};
 
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
+use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 
 /// The most bytes of old rows; beyond that everything settles.
@@ -229,7 +230,8 @@ impl Replica {
         (address, row): (CellAddress<'_>, &[u8]),
     ) -> Result<(), ReplicaError> {
         let mut old = self.decode_row(row)?;
-        old.live.retain(|version| !version.is_expired(self.state.horizon));
+        let is_restored = !self.is_mutated(Mutation::OldRowsNotRestored);
+        old.live.retain(|version| is_restored && !version.is_expired(self.state.horizon));
         old.gone.retain(|dot| !self.state.sealed.is_retired(dot.actor));
         let current = self.read_row(store, address)?;
         self.replace_cell(store, address, &self.decode_row(&current)?, &old)

@@ -115,6 +115,10 @@ fn wrong_rules_of_causal_order_are_caught() {
         (M::PageByShard, "mixed", "causal order", 8),
         (M::PageCutAnywhere, "applications", "causal order", 1),
         (M::DisorderUnsaid, "truncated", "causal order", 0),
+        (M::OwnPredecessorOmitted, "mixed", "causal order", 0),
+        (M::CausesForgottenAtStart, "mixed", "causal order", 27),
+        (M::OwnOperationsOnly, "mixed", "causal order", 0),
+        (M::SkippedTakenForWhole, "truncated", "causal order", 3),
         (M::PartsSentAlone, "applications", "the accounts hold", 117),
     ] {
         let draw = |seed| Plan::draw(seed, profile(name).variant(seed));
@@ -125,6 +129,14 @@ fn wrong_rules_of_causal_order_are_caught() {
         let seed = seed.unwrap_or_else(|| panic!("{mutation:?} survived all seeds"));
         println!("{mutation:?}: caught by seed {seed} ({name})");
         assert_eq!(run_plan(&draw(seed)).err(), None, "seed {seed} fails without the mutation");
+    }
+}
+
+#[test]
+fn wrong_rules_of_withdrawals_are_caught() {
+    use node::Mutation::{OldRowsNotRestored, WithdrawnDotsReused};
+    for (mutation, known) in [(OldRowsNotRestored, 0), (WithdrawnDotsReused, 4)] {
+        check_caught_in("failover", Mutation::Node(mutation), known, 100);
     }
 }
 

@@ -162,6 +162,13 @@ impl Coordinator {
         if cx.is_mutated(Mutation::ProposalDropped) {
             group.batch.ops.retain(|op| op.dot.counter <= applied);
         }
+        while cx.is_mutated(Mutation::ReadBeforeTakeover)
+            && group.waiting.front().is_some_and(|(it, _)| it.call.operation == Operation::Get)
+            && let Some(read) = self.groups.next_call(group)
+        {
+            let done = execute(cx, &self.primaries, (group.id.1, ReplicaKind::Owned), &read.call);
+            self.reply(read.requester, done.map_or_else(Outcome::Failed, |(it, _)| it), false);
+        }
         cx.ledger.lost((group.id.1, group.actor));
         if *start <= applied {
             return self.propose(cx, group);
@@ -192,7 +199,8 @@ impl Coordinator {
         if applied < group.end || group.end + (group.batch.ops.len() as u64) < last {
             return Err(Setback::Outranked);
         }
-        let earlier = || group.unconfirmed.iter().flat_map(|(_, ops)| ops);
+        let is_kept = !cx.is_mutated(Mutation::BatchForgottenEarly);
+        let earlier = || group.unconfirmed.iter().filter(|_| is_kept).flat_map(|(_, ops)| ops);
         let start = group.end - earlier().count() as u64;
         let ops = earlier().chain(&group.batch.ops).map(encode_op).collect();
         let last_time = group.batch.ops.last().map(|op| op.time).unwrap_or_default();
@@ -202,6 +210,8 @@ impl Coordinator {
         group.batch.is_proposed = true;
         if cx.is_mutated(Mutation::AppliedUndecided) {
             self.apply_batch(cx, group)?;
+        } else if cx.is_mutated(Mutation::CheckOverlapsWrite) {
+            self.check(cx, group, Stage::Checking)?;
         }
         Ok(())
     }

@@ -1,0 +1,129 @@
+//! The wrong rules that one test checks together.
+
+use super::Mutation;
+
+impl Mutation {
+    /// Wrong rules of membership.
+    pub const OF_MEMBERS: [Self; 5] = [
+        Self::DroppedEarly,
+        Self::LevelInOldOwnersOnly,
+        Self::ServedBeforeReady,
+        Self::IdReused,
+        Self::DetectorRemoves,
+    ];
+
+    /// Wrong rules of calls, exchanges and snapshot syncs.
+    pub const OF_CALLS: [Self; 24] = [
+        Self::WriteAnsweredEarly,
+        Self::ReadAnsweredEarly,
+        Self::ReadResponsesIgnored,
+        Self::BusyCounts,
+        Self::AcknowledgedUnapplied,
+        Self::AcknowledgementOfAnyCall,
+        Self::TimeoutIsSuccess,
+        Self::TwoIsOne,
+        Self::ThreeIsTwo,
+        Self::QuorumIsOne,
+        Self::LocalQuorumIsOne,
+        Self::EachQuorumIsLocal,
+        Self::AllIsQuorum,
+        Self::ForwardedTwice,
+        Self::AnswerToAnyCall,
+        Self::SessionForgotten,
+        Self::SessionOfFirstShard,
+        Self::RemovalNotMade,
+        Self::RemovalNotSent,
+        Self::FetchedRemovalDropped,
+        Self::ExpiryForgotten,
+        Self::TimeStandsStill,
+        Self::ExpiredEarly,
+        Self::SnapshotSyncEarly,
+    ];
+
+    /// Wrong rules of snapshot syncs that are caught only in runs with many syncs.
+    pub const OF_SNAPSHOT_SYNCS: [Self; 3] =
+        [Self::SnapshotSyncUnsaved, Self::SnapshotNotReplayed, Self::SnapshotNotJoined];
+
+    /// The wrong rules of retiring actors.
+    pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
+
+    /// The wrong rules of the cleanup after deleted and expired keys.
+    pub const OF_LEFTOVERS: [Self; 3] =
+        [Self::ReapedByClock, Self::FloorsForgotten, Self::RetiredDespiteHints];
+
+    /// The wrong rules of time that the simulator catches.
+    pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];
+
+    /// The wrong rules of incarnations.
+    pub const OF_INCARNATIONS: [Self; 1] = [Self::RollbackIgnored];
+
+    /// The wrong rules of verification.
+    pub const OF_VERIFICATION: [Self; 7] = [
+        Self::ComparedUnsettled,
+        Self::DifferenceUnseen,
+        Self::RepairedByRemoval,
+        Self::RepairedUnproven,
+        Self::RepairedUncounted,
+        Self::VerificationUnpaced,
+        Self::OneOwnerVerified,
+    ];
+
+    /// The wrong rules of bounded counters.
+    pub const OF_BOUNDED: [Self; 10] = [
+        Self::BoundedWithoutPrimary,
+        Self::AccountSiblingsIgnored,
+        Self::GiftReadFromGiver,
+        Self::GiftToldEarly,
+        Self::EmptyGiftNotWritten,
+        Self::DebtIgnored,
+        Self::ReceiveAdds,
+        Self::BoundedValueIsNet,
+        Self::GenerationReused,
+        Self::AccountsSweptEarly,
+    ];
+
+    /// The wrong rules of homes that the simulator catches.
+    pub const OF_HOMES: [Self; 4] =
+        [Self::HomeChangedAtOnce, Self::HomeNotCaughtUp, Self::NearBesideHome, Self::AwayMerges];
+
+    /// The wrong rules of linearizable keyspaces that the simulator catches.
+    pub const OF_AGREEMENT: [Self; 4] = [
+        Self::ProposalDropped,
+        Self::AppliedUndecided,
+        Self::DecisionUnchecked,
+        Self::LongestProposalWins,
+    ];
+
+    /// The wrong rules of damaged shards.
+    pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedWithoutCopy];
+
+    /// The wrong rules of coordination.
+    pub const COORDINATION: [Self; 26] = [
+        Self::ContextIgnored,
+        Self::HintCountsAsOwner,
+        Self::RepeatedAnswerCounts,
+        Self::FallbacksCountAsOwners,
+        Self::OneFallbackForAll,
+        Self::FallbacksForgotten,
+        Self::FallbackNotSealed,
+        Self::FallbackActorReused,
+        Self::LastCopyHintExpires,
+        Self::HintDroppedWhenSent,
+        Self::TimeoutNotHinted,
+        Self::LostWriteRetried,
+        Self::LocalMetElsewhere,
+        Self::RemovalReadsLocalOnly,
+        Self::SessionFetchesKeysOnly,
+        Self::TruncationIgnored,
+        Self::RelayCountsForAll,
+        Self::RelayDoesNotForward,
+        Self::LostRelayNotReplaced,
+        Self::WritesHedged,
+        Self::PipelineUnordered,
+        Self::SequenceContinued,
+        Self::SequenceNotHeld,
+        Self::RepairedLater,
+        Self::ReadNeverHedged,
+        Self::DeadlineIgnored,
+    ];
+}
