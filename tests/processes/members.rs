@@ -205,6 +205,9 @@ fn a_node_with_seeds_founds_nothing_and_comes_back_with_or_without_its_disk() {
     cluster.start_node(id);
     cluster.wait_for_log(id, &format!("waiting to join: no node answers at {}", seeds[1]));
     assert!(Client::connect(cluster.redis(id)).is_err());
+    // As process 1 of a container it would ignore a signal that it does not handle.
+    cluster.stop(id);
+    cluster.start_node(id);
     cluster.start_node(2);
     has_data(&cluster);
 

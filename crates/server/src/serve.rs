@@ -18,12 +18,14 @@ use storage::StoreError;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 
 use crate::config::{Config, sharding};
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::{DataDirectory, saved_time, store};
+use crate::log::Log;
 use crate::net::client;
 use crate::net::io_threads::IoThreads;
 use crate::net::open_files::Connections;
@@ -129,6 +131,7 @@ pub fn serve(
 ) -> Result<(), ServeError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;
+    let starting = exit_at_signal(config.log)?;
     let identity = Identity::open(config, clock::wall())?;
     if config.is_restored && identity.is_new() && join.is_none() && config.seeds.is_empty() {
         return Err(DirectoryError::NotRestored(config.data.clone()).into());
@@ -138,6 +141,10 @@ pub fn serve(
     let origin = origin(config, &identity, join)?;
     identity.save()?;
     systemd::notify(config.log, State::Starting, "opening the store");
+    let ready = |line: &str| {
+        drop(starting);
+        ready(line);
+    };
     let running = run_until_stopped(config, identity, origin, ports, (parent, reloads), ready);
     let host = LocalSet::new().block_on(&runtime, running)?;
     Rc::into_inner(host).expect("the tasks that shared it ended with their set").close()?;
@@ -341,6 +348,31 @@ pub async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
         () = parent_gone(parent) => {}
     }
     Ok(())
+}
+
+/// Ends the process at a signal to stop, until the returned value is dropped. As process 1 of a
+/// container it would ignore the signal, and joining can take a minute. A start may end anywhere.
+#[expect(clippy::disallowed_methods, reason = "the main thread blocks while it joins and opens")]
+fn exit_at_signal(log: Log) -> io::Result<oneshot::Sender<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let signalled = {
+        let _entered = runtime.enter();
+        stop_signal()?
+    };
+    let (starting, started) = oneshot::channel();
+    std::thread::spawn(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = started => {}
+                () = signalled => {
+                    log.info("stopped before it has served");
+                    std::process::exit(0);
+                }
+            }
+        });
+    });
+    Ok(starting)
 }
 
 /// Catches the signals to stop from now on, and returns the wait for one.
