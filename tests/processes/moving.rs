@@ -111,7 +111,7 @@ fn a_large_key_is_exported_whole_or_not_at_all() {
     {
         let (_, said) = std::thread::scope(|scope| {
             say(client, line);
-            let export = scope.spawn(|| run(&node, &["export", &path]));
+            let export = scope.spawn(|| run(&node, &["export", &path, "--key-by-key"]));
             while !export.is_finished() {
                 say(client, line);
             }
@@ -120,6 +120,29 @@ fn a_large_key_is_exported_whole_or_not_at_all() {
         assert!(said.contains(expected), "{line}: {said}");
         say(client, "DEL bits");
     }
+}
+
+#[test]
+fn an_export_during_transfers_has_whole_transactions() {
+    const COUNT: usize = 2_000;
+    let (cluster, other) = (start::cluster(), start::lone(""));
+    let (client, path) = (&mut cluster.client(2), cluster.file(1, "rdb").display().to_string());
+    let accounts: String = (0..COUNT).map(|number| format!(" key{number}")).collect();
+    let transfer = "for _ = 1, 100 do redis.call('decr', 'key' .. math.random(0, 1999)) \
+        redis.call('incr', 'key' .. math.random(0, 1999)) end";
+    let (code, said) = std::thread::scope(|scope| {
+        (0..50).for_each(|_| assert!(!client.call(&["EVAL", transfer, "0"]).unwrap().is_error()));
+        let export = scope.spawn(|| run(&cluster, &["export", &path]));
+        while !export.is_finished() {
+            assert!(!client.call(&["EVAL", transfer, "0"]).unwrap().is_error());
+        }
+        export.join().unwrap()
+    });
+    assert_eq!((code, run(&other, &["import", &path]).0), (0, 0), "{said}");
+    let balances = say(&mut other.client(1), &format!("MGET{accounts}"));
+    let balances: Vec<i64> = balances.split(' ').filter_map(|it| it.parse().ok()).collect();
+    assert!(balances.len() > COUNT / 2, "{balances:?}");
+    assert_eq!(balances.iter().sum::<i64>(), 0);
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod run;
 mod s3;
 pub(crate) mod scratch;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -24,6 +25,7 @@ use clap::{Args, Subcommand};
 use wire::archive::Request;
 
 use crate::address::NodeAddress;
+use crate::export::Server;
 use crate::import::meter::{self, Meter};
 use crate::{Exit, output};
 use location::Location;
@@ -78,6 +80,23 @@ impl Backup {
             Action::Stop(node) => stop(&node),
         }
     }
+}
+
+/// Writes a dump of the present moment: it is archived into a scratch directory, and restored.
+pub(crate) fn dump_present(
+    (file, server): (PathBuf, Server),
+    place: ScratchPlace,
+    node: NodeAddress,
+) -> anyhow::Result<Exit> {
+    const ADVICE: &str = "no dump of one moment can be made; --key-by-key does without";
+    let scratch = place.create()?;
+    let url = scratch.path().join("archive").into_os_string().into_string();
+    let url = url.ok().context("the name of the scratch directory is not text (--scratch)")?;
+    let location = Location { url, key_file: None };
+    let (date, doubt) = run::archive_present(location.clone(), node.clone())?;
+    ensure!(doubt.is_none(), "{ADVICE}: {}", doubt.unwrap_or_default());
+    let source = restore::Source::open(location, dates::Moment::At(date), false)?;
+    keys::Keys::all((file, server), place, node).restore(&source)
 }
 
 /// Writes a line of the log.

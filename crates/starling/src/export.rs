@@ -9,17 +9,18 @@ use clap::{Args, ValueEnum};
 use rdb::{FileReader, Record, Value};
 
 use crate::address::{Endpoint, NodeAddress};
+use crate::backup::scratch::ScratchPlace;
 use crate::import::link::Link;
 use crate::import::meter;
-use crate::{Exit, output};
+use crate::{Exit, backup, output};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Write all keys and functions as a dump file that Redis 7, Redis 8 and Valkey load
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Keys are read one after another: for a dump of one moment, stop the clients that write first. Texts
-and bounded counters become strings.
+The dump is of one moment, also while clients write. For that it needs room for two copies of the
+data in a scratch directory. Texts and bounded counters become strings.
 
 Example:
   starling export dump.rdb")]
@@ -29,6 +30,12 @@ pub(crate) struct Export {
     /// Who loads it. That matters only if fields of hashes expire
     #[arg(long = "for", value_name = "SERVER", default_value = "redis")]
     server: Server,
+    /// Read the keys one after another, as `redis-cli --rdb` does. That needs no scratch directory
+    /// and no primary, but can catch a part of a transaction
+    #[arg(long)]
+    key_by_key: bool,
+    #[command(flatten)]
+    scratch: ScratchPlace,
     #[command(flatten)]
     node: NodeAddress,
 }
@@ -45,6 +52,9 @@ pub(crate) enum Server {
 
 impl Export {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        if !self.key_by_key {
+            return backup::dump_present((self.file, self.server), self.scratch, self.node);
+        }
         let options: &[_] = match self.server {
             Server::Redis => &[],
             Server::Valkey => &[["rdb-dialect", "valkey"]],

@@ -47,6 +47,16 @@ pub(super) struct Keys {
 }
 
 impl Keys {
+    /// All keys, into a dump file.
+    pub(super) fn all(
+        (file, server): (PathBuf, Server),
+        scratch: ScratchPlace,
+        node: NodeAddress,
+    ) -> Self {
+        let (keys, dump, keyspace) = (None, Some(file), None);
+        Self { keys, dump, server, keyspace, shift_expiry: false, scratch, node }
+    }
+
     pub(super) fn restore(&self, source: &Source) -> anyhow::Result<Exit> {
         // A wrong address is found before the long part.
         let target =

@@ -144,11 +144,37 @@ impl Run {
 impl Create {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let location = &self.common.location;
-        let keep_ms = self.keep.map(|keep| keep.0);
+        let (date, doubt) = self.common.archive_present(self.keep)?;
+        let date = dates::show(date);
+        let Some(why) = doubt else {
+            return output::line(format!("{location} can be restored to {date}"));
+        };
+        output::line(format!("{location} needs --force to be restored to {date}; {why}"))?;
+        Ok(Exit::Degraded)
+    }
+}
+
+/// Archives the present moment. Returns its date, and why it is doubtful if it is.
+pub(super) fn archive_present(
+    location: Location,
+    node: NodeAddress,
+) -> anyhow::Result<(Millis, Option<String>)> {
+    #[derive(clap::Parser)]
+    struct Defaults {
+        #[command(flatten)]
+        common: Common,
+    }
+    let Defaults { common } = clap::Parser::try_parse_from(["starling", "anywhere"])?;
+    Common { location, node, ..common }.archive_present(None)
+}
+
+impl Common {
+    fn archive_present(&self, keep: Option<Span>) -> anyhow::Result<(Millis, Option<String>)> {
+        let (location, keep_ms) = (&self.location, keep.map(|keep| keep.0));
         let (interval_ms, poll_ms) = (200, 50);
         let options =
             Options { is_continuous: false, keep_ms, interval_ms, poll_ms, ..Options::default() };
-        let (mut driver, mut meter) = (self.common.start(options)?, Meter::start());
+        let (mut driver, mut meter) = (self.start(options)?, Meter::start());
         let (mut moved, mut notices) = ((Instant(0), None), Vec::new());
         while !driver.is_restorable() && !driver.is_doubtful() {
             match driver.turn(&mut |notice| notices.push(notice.to_owned())) {
@@ -177,23 +203,11 @@ impl Create {
         let catalog = &Catalog::load(&driver.archive).context(location.to_string())?;
         archive::sweep(&driver.archive, catalog).context(location.to_string())?;
         let last = catalog.spans().pop().context("nothing was archived")?;
-        if driver.is_restorable() {
-            return output::line(format!(
-                "{location} can be restored to {}",
-                dates::show(last.until)
-            ));
-        }
-        let why =
-            notices.iter().rfind(|notice| notice.contains("doubtful")).cloned().unwrap_or_default();
-        output::line(format!(
-            "{location} needs --force to be restored to {}; {why}",
-            dates::show(last.until)
-        ))?;
-        Ok(Exit::Degraded)
+        let why = notices.into_iter().rfind(|notice| notice.contains("doubtful"));
+        let date = driver.archiver.newest().filter(|_| driver.is_restorable());
+        Ok((date.unwrap_or(last.until), date.is_none().then(|| why.unwrap_or_default())))
     }
-}
 
-impl Common {
     fn start(&self, options: Options) -> anyhow::Result<Driver> {
         let seed = self.node.endpoint()?;
         let (archive, catalog, cluster, seed_node, date) = match first_head(&seed) {
