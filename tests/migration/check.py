@@ -5,6 +5,7 @@ files    Each release writes a dump, which is imported; its payloads are restore
 live     A server is followed under load, while the import, the primary, the link and the server are
          killed at random. Then the import is finished.
 cluster  The same for a Redis Cluster, with a failover and slots that move.
+sharded  The same into a sharded cluster, with writes that span its shards.
 edges    Writes that are too large, a server that is still written to, and one that loses its data.
 spooled  Finishing without the server applies what is spooled, and names what it leaves out.
 once     A server that allows no replica is copied key by key, and MIGRATE is used.
@@ -22,6 +23,7 @@ import sys
 import tempfile
 import threading
 import time
+import unittest.mock
 
 import redis
 from redis.backoff import NoBackoff
@@ -230,10 +232,14 @@ def load(connect, rng):
 
 def kill_primary(up, cluster):
     _, port = cluster.client().execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
+    kill_node(up, int(port) - PORT + 1)
+
+
+def kill_node(up, node):
     for step in ("kill", "start"):
-        starling("up", step, str(int(port) - PORT + 1), "--data", up.folder)
+        starling("up", step, str(node), "--data", up.folder)
         time.sleep(1)
-    until("the cluster answers", lambda: (ask(PORT, "DBSIZE") or b"").startswith(b":"))
+    until("the cluster answers", lambda: (ask(up.port, "DBSIZE") or b"").startswith(b":"))
 
 
 def live(up, cluster, rng):
@@ -269,6 +275,41 @@ def follow_through_faults(up, cluster, both, rng):
         time.sleep(rng.random())
     until("the dump is loaded", lambda: b"offset" in cluster.client().get("starling:import"))
     assert "copying again" not in running.output(), running.output()
+
+
+def sharded(_, __, rng):
+    port = PORT + 10
+    with contextlib.ExitStack() as stack:
+        up, cluster = stack.enter_context(Up(port)), Endpoint(port)
+        server = stack.enter_context(Server("redis-server-8.8", "--repl-backlog-size", "64mb"))
+        stack.enter_context(unittest.mock.patch.dict(os.environ, STARLING_NODE=f"127.0.0.1:{port}"))
+        starling("node", "set", "primaries", "spread", "--yes", "--wait")
+        cluster.client().config_set("redis-mode", "cluster")
+        client, names = server.client(), [f"spread{number}" for number in range(50)]
+        client.set("kept", 1)
+        server.client(1).set("emptied", 1)
+        with Import(up, server) as running:
+            until("the import follows", lambda: "following" in running.output())
+            server.client(1).flushdb()
+            until("it is copied again", lambda: running.output().count("following;") == 2)
+            data.fill(server, (8, 8), rng)
+            client.mset(dict.fromkeys(names, 1))
+            client.delete(*names[10:])
+            with load(lambda: server.client(rng.choice(data.DATABASES)), random.Random(SEED)):
+                faults = [running.restart] * 8 + [lambda: kill_node(up, rng.choice([2, 3]))] * 2
+                for fault in rng.sample(faults, len(faults)):
+                    time.sleep(rng.random())
+                    fault()
+            running.finish()
+            assert running.output().count("copying again") == 1, running.output()
+        cluster.client().config_set("redis-mode", "standalone")
+        compare("following into shards", server, cluster, True)
+        cluster.client().flushall()
+        with Import(up, server) as running:
+            until("the import follows", lambda: "following" in running.output())
+            client.rename("spread0", "spread1")
+            until("it says so", lambda: "not applied: RENAME spread0" in running.output())
+            assert "spread0: only in the cluster" in starling("import", "finish", code=5)
 
 
 def redis_cluster(up, cluster, rng):
@@ -383,8 +424,8 @@ def once(up, cluster, rng):
 
 
 CHECKS = {
-    "files": files, "live": live, "cluster": redis_cluster, "edges": edges, "spooled": spooled,
-    "once": once,
+    "files": files, "live": live, "cluster": redis_cluster, "sharded": sharded, "edges": edges,
+    "spooled": spooled, "once": once,
 }
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ fn an_export_is_imported_into_a_sharded_cluster() {
         db0 x: the values differ\n  db9 z: the expiries differ\n";
     assert_eq!((code, said.as_str()), (5, expected));
     let (code, said) = run(&target, &["import", &format!("redis://{}", source.redis(1))]);
-    assert!(code == 1 && said.contains("sharded"), "{said}");
+    assert!(code == 1 && said.contains("the cluster has keys"), "{said}");
 }
 
 #[test]

@@ -51,7 +51,7 @@ mod whole_value;
 mod work;
 
 pub use atomic::execution::Execution;
-pub use atomic::named_keys::list_keys;
+pub use atomic::named_keys::{keys_of, list_keys};
 pub use atomic::running_script::RunningScript;
 pub use atomic::script_forwarding::script_operation;
 pub use atomic::world::World;

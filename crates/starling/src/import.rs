@@ -6,7 +6,8 @@
 //!                          its writes -----> follow: transactions ------+
 //! ```
 //!
-//! How far an import has come is kept in the cluster, in one key ([`progress`]).
+//! How far an import has come is kept in the cluster, in one key ([`progress`]), and in a sharded
+//! cluster in one more for each shard ([`shards`]).
 
 mod commands;
 mod compare;
@@ -16,6 +17,7 @@ pub(crate) mod link;
 mod load;
 pub(crate) mod meter;
 mod progress;
+mod shards;
 mod source;
 mod spool;
 mod target;

@@ -23,6 +23,12 @@ pub fn list_keys(request: &[u8], see: &mut dyn FnMut(KeyAddress<'_>)) {
     }
 }
 
+/// Returns the keys that a command names; none if it is unknown.
+#[must_use]
+pub fn keys_of<'a>(args: &'a [&'a [u8]]) -> Vec<&'a [u8]> {
+    table().find(args).into_iter().flat_map(|command| command.keys_in(args)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use api::Level;

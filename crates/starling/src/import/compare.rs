@@ -160,7 +160,7 @@ fn digest_all(
                         Ok::<(), rdb::Error>(())
                     };
                     reader.value(add).with_context(in_file)?;
-                    let is_ours = key.database == 0 && key.name == progress::KEY;
+                    let is_ours = progress::is_own(&key);
                     let Some(digest) = digest.filter(|_| !is_ours) else { continue };
                     ((key.database, key.name), (digest, key.expiry))
                 }

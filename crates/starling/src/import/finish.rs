@@ -16,6 +16,7 @@ use super::follow::{self, Replay};
 use super::link::{Link, SILENCE_MAX, Sync};
 use super::load::{self, Counts, Pipeline};
 use super::progress::Progress;
+use super::shards::Shards;
 use super::source::{self, Source};
 use super::spool::{self, Health, Spool};
 use super::target::Target;
@@ -58,6 +59,7 @@ pub(super) fn run(target: &mut Target, compares: bool) -> anyhow::Result<Exit> {
         ))?;
         return Ok(exit);
     }
+    Shards::of(target)?.map(|shards| shards.ask(target, b"DEL")).transpose()?;
     target.remove_progress()?;
     if let Some(spool) = spool {
         let removed = std::fs::remove_dir_all(&spool.directory);

@@ -5,6 +5,7 @@
 //! again.
 
 mod replay;
+mod writes;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -17,11 +18,13 @@ use super::commands::Expiries;
 use super::load;
 use super::meter::{self, Meter};
 use super::progress::{Position, Progress};
+use super::shards::Shards;
 use super::source::{self, Source};
 use super::spool::{Health, NoReplicas, Receiver, Spool};
 use super::target::{Batch, Interruption, Target};
 use crate::{Exit, clock, output};
-pub(super) use replay::{CopyAgain, Replay};
+pub(super) use replay::Replay;
+use writes::CopyAgain;
 
 /// How long the import sleeps when there are no writes.
 const IDLE_PAUSE: Duration = Duration::from_millis(5);
@@ -61,13 +64,6 @@ pub(super) fn run(target: &mut Target, source: Source, directory: &Path) -> anyh
 
 /// A copy may have to be made again, which removes everything. So all keys must be the import's.
 fn check_target(target: &mut Target, directory: &Path) -> anyhow::Result<()> {
-    let primary = target.ask(0, &[b"SENTINEL", b"MASTERS"]);
-    if primary.is_err_and(|error| error.to_string().contains("sharded")) {
-        bail!(
-            "a sharded cluster cannot follow a server, since no transaction spans its shards: use \
-             --once while nothing writes, or shard after the import"
-        );
-    }
     match target.progress()?.and_then(|progress| progress.spool) {
         Some(spool) => ensure!(
             !spool.join("lock").exists() || directory.canonicalize().ok().as_ref() == Some(&spool),
@@ -75,7 +71,7 @@ fn check_target(target: &mut Target, directory: &Path) -> anyhow::Result<()> {
             spool.display()
         ),
         None => ensure!(
-            target.keys_count()? == 0,
+            target.is_empty()?,
             "the cluster has keys, and following a server replaces them all: empty it first, or \
              add the server's keys with --once"
         ),
@@ -111,8 +107,11 @@ fn copy(
     source: &Arc<Source>,
 ) -> anyhow::Result<(Progress, Vec<Receiver>)> {
     let (has_copy, mut said) = (target.progress()?.is_some(), String::new());
+    let shards = Shards::of(target)?;
+    let of_shards = shards.as_ref().map(|shards| shards.ask(target, b"EXISTS")).transpose()?;
+    let own_count = 1 + of_shards.and_then(|count| count.as_integer()).unwrap_or(0);
     let copied_count =
-        if has_copy { target.keys_count()?.unsigned_abs().saturating_sub(1) } else { 0 };
+        if has_copy { (target.keys_count()? - own_count).max(0).unsigned_abs() } else { 0 };
     let (id, receivers) = loop {
         ensure!(!spool.is_asked_to_stop(), "stopped before the source could be copied again");
         let id = format!("copy-{}", clock::date());
@@ -137,14 +136,23 @@ fn copy(
     let mut batch = Batch::default();
     if has_copy {
         batch.push(&["FUNCTION", "FLUSH"]);
-        batch.push(&["MULTI"]);
-        batch.push(&["FLUSHALL"]);
-    }
-    batch.save(&progress);
-    if has_copy {
-        batch.push(&["EXEC"]);
     }
     target.retrying(Target::fence)?;
+    match (has_copy, shards) {
+        (false, _) => batch.save(&progress),
+        (true, None) => {
+            batch.push(&["MULTI"]);
+            batch.push(&["FLUSHALL"]);
+            batch.save(&progress);
+            batch.push(&["EXEC"]);
+        }
+        // A failure in between leaves the old progress, whose spool is gone, or none.
+        (true, Some(_)) => {
+            batch.push(&["FLUSHALL"]);
+            target.call(&std::mem::take(&mut batch))?;
+            batch.save(&progress);
+        }
+    }
     target.call(&batch)?;
     Ok((progress, receivers))
 }

@@ -13,7 +13,7 @@ use resp::Reply;
 
 use super::commands::{self, Expiries};
 use super::meter::{self, Meter};
-use super::progress::{KEY, Progress};
+use super::progress::{self, Progress};
 use super::target::{Batch, Target};
 use crate::clock;
 
@@ -260,7 +260,7 @@ impl Load<'_> {
             counts.refuse(|| format!("{}: there is no db{} here", name(), key.database));
             return false;
         }
-        key.database != 0 || key.name != KEY
+        !progress::is_own(key)
     }
 }
 

@@ -7,6 +7,14 @@ use serde::{Deserialize, Serialize};
 /// The key that holds it, in database 0.
 pub(super) const KEY: &[u8] = b"starling:import";
 
+/// How the keys of single shards begin.
+pub(super) const SHARD_PREFIX: &str = "starling:import:{";
+
+/// Whether a key is the import's own, and not the application's.
+pub(super) fn is_own(key: &rdb::Key) -> bool {
+    key.database == 0 && (key.name == KEY || key.name.starts_with(SHARD_PREFIX.as_bytes()))
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     /// Names the dumps.

@@ -59,8 +59,12 @@ impl Batch {
     }
 
     pub(super) fn save(&mut self, progress: &Progress) {
+        self.save_at(KEY, progress);
+    }
+
+    pub(super) fn save_at(&mut self, key: &[u8], progress: &Progress) {
         self.select(0);
-        self.push(&[b"SET", KEY, &progress.to_bytes()]);
+        self.push(&[b"SET", key, &progress.to_bytes()]);
     }
 
     pub(super) const fn count(&self) -> usize {
@@ -188,6 +192,13 @@ impl Target {
 
     pub(super) fn remove_progress(&mut self) -> anyhow::Result<()> {
         self.ask(0, &[b"DEL", KEY]).map(drop)
+    }
+
+    /// `DBSIZE` would not do: in the mode `cluster` it counts only the node's own slots.
+    pub(super) fn is_empty(&mut self) -> anyhow::Result<bool> {
+        let any = |database: u32| self.ask(database.into(), &[b"RANDOMKEY"]);
+        let found = (0..api::KEYSPACE_COUNT).map(any).collect::<anyhow::Result<Vec<_>>>()?;
+        Ok(found.iter().all(|key| key.as_bytes().is_none()))
     }
 
     pub(super) fn keys_count(&mut self) -> anyhow::Result<i64> {

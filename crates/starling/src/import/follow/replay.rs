@@ -2,27 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, bail, ensure};
-use resp::{Parsed, Parser, Reply};
+use anyhow::{Context as _, bail};
+use resp::Reply;
 
-use crate::clock;
+use super::writes::{Taken, Writes};
 use crate::import::progress::{KEY, Position, Progress};
-use crate::import::spool::{self, Feed, Receiver};
-use crate::import::target::{Batch, Target, first_words, parse_progress};
-use crate::import::translate;
+use crate::import::shards::Shards;
+use crate::import::spool::Receiver;
+use crate::import::target::{Batch, Target, parse_progress};
 
-/// A transaction has the writes of about so many bytes of the stream.
-const WINDOW_SIZE: u64 = 64 * 1024;
-/// A larger transaction of the source is applied in parts, once all of it has arrived.
-const PART_COUNT_MAX: usize = 10_000;
-const PART_SIZE_MAX: usize = 4 << 20;
 /// So many kinds of trouble are reported, each once.
 const WARNINGS_COUNT_MAX: usize = 100;
-
-/// Why only a new copy can make the cluster equal to the source.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct CopyAgain(pub(crate) String);
 
 pub(crate) struct Replay<'a> {
     pub(crate) target: &'a mut Target,
@@ -31,21 +21,12 @@ pub(crate) struct Replay<'a> {
     progress: Progress,
     /// The commands that the cluster has.
     known: BTreeSet<Vec<u8>>,
+    shards: Option<Shards>,
     pub(crate) writes_count: u64,
     /// Those among them that expiry and eviction cannot have caused.
     pub(crate) client_writes_count: u64,
     pub(crate) warnings: Vec<String>,
     warned: BTreeSet<String>,
-}
-
-/// Writes of the stream, as a transaction.
-#[derive(Default)]
-struct Taken {
-    batch: Batch,
-    count: u64,
-    client_count: u64,
-    /// The writes that were left out, and why.
-    skipped: Vec<(String, String)>,
 }
 
 impl<'a> Replay<'a> {
@@ -58,6 +39,7 @@ impl<'a> Replay<'a> {
         let names = listed.as_elements().unwrap_or_default().iter().filter_map(Reply::as_bytes);
         let (known, (warnings, warned)) = (names.map(Vec::from).collect(), Default::default());
         Ok(Self {
+            shards: Shards::of(target)?,
             target,
             receivers,
             progress,
@@ -79,45 +61,42 @@ impl<'a> Replay<'a> {
         if self.positions().iter().zip(ends).all(|(position, end)| position.offset >= *end) {
             return Ok(false);
         }
-        let Self { target, receivers, progress, known, .. } = self;
-        let applied = target.retrying(|target| {
-            *progress = watch(target, progress)?;
-            let (mut next, mut taken) = (progress.clone(), Taken::default());
-            taken.batch.push(&["MULTI"]);
-            let feeds = receivers.iter().map(|receiver| &*receiver.feed).zip(ends);
+        let (Self { target, receivers, progress, known, shards, .. }, mut applied) =
+            (&mut *self, Vec::new());
+        let has_writes = target.retrying(|target| {
+            let found = watch(target, KEY)?;
+            let found = found.filter(|found| found.id == progress.id && found.positions.is_some());
+            *progress =
+                found.context("the cluster was emptied, or another import has taken it over")?;
+            let of_shards =
+                shards.as_ref().map(|shards| shards.progress(target, &progress.id)).transpose()?;
+            let shards = shards.as_ref().zip(of_shards.as_deref());
+            let (mut next, mut writes) = (progress.clone(), Writes::new(known, shards));
+            let feeds = receivers.iter().map(|receiver| &*receiver.feed).enumerate().zip(ends);
             for ((feed, end), position) in feeds.zip(next.positions.iter_mut().flatten()) {
-                take(feed, *end, position, (known, &mut taken))?;
+                writes.take(feed, *end, position)?;
             }
             if next == *progress {
-                return Ok(None);
+                return Ok(false);
             }
-            taken.batch.save(&next);
-            taken.batch.push(&["EXEC"]);
-            let results = execute(target, &taken.batch)?;
-            if results.is_some() {
+            let is_done = match shards {
+                None => commit(target, writes.main, (KEY, &next), &mut applied)?,
+                Some(shards) => {
+                    commit_shards(target, (writes, shards), (progress, &next), &mut applied)?
+                }
+            };
+            if is_done {
                 *progress = next;
             }
-            Ok(Some(results.map(|results| (taken, results))))
-        })?;
-        let Some(executed) = applied else { return Ok(false) };
-        if let Some((taken, results)) = executed {
-            self.note(taken, &results);
-        }
-        Ok(true)
+            Ok(true)
+        });
+        applied.into_iter().for_each(|taken| self.note(taken));
+        has_writes
     }
 
-    fn note(
-        &mut self,
-        Taken { batch, count, client_count, mut skipped }: Taken,
-        results: &[Reply],
-    ) {
+    fn note(&mut self, Taken { count, client_count, skipped, .. }: Taken) {
         self.writes_count += count;
         self.client_writes_count += client_count;
-        for (index, result) in results.iter().enumerate() {
-            if let Reply::Error(text) = result {
-                skipped.push((batch.describe(index + 1), String::from_utf8_lossy(text).into()));
-            }
-        }
         for (command, why) in skipped {
             let kind = format!("{} {why}", command.split(' ').next().unwrap_or_default());
             if self.warned.len() < WARNINGS_COUNT_MAX && self.warned.insert(kind) {
@@ -127,128 +106,78 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Watches the key of the progress, and returns it.
-fn watch(target: &mut Target, expected: &Progress) -> anyhow::Result<Progress> {
+/// Watches a key of progress, and returns what it has.
+fn watch(target: &mut Target, key: &[u8]) -> anyhow::Result<Option<Progress>> {
     let mut batch = Batch::default();
     batch.select(0);
     batch.push(&["UNWATCH"]);
-    batch.push(&[b"WATCH", KEY]);
-    batch.push(&[&b"GET"[..], KEY]);
+    batch.push(&[b"WATCH", key]);
+    batch.push(&[&b"GET"[..], key]);
     target.send(&batch)?;
     let replies = [target.reply()?, target.reply()?, target.reply()?, target.reply()?];
     if let Some(Reply::Error(text)) = replies.iter().find(|reply| reply.is_error()) {
         bail!("{}", String::from_utf8_lossy(text));
     }
-    let found = parse_progress(&replies[3])?;
-    let found = found.filter(|found| found.id == expected.id && found.positions.is_some());
-    found.context("the cluster was emptied, or another import has taken it over")
+    parse_progress(&replies[3])
 }
 
-/// Returns the results of a transaction; `None` if the progress had changed.
-fn execute(target: &mut Target, batch: &Batch) -> anyhow::Result<Option<Vec<Reply>>> {
-    target.send(batch)?;
+/// Runs a transaction that ends by setting the watched key, and adds it to `applied`. False if that
+/// key had changed.
+fn commit(
+    target: &mut Target,
+    mut taken: Taken,
+    (key, next): (&[u8], &Progress),
+    applied: &mut Vec<Taken>,
+) -> anyhow::Result<bool> {
+    taken.batch.save_at(key, next);
+    taken.batch.push(&["EXEC"]);
+    target.send(&taken.batch)?;
     let mut last = Reply::Null;
-    for index in 0..batch.count() {
+    for index in 0..taken.batch.count() {
         last = target.reply()?;
         if let Reply::Error(text) = &last {
             let why = String::from_utf8_lossy(text);
-            bail!("the cluster refuses {}: {why}", batch.describe(index));
+            bail!("the cluster refuses {}: {why}", taken.batch.describe(index));
         }
     }
-    Ok(if let Reply::Array(results) = last { Some(results) } else { None })
+    let Reply::Array(results) = last else { return Ok(false) };
+    (1..).zip(&results).for_each(|(index, result)| note_refusal(&mut taken, index, result));
+    applied.push(taken);
+    Ok(true)
 }
 
-/// Adds the next writes of a master, and moves `position` behind them.
-fn take(
-    feed: &Feed,
-    end: u64,
-    position: &mut Position,
-    (known, taken): (&BTreeSet<Vec<u8>>, &mut Taken),
-) -> anyhow::Result<()> {
-    let (mut window, now) = (WINDOW_SIZE, clock::date());
-    let (bytes, size) = loop {
-        let to = end.min(position.offset + window).max(position.offset);
-        let bytes = feed.read(position.offset, to)?;
-        let size = whole_size(&bytes)?;
-        if size > 0 || to >= end {
-            break (bytes, size);
+/// The same for each shard, and then for the main key.
+fn commit_shards(
+    target: &mut Target,
+    (writes, (shards, before)): (Writes<'_>, (&Shards, &[Option<Progress>])),
+    (progress, next): (&Progress, &Progress),
+    applied: &mut Vec<Taken>,
+) -> anyhow::Result<bool> {
+    let Writes { mut main, by_shard, .. } = writes;
+    for (shard, taken) in by_shard {
+        let (key, mut next) = (&shards.keys[shard], next.clone());
+        // A run that has failed may have brought the shard further in another master's stream.
+        let earlier = before[shard].iter().flat_map(|it| it.positions.iter().flatten());
+        for (position, earlier) in next.positions.iter_mut().flatten().zip(earlier) {
+            *position = std::cmp::max_by_key(*position, *earlier, |it| it.offset);
         }
-        window *= 4;
-    };
-    let (mut parser, mut rest) = (Parser::new(spool::limits()), &bytes[..size]);
-    let is_cluster = !feed.master().slots.is_empty();
-    while taken.batch.count() < PART_COUNT_MAX
-        && taken.batch.bytes.len() < PART_SIZE_MAX
-        && let Ok(Parsed::Command { command, consumed }) = parser.parse(rest)
-    {
-        let args: Vec<&[u8]> = command.iter().collect();
-        let name = String::from_utf8_lossy(args[0]).to_ascii_lowercase();
-        match (name.as_str(), &args[1..]) {
-            ("ping" | "replconf" | "multi" | "exec" | "publish" | "spublish", _) => {}
-            // What a stream remembers of its producers.
-            ("xidmprecord" | "xcfgset", _) => {}
-            ("select", [number]) => position.database = str::from_utf8(number)?.parse()?,
-            ("swapdb", _) => bail!(CopyAgain("the source has swapped two databases".into())),
-            // The streams of two masters have no order between them.
-            ("restore-asking" | "trimslots" | "cluster", _) => {
-                bail!(CopyAgain("slots are moving".into()))
-            }
-            ("flushall" | "flushdb" | "sflush", _) if is_cluster => {
-                bail!(CopyAgain("a master has removed its keys".into()))
-            }
-            _ => taken.add((&name, &args), position.database, known, now),
+        let found = watch(target, key)?.filter(|found| found.id == next.id);
+        if found != before[shard] || !commit(target, taken, (key, &next), applied)? {
+            return Ok(false);
         }
-        rest = &rest[consumed..];
     }
-    // A dump has such a value in parts.
-    if let Some(command) = taken.batch.oversized.pop() {
-        bail!(CopyAgain(format!("{command} is too large for one request")));
+    // These are about functions and scripts. Repeating them leaves the same.
+    target.send(&main.batch)?;
+    for index in 0..main.batch.count() {
+        note_refusal(&mut main, index, &target.reply()?);
     }
-    position.offset += (size - rest.len()) as u64;
-    Ok(())
+    applied.push(main);
+    Ok(watch(target, KEY)?.as_ref() == Some(progress)
+        && commit(target, Taken::transaction(), (KEY, next), applied)?)
 }
 
-/// How many bytes the whole commands and transactions at the front have.
-fn whole_size(bytes: &[u8]) -> anyhow::Result<usize> {
-    let (mut parser, mut at, mut size) = (Parser::new(spool::limits()), 0, 0);
-    let mut is_in_transaction = false;
-    loop {
-        ensure!(bytes.get(at).is_none_or(|first| *first == b'*'), CopyAgain(DAMAGED.into()));
-        let parsed = parser.parse(&bytes[at..]).map_err(|_| CopyAgain(DAMAGED.into()))?;
-        let Parsed::Command { command, consumed } = parsed else { return Ok(size) };
-        let is =
-            |name: &[u8]| command.iter().next().is_some_and(|it| it.eq_ignore_ascii_case(name));
-        is_in_transaction = (is_in_transaction || is(b"multi")) && !is(b"exec");
-        at += consumed;
-        if !is_in_transaction {
-            size = at;
-        }
-    }
-}
-
-const DAMAGED: &str = "the spool is damaged";
-
-impl Taken {
-    fn add(
-        &mut self,
-        (name, args): (&str, &[&[u8]]),
-        database: u64,
-        known: &BTreeSet<Vec<u8>>,
-        now: u64,
-    ) {
-        self.count += 1;
-        self.client_count += u64::from(!matches!(name, "del" | "unlink" | "hdel" | "pfcount"));
-        let why = if database >= api::KEYSPACE_COUNT.into() {
-            format!("there is no db{database} here")
-        } else if !known.contains(name.as_bytes()) {
-            format!("Starling has no {name}")
-        } else {
-            self.batch.select(database);
-            if translate::push(&mut self.batch, name, args, now) {
-                return;
-            }
-            "Starling does not have the type of its value".into()
-        };
-        self.skipped.push((first_words(args.iter().copied()), why));
+fn note_refusal(taken: &mut Taken, index: usize, result: &Reply) {
+    if let Reply::Error(text) = result {
+        taken.skipped.push((taken.batch.describe(index), String::from_utf8_lossy(text).into()));
     }
 }
