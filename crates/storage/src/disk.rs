@@ -6,7 +6,7 @@
 //! Contract: bytes are durable after `sync` of their file, and a file's name (its creation,
 //! renaming or removal) after `sync_names`. Until then a crash may keep any part of what was
 //! written, in any order. The store never overwrites bytes, except preallocated zeros at the end of
-//! a file: files are appended to, replaced by renaming, removed.
+//! a file: files are appended to, replaced by renaming, freed from the front, removed.
 
 mod real;
 mod reserve;
@@ -85,6 +85,13 @@ pub trait Disk: std::fmt::Debug {
     /// # Errors
     /// Any IO error.
     fn cut(&mut self, name: &str, len: u64) -> io::Result<()>;
+
+    /// Frees the space of a file's first bytes, which then read as zeros. With a `len` of 0 it only
+    /// finds out whether that can be done.
+    ///
+    /// # Errors
+    /// Any IO error, also if the file system has no sparse files.
+    fn free_front(&mut self, name: &str, len: u64) -> io::Result<()>;
 
     /// Makes the bytes of a file durable.
     ///

@@ -120,8 +120,9 @@ pub struct DurableStore {
     /// A range tombstone was added since the last checkpoint. Compaction can use it only after the
     /// next one.
     has_new_range_tombstone: bool,
-    /// The number of the newest table when a compaction last ran out of space.
-    failed_compaction_at: Option<u64>,
+    /// `next_age` when a compaction of all tables last began in parts, or one ran out of space.
+    /// Until the next checkpoint another would gain nothing.
+    fruitless_age: Option<u64>,
     /// They take turns, so that a long one does not let new tables pile up.
     compactions: VecDeque<Compaction>,
     /// The memtable's budget.

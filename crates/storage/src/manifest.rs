@@ -11,7 +11,7 @@ use crate::disk::{Disk, replace_file};
 use crate::log::{Checkpoint, Forgotten, Position, ShardMarks};
 use crate::range_tombstones::{RangeTombstones, Ranges};
 use crate::store::StoreError;
-use crate::table::TableInfo;
+use crate::table::{Start, TableInfo};
 
 const NAME: &str = "manifest";
 const MAGIC: [u8; 8] = *b"starMAN\x01";
@@ -28,6 +28,8 @@ pub(crate) struct Manifest {
     pub(crate) next_age: u64,
     /// Newest first.
     pub(crate) tables: Vec<TableInfo>,
+    /// The starts of the tables that have lost their first rows, by number.
+    pub(crate) starts: BTreeMap<u64, Start>,
     /// What was dropped since the tables were written.
     pub(crate) range_tombstones: RangeTombstones,
     pub(crate) states: BTreeMap<u16, Arc<[u8]>>,
@@ -63,8 +65,11 @@ impl Manifest {
             put_slice(&mut out, state);
         }
         self.log.put(&mut out);
-        if !self.range_tombstones.ranges.is_empty() {
+        if !self.range_tombstones.ranges.is_empty() || !self.starts.is_empty() {
             self.range_tombstones.ranges.encode(&mut out);
+        }
+        if !self.starts.is_empty() {
+            self.starts.put(&mut out);
         }
         out
     }
@@ -85,6 +90,9 @@ impl Manifest {
         manifest.log = Coded::read(reader)?;
         if !reader.is_empty() {
             manifest.range_tombstones.ranges = Ranges::decode(reader)?;
+        }
+        if !reader.is_empty() {
+            manifest.starts = Coded::read(reader)?;
         }
         reader.finish().map(|()| manifest)
     }

@@ -3,7 +3,8 @@
 //! Only a table's outline is always in memory. Its partitions, each with the index and the filter
 //! of some blocks, and the blocks are read when needed and kept by the caches. A table's age
 //! decides which of two rows with one address is newer; a removed row stays as a tombstone until a
-//! compaction includes the oldest table.
+//! compaction includes the oldest table. A table that is compacted in parts loses its first rows
+//! ([`start`]).
 
 mod block;
 mod cache;
@@ -12,6 +13,7 @@ mod filter;
 mod index;
 mod outline;
 mod reading;
+mod start;
 mod writer;
 
 use std::sync::Arc;
@@ -27,7 +29,8 @@ use outline::{Outline, Partition};
 pub(crate) use cache::Caches;
 pub(crate) use cursor::{Direction, Extent, Merge};
 pub(crate) use reading::{Blocks, Piece};
-pub(crate) use writer::TableWriter;
+pub(crate) use start::Start;
+pub(crate) use writer::{PARTITION_BYTES, TableWriter};
 
 const META_MAGIC: [u8; 8] = *b"starTAB\x02";
 /// Of tables that have one index and one filter in their footer. They are no longer written.
@@ -48,11 +51,13 @@ pub(crate) struct TableInfo {
 }
 
 /// An open table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) info: TableInfo,
     name: String,
-    outline: Outline,
+    outline: Arc<Outline>,
+    /// Its rows before this one do not count, and their bytes may be gone.
+    start: Option<Start>,
     /// The partitions of an unpartitioned table, one for each shard.
     resident: Vec<Arc<Partition>>,
 }
@@ -108,11 +113,12 @@ impl Table {
         } else {
             return Ok(None);
         };
-        Ok(decoded.ok().map(|(outline, resident)| (Self { info, name, outline, resident }, copies)))
+        let Ok((outline, resident)) = decoded else { return Ok(None) };
+        Ok(Some((Self { info, name, outline: Arc::new(outline), start: None, resident }, copies)))
     }
 
     pub(crate) fn has_shard(&self, shard: u16) -> bool {
-        self.outline.has_shard(shard)
+        self.start().is_none_or(|start| start.shard <= shard) && self.outline.has_shard(shard)
     }
 
     /// False when the table certainly has no row of a group, whose hash is given.
@@ -122,13 +128,13 @@ impl Table {
         row: Row<'_>,
         hash: u64,
     ) -> Result<bool, StoreError> {
-        let Some(number) = self.outline.find(Row { column: &[], ..row }) else { return Ok(false) };
+        let Some(number) = self.find(Row { column: &[], ..row }) else { return Ok(false) };
         Ok(blocks.partition(self, number)?.filter.may_contain(hash))
     }
 
     /// As [`Table::may_have_group`], but in doubt where that would read.
     pub(crate) fn may_have_group_unread(&self, caches: &Caches, row: Row<'_>, hash: u64) -> bool {
-        self.outline.find(Row { column: &[], ..row }).is_some_and(|number| {
+        self.find(Row { column: &[], ..row }).is_some_and(|number| {
             let cached = || caches.partitions.peek((self.info.number, number as u64));
             self.resident.get(number).or_else(cached).is_none_or(|it| it.filter.may_contain(hash))
         })
@@ -141,7 +147,9 @@ impl Table {
         row: Row<'_>,
         hash: u64,
     ) -> Result<Option<Option<Vec<u8>>>, StoreError> {
-        let Some(number) = self.outline.find(row) else { return Ok(None) };
+        let Some(number) = self.find(row).filter(|_| !self.is_before_start(row)) else {
+            return Ok(None);
+        };
         let partition = blocks.partition(self, number)?;
         if !partition.filter.may_contain(hash) {
             return Ok(None);
@@ -159,7 +167,7 @@ impl Table {
 
     /// Estimates the bytes of the rows under range tombstones.
     pub(crate) fn dropped_bytes(&self, is_dropped: impl FnMut(u16, &[u8]) -> bool) -> u64 {
-        self.outline.dropped_bytes(is_dropped)
+        self.outline.dropped_bytes(self.first_partition(), is_dropped)
     }
 
     /// The memory that it always holds.
@@ -170,7 +178,7 @@ impl Table {
     }
 
     /// The memory that its partitions take when all are cached.
-    pub(crate) const fn partition_bytes(&self) -> usize {
+    pub(crate) fn partition_bytes(&self) -> usize {
         self.outline.partition_bytes()
     }
 

@@ -1,6 +1,6 @@
 //! The real disk: one directory of the operating system's file system.
 //!
-//! Files stay open once used; the store has few of them. Writeback and freeing a file's space are
+//! Files stay open once used; a store usually has few. Writeback and freeing a file's space are
 //! slow, so they can run on a background thread. The lock is a file lock on `lock`, which the
 //! kernel releases however the process ends.
 
@@ -15,6 +15,10 @@ use std::sync::mpsc::Sender;
 use super::{Disk, LockOutcome, ReadTask, SyncTask};
 
 const LOCK_NAME: &str = "lock";
+
+/// With so many open files, those that are only read are closed. A store has that many only after
+/// it has compacted in parts.
+const OPEN_COUNT_MAX: usize = 128;
 
 /// A directory of the file system.
 #[derive(Debug)]
@@ -33,6 +37,8 @@ const WRITEBACK_BYTES: u64 = 1 << 20;
 struct Opened {
     file: Arc<File>,
     dirty_bytes: u64,
+    /// It stays open until it is synced, or an error of its writeback could go unseen.
+    is_written: bool,
 }
 
 /// A slow system call that can run in the background.
@@ -55,10 +61,18 @@ impl RealDisk {
         Self { helper: Some(helper), ..self }
     }
 
+    fn keep_open(&mut self, name: &str, file: File) {
+        if self.files.len() >= OPEN_COUNT_MAX {
+            self.files.retain(|_, opened| opened.is_written);
+        }
+        let opened = Opened { file: Arc::new(file), dirty_bytes: 0, is_written: false };
+        self.files.insert(name.to_owned(), opened);
+    }
+
     fn opened(&mut self, name: &str) -> io::Result<&mut Opened> {
         if !self.files.contains_key(name) {
             let file = OpenOptions::new().read(true).write(true).open(self.directory.join(name))?;
-            self.files.insert(name.to_owned(), Opened { file: Arc::new(file), dirty_bytes: 0 });
+            self.keep_open(name, file);
         }
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
@@ -68,7 +82,7 @@ impl RealDisk {
             let path = self.directory.join(name);
             let mut options = OpenOptions::new();
             let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-            self.files.insert(name.to_owned(), Opened { file: Arc::new(file), dirty_bytes: 0 });
+            self.keep_open(name, file);
         }
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
@@ -76,6 +90,7 @@ impl RealDisk {
     /// Writes to a file, and schedules writeback once enough bytes have accumulated.
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let opened = self.opened(name)?;
+        opened.is_written = true;
         opened.file.write_all_at(bytes, offset)?;
         opened.dirty_bytes += bytes.len() as u64;
         if opened.dirty_bytes < WRITEBACK_BYTES {
@@ -107,6 +122,17 @@ fn start_writeback(file: &File, from: u64) {
 
 #[cfg(not(target_os = "linux"))]
 fn start_writeback(_: &File, _: u64) {}
+
+#[cfg(target_os = "linux")]
+fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    use rustix::fs::FallocateFlags as Flags;
+    Ok(rustix::fs::fallocate(file, Flags::PUNCH_HOLE | Flags::KEEP_SIZE, offset, len)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn punch_hole(_: &File, _: u64, _: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 /// Reads from the page cache alone. A file system that cannot tell never has anything.
 #[cfg(target_os = "linux")]
@@ -174,9 +200,19 @@ impl Disk for RealDisk {
         self.opened(name)?.file.set_len(len)
     }
 
+    fn free_front(&mut self, name: &str, len: u64) -> io::Result<()> {
+        let file = &self.opened(name)?.file;
+        // An empty range is invalid everywhere, so the question is about one behind the end.
+        if len == 0 {
+            punch_hole(file, file.metadata()?.len(), 1)
+        } else {
+            punch_hole(file, 0, len)
+        }
+    }
+
     fn sync(&mut self, name: &str) -> io::Result<()> {
         let opened = self.opened(name)?;
-        opened.dirty_bytes = 0;
+        (opened.dirty_bytes, opened.is_written) = (0, false);
         opened.file.sync_data()
     }
 

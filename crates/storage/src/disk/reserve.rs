@@ -99,6 +99,10 @@ impl<D: Disk> Disk for WithReserve<D> {
         self.disk.cut(name, len)
     }
 
+    fn free_front(&mut self, name: &str, len: u64) -> io::Result<()> {
+        self.disk.free_front(name, len)
+    }
+
     fn sync(&mut self, name: &str) -> io::Result<()> {
         self.disk.sync(name)
     }

@@ -5,6 +5,7 @@
 //! lost or torn into sectors at random, independently of the others. The same calls and the same
 //! seed give the same result.
 
+mod sparse;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -69,6 +70,8 @@ struct File {
     live: Vec<u8>,
     durable: Vec<u8>,
     pending: Vec<Change>,
+    /// So many bytes at the front take no space.
+    freed: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -313,7 +316,7 @@ impl State {
     }
 
     fn used(&self) -> u64 {
-        self.names.values().map(|file| self.files[*file].live.len() as u64).sum()
+        self.names.values().map(|file| self.files[*file].size()).sum()
     }
 
     fn change_names(&mut self, change: NameChange) {
@@ -389,6 +392,10 @@ impl Disk for SimDisk {
         file.live.truncate(len);
         file.pending.push(Change::Cut { len });
         if matches!(fate, Fate::DiesHalfway) { Err(State::dead()) } else { Ok(()) }
+    }
+
+    fn free_front(&mut self, name: &str, len: u64) -> io::Result<()> {
+        self.state().free_front(self.process, name, len)
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {

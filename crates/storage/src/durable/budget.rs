@@ -40,7 +40,7 @@ impl DurableStore {
             changed_bytes: self.memtable.changed_bytes(),
             log_bytes: self.log.bytes(),
             history_bytes: self.log.history_bytes(),
-            table_bytes: self.tables.iter().map(|table| table.info.bytes()).sum(),
+            table_bytes: self.tables.iter().map(|table| table.bytes()).sum(),
             table_count: self.tables.len(),
             eviction_step_count: self.memtable.eviction_step_count(),
             disk_free_bytes: self.disk_free_bytes,

@@ -238,12 +238,14 @@ impl DurableStore {
         // The tables may contain the effects of anything logged so far.
         self.flush()?;
         let oldest = tables.last().map_or(u64::MAX, |table| table.info.age);
+        let start_of = |table: &Arc<Table>| Some((table.info.number, table.start()?.into()));
         // Nothing changes in memory until the manifest is written, since that may fail.
         let mut manifest = Manifest {
             log,
             states,
             run: self.identity.run,
             tables: tables.iter().map(|table| table.info).collect(),
+            starts: tables.iter().filter_map(start_of).collect(),
             range_tombstones: self.range_tombstones.clone(),
             next_table: self.next_table,
             next_age: self.next_age,

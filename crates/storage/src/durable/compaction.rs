@@ -4,6 +4,10 @@
 //! When all tables together are much larger than the oldest, or half of their bytes are under range
 //! tombstones, all are merged. This bounds the disk space of dead rows. While a compaction runs,
 //! others may begin among the newer tables.
+//!
+//! On a low disk there is no room for a second copy of the rows that stay. Then all tables are
+//! merged *in parts*: each is committed as a table of its own, the inputs get their start behind it,
+//! and the space before that is freed. Parts and inputs have no address in common.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +15,7 @@ use std::sync::Arc;
 use super::DurableStore;
 use super::checkpoint::Work;
 use crate::store::{Row, StoreError};
-use crate::table::{Blocks, Direction, Extent, Merge, Table, TableWriter};
+use crate::table::{Blocks, Direction, Extent, Merge, PARTITION_BYTES, Start, Table, TableWriter};
 
 /// This many tables of one level are merged.
 const FAN_IN: usize = 4;
@@ -28,6 +32,8 @@ pub(super) struct Compaction {
     writer: TableWriter,
     /// The oldest table is an input, so tombstones can be dropped.
     is_oldest: bool,
+    /// The size at which the writer's table is committed as a part.
+    part_bytes_max: u64,
 }
 
 impl Compaction {
@@ -53,10 +59,13 @@ impl DurableStore {
         let Some(mut compaction) = self.compactions.pop_front() else { return Ok(Work::Done) };
         if self.free_bytes()? < self.compaction_headroom() {
             compaction.writer.abandon(&mut *self.disk);
-            self.failed_compaction_at = self.tables.first().map(|table| table.info.number);
+            self.fruitless_age = Some(self.next_age);
             return Ok(if self.compactions.is_empty() { Work::Done } else { Work::More });
         }
         match self.compact_some(&mut compaction, bytes) {
+            Ok(Work::More) if compaction.writer.len() >= compaction.part_bytes_max => {
+                self.commit_part(compaction)?;
+            }
             Ok(Work::More) => self.compactions.push_back(compaction),
             Ok(Work::Done) => self.finish_compaction(compaction)?,
             Err(error) => {
@@ -70,7 +79,11 @@ impl DurableStore {
     /// Picks adjacent tables to compact, among those that are newer than any being compacted.
     fn choose(&mut self) -> Result<Option<Range<usize>>, StoreError> {
         let all = 0..self.tables.len();
-        if self.compactions.is_empty() && self.is_much_dead() && self.has_space_for(all.clone())? {
+        if self.compactions.is_empty()
+            && self.is_much_dead()
+            && (self.has_space_for(all.clone())?
+                || self.may_gain_space() && self.free_bytes()? > 2 * self.compaction_headroom())
+        {
             return Ok(Some(all));
         }
         let is_free = |table: &&Arc<Table>| {
@@ -83,8 +96,8 @@ impl DurableStore {
 
     /// Whether merging all tables is likely to free much space.
     fn is_much_dead(&mut self) -> bool {
-        let all: u64 = self.tables.iter().map(|table| table.info.bytes()).sum();
-        let oldest = self.tables.last().map_or(0, |table| table.info.bytes());
+        let all: u64 = self.tables.iter().map(|table| table.bytes()).sum();
+        let oldest = self.tables.last().map_or(0, |table| table.bytes());
         self.tables.len() >= FAN_IN && all - oldest > oldest + oldest / 2
             || self.dropped_bytes() > all / 2
             || self.may_gain_space()
@@ -113,15 +126,13 @@ impl DurableStore {
             .max(self.manifest.range_tombstones.of_group(shard, group))
     }
 
-    /// Whether space is low and a major compaction may free some. Its output size is unknown in
-    /// advance, so one that ran out of space is not retried with the same tables.
+    /// Whether space is low and a major compaction may free some.
     fn may_gain_space(&self) -> bool {
-        let newest = self.tables.first().map(|table| table.info.number);
         let is_time = self.tables.len() > 1
             && self.times.now.abs_diff(self.times.compacted) >= MS_ON_LOW_DISK;
         self.is_disk_low()
             && (is_time || may_hide_much(&self.tables))
-            && self.failed_compaction_at != newest
+            && self.fruitless_age != Some(self.next_age)
     }
 
     /// Free space that compaction must leave.
@@ -137,16 +148,15 @@ impl DurableStore {
     /// Checked up front, because a compaction that runs out of space would be retried for ever.
     fn has_space_for(&mut self, inputs: Range<usize>) -> Result<bool, StoreError> {
         let free = self.free_bytes()?;
-        if self.may_gain_space() {
-            return Ok(free > 2 * self.compaction_headroom());
-        }
-        let bytes = self.tables[inputs].iter().map(|table| table.info.bytes());
+        let bytes = self.tables[inputs].iter().map(|table| table.bytes());
         // Rows under range tombstones are not rewritten, so they need no space.
         let (bytes, dropped) = (bytes.sum::<u64>(), self.dropped_bytes());
         let written = bytes.saturating_sub(dropped);
         let is_worth_it = dropped > written;
-        let margin =
-            if is_worth_it { self.compaction_headroom() } else { self.options.free_bytes_min / 2 };
+        let margin = match is_worth_it || self.is_disk_low() {
+            true => self.compaction_headroom(),
+            false => self.options.free_bytes_min / 2,
+        };
         Ok(free >= written + margin)
     }
 
@@ -154,6 +164,17 @@ impl DurableStore {
         let is_oldest = inputs.end == self.tables.len();
         if is_oldest {
             self.times.compacted = self.times.now;
+        }
+        let mut part_bytes_max = u64::MAX;
+        if !self.has_space_for(inputs.clone())? {
+            self.fruitless_age = Some(self.next_age);
+            let bytes = self.part_bytes_max()?;
+            // Otherwise parts would take more space than they free. What stays may still fit.
+            if bytes >= unfreed_bytes_max(&self.tables)
+                && self.tables[0].free_front(&mut *self.disk).is_ok()
+            {
+                part_bytes_max = bytes;
+            }
         }
         let inputs = &self.tables[inputs];
         let age = inputs[0].info.age;
@@ -164,8 +185,14 @@ impl DurableStore {
         let tables = inputs.iter().map(Arc::clone);
         let merge = Merge::seek(&mut blocks, tables, start, Direction::Up, Extent::Everything)?;
         let writer = TableWriter::new(self.hash_seed, self.take_table_number(), age, level);
-        self.compactions.push_front(Compaction { inputs: numbers, merge, writer, is_oldest });
+        let compaction = Compaction { inputs: numbers, merge, writer, is_oldest, part_bytes_max };
+        self.compactions.push_front(compaction);
         Ok(())
+    }
+
+    /// Half of the room, so that removals are logged and checkpointed meanwhile.
+    fn part_bytes_max(&mut self) -> Result<u64, StoreError> {
+        Ok((self.free_bytes()?.saturating_sub(self.compaction_headroom()) / 2).max(1))
     }
 
     fn compact_some(
@@ -174,7 +201,7 @@ impl DurableStore {
         bytes: usize,
     ) -> Result<Work, StoreError> {
         let mut end = compaction.writer.len().saturating_add(bytes as u64);
-        while compaction.writer.len() < end {
+        while compaction.writer.len() < end.min(compaction.part_bytes_max) {
             let Some((row, value)) = compaction.merge.row() else { return Ok(Work::Done) };
             let age_min = self.compaction_age_min(row.shard, row.group);
             let is_dropped = compaction.merge.age().is_some_and(|age| age < age_min);
@@ -191,27 +218,61 @@ impl DurableStore {
         Ok(Work::More)
     }
 
+    /// Commits what has been written, and goes on with a new table.
+    fn commit_part(&mut self, mut compaction: Compaction) -> Result<(), StoreError> {
+        let Some(start) = compaction.merge.row().map(|(row, _)| Start::from(row)) else {
+            return self.finish_compaction(compaction);
+        };
+        let next = compaction.writer.successor(self.take_table_number());
+        let written = std::mem::replace(&mut compaction.writer, next);
+        let rest = |table: &Arc<Table>| Some(Arc::new(table.starting_at(&start)));
+        let inputs = self.commit(written, &compaction.inputs, rest)?;
+        self.pins.end_holding(&mut *self.disk, &inputs);
+        for table in inputs {
+            // On failure the space runs out, which ends the compaction.
+            let _ = table.starting_at(&start).free_front(&mut *self.disk);
+        }
+        compaction.part_bytes_max = self.part_bytes_max()?;
+        self.compactions.push_back(compaction);
+        self.check_disk()
+    }
+
     fn finish_compaction(&mut self, compaction: Compaction) -> Result<(), StoreError> {
-        let Compaction { inputs, writer, .. } = compaction;
+        let replaced = self.commit(compaction.writer, &compaction.inputs, |_| None)?;
+        self.pins.retire(&mut *self.disk, replaced);
+        self.share_memory();
+        Ok(())
+    }
+
+    /// Puts a new table and the rest of each input in place of the inputs, and returns those.
+    fn commit(
+        &mut self,
+        writer: TableWriter,
+        inputs: &[u64],
+        rest: impl Fn(&Arc<Table>) -> Option<Arc<Table>>,
+    ) -> Result<Vec<Arc<Table>>, StoreError> {
         let merged = writer.finish(&mut *self.disk)?.map(Arc::new);
         let info = merged.as_ref().map(|table| table.info);
         let mut tables = self.tables.clone();
         let is_input = |table: &Arc<Table>| inputs.contains(&table.info.number);
         let place = tables.iter().position(is_input).expect("inputs stay until they are merged");
         let replaced: Vec<_> = tables.extract_if(.., |table| is_input(table)).collect();
-        if let Some(merged) = merged {
-            tables.insert(place, merged);
-        }
+        tables.splice(place..place, merged.into_iter().chain(replaced.iter().filter_map(rest)));
         let (log, states) = (self.manifest.log.clone(), self.manifest.states.clone());
         let ranges = self.manifest.range_tombstones.ranges.clone();
         let outcome = self.install(tables, log, states, ranges);
         self.discard_if_full(&outcome, info);
         outcome?;
         self.seek_cache.clear();
-        self.pins.retire(&mut *self.disk, replaced);
-        self.share_memory();
-        Ok(())
+        Ok(replaced)
     }
+}
+
+/// What inputs may keep of the rows before their start: a partition each. Tables of one age have
+/// different rows, so only one of them has that.
+fn unfreed_bytes_max(tables: &[Arc<Table>]) -> u64 {
+    let ages = tables.chunk_by(|one, next| one.info.age == next.info.age);
+    ages.map(|age| age.iter().map(|table| table.bytes()).sum::<u64>().min(PARTITION_BYTES)).sum()
 }
 
 /// Whether the newer tables have enough rows to overwrite or delete most of the oldest one.

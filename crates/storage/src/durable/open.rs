@@ -75,7 +75,7 @@ impl DurableStore {
             scratch: Vec::new(),
             is_checkpoint_asked: false,
             has_new_range_tombstone: false,
-            failed_compaction_at: None,
+            fruitless_age: None,
             owed_bytes: 0,
             worked_bytes: 0,
             disk,
@@ -224,7 +224,12 @@ fn open_tables(
     for info in &manifest.tables {
         let name = table::file_name(info.number);
         match Table::open(disk, *info)? {
-            Some((table, copies)) => {
+            Some((mut table, copies)) => {
+                if let Some(start) = manifest.starts.get(&info.number) {
+                    table = table.starting_at(start);
+                    // After a crash, or in a copy of the directory, the space is still taken.
+                    let _ = table.free_front(disk);
+                }
                 if copies == Copies::One {
                     report.healed.push(name);
                 }

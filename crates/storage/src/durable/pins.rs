@@ -80,8 +80,12 @@ impl Pins {
 
     /// Ends the pins that hold disk space of their own.
     pub(super) fn give_back_space(&mut self, disk: &mut dyn Disk) {
-        let replaced = &self.replaced;
-        self.open.retain(|_, stage| !replaced.iter().any(|table| stage.holds(table)));
+        self.end_holding(disk, &self.replaced.clone());
+    }
+
+    /// Ends the pins that have one of some tables, of which they could not read all any more.
+    pub(super) fn end_holding(&mut self, disk: &mut dyn Disk, tables: &[Arc<Table>]) {
+        self.open.retain(|_, stage| !tables.iter().any(|table| stage.holds(table)));
         self.remove_unpinned(disk);
     }
 
@@ -152,7 +156,7 @@ impl Stage {
 
     fn holds(&self, table: &Arc<Table>) -> bool {
         let Self::Ready(checkpoint, _) = self else { return false };
-        checkpoint.tables.iter().any(|held| Arc::ptr_eq(held, table))
+        checkpoint.tables.iter().any(|held| held.info.number == table.info.number)
     }
 }
 

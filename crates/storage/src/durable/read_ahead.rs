@@ -108,11 +108,11 @@ impl DurableStore {
     pub(super) fn begin_scan_reads(&mut self, from: Row<'_>, size: usize) -> Option<ReadId> {
         let Self { tables, caches, reads, .. } = self;
         let of_shard = || tables.iter().filter(|table| table.has_shard(from.shard));
-        let all_bytes: u64 = of_shard().map(|table| table.info.bytes()).sum();
+        let all_bytes: u64 = of_shard().map(|table| table.bytes()).sum();
         let mut last = None;
         for table in of_shard() {
             // With a margin, since rows are not spread evenly.
-            let share = 2 * size as u64 / (all_bytes / table.info.bytes().max(1)).max(1);
+            let share = 2 * size as u64 / (all_bytes / table.bytes().max(1)).max(1);
             for piece in table.missing_pieces(caches, from, share) {
                 last = last.max(Some(reads.ask(table.info.number, piece)));
             }

@@ -168,6 +168,9 @@ impl Cursor {
         direction: Direction,
         (only, last_group): (Option<u16>, Option<Arc<[u8]>>),
     ) -> Result<Self, StoreError> {
+        let trimmed = table.start().is_some().then(|| Arc::clone(&table));
+        let trimmed = trimmed.as_ref().filter(|_| direction == Direction::Up);
+        let from = trimmed.map_or(from, |table| table.not_before_start(from));
         let partition_number = match direction {
             Direction::Up => table.outline.at_or_after(from),
             Direction::Down => table.outline.at_or_before(from),
@@ -215,6 +218,11 @@ impl Cursor {
             }
             _ => None,
         };
+        if self.table.start().is_some()
+            && self.row().is_some_and(|(row, _)| self.table.is_before_start(row))
+        {
+            self.parts = None;
+        }
         Ok(())
     }
 
@@ -261,6 +269,7 @@ impl Cursor {
     ) -> Result<(), StoreError> {
         let first =
             self.table.outline.first(self.partition_number).filter(|it| self.is_within(*it));
+        let first = first.filter(|_| self.partition_number >= self.table.first_partition());
         let partition = first.map(|_| blocks.partition(&self.table, self.partition_number));
         self.partition = partition.transpose()?;
         self.block_number = self.partition.as_deref().map_or(0, block_number);

@@ -125,14 +125,18 @@ impl Outline {
         self.get(start).is_some_and(|place| place.shard == shard)
     }
 
-    /// Counts half of a partition for each of its ends that is dropped.
-    pub(super) fn dropped_bytes(&self, mut is_dropped: impl FnMut(u16, &[u8]) -> bool) -> u64 {
+    /// Counts half of a partition for each of its ends that is dropped, from a partition on.
+    pub(super) fn dropped_bytes(
+        &self,
+        from: usize,
+        mut is_dropped: impl FnMut(u16, &[u8]) -> bool,
+    ) -> u64 {
         let of_partition = |(number, (place, first)): (usize, (Place, Row<'_>))| {
             let ends = [first, self.lasts.get(number).map_or(first, |(_, last)| last)];
             let count = ends.iter().filter(|end| is_dropped(end.shard, end.group)).count();
             u64::from(place.len) * count as u64 / 2
         };
-        self.firsts.iter().enumerate().map(of_partition).sum()
+        self.firsts.iter().enumerate().skip(from).map(of_partition).sum()
     }
 
     pub(super) const fn memory_bytes(&self) -> usize {

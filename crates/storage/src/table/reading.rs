@@ -69,7 +69,7 @@ impl Table {
         row: Row<'_>,
         hash: u64,
     ) -> Option<Piece> {
-        let number = self.outline.find(row)?;
+        let number = self.find(row)?;
         let Some(partition) = self.cached_partition(Some(caches), number) else {
             return Some(Piece { place: self.outline.head(number)?, partition: Some(number) });
         };
@@ -87,7 +87,7 @@ impl Table {
         size: u64,
     ) -> Vec<Piece> {
         let (mut missing, mut passed) = (Vec::new(), 0);
-        for number in self.outline.at_or_after(from).. {
+        for number in self.outline.at_or_after(self.not_before_start(from)).. {
             let is_of_shard = self.outline.first(number).is_some_and(|it| it.shard == from.shard);
             if !is_of_shard || passed > size {
                 break;

@@ -16,7 +16,7 @@ use crate::store::{Row, StoreError};
 /// is one read.
 const BLOCK_BYTES: usize = 4096;
 /// A partition ends when its blocks are at least this long.
-const PARTITION_BYTES: u64 = 512 << 10;
+pub(crate) const PARTITION_BYTES: u64 = 512 << 10;
 /// Blocks go to the disk in writes of about this size.
 const WRITE_BYTES: usize = 192 << 10;
 
@@ -109,7 +109,12 @@ impl TableWriter {
         }
         self.outline.shrink_to_fit();
         let Self { info, name, outline, .. } = self;
-        Ok(Some(Table { info, name, outline, resident: Vec::new() }))
+        Ok(Some(Table { info, name, outline: outline.into(), start: None, resident: Vec::new() }))
+    }
+
+    /// Returns a writer for the rows that follow, into another table.
+    pub(crate) fn successor(&self, number: u64) -> Self {
+        Self::new(self.seed, number, self.info.age, self.info.level)
     }
 
     /// Removes what was written.

@@ -14,6 +14,7 @@ mod identity;
 mod kill;
 mod large;
 mod marks;
+mod parts;
 mod preallocation;
 mod workload;
 
