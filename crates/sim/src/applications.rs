@@ -91,6 +91,7 @@ impl World<'_> {
         self.applications.running.clear();
         self.applications.promises.is_over = true;
         self.applications.promises.has_lost_disks = self.data_loss_count > 0;
+        self.applications.promises.has_lost_rows = self.orders.has_accepted_damage;
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
         for at in self.members().into_iter().cycle().take(LAST_READS_COUNT as usize) {
             let left = self.applications.promises.left(self.setup);

@@ -24,7 +24,7 @@ mod transfers;
 
 use std::collections::BTreeMap;
 
-use api::Outcome;
+use api::{CallError, Outcome};
 use causality::{Clock, Dot, Millis};
 use wire::Message;
 
@@ -205,6 +205,10 @@ fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<FinalRead, Vio
         if let (Some(seen), Some(outcome)) = (seen, &outcome) {
             let (outcome, answered) = (outcome.clone(), world.now);
             return Ok(FinalRead { at, place, seen, outcome, asked, answered });
+        }
+        // Earlier attempts may fill a node with room for few calls, until they time out.
+        if outcome == Some(Outcome::Failed(CallError::Busy)) {
+            world.run_for(world.setup.request_timeout_ms);
         }
     }
     let text = format!("final read of {place} at n{}: {outcome:?}", at + 1);

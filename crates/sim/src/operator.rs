@@ -55,6 +55,8 @@ pub(crate) struct Orders {
     lost: Option<(usize, bool)>,
     /// Whether a node was asked to make every member an owner of everything.
     has_united: bool,
+    /// Whether rows were given up because every copy of their shard was damaged.
+    pub(crate) has_accepted_damage: bool,
 }
 
 impl World<'_> {
@@ -181,6 +183,7 @@ impl World<'_> {
             self.log(at, || format!("is asked to accept shard {shard} as it is"));
             let process = self.machines[at].awake(self.now);
             let is_accepted = process.is_some_and(|process| process.host.accept_rows(shard));
+            self.orders.has_accepted_damage = true;
             self.run(at);
             if !is_accepted {
                 // The remaining rows are unreadable, so wipe the disk.

@@ -29,6 +29,8 @@ pub(super) struct Promises {
     /// Whether any disk has lost data, and whether so many that acknowledged writes may be gone.
     pub(super) has_lost_disks: bool,
     pub(super) has_lost_writes: bool,
+    /// Whether the operator has accepted a shard of which every copy was damaged.
+    pub(super) has_lost_rows: bool,
     /// Whether some node has said, while the job ran, that causal order is suspended.
     pub(super) was_unordered: bool,
     /// Whether keys that are used together need a hash tag.
@@ -167,7 +169,7 @@ impl Promises {
     }
 
     const fn are_transfers_whole(&self) -> bool {
-        !self.was_unordered || self.is_over && self.ends_with_whole_calls()
+        !self.has_lost_rows && (!self.was_unordered || self.is_over && self.ends_with_whole_calls())
     }
 
     /// Whether a call with an unknown end has all its writes or none, once the nodes are equal. A

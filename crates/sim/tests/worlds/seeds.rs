@@ -641,3 +641,15 @@ fn a_node_comes_back_after_thirty_days() {
         }
     }
 }
+
+/// Checker bug: a node that was full refused all final reads of a key within one stall of a link.
+#[test]
+fn a_final_read_waits_for_a_full_node() {
+    pass("truncated", 72_100_263);
+}
+
+/// Checker bug: transfers had to add up although the operator had accepted the loss of rows.
+#[test]
+fn accepted_damage_may_tear_a_transfer() {
+    pass("ordeal", 72_100_051);
+}
