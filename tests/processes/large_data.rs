@@ -1,5 +1,8 @@
 //! Nodes with more data than memory.
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kit::{Client, Cluster, TIMEOUT, until};
@@ -100,4 +103,36 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
         line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
     };
     assert!((1..=3).map(waits).sum::<u64>() > 0);
+}
+
+#[test]
+fn damage_that_only_compaction_reads_is_repaired_and_compacted_away() {
+    let cluster = start::cluster_with("store_memory_max = '16mb'");
+    let mut client = cluster.client(1);
+    let tables = || -> BTreeSet<PathBuf> {
+        let entries = std::fs::read_dir(cluster.data(2).join("store")).unwrap().map(Result::unwrap);
+        let tables = entries.filter(|it| it.file_name().to_string_lossy().starts_with("table-"));
+        tables
+            .filter(|it| it.metadata().is_ok_and(|it| it.len() > 1 << 20))
+            .map(|it| it.path())
+            .collect()
+    };
+    // A table is complete once the next one has been begun.
+    let mut count = 0;
+    while tables().len() < 2 {
+        assert!(count < KEYS, "{:?}", tables());
+        write(&mut client, count, 0);
+        count += BATCH;
+    }
+    let table = tables().pop_first().unwrap();
+    let file = std::fs::File::options().write(true).open(&table).unwrap();
+    file.write_all_at(b"rot", file.metadata().unwrap().len() / 2).unwrap();
+    for round in 0..KEYS / BATCH {
+        let set = |number| ["SET".into(), format!("{{two}}{round}:{number}"), value(number, 0)];
+        client.pipeline(&(0..BATCH / 2).map(set).map(Vec::from).collect::<Vec<_>>()).unwrap();
+    }
+    cluster.wait_for_log(2, "is damaged");
+    until("the table is gone", TIMEOUT, || (!table.exists()).then_some(()));
+    let mut client = cluster.client(2);
+    assert!((0..count).all(|number| client.get(&key(number)) == Some(value(number, 0))));
 }

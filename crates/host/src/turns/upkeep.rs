@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use node::{Micros, Node};
-use storage::{DurableStore, Store, Work};
+use storage::{DurableStore, Store, StoreError, Work};
 
 use super::Turns;
 use crate::mutation::Mutation;
@@ -53,7 +53,8 @@ impl Upkeep {
     }
 
     /// Does the due work, or more if idle. A failure loses no data; it is logged and retried later.
-    pub(crate) fn work(&mut self, store: &mut DurableStore, is_idle: bool) {
+    pub(crate) fn work(&mut self, node: &mut Node<DurableStore>, is_idle: bool) {
+        let store = node.store_mut();
         if self.is_paused() {
             return;
         }
@@ -64,7 +65,13 @@ impl Upkeep {
         }
         match store.maintain(bytes) {
             Ok(work) => self.is_more = work == Work::More,
-            Err(error) => self.failed(&error),
+            Err(error) => {
+                // Compaction stays stuck at a damaged block until its shard has been fetched again.
+                if let StoreError::Damaged { shard, .. } = error {
+                    node.suspect_damage(shard);
+                }
+                self.failed(&error);
+            }
         }
     }
 
@@ -94,7 +101,7 @@ impl Turns<'_> {
                 Err(error) => upkeep.failed(&error),
             }
         }
-        upkeep.work(node.store_mut(), is_idle);
+        upkeep.work(node, is_idle);
         self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
     }
 }

@@ -230,6 +230,13 @@ impl Node<dyn Store> {
         self.anti_entropy.verification.accept_rows(&mut self.cx, shard)
     }
 
+    /// Has a shard scrubbed soon, because the driver could not read some of its rows.
+    pub fn suspect_damage(&mut self, shard: u16) {
+        if !self.cx.is_damaged(shard) {
+            self.anti_entropy.verification.suspect(shard);
+        }
+    }
+
     /// Starts a repair of the given shards, or of all owned ones. The driver must wake the node.
     ///
     /// # Errors

@@ -6,8 +6,8 @@
 //! others may begin among the newer tables.
 //!
 //! On a low disk there is no room for a second copy of the rows that stay. Then all tables are
-//! merged *in parts*: each is committed as a table of its own, the inputs get their start behind it,
-//! and the space before that is freed. Parts and inputs have no address in common.
+//! merged *in parts*: each is committed as a table of its own, the inputs get their start behind
+//! it, and the space before that is freed. Parts and inputs have no address in common.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,6 +22,9 @@ const FAN_IN: usize = 4;
 
 /// While the disk is low, all tables are merged this often if any row may be dead.
 const MS_ON_LOW_DISK: u64 = 10_000;
+
+/// A seek counts as rewriting this much.
+const SEEK_BYTES: u64 = 4096;
 
 /// A running compaction.
 #[derive(Debug)]
@@ -183,7 +186,8 @@ impl DurableStore {
         let start = Row { shard: 0, group: &[], column: &[] };
         let mut blocks = Blocks { disk: &mut *self.disk, caches: None };
         let tables = inputs.iter().map(Arc::clone);
-        let merge = Merge::seek(&mut blocks, tables, start, Direction::Up, Extent::Everything)?;
+        let extent = Extent::Except(&self.range_tombstones);
+        let merge = Merge::seek(&mut blocks, tables, start, Direction::Up, extent)?;
         let writer = TableWriter::new(self.hash_seed, self.take_table_number(), age, level);
         let compaction = Compaction { inputs: numbers, merge, writer, is_oldest, part_bytes_max };
         self.compactions.push_front(compaction);
@@ -202,8 +206,14 @@ impl DurableStore {
     ) -> Result<Work, StoreError> {
         let mut end = compaction.writer.len().saturating_add(bytes as u64);
         while compaction.writer.len() < end.min(compaction.part_bytes_max) {
+            // Like a scrub: damage that no scrub finds would stop this compaction for good.
+            let mut blocks = Blocks { disk: &mut *self.disk, caches: None };
+            if compaction.merge.skip_range(&mut blocks, &self.manifest.range_tombstones.ranges)? {
+                end = end.saturating_sub(SEEK_BYTES);
+                continue;
+            }
             let Some((row, value)) = compaction.merge.row() else { return Ok(Work::Done) };
-            let age_min = self.compaction_age_min(row.shard, row.group);
+            let age_min = self.range_tombstones.of_shard(row.shard);
             let is_dropped = compaction.merge.age().is_some_and(|age| age < age_min);
             if !is_dropped && (value.is_some() || !compaction.is_oldest) {
                 compaction.writer.add(&mut *self.disk, row, value)?;

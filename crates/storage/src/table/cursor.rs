@@ -7,7 +7,7 @@ use super::block::{Block, Parts, Stored};
 use super::index::Place;
 use super::outline::Partition;
 use super::{Blocks, Table};
-use crate::range_tombstones::Ranges;
+use crate::range_tombstones::{RangeTombstones, Ranges};
 use crate::store::{Row, StoreError};
 
 /// Which way to walk.
@@ -19,22 +19,29 @@ pub(crate) enum Direction {
 
 /// Which part of the tables to walk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub(crate) enum Extent<'a> {
     /// At least the starting group: upwards, no block is read that begins after it.
     Group,
     /// Only the starting shard, so that damage in other shards has no effect.
     Shard,
-    Everything,
+    /// Upwards, all shards but those dropped after their table was written: these may be damaged.
+    Except(&'a RangeTombstones),
+}
+
+/// The part of its table that a cursor walks.
+#[derive(Clone, Debug)]
+enum Bounds {
+    /// Partitions of other shards count as the end, and so do blocks that begin after the group.
+    Within { shard: u16, last_group: Option<Arc<[u8]>> },
+    /// Partitions of these shards are passed over.
+    Except(Arc<[u16]>),
 }
 
 /// A position in one table.
 #[derive(Clone, Debug)]
 struct Cursor {
     table: Arc<Table>,
-    /// Partitions of other shards count as the end.
-    only: Option<u16>,
-    /// So do blocks that begin after this group.
-    last_group: Option<Arc<[u8]>>,
+    bounds: Bounds,
     partition: Option<Arc<Partition>>,
     partition_number: usize,
     block: Option<Arc<Block>>,
@@ -61,13 +68,21 @@ impl Merge {
         tables: impl IntoIterator<Item = Arc<Table>>,
         from: Row<'_>,
         direction: Direction,
-        extent: Extent,
+        extent: Extent<'_>,
     ) -> Result<Self, StoreError> {
-        let only = (extent != Extent::Everything).then_some(from.shard);
         let last_group = (extent == Extent::Group).then(|| Arc::from(from.group));
         let mut cursors = Vec::new();
         for table in tables {
-            cursors.push(Cursor::seek(blocks, table, from, direction, (only, last_group.clone()))?);
+            let bounds = match extent {
+                Extent::Group | Extent::Shard => {
+                    Bounds::Within { shard: from.shard, last_group: last_group.clone() }
+                }
+                Extent::Except(dropped) => {
+                    let shards = dropped.shards.iter().filter(|(_, age)| table.info.age < **age);
+                    Bounds::Except(shards.map(|(shard, _)| *shard).collect())
+                }
+            };
+            cursors.push(Cursor::seek(blocks, table, from, direction, bounds)?);
         }
         let mut merge = Self { cursors, direction, front: None };
         merge.front = merge.find_front();
@@ -122,25 +137,32 @@ impl Merge {
         blocks: &mut Blocks<'_>,
         ranges: &Ranges,
     ) -> Result<(), StoreError> {
-        while let Some(front) = self.front.filter(|_| !ranges.is_empty()) {
-            let cursor = &mut self.cursors[front];
-            let Some((row, _)) = cursor.row() else { return Ok(()) };
-            let Some((end, age)) = ranges.find(row.shard, row.group) else { return Ok(()) };
-            if cursor.table.info.age >= age {
-                return Ok(());
-            }
-            // Any rows that this one shadowed in older tables are dropped too.
-            let behind = Row { shard: row.shard, group: end, column: &[] };
-            *cursor = Cursor::seek(
-                blocks,
-                Arc::clone(&cursor.table),
-                behind,
-                Direction::Up,
-                (cursor.only, None),
-            )?;
-            self.front = self.find_front();
-        }
+        while !ranges.is_empty() && self.skip_range(blocks, ranges)? {}
         Ok(())
+    }
+
+    /// If the next row is in a dropped range, moves its table's cursor behind that range.
+    pub(crate) fn skip_range(
+        &mut self,
+        blocks: &mut Blocks<'_>,
+        ranges: &Ranges,
+    ) -> Result<bool, StoreError> {
+        let Some(front) = self.front else { return Ok(false) };
+        let cursor = &mut self.cursors[front];
+        let Some((row, _)) = cursor.row() else { return Ok(false) };
+        let Some((end, age)) = ranges.find(row.shard, row.group) else { return Ok(false) };
+        if cursor.table.info.age >= age {
+            return Ok(false);
+        }
+        // Any rows that this one shadowed in older tables are dropped too.
+        let behind = Row { shard: row.shard, group: end, column: &[] };
+        let bounds = match &cursor.bounds {
+            Bounds::Within { shard, .. } => Bounds::Within { shard: *shard, last_group: None },
+            except @ Bounds::Except(_) => except.clone(),
+        };
+        *cursor = Cursor::seek(blocks, Arc::clone(&cursor.table), behind, Direction::Up, bounds)?;
+        self.front = self.find_front();
+        Ok(true)
     }
 
     fn find_front(&self) -> Option<usize> {
@@ -166,7 +188,7 @@ impl Cursor {
         table: Arc<Table>,
         from: Row<'_>,
         direction: Direction,
-        (only, last_group): (Option<u16>, Option<Arc<[u8]>>),
+        bounds: Bounds,
     ) -> Result<Self, StoreError> {
         let trimmed = table.start().is_some().then(|| Arc::clone(&table));
         let trimmed = trimmed.as_ref().filter(|_| direction == Direction::Up);
@@ -178,8 +200,7 @@ impl Cursor {
         let (partition, block, block_number, row_number, parts) = (None, None, 0, 0, None);
         let mut cursor = Self {
             table,
-            only,
-            last_group,
+            bounds,
             partition,
             partition_number,
             block,
@@ -267,6 +288,12 @@ impl Cursor {
         blocks: &mut Blocks<'_>,
         block_number: impl FnOnce(&Partition) -> usize,
     ) -> Result<(), StoreError> {
+        if let Bounds::Except(dropped) = &self.bounds {
+            let first = |number| self.table.outline.first(number);
+            while first(self.partition_number).is_some_and(|row| dropped.contains(&row.shard)) {
+                self.partition_number += 1;
+            }
+        }
         let first =
             self.table.outline.first(self.partition_number).filter(|it| self.is_within(*it));
         let first = first.filter(|_| self.partition_number >= self.table.first_partition());
@@ -288,8 +315,8 @@ impl Cursor {
     }
 
     fn is_within(&self, first: Row<'_>) -> bool {
-        self.only.is_none_or(|shard| shard == first.shard)
-            && self.last_group.as_deref().is_none_or(|last| first.group <= last)
+        let Bounds::Within { shard, last_group } = &self.bounds else { return true };
+        *shard == first.shard && last_group.as_deref().is_none_or(|last| first.group <= last)
     }
 
     fn damaged(&self) -> StoreError {

@@ -333,3 +333,49 @@ fn a_read_error_is_never_an_absent_row() {
     assert!(disk.flip(table, 12, 1));
     assert_eq!(store.get(row).unwrap(), Some(&b"value"[..]));
 }
+
+/// A damaged shard is dropped and fetched again. Its blocks stay in their table until compaction.
+#[test]
+fn compaction_reads_no_dropped_blocks() {
+    let column: &[u8] = b"c";
+    for (seed, drops_shard) in (0..20).zip([true, false].into_iter().cycle()) {
+        let disk = SimDisk::new(seed);
+        let open = || DurableStore::open(disk.process(), disk.process(), options()).unwrap().0;
+        let mut store = open();
+        let groups: Vec<[u8; 2]> = (0..200_u16).map(u16::to_be_bytes).collect();
+        for (shard, group) in (1..=3).flat_map(|shard| groups.iter().map(move |it| (shard, it))) {
+            store.put(Row { shard, group, column }, &[shard as u8 + 100; 500]).unwrap();
+        }
+        store.checkpoint().unwrap();
+        store.close().unwrap();
+        let names = disk.process().list().unwrap();
+        let table = names.iter().find(|name| name.starts_with("table-")).unwrap();
+        let mut bytes = vec![0; disk.process().len(table).unwrap() as usize];
+        disk.process().read_at(table, 0, &mut bytes).unwrap();
+        // A scan reads the blocks at the ends of a dropped range, and so may compaction.
+        let (shard, row) = (1 + seed as u16 % 3, if drops_shard { seed / 6 * 60 } else { 100 });
+        let first = bytes.windows(500).position(|it| it == [shard as u8 + 100; 500]).unwrap();
+        assert!(disk.flip(table, first + row as usize * 500, 1));
+        let mut store = open();
+        assert!(store.scan_shard(shard, b"", &mut |_, _| ScanControl::Continue).is_err());
+        match drops_shard {
+            true => store.drop_shard(shard).unwrap(),
+            false => store.drop_groups(shard, &groups[0], &[0xff]).unwrap(),
+        }
+        for group in &groups[..3] {
+            store.put(Row { shard, group, column }, b"again").unwrap();
+            store.checkpoint().unwrap();
+        }
+        store.compact_all().unwrap();
+        assert!(!disk.process().list().unwrap().contains(table), "seed {seed}");
+        for other in 1..=3 {
+            let mut count = 0;
+            let mut visit = |_: Row<'_>, _: &[u8]| {
+                count += 1;
+                ScanControl::Continue
+            };
+            store.scan_shard(other, b"", &mut visit).unwrap();
+            assert_eq!(count, if other == shard { 3 } else { 200 }, "seed {seed}");
+        }
+    }
+}

@@ -114,14 +114,22 @@ fn deletes_and_reopening_work_on_an_externally_filled_disk() {
 
 #[test]
 fn a_compaction_of_dropped_rows_runs_in_slices() {
-    let disk = SimDisk::new(1);
-    let mut store = open(&disk);
-    (0..4_000_u32).for_each(|number| store.put(row(&number.to_be_bytes()), &[7; 500]).unwrap());
-    store.checkpoint().unwrap();
-    store.drop_groups(1, &[0; 4], &[255; 5]).unwrap();
-    store.checkpoint().unwrap();
-    let slices = (0..).take_while(|_| store.maintain(32 << 10).unwrap() == storage::Work::More);
-    assert!(slices.count() > 10);
+    let slice_count = |range_count: u32| {
+        let disk = SimDisk::new(1);
+        let mut store = open(&disk);
+        for number in 0..4_000_u32 {
+            store.put(row(&number.to_be_bytes()), &[7; 500]).unwrap();
+        }
+        store.checkpoint().unwrap();
+        let length = 4_000 / range_count;
+        for from in (0..range_count).map(|number| number * length) {
+            store.drop_groups(1, &from.to_be_bytes(), &(from + length).to_be_bytes()).unwrap();
+        }
+        store.checkpoint().unwrap();
+        (0..).take_while(|_| store.maintain(32 << 10).unwrap() == storage::Work::More).count()
+    };
+    assert!(slice_count(200) > 10);
+    assert_eq!(slice_count(1), 1, "a range is passed over in one seek");
 }
 
 #[test]
