@@ -280,10 +280,9 @@ def follow_through_faults(up, cluster, both, rng):
 def sharded(_, __, rng):
     port = PORT + 10
     with contextlib.ExitStack() as stack:
-        up, cluster = stack.enter_context(Up(port)), Endpoint(port)
+        up, cluster = stack.enter_context(Up(port, "--nodes", "4")), Endpoint(port)
         server = stack.enter_context(Server("redis-server-8.8", "--repl-backlog-size", "64mb"))
         stack.enter_context(unittest.mock.patch.dict(os.environ, STARLING_NODE=f"127.0.0.1:{port}"))
-        starling("node", "set", "primaries", "spread", "--yes", "--wait")
         cluster.client().config_set("redis-mode", "cluster")
         client, names = server.client(), [f"spread{number}" for number in range(50)]
         client.set("kept", 1)

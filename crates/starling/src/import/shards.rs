@@ -39,7 +39,8 @@ impl Shards {
         }
         let status = target.ask(0, &[b"STARLING", b"STATUS"])?;
         let status: Value = serde_json::from_slice(status.as_bytes().unwrap_or_default())?;
-        let count = status["shards"].as_u64().context("the node's status names no shards")?;
+        let count = status["coverage"]["shards"].as_u64();
+        let count = count.context("the node's status names no shards")?;
         Ok(Some(Self::new(ShardCount::new(count.try_into()?)?)))
     }
 
