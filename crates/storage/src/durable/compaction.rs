@@ -9,6 +9,7 @@
 //! merged *in parts*: each is committed as a table of its own, the inputs get their start behind
 //! it, and the space before that is freed. Parts and inputs have no address in common.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -56,10 +57,19 @@ impl DurableStore {
     }
 
     pub(super) fn compaction_slice(&mut self, bytes: usize) -> Result<Work, StoreError> {
+        // Freeing space would end the pins, and the checkpoint of each new one would start another
+        // compaction: no backup would finish. So pins go first, unless little room is left.
+        let waits = self.pins.is_any() && self.free_bytes()? >= 4 * self.compaction_headroom();
+        if waits && self.is_disk_low() {
+            return Ok(Work::Done);
+        }
         if let Some(inputs) = self.choose()? {
             self.begin_compaction(inputs)?;
         }
-        let Some(mut compaction) = self.compactions.pop_front() else { return Ok(Work::Done) };
+        let next = self.compactions.iter().position(|it| !waits || it.part_bytes_max == u64::MAX);
+        let Some(mut compaction) = next.and_then(|next| self.compactions.remove(next)) else {
+            return Ok(Work::Done);
+        };
         if self.free_bytes()? < self.compaction_headroom() {
             compaction.writer.abandon(&mut *self.disk);
             self.fruitless_age = Some(self.next_age);
@@ -278,11 +288,20 @@ impl DurableStore {
     }
 }
 
-/// What inputs may keep of the rows before their start: a partition each. Tables of one age have
-/// different rows, so only one of them has that.
+/// What inputs may keep of the rows before their start: a partition of its shard each. Tables of
+/// one age have different rows, so only one of them has that.
 fn unfreed_bytes_max(tables: &[Arc<Table>]) -> u64 {
-    let ages = tables.chunk_by(|one, next| one.info.age == next.info.age);
-    ages.map(|age| age.iter().map(|table| table.bytes()).sum::<u64>().min(PARTITION_BYTES)).sum()
+    let mut by_shard = BTreeMap::<u16, u64>::new();
+    for age in tables.chunk_by(|one, next| one.info.age == next.info.age) {
+        let mut largest = BTreeMap::<u16, u32>::new();
+        for (shard, len) in age.iter().flat_map(|table| table.partition_sizes()) {
+            largest.entry(shard).and_modify(|most| *most = len.max(*most)).or_insert(len);
+        }
+        for (shard, len) in largest {
+            *by_shard.entry(shard).or_default() += u64::from(len).min(PARTITION_BYTES);
+        }
+    }
+    by_shard.into_values().max().unwrap_or(0)
 }
 
 /// Whether the newer tables have enough rows to overwrite or delete most of the oldest one.

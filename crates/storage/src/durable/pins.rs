@@ -135,6 +135,10 @@ impl Pins {
         Some(checkpoint.mark)
     }
 
+    pub(super) fn is_any(&self) -> bool {
+        !self.open.is_empty()
+    }
+
     /// Whether a pin waits for a checkpoint.
     pub(super) fn is_any_pending(&self) -> bool {
         self.open.values().any(Stage::is_pending)

@@ -46,6 +46,12 @@ impl Table {
         self.info.bytes() - self.freed_bytes()
     }
 
+    /// Returns the shard and the size of each partition that has not been freed.
+    pub(crate) fn partition_sizes(&self) -> impl Iterator<Item = (u16, u32)> {
+        let places = (self.first_partition()..).map_while(|number| self.outline.get(number));
+        places.map(|place| (place.shard, place.len))
+    }
+
     #[inline]
     pub(super) fn is_before_start(&self, row: Row<'_>) -> bool {
         self.start().is_some_and(|start| row < start)
@@ -72,10 +78,11 @@ impl Table {
     /// The first partition that may be read.
     #[inline]
     pub(super) fn first_partition(&self) -> usize {
-        self.start().map_or(0, |start| self.outline.at_or_before(start))
+        self.start().map_or(0, |start| self.outline.at_or_after(start))
     }
 
     fn freed_bytes(&self) -> u64 {
-        self.outline.get(self.first_partition()).map_or(0, |place| place.offset)
+        let last = self.first_partition().checked_sub(1).and_then(|last| self.outline.get(last));
+        last.map_or(0, |place| place.offset + u64::from(place.len))
     }
 }

@@ -13,10 +13,14 @@ const SHARDS_COUNT: u16 = 3;
 type Model = BTreeMap<(u16, [u8; 1], [u8; 2]), Vec<u8>>;
 
 fn open(disk: &SimDisk) -> DurableStore {
+    open_with(disk, FREE_MIN)
+}
+
+fn open_with(disk: &SimDisk, free_bytes_min: u64) -> DurableStore {
     let options = Options {
         segment_bytes: 16 << 10,
         memory_bytes: 200 << 20,
-        free_bytes_min: FREE_MIN,
+        free_bytes_min,
         ..Options::default()
     };
     DurableStore::open(disk.process(), disk.process(), options).unwrap().0
@@ -160,6 +164,7 @@ fn writes_drops_pins_and_crashes_between_the_parts_change_no_row() {
             store.set_time(round * 60_000, false);
             store.checkpoint().unwrap();
             let crashes = rng.u8(..3) == 0;
+            (rng.u8(..4) > 0).then(|| store.unpin(pin));
             crashes.then(|| disk.die_at(disk.change_count() + rng.u64(1..60)));
             let _ = (0..rng.usize(5..80)).try_for_each(|_| store.maintain(128 << 10).map(drop));
             if crashes {
@@ -172,5 +177,52 @@ fn writes_drops_pins_and_crashes_between_the_parts_change_no_row() {
             }
             check(&mut store, &model);
         }
+    }
+}
+
+#[test]
+fn a_pin_goes_first_unless_little_room_is_left() {
+    for (room, is_kept) in [(12 << 20, true), (7 << 20, false)] {
+        let disk = SimDisk::new(1);
+        let (mut store, _) = fill_and_remove(&disk, &mut fastrand::Rng::with_seed(1));
+        store.compact_all().unwrap();
+        store.close().unwrap();
+        let mut store = open_with(&disk, 32 << 20);
+        let first = Row { shard: 0, group: &[0], column: &[0, 0] };
+        store.delete(first).unwrap();
+        store.set_state(0, b"state").unwrap();
+        let pin = store.pin();
+        store.checkpoint().unwrap();
+        disk.set_capacity(disk.used() + room);
+        (0..100).for_each(|_| store.write_turn().unwrap());
+        store.set_time(120_000, false);
+        store.compact_all().unwrap();
+        assert_eq!(store.pinned(pin, 0) != Pinned::Gone, is_kept, "{:?}", store.usage());
+        store.unpin(pin);
+        assert_eq!(store.maintain(1).unwrap() == Work::More, is_kept);
+    }
+}
+
+/// Snapshot syncs leave many tables with few shards each.
+#[test]
+fn many_small_tables_are_merged_in_parts() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk);
+    let groups: Vec<[u8; 1]> = (0..60).map(|group| [group]).collect();
+    let rows = |shard| groups.iter().map(move |group| Row { shard, group, column: b"c" });
+    for shard in 0..40 {
+        rows(shard).for_each(|row| store.put(row, &[7; 8_000]).unwrap());
+        store.checkpoint().unwrap();
+    }
+    (0..40).flat_map(rows).step_by(3).for_each(|row| store.delete(row).unwrap());
+    store.checkpoint().unwrap();
+    let before = disk.used();
+    disk.set_capacity(before + FREE_MIN / 2);
+    (0..100).for_each(|_| store.write_turn().unwrap());
+    store.set_time(60_000, false);
+    store.compact_all().unwrap();
+    assert!(store.admit().is_ok() && disk.used() < before * 3 / 4, "{:?}", store.usage());
+    for (number, row) in (0..40).flat_map(rows).enumerate() {
+        assert_eq!(store.get(row).unwrap().is_some(), number % 3 > 0);
     }
 }
