@@ -88,13 +88,12 @@ pub(crate) fn dump_present(
     place: ScratchPlace,
     node: NodeAddress,
 ) -> anyhow::Result<Exit> {
-    const ADVICE: &str = "no dump of one moment can be made; --key-by-key does without";
     let scratch = place.create()?;
     let url = scratch.path().join("archive").into_os_string().into_string();
     let url = url.ok().context("the name of the scratch directory is not text (--scratch)")?;
     let location = Location { url, key_file: None };
     let (date, doubt) = run::archive_present(location.clone(), node.clone())?;
-    ensure!(doubt.is_none(), "{ADVICE}: {}", doubt.unwrap_or_default());
+    ensure!(doubt.is_none(), "no dump of one moment can be made: {}", doubt.unwrap_or_default());
     let source = restore::Source::open(location, dates::Moment::At(date), false)?;
     keys::Keys::all((file, server), place, node).restore(&source)
 }

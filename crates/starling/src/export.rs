@@ -30,8 +30,8 @@ pub(crate) struct Export {
     /// Who loads it. That matters only if fields of hashes expire
     #[arg(long = "for", value_name = "SERVER", default_value = "redis")]
     server: Server,
-    /// Read the keys one after another, as `redis-cli --rdb` does. That needs no scratch directory
-    /// and no primary, but can catch a part of a transaction
+    /// Read the keys one after another, as `redis-cli --rdb` does. That needs no scratch
+    /// directory, but can catch a part of a transaction
     #[arg(long)]
     key_by_key: bool,
     #[command(flatten)]
