@@ -36,6 +36,10 @@ impl Calls {
         self.waiting.len()
     }
 
+    pub(crate) fn requests(&self) -> impl Iterator<Item = wire::RequestId> {
+        self.waiting.iter().map(|(request, _)| request)
+    }
+
     /// Returns a call if it is in its read phase.
     pub(crate) fn reading(&self, request: wire::RequestId) -> Option<Reading<'_>> {
         let PendingCall { phase, reply_to, .. } = self.waiting.get(request)?;

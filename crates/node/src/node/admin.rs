@@ -230,6 +230,11 @@ impl Node<dyn Store> {
         self.anti_entropy.verification.accept_rows(&mut self.cx, shard)
     }
 
+    /// Identifies the calls that wait for other owners.
+    pub fn pending_calls(&self) -> impl Iterator<Item = wire::RequestId> {
+        self.coordinator.calls.requests()
+    }
+
     /// Has a shard scrubbed soon, because the driver could not read some of its rows.
     pub fn suspect_damage(&mut self, shard: u16) {
         if !self.cx.is_damaged(shard) {

@@ -1,12 +1,14 @@
-//! Quotas: pending calls, hints and fallback replicas stay within their limits, and no call is
-//! pending at the end.
+//! Quotas: pending calls, hints and fallback replicas stay within their limits, and no call
+//! stays pending at the end.
+
+use std::collections::BTreeSet;
 
 use crate::world::World;
 
 /// What one turn may add after a bound was last checked: one command's operations.
 const SLACK_BYTES: u64 = 4 << 10;
 
-/// For how many request timeouts a node may have some call pending without a break.
+/// For how many request timeouts a call may be pending.
 const PENDING_TIMEOUTS: u64 = 4;
 
 pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
@@ -31,16 +33,20 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// A node reads its users and settings every few seconds, so it gets time to have no call at all.
+/// Every pending call ends in time. New ones may follow without a break: a node reads its users and
+/// settings, and again at once if that fails.
 pub(super) fn check_none_pending(world: &mut World<'_>, at: usize) -> Result<(), String> {
     let stall_ms = world.setup.near.most_ms.max(world.setup.far.most_ms);
     let end = world.now.plus(stall_ms + PENDING_TIMEOUTS * world.setup.request_timeout_ms);
+    let pending = |world: &World<'_>| -> BTreeSet<_> {
+        world.machines[at].node().map(|node| node.pending_calls().collect()).unwrap_or_default()
+    };
+    let first = pending(world);
     loop {
-        match world.machines[at].node().map_or(0, |node| node.status().waiting_count) {
+        match pending(world).intersection(&first).count() {
             0 => return Ok(()),
             count if world.now > end => return Err(format!("n{} still waits: {count}", at + 1)),
             _ => {
-                // Behind a link that stalls again and again, those reads overlap.
                 world.network.end_stalls();
                 world.run_for(10);
             }

@@ -653,3 +653,9 @@ fn a_final_read_waits_for_a_full_node() {
 fn accepted_damage_may_tear_a_transfer() {
     pass("ordeal", 72_100_051);
 }
+
+/// Checker bug: with round trips longer than the timeout, reads of the settings always overlapped.
+#[test]
+fn calls_that_overlap_are_not_one_that_stays() {
+    pass("mixed", 72_101_019);
+}
