@@ -129,7 +129,7 @@ fn damage_that_only_compaction_reads_is_repaired_and_compacted_away() {
     file.write_all_at(b"rot", file.metadata().unwrap().len() / 2).unwrap();
     for round in 0..KEYS / BATCH {
         let set = |number| ["SET".into(), format!("{{two}}{round}:{number}"), value(number, 0)];
-        client.pipeline(&(0..BATCH / 2).map(set).map(Vec::from).collect::<Vec<_>>()).unwrap();
+        client.pipeline((0..BATCH / 2).map(set)).unwrap();
     }
     cluster.wait_for_log(2, "is damaged");
     until("the table is gone", TIMEOUT, || (!table.exists()).then_some(()));

@@ -338,24 +338,25 @@ fn a_read_error_is_never_an_absent_row() {
 #[test]
 fn compaction_reads_no_dropped_blocks() {
     let column: &[u8] = b"c";
-    for (seed, drops_shard) in (0..20).zip([true, false].into_iter().cycle()) {
-        let disk = SimDisk::new(seed);
+    let value_of = |shard: u16| [u8::try_from(shard + 100).unwrap(); 500];
+    for (seed, drops_shard) in (0..20_u16).zip([true, false].into_iter().cycle()) {
+        let disk = SimDisk::new(seed.into());
         let open = || DurableStore::open(disk.process(), disk.process(), options()).unwrap().0;
         let mut store = open();
         let groups: Vec<[u8; 2]> = (0..200_u16).map(u16::to_be_bytes).collect();
         for (shard, group) in (1..=3).flat_map(|shard| groups.iter().map(move |it| (shard, it))) {
-            store.put(Row { shard, group, column }, &[shard as u8 + 100; 500]).unwrap();
+            store.put(Row { shard, group, column }, &value_of(shard)).unwrap();
         }
         store.checkpoint().unwrap();
         store.close().unwrap();
         let names = disk.process().list().unwrap();
         let table = names.iter().find(|name| name.starts_with("table-")).unwrap();
-        let mut bytes = vec![0; disk.process().len(table).unwrap() as usize];
+        let mut bytes = vec![0; usize::try_from(disk.process().len(table).unwrap()).unwrap()];
         disk.process().read_at(table, 0, &mut bytes).unwrap();
         // A scan reads the blocks at the ends of a dropped range, and so may compaction.
-        let (shard, row) = (1 + seed as u16 % 3, if drops_shard { seed / 6 * 60 } else { 100 });
-        let first = bytes.windows(500).position(|it| it == [shard as u8 + 100; 500]).unwrap();
-        assert!(disk.flip(table, first + row as usize * 500, 1));
+        let (shard, row) = (1 + seed % 3, if drops_shard { seed / 6 * 60 } else { 100 });
+        let first = bytes.windows(500).position(|it| it == value_of(shard)).unwrap();
+        assert!(disk.flip(table, first + usize::from(row) * 500, 1));
         let mut store = open();
         assert!(store.scan_shard(shard, b"", &mut |_, _| ScanControl::Continue).is_err());
         match drops_shard {
