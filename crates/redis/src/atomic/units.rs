@@ -16,7 +16,7 @@ use crate::continuation::{Caller, Pending, Then};
 use crate::families::copies::target_of;
 use crate::hub::ClientHub;
 use crate::monitors;
-use crate::reply::unexpected_outcome;
+use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
 use crate::session::tracking::Caching;
 use crate::slot::{common_shard, shard_of};
@@ -200,7 +200,9 @@ impl Unit {
     /// Writes the reply that the executing node has encoded.
     pub(super) fn relay(&self, request: &Request<'_, '_>) -> Then {
         let hub = self.header.wants_answer().then(|| Rc::clone(&request.session.hub));
-        Then::write(move |outcomes, writer| {
+        Then::write_any(move |outcomes, writer| {
+            // A second call stores the script of an `EVAL`, which has run even if that fails.
+            check_failures(&outcomes[..1])?;
             let Some(Outcome::Value(reply)) = outcomes.first() else {
                 return Err(unexpected_outcome());
             };

@@ -659,3 +659,9 @@ fn accepted_damage_may_tear_a_transfer() {
 fn calls_that_overlap_are_not_one_that_stays() {
     pass("mixed", 72_101_019);
 }
+
+/// `EVAL` ran in one shard, could not be stored in another, and got an error that denied the run.
+#[test]
+fn a_script_that_cannot_be_stored_gets_its_reply() {
+    pass("linearizable", 72_100_336);
+}
