@@ -24,7 +24,9 @@ impl Replica {
             return Err(ReplicaError::Unexpected("trust in rows that are not in doubt"));
         }
         let cells = self.valid_cells(store)?;
-        self.destroy(store)?;
+        self.abort_snapshot_sync();
+        // Not `destroy`, which is logged: a crash before the checkpoint would leave nothing.
+        store.drop_groups(self.rows, &[], &[u8::MAX; 8])?;
         self.tree = Tree::for_count(cells.len() as u64);
         self.resize = None;
         self.ranks.clear();
@@ -33,6 +35,7 @@ impl Replica {
         let clock = self.whole_clock();
         for (actor, counters) in clock.iter() {
             self.state.floors.insert(actor, counters.highest());
+            store.forget(self.shard, actor.bits(), counters.highest())?;
         }
         for (cell, row) in &cells {
             let decoded = self.decode_row(row)?;
