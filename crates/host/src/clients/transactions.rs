@@ -145,15 +145,14 @@ impl Clients {
                     let steady = self.shared.platform.steady();
                     let took_ms =
                         steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
-                    let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
-                    if took_ms >= limit_ms.max(LIMIT_MS_MIN) {
-                        running.run.time_out();
-                    }
                     let is_too_long = took_ms >= self.hub.busy_after_ms();
                     node.suspend_transaction(
                         if is_too_long { RunTime::TooLong } else { RunTime::Long },
                         out,
                     );
+                    let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
+                    let has_written = node.has_unfinished_writes();
+                    running.run.limit_time(took_ms, limit_ms.max(LIMIT_MS_MIN), has_written);
                     let announced_at = running.announced_at.map_or(0, |at| at.0);
                     if is_too_long && steady.0.saturating_sub(announced_at) >= ANNOUNCE_MICROS {
                         running.announced_at = Some(steady);

@@ -1,7 +1,7 @@
 //! One command of a transaction or a script. Its calls run one after another, and it can pause
 //! between two of them.
 
-use api::{ANSWER_SIZE_MAX, Call, CallError, Operation, Outcome};
+use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
 use resp::Writer;
 use smallvec::SmallVec;
 
@@ -60,12 +60,6 @@ impl RunningCommand {
                 return Some(Box::new(self));
             }
         }
-    }
-
-    /// Whether it is clearing the shards, which takes no longer than the data explains.
-    pub(super) fn is_flushing(&self) -> bool {
-        let next = self.calls.as_slice().first().map(|call| &call.operation);
-        next.is_some_and(|next| matches!(next, Operation::OnShard { .. }) && next.is_write())
     }
 
     /// Returns `None` if the step needs no call; its reply has then been written.

@@ -33,10 +33,18 @@ use crate::slot::shard_of;
 use crate::users::Guard;
 use crate::whole_value::checked_batch;
 
-const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
+const NOT_FINISHED: &str = "ERR not finished: the time limit was reached";
 const MALFORMED: &str = "ERR this command was forwarded by an incompatible release";
 const PRIMARIES_SPLIT: &str =
     "TRYAGAIN the keys got different primaries while the command was under way; nothing was run";
+
+/// What may still run, as far as time goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TimeLeft {
+    ForAll,
+    ForWrites,
+    None,
+}
 
 /// A command, transaction or script in progress.
 #[derive(Debug)]
@@ -55,7 +63,10 @@ pub struct Execution {
     paused: Option<Box<RunningCommand>>,
     /// The offset in the reply where that of the current item begins.
     reply_start: usize,
-    is_timed_out: bool,
+    time_left: TimeLeft,
+    /// The offset of the item that last paused, and how long the execution had taken by its first
+    /// pause, in milliseconds.
+    paused_since: (usize, u64),
     answer: Answer,
 }
 
@@ -97,7 +108,8 @@ impl Execution {
             script: None,
             paused: None,
             reply_start: 0,
-            is_timed_out: false,
+            time_left: TimeLeft::ForAll,
+            paused_since: (0, 0),
             answer,
         };
         if is_malformed {
@@ -225,8 +237,9 @@ impl Execution {
                 }
             }
             Item::Call(call) => {
-                let outcome = match self.is_over_budget() && !call.operation.is_write() {
-                    _ if self.is_timed_out => Outcome::Failed(CallError::HeldUp),
+                let is_read = !call.operation.is_write();
+                let outcome = match self.is_over_budget() && is_read {
+                    _ if self.is_too_late(is_read) => Outcome::Failed(CallError::HeldUp),
                     true => Outcome::Failed(too_large()),
                     false => world.call(self.call_of(call)),
                 };
@@ -243,14 +256,16 @@ impl Execution {
         view: &ClusterView,
         world: &mut dyn World,
     ) -> Result<(), Refusal> {
-        if self.is_timed_out {
+        let table = table();
+        let command = table.find(args)?;
+        let is_read = command.flags.contains(&Flag::Readonly);
+        if self.is_too_late(is_read) {
             return Err(Refusal::text(NOT_FINISHED));
         }
-        let (table, is_over_budget) = (table(), self.is_over_budget());
-        let (command, session) = (table.find(args)?, &mut self.session);
-        if is_over_budget && command.flags.contains(&Flag::Readonly) {
+        if self.is_over_budget() && is_read {
             return Err(too_large().into());
         }
+        let session = &mut self.session;
         session.note(command, now.instant);
         let permissions = authorize(session, command, args, now)?;
         let writer = &mut Writer::new(&mut self.answer.reply, session.protocol());
@@ -275,6 +290,10 @@ impl Execution {
     /// transaction half done.
     const fn is_over_budget(&self) -> bool {
         self.reply_start > ANSWER_SIZE_MAX
+    }
+
+    const fn is_too_late(&self, is_read: bool) -> bool {
+        matches!((self.time_left, is_read), (TimeLeft::None, _) | (TimeLeft::ForWrites, true))
     }
 
     fn call_of(&self, Part { keyspace, key, operation }: Part) -> Call {
@@ -340,11 +359,24 @@ impl Execution {
         }
     }
 
-    /// Fails the current command now, and all later ones when execution resumes.
-    pub fn time_out(&mut self) {
-        self.is_timed_out = true;
+    /// Applies the time limit at a pause. What has not written ends. What has written must not be
+    /// left half done, so its writes go on, unless one script alone outlasts the limit: that may
+    /// never end.
+    pub fn limit_time(&mut self, took_ms: u64, limit_ms: u64, has_written: bool) {
+        if self.paused_since.0 != self.current {
+            self.paused_since = (self.current, took_ms);
+        }
+        if took_ms < limit_ms {
+            return;
+        }
+        let is_endless = self.script.is_some() && took_ms - self.paused_since.1 >= limit_ms;
+        if has_written && !is_endless && self.time_left != TimeLeft::None {
+            self.time_left = TimeLeft::ForWrites;
+            return;
+        }
+        self.time_left = TimeLeft::None;
         self.kill("Script ended at its time limit; what it wrote stays.");
-        if self.paused.take_if(|command| !command.is_flushing()).is_some() {
+        if self.paused.take().is_some() {
             self.answer.reply.truncate(self.reply_start);
             Writer::new(&mut self.answer.reply, self.session.protocol()).error(NOT_FINISHED);
             self.end_item();

@@ -15,7 +15,7 @@ fn after(lines: &[&str]) -> (Client, Lone) {
 }
 
 /// Times a transaction out at one of its pauses; returns its replies, each of which is one line.
-fn timed_out(queued: &[&str], pause: usize) -> (Vec<String>, Client, Lone) {
+fn timed_out(queued: &[&str], pause: u64) -> (Vec<String>, Client, Lone) {
     let (mut client, mut node) = after(&[&["RPUSH from v", "MULTI"], queued].concat());
     (node.pause_period, node.time_out_at) = (1, Some(pause));
     let reply = client.execute("EXEC", &mut node).replace("$1\\r\\n", "");
@@ -26,24 +26,35 @@ fn timed_out(queued: &[&str], pause: usize) -> (Vec<String>, Client, Lone) {
 }
 
 #[test]
-fn a_transaction_that_times_out_has_a_reply_for_each_command() {
-    let script = r#"EVAL "for i = 1, 4 do redis.call('mset', 'c', i, 'd', i) end return 7" 0"#;
-    let whole = ["+OK", ":7", ":2", ":1"];
-    let mut done_counts = Vec::new();
+fn a_transaction_that_times_out_makes_all_its_writes_or_none() {
+    let queued = ["LLEN from", "EXISTS from a b", "MSET a 1 b 2", "LLEN from", "DEL a b", "INCR n"];
+    let mut kinds = Vec::new();
     for pause in 0..14 {
-        let (replies, mut client, mut node) =
-            timed_out(&["MSET a 1 b 2", script, "DEL a b", "INCR n"], pause);
-        assert_eq!(replies.len(), whole.len(), "{replies:?}");
-        let done = replies.iter().zip(whole).take_while(|(one, other)| one == other).count();
-        let should_yield =
-            |reply: &String| reply.starts_with("-ERR") && reply.contains("time limit");
-        assert!(replies[done..].iter().all(should_yield), "pause {pause}: {replies:?}");
-        assert_eq!(client.reply_to("EXISTS n", &mut node) == b":1\r\n", done == whole.len());
-        assert_eq!(client.reply_to(script, &mut node), b":7\r\n");
-        done_counts.push(done);
+        let (replies, mut client, mut node) = timed_out(&queued, pause);
+        let is_late = |at: usize| replies[at].starts_with("-ERR") && replies[at].contains("limit");
+        let is_done = client.reply_to("EXISTS n", &mut node) == b":1\r\n";
+        for (at, whole) in [(2, "+OK"), (4, ":2"), (5, ":1")] {
+            assert!(if is_done { replies[at] == whole } else { is_late(at) }, "{replies:?}");
+        }
+        assert!(replies[3] == ":1" || is_late(3), "{replies:?}");
+        assert_eq!(client.reply_to("EXISTS a b", &mut node), b":0\r\n");
+        kinds.push((is_done, is_late(3)));
     }
-    done_counts.dedup();
-    assert_eq!(done_counts, [0, 1, 2, 3, 4]);
+    kinds.dedup();
+    assert_eq!(kinds, [(false, true), (true, true), (true, false)]);
+}
+
+#[test]
+fn a_script_in_a_transaction_has_the_whole_time_limit() {
+    let short = r#"EVAL "for i = 1, 4 do redis.call('mset', 'c', i, 'd', i) end return 7" 0"#;
+    let (replies, ..) = timed_out(&[short; 20], 12);
+    assert_eq!(replies, [":7"; 20]);
+
+    let endless = r#"EVAL "while true do end" 0"#;
+    let (replies, mut client, mut node) = timed_out(&[short, endless, "INCR n"], 12);
+    assert_eq!(replies[0], ":7");
+    assert!(replies[1..].iter().all(|reply| reply.contains("time limit")), "{replies:?}");
+    assert_eq!(client.reply_to(short, &mut node), b":7\r\n");
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub(crate) struct Lone {
     opportunities_count: u64,
     pub(crate) executions_count: usize,
     /// The index of the pause at which an execution times out.
-    pub(crate) time_out_at: Option<usize>,
+    pub(crate) time_out_at: Option<u64>,
     /// Calls that need room are refused.
     pub(crate) is_full: bool,
     /// Forwarded commands are confined to this shard.
@@ -139,13 +139,14 @@ impl Lone {
             if let Some(shard) = self.confined_to {
                 carried.confine(shard, view.shard_count);
             }
-            let mut pauses = 0..;
+            let (mut pauses, limit) = (0, self.time_out_at.unwrap_or(u64::MAX));
             let reply = loop {
-                match carried.resume(now, &view, self) {
-                    Some(reply) => break reply,
-                    None if pauses.next() == self.time_out_at => carried.time_out(),
-                    None => {}
+                if let Some(reply) = carried.resume(now, &view, self) {
+                    break reply;
                 }
+                self.node.suspend_transaction(node::RunTime::Long, &mut out);
+                carried.limit_time(pauses, limit, self.node.has_unfinished_writes());
+                pauses += 1;
             };
             self.node.finish_transaction(self.now, command, reply, &mut out);
         }

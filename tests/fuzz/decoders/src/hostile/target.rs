@@ -191,7 +191,7 @@ impl Target {
             let view = self.view.clone();
             let reply = (0..).find_map(|turn| {
                 if turn >= TURNS_COUNT_MAX {
-                    run.time_out();
+                    run.limit_time(1, 0, false);
                 }
                 let reply = run.resume(Now::at(NOW), &view, self);
                 self.end_turn();
