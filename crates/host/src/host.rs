@@ -53,9 +53,6 @@ impl Host {
     ) -> Self {
         config.node.shard_count = node.settings().now.shard_count;
         node.set_key_lister(redis::list_keys);
-        if crate::turns::order::was_unordered(&*directory) {
-            node.resume_unordered();
-        }
         let view = view::of(&config, (platform.process().0, platform.now()), &node);
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));

@@ -96,3 +96,9 @@ pub(crate) fn checkpoint(node: &mut Node<DurableStore>) -> Result<(), HostError>
     node.note_checkpoint();
     Ok(())
 }
+
+/// Has the log's next marks record the time.
+pub(crate) fn stamp(node: &mut Node<DurableStore>, now: Instant) {
+    let time = node.time(now);
+    node.store_mut().set_time(time.0);
+}

@@ -14,7 +14,6 @@ pub(crate) mod caller;
 pub(crate) mod delay;
 mod held;
 pub(crate) mod inbox;
-pub(crate) mod order;
 pub(crate) mod profile;
 mod reads;
 pub(crate) mod slice;
@@ -39,7 +38,7 @@ use crate::clients::{Clients, Served};
 use crate::error::HostError;
 use crate::mutation::Mutation;
 use crate::platform::{Task, Timer};
-use crate::shared::{Shared, checkpoint};
+use crate::shared::{Shared, checkpoint, stamp};
 use delay::Delay;
 use held::{Held, answers_size};
 use inbox::{Arrivals, Source, driver_size, source_of};
@@ -90,8 +89,6 @@ pub(crate) struct Turns<'a> {
     is_disk_full: bool,
     /// Held output depends on a checkpoint that is not written yet.
     owes_checkpoint: bool,
-    /// What the data directory says.
-    is_unordered: bool,
     /// A write stall: the memtable must be written to tables first.
     is_write_stalled: bool,
     /// Where the last event came from.
@@ -117,7 +114,6 @@ impl<'a> Turns<'a> {
             group_commit: GroupCommit::default(),
             is_disk_full: false,
             owes_checkpoint: false,
-            is_unordered: order::was_unordered(&*shared.directory),
             is_write_stalled: false,
             last_source: Source::Timer,
             spare: Default::default(),
@@ -203,7 +199,7 @@ impl<'a> Turns<'a> {
     ) -> Result<(), HostError> {
         let now = at.instant();
         self.shared.node.borrow_mut().set_steady_time(at);
-        order::stamp(&mut self.shared.node.borrow_mut(), now);
+        stamp(&mut self.shared.node.borrow_mut(), now);
         // Commands need cluster time, which a starting node does not know yet.
         if !self.shared.node.borrow().is_starting() {
             self.clients.take_commands();
@@ -236,7 +232,6 @@ impl<'a> Turns<'a> {
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.0 = arrivals;
         self.persist_notes(&mut out)?;
-        order::save(&*self.shared.directory, &mut self.is_unordered, node.is_unordered());
         self.clients.set_causal_order(node.causal_order());
         let notes_count = out.waits.len() + out.changes.len();
         let outputs_count =
@@ -404,7 +399,7 @@ impl<'a> Turns<'a> {
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), HostError> {
-        order::stamp(node, now);
+        stamp(node, now);
         let may_checkpoint = self.owes_checkpoint && !node.store_mut().is_in_transaction();
         let kept = if may_checkpoint { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {

@@ -32,6 +32,8 @@ pub enum Mutation {
     TimePerOperation,
     /// A node that takes something out of order does not say so.
     DisorderUnsaid,
+    /// A snapshot suspends the order only after the checkpoint that installs it.
+    DisorderSaidLate,
     /// A unit does not name its node's previous one.
     OwnPredecessorOmitted,
     /// After a start, a node's first unit does not name what the node had before.

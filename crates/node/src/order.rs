@@ -199,6 +199,7 @@ impl Context {
     pub(crate) fn note_unordered_at(&mut self, time: Millis) {
         if !self.is_mutated(Mutation::DisorderUnsaid) {
             self.order.unordered_at = self.order.unordered_at.max(Some(time));
+            self.store.set_unordered(true);
         }
     }
 
@@ -207,10 +208,12 @@ impl Context {
         let Some(since) = self.order.unordered_at else { return };
         let is_equal = |shard| {
             self.will_serve(shard)
+                && !self.replicas[shard].is_installing()
                 && since.plus(SKEW_BOUND_MS) < self.complete_until(self.now, shard)
         };
         if self.replicas.shards().all(is_equal) {
             self.order.unordered_at = None;
+            self.store.set_unordered(false);
         } else if self.time().plus(SKEW_BOUND_MS) < since {
             // Cluster time has been set back.
             self.order.unordered_at = Some(self.time());

@@ -175,6 +175,12 @@ impl Replica {
         progress
     }
 
+    /// Returns whether checkpoints get a snapshot's state, so that a crash may install it.
+    #[must_use]
+    pub fn is_installing(&self) -> bool {
+        self.sync.as_ref().is_some_and(|sync| matches!(sync.stage, Stage::Committing))
+    }
+
     /// Returns how many versions a snapshot sync has copied, and how many its snapshot has.
     #[must_use]
     pub fn copied_versions(&self) -> Option<(u64, u64)> {

@@ -382,6 +382,14 @@ impl Store for DurableStore {
         self.log.end_transaction();
     }
 
+    fn set_unordered(&mut self, is_unordered: bool) {
+        self.log.set_unordered(is_unordered);
+    }
+
+    fn is_unordered(&self) -> bool {
+        self.log.is_unordered()
+    }
+
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
         self.log.append(&mut *self.disk, shard, id, record)
     }

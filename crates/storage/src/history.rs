@@ -11,7 +11,7 @@ pub struct LogMark {
     pub position: u64,
     /// The cluster time, in milliseconds.
     pub time: u64,
-    /// What the owner had said with [`crate::DurableStore::set_time`].
+    /// What the owner had said with [`crate::Store::set_unordered`].
     pub is_unordered: bool,
 }
 

@@ -427,7 +427,7 @@ impl Log {
         let is_at_mark = self.marks.last == previous_end;
         if is_at_mark {
             let at = Position(Position::new(number, 0).0 + bytes.len() as u64);
-            let body = Body::Mark { time: self.marks.time };
+            let body = Body::Mark { time: self.marks.next() };
             record::encode(&mut bytes, at, &Record { body, ..record });
         }
         let name = segment::file_name(number);
@@ -452,7 +452,7 @@ impl Log {
         self.written = Position::new(number, end);
         self.synced = self.written;
         if is_at_mark {
-            self.marks.last = self.written;
+            (self.marks.last, self.marks.was_unordered) = (self.written, self.marks.is_unordered);
         }
         Ok(())
     }

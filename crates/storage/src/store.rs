@@ -241,6 +241,17 @@ pub trait Store: fmt::Debug {
     /// Ends the transaction, if one is open. It is durable with the turn.
     fn end_transaction(&mut self) {}
 
+    /// Notes whether the owner may have logged an effect before its cause. The log's marks carry
+    /// it, so it is durable with what is logged or checkpointed from now on, and never sooner.
+    fn set_unordered(&mut self, is_unordered: bool) {
+        let _ = is_unordered;
+    }
+
+    /// What [`Store::set_unordered`] last said, in this run or an earlier one.
+    fn is_unordered(&self) -> bool {
+        false
+    }
+
     /// Appends one entry to the log. The caller must not append the same id twice.
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError>;
 

@@ -254,7 +254,12 @@ impl SnapshotSyncs {
         for shard in shards {
             let time = cx.time();
             let Some(replica) = cx.replicas.get_mut(shard) else { continue };
-            match replica.advance_snapshot_sync(&mut cx.store, time) {
+            let progress = replica.advance_snapshot_sync(&mut cx.store, time);
+            // The next checkpoint installs it, some turns before that is known here.
+            if replica.is_installing() && !cx.is_mutated(Mutation::DisorderSaidLate) {
+                cx.note_unordered();
+            }
+            match progress {
                 Ok(SyncProgress::Waiting) => self.wake_at(cx.now.plus(POLL_MS)),
                 Ok(SyncProgress::Working) => {
                     self.next_shard = shard + 1;
@@ -262,7 +267,7 @@ impl SnapshotSyncs {
                 }
                 Ok(SyncProgress::Installed) => {
                     cx.counts.delivered.snapshot_syncs += 1;
-                    cx.transfers.end_sync(shard, replica.summary().element_count);
+                    cx.transfers.end_sync(shard, cx.replicas[shard].summary().element_count);
                     cx.unstable.insert(shard);
                     cx.note_unordered();
                     if !cx.is_mutated(Mutation::CausesForgottenAtSnapshot) {

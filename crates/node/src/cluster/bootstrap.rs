@@ -50,11 +50,11 @@ pub(crate) fn open_replica(
 /// Resumes the transfers of the previous incarnation; `bootstrapping` lists its incomplete shards.
 /// A node without saved state bootstraps every shard, even as a founder: it cannot distinguish a
 /// first start from a lost disk.
-pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<Vec<u16>>) {
+pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<&BTreeSet<u16>>) {
     cx.transfers.is_unconfirmed = true;
     let owned = cx.topology.shards_of(cx.config.me);
-    let bootstrapping = bootstrapping.unwrap_or_else(|| owned.clone());
-    begin_bootstrap(cx, bootstrapping.into_iter().filter(|shard| owned.contains(shard)));
+    let is_incomplete = |shard: &u16| bootstrapping.is_none_or(|it| it.contains(shard));
+    begin_bootstrap(cx, owned.iter().copied().filter(is_incomplete));
     let left = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = left.map(|shard| (shard, BTreeMap::new())).collect();
     begin_catching_up(cx);

@@ -61,11 +61,6 @@ impl Node<dyn Store> {
         self.cx.has_unfinished_writes()
     }
 
-    /// Notes that the previous process was unordered when it ended.
-    pub fn resume_unordered(&mut self) {
-        self.cx.note_unordered();
-    }
-
     /// Returns cluster time.
     #[must_use]
     pub fn time(&self, now: Instant) -> Millis {

@@ -50,8 +50,12 @@ impl<S: Store + 'static> Node<S> {
         let view = &membership.roster.view;
         let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
-        let mut replicas = ByShard::default();
+        let (mut replicas, mut incomplete) = (ByShard::default(), BTreeSet::new());
+        incomplete.extend(saved.iter().flat_map(|saved| &saved.bootstrapping));
         for shard in held_shards(&mut store, &topology, config.me)? {
+            // A first start, a lost disk, or a crash between emptying a replica and the checkpoint
+            // that says so.
+            incomplete.extend(store.state(shard)?.is_none().then_some(shard));
             replicas.insert(shard, open_replica(&config, &mut store, shard)?);
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
@@ -102,7 +106,8 @@ impl<S: Store + 'static> Node<S> {
         };
         let mut node = Self::around(cx);
         let cx: &mut Context = &mut node.cx;
-        resume_transfers(cx, saved.map(|saved| saved.bootstrapping));
+        resume_transfers(cx, saved.map(|_| &incomplete));
+        cx.store.is_unordered().then(|| cx.note_unordered());
         for (owner, op_ref) in left_over {
             node.replication.hints.hint(cx, owner, op_ref);
         }
@@ -136,7 +141,9 @@ impl Node<dyn Store> {
     /// # Errors
     /// The store failed.
     pub fn save_states(&mut self) -> Result<(), ReplicaError> {
+        let says_so = self.is_unordered() || self.cx.is_mutated(Mutation::DisorderUnsaid);
         for replica in self.cx.replicas.iter_mut().map(|(_, replica)| replica) {
+            assert!(says_so || !replica.is_installing(), "a snapshot goes around causal order");
             replica.save_state(&mut self.cx.store)?;
         }
         saved_membership(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;

@@ -231,6 +231,19 @@ fn a_damaged_shard_is_quarantined_and_rebuilt_without_loss() {
 }
 
 #[test]
+fn a_replica_that_was_emptied_just_before_a_crash_is_fetched_before_it_is_used() {
+    let mut net = start(1, None);
+    let (shard, keys) = shard_with_keys(&net);
+    net.isolate(id(2));
+    net.restart_emptied(id(2), shard);
+    net.run(30_000);
+    check_no_false_misses(&mut net, 2, &keys).unwrap();
+    net.heal();
+    net.run(10_000);
+    check_all_keys(&mut net).unwrap();
+}
+
+#[test]
 fn damage_found_by_a_read_is_repaired_online() {
     (0..4).for_each(|seed| assert_eq!(damage_found_by_a_read(seed, None), Ok(()), "seed {seed}"));
 }

@@ -337,6 +337,16 @@ impl Net {
         self.open_again(node, held.into_store());
     }
 
+    /// Restarts a node that has emptied a replica since its last checkpoint.
+    pub fn restart_emptied(&mut self, node: NodeId, shard: u16) {
+        let mut held = self.nodes.remove(&node).unwrap();
+        held.save_states().unwrap();
+        let mut store = held.into_store();
+        storage::Store::drop_shard(&mut store, shard).unwrap();
+        self.configs.get_mut(&node).unwrap().incarnation.0 += 1;
+        self.open_again(node, store);
+    }
+
     /// Restarts a node with its wall clock `ahead_ms` ahead.
     pub fn restart_at(&mut self, node: NodeId, ahead_ms: u64) {
         self.walls_ahead_ms.insert(node, ahead_ms);

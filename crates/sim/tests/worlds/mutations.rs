@@ -115,6 +115,7 @@ fn wrong_rules_of_causal_order_are_caught() {
         (M::PageByShard, "mixed", "causal order", 8),
         (M::PageCutAnywhere, "applications", "causal order", 1),
         (M::DisorderUnsaid, "truncated", "causal order", 0),
+        (M::DisorderSaidLate, "truncated", "an assertion", 0),
         (M::OwnPredecessorOmitted, "mixed", "causal order", 0),
         (M::CausesForgottenAtStart, "mixed", "causal order", 27),
         (M::OwnOperationsOnly, "mixed", "causal order", 0),

@@ -665,3 +665,15 @@ fn calls_that_overlap_are_not_one_that_stays() {
 fn a_script_that_cannot_be_stored_gets_its_reply() {
     pass("linearizable", 72_100_336);
 }
+
+/// A crash between a snapshot's checkpoint and the end of its sync hid the suspended order.
+#[test]
+fn a_snapshot_suspends_the_order_before_its_checkpoint() {
+    pass("echoes", 72_103_056);
+}
+
+/// A damaged replica was emptied, the checkpoint failed, and it came back empty but as if complete.
+#[test]
+fn an_emptied_replica_is_incomplete_after_a_crash() {
+    pass("mixed", 72_102_979);
+}

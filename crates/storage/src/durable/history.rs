@@ -8,11 +8,10 @@ use crate::log::Position;
 use crate::store::{Pin, ScanControl, StoreError};
 
 impl DurableStore {
-    /// Sets what the log's next marks record: the cluster time in milliseconds, and whether the
-    /// owner may have logged an effect before its cause.
-    pub const fn set_time(&mut self, time: u64, is_unordered: bool) {
+    /// Sets the cluster time, in milliseconds, that the log's next marks record.
+    pub const fn set_time(&mut self, time: u64) {
         self.times.now = time;
-        self.log.set_time(time, is_unordered);
+        self.log.set_time(time);
     }
 
     /// Keeps up to so many bytes of the log that recovery and peers no longer need.

@@ -95,7 +95,7 @@ impl Log {
 
     /// Returns the end of the last mark, with the time that the next one would have.
     pub(crate) const fn last_mark(&self) -> LogMark {
-        mark_at(self.marks.last, self.marks.time)
+        mark_at(self.marks.last, self.marks.next())
     }
 
     /// See [`crate::LogHistory::read`].

@@ -28,10 +28,24 @@ const SPACING_MAX: u32 = 64 << 10;
 pub(super) struct Marks {
     /// The end of the last mark.
     pub(super) last: Position,
-    /// The cluster time for the next one, in milliseconds, and [`UNORDERED`].
+    /// The cluster time for the next one, in milliseconds.
     pub(super) time: u64,
+    /// Whether the next one says [`UNORDERED`], and whether the last one did.
+    pub(super) is_unordered: bool,
+    pub(super) was_unordered: bool,
     pub(super) is_in_transaction: bool,
     pub(super) index: MarkIndex,
+}
+
+impl Marks {
+    pub(super) fn recovered(last: Position, index: MarkIndex, is_unordered: bool) -> Self {
+        Self { last, is_unordered, was_unordered: is_unordered, index, ..Self::default() }
+    }
+
+    /// What the next mark holds.
+    pub(super) const fn next(&self) -> u64 {
+        if self.is_unordered { self.time | UNORDERED } else { self.time }
+    }
 }
 
 /// The positions of some marks, in order. A peer's repair can pause at these.
@@ -88,8 +102,16 @@ impl Log {
         self.marks.is_in_transaction
     }
 
-    pub(crate) const fn set_time(&mut self, time: u64, is_unordered: bool) {
-        self.marks.time = if is_unordered { time | UNORDERED } else { time };
+    pub(crate) const fn set_time(&mut self, time: u64) {
+        self.marks.time = time;
+    }
+
+    pub(crate) const fn set_unordered(&mut self, is_unordered: bool) {
+        self.marks.is_unordered = is_unordered;
+    }
+
+    pub(crate) const fn is_unordered(&self) -> bool {
+        self.marks.is_unordered
     }
 
     /// Returns a position from which on all that was appended survives a crash, apart from an open
@@ -99,12 +121,13 @@ impl Log {
         Position(self.end().0 + u64::from(!is_marked))
     }
 
-    /// Appends a mark if anything follows the last one, unless a transaction is open.
+    /// Appends a mark if there is news since the last one, unless a transaction is open.
     pub(crate) fn mark(&mut self) {
-        if !self.marks.is_in_transaction && self.marks.last < self.end() {
+        let Marks { last, is_unordered, was_unordered, .. } = self.marks;
+        if !self.marks.is_in_transaction && (last < self.end() || is_unordered != was_unordered) {
             self.stamp();
-            self.push(0, Body::Mark { time: self.marks.time });
-            self.marks.last = self.end();
+            self.push(0, Body::Mark { time: self.marks.next() });
+            (self.marks.last, self.marks.was_unordered) = (self.end(), is_unordered);
             self.marks.index.note(self.marks.last);
             for (_, mark) in &mut self.obsolete {
                 mark.get_or_insert(self.marks.last);

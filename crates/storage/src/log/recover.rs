@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codec::Reader;
 
 use super::checkpoint::{Checkpoint, Forgotten, ShardMarks};
-use super::history::History;
+use super::history::{History, UNORDERED};
 use super::marks::{MarkIndex, Marks, cut_after};
 use super::record::{Body, MARK_BYTES, Position, Record};
 use super::segment::{Parsed, file_name, file_segment, parse};
@@ -71,6 +71,8 @@ struct Scan<'a> {
     /// The end of the last mark, unless damage after it may have hidden a later one.
     mark: Option<Position>,
     mark_index: MarkIndex,
+    /// What the last mark says. Damage after it may have hidden one that says so.
+    is_unordered: bool,
     /// How many records follow the last mark.
     unfinished_count: u64,
     run: u64,
@@ -138,7 +140,7 @@ impl Log {
             written_offset: WrittenOffset::new(0),
             preallocation: Preallocation::new(options.flush, options.segment_bytes, 0),
             obsolete: Vec::new(),
-            marks: Marks { last: end, index: scan.mark_index, ..Marks::default() },
+            marks: Marks::recovered(end, scan.mark_index, scan.is_unordered),
             history,
             is_full: false,
             is_failed: false,
@@ -169,6 +171,7 @@ impl<'a> Scan<'a> {
             end: Position::default(),
             mark: None,
             mark_index: MarkIndex::new(options),
+            is_unordered: false,
             unfinished_count: 0,
             run: 0,
             is_last_half_created: false,
@@ -257,6 +260,7 @@ impl<'a> Scan<'a> {
         }
         for hole in &parsed.holes {
             self.mark.take_if(|mark| *mark < Position::new(number, hole.end));
+            self.is_unordered |= self.mark.is_none();
             self.holes.push(report.damage.len());
             report.damage.push(Damage {
                 what: format!("{} bytes {}..{}", file_name(number), hole.start, hole.end),
@@ -318,7 +322,8 @@ impl<'a> Scan<'a> {
             Body::DropSegment { segment } => {
                 self.dropped_segments.insert(segment);
             }
-            Body::Mark { .. } => {
+            Body::Mark { time } => {
+                self.is_unordered = time & UNORDERED != 0;
                 (self.mark, self.unfinished_count) = (Some(Position(at.0 + MARK_BYTES)), 0);
                 self.mark_index.note(Position(at.0 + MARK_BYTES));
             }

@@ -144,7 +144,7 @@ fn removing_a_few_large_rows_frees_space_within_half_a_minute() {
     assert!(store.admit().is_err());
     (0..7_u32).for_each(|number| store.delete(row(&number.to_be_bytes())).unwrap());
     for time in (0..30_000).step_by(50) {
-        store.set_time(time, false);
+        store.set_time(time);
         end_turn(&mut store);
     }
     assert!(store.admit().is_ok(), "{:?}", store.usage());

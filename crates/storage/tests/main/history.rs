@@ -17,7 +17,7 @@ fn open(disk: &SimDisk) -> DurableStore {
 fn write(store: &mut DurableStore, counters: std::ops::RangeInclusive<u64>) {
     for counter in counters {
         store.admit().unwrap();
-        store.set_time(counter, false);
+        store.set_time(counter);
         store.append(1, EntryId { actor: 1, counter }, &[7; 200]).unwrap();
         store.commit_turn(Millis(0)).unwrap();
         store.forget(1, 1, counter).unwrap();

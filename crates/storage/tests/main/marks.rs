@@ -75,3 +75,28 @@ fn no_checkpoint_is_due_in_a_transaction() {
     store.end_transaction();
     assert!(store.is_checkpoint_due());
 }
+
+#[test]
+fn disorder_is_durable_with_what_caused_or_ended_it() {
+    let disk = SimDisk::new(1);
+    let reopen = |store: DurableStore| {
+        drop(store);
+        disk.crash(Crash::Power);
+        open(&disk).unwrap()
+    };
+    let mut store = open(&disk).unwrap();
+    // A snapshot changes rows, and logs nothing.
+    store.set_unordered(true);
+    store.checkpoint().unwrap();
+    let mut store = reopen(reopen(store));
+    assert!(store.is_unordered());
+
+    append(&mut store, 0..1).unwrap();
+    store.set_unordered(false);
+    let mut store = reopen(store);
+    assert_eq!((count(&mut store), store.is_unordered()), (0, true));
+
+    store.set_unordered(false);
+    store.commit_turn(storage::Millis(0)).unwrap();
+    assert!(!reopen(store).is_unordered());
+}

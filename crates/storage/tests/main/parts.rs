@@ -58,7 +58,7 @@ fn fill_and_remove(disk: &SimDisk, rng: &mut fastrand::Rng) -> (DurableStore, Mo
     (0..100).for_each(|_| store.write_turn().unwrap());
     assert!(store.admit().is_err());
     remove_a_fourth(&mut store, &mut model, rng);
-    store.set_time(60_000, false);
+    store.set_time(60_000);
     store.checkpoint().unwrap();
     (store, model)
 }
@@ -140,10 +140,10 @@ fn merging_that_frees_nothing_ends() {
     store.checkpoint().unwrap();
     disk.set_capacity(disk.used() + FREE_MIN * 3 / 4);
     (0..100).for_each(|_| store.write_turn().unwrap());
-    store.set_time(120_000, false);
+    store.set_time(120_000);
     let mut slices = (0..10_000).map(|_| store.maintain(128 << 10).unwrap());
     assert!(slices.position(|work| work == Work::Done).is_some_and(|count| count > 100));
-    store.set_time(180_000, false);
+    store.set_time(180_000);
     assert_eq!(store.maintain(128 << 10).unwrap(), Work::Done);
     check(&mut store, &model);
 }
@@ -161,7 +161,7 @@ fn writes_drops_pins_and_crashes_between_the_parts_change_no_row() {
             store.drop_groups(shard, &[from], &[from + 2]).unwrap();
             model.retain(|(of, [group], _), _| *of != shard || !(from..from + 2).contains(group));
             store.set_state(0, b"state").unwrap();
-            store.set_time(round * 60_000, false);
+            store.set_time(round * 60_000);
             store.checkpoint().unwrap();
             let crashes = rng.u8(..3) == 0;
             (rng.u8(..4) > 0).then(|| store.unpin(pin));
@@ -195,7 +195,7 @@ fn a_pin_goes_first_unless_little_room_is_left() {
         store.checkpoint().unwrap();
         disk.set_capacity(disk.used() + room);
         (0..100).for_each(|_| store.write_turn().unwrap());
-        store.set_time(120_000, false);
+        store.set_time(120_000);
         store.compact_all().unwrap();
         assert_eq!(store.pinned(pin, 0) != Pinned::Gone, is_kept, "{:?}", store.usage());
         store.unpin(pin);
@@ -219,7 +219,7 @@ fn many_small_tables_are_merged_in_parts() {
     let before = disk.used();
     disk.set_capacity(before + FREE_MIN / 2);
     (0..100).for_each(|_| store.write_turn().unwrap());
-    store.set_time(60_000, false);
+    store.set_time(60_000);
     store.compact_all().unwrap();
     assert!(store.admit().is_ok() && disk.used() < before * 3 / 4, "{:?}", store.usage());
     for (number, row) in (0..40).flat_map(rows).enumerate() {

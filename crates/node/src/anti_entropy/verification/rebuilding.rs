@@ -154,6 +154,8 @@ impl Verification {
         if replica.empty(&mut cx.store).is_err() {
             return;
         }
+        // The other shards keep effects whose causes were in this one.
+        cx.note_unordered();
         self.rebuilding.reports.remove(&shard);
         self.counts.rebuilt += 1;
         self.notify(Notice::Emptied { shard });
