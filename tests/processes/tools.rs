@@ -19,6 +19,19 @@ pub(crate) fn say(client: &mut Client, line: &str) -> String {
 }
 
 #[test]
+fn info_counts_the_keys_that_there_are_now() {
+    let cluster = start::cluster();
+    let client = &mut cluster.client(1);
+    say(client, "STARLING LEVEL WRITE all");
+    for _ in 0..5 {
+        say(client, "MSET a 1 b 2");
+        assert!(say(client, "INFO keyspace").contains("db0:keys=2,"));
+        say(client, "FLUSHALL");
+        assert!(!say(client, "INFO keyspace").contains("db0"));
+    }
+}
+
+#[test]
 fn redis_insight_commands_work() {
     let cluster = start::cluster();
     let client = &mut cluster.client(2);

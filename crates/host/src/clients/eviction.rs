@@ -21,17 +21,13 @@ const BATCH_MAX: u128 = 256;
 
 /// Polls for memory pressure and lapsed leases, for ever.
 pub(crate) async fn run(clients: Rc<Clients>) {
-    let (hub, node, caller) = (&clients.hub, &clients.shared.node, &clients.shared.caller);
+    let (hub, caller) = (&clients.hub, &clients.shared.caller);
     loop {
         clients.shared.platform.sleep(INTERVAL).await;
         let now = clients.shared.platform.now();
         clients.maintain_subscriptions(now);
         hub.recheck_changed(clients.view().me, now);
-        hub.set_usage(
-            |keyspace| node.borrow().key_count_of(keyspace),
-            node.borrow().data_size().bytes,
-        );
-        hub.set_expired_count(node.borrow().expired_count());
+        clients.record_usage();
         while let Some(eviction) = hub.eviction() {
             let leaving = choose(&clients, eviction);
             if leaving.is_empty() || remove(hub, caller, leaving).await == 0 {

@@ -11,16 +11,21 @@ use super::Clients;
 const SAMPLING_MICROS: u64 = 2_000;
 
 impl Clients {
+    /// Tells the hub what the node holds.
+    pub(super) fn record_usage(&self) {
+        let node = self.shared.node.borrow();
+        self.hub.set_usage(node.key_counts(), node.data_size().bytes);
+        self.hub.set_expired_count(node.expired_count());
+    }
+
     pub(super) fn measure_for_info(&self, now: Now) {
+        self.record_usage();
         let process = || self.shared.platform.process().1;
         self.hub.measure(now.instant, process, |keyspace| self.sample(keyspace, now.time));
     }
 
     fn sample(&self, keyspace: Keyspace, now: Millis) -> ExpirySample {
         let (mut node, mut sample) = (self.shared.node.borrow_mut(), ExpirySample::default());
-        if node.key_count_of(keyspace) == 0 {
-            return sample;
-        }
         let deadline = self.shared.platform.steady().0 + SAMPLING_MICROS;
         node.sample_expiries((keyspace, now), &mut |expiry| {
             sample.key_count += 1;

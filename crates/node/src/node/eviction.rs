@@ -35,10 +35,9 @@ impl Node<dyn Store> {
         })
     }
 
-    /// Returns how many keys of a keyspace this node's shards hold, counted as in [`DataSize`].
-    #[must_use]
-    pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
-        self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
+    /// Returns how many keys each shard holds of each keyspace, counted as in [`DataSize`].
+    pub fn key_counts(&self) -> impl Iterator<Item = (Keyspace, u64)> {
+        self.cx.replicas.values().flat_map(replica::Replica::key_counts)
     }
 
     /// Returns how many expired keys this node has removed from the shards that it maintains.

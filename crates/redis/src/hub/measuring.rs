@@ -22,10 +22,15 @@ impl ClientHub {
         (bytes_max > 0).then_some(Eviction { bytes_max, leaving })
     }
 
-    /// Records the node's key counts and data size.
-    pub fn set_usage(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
-        for (count, (keyspace, _)) in self.usage.key_counts.iter().zip(api::keyspaces()) {
-            count.set(key_count(keyspace));
+    /// Records the node's key counts, which are added up by keyspace, and its data size.
+    pub fn set_usage(&self, key_counts: impl Iterator<Item = (cells::Keyspace, u64)>, bytes: u64) {
+        let sums = &self.usage.key_counts;
+        sums.iter().for_each(|sum| sum.set(0));
+        for (keyspace, count) in key_counts {
+            let index = keyspace.0.checked_sub(1);
+            if let Some(sum) = index.and_then(|index| sums.get(index as usize)) {
+                sum.set(sum.get() + count);
+            }
         }
         self.usage.bytes.set(bytes);
     }
@@ -41,8 +46,9 @@ impl ClientHub {
             return;
         }
         let mut expiries = self.usage.expiries.get();
-        for (found, (keyspace, _)) in expiries.iter_mut().zip(api::keyspaces()) {
-            *found = sample(keyspace);
+        let keyspaces = api::keyspaces().zip(&self.usage.key_counts);
+        for (found, ((keyspace, _), count)) in expiries.iter_mut().zip(keyspaces) {
+            *found = if count.get() > 0 { sample(keyspace) } else { ExpirySample::default() };
         }
         self.usage.expiries.set(expiries);
         self.usage.process.set(process());

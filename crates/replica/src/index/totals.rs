@@ -243,6 +243,11 @@ impl Replica {
         self.totals.keys.get(&keyspace).copied().unwrap_or_default()
     }
 
+    /// Like [`Self::key_count_of`], for each keyspace that has keys.
+    pub fn key_counts(&self) -> impl Iterator<Item = (Keyspace, u64)> {
+        self.totals.keys.iter().map(|(keyspace, count)| (*keyspace, *count))
+    }
+
     /// Returns how many bytes of keys, columns and values are stored.
     #[must_use]
     pub const fn data_bytes(&self) -> u64 {
