@@ -33,7 +33,7 @@ use crate::history::{Record, RecordId};
 use crate::run::Violation;
 use crate::world::{START, World};
 
-pub(crate) use converged::{digest, is_settled, unsettled_reason};
+pub(crate) use converged::{digest, is_only_unordered, is_settled, unsettled_reason};
 pub(crate) use linearizable::{Order, since_start};
 pub(crate) use staleness::behind_ms;
 

@@ -126,6 +126,11 @@ impl Plan {
         self.inject(outage.from_ms, fault);
     }
 
+    /// Removes the commands and faults scheduled before `READY_MS`.
+    pub fn begin_when_ready(&mut self) {
+        self.steps.retain(|step| step.at_ms >= Self::READY_MS);
+    }
+
     /// Removes the commands scheduled before `READY_MS`.
     pub fn ask_when_ready(&mut self) {
         let is_ready = |step: &Step| step.at_ms >= Self::READY_MS;

@@ -42,6 +42,8 @@ pub struct Report {
     pub span_ms: u64,
     /// How long after the last fault all nodes were equal.
     pub converged_after_ms: u64,
+    /// Whether a node has had causal order suspended.
+    pub was_unordered: bool,
     /// A digest of the final data, for checking determinism.
     pub digest: u128,
     /// A hash of all events, for checking determinism.
@@ -137,6 +139,7 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
         event_count: world.event_count,
         span_ms: world.now.0 - START.0,
         converged_after_ms,
+        was_unordered: world.was_unordered_since(START),
         digest: check::digest(world),
         trace_hash: world.trace.hash(),
     })
@@ -160,6 +163,9 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
             return Ok(world.now.0 - start.0);
         }
         if world.now.0 - start.0 >= timeout_ms / 2 {
+            // A far owner is compared with once in a rotation of pairs, which may take half a
+            // minute; a lost digest costs another.
+            check::is_only_unordered(world).then(|| world.network.end_stalls());
             world.accept_damaged_shards();
             world.accept_losses();
         }

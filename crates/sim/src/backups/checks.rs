@@ -190,7 +190,9 @@ impl Backups {
             || ["full", "low", "flush"].iter().any(|fault| setup.faults.contains(fault))
             || setup.log_history_size < 1 << 30
             || setup.datacenters.len() > 1;
-        if has_gap && !may_have_gap {
+        // A primary that the archiver has never reached keeps no history for it.
+        let mut before = spans.iter().take_while(|span| span.quality != Quality::Gap);
+        if has_gap && !may_have_gap && before.any(|span| span.quality == Quality::Whole) {
             return Err(format!("a base has broken with the log: {spans:?}"));
         }
         match self.seen.oldest.filter(|oldest| first > limit.max(*oldest) && !may_have_gap) {

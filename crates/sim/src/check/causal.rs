@@ -30,6 +30,7 @@ pub(super) struct Causal {
     minted: BTreeMap<(u16, Actor, u64), Minted>,
     /// The parts of each unit, by the last dot of each.
     units: BTreeMap<(u16, Dot), Rc<[Part]>>,
+    /// By shard, the dots that were withdrawn or lost.
     withdrawn: BTreeMap<u16, Clock>,
 }
 
@@ -47,8 +48,13 @@ impl Causal {
         self.checked.remove(&at);
     }
 
+    /// What was only there is lost. A backup may bring it back, after its effects.
     pub(super) fn data_lost(&mut self, at: usize) {
-        self.held.remove(&at);
+        for (shard, clock) in self.held.remove(&at).iter().flat_map(|held| held.iter()) {
+            let others = self.held.values().filter_map(|held| held.get(shard));
+            let lost = others.fold(Clock::clone(clock), |left, other| left.difference(other));
+            self.withdrawn.entry(*shard).or_default().union(&lost);
+        }
     }
 
     /// Notes what a node has written together.

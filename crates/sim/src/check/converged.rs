@@ -10,12 +10,20 @@ use crate::world::World;
 
 /// Describes why the cluster has not settled yet; `None` once it has.
 pub(crate) fn unsettled_reason(world: &World<'_>) -> Option<String> {
-    let reason = world.change_under_way().or_else(|| difference(world)).or_else(|| unserved(world));
-    let reason = reason.or_else(|| fallback_actors::traces(world));
-    reason.or_else(|| ledger::unreported(world)).or_else(|| {
+    unsettled_data(world).or_else(|| {
         let node = world.processes().find(|node| node.is_unordered())?;
         Some(format!("n{} still says that it is unordered", node.id().0))
     })
+}
+
+/// Whether all that is left is for nodes to notice that they are in order again.
+pub(crate) fn is_only_unordered(world: &World<'_>) -> bool {
+    unsettled_data(world).is_none()
+}
+
+fn unsettled_data(world: &World<'_>) -> Option<String> {
+    let reason = world.change_under_way().or_else(|| difference(world)).or_else(|| unserved(world));
+    reason.or_else(|| fallback_actors::traces(world)).or_else(|| ledger::unreported(world))
 }
 
 /// Returns whether all nodes are equal and serve their shards. A damaged replica does not count,

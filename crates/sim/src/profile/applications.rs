@@ -144,6 +144,8 @@ pub(super) fn sessions(rng: &mut Rng) -> Setup {
         datacenters: pick(rng, &datacenters).clone(),
         coordination: CoordinationConfig { ops_given_max, ..setup.coordination },
         faults,
+        // Snapshots cross far links in pages of a row or two, and each lost one costs seconds.
+        timeout_ms: 300_000,
         ..setup
     }
 }
@@ -156,12 +158,7 @@ pub(super) fn large(rng: &mut Rng) -> Setup {
     if setup.datacenters[1] == 3 && rng.bool() {
         setup.faults.push("members");
     }
-    Setup {
-        workload: Workload::Large,
-        ask_every_ms: 2 * setup.ask_every_ms,
-        timeout_ms: 300_000,
-        ..setup
-    }
+    Setup { workload: Workload::Large, ask_every_ms: 2 * setup.ask_every_ms, ..setup }
 }
 
 /// Datacenters sell a fixed stock through cuts, failovers, full disks and changes of members.
