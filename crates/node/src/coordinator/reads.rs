@@ -21,7 +21,7 @@ use crate::event::{ReplyTo, Requester};
 use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
-use crate::primaries::route::Route;
+use crate::primaries::route::{Route, needs_primary};
 
 impl Coordinator {
     /// Runs a call on a local shard, or starts its read phase. Returns whether it has run.
@@ -110,8 +110,14 @@ impl Coordinator {
     }
 
     /// Goes on with a call that has waited here. The node may have lost its role, or the shard.
+    /// And a write that was let in to be refused, for want of a majority, may now find one.
     pub(super) fn resume(&mut self, cx: &mut Context, incoming: IncomingCall, policy: AckPolicy) {
-        if policy == AckPolicy::WithPrimary && self.route(cx, &incoming) != Route::Here {
+        let is_misplaced = match policy {
+            AckPolicy::WithPrimary => self.route(cx, &incoming) != Route::Here,
+            AckPolicy::NoPrimary => needs_primary(cx, incoming.shard, &incoming.call),
+            AckPolicy::All => false,
+        };
+        if is_misplaced {
             self.park(cx, incoming);
         } else if policy == AckPolicy::WithPrimary || can_run(cx, &incoming) {
             self.coordinate(cx, incoming, policy);
