@@ -34,6 +34,8 @@ pub enum Mutation {
     DisorderUnsaid,
     /// A snapshot suspends the order only after the checkpoint that installs it.
     DisorderSaidLate,
+    /// A node that has lost the end of its log fetches it by cell.
+    RefilledByCell,
     /// A unit does not name its node's previous one.
     OwnPredecessorOmitted,
     /// After a start, a node's first unit does not name what the node had before.

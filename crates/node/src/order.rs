@@ -172,7 +172,14 @@ impl Context {
     /// Whether a replica takes operations only in causal order. One that is being rebuilt, or has
     /// room only for removals, takes what it can get.
     pub(crate) fn takes_in_order(&self, shard: u16) -> bool {
-        self.will_serve(shard)
+        // A primary that is killed often loses the last writes that it has sent ahead. It is then
+        // refilled like an old backup, and both hold the beginning of a log in causal order.
+        let is_only_behind = || {
+            self.transfers.is_refilling(shard)
+                && self.is_writable(shard)
+                && !self.is_mutated(Mutation::RefilledByCell)
+        };
+        (self.will_serve(shard) || is_only_behind())
             && self.store.has_room_for_copies()
             && !(self.topology.is_one_scope() && self.transfers.is_syncing(shard))
     }

@@ -55,6 +55,10 @@ pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<&BTreeSet
     let owned = cx.topology.shards_of(cx.config.me);
     let is_incomplete = |shard: &u16| bootstrapping.is_none_or(|it| it.contains(shard));
     begin_bootstrap(cx, owned.iter().copied().filter(is_incomplete));
+    // A refill was interrupted: any other bootstrap that has brought something breaks the order.
+    let is_refill = !cx.store.is_unordered()
+        && cx.transfers.bootstrapping.keys().any(|shard| !cx.replicas[*shard].clock().is_empty());
+    cx.transfers.bootstrapping.values_mut().for_each(|bootstrap| bootstrap.is_refill = is_refill);
     let left = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = left.map(|shard| (shard, BTreeMap::new())).collect();
     begin_catching_up(cx);
@@ -87,8 +91,9 @@ pub(super) fn refill(cx: &mut Context) {
     owned.retain(|shard| !cx.transfers.lacks(*shard));
     begin_bootstrap(cx, owned.iter().copied());
     for shard in owned {
-        let bootstrapping = cx.transfers.bootstrapping.get_mut(&shard);
-        bootstrapping.into_iter().for_each(|bootstrapping| bootstrapping.was_complete = true);
+        if let Some(bootstrapping) = cx.transfers.bootstrapping.get_mut(&shard) {
+            (bootstrapping.was_complete, bootstrapping.is_refill) = (true, true);
+        }
     }
 }
 

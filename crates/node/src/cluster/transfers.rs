@@ -60,6 +60,11 @@ impl Transfers {
         self.bootstrapping.contains_key(&shard)
     }
 
+    /// Whether a shard that has yet to be fetched is only behind.
+    pub(crate) fn is_refilling(&self, shard: u16) -> bool {
+        self.bootstrapping.get(&shard).is_some_and(|bootstrap| bootstrap.is_refill)
+    }
+
     /// Whether no shard is being fetched, and none may turn out to need that.
     pub(crate) fn has_all(&self) -> bool {
         !self.is_unconfirmed && self.bootstrapping.is_empty()
@@ -130,6 +135,8 @@ pub(super) struct Bootstrap {
     pub(super) reports: BTreeMap<NodeId, SourceReport>,
     /// This node had a complete replica before, so it counts as a source itself.
     pub(super) was_complete: bool,
+    /// The replica is only behind, and goes on in causal order.
+    pub(super) is_refill: bool,
     /// By actor, the last operation that was missing when one that supersedes it was applied, and
     /// when.
     pub(super) dependencies: BTreeMap<Actor, (Dot, Instant)>,

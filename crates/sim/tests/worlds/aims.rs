@@ -70,6 +70,12 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             mix: Mix::values(1),
             ..lossy(seed)
         },
+        // A replica has writes that are neither in the snapshot nor in its own log.
+        M::SnapshotNotJoined => {
+            let setup = variant("truncated", seed);
+            let coordination = CoordinationConfig { ops_given_max: 0, ..setup.coordination };
+            Setup { faults: vec!["cut"], fault_every_ms: Some(400), coordination, ..setup }
+        }
         M::TentativeArchived => variant("deposed", seed),
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),

@@ -102,6 +102,26 @@ fn the_search_for_an_order_catches_wrong_rules_of_primaries() {
     }
 }
 
+/// Saying that the order is suspended excuses anything, so it must not be said without need.
+#[test]
+fn crashes_and_cuts_alone_suspend_no_causal_order() {
+    let was_unordered = |seed: u64, mutation| {
+        let mut setup = profile("failover").variant(seed);
+        setup.datacenters = vec![3; 1 + usize::from(seed.is_multiple_of(2))];
+        (setup.faults, setup.mutation) = (vec!["crash", "kill", "cut"], mutation);
+        (setup.clients, setup.duration_ms, setup.flush_ms_max) = (8, 6_000, 10);
+        setup.coordination.ops_given_max = 1 << 30;
+        let mut plan = Plan::draw(seed, setup);
+        // A founder that misses the first writes is bootstrapped like any new owner.
+        plan.begin_when_ready();
+        run_plan(&plan).unwrap().was_unordered
+    };
+    let suspended: Vec<u64> = (0..24).filter(|seed| was_unordered(*seed, None)).collect();
+    assert!(suspended.is_empty(), "seeds {suspended:?}");
+    let by_cell = Some(Mutation::Node(node::Mutation::RefilledByCell));
+    assert!((0..24).any(|seed| was_unordered(seed, by_cell)));
+}
+
 /// All these rules converge, so only the named check counts.
 #[test]
 fn wrong_rules_of_causal_order_are_caught() {
