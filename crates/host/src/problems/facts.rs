@@ -50,6 +50,10 @@ impl Shared {
             change: self.change_under_way(&members),
             ..Facts::default()
         };
+        if node.own_state().is_out() {
+            // It no longer gossips, so it may go on counting owners that the members have dropped.
+            facts.needs.clear();
+        }
         self.add_trends(&mut facts, &seen);
         facts
     }
