@@ -85,8 +85,8 @@ problems! {
         "No repair was started. Send the request to an owner of the shard.";
     TOO_MANY_VERSIONS = "too-many-versions", 409, "The key has too many siblings",
         "Nothing was written. Read the key as JSON, and write with the context of the document.";
-    NOT_DAMAGED = "not-damaged", 409, "The shard is not damaged",
-        "Nothing was changed. Losses can be accepted only for a damaged shard.";
+    NOT_DAMAGED = "not-damaged", 409, "The losses cannot be accepted",
+        "Nothing was changed. The shard must be damaged, and what is left of it must be readable.";
     ANSWER_NOT_KEPT = "answer-not-kept", 409, "The request was already executed",
         "Nothing was written twice. An answer must fit into client_memory_max, and into 1 MiB to \
          be kept for repeats.";

@@ -56,8 +56,9 @@ kinds! {
         "Its commands wait, and then fail."
         "Bring those nodes back, or repeat the command with FORCE.";
     SHARDS_DAMAGED "shards-damaged" Critical 0
-        "The other owners serve them, with one copy less."
-        "Check its disk. It fetches them again by itself if another owner is intact.";
+        "Only owners that are intact serve them."
+        "Check its disk. It fetches them again by itself if another owner is intact. If none is, \
+         the losses must be accepted at one.";
     COPIES_DIFFER "copies-differ" Critical 0
         "Reads may depend on which owner answers."
         "Run `starling repair`. If that does not help, keep the logs and report it as a bug.";
