@@ -677,3 +677,39 @@ fn a_snapshot_suspends_the_order_before_its_checkpoint() {
 fn an_emptied_replica_is_incomplete_after_a_crash() {
     pass("mixed", 72_102_979);
 }
+
+/// Checker bug: the same one of nine digests was lost in every rotation until the time was up.
+#[test]
+fn a_suspended_order_ends_when_digests_arrive() {
+    pass("sessions", 72_300_143);
+}
+
+/// Checker bug: a cause was lost at every owner, and came back with a backup.
+#[test]
+fn a_lost_cause_may_come_back_after_its_effect() {
+    pass("echoes", 72_300_633);
+}
+
+/// A node that had left, and still ran, made all members say that no key could be written.
+#[test]
+fn a_removed_node_raises_no_alarm_for_the_members() {
+    pass("watched", 72_300_094);
+}
+
+/// Checker bug: the archiver had reached only followers, and these were away when it came back.
+#[test]
+fn an_archive_that_was_never_whole_may_begin_again() {
+    pass("deposed", 72_300_109);
+}
+
+/// An `RPUSH` waited for the disk while links came back, and then ran without a primary.
+#[test]
+fn a_write_that_finds_a_majority_while_it_waits_goes_to_a_primary() {
+    pass("ordeal", 72_300_107);
+}
+
+/// Checker bug: snapshots in hundreds of tiny pages ended five seconds before the time was up.
+#[test]
+fn slow_snapshots_between_datacenters_get_their_time() {
+    pass("sessions", 72_301_987);
+}
