@@ -50,14 +50,9 @@ impl<S: Store + 'static> Node<S> {
         let view = &membership.roster.view;
         let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
-        let (mut replicas, mut incomplete) = (ByShard::default(), BTreeSet::new());
-        incomplete.extend(saved.iter().flat_map(|saved| &saved.bootstrapping));
-        for shard in held_shards(&mut store, &topology, config.me)? {
-            // A first start, a lost disk, or a crash between emptying a replica and the checkpoint
-            // that says so.
-            incomplete.extend(store.state(shard)?.is_none().then_some(shard));
-            replicas.insert(shard, open_replica(&config, &mut store, shard)?);
-        }
+        let held = held_shards(&mut store, &topology, config.me)?;
+        let incomplete = incomplete_shards(&mut store, &held, saved)?;
+        let mut replicas = open_replicas(&config, &mut store, held)?;
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, &config, at)?;
         let is_founder = configured.gossip.origin == Origin::Founder;
@@ -106,7 +101,7 @@ impl<S: Store + 'static> Node<S> {
         };
         let mut node = Self::around(cx);
         let cx: &mut Context = &mut node.cx;
-        resume_transfers(cx, saved.map(|_| &incomplete));
+        resume_transfers(cx, incomplete.as_ref());
         cx.store.is_unordered().then(|| cx.note_unordered());
         for (owner, op_ref) in left_over {
             node.replication.hints.hint(cx, owner, op_ref);
@@ -196,6 +191,33 @@ fn replay(
     }
     replicas.values().for_each(|replica| replica.discard_withdrawn(store));
     Ok(fallback)
+}
+
+fn open_replicas(
+    config: &Config,
+    store: &mut dyn Store,
+    shards: BTreeSet<u16>,
+) -> Result<ByShard<Replica>, OpenError> {
+    let mut replicas = ByShard::default();
+    for shard in shards {
+        replicas.insert(shard, open_replica(config, store, shard)?);
+    }
+    Ok(replicas)
+}
+
+/// The shards that are still to be bootstrapped; `None` if the node has saved nothing.
+fn incomplete_shards(
+    store: &mut dyn Store,
+    held: &BTreeSet<u16>,
+    saved: Option<SavedMembership>,
+) -> Result<Option<BTreeSet<u16>>, OpenError> {
+    let Some(saved) = saved else { return Ok(None) };
+    let mut incomplete = BTreeSet::from_iter(saved.bootstrapping);
+    for shard in held {
+        // The process may have ended between emptying a replica and the checkpoint that says so.
+        incomplete.extend(store.state(*shard)?.is_none().then_some(shard));
+    }
+    Ok(Some(incomplete))
 }
 
 /// The shards that this node owns, and those with saved state in the store.
