@@ -135,7 +135,7 @@ impl Checkers {
         if world.setup.has_changes() {
             world.judge(TRANSFERS, self.transfers.turned(world, at))?;
         } else if is_due(pair_count.max(64)) && !self.has_lost_data {
-            world.judge("ledger accuracy", ledger::check(world, &self.starts))?;
+            world.judge("ledger accuracy", ledger::check(world, &self.starts, &self.causal))?;
         }
         if is_due(8) {
             world.judge("quotas", quotas::check(world, at))?;

@@ -61,6 +61,12 @@ impl Node<dyn Store> {
         self.cx.has_unfinished_writes()
     }
 
+    /// Whether it still expects that writes which it has withdrawn may come back.
+    #[must_use]
+    pub fn keeps_withdrawn(&self) -> bool {
+        !self.cx.withdrawn.is_empty()
+    }
+
     /// Returns cluster time.
     #[must_use]
     pub fn time(&self, now: Instant) -> Millis {

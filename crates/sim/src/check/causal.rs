@@ -57,6 +57,10 @@ impl Causal {
         }
     }
 
+    pub(super) fn is_withdrawn(&self, shard: u16, dot: Dot) -> bool {
+        self.withdrawn.get(&shard).is_some_and(|gone| gone.contains(dot))
+    }
+
     /// Notes what a node has written together.
     pub(super) fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) {
         let Message::Unit(Unit { origin: None, parts, .. }) = message else { return };
@@ -112,8 +116,7 @@ impl Causal {
         survived: &dyn Fn(u16, Dot) -> bool,
     ) -> Result<(), String> {
         let lacking = |shard, dots: &Clock| {
-            let is_withdrawn = |dot| self.withdrawn.get(&shard).is_some_and(|it| it.contains(dot));
-            let counts = |dot: &Dot| survived(shard, *dot) && !is_withdrawn(*dot);
+            let counts = |dot: &Dot| survived(shard, *dot) && !self.is_withdrawn(shard, *dot);
             let lacking: Clock = dots.difference(&clocks[&shard]).dots().filter(counts).collect();
             (!lacking.is_empty()).then(|| format!("{} of shard {shard}", describe::clock(&lacking)))
         };
@@ -190,7 +193,7 @@ impl Causal {
         };
         let counts = |dot: &Dot| {
             !node.has_retired(shard, dot.actor)
-                && !self.withdrawn.get(&shard).is_some_and(|gone| gone.contains(*dot))
+                && !self.is_withdrawn(shard, *dot)
                 && is_somewhere(*dot)
         };
         let lacking: Clock = dots.difference(here).dots().filter(counts).collect();

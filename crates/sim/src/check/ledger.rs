@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use causality::{Clock, Dot, Incarnation, NodeId};
 
+use super::causal::Causal;
 use crate::machine::SimStore;
 use crate::world::World;
 
@@ -34,14 +35,20 @@ impl Starts {
     }
 }
 
-pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
+pub(super) fn check(world: &World<'_>, starts: &Starts, causal: &Causal) -> Result<(), String> {
     let up: Vec<NodeClocks<'_>> =
         world.processes().map(|process| (Ref::clone(&process), process.open_clocks())).collect();
     for mine in &up {
         let me = mine.0.id();
+        // A slow message may bring a withdrawn write back after its minter has forgotten it.
+        let is_untracked = |shard, dot| {
+            starts.is_forgotten(shard, dot)
+                || !mine.0.keeps_withdrawn() && causal.is_withdrawn(shard, dot)
+        };
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
             let peer = theirs.0.id();
-            let (lacking, behind) = (lacking(mine, theirs, starts), mine.0.writes_behind(peer));
+            let (lacking, behind) =
+                (lacking(mine, theirs, &is_untracked), mine.0.writes_behind(peer));
             if lacking > behind {
                 let (me, peer) = (me.0, peer.0);
                 return Err(format!(
@@ -57,7 +64,7 @@ pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
 fn lacking(
     (process, mine): &NodeClocks<'_>,
     (peer, theirs): &NodeClocks<'_>,
-    starts: &Starts,
+    is_untracked: &dyn Fn(u16, Dot) -> bool,
 ) -> u64 {
     let me: NodeId = process.id();
     let mut count = 0;
@@ -70,7 +77,7 @@ fn lacking(
             // An actor that the peer has retired is not in its open clock.
             let dots = counters.iter().map(|counter| Dot::new(actor, counter));
             let dots = dots.filter(|dot| !process.is_unfinished(*shard, *dot));
-            let dots = dots.filter(|dot| !starts.is_forgotten(*shard, *dot));
+            let dots = dots.filter(|dot| !is_untracked(*shard, *dot));
             count += dots.filter(|dot| !peer.has_applied(*shard, *dot)).count() as u64;
         }
     }

@@ -713,3 +713,9 @@ fn a_write_that_finds_a_majority_while_it_waits_goes_to_a_primary() {
 fn slow_snapshots_between_datacenters_get_their_time() {
     pass("sessions", 72_301_987);
 }
+
+/// Checker bug: a withdrawn write was on a slow link while its minter was compared with all owners.
+#[test]
+fn a_withdrawn_write_may_come_back_after_it_is_forgotten() {
+    pass("applications", 72_302_429);
+}
