@@ -6,6 +6,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from contextlib import ExitStack
@@ -18,6 +19,7 @@ CONNECTIONS = 50
 MEMORY_MAX = 8 << 30
 TIMEOUT_SECONDS = 30
 INSERTS_AT_ONCE = 10_000
+LOG_LINES = 60
 
 
 class Server:
@@ -122,7 +124,8 @@ class Redis(Server):
 
 
 class Up:
-    """A cluster of `starling up`, as a context manager; `ready` has its addresses."""
+    """A cluster of `starling up`, as a context manager; `ready` has its addresses. A failure
+    inside it prints the nodes' logs."""
 
     def __init__(self, port, *flags):
         self.port, self.folder = port, tempfile.mkdtemp()
@@ -133,9 +136,13 @@ class Up:
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, _, error, __):
         self.process.send_signal(signal.SIGINT)
         self.process.wait()
+        if error is not None and getattr(error, "code", 1):
+            for log in sorted(Path(self.folder).glob("*/log")):
+                lines = log.read_text(errors="replace").splitlines()[-LOG_LINES:]
+                print(f"{log.parent.name}/log ends:", *lines, sep="\n", file=sys.stderr)
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
