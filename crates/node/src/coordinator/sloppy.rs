@@ -33,8 +33,8 @@ impl Coordinator {
         if !may_run_here(cx, call) || matches!(cx.place_of(call), Place::Agreed(..)) {
             return self.fail(requester, routing_error(cx, call));
         }
-        // A write is accepted anyway: it becomes a sibling of what its session has seen.
-        if !call.operation.is_write() && !fallback_has(cx, shard, &incoming.needs) {
+        // Any other write is accepted: it becomes a sibling of what its session has seen.
+        if returns_data(cx, &call.operation) && !fallback_has(cx, shard, &incoming.needs) {
             self.fail(requester, CallError::SessionAhead);
             return;
         }
@@ -129,14 +129,23 @@ impl Coordinator {
     }
 }
 
+/// Whether an operation tells its client what it has read: a read, a pop, a script.
+fn returns_data(cx: &Context, operation: &Operation) -> bool {
+    let is_read_too = operation.reads_content() && !operation.is_blind();
+    !operation.is_write() || is_read_too && !cx.is_mutated(Mutation::FallbackWriteReadsLess)
+}
+
 /// Returns whether a shard's fallback replica has all that a session has seen of it.
 fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
+    let covers = |clock| cx.fallbacks.replica(shard).is_some_and(|replica| replica.covers(clock));
     match needs {
         Needs::Nothing => true,
-        Needs::Clock(clock) => {
-            cx.fallbacks.replica(shard).is_some_and(|replica| replica.covers(clock))
+        Needs::Clock(clock) => covers(clock),
+        Needs::Forgotten => false,
+        // A transaction on a fallback replica can use no other shard.
+        Needs::Shards(shards) => {
+            shards.iter().all(|(of, clock)| *of != shard || clock.as_ref().is_some_and(covers))
         }
-        Needs::Forgotten | Needs::Shards(_) => false,
     }
 }
 

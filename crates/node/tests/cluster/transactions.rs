@@ -139,6 +139,50 @@ fn a_fallback_node_runs_a_transaction_and_delivers_it() {
     assert_eq!(net.ask(owners[0], call("a", Operation::Get)), Outcome::Value(b"2".into()));
 }
 
+/// A net in which no owner of `a` can be reached, with a session at a node that is no owner. The
+/// session has written `a` before, or else only a key of another shard.
+fn without_owners(has_written: bool) -> (Net, NodeId, impl Fn(Call) -> Call) {
+    let mut net =
+        Net::start_with(&[6], 1, |config| config.coordination.quorum = QuorumMode::Sloppy);
+    net.run(3_000);
+    let owners = net.owners("a");
+    let other = (1..=6).map(id).find(|node| !owners.contains(node)).unwrap();
+    let mut keys = (0..).map(|number| format!("k{number}"));
+    let elsewhere = keys.find(|key| net.owners(key).contains(&other)).unwrap();
+    let (session, order) = (Some(api::SessionId(1)), CallOrder::Near);
+    let in_session = move |call| Call { session, order, write: Level::One, ..call };
+    for key in [elsewhere.as_str(), "a"].into_iter().take(1 + usize::from(has_written)) {
+        assert_eq!(net.ask(other, in_session(call(key, INCREMENT))), Outcome::Integer(1));
+    }
+    owners.iter().for_each(|owner| net.isolate(*owner));
+    net.run(20_000);
+    (net, other, in_session)
+}
+
+#[test]
+fn a_fallback_node_shows_a_session_no_less_in_a_write_than_in_a_read() {
+    for mutation in [None, Some(Mutation::FallbackWriteReadsLess)] {
+        let (mut net, other, in_session) = without_owners(true);
+        net.nodes.values_mut().for_each(|node| node.mutate(mutation));
+        let take = call("a", Operation::String(api::StringOperation::Take));
+        let refused = Outcome::Failed(CallError::SessionAhead);
+        assert_eq!(net.ask(other, in_session(take)) == refused, mutation.is_none());
+        assert_eq!(net.ask(other, in_session(call("a", INCREMENT))), Outcome::Integer(1));
+        net.ask_later(other, in_session(unit("a", CallOrder::Near, Level::One, Reads::Shard)));
+        net.run(400);
+        let outcomes: Vec<_> = net.take_replies().into_iter().map(|reply| reply.1).collect();
+        assert_eq!(outcomes == [refused], mutation.is_none(), "{outcomes:?}");
+        assert_eq!(net.commands.is_empty(), mutation.is_none());
+    }
+}
+
+#[test]
+fn a_fallback_node_runs_a_script_whatever_its_session_has_seen_of_other_shards() {
+    let (mut net, other, in_session) = without_owners(false);
+    net.ask_later(other, in_session(unit("a", CallOrder::Near, Level::One, Reads::Shard)));
+    admitted(&mut net);
+}
+
 /// Begins a transaction at the primary, and has it write to a key.
 fn begin_writing(net: &mut Net, key: &str) -> (NodeId, AtomicCommand) {
     net.ask_later(id(1), unit(key, CallOrder::Primary, Level::LocalQuorum, Reads::Keys(vec![])));

@@ -719,3 +719,9 @@ fn slow_snapshots_between_datacenters_get_their_time() {
 fn a_withdrawn_write_may_come_back_after_it_is_forgotten() {
     pass("applications", 72_302_429);
 }
+
+/// A script counted as a write, so a fallback node ran it without its session's earlier writes.
+#[test]
+fn a_script_at_a_fallback_node_reads_its_sessions_writes() {
+    pass("ordered", 72_500_387);
+}
