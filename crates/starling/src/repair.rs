@@ -19,7 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// also verify their shards periodically; use this when a disk is suspect.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exits with 4 when an owner could not be reached or a difference is left.\n\n\
+    after_help = "Exits with 4 when an owner could not be reached, a difference is left, or a \
+                        shard is out of service.\n\n\
                         Example:\n  starling repair\n  starling repair --only --shards 0-15"
 )]
 pub(crate) struct Repair {
@@ -117,6 +118,7 @@ fn ended(repair: &Value) -> String {
         ("unrepaired", "comparisons still differ"),
         ("skipped", "comparisons could not be made: an owner does not answer"),
         ("shards_damaged", "shards had rows that did not match their digest"),
+        ("shards_unusable", "shards are out of service here until they are fetched again"),
     ] {
         if count(name) > 0 {
             text += &format!("; {} {what}", count(name));

@@ -73,6 +73,7 @@ fn describe(shared: &Shared, repair: &node::Repair, now: Instant) -> Repair {
         shards_done: repair.shards_done,
         shards_per_second: rate(repair.shards_done, took_ms),
         shards_damaged: repair.damaged,
+        shards_unusable: repair.unusable,
         equal: repair.equal,
         different: repair.different,
         restored: repair.restored,

@@ -80,6 +80,8 @@ pub struct Repair {
     pub shards_per_second: f64,
     /// Shards whose rows did not match their digest.
     pub shards_damaged: u64,
+    /// Shards that are out of service on this node, and were not compared.
+    pub shards_unusable: u64,
     /// Comparisons that ended with equal rows.
     pub equal: u64,
     /// Comparisons that found lost rows.

@@ -7,6 +7,7 @@ use node::{Mutation, Notice};
 use wire::shard::LostVersion;
 
 use crate::net::{Net, call, id};
+use crate::verification::repaired;
 
 /// The error describes the violation.
 type CheckResult = Result<(), String>;
@@ -190,6 +191,10 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult 
         let status = node.verification();
         check(status.damaged_count == 1 && status.counts.rebuilt == 0, || format!("{status:?}"))?;
     }
+    let now = net.instant();
+    net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, None).unwrap();
+    let repair = repaired(&mut net, 1);
+    check(!repair.is_clean() && repair.unusable == 1, || format!("{repair:?}"))?;
     // The operator accepts the losses at one node; the others follow.
     let now = net.now;
     let node = net.nodes.get_mut(&id(2)).unwrap();

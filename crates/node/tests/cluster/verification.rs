@@ -263,7 +263,7 @@ fn rows_lost_on_disk_are_detected_at_startup_and_reinstated() {
     assert_eq!(reported.count() as u64, restored.counts.damaged);
 }
 
-fn repaired(net: &mut Net, node: u32) -> Repair {
+pub(crate) fn repaired(net: &mut Net, node: u32) -> Repair {
     let end = net.now.plus(60_000);
     while net.now < end {
         net.run(100);

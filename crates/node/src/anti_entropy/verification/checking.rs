@@ -362,10 +362,7 @@ impl Verification {
         if stepwise.is_none() || !cx.is_writable(shard) {
             self.scrub_shard(cx, shard);
         }
-        // An unusable shard is not compared; it was counted as damaged.
-        let peers =
-            if cx.is_writable(shard) { cx.topology.other_owners(shard) } else { Vec::new() };
-        self.repairs.has_read(cx.now, shard, peers);
+        self.repairs.has_read(cx, shard);
     }
 }
 

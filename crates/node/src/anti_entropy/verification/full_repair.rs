@@ -52,6 +52,8 @@ pub struct Repair {
     pub shards_done: u64,
     /// Shards whose rows failed the integrity check.
     pub damaged: u64,
+    /// Shards that were out of service after they were read, and so were not compared.
+    pub unusable: u64,
     /// Comparisons that ended with equal rows.
     pub equal: u64,
     /// Comparisons that found equal clocks but different rows.
@@ -111,7 +113,7 @@ impl Repair {
     /// Whether every comparison was made, and none left a difference.
     #[must_use]
     pub const fn is_clean(&self) -> bool {
-        self.unrepaired == 0 && self.skipped == 0
+        self.unrepaired == 0 && self.skipped == 0 && self.unusable == 0
     }
 }
 
@@ -178,14 +180,18 @@ impl Repairs {
         if active.open.len() >= AHEAD_MAX { None } else { active.waiting.pop_front() }
     }
 
-    pub(super) fn has_read(&mut self, now: Instant, shard: u16, peers: Vec<NodeId>) {
+    /// Queues the comparisons of a shard that has been read.
+    pub(super) fn has_read(&mut self, cx: &Context, shard: u16) {
         let (Some(active), Some(repair)) = (&mut self.active, self.history.back_mut()) else {
             return;
         };
-        if peers.is_empty() {
+        let (is_usable, peers) = (cx.is_writable(shard), cx.topology.other_owners(shard));
+        // It may have been handed over since the repair began.
+        repair.unusable += u64::from(!is_usable && cx.replicas.get(shard).is_some());
+        if !is_usable || peers.is_empty() {
             repair.shards_done += 1;
         } else {
-            let first = Retry { due: now, count: 0 };
+            let first = Retry { due: cx.now, count: 0 };
             active.open.insert(shard, peers.into_iter().map(|peer| (peer, first)).collect());
         }
     }
