@@ -47,8 +47,8 @@ pub(crate) struct Files {
 
 impl Files {
     /// Whether the operator's list has a withdrawn write to a key.
-    pub(crate) fn lists_withdrawn(&self, key: impl std::fmt::Display) -> bool {
-        let texts = self.texts.borrow();
+    pub(crate) fn lists_withdrawn(&self, key: &[u8]) -> bool {
+        let (texts, key) = (self.texts.borrow(), key.escape_ascii());
         texts.get(host::WITHDRAWN_FILE).is_some_and(|text| text.contains(&format!(" \"{key}\" ")))
     }
 }

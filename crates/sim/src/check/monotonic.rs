@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::SessionId;
+use api::{Level, SessionId};
 use causality::Millis;
 use wire::Message;
 
 use super::shows;
-use crate::actions::{Action, Place, Seen};
+use crate::actions::{Action, Place, Seen, command};
 use crate::history::Record;
 use crate::world::World;
 
@@ -86,8 +86,9 @@ fn may_go(world: &World<'_>, place: Place, item: u64) -> bool {
         Action::Clear { .. } => true,
         Action::Put { item: put, .. } if put == item => {
             let has_failed = record.succeeded_at().is_none();
+            let key = command(&record.action, (Level::One, Level::One), None).key;
             shows::may_expire(world, record, world.now)
-                || has_failed && world.machines.iter().any(|one| one.files.lists_withdrawn(place))
+                || has_failed && world.machines.iter().any(|one| one.files.lists_withdrawn(&key))
         }
         _ => false,
     })

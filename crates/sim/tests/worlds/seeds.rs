@@ -725,3 +725,9 @@ fn a_withdrawn_write_may_come_back_after_it_is_forgotten() {
 fn a_script_at_a_fallback_node_reads_its_sessions_writes() {
     pass("ordered", 72_500_387);
 }
+
+/// Checker bug: it looked for a pair's name among the withdrawn writes, and not for its keys.
+#[test]
+fn a_withdrawn_write_to_a_pair_may_have_been_read() {
+    pass("deposed", 72_500_477);
+}
