@@ -2,7 +2,7 @@
 
 pub(crate) mod apply;
 mod bulk_clear;
-mod clear;
+pub(crate) mod clear;
 pub(crate) mod edit;
 mod expiry_horizon;
 mod mint;

@@ -121,9 +121,10 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
     let record = KeyExpiry::read(cells)?;
     // Expired increments must stay hidden, and those that another datacenter is making under the
     // expiry must end with it. The record is not written again: that could end a key that has been
-    // made anew elsewhere. The next write replaces it, see `begin`.
+    // made anew elsewhere. The next write replaces it, see `begin`; a second deletion leaves it.
     let is_pending = record.expiry(now).is_some() && draft.history() == History::Shared;
-    let is_kept = record.has_expired(now) || is_pending && may_be_incremented(cells)?;
+    let is_kept =
+        record.has_expired(now) || is_pending && (!was_there || may_be_incremented(cells)?);
     match few_cells(cells)? {
         Some(removals) => {
             removals.into_iter().for_each(|removal| draft.push(removal));
@@ -342,10 +343,23 @@ pub fn counts(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     Ok(false)
 }
 
+/// Returns whether the key has an increment, or the reset of one. A reset is kept for as long as
+/// increments that have not seen it can arrive.
+fn has_counted(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+    for part in Part::ALL {
+        if cells.families().may_have(part.floor()) && has_element(cells, part.floor())? {
+            return Ok(true);
+        }
+    }
+    counts(cells)
+}
+
 /// An increment of a written string sets the record itself; other increments rely on it.
 fn may_be_incremented(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     let families = cells.families();
-    Ok(shows(cells, Kind::Map, families)? || shows(cells, Kind::Zset, families)? || counts(cells)?)
+    Ok(shows(cells, Kind::Map, families)?
+        || shows(cells, Kind::Zset, families)?
+        || has_counted(cells)?)
 }
 
 fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {

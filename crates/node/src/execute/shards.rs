@@ -73,7 +73,7 @@ fn clear(
     if !replica.has_keyspace(store, keyspace).map_err(failed)? {
         return Ok(Vec::new());
     }
-    let expiries = match history {
+    let mut expiries = match history {
         History::Shared => replica.expiring_counters(store, keyspace, now).map_err(failed)?,
         History::Own => BTreeMap::new(),
     };
@@ -83,7 +83,7 @@ fn clear(
     while let Some(position) = from {
         let (keys, next) = walk(replica, store, now, keyspace, position, KEYS_MAX)?;
         for (key, _) in keys {
-            let expiry = expiries.get(&key).copied();
+            let expiry = expiries.remove(&key);
             let key = KeyAddress { keyspace, key: &key };
             let mut draft = Draft::new(replica.next_dot());
             let mut cells = replica.reader(store, key, now)?;
@@ -92,6 +92,12 @@ fn clear(
             ops.extend(mint(replica, store, now, key, draft).map_err(failed)?);
         }
         from = next;
+    }
+    // These had been reset before, so the walk has not found them.
+    for (key, expiry) in &expiries {
+        let (key, mut draft) = (KeyAddress { keyspace, key }, Draft::new(replica.next_dot()));
+        KeyExpiry::set(&mut replica.reader(store, key, now)?, Some(*expiry), &mut draft)?;
+        ops.extend(mint(replica, store, now, key, draft).map_err(failed)?);
     }
     Ok(ops)
 }

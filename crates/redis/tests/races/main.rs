@@ -64,6 +64,27 @@ fn a_flush_leaves_neither_a_renewed_session_nor_an_endless_limiter() {
     }
 }
 
+#[test]
+fn a_limiter_keeps_its_window_through_flushes_and_resets_in_any_order() {
+    for lines in [["DEL hits", "FLUSHDB"], ["FLUSHDB", "FLUSHDB"], ["FLUSHDB", "DEL hits"]] {
+        let mut world = World::start(0);
+        world.ask(1, "INCR hits");
+        world.ask(1, "EXPIREAT hits 4000000000");
+        world.run(3_000);
+        world.cut();
+        for line in lines {
+            assert!(!world.ask(1, line).starts_with('-'), "{line}");
+        }
+        assert_eq!(world.ask(3, "INCR hits"), "2");
+        world.heal();
+        world.run(5_000);
+        for node in world.all() {
+            assert_eq!(world.ask(node, "GET hits"), "1", "{lines:?}");
+            assert_eq!(world.ask(node, "EXPIRETIME hits"), "4000000000", "{lines:?}");
+        }
+    }
+}
+
 /// Expired versions leave no row, so only the log tells such an expiry from a removal.
 #[test]
 fn after_a_long_partition_a_shortened_expiry_is_not_taken_for_a_removal() {

@@ -13,9 +13,10 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{
-    Index, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
+    Index, group_of, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
 };
 use crate::replica::Replica;
+use crate::write::clear::scan_keyspace;
 use crate::write::edit::Listed;
 
 /// A key with data that expires at `at`.
@@ -77,7 +78,8 @@ impl Replica {
         Ok((ended, expirations.len() >= count_max))
     }
 
-    /// Returns the keys of a keyspace that have increments and will expire, with their expiries.
+    /// Returns the keys of a keyspace that have increments, also reset ones, and will expire, with
+    /// their expiries.
     ///
     /// # Errors
     /// The store failed, or an index is malformed.
@@ -103,6 +105,21 @@ impl Replica {
             // Malformed cells are left to verification.
             *at > now && cells.and_then(|mut cells| key::counts(&mut cells)) == Ok(true)
         });
+        // A key that has been reset has no data, and so is not in the index.
+        let mut reset = BTreeSet::new();
+        if self.totals.has_floors() {
+            scan_keyspace(store, self.rows, keyspace, &mut |key, column, _| {
+                if Family::of_column(column).is_some_and(Family::is_floor) {
+                    reset.insert(key.key.to_vec());
+                }
+                ScanControl::Continue
+            })?;
+        }
+        for key in reset {
+            let record =
+                self.read_key_expiry(store, &group_of(KeyAddress { keyspace, key: &key }))?;
+            keys.extend(record.and_then(|record| record.expiry(now)).map(|at| (key, at)));
+        }
         Ok(keys)
     }
 

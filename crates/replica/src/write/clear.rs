@@ -200,7 +200,7 @@ fn is_covered(cell: &Cell<'_>, covered: &Clock) -> bool {
     cell.live.iter().any(|version| covered.contains(version.dot))
 }
 
-fn scan_keyspace(
+pub(crate) fn scan_keyspace(
     store: &mut dyn Store,
     shard: u16,
     keyspace: Keyspace,

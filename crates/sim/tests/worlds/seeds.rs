@@ -726,6 +726,12 @@ fn a_script_at_a_fallback_node_reads_its_sessions_writes() {
     pass("ordered", 72_500_387);
 }
 
+/// A second `DEL` removed the expiry that the first had left for another datacenter's increments.
+#[test]
+fn a_limiter_that_is_reset_twice_still_ends() {
+    pass("sessions", 72_503_720);
+}
+
 /// Checker bug: it looked for a pair's name among the withdrawn writes, and not for its keys.
 #[test]
 fn a_withdrawn_write_to_a_pair_may_have_been_read() {
