@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
+use causality::{Actor, Clock, Dot, Dots, HybridClock, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
 use cells::Cell;
 use codec::Coded;
 use merkle::Tree;
@@ -114,6 +114,8 @@ pub struct Replica {
     pub(crate) cached_hash: Option<CachedHash>,
     pub(crate) conflict_log: ConflictLog,
     pub(crate) orphans: Vec<Orphan>,
+    /// What are orphans only if some dots arrive, with those dots.
+    pub(crate) undecided_orphans: Vec<(Dots, Orphan)>,
     /// How many clients' strings the horizon has dropped since that was last asked.
     pub(crate) expired_count: u64,
     pub(crate) changes: ChangedKeys,
@@ -217,6 +219,7 @@ impl Replica {
             cached_hash: None,
             conflict_log: ConflictLog::default(),
             orphans: Vec::new(),
+            undecided_orphans: Vec::new(),
             changes: ChangedKeys::default(),
             watches: Watches::default(),
             undo: UndoLog::default(),
@@ -238,7 +241,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         assert_eq!(entry.shard, self.shard, "entries go to their own shard");
         let dot = Dot::new(Actor::from_bits(entry.id.actor), entry.id.counter);
-        let mut removed = causality::Dots::new();
+        let mut removed = Dots::new();
         let op = decode_record(dot, &entry.record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
         if self.state.is_applied(dot) {

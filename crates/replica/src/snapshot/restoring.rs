@@ -64,6 +64,7 @@ impl Replica {
     pub fn forget_side_effects(&mut self) {
         self.mint_times = Default::default();
         self.orphans.clear();
+        self.undecided_orphans.clear();
         self.retire_clears();
     }
 

@@ -117,17 +117,37 @@ impl Replica {
         if !register::is_register(op.cell.family()) {
             return;
         }
+        self.decide_orphans(op.dot);
         let is_applied = |dot| self.is_applied(dot);
         let found = register::orphans(&Held { cell, is_applied, horizon: self.horizon() }, op);
-        // An operation that was minted again names its first dot, which never arrives. It may
-        // repeat a touch as a removal, or follow one that did, and so proves no deletion.
-        let is_lost = |dot: &Dot| !is_applied(*dot) && !self.may_arrive(*dot);
-        if found.is_empty() || self.has_losses() || op.removed.iter().any(is_lost) {
+        if found.is_empty() || self.has_losses() {
             return;
         }
+        // An operation that was minted again names its first dot, which never arrives. It may
+        // repeat a touch as a removal, or follow one that did, and so proves no deletion.
+        let is_refused = |dot: &Dot| !is_applied(*dot) && !self.may_arrive(*dot);
+        let refused: Dots = op.removed.iter().copied().filter(is_refused).collect();
         let is_named = register::ends_values(&op.body);
-        let orphan = |origin| Orphan { address: op.cell.into(), origin, is_named };
-        self.orphans.extend(found.into_iter().map(orphan));
+        let found =
+            found.into_iter().map(|origin| Orphan { address: op.cell.into(), origin, is_named });
+        if refused.is_empty() {
+            self.orphans.extend(found);
+        } else {
+            self.undecided_orphans.extend(found.map(|orphan| (refused.clone(), orphan)));
+        }
+    }
+
+    /// A dot that is refused because its actor is frozen may still arrive. Then the operation that
+    /// named it was not minted again, and what it revealed are orphans after all.
+    fn decide_orphans(&mut self, arriving: Dot) {
+        let Self { undecided_orphans, orphans, state, .. } = self;
+        undecided_orphans.retain_mut(|(missing, orphan)| {
+            missing.retain(|dot| *dot != arriving && !state.is_applied(*dot));
+            if missing.is_empty() {
+                orphans.push(orphan.clone());
+            }
+            !missing.is_empty() && !missing.iter().any(|dot| state.sealed.is_retired(dot.actor))
+        });
     }
 
     /// Returns the orphans among the touches that a cell of a snapshot would add here.

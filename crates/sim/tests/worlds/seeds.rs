@@ -737,3 +737,9 @@ fn a_limiter_that_is_reset_twice_still_ends() {
 fn a_withdrawn_write_to_a_pair_may_have_been_read() {
     pass("deposed", 72_500_477);
 }
+
+/// A renewal replaced one whose actor was frozen, and was taken for an operation minted again.
+#[test]
+fn a_renewal_that_overtakes_a_frozen_one_does_not_undo_a_logout() {
+    pass("sessions", 72_601_736);
+}
