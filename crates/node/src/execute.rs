@@ -85,7 +85,8 @@ pub(crate) fn execute(
     if is_unit && let Some(replica) = cx.replicas.get_mut(shard) {
         replica.set_unit_time(None);
     }
-    if matches!(done, Err(CallError::Storage(_))) && kind == ReplicaKind::Owned {
+    let has_failed = matches!(done, Err(CallError::Storage(_))) && cx.store.commit_attempt();
+    if has_failed && kind == ReplicaKind::Owned {
         cx.emit(Effect::DamageSuspected { shard });
     }
     done
@@ -190,6 +191,9 @@ fn execute_on_key(
     begun?;
     let group = reader.into_group();
     replica.keep_group(group);
+    if !cx.store.commit_attempt() {
+        return Err(CallError::Busy);
+    }
     if is_uneven {
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
     }

@@ -35,11 +35,12 @@ use crate::store::{
     Entry, EntryId, FirstRows, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,
     ScanControl, Store, StoreError,
 };
-use crate::table::{Caches, Direction, Table};
+use crate::table::{Attempt, Caches, Direction, Table};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
 use lookup::below;
 
+pub use budget::Usage;
 pub use checkpoint::Work;
 pub use read_ahead::{PendingRead, ReadResult};
 
@@ -59,33 +60,6 @@ impl Ticket {
     pub fn bytes_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0).min(self.0 & u64::from(u32::MAX))
     }
-}
-
-/// The store's memory and disk usage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
-    /// Bytes of the memtable.
-    pub rows_bytes: usize,
-    /// Bytes of the cached blocks, indexes and filters.
-    pub cache_bytes: usize,
-    /// Bytes of the tables' outlines, the log's index and buffer, and unfinished tables.
-    pub other_bytes: usize,
-    /// Bytes of the rows changed since the last checkpoint began.
-    pub changed_bytes: usize,
-    /// Bytes of the log's segments.
-    pub log_bytes: u64,
-    /// Bytes of the segments that are kept for archivers.
-    pub history_bytes: u64,
-    /// Bytes of the table files.
-    pub table_bytes: u64,
-    /// How many tables there are.
-    pub table_count: usize,
-    /// Slots and rows examined for eviction since the store was opened.
-    pub eviction_step_count: u64,
-    /// Free disk space at the last check.
-    pub disk_free_bytes: u64,
-    /// Free space is below the watermark: ordinary writes are refused.
-    pub is_disk_low: bool,
 }
 
 /// One worker's store on a disk.
@@ -305,6 +279,19 @@ impl Store for DurableStore {
         self.has_rows_on_disk(from.shard).then(|| self.begin_scan_reads(from, size))?
     }
 
+    fn begin_attempt(&mut self, size: usize) {
+        self.caches.attempt = Some(Attempt { size, ..Attempt::default() });
+    }
+
+    fn commit_attempt(&mut self) -> bool {
+        self.caches.attempt.take_if(|attempt| attempt.missed.is_empty());
+        self.caches.attempt.is_none()
+    }
+
+    fn end_attempt(&mut self) -> Option<ReadId> {
+        self.caches.attempt.take().and_then(|attempt| self.read_missed(attempt))
+    }
+
     fn prefetched(&self, row: Row<'_>) -> Option<Prefetched> {
         self.memtable.is_worth_prefetching().then(|| self.hash_seed.prefetched(row))
     }
@@ -391,6 +378,7 @@ impl Store for DurableStore {
     }
 
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
+        assert!(self.caches.attempt.is_none(), "a write cannot be given up halfway");
         self.log.append(&mut *self.disk, shard, id, record)
     }
 

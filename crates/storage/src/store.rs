@@ -111,6 +111,9 @@ pub enum StoreError {
     /// The pin holds no checkpoint. Nothing was read.
     #[error("the checkpoint is not pinned")]
     Unpinned,
+    /// The read would have waited for the disk; see [`Store::begin_attempt`].
+    #[error("the rows are not in memory")]
+    NotCached,
     /// A configured budget is used up. Nothing was written.
     #[error("{what} budget is used up")]
     Full {
@@ -172,6 +175,24 @@ pub trait Store: fmt::Debug {
     /// Like [`Store::read_ahead`], for a scan of a shard over about `size` bytes.
     fn read_scan_ahead(&mut self, from: Row<'_>, size: usize) -> Option<ReadId> {
         let _ = (from, size);
+        None
+    }
+
+    /// Begins an attempt, in which a read fails instead of waiting for the disk. Nothing may be
+    /// written during it. If a scan fails, about `size` bytes are read ahead of it.
+    fn begin_attempt(&mut self, size: usize) {
+        let _ = size;
+    }
+
+    /// Ends the attempt, if there is one, unless a read has failed in it. Returns whether what was
+    /// read can be trusted, and writes may follow.
+    fn commit_attempt(&mut self) -> bool {
+        true
+    }
+
+    /// Ends the attempt, and begins the reads that have failed in it. Returns a read after which to
+    /// try again; `None` if none has failed.
+    fn end_attempt(&mut self) -> Option<ReadId> {
         None
     }
 

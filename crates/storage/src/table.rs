@@ -28,7 +28,7 @@ use outline::{Outline, Partition};
 
 pub(crate) use cache::Caches;
 pub(crate) use cursor::{Direction, Extent, Merge};
-pub(crate) use reading::{Blocks, Piece};
+pub(crate) use reading::{Attempt, Blocks, INLINE_BYTES_MAX, Piece};
 pub(crate) use start::Start;
 pub(crate) use writer::{PARTITION_BYTES, TableWriter};
 

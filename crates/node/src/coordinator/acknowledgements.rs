@@ -91,7 +91,8 @@ impl Coordinator {
                 }
             }
             Phase::Reading { call, .. } => {
-                self.run_call(cx, waiting.reply_to, waiting.shard, &call);
+                let ran = self.run_call(cx, waiting.reply_to, (waiting.shard, &call), None);
+                assert!(ran.is_ok(), "only an attempt is given up");
             }
         }
     }

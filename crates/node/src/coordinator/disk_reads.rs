@@ -1,11 +1,14 @@
 //! Calls whose rows are on disk wait here while those are read, so that other calls go on.
 //!
+//! What a call names is read before it runs. What it finds only as it runs, such as a range, is read
+//! by attempts: a call decides before it writes, so until then it can be given up and run again.
+//!
 //! Invariant: this affects only speed. To its pipeline a waiting call is one in flight, and when it
 //! runs it reads for itself whatever is still missing.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Operation, ZsetOperation};
+use api::{Call, CallError, Operation, ShardOperation, ZsetOperation};
 use causality::{Instant, NodeId};
 use cells::types::Item;
 use cells::{CellAddress, Family, KeyAddress};
@@ -20,9 +23,13 @@ use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::Requester;
 
-/// How often a call waits for new reads. A row takes two, a filter and a block; but a small cache
-/// may lose the one before the other has come.
-const WAITS_COUNT_MAX: u8 = 8;
+/// How often a call waits for new reads. A row takes two, a filter and a block, and a long range a
+/// few more; but a small cache may lose the one before the other has come.
+const WAITS_COUNT_MAX: u8 = 12;
+
+/// What is read ahead of the first scan that misses. It grows fourfold with each further miss, so
+/// that the attempts together cost less than the last one.
+const AHEAD_SIZE_MIN: usize = 16 << 10;
 
 /// The most keys of a call, and elements of a key, that are read ahead.
 const ACCESSES_COUNT_MAX: usize = 1_024;
@@ -45,7 +52,32 @@ pub(crate) struct DiskReads {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DiskWaits {
     count: u8,
+    /// How many of these waits followed an attempt.
+    attempts_count: u8,
     newest: Option<ReadId>,
+}
+
+/// Why a call waits for a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Miss {
+    /// It names a row that is on disk.
+    Named(ReadId),
+    /// An attempt to run it has failed.
+    Attempted(ReadId),
+}
+
+impl DiskWaits {
+    /// What to read ahead if an attempt fails.
+    pub(super) const fn ahead_size(self) -> usize {
+        AHEAD_SIZE_MIN << (2 * self.attempts_count)
+    }
+}
+
+impl IncomingCall {
+    pub(super) const fn may_wait_for_disk(&self) -> bool {
+        matches!(self.requester, Requester::Client(_) | Requester::Peer(_))
+            && self.disk_waits.count < WAITS_COUNT_MAX
+    }
 }
 
 impl DiskReads {
@@ -112,23 +144,24 @@ impl Coordinator {
     /// Returns the read that a call should wait for, if any.
     #[inline]
     pub(super) fn awaited_read(&self, cx: &mut Context, incoming: &IncomingCall) -> Option<ReadId> {
-        let may_wait = matches!(incoming.requester, Requester::Client(_) | Requester::Peer(_))
-            && incoming.disk_waits.count < WAITS_COUNT_MAX;
-        may_wait.then(|| self.disk_reads.begin(cx, incoming.shard, &incoming.call))?
+        incoming
+            .may_wait_for_disk()
+            .then(|| self.disk_reads.begin(cx, incoming.shard, &incoming.call))?
     }
 
     pub(super) fn wait_for_disk(
         &mut self,
         cx: &mut Context,
-        read: ReadId,
+        miss: Miss,
         mut incoming: IncomingCall,
         ack_policy: AckPolicy,
     ) {
-        let waits = &mut incoming.disk_waits;
+        let (waits, Miss::Named(read) | Miss::Attempted(read)) = (&mut incoming.disk_waits, miss);
         cx.counts.disk_waits += u64::from(waits.newest.is_none());
         // Reads end in any order: waiting for an earlier one is no new attempt.
         if waits.newest < Some(read) {
-            *waits = DiskWaits { count: waits.count + 1, newest: Some(read) };
+            (waits.count, waits.newest) = (waits.count + 1, Some(read));
+            waits.attempts_count += u8::from(miss == Miss::Attempted(read));
         }
         let (reads, waiting) = (&mut self.disk_reads, Waiting::new(cx, incoming, ack_policy));
         reads.count += 1;
@@ -167,6 +200,36 @@ impl Coordinator {
             }
         }
     }
+}
+
+/// Executes a call, unless it would wait for the disk before its first write: then nothing has
+/// changed, and about `ahead_size` bytes are being read. Without a size it waits.
+#[inline]
+pub(super) fn attempt<T>(
+    cx: &mut Context,
+    (shard, call): (u16, &Call),
+    ahead_size: Option<usize>,
+    execute: impl FnOnce(&mut Context) -> T,
+) -> Result<T, ReadId> {
+    let size = ahead_size.filter(|_| cx.store.has_any_rows_on_disk());
+    let size = size.filter(|_| decides_first(&call.operation) && cx.has_rows_on_disk(shard));
+    if let Some(size) = size {
+        cx.store.begin_attempt(size);
+    }
+    let done = execute(cx);
+    size.and_then(|_| cx.store.end_attempt()).map_or(Ok(done), Err)
+}
+
+/// Whether an operation has no effect until it has read all that it decides by.
+const fn decides_first(operation: &Operation) -> bool {
+    !matches!(
+        operation,
+        Operation::OnShard { operation: ShardOperation::Clear { .. }, .. }
+            | Operation::Atomic { .. }
+            | Operation::Batch(_)
+            | Operation::Bounded(_)
+            | Operation::Watch
+    )
 }
 
 /// Begins to read the elements that an operation names, or else the beginning of its key.

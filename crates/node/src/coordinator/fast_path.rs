@@ -11,6 +11,7 @@ use cells::{KeyAddress, Op, OwnedOp};
 use replica::Prefetch;
 
 use super::Coordinator;
+use super::disk_reads::{DiskWaits, attempt};
 use super::writes::lack_of_space;
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
@@ -101,7 +102,10 @@ impl Coordinator {
         if self.disk_reads.begin(cx, shard, call).is_some() {
             return None;
         }
-        let (outcome, ops) = match execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call) {
+        let run =
+            |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
+        let ahead_size = Some(DiskWaits::default().ahead_size());
+        let (outcome, ops) = match attempt(cx, (shard, call), ahead_size, run).ok()? {
             Ok(done) => done,
             Err(error) => (Outcome::Failed(error), Vec::new()),
         };

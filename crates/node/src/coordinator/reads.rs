@@ -9,6 +9,7 @@ use causality::NodeId;
 
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
+use super::disk_reads::Miss;
 use super::gathering::{is_behind_session, needs_gathering};
 use super::homing::may_run_here;
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
@@ -74,28 +75,33 @@ impl Coordinator {
         }
         // Beside a read phase the disk has time enough.
         if let Some(on_disk) = self.awaited_read(cx, &incoming).filter(|_| is_one(read)) {
-            self.wait_for_disk(cx, on_disk, incoming, ack_policy);
+            self.wait_for_disk(cx, Miss::Named(on_disk), incoming, ack_policy);
             return false;
         }
-        let IncomingCall { requester, shard, call, needs, deadline, .. } = incoming;
+        let IncomingCall { requester, shard, ref call, ref needs, deadline, .. } = incoming;
         for (shard, _) in needs.shards().iter().filter(|(shard, _)| cx.serves(*shard)) {
             self.sessions.touch(call.session, *shard, Touch::Read);
         }
-        let has_forgotten = needs == Needs::Forgotten;
+        let has_forgotten = *needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
         let awaited = call.operation.on_stream().and_then(|one| one.awaited_clock());
         let until = match needs {
             Needs::Clock(clock) => Some(clock),
-            _ => awaited.cloned(),
+            _ => awaited,
         };
-        let until = until.filter(|clock| !cx.replicas[shard].covers_except_retired(clock));
-        let is_sloppy = is_cut_off(cx, shard, &call);
+        let until = until.filter(|clock| !cx.replicas[shard].covers_except_retired(clock)).cloned();
+        let is_sloppy = is_cut_off(cx, shard, call);
         let reply_to = ReplyTo { requester, deadline, is_sloppy, ack_policy };
         if until.is_none() && is_one(level) {
-            let has_run = self.run_call(cx, reply_to, shard, &call);
-            self.sampler.sample(cx, shard, &call);
-            has_run
+            let ahead_size = incoming.may_wait_for_disk().then(|| incoming.disk_waits.ahead_size());
+            let ran = self.run_call(cx, reply_to, (shard, call), ahead_size);
+            match ran {
+                Ok(_) => self.sampler.sample(cx, shard, call),
+                Err(read) => self.wait_for_disk(cx, Miss::Attempted(read), incoming, ack_policy),
+            }
+            ran == Ok(true)
         } else {
+            let call = incoming.call;
             // A transaction may read more than the key that it is routed by.
             let is_atomic = matches!(call.operation, Operation::Atomic { .. });
             let scope = scope_of(cx, &call, is_atomic || has_forgotten || until.is_some());

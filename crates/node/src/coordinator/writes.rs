@@ -6,11 +6,12 @@
 use api::{Call, CallError, Level, Operation, Outcome, PARAMETERS_KEY};
 use causality::Instant;
 use cells::{Family, Keyspace, OwnedOp};
-use storage::StoreError;
+use storage::{ReadId, StoreError};
 use wire::{After, Batch, Message, Ops, ShardId, ShardOps};
 
 use super::Coordinator;
 use super::call::{PendingCall, Phase};
+use super::disk_reads::attempt;
 use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
 use super::replies::Queued;
@@ -30,39 +31,40 @@ use crate::mutation::calls::{answered_level, promised_level};
 use crate::primaries::Primaries;
 
 impl Coordinator {
-    /// Runs a call on the replica of an owner; returns false if it waits to run again.
+    /// Runs a call on the replica of an owner; returns false if it waits to run again. With an
+    /// `ahead_size` it is an [`attempt`], and the caller runs it again after the read that it returns.
     pub(super) fn run_call(
         &mut self,
         cx: &mut Context,
         reply_to: ReplyTo,
-        shard: u16,
-        call: &Call,
-    ) -> bool {
+        (shard, call): (u16, &Call),
+        ahead_size: Option<usize>,
+    ) -> Result<bool, ReadId> {
         if let Place::Agreed(keyspace, _) = cx.place_of(call) {
             self.join_group(cx, (keyspace, shard), reply_to, call);
-            return false;
+            return Ok(false);
         }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);
             self.fail(reply_to.requester, error);
-            return true;
+            return Ok(true);
         }
         if matches!(call.operation, Operation::Atomic { .. }) {
             self.begin_transaction(cx, reply_to, (shard, ReplicaKind::Owned), call);
-            return true;
+            return Ok(true);
         }
         let withheld = self.rights.withheld(cx, shard, call);
         let call = withheld.as_ref().unwrap_or(call);
         let is_write = call.operation.is_write();
         let is_tentative =
             is_write && self.is_tentative(cx, shard, call.write, reply_to.ack_policy);
-        let run = |cx: &mut Context| execute_call(cx, &self.primaries, shard, call);
-        let done = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
+        let run = |cx: &mut Context| execute_call(cx, &self.primaries, (shard, call), ahead_size);
+        let done = if is_tentative { tentatively(cx, shard, run) } else { run(cx) }?;
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
         if self.rights.hold(cx, reply_to, shard, call, &done.0) {
-            return false;
+            return Ok(false);
         }
         if is_write && !is_changed && rests_on_tentative(cx, shard, call, &done.0) {
             if is_tentative {
@@ -70,7 +72,7 @@ impl Coordinator {
                 cx.changes.hold(Some(requester));
                 let reply = Queued { requester, outcome: done.0, is_sloppy };
                 self.reply_when_settled(shard, deadline, reply);
-                return true;
+                return Ok(true);
             }
             settle_under(cx, shard, call);
         }
@@ -79,7 +81,7 @@ impl Coordinator {
             self.issue_receipt(cx, reply_to, (shard, [shard].into_iter()), level, &done.0);
         }
         self.replicate(cx, reply_to, shard, level, done);
-        true
+        Ok(true)
     }
 
     /// Sends a call's operations to the other owners; replies once enough of them have
@@ -181,11 +183,18 @@ impl Coordinator {
 }
 
 #[inline]
-fn execute_call(cx: &mut Context, primaries: &Primaries, shard: u16, call: &Call) -> Executed {
+fn execute_call(
+    cx: &mut Context,
+    primaries: &Primaries,
+    (shard, call): (u16, &Call),
+    ahead_size: Option<usize>,
+) -> Result<Executed, ReadId> {
     // A sole owner has tried the fast path before the command became a call.
     let is_shared = !cx.topology.others(shard).is_empty();
-    let point_result = is_shared.then(|| execute_point(cx, primaries, shard, call)).flatten();
-    point_result.unwrap_or_else(|| {
+    if let Some(done) = is_shared.then(|| execute_point(cx, primaries, shard, call)).flatten() {
+        return Ok(done);
+    }
+    attempt(cx, (shard, call), ahead_size, |cx| {
         let done = execute(cx, primaries, (shard, ReplicaKind::Owned), call);
         done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
     })

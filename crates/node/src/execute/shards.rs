@@ -111,28 +111,16 @@ fn walk(
     from: Position,
     count_max: u32,
 ) -> Result<Walked, CallError> {
-    let mut at = None;
-    let count_max = count_max.min(KEYS_MAX) as usize;
-    let (mut seen, mut next) = (Vec::new(), None);
-    let mut size = 0;
-    let scanned = replica.visit_keys(store, keyspace, from.first_hash(), &mut |key, hash| {
+    let count_max = count_max.min(KEYS_MAX);
+    let (mut at, mut next, mut count, mut size) = (None, None, 0, 0);
+    let mut takes = |key: &[u8], hash| {
         let here = Position::of_hash(hash);
-        if (seen.len() >= count_max || size >= PAGE_SIZE_MAX) && at != Some(here) {
+        if (count >= count_max || size >= PAGE_SIZE_MAX) && at != Some(here) {
             next = Some(here);
-            return storage::ScanControl::Stop;
         }
-        at = Some(here);
-        size += key.len();
-        seen.push(key.to_vec());
-        storage::ScanControl::Continue
-    });
-    scanned.map_err(|error| replica_error(&error))?;
-    let mut keys = Vec::with_capacity(seen.len());
-    for key in seen {
-        let mut cells = replica.reader(store, KeyAddress { keyspace, key: &key }, now)?;
-        if let Some(kinds) = key::kinds(&mut cells)? {
-            keys.push((key, type_of(kinds.shown)));
-        }
-    }
-    Ok((keys, next))
+        (at, count, size) = (Some(here), count + 1, size + key.len());
+        next.is_none()
+    };
+    let keys = replica.typed_keys(store, (keyspace, from.first_hash()), now, &mut takes)?;
+    Ok((keys.into_iter().map(|(key, kind)| (key, type_of(kind))).collect(), next))
 }

@@ -4,15 +4,17 @@
 use std::cell::RefCell;
 
 use causality::Millis;
-use cells::{Family, KeyAddress, Keyspace};
+use cells::types::key::{self, Kind};
+use cells::{Family, KeyAddress, Keyspace, TypeError};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
+use crate::format::decode_cell;
 use crate::format::layout::{
-    Index, METADATA_COLUMN, VisitRow, first_group, group_of, read_key_expiry_column, scan_keys,
-    split_group, successor,
+    Index, METADATA_COLUMN, REGISTER, VisitRow, first_group, group_of, read_key_expiry_column,
+    scan_keys, split_group, successor,
 };
-use crate::index::key_metadata::KeyMetadata;
+use crate::index::key_metadata::{Existence, KeyMetadata};
 use crate::read::sizes::{LargestKeys, Measuring};
 use crate::replica::Replica;
 
@@ -149,6 +151,45 @@ impl Replica {
         })
     }
 
+    /// Returns the keys that exist at `now` with their types, in hash order from `from_hash`, for as
+    /// long as `takes` says so of each key that has rows.
+    ///
+    /// # Errors
+    /// The store failed, or cells are malformed.
+    pub fn typed_keys(
+        &self,
+        store: &mut dyn Store,
+        (keyspace, from_hash): (Keyspace, u64),
+        now: Millis,
+        takes: &mut dyn FnMut(&[u8], u64) -> bool,
+    ) -> Result<Vec<(Vec<u8>, Kind)>, TypeError> {
+        // Looking each key up would cost several times more, and push other keys out of memory.
+        let seen = RefCell::new(Vec::<(Vec<u8>, Option<Kind>)>::new());
+        let further = |column: &[u8], _| {
+            // The metadata does not count a string's register.
+            if column == REGISTER {
+                seen.borrow_mut().last_mut().expect("a key has a first row").1 = None;
+            }
+        };
+        let from = first_group(keyspace, from_hash);
+        self.scan_first_rows(store, &from, further, &mut |row, (key, hash), bytes| {
+            if key.keyspace != keyspace || !takes(key.key, hash) {
+                return ScanControl::Stop;
+            }
+            seen.borrow_mut().push((key.key.to_vec(), evident_kind(row.column, bytes, now)));
+            ScanControl::Continue
+        })?;
+        let mut keys = Vec::new();
+        for (key, mut kind) in seen.into_inner() {
+            if kind.is_none() {
+                let mut cells = self.reader(store, KeyAddress { keyspace, key: &key }, now)?;
+                kind = key::kinds(&mut cells)?.map(|kinds| kinds.shown);
+            }
+            keys.extend(kind.map(|kind| (key, kind)));
+        }
+        Ok(keys)
+    }
+
     /// Returns whether any key of a keyspace has rows.
     ///
     /// # Errors
@@ -199,6 +240,22 @@ impl Replica {
         }
         Ok(())
     }
+}
+
+/// The type of a key, if its first row shows that it exists and has no other.
+fn evident_kind(column: &[u8], bytes: &[u8], now: Millis) -> Option<Kind> {
+    if column == REGISTER {
+        let cell = decode_cell(bytes).ok()?;
+        return cell.live.iter().any(|version| !version.is_expired(now)).then_some(Kind::String);
+    }
+    let metadata = KeyMetadata::decode(bytes).ok().filter(|_| column == METADATA_COLUMN)?;
+    let kind = Kind::of(metadata.families().next()?)?;
+    // An expiry record is of no type.
+    let is_evident = metadata.families().all(|family| Kind::of(family) == Some(kind))
+        && metadata.existence() == Existence::Present
+        && !metadata.has_expiring_fields()
+        && kind != Kind::Bounded;
+    is_evident.then_some(kind)
 }
 
 fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option<Leftover> {

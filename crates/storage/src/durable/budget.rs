@@ -5,10 +5,10 @@
 //! write out never stalls. When disk space is low, ordinary writes are refused before they begin
 //! ([`crate::Store::admit`]), so that no operation stops half way.
 
+use super::DurableStore;
 use super::checkpoint::Checkpointing;
 use super::compaction::Compaction;
 use super::loads::Load;
-use super::{DurableStore, Usage};
 use crate::disk::{reserve_space, reserved_bytes};
 use crate::store::StoreError;
 
@@ -28,6 +28,33 @@ const DISK_RESERVE_PART: u64 = 8;
 const DISK_RESERVE_BYTES_MAX: u64 = 32 << 20;
 /// Turns between checks of free disk space.
 const TURNS_PER_DISK_CHECK: u32 = 64;
+
+/// The store's memory and disk usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Bytes of the memtable.
+    pub rows_bytes: usize,
+    /// Bytes of the cached blocks, indexes and filters.
+    pub cache_bytes: usize,
+    /// Bytes of the tables' outlines, the log's index and buffer, and unfinished tables.
+    pub other_bytes: usize,
+    /// Bytes of the rows changed since the last checkpoint began.
+    pub changed_bytes: usize,
+    /// Bytes of the log's segments.
+    pub log_bytes: u64,
+    /// Bytes of the segments that are kept for archivers.
+    pub history_bytes: u64,
+    /// Bytes of the table files.
+    pub table_bytes: u64,
+    /// How many tables there are.
+    pub table_count: usize,
+    /// Slots and rows examined for eviction since the store was opened.
+    pub eviction_step_count: u64,
+    /// Free disk space at the last check.
+    pub disk_free_bytes: u64,
+    /// Free space is below the watermark: ordinary writes are refused.
+    pub is_disk_low: bool,
+}
 
 impl DurableStore {
     /// Returns the memory and disk usage.

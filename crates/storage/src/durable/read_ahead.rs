@@ -12,14 +12,14 @@ use super::lookup::tables_of_group;
 use crate::disk::ReadTask;
 use crate::memtable::Hashed;
 use crate::store::{ReadId, Row};
-use crate::table::{Piece, Table};
+use crate::table::{Attempt, Direction, Extent, INLINE_BYTES_MAX, Piece, Table};
 
 /// The most reads that run at once, and their bytes. Others wait their turn.
 const RUNNING_COUNT_MAX: usize = 32;
 const RUNNING_BYTES_MAX: usize = 32 << 20;
 
-/// A longer piece is always read in the background.
-const INLINE_BYTES_MAX: usize = 256 << 10;
+/// Adjacent pieces are read together, up to this many bytes.
+const JOINED_BYTES_MAX: usize = 128 << 10;
 
 /// A read to run on any thread; see [`DurableStore::begin_read`].
 pub struct PendingRead {
@@ -39,11 +39,20 @@ pub struct ReadResult {
 pub(super) struct Reads {
     /// By the table's number and the offset.
     ids: BTreeMap<(u64, u64), ReadId>,
-    pieces: BTreeMap<ReadId, (u64, Piece)>,
+    runs: BTreeMap<ReadId, Run>,
     waiting: VecDeque<ReadId>,
     running_bytes: usize,
     last_id: u64,
     buffer: Vec<u8>,
+}
+
+/// Adjacent pieces of a table.
+#[derive(Debug)]
+struct Run {
+    table: u64,
+    offset: u64,
+    len: usize,
+    pieces: Vec<Piece>,
 }
 
 impl PendingRead {
@@ -63,10 +72,20 @@ impl fmt::Debug for PendingRead {
 impl Reads {
     /// Queues the read of a piece, unless it is under way.
     fn ask(&mut self, table: u64, piece: Piece) -> ReadId {
-        *self.ids.entry((table, piece.place.offset)).or_insert_with(|| {
-            self.last_id += 1;
-            self.pieces.insert(ReadId(self.last_id), (table, piece));
-            self.waiting.push_back(ReadId(self.last_id));
+        let (offset, len) = (piece.place.offset, piece.place.len as usize);
+        *self.ids.entry((table, offset)).or_insert_with(|| {
+            let goes_on = |run: &Run| {
+                (run.table, run.offset + run.len as u64) == (table, offset)
+                    && run.len + len <= JOINED_BYTES_MAX
+            };
+            if !self.waiting.back().is_some_and(|last| goes_on(&self.runs[last])) {
+                self.last_id += 1;
+                self.waiting.push_back(ReadId(self.last_id));
+            }
+            let begun = || Run { table, offset, len: 0, pieces: Vec::new() };
+            let run = self.runs.entry(ReadId(self.last_id)).or_insert_with(begun);
+            run.len += len;
+            run.pieces.push(piece);
             ReadId(self.last_id)
         })
     }
@@ -77,15 +96,15 @@ impl DurableStore {
     /// be run on any thread and handed to [`DurableStore::end_read`].
     pub fn begin_read(&mut self) -> Option<PendingRead> {
         let reads = &mut self.reads;
-        let running_count = reads.pieces.len() - reads.waiting.len();
+        let running_count = reads.runs.len() - reads.waiting.len();
         if running_count >= RUNNING_COUNT_MAX || reads.running_bytes >= RUNNING_BYTES_MAX {
             return None;
         }
         let id = reads.waiting.pop_front()?;
-        let (number, Piece { place, .. }) = reads.pieces[&id];
-        reads.running_bytes += place.len as usize;
-        let table = self.tables.iter().find(|table| table.info.number == number);
-        let task = table.map(|it| self.disk.read_task(it.name(), place.offset, place.len as usize));
+        let run = &reads.runs[&id];
+        reads.running_bytes += run.len;
+        let table = self.tables.iter().find(|table| table.info.number == run.table);
+        let task = table.map(|table| self.disk.read_task(table.name(), run.offset, run.len));
         Some(PendingRead { id, task: task.and_then(Result::ok) })
     }
 
@@ -94,14 +113,52 @@ impl DurableStore {
     /// # Panics
     /// If it is another store's.
     pub fn end_read(&mut self, ReadResult { id, bytes }: ReadResult) -> ReadId {
-        let (number, piece) = self.reads.pieces.remove(&id).expect("a read ends once");
-        self.reads.ids.remove(&(number, piece.place.offset));
-        self.reads.running_bytes -= piece.place.len as usize;
-        let table = self.tables.iter().find(|table| table.info.number == number);
-        if let Some((table, bytes)) = table.zip(bytes) {
-            table.keep_piece(&mut self.caches, piece, &bytes);
+        let run = self.reads.runs.remove(&id).expect("a read ends once");
+        self.reads.running_bytes -= run.len;
+        let table = self.tables.iter().find(|table| table.info.number == run.table);
+        let mut rest = bytes.as_deref().unwrap_or_default();
+        for piece in run.pieces {
+            self.reads.ids.remove(&(run.table, piece.place.offset));
+            if let Some((table, stored)) = table.zip(rest.split_off(..piece.place.len as usize)) {
+                table.keep_piece(&mut self.caches, piece, stored);
+            }
         }
         id
+    }
+
+    /// Asks for what an attempt has missed, and for what its scan would have read next.
+    pub(super) fn read_missed(
+        &mut self,
+        Attempt { size, missed, scan }: Attempt,
+    ) -> Option<ReadId> {
+        let is_new = |(table, piece): &(u64, Piece)| {
+            !self.reads.ids.contains_key(&(*table, piece.place.offset))
+        };
+        // Otherwise it has come back before all that was read ahead for it.
+        let scan = scan.filter(|_| missed.iter().any(is_new));
+        let size = size.min(self.caches.share_bytes());
+        let ahead = scan.and_then(|(at, direction, extent)| match extent {
+            Extent::Group => self.begin_group_reads(at.row(), direction, size),
+            _ => self.begin_scan_reads(at.row(), size / 2),
+        });
+        missed.into_iter().map(|(table, piece)| self.reads.ask(table, piece)).max().max(ahead)
+    }
+
+    /// Asks for the next blocks of a group, in equal parts from its tables; returns the last read.
+    fn begin_group_reads(&mut self, from: Row<'_>, way: Direction, size: usize) -> Option<ReadId> {
+        let hash = self.hashed(from).hash;
+        let Self { tables, range_tombstones, caches, reads, .. } = self;
+        let tables = tables_of_group(tables, range_tombstones, from);
+        let tables: Vec<_> =
+            tables.filter(|table| table.may_have_group_unread(caches, from, hash)).collect();
+        let mut last = None;
+        for table in &tables {
+            let share = (size / tables.len()) as u64;
+            for piece in table.missing_pieces(caches, from, (way, Extent::Group), share) {
+                last = last.max(Some(reads.ask(table.info.number, piece)));
+            }
+        }
+        last
     }
 
     /// Asks for the next blocks of each table, in proportion to its size; returns the last read.
@@ -113,7 +170,7 @@ impl DurableStore {
         for table in of_shard() {
             // With a margin, since rows are not spread evenly.
             let share = 2 * size as u64 / (all_bytes / table.bytes().max(1)).max(1);
-            for piece in table.missing_pieces(caches, from, share) {
+            for piece in table.missing_pieces(caches, from, (Direction::Up, Extent::Shard), share) {
                 last = last.max(Some(reads.ask(table.info.number, piece)));
             }
         }

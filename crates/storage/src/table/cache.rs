@@ -9,6 +9,7 @@ use hashbrown::HashMap;
 
 use super::block::Block;
 use super::outline::Partition;
+use super::reading::Attempt;
 
 /// A table's number, and the offset of a block or the number of a partition.
 type Key = (u64, u64);
@@ -21,6 +22,8 @@ const SLOT_BYTES: usize = 64;
 pub(crate) struct Caches {
     pub(super) blocks: Cache<Block>,
     pub(super) partitions: Cache<Partition>,
+    /// While there is one, a miss that would wait for the disk is an error.
+    pub(crate) attempt: Option<Attempt>,
 }
 
 #[derive(Debug)]
@@ -52,9 +55,14 @@ impl Caches {
         self.blocks.bytes + self.partitions.bytes
     }
 
+    /// The most bytes of blocks that one reader may bring in.
+    pub(crate) const fn share_bytes(&self) -> usize {
+        self.blocks.bytes_max / 4
+    }
+
     /// Whether a block is small enough to be cached.
     pub(super) const fn may_keep_block(&self, len: usize) -> bool {
-        len <= self.blocks.bytes_max / 4
+        len <= self.share_bytes()
     }
 }
 

@@ -82,7 +82,9 @@ impl Merge {
                     Bounds::Except(shards.map(|(shard, _)| *shard).collect())
                 }
             };
-            cursors.push(Cursor::seek(blocks, table, from, direction, bounds)?);
+            let cursor = Cursor::seek(blocks, table, from, direction, bounds);
+            let is_in_group = extent == Extent::Group;
+            cursors.push(cursor.inspect_err(|_| blocks.note_stop(from, direction, is_in_group))?);
         }
         let mut merge = Self { cursors, direction, front: None };
         merge.front = merge.find_front();
@@ -123,12 +125,23 @@ impl Merge {
                 }
             }
         }
-        self.cursors[front].step(blocks, self.direction)?;
+        self.cursors[front].step(blocks, self.direction).inspect_err(|_| self.note_stop(blocks))?;
         for number in stale {
-            self.cursors[number].step(blocks, self.direction)?;
+            let stepped = self.cursors[number].step(blocks, self.direction);
+            stepped.inspect_err(|_| self.note_stop(blocks))?;
         }
         self.front = self.find_front();
         Ok(())
+    }
+
+    /// A cursor that has failed to step still has its last row.
+    #[cold]
+    fn note_stop(&self, blocks: &mut Blocks<'_>) {
+        let is_in_group =
+            |cursor: &Cursor| matches!(cursor.bounds, Bounds::Within { last_group: Some(_), .. });
+        if let Some((row, _)) = self.row() {
+            blocks.note_stop(row, self.direction, self.cursors.iter().all(is_in_group));
+        }
     }
 
     /// Steps upwards over rows that were dropped after their table was written.

@@ -6,9 +6,12 @@ use super::block::Block;
 use super::cache::Caches;
 use super::index::Place;
 use super::outline::Partition;
-use super::{Table, is_damage, salt};
+use super::{Direction, Extent, Start, Table, is_damage, salt};
 use crate::disk::{Disk, read_exact_at};
 use crate::store::{Row, StoreError};
+
+/// A longer piece is read in the background even if the operating system has cached it.
+pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// Reads partitions and blocks, with or without the caches.
 pub(crate) struct Blocks<'a> {
@@ -24,7 +27,27 @@ pub(crate) struct Piece {
     partition: Option<usize>,
 }
 
+/// What the reads of an attempt have missed; see [`crate::Store::begin_attempt`].
+#[derive(Debug, Default)]
+pub(crate) struct Attempt {
+    /// How far to read ahead of a scan that has stopped.
+    pub(crate) size: usize,
+    /// With the numbers of their tables.
+    pub(crate) missed: Vec<(u64, Piece)>,
+    /// Where the last scan has stopped, and where it was going.
+    pub(crate) scan: Option<(Start, Direction, Extent<'static>)>,
+}
+
 impl Blocks<'_> {
+    /// Notes where a scan has failed.
+    #[cold]
+    pub(super) fn note_stop(&mut self, at: Row<'_>, direction: Direction, is_in_group: bool) {
+        if let Some(attempt) = self.caches.as_mut().and_then(|caches| caches.attempt.as_mut()) {
+            let extent = if is_in_group { Extent::Group } else { Extent::Shard };
+            attempt.scan = Some((at.into(), direction, extent));
+        }
+    }
+
     pub(super) fn partition(
         &mut self,
         table: &Table,
@@ -34,7 +57,7 @@ impl Blocks<'_> {
             return Ok(partition);
         }
         let place = table.outline.head(number).expect("numbers come from the outline");
-        let stored = self.read(table, place)?;
+        let stored = self.read(table, Piece { place, partition: Some(number) })?;
         table.parse_partition(self.caches.as_deref_mut(), number, &stored)
     }
 
@@ -43,12 +66,27 @@ impl Blocks<'_> {
         if let Some(block) = self.caches.as_mut().and_then(|caches| caches.blocks.get(key)) {
             return Ok(block);
         }
-        let stored = self.read(table, place)?;
+        let stored = self.read(table, Piece { place, partition: None })?;
         table.parse_block(self.caches.as_deref_mut(), place, &stored)
     }
 
-    fn read(&mut self, table: &Table, place: Place) -> Result<Vec<u8>, StoreError> {
-        read_exact_at(self.disk, &table.name, place.offset, place.len as usize).map_err(|source| {
+    fn read(&mut self, table: &Table, piece: Piece) -> Result<Vec<u8>, StoreError> {
+        let (place, len) = (piece.place, piece.place.len as usize);
+        // A block that cannot be cached would be missed by the next attempt too.
+        if let Some(caches) = &mut self.caches
+            && (piece.partition.is_some() || caches.may_keep_block(len))
+            && let Some(attempt) = &mut caches.attempt
+        {
+            if len <= INLINE_BYTES_MAX {
+                let mut stored = vec![0; len];
+                if self.disk.read_if_cached(&table.name, place.offset, &mut stored) {
+                    return Ok(stored);
+                }
+            }
+            attempt.missed.push((table.info.number, piece));
+            return Err(StoreError::NotCached);
+        }
+        read_exact_at(self.disk, &table.name, place.offset, len).map_err(|source| {
             match is_damage(&source) {
                 true => table.damaged(place),
                 false => StoreError::Disk { doing: "reading a table", source },
@@ -79,37 +117,57 @@ impl Table {
             .then_some(Piece { place, partition: None })
     }
 
-    /// Returns what a scan of about `size` bytes from a row on must read, as far as it can be told.
+    /// Returns what a scan of about `size` bytes from a row on must read, as far as it can be told,
+    /// in the order of the file.
     pub(crate) fn missing_pieces(
         &self,
         caches: &mut Caches,
         from: Row<'_>,
+        (direction, extent): (Direction, Extent<'_>),
         size: u64,
     ) -> Vec<Piece> {
+        let is_up = direction == Direction::Up;
+        let numbers = |first: usize| {
+            let next = move |at: &usize| if is_up { Some(at + 1) } else { at.checked_sub(1) };
+            std::iter::successors(Some(first), next)
+        };
+        // Both judge a part by its first row.
+        let is_within = |first: Row<'_>| {
+            first.shard == from.shard && (extent != Extent::Group || first.group <= from.group)
+        };
+        let is_last = |first: Row<'_>| !is_up && first.group < from.group;
+        let start = match direction {
+            Direction::Up => self.outline.at_or_after(self.not_before_start(from)),
+            Direction::Down => self.outline.at_or_before(from),
+        };
         let (mut missing, mut passed) = (Vec::new(), 0);
-        for number in self.outline.at_or_after(self.not_before_start(from)).. {
-            let is_of_shard = self.outline.first(number).is_some_and(|it| it.shard == from.shard);
-            if !is_of_shard || passed > size {
-                break;
-            }
-            let Some(partition) = self.cached_partition(Some(caches), number) else {
+        for number in numbers(start).take_while(|number| *number >= self.first_partition()) {
+            let Some(first) = self.outline.first(number).filter(|it| is_within(*it)) else { break };
+            if let Some(partition) = self.cached_partition(Some(caches), number) {
+                let blocks = numbers(partition.index.number_of(from));
+                for (place, first) in blocks.map_while(|at| partition.index.get(at)) {
+                    if passed > size || !is_within(first) {
+                        break;
+                    }
+                    passed += u64::from(place.len);
+                    let is_missing = caches.blocks.get((self.info.number, place.offset)).is_none();
+                    if is_missing && caches.may_keep_block(place.len as usize) {
+                        missing.push(Piece { place, partition: None });
+                    }
+                    if is_last(first) {
+                        break;
+                    }
+                }
+            } else {
                 let head = self.outline.head(number);
                 missing.extend(head.map(|place| Piece { place, partition: Some(number) }));
+                passed += self.outline.get(number).map_or(0, |whole| u64::from(whole.len));
+            }
+            if passed > size || is_last(first) {
                 break;
-            };
-            let blocks =
-                (partition.index.number_of(from)..).map_while(|at| partition.index.get(at));
-            for (place, _) in blocks {
-                if passed > size {
-                    break;
-                }
-                passed += u64::from(place.len);
-                let is_missing = caches.blocks.get((self.info.number, place.offset)).is_none();
-                if is_missing && caches.may_keep_block(place.len as usize) {
-                    missing.push(Piece { place, partition: None });
-                }
             }
         }
+        missing.sort_unstable_by_key(|piece| piece.place.offset);
         missing
     }
 

@@ -24,6 +24,13 @@ impl From<Row<'_>> for Start {
     }
 }
 
+impl Start {
+    #[inline]
+    pub(crate) fn row(&self) -> Row<'_> {
+        Row { shard: self.shard, group: &self.group, column: &self.column }
+    }
+}
+
 impl Table {
     /// Returns this table without the rows before a start.
     pub(crate) fn starting_at(&self, start: &Start) -> Self {
@@ -37,8 +44,7 @@ impl Table {
 
     #[inline]
     pub(crate) fn start(&self) -> Option<Row<'_>> {
-        let Start { shard, group, column } = self.start.as_ref()?;
-        Some(Row { shard: *shard, group, column })
+        self.start.as_ref().map(Start::row)
     }
 
     /// Returns the disk space that it takes.

@@ -1,7 +1,8 @@
 //! More data than memory: what a start reads, reads in the background, pins and loads.
 
 use storage::{
-    Crash, DurableStore, FlushPolicy, Millis, Options, Pin, Pinned, Row, SimDisk, Store, StoreError,
+    Crash, DurableStore, FlushPolicy, Millis, Options, Pin, Pinned, Row, ScanControl, SimDisk,
+    Store, StoreError,
 };
 
 const SHARD: u16 = 1;
@@ -142,4 +143,72 @@ fn a_load_takes_no_memory_and_is_durable_with_the_next_checkpoint() {
         }
         assert_eq!(disk.used() > before + (5 << 20), is_checkpointed, "no file is left over");
     }
+}
+
+/// Repeats an attempt until it succeeds, and checks that none reads. Returns what the last one has
+/// found, and how many reads ran in the background.
+fn attempted<T>(
+    (store, disk): (&mut DurableStore, &SimDisk),
+    mut read: impl FnMut(&mut DurableStore) -> Result<T, StoreError>,
+) -> (T, usize) {
+    store.drop_caches();
+    let mut reads_count = 0;
+    for attempts_count in 0..8 {
+        let before = disk.read_count();
+        store.begin_attempt(16 << 10 << (2 * attempts_count));
+        let found = read(store);
+        assert_eq!(disk.read_count(), before, "an attempt does not read");
+        assert_eq!(store.commit_attempt(), found.is_ok());
+        let Some(awaited) = store.end_attempt() else { return (found.unwrap(), reads_count) };
+        let mut ended = Vec::new();
+        while let Some(read) = store.begin_read() {
+            ended.push(store.end_read(read.run()));
+        }
+        assert!(ended.contains(&awaited));
+        reads_count += ended.len();
+    }
+    panic!("the attempts do not end");
+}
+
+#[test]
+fn scans_are_read_in_the_background_in_few_and_long_reads() {
+    let disk = SimDisk::new(1);
+    let mut store = reopened(&disk, 5_000);
+    let group = &777u32.to_be_bytes();
+    let columns: Vec<_> = (0..3_000u32).map(u32::to_be_bytes).collect();
+    // The group's 300 kB are interleaved over three tables.
+    for part in 0..3 {
+        for column in columns.iter().skip(part).step_by(3) {
+            store.put(Row { shard: SHARD, group, column }, &[1; 90]).unwrap();
+        }
+        store.checkpoint().unwrap();
+    }
+    let scan = |count_max: usize, from: &'static [u8], is_up: bool| {
+        move |store: &mut DurableStore| {
+            let (mut seen, from) = (Vec::new(), Row { shard: SHARD, group, column: from });
+            let visit = &mut |column: &[u8], _: &[u8]| {
+                seen.push(column.to_vec());
+                if seen.len() < count_max { ScanControl::Continue } else { ScanControl::Stop }
+            };
+            if is_up { store.scan_group(from, visit) } else { store.scan_group_back(from, visit) }
+                .map(|()| seen)
+        }
+    };
+    for (count_max, reads_count_max) in [(10, 12), (3_000, 30)] {
+        let (up, reads_count) = attempted((&mut store, &disk), scan(count_max, &[], true));
+        assert!(up.iter().eq(&columns[..count_max]));
+        assert!(reads_count <= reads_count_max, "{reads_count}");
+        let (down, reads_count) = attempted((&mut store, &disk), scan(count_max, &[1], false));
+        assert!(down.iter().eq(columns.iter().rev().take(count_max)));
+        assert!(reads_count <= reads_count_max, "{reads_count}");
+    }
+    let (count, _) = attempted((&mut store, &disk), |store| {
+        let mut count = 0;
+        let visit = &mut |_: Row<'_>, _: &[u8]| {
+            count += 1;
+            ScanControl::Continue
+        };
+        store.scan_shard(SHARD, &[], visit).map(|()| count)
+    });
+    assert_eq!(count, 8_000);
 }
