@@ -205,6 +205,8 @@ pub enum Mutation {
     /// An actor is frozen before every owner has its operations, and a read counts a peer although
     /// some were refused.
     RefusalForgotten,
+    /// A frozen replica leaves the actor's operations out of a peer's log, and takes later ones.
+    FrozenRefusesLog,
     /// Hints are dropped when they are sent, not when they are acknowledged.
     HintDroppedWhenSent,
     /// Writes that are not acknowledged in time are not hinted.

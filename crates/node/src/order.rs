@@ -15,6 +15,7 @@ use wire::{After, ShardDot, ShardId};
 
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::mutation::calls::refuses_frozen;
 use crate::trial::is_group_actor;
 
 /// How long a cause is waited for that another node of this datacenter has minted.
@@ -190,7 +191,10 @@ impl Context {
         let Some(replica) = self.replicas.get(shard.0) else { return Cause::Unreachable };
         if replica.is_applied(dot) || replica.sealed().is_retired(dot.actor) {
             Cause::Here
-        } else if self.takes_in_order(shard.0) && replica.may_arrive(dot) {
+        } else if self.takes_in_order(shard.0)
+            && replica.may_be_fetched(dot)
+            && !(refuses_frozen(self) && replica.is_frozen(dot))
+        {
             Cause::Awaited
         } else {
             Cause::Unreachable

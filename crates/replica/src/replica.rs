@@ -380,10 +380,17 @@ impl Replica {
     /// Returns whether an operation is unapplied and would still be accepted.
     #[must_use]
     pub fn may_arrive(&self, dot: Dot) -> bool {
-        let is_refused = |freeze: &Freeze| !freeze.allows(dot.counter);
         !self.state.is_applied(dot)
             && !self.state.sealed.is_retired(dot.actor)
-            && !self.state.freezes.get(&dot.actor).is_some_and(is_refused)
+            && !self.is_frozen(dot)
+    }
+
+    /// Like [`Self::may_arrive`], for an operation from the log of an owner. A frozen replica takes
+    /// those until it is told the union, which has them because that owner does.
+    #[must_use]
+    pub fn may_be_fetched(&self, dot: Dot) -> bool {
+        let is_open = |freeze: &Freeze| freeze.allowed.is_none() && !self.state.is_applied(dot);
+        self.may_arrive(dot) || self.state.freezes.get(&dot.actor).is_some_and(is_open)
     }
 
     /// Returns whether an operation has been applied here.

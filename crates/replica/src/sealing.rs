@@ -10,7 +10,10 @@
 //! Seal(a, U)    -> sent when ALL are complete; the entry moves from the applied clock to sealed
 //! ```
 //!
-//! Safety: once all are frozen, no replica has a dot outside U, and none accepts one later. So such
+//! Until it knows U, a frozen replica still follows the logs of the others: a dot that it left out
+//! may be the cause of the next one.
+//!
+//! Safety: no replica that has taken `Allow` has a dot outside U, and none accepts one later. So such
 //! an operation may be minted again under another dot. A higher ballot repeats the rounds; U
 //! includes only dots that some replica has, so a dot lost with its only holder drops out.
 
@@ -219,6 +222,14 @@ impl Replica {
         self.state.freezes.keys().copied()
     }
 
+    /// Returns whether an operation is refused for now, because its actor is being retired.
+    #[must_use]
+    #[inline]
+    pub fn is_frozen(&self, dot: Dot) -> bool {
+        let refuses = |freeze: &Freeze| !freeze.allows(dot.counter) && !self.state.is_applied(dot);
+        self.state.freezes.get(&dot.actor).is_some_and(refuses)
+    }
+
     /// Returns every actor known to be sealed, here or elsewhere, for [`Self::learn_sealed`].
     #[must_use]
     pub fn retired(&self) -> Sealed {
@@ -287,8 +298,11 @@ impl Replica {
         if self.state.sealed.is_retired(actor) {
             return Some(Sealing::Complete { actor, ballot: ballot.0 });
         }
+        let has_no_other = counters.covers(&self.state.counters(actor));
         let freeze = self.state.freezes.get_mut(&actor)?;
-        if freeze.ballot != ballot {
+        // It may have fetched a dot from an owner that lost it before it answered. The next ballot
+        // counts that.
+        if freeze.ballot != ballot || !has_no_other {
             return None;
         }
         *freeze = Freeze { ballot, allowed: Some(counters.clone()), is_sealed_elsewhere: false };

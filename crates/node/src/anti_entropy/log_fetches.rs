@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
-use crate::mutation::calls::taken_parts;
+use crate::mutation::calls::{refuses_frozen, taken_parts};
 use crate::primaries::Primaries;
 
 /// After how long a request is first repeated; the wait doubles each time.
@@ -395,8 +395,13 @@ fn apply_pages(
 /// Applies the operations of a page on one shard; returns whether that left none out.
 fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) -> bool {
     let (shard, time, mut is_whole) = (part.shard.0, cx.time(), true);
+    let refuses_frozen = refuses_frozen(cx);
     let Some(replica) = cx.replicas.get_mut(shard) else { return false };
     for op in part.ops.iter() {
+        if refuses_frozen && replica.is_frozen(op.dot) {
+            is_whole = false;
+            continue;
+        }
         match replica.apply_log_entry(&mut cx.store, time, op) {
             Ok(Applied::Now) => {
                 counts.applied += 1;

@@ -160,3 +160,8 @@ pub(crate) fn mutate_replica(cx: &mut Context, shard: u16) {
 
 #[cfg(not(feature = "mutation"))]
 pub(crate) const fn mutate_replica(_: &mut Context, _: u16) {}
+
+/// Whether a frozen replica refuses the actor's operations even from the log of an owner.
+pub(crate) fn refuses_frozen(cx: &Context) -> bool {
+    cx.is_mutated(Mutation::FrozenRefusesLog) || cx.is_mutated(Mutation::RefusalForgotten)
+}

@@ -24,8 +24,8 @@ pub(super) fn apply_unit(
     origin: NodeId,
     parts: &[ShardOps],
 ) {
-    let is_refused = parts.iter().any(|part| !has_room_for(cx, &part.ops))
-        || parts.len() > 1 && parts.iter().any(|part| is_being_retired(cx, part));
+    let is_refused = parts.iter().any(|part| !has_room_for(cx, &part.ops) || has_frozen(cx, part))
+        || parts.len() > 1 && parts.iter().any(|part| is_retired(cx, part));
     let mut has_causes = true;
     for (at, part) in parts.iter().enumerate() {
         let is_here =
@@ -58,8 +58,16 @@ pub(super) fn apply_unit(
     }
 }
 
-/// Whether a replica would refuse a part because its actor is frozen or retired.
-fn is_being_retired(cx: &Context, part: &ShardOps) -> bool {
+/// Whether a replica would refuse some of a part for now. A page that a primary passes on has the
+/// operations of several actors.
+#[inline]
+fn has_frozen(cx: &Context, part: &ShardOps) -> bool {
+    let replica = cx.replicas.get(part.shard.0);
+    replica.is_some_and(|replica| part.ops.iter().any(|op| replica.is_frozen(op.dot)))
+}
+
+/// Whether a replica would refuse a part because its actor is retired.
+fn is_retired(cx: &Context, part: &ShardOps) -> bool {
     let last = part.ops.last().zip(cx.replicas.get(part.shard.0));
     last.is_some_and(|(op, replica)| !replica.is_applied(op.dot) && !replica.may_arrive(op.dot))
 }

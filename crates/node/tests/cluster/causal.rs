@@ -131,6 +131,29 @@ fn a_page_that_a_primary_passes_on_waits_for_what_that_primary_had() {
 }
 
 #[test]
+fn a_write_that_its_node_alone_has_at_a_restart_is_a_cause_while_its_actor_is_retired() {
+    let seen = |mutation| {
+        let mut net = Net::start(&[1, 1], 1);
+        net.mutate(mutation);
+        net.ask(id(2), set("{one}old", "v"));
+        net.run(2_000);
+        // Node 1 has all that it knows of, and freezes the actor. The round gets no further.
+        let is_step = |message: &Message| matches!(message, Message::Sealing { .. });
+        net.tap = Some(Box::new(move |_, _, it| is_step(it) || writes(it, "{one}cause")));
+        net.ask(id(2), set("{one}cause", "v"));
+        net.restart_as(id(2), 2);
+        net.run(8_000);
+        net.tap = Some(Box::new(move |_, _, message| is_step(message)));
+        net.ask(id(2), set("effect", "v"));
+        net.run(8_000);
+        let order = net.nodes[&id(1)].causal_order();
+        (["{one}cause", "effect"].map(|key| has(&mut net, id(1), key)), order)
+    };
+    assert_eq!(seen(None), ([true, true], CausalOrder::Cluster));
+    assert_eq!(seen(Some(Mutation::FrozenRefusesLog)), ([false, true], CausalOrder::Suspended));
+}
+
+#[test]
 fn on_healthy_links_nothing_is_fetched() {
     let fetches = |mutation| {
         let mut net = Net::start(&[3, 3], 1);

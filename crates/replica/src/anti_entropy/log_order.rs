@@ -5,7 +5,7 @@
 //! its cause.
 
 use causality::{Actor, Clock, Dot, Millis};
-use cells::{OwnedBody, OwnedOp};
+use cells::OwnedOp;
 use storage::Store;
 use wire::shard::{OpsRequest, OpsResponse};
 
@@ -91,12 +91,11 @@ impl Replica {
         if self.state.is_applied(op.dot) {
             return Ok(Applied::Before);
         }
-        if !matches!(op.body, OwnedBody::Dead { .. }) {
-            return self.apply(store, now, &op.borrow());
-        }
         self.check_serving()?;
         self.check_form(&op.borrow())?;
-        self.check_actor(op.dot)?;
+        if !self.may_be_fetched(op.dot) {
+            self.check_actor(op.dot)?;
+        }
         if !self.has_evidence(store, &op.cell, op.dot, &op.body)? {
             return Err(ReplicaError::NoEvidence { dots: vec![op.dot] });
         }

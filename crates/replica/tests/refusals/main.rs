@@ -145,6 +145,26 @@ fn frozen_and_sealed_actors_give_distinct_errors() {
     assert_eq!((op.dot, op.time), (Dot::new(actor(1), 1), new.time));
 }
 
+#[test]
+fn a_frozen_replica_follows_a_log_and_then_takes_no_union_that_lacks_what_it_got() {
+    let (mut side, retired) = (Side::new(), actor(2));
+    let step = |side: &mut Side, step| side.replica.handle_sealing(&mut side.store, &step).unwrap();
+    let fetch = |side: &mut Side, counter| {
+        let op = write(Dot::new(retired, counter), b"a");
+        side.replica.apply_log_entry(&mut side.store, NOW, &op)
+    };
+    let allow =
+        |ballot, last| Sealing::Allow { actor: retired, ballot, counters: Counters::up_to(last) };
+    step(&mut side, Sealing::Freeze { actor: retired, ballot: 1 });
+    (1..=2).for_each(|counter| assert_eq!(fetch(&mut side, counter).unwrap(), Applied::Now));
+    assert_eq!(step(&mut side, allow(1, 1)), None);
+    assert_eq!(side.replica.sealing_progress(retired), None);
+
+    step(&mut side, Sealing::Freeze { actor: retired, ballot: 2 });
+    assert_eq!(step(&mut side, allow(2, 2)), Some(Sealing::Complete { actor: retired, ballot: 2 }));
+    assert!(matches!(fetch(&mut side, 3), Err(ReplicaError::Frozen { .. })));
+}
+
 /// A dot outside the sealed set would stay in the rows without being in any clock.
 #[test]
 fn snapshot_sync_is_refused_if_either_side_has_a_dot_outside_the_sealed_set() {
