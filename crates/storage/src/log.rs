@@ -47,11 +47,15 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// The most bytes synced inline when a segment is rolled.
 const SYNCED_AT_ONCE: u32 = 256 << 10;
 
+/// On a low disk a segment ends at this part of its size: the active one cannot be freed.
+const LOW_DISK_PART: u32 = 16;
+
 /// The log of one worker.
 #[derive(Debug)]
 pub(crate) struct Log {
     policy: FlushPolicy,
     segment_bytes: u32,
+    pub(crate) is_disk_low: bool,
     run: u64,
     segments: BTreeMap<u32, Segment>,
     active: u32,
@@ -222,10 +226,15 @@ impl Log {
     /// Flushes the log and trims the preallocated zeros.
     pub(crate) fn close(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.flush(disk)?;
+        self.trim_zeros(disk)
+    }
+
+    fn trim_zeros(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let (name, end) = (&self.segments[&self.active].name, self.written.offset());
         if self.preallocation.is_beyond(end) {
-            let trimmed = self.preallocation.trim(disk, name, end);
-            trimmed.map_err(|source| StoreError::Disk { doing: "closing the log", source })?;
+            let trimmed = self.preallocation.trim(disk, name, end).and_then(|()| disk.sync(name));
+            self.is_failed |= trimmed.is_err();
+            trimmed.map_err(|source| StoreError::Disk { doing: "ending a log segment", source })?;
         }
         Ok(())
     }
@@ -391,7 +400,8 @@ impl Log {
     }
 
     fn roll_if_long(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
-        if self.written.offset() < self.segment_bytes {
+        let part = if self.is_disk_low { LOW_DISK_PART } else { 1 };
+        if self.written.offset() < self.segment_bytes / part {
             return Ok(());
         }
         let synced = if self.synced.segment() == self.active { self.synced.offset() } else { 0 };
@@ -402,8 +412,8 @@ impl Log {
             return Ok(());
         }
         assert!(self.buffer.is_empty(), "a segment ends between turns");
-        assert!(!self.preallocation.is_beyond(self.written.offset()), "zeros end with the segment");
         self.sync(disk)?;
+        self.trim_zeros(disk)?;
         self.start_segment(disk, self.active + 1, self.written)
     }
 

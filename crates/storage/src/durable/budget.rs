@@ -142,6 +142,7 @@ impl DurableStore {
         let free = self.free_bytes()?;
         let free = free.saturating_add(self.trim_history(free));
         self.disk_free_bytes = free.saturating_add(reserved_bytes(&mut *self.disk));
+        self.log.is_disk_low = self.is_disk_low();
         if self.is_disk_low() {
             self.pins.give_back_space(&mut *self.disk);
         }

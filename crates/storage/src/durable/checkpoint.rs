@@ -69,6 +69,8 @@ impl DurableStore {
     #[must_use]
     pub fn is_checkpoint_due(&self) -> bool {
         let log_bytes = self.log.bytes_since(self.manifest.log.position);
+        // A segment is freed only once a checkpoint has begun behind it.
+        let has_new_segment = self.manifest.log.position.segment() < self.log.segment();
         self.checkpointing.is_none()
             && !self.is_in_transaction()
             && (self.is_checkpoint_asked
@@ -77,7 +79,7 @@ impl DurableStore {
                 || self.is_disk_low()
                     && (self.has_new_range_tombstone
                         || self.memtable.changed_count() >= ROWS_ON_LOW_DISK
-                        || self.memtable.changed_count() > 0
+                        || (self.memtable.changed_count() > 0 || has_new_segment)
                             && self.times.now.abs_diff(self.times.checkpointed) >= MS_ON_LOW_DISK
                         || log_bytes >= LOG_BYTES_ON_LOW_DISK)
                 || self.memtable.changed_bytes() >= self.changed_bytes_max()

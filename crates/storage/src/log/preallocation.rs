@@ -3,7 +3,7 @@
 //! When a file grows, a flush must also write its new length, elsewhere on the disk. So if every
 //! turn is flushed, a write that extends the file also appends zeros, which later turns overwrite.
 //! Zeros are not a valid record and mark the end of the log. They never extend beyond the segment
-//! size, so a segment with a successor has none.
+//! size, and are cut off one that ends early, so a segment with a successor has none.
 
 use std::io;
 

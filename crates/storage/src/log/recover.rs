@@ -126,6 +126,7 @@ impl Log {
             policy: options.flush,
             required: Position(0),
             segment_bytes: options.segment_bytes,
+            is_disk_low: false,
             run,
             segments: scan.segments,
             active: number,

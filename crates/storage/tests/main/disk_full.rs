@@ -1,7 +1,8 @@
 //! On a full disk, reads and deletes still work and space is reclaimed automatically.
 
 use storage::{
-    Disk as _, DurableStore, EntryId, FlushPolicy, Millis, Options, Row, SimDisk, Store, StoreError,
+    Crash, Disk as _, DurableStore, EntryId, FlushPolicy, Millis, Options, Row, SimDisk, Store,
+    StoreError,
 };
 
 const FREE_MIN: u64 = 10 << 20;
@@ -100,7 +101,7 @@ fn deletes_and_reopening_work_on_an_externally_filled_disk() {
     assert!(!store.has_room_for_copies());
     assert!(matches!(store.admit(), Err(StoreError::Full { what: "disk" })));
     drop(store);
-    disk.crash(storage::Crash::Process);
+    disk.crash(Crash::Process);
     let mut store = open(&disk);
     let mut entries = Vec::new();
     while store.replay(&mut entries).unwrap() {}
@@ -168,4 +169,31 @@ fn removals_are_refused_before_the_log_is_stuck() {
         assert!(store.flushed() >= store.flush_ticket(), "turn {counter} waits for space");
     }
     assert!(counter > 1_000, "{counter}");
+}
+
+#[test]
+fn the_active_segment_is_freed_too() {
+    for flush in [FlushPolicy::Always, FlushPolicy::Os] {
+        let disk = SimDisk::new(1);
+        let options = Options { flush, free_bytes_min: FREE_MIN, ..Options::default() };
+        let open = || DurableStore::open(disk.process(), disk.process(), options.clone()).unwrap();
+        let (mut store, count) = (open().0, 8_000);
+        for counter in 1..=count {
+            store.append(1, EntryId { actor: 1, counter }, &[7; 1_000]).unwrap();
+            end_turn(&mut store);
+        }
+        disk.set_capacity(disk.used() + FREE_MIN / 2);
+        (0..1_000).for_each(|_| end_turn(&mut store));
+        assert!(store.admit().is_err(), "a peer may still ask for the entries");
+        store.flush().unwrap();
+        store.forget(1, 1, count).unwrap();
+        store.set_time(5_000);
+        (0..1_000).for_each(|_| end_turn(&mut store));
+        store.flush().unwrap();
+        (0..1_000).for_each(|_| end_turn(&mut store));
+        assert!(store.admit().is_ok(), "{flush:?}: {:?}", store.usage());
+        drop(store);
+        disk.crash(Crash::PowerLosesAll);
+        assert_eq!(open().1.damage, []);
+    }
 }
