@@ -121,7 +121,7 @@ pub enum Mutation {
     SessionForgotten,
     /// A transaction waits for its session only in the shard that it is routed by.
     SessionOfFirstShard,
-    /// A fallback node runs a script or a pop without what its session has seen.
+    /// A fallback node runs a script, a pop or a removal without what its session has seen.
     FallbackWriteReadsLess,
     /// Any owner runs calls that are for the primary.
     PrimaryBypassed,

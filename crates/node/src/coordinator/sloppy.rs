@@ -33,8 +33,8 @@ impl Coordinator {
         if !may_run_here(cx, call) || matches!(cx.place_of(call), Place::Agreed(..)) {
             return self.fail(requester, routing_error(cx, call));
         }
-        // Any other write is accepted: it becomes a sibling of what its session has seen.
-        if returns_data(cx, &call.operation) && !fallback_has(cx, shard, &incoming.needs) {
+        // A blind write is accepted: it becomes a sibling of what its session has seen.
+        if depends_on_data(cx, &call.operation) && !fallback_has(cx, shard, &incoming.needs) {
             self.fail(requester, CallError::SessionAhead);
             return;
         }
@@ -129,10 +129,11 @@ impl Coordinator {
     }
 }
 
-/// Whether an operation tells its client what it has read: a read, a pop, a script.
-fn returns_data(cx: &Context, operation: &Operation) -> bool {
-    let is_read_too = operation.reads_content() && !operation.is_blind();
-    !operation.is_write() || is_read_too && !cx.is_mutated(Mutation::FallbackWriteReadsLess)
+/// Whether the reply or the effect of an operation depends on what it finds: a read, a pop, a
+/// removal, a condition, a script.
+fn depends_on_data(cx: &Context, operation: &Operation) -> bool {
+    !operation.is_write()
+        || !operation.is_blind() && !cx.is_mutated(Mutation::FallbackWriteReadsLess)
 }
 
 /// Returns whether a shard's fallback replica has all that a session has seen of it.

@@ -164,9 +164,14 @@ fn a_fallback_node_shows_a_session_no_less_in_a_write_than_in_a_read() {
     for mutation in [None, Some(Mutation::FallbackWriteReadsLess)] {
         let (mut net, other, in_session) = without_owners(true);
         net.nodes.values_mut().for_each(|node| node.mutate(mutation));
-        let take = call("a", Operation::String(api::StringOperation::Take));
         let refused = Outcome::Failed(CallError::SessionAhead);
-        assert_eq!(net.ask(other, in_session(take)) == refused, mutation.is_none());
+        let (lifetime, condition) = (Lifetime::Forever, SetCondition::IfAbsent);
+        let lock = Operation::Set { value: b"1".to_vec(), lifetime, condition };
+        for operation in [Operation::String(api::StringOperation::Take), Operation::Delete, lock] {
+            let outcome = net.ask(other, in_session(call("a", operation)));
+            assert_eq!(outcome == refused, mutation.is_none());
+        }
+        net.ask(other, in_session(call("a", Operation::Delete)));
         assert_eq!(net.ask(other, in_session(call("a", INCREMENT))), Outcome::Integer(1));
         net.ask_later(other, in_session(unit("a", CallOrder::Near, Level::One, Reads::Shard)));
         net.run(400);
