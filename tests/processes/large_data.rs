@@ -97,12 +97,43 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
         let expected = [large.len() + 1, number + 1, large.len() + 1].map(|it| it.to_string());
         assert_eq!(replies.iter().map(kit::text).collect::<Vec<_>>(), expected);
     }
+    assert!(disk_waits(&cluster) > 0);
+}
+
+fn disk_waits(cluster: &Cluster) -> u64 {
     let waits = |id| {
         let metrics = get(cluster.http(id), "/metrics").text();
         let line = metrics.lines().find(|line| line.starts_with("starling_disk_waits")).unwrap();
         line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
     };
-    assert!((1..=3).map(waits).sum::<u64>() > 0);
+    (1..=3).map(waits).sum()
+}
+
+#[test]
+fn ranges_pops_and_scans_wait_for_the_disk_aside() {
+    let mut cluster = start::cluster_with("store_memory_max = '16mb'\nrequest_timeout_ms = '10s'");
+    let mut client = cluster.client(1);
+    let (count, large) = (20, |number: usize| number.to_string() + &"x".repeat(300 << 10));
+    for number in 0..count {
+        client.call(&["RPUSH", "list", &large(number)]).unwrap();
+        assert!(client.set(&key(number), &large(number)));
+    }
+    cluster.stop_all();
+    cluster.start_all();
+
+    let mut client = cluster.client(2);
+    // What the commands name is in memory from now on.
+    assert_eq!(kit::text(&client.call(&["LLEN", "list"]).unwrap()), count.to_string());
+    let mut waited = |words: &[&str]| {
+        let before = disk_waits(&cluster);
+        let reply = client.call(words).unwrap();
+        assert!(disk_waits(&cluster) > before, "{words:?} has read on the serving thread");
+        reply
+    };
+    assert!(kit::text(&waited(&["RPOP", "list"])) == large(count - 1));
+    assert!(kit::text(&waited(&["LINDEX", "list", "5"])) == large(5));
+    assert_eq!(waited(&["KEYS", "{one}*"]).as_elements().unwrap().len(), count);
+    assert_eq!(kit::text(&client.call(&["LLEN", "list"]).unwrap()), (count - 1).to_string());
 }
 
 #[test]

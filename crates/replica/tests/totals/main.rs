@@ -104,6 +104,14 @@ impl Side {
             let expected = shown.iter().filter(|(of, _)| *of == keyspace).count() as u64;
             let counted = self.replica.count_keys(&mut self.store, keyspace, now).unwrap();
             assert_eq!(counted, expected, "{context}: {shown:?}");
+            let (replica, store) = (&self.replica, &mut self.store);
+            let scanned = replica.typed_keys(store, (keyspace, 0), now, &mut |_, _| true).unwrap();
+            assert_eq!(scanned.len() as u64, expected, "{context}: {scanned:?}");
+            for (key, kind) in scanned {
+                let mut cells =
+                    replica.reader(store, KeyAddress { keyspace, key: &key }, now).unwrap();
+                assert!(key::is_shown(&mut cells, kind).unwrap(), "{context}: {key:?}, {kind:?}");
+            }
         }
         // Eviction candidates never include system keys.
         let some = self.replica.random_keys(&mut self.store, now, now.0, 4).unwrap();
