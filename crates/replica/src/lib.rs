@@ -31,7 +31,9 @@ pub use index::expiry::{Ended, Ending};
 pub use mutation::{Mutation, garble, lose_version};
 pub use point_operations::Overwritten;
 pub use read::key_scan::{Leftover, Leftovers};
-pub use read::prefetch::{PREFETCH_ENTRIES, Prefetch, prefetch, prefetch_entries};
+pub use read::prefetch::{
+    PREFETCH_ENTRIES, Prefetch, prefetch, prefetch_entries, read_entries_ahead,
+};
 pub use read::reader::{LastGroup, Reader};
 pub use read::sizes::{KeySize, LargestKeys};
 pub use repair::diff::Differences;

@@ -67,6 +67,11 @@ pub trait Disk: std::fmt::Debug {
     /// Fills `into` from an offset if that needs no wait for the device; returns whether it did.
     fn read_if_cached(&mut self, name: &str, offset: u64, into: &mut [u8]) -> bool;
 
+    /// Says that bytes will be read soon, so that the device may fetch several places at once.
+    fn will_read(&mut self, name: &str, offset: u64, len: usize) {
+        let _ = (name, offset, len);
+    }
+
     /// Returns a task that reads exactly `len` bytes at an offset, even if the file is removed
     /// meanwhile.
     ///

@@ -279,6 +279,10 @@ impl Store for DurableStore {
         self.has_rows_on_disk(from.shard).then(|| self.begin_scan_reads(from, size))?
     }
 
+    fn await_reads(&mut self) {
+        self.run_reads();
+    }
+
     fn begin_attempt(&mut self, size: usize) {
         self.caches.attempt = Some(Attempt { size, ..Attempt::default() });
     }

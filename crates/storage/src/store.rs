@@ -178,6 +178,9 @@ pub trait Store: fmt::Debug {
         None
     }
 
+    /// Waits for all reads that were asked for. It is for a start, which has nothing else to do.
+    fn await_reads(&mut self) {}
+
     /// Begins an attempt, in which a read fails instead of waiting for the disk. Nothing may be
     /// written during it. If a scan fails, about `size` bytes are read ahead of it.
     fn begin_attempt(&mut self, size: usize) {

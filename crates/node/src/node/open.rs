@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, Millis, NodeId};
 use placement::View;
-use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries};
+use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries, read_entries_ahead};
 use storage::{ByShard, Entry, Store};
 
 use super::Node;
@@ -171,6 +171,9 @@ fn replay(
 ) -> Result<Vec<Entry>, OpenError> {
     let (mut part, mut fallback) = (Vec::new(), Vec::new());
     while store.replay(&mut part)? {
+        if store.has_any_rows_on_disk() {
+            read_entries_ahead(store, replicas, &part);
+        }
         for entries in part.chunks(PREFETCH_ENTRIES) {
             prefetch_entries(store, replicas, entries);
             for entry in entries {

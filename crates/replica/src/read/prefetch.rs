@@ -70,6 +70,25 @@ pub fn prefetch_entries(store: &dyn Store, replicas: &ByShard<Replica>, entries:
     prefetch(store, replicas, cells);
 }
 
+/// Reads the rows of the log entries that are replayed next from disk, many at once.
+pub fn read_entries_ahead(
+    store: &mut dyn Store,
+    replicas: &mut ByShard<Replica>,
+    entries: &[Entry],
+) {
+    // The filters first, and then the blocks that they point to.
+    for _ in 0..2 {
+        let read = |entry: &Entry| {
+            let cell = record_cell(&entry.record).ok()?;
+            replicas.get_mut(entry.shard)?.read_ahead(store, Prefetch::Cell(cell))
+        };
+        if entries.iter().filter_map(read).count() == 0 {
+            return;
+        }
+        store.await_reads();
+    }
+}
+
 impl Replica {
     /// Begins to read from disk what an access would wait for. Returns a read after which to ask
     /// again; `None` if there is nothing to wait for.

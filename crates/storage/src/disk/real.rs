@@ -184,6 +184,14 @@ impl Disk for RealDisk {
         self.opened(name).is_ok_and(|opened| read_without_waiting(&opened.file, offset, into))
     }
 
+    #[cfg(target_os = "linux")]
+    fn will_read(&mut self, name: &str, offset: u64, len: usize) {
+        if let Ok(opened) = self.opened(name) {
+            let (len, advice) = (std::num::NonZero::new(len as u64), rustix::fs::Advice::WillNeed);
+            let _ = rustix::fs::fadvise(&opened.file, offset, len, advice);
+        }
+    }
+
     fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask> {
         let file = Arc::clone(&self.opened(name)?.file);
         Ok(Box::new(move || {

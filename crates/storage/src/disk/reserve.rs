@@ -87,6 +87,10 @@ impl<D: Disk> Disk for WithReserve<D> {
         self.disk.read_if_cached(name, offset, into)
     }
 
+    fn will_read(&mut self, name: &str, offset: u64, len: usize) {
+        self.disk.will_read(name, offset, len);
+    }
+
     fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask> {
         self.disk.read_task(name, offset, len)
     }

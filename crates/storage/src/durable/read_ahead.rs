@@ -126,6 +126,18 @@ impl DurableStore {
         id
     }
 
+    /// Runs the waiting reads on this thread, once the device has been told of them all.
+    pub(super) fn run_reads(&mut self) {
+        for run in self.reads.runs.values() {
+            if let Some(table) = self.tables.iter().find(|table| table.info.number == run.table) {
+                self.disk.will_read(table.name(), run.offset, run.len);
+            }
+        }
+        while let Some(read) = self.begin_read() {
+            self.end_read(read.run());
+        }
+    }
+
     /// Asks for what an attempt has missed, and for what its scan would have read next.
     pub(super) fn read_missed(
         &mut self,
