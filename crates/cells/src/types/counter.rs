@@ -16,6 +16,7 @@
 //! payload: added | subtracted, each: places 1 B, digits varint [, high digits varint]
 //! ```
 
+mod changing;
 mod integer;
 mod sweep;
 
@@ -29,6 +30,7 @@ use super::pick::Ordered;
 use super::{Draft, Elements, Fixed, TypeError};
 use crate::{Cell, Family, ReadCells, ReadControl};
 
+pub(crate) use changing::tallies_around;
 pub use integer::{begin, grow};
 pub(crate) use sweep::reset_entry;
 pub use sweep::{Fate, Swept, sweep};

@@ -99,6 +99,26 @@ pub fn score(cells: &mut impl ReadCells, member: &[u8]) -> Result<Option<f64>, T
     cells.read_in(Family::ZsetMember, member, |cell| visible_score(cell, &tally))?
 }
 
+/// Returns a member's score as it is, and as it will be when one of its columns holds `cell`.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn scores_around(
+    cells: &mut impl ReadCells,
+    member: &[u8],
+    (column, cell): (&[u8], &Cell<'_>),
+) -> Result<[Option<f64>; 2], TypeError> {
+    if column[0] == Family::ZsetMember as u8 {
+        let tally = counter::tally(cells, Part::Zset, &name_subkey(member))?;
+        let before = cells.read(column, |old| visible_score(old, &tally))??;
+        return Ok([before, visible_score(cell, &tally)?]);
+    }
+    let [before, after] = counter::tallies_around(cells, Part::Zset, (column, cell))?;
+    cells.read_in(Family::ZsetMember, member, |written| {
+        Ok([visible_score(written, &before)?, visible_score(written, &after)?])
+    })?
+}
+
 /// Gives a member a score; returns whether the member was new. Each member may occur only once per
 /// draft.
 ///
@@ -130,9 +150,44 @@ pub fn increment(
     by: f64,
     draft: &mut Draft,
 ) -> Result<f64, TypeError> {
-    let subkey = name_subkey(member);
-    let tally = counter::tally(cells, Part::Zset, &subkey)?;
-    let shown = cells.read_in(Family::ZsetMember, member, |cell| visible_score(cell, &tally))??;
+    let found = Member::read(cells, member)?;
+    increment_found(cells, &found, by, draft)
+}
+
+/// A member as it was read.
+#[derive(Debug)]
+pub struct Member<'a> {
+    name: &'a [u8],
+    subkey: Vec<u8>,
+    tally: Tally,
+    /// Its score, if it exists.
+    pub score: Option<f64>,
+}
+
+impl<'a> Member<'a> {
+    /// Reads a member.
+    ///
+    /// # Errors
+    /// Reading failed, or `Malformed` cells.
+    pub fn read(cells: &mut impl ReadCells, name: &'a [u8]) -> Result<Self, TypeError> {
+        let subkey = name_subkey(name);
+        let tally = counter::tally(cells, Part::Zset, &subkey)?;
+        let score =
+            cells.read_in(Family::ZsetMember, name, |cell| visible_score(cell, &tally))??;
+        Ok(Self { name, subkey, tally, score })
+    }
+}
+
+/// As [`increment`], for a member that has been read already.
+///
+/// # Errors
+/// As [`increment`].
+pub fn increment_found(
+    cells: &mut impl ReadCells,
+    &Member { name: member, ref subkey, ref tally, score: shown }: &Member<'_>,
+    by: f64,
+    draft: &mut Draft,
+) -> Result<f64, TypeError> {
     let before = shown.unwrap_or(0.0);
     if (before + by).is_nan() {
         return Err(TypeError::NotFinite);
@@ -144,7 +199,7 @@ pub fn increment(
     let amount = Fixed::from_float(by).filter(|_| by.abs() >= INCREMENT_MIN);
     match amount.filter(|amount| total.checked_add(*amount).is_some()) {
         Some(amount) => {
-            tally.add(Part::Zset, &subkey, amount, draft);
+            tally.add(Part::Zset, subkey, amount, draft);
             Ok(sum(before, amount))
         }
         None => {

@@ -138,7 +138,8 @@ fn increment(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
-    let old = zset::score(cells, member)?.and_then(Score::new);
+    let found = zset::Member::read(cells, member)?;
+    let old = found.score.and_then(Score::new);
     if rule.presence == Presence::Absent && old.is_some() {
         return Ok(Outcome::Scores(vec![None]));
     }
@@ -147,7 +148,7 @@ fn increment(
     if !allows(rule, old, sum) {
         return Ok(Outcome::Scores(vec![None]));
     }
-    let score = zset::increment(cells, member, by.get(), draft)?;
+    let score = zset::increment_found(cells, &found, by.get(), draft)?;
     said.extend((old != Some(sum)).then_some(ChangeKind::ZsetIncrement));
     Ok(Outcome::Scores(vec![Score::new(score)]))
 }

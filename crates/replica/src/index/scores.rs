@@ -12,7 +12,7 @@ use storage::{Row, ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::read::reader::Reader;
 use crate::replica::Replica;
-use crate::write::edit::{Edit, Listed};
+use crate::write::edit::{Edit, Listed, Target};
 
 /// First byte of the index's columns; they sort after all cells of the key.
 pub(crate) const SCORE_COLUMN: u8 = 0xf0;
@@ -27,7 +27,7 @@ pub(crate) struct Scored<'a> {
 /// The member's score after the change.
 enum After {
     Known(Option<f64>),
-    /// It includes increments, so it is read after the write.
+    /// A cell is malformed, perhaps the one that is replaced. So it is read after the write.
     Unread,
 }
 
@@ -36,8 +36,7 @@ impl Replica {
     pub(crate) fn score_before<'a>(
         &self,
         store: &mut dyn Store,
-        address: CellAddress<'a>,
-        group: &[u8],
+        &Target { address, group, row, .. }: &Target<'a>,
         edit: &Edit,
     ) -> Option<Scored<'a>> {
         let family = address.family()?;
@@ -50,8 +49,18 @@ impl Replica {
             let after = After::Known(edit.after.score);
             return Some(Scored { member, before: edit.before.score, after });
         }
-        let before = self.score_of(store, address.key, member);
-        Some(Scored { member, before, after: After::Unread })
+        let mut read = || {
+            let (cells, cell) =
+                (&mut self.stored_reader(store, address.key)?, self.decode_row(row)?);
+            zset::scores_around(cells, member, (address.column, &cell))
+        };
+        Some(match read() {
+            Ok([before, after]) => Scored { member, before, after: After::Known(after) },
+            Err(_) => {
+                let before = self.score_of(store, address.key, member);
+                Scored { member, before, after: After::Unread }
+            }
+        })
     }
 
     /// Whether the key has no increments and no expiry record, so that written scores are final.

@@ -326,7 +326,11 @@ impl Replica {
             Existence::Present => true,
             Existence::Absent if family == Some(Family::Register) => false,
             Existence::Absent => self.has_register(store, group)?,
-            Existence::Unsure => self.is_stored(store, address.key),
+            Existence::Unsure => {
+                metadata.count_scores() > 0
+                    || metadata.counter_fields().is_some_and(|count| count > 0)
+                    || self.is_stored(store, address.key)
+            }
         };
         Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
     }

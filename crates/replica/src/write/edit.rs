@@ -182,7 +182,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let Target { address, key_hash, group, row } = *target;
         let at = Row { shard: self.rows, group, column: address.column };
-        let scored = self.score_before(store, address, group, edit);
+        let scored = self.score_before(store, target, edit);
         let field = self.field_before(store, address, group, edit)?;
         let key_status = self.key_status_before(store, address, group, edit)?;
         let is_record = address.family() == Some(Family::KeyExpiry);
