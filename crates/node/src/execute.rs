@@ -27,7 +27,7 @@ use api::streams::StreamOperation;
 use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
-use cells::{Change, Family, KeyAddress, OwnedOp};
+use cells::{KeyAddress, OwnedOp};
 use replica::Reader;
 
 use crate::context::Context;
@@ -50,10 +50,6 @@ use streams::{StreamReplication, stream_replication};
 /// A clear in bulk cannot be withdrawn, so removals become one only when there are this many times
 /// more than a deletion needs for that.
 const GATHERED_FACTOR: u64 = 8;
-
-/// Resetting a counter takes as long as writing so many elements. Peers excuse a long turn only for
-/// so long, and then elect another primary.
-const RESET_COST: usize = 8;
 
 /// Runs a call here. Either all of its operations are minted or none.
 pub(crate) fn execute(
@@ -184,16 +180,14 @@ fn execute_on_key(
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
-    if reader.budget_left().is_none() || cost_of(draft.changes()) > elements_max {
+    if reader.budget_left().is_none() || draft.changes().len() > elements_max {
         return Err(CallError::TooManyElements);
     }
     let outcome = outcome?;
     begun?;
     let group = reader.into_group();
     replica.keep_group(group);
-    if !cx.store.commit_attempt() {
-        return Err(CallError::Busy);
-    }
+    cx.store.commit_attempt().then_some(()).ok_or(CallError::Busy)?;
     if is_uneven {
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
     }
@@ -208,13 +202,6 @@ fn execute_on_key(
     note_handouts(cx, shard, &call.operation, &ops);
     let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
     Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
-}
-
-/// What changes count towards `command_elements_max`.
-fn cost_of(changes: &[Change]) -> usize {
-    let is_reset =
-        |change: &Change| Family::of_column(&change.column).is_some_and(Family::is_floor);
-    changes.iter().map(|change| if is_reset(change) { RESET_COST } else { 1 }).sum()
 }
 
 /// Mints a draft, and says what that has changed. What a fallback replica changes is said by the
