@@ -10,6 +10,7 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 from servers import STARLING, Client, Starling, ask, latencies
@@ -87,6 +88,24 @@ class Run:
         self.figures["start after a kill, cold cache, s"] = f"{self.start(at):.1f}"
         self.settle()
 
+    @contextmanager
+    def probes(self, rebuilt):
+        """What tells whether a slow write has waited for a node, or for the disk that all share."""
+        others = [Client(port) for at, port in enumerate(self.cluster.ports) if at != rebuilt]
+        with largest_file(self.directory(self.primary())) as (table, pages):
+
+            def read():
+                offset = random.randrange(pages) * PAGE_SIZE
+                os.posix_fadvise(table, offset, PAGE_SIZE, os.POSIX_FADV_DONTNEED)
+                os.pread(table, PAGE_SIZE, offset)
+
+            with open(Path(self.cluster.folder, "probe"), "wb", 0) as log:
+                yield {
+                    "`PING` of the other nodes": lambda: [one.call("PING") for one in others],
+                    "flush of another process": lambda: (log.write(b"x"), os.fdatasync(log)),
+                    "`pread` of another process": read,
+                }
+
     def rebuild(self):
         primary = self.primary()
         at, is_over = (primary + 1) % NODES, threading.Event()
@@ -98,9 +117,10 @@ class Run:
                 rounds.append(self.bench(primary, *options, "--duration", "2s")[1])
             return rounds
 
-        self.cluster.kill(at)
-        shutil.rmtree(self.directory(at))
-        with ThreadPoolExecutor() as pool:
+        with self.probes(at) as probes, ThreadPoolExecutor(len(probes) + 1) as pool:
+            self.cluster.kill(at)
+            shutil.rmtree(self.directory(at))
+            slowest = {name: pool.submit(slowest_ms, probes[name], is_over) for name in probes}
             writer, began = pool.submit(write), time.monotonic()
             try:
                 self.start(at)
@@ -115,6 +135,7 @@ class Run:
         self.figures["rebuild, MB/s"] = f"{self.keys * self.value / took / 1e6:.0f}"
         self.figures["peak memory of the rebuilt node, MB"] = self.memory_mb(at, "VmHWM")
         self.figures["slowest write meanwhile, ms"] = f"{max(it[1.0] for it in rounds):.0f}"
+        self.figures |= {f"slowest {name}, ms": it.result() for name, it in slowest.items()}
         self.settle()
 
     def read(self):
@@ -129,6 +150,8 @@ class Run:
             while not is_over.wait(0.2):
                 uncache(self.directory(at))
 
+        # Brings them into memory.
+        self.bench(at, "--no-fill", "--mix", "get", "--duration", "1s", keys=HOT_KEYS)
         self.figures["p99 of a key in memory, idle, ms"] = f"{hot():.2f}"
         with ThreadPoolExecutor() as pool:
             pool.submit(keep_cold)
@@ -158,12 +181,31 @@ def uncache(directory):
         os.close(file)
 
 
-def preads_per_second(directory):
-    """Random pages of a node's largest file, with as many threads as the node has readers."""
+@contextmanager
+def largest_file(directory):
+    """A node's largest file, opened for random reads, and the number of its pages."""
     opened = list(files(directory))
     file = max(opened, key=lambda one: os.fstat(one).st_size)
     os.posix_fadvise(file, 0, 0, os.POSIX_FADV_RANDOM)
-    pages, end = os.fstat(file).st_size // PAGE_SIZE, time.monotonic() + READ_SECONDS
+    try:
+        yield file, os.fstat(file).st_size // PAGE_SIZE
+    finally:
+        for one in opened:
+            os.close(one)
+
+
+def slowest_ms(probe, is_over):
+    slowest = 0
+    while not is_over.wait(0.005):
+        began = time.monotonic()
+        probe()
+        slowest = max(slowest, time.monotonic() - began)
+    return f"{slowest * 1e3:.0f}"
+
+
+def preads_per_second(directory):
+    """Random pages of a node's largest file, with as many threads as the node has readers."""
+    end = time.monotonic() + READ_SECONDS
 
     def read(_):
         count = 0
@@ -172,11 +214,8 @@ def preads_per_second(directory):
             count += 1
         return count
 
-    with ThreadPoolExecutor(READERS) as pool:
-        count = sum(pool.map(read, range(READERS)))
-    for one in opened:
-        os.close(one)
-    return count / READ_SECONDS
+    with largest_file(directory) as (file, pages), ThreadPoolExecutor(READERS) as pool:
+        return sum(pool.map(read, range(READERS))) / READ_SECONDS
 
 
 def measure(size, value, folder):
