@@ -122,7 +122,8 @@ fn ranges_pops_and_scans_wait_for_the_disk_aside() {
     cluster.start_all();
 
     let mut client = cluster.client(2);
-    // What the commands name is in memory from now on.
+    // The strings push out what the start has cached. The list's metadata stays from then on.
+    assert!((0..2 * count).all(|number| client.get(&key(number % count)).is_some()));
     assert_eq!(kit::text(&client.call(&["LLEN", "list"]).unwrap()), count.to_string());
     let mut waited = |words: &[&str]| {
         let before = disk_waits(&cluster);

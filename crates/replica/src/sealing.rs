@@ -13,8 +13,8 @@
 //! Until it knows U, a frozen replica still follows the logs of the others: a dot that it left out
 //! may be the cause of the next one.
 //!
-//! Safety: no replica that has taken `Allow` has a dot outside U, and none accepts one later. So such
-//! an operation may be minted again under another dot. A higher ballot repeats the rounds; U
+//! Safety: no replica that has taken `Allow` has a dot outside U, and none accepts one later. So
+//! such an operation may be minted again under another dot. A higher ballot repeats the rounds; U
 //! includes only dots that some replica has, so a dot lost with its only holder drops out.
 
 pub(crate) mod remint;

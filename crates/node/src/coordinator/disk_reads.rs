@@ -1,7 +1,7 @@
 //! Calls whose rows are on disk wait here while those are read, so that other calls go on.
 //!
-//! What a call names is read before it runs. What it finds only as it runs, such as a range, is read
-//! by attempts: a call decides before it writes, so until then it can be given up and run again.
+//! What a call names is read before it runs. What it finds only as it runs, such as a range, is
+//! read by attempts: a call decides before it writes, so until then it can be given up.
 //!
 //! Invariant: this affects only speed. To its pipeline a waiting call is one in flight, and when it
 //! runs it reads for itself whatever is still missing.

@@ -32,7 +32,7 @@ use crate::primaries::Primaries;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner; returns false if it waits to run again. With an
-    /// `ahead_size` it is an [`attempt`], and the caller runs it again after the read that it returns.
+    /// `ahead_size` it is an [`attempt`], which the caller repeats after the read that it returns.
     pub(super) fn run_call(
         &mut self,
         cx: &mut Context,

@@ -151,8 +151,8 @@ impl Replica {
         })
     }
 
-    /// Returns the keys that exist at `now` with their types, in hash order from `from_hash`, for as
-    /// long as `takes` says so of each key that has rows.
+    /// Returns the keys that exist at `now` with their types, in hash order from `from_hash`, for
+    /// as long as `takes` says so of each key that has rows.
     ///
     /// # Errors
     /// The store failed, or cells are malformed.
