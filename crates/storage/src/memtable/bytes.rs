@@ -1,6 +1,6 @@
 //! Bytes stored inline when short, and on the heap when long.
 //!
-//! Large groups store their columns and values this way: most are short, and reading them inline
+//! Large groups store their values this way: most are short, and reading them inline
 //! saves a cache miss.
 
 use std::ops::Deref;

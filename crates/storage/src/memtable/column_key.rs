@@ -1,25 +1,39 @@
 //! The column of a row in memory: short ones are stored inline.
 //!
 //! An insert into a large collection compares about twenty columns. If each were on the heap,
-//! nearly every comparison would be a cache miss.
+//! nearly every comparison would be a cache miss. So a long one, such as a counter's or one of the
+//! index by expiry, has its first bytes inline too, which decide most comparisons.
 
 use std::cmp::Ordering;
-
-use super::bytes::Bytes;
 
 /// The longest inline column.
 const SHORT_SIZE_MAX: usize = 30;
 
+/// The inline part of a longer one.
+const HEAD_SIZE: usize = 15;
+
 /// A column; ordered as its bytes are.
 #[derive(Clone, Debug)]
-pub(crate) struct ColumnKey(Bytes<SHORT_SIZE_MAX>);
+pub(crate) enum ColumnKey {
+    /// Length and bytes, padded with zeros.
+    Short(u8, [u8; SHORT_SIZE_MAX]),
+    /// The first bytes, and all.
+    Long([u8; HEAD_SIZE], Box<[u8]>),
+}
 
 /// Two fit a cache line.
 const _: () = assert!(size_of::<ColumnKey>() == 32);
 
 impl ColumnKey {
     pub(crate) fn new(column: &[u8]) -> Self {
-        Self(Bytes::new(column))
+        let mut held = [0; SHORT_SIZE_MAX];
+        match held.get_mut(..column.len()) {
+            Some(place) => {
+                place.copy_from_slice(column);
+                Self::Short(u8::try_from(column.len()).expect("they are few"), held)
+            }
+            None => Self::Long(*column.first_chunk().expect("it is long"), column.into()),
+        }
     }
 
     /// Whether a column needs no allocation of its own.
@@ -28,7 +42,20 @@ impl ColumnKey {
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
-        &self.0
+        match self {
+            Self::Short(size, bytes) => &bytes[..usize::from(*size)],
+            Self::Long(_, bytes) => bytes,
+        }
+    }
+
+    /// The first bytes, padded with zeros, as two overlapping words.
+    #[inline]
+    fn head(&self) -> (u64, u64) {
+        let head = match self {
+            Self::Short(_, bytes) => &bytes[..HEAD_SIZE],
+            Self::Long(head, _) => head,
+        };
+        (word(head, 0), word(head, HEAD_SIZE - 8))
     }
 }
 
@@ -56,10 +83,12 @@ impl PartialOrd for ColumnKey {
 impl Ord for ColumnKey {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let (Bytes::Short(size, bytes), Bytes::Short(others_size, others_bytes)) =
-            (&self.0, &other.0)
+        let (Self::Short(size, bytes), Self::Short(others_size, others_bytes)) = (self, other)
         else {
-            return self.as_bytes().cmp(other.as_bytes());
+            return self
+                .head()
+                .cmp(&other.head())
+                .then_with(|| self.as_bytes().cmp(other.as_bytes()));
         };
         // Inline columns are zero-padded, so compare 64-bit words and break ties by length.
         for at in PARTS {
@@ -76,7 +105,7 @@ impl Ord for ColumnKey {
 const PARTS: [usize; 4] = [0, 8, 16, SHORT_SIZE_MAX - 8];
 
 #[inline]
-fn word(bytes: &[u8; SHORT_SIZE_MAX], at: usize) -> u64 {
+fn word(bytes: &[u8], at: usize) -> u64 {
     u64::from_be_bytes(*bytes[at..].first_chunk().expect("each word lies within"))
 }
 
@@ -92,12 +121,16 @@ mod tests {
             (0..size).map(|_| rng.u8(..2)).collect::<Vec<u8>>()
         };
         for _ in 0..20_000 {
-            let (a, b) = (one(), one());
+            let (a, mut b) = (one(), one());
+            // Every other pair begins alike.
+            if b.len() % 2 == 0 {
+                b.splice(..0, a[..b.len().min(a.len())].iter().copied());
+            }
             let (first, second) = (ColumnKey::new(&a), ColumnKey::new(&b));
             assert_eq!(first.as_bytes(), a);
             assert_eq!(first.cmp(&second), a.cmp(&b));
             assert_eq!(first == second, a == b);
-            assert_eq!(matches!(first.0, Bytes::Short(..)), ColumnKey::is_short(&a));
+            assert_eq!(matches!(first, ColumnKey::Short(..)), ColumnKey::is_short(&a));
         }
     }
 }
