@@ -31,6 +31,10 @@ const WAITS_COUNT_MAX: u8 = 12;
 /// that the attempts together cost less than the last one.
 const AHEAD_SIZE_MIN: usize = 16 << 10;
 
+/// An attempt that has read more elements is not repeated later: the call reads for itself at once.
+/// It holds others up either way, and a dozen such attempts could outlast its deadline.
+const ATTEMPT_WORK_MAX: u64 = 64 << 10;
+
 /// The most keys of a call, and elements of a key, that are read ahead.
 const ACCESSES_COUNT_MAX: usize = 1_024;
 
@@ -74,9 +78,13 @@ impl DiskWaits {
 }
 
 impl IncomingCall {
-    pub(super) const fn may_wait_for_disk(&self) -> bool {
+    /// A call that has waited leaves half of its time for running and replicating.
+    #[inline]
+    pub(super) fn may_wait_for_disk(&self, cx: &Context) -> bool {
+        let has_time = || 2 * self.deadline.since(cx.now) >= cx.deadline().since(cx.now);
         matches!(self.requester, Requester::Client(_) | Requester::Peer(_))
             && self.disk_waits.count < WAITS_COUNT_MAX
+            && (self.disk_waits.attempts_count == 0 || has_time())
     }
 }
 
@@ -144,9 +152,8 @@ impl Coordinator {
     /// Returns the read that a call should wait for, if any.
     #[inline]
     pub(super) fn awaited_read(&self, cx: &mut Context, incoming: &IncomingCall) -> Option<ReadId> {
-        incoming
-            .may_wait_for_disk()
-            .then(|| self.disk_reads.begin(cx, incoming.shard, &incoming.call))?
+        let may_wait = incoming.may_wait_for_disk(cx);
+        may_wait.then(|| self.disk_reads.begin(cx, incoming.shard, &incoming.call))?
     }
 
     pub(super) fn wait_for_disk(
@@ -209,15 +216,20 @@ pub(super) fn attempt<T>(
     cx: &mut Context,
     (shard, call): (u16, &Call),
     ahead_size: Option<usize>,
-    execute: impl FnOnce(&mut Context) -> T,
+    execute: impl Fn(&mut Context) -> T,
 ) -> Result<T, ReadId> {
     let size = ahead_size.filter(|_| cx.store.has_any_rows_on_disk());
     let size = size.filter(|_| decides_first(&call.operation) && cx.has_rows_on_disk(shard));
     if let Some(size) = size {
         cx.store.begin_attempt(size);
+        let (work_end, done) = (cx.counts.elements + ATTEMPT_WORK_MAX, execute(cx));
+        match cx.store.end_attempt() {
+            None => return Ok(done),
+            Some(read) if cx.counts.elements <= work_end => return Err(read),
+            Some(_) => {}
+        }
     }
-    let done = execute(cx);
-    size.and_then(|_| cx.store.end_attempt()).map_or(Ok(done), Err)
+    Ok(execute(cx))
 }
 
 /// Whether an operation has no effect until it has read all that it decides by.

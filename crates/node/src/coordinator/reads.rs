@@ -93,7 +93,8 @@ impl Coordinator {
         let is_sloppy = is_cut_off(cx, shard, call);
         let reply_to = ReplyTo { requester, deadline, is_sloppy, ack_policy };
         if until.is_none() && is_one(level) {
-            let ahead_size = incoming.may_wait_for_disk().then(|| incoming.disk_waits.ahead_size());
+            let ahead_size =
+                incoming.may_wait_for_disk(cx).then(|| incoming.disk_waits.ahead_size());
             let ran = self.run_call(cx, reply_to, (shard, call), ahead_size);
             match ran {
                 Ok(_) => self.sampler.sample(cx, shard, call),
