@@ -122,19 +122,18 @@ fn ranges_pops_and_scans_wait_for_the_disk_aside() {
     cluster.start_all();
 
     let mut client = cluster.client(2);
-    // The strings push out what the start has cached. The list's metadata stays from then on.
-    assert!((0..2 * count).all(|number| client.get(&key(number % count)).is_some()));
+    // What the commands name is in memory from now on. What they find is more than the cache holds.
     assert_eq!(kit::text(&client.call(&["LLEN", "list"]).unwrap()), count.to_string());
     let mut waited = |words: &[&str]| {
         let before = disk_waits(&cluster);
         let reply = client.call(words).unwrap();
         assert!(disk_waits(&cluster) > before, "{words:?} has read on the serving thread");
-        reply
+        reply.as_elements().unwrap().iter().map(kit::text).collect::<Vec<_>>()
     };
-    assert!(kit::text(&waited(&["RPOP", "list"])) == large(count - 1));
-    assert!(kit::text(&waited(&["LINDEX", "list", "5"])) == large(5));
-    assert_eq!(waited(&["KEYS", "{one}*"]).as_elements().unwrap().len(), count);
-    assert_eq!(kit::text(&client.call(&["LLEN", "list"]).unwrap()), (count - 1).to_string());
+    assert!(waited(&["LRANGE", "list", "2", "-1"]).into_iter().eq((2..count).map(large)));
+    assert_eq!(waited(&["KEYS", "{one}*"]).len(), count);
+    assert!(waited(&["RPOP", "list", "16"]).into_iter().eq((4..count).rev().map(large)));
+    assert_eq!(kit::text(&client.call(&["LLEN", "list"]).unwrap()), "4");
 }
 
 #[test]

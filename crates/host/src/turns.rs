@@ -136,9 +136,10 @@ impl<'a> Turns<'a> {
             let due = due.into_iter().flatten().min();
             inbox.stall.sleep_begins(now.instant(), deadline);
             let cause = poll_fn(|context| self.poll_cause(due, context)).await;
-            if peers.begin_turn() {
+            while peers.begin_turn() {
                 node.borrow_mut().note_busy(platform.now());
-                // The heartbeats that have come meanwhile are read before any timer runs.
+                // The heartbeats that have come meanwhile are read before any timer runs. That may
+                // take long again: the links also encode and decode large units then.
                 platform.yield_now().await;
             }
             let now = platform.steady();
