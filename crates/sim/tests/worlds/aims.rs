@@ -34,6 +34,14 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         Mutation::Archive(A::WithdrawnTaken | A::LatenessUnsaid | A::RetentionDropsBase) => {
             return Some(variant("deposed", seed));
         }
+        // The node that the archiver follows is itself caught up by snapshots.
+        Mutation::Archive(A::DisorderIgnored) => {
+            return Some(Setup {
+                has_archive: true,
+                datacenters: vec![1, 1],
+                ..by_snapshots(seed)
+            });
+        }
         _ => return None,
     };
     let at = |read, write| Setup { levels: vec![(read, write)], ..lossy(seed) };
@@ -71,11 +79,7 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             ..lossy(seed)
         },
         // A replica has writes that are neither in the snapshot nor in its own log.
-        M::SnapshotNotJoined => {
-            let setup = variant("truncated", seed);
-            let coordination = CoordinationConfig { ops_given_max: 0, ..setup.coordination };
-            Setup { faults: vec!["cut"], fault_every_ms: Some(400), coordination, ..setup }
-        }
+        M::SnapshotNotJoined => by_snapshots(seed),
         M::TentativeArchived => variant("deposed", seed),
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
@@ -85,6 +89,13 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
 
 fn variant(name: &str, seed: u64) -> Setup {
     Profile::named(name).expect("the profile exists").variant(seed)
+}
+
+/// Many cuts, each of which is repaired by a snapshot sync.
+fn by_snapshots(seed: u64) -> Setup {
+    let setup = variant("truncated", seed);
+    let coordination = CoordinationConfig { ops_given_max: 0, ..setup.coordination };
+    Setup { faults: vec!["cut"], fault_every_ms: Some(400), coordination, ..setup }
 }
 
 /// Busy clients without sessions, on links that lose much: owners differ most of the time.

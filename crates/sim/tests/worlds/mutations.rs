@@ -216,7 +216,7 @@ fn wrong_rules_of_bounded_counters_are_caught() {
 
 #[test]
 fn wrong_rules_of_backups_are_caught() {
-    let known = [20, 3, 35, 21, 41, 93, 80, 41, 14, 1, 22, 2, 61, 14];
+    let known = [20, 11, 35, 21, 75, 5, 80, 41, 14, 1, 22, 2, 61, 14];
     for (mutation, known) in archive::Mutation::ALL.into_iter().zip(known) {
         check_caught_in("backups", Mutation::Archive(mutation), known, 300);
     }
