@@ -16,6 +16,9 @@ pub use super::kind::Kind;
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
 const CELL_COUNT_MAX: usize = 4;
 
+/// So is one with more counters than this, since its other cells would have to be looked for.
+const PASSED_COUNT_MAX: usize = 1_024;
+
 /// How many cells are sampled to estimate a key's last write.
 const SAMPLED_COUNT_MAX: usize = 8;
 
@@ -399,16 +402,19 @@ fn needs_expiry_record(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     Ok(found)
 }
 
-/// Returns one removal for each clearable cell; `None` if there are more than `CELL_COUNT_MAX`.
+/// Returns one removal for each clearable cell; `None` if the key has too many cells.
 fn few_cells(cells: &mut impl ReadCells) -> Result<Option<Vec<Change>>, TypeError> {
-    let mut removals = Vec::new();
+    let (mut removals, mut passed_count, mut are_few) = (Vec::new(), 0, true);
     scan_types(cells, &FIRST_TYPE, |family, column, cell| {
         if family.is_clearable() {
             removals.push(Change { column: column.to_vec(), removed: cell.dots(), insert: None });
+        } else {
+            passed_count += 1;
         }
-        if removals.len() > CELL_COUNT_MAX { ReadControl::Stop } else { ReadControl::Continue }
+        are_few = removals.len() <= CELL_COUNT_MAX && passed_count <= PASSED_COUNT_MAX;
+        if are_few { ReadControl::Continue } else { ReadControl::Stop }
     })?;
-    Ok((removals.len() <= CELL_COUNT_MAX).then_some(removals))
+    Ok(are_few.then_some(removals))
 }
 
 /// Visits the cells of the key's types; cells of a future format are skipped.
