@@ -298,7 +298,10 @@ impl<'a> Turns<'a> {
     /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
     /// Fails if a replica has failed.
     fn persist_notes(&mut self, out: &mut Outbox) -> Result<(), HostError> {
-        take(&mut out.notices).into_iter().for_each(|notice| self.shared.platform.warn(notice));
+        for notice in take(&mut out.notices) {
+            let platform = &self.shared.platform;
+            if notice.is_routine() { platform.info(notice) } else { platform.warn(notice) }
+        }
         if let Some(shard) = out.failed_shard {
             return Err(HostError::Shard(shard));
         }

@@ -74,6 +74,7 @@ pub use notice::Notice;
 pub use order::CausalOrder;
 pub use placement::QuorumMode;
 pub use primaries::PrimaryCounts;
+pub use primaries::notice::{RoleChange, RoleNotice};
 pub use replication::hints::HintCounts;
 pub use replication::relays::RelayCounts;
 pub use report::coverage::Coverage;

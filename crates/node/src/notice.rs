@@ -5,6 +5,7 @@ use std::fmt;
 use causality::{Incarnation, NodeId};
 
 use crate::cluster::notice::ClusterNotice;
+use crate::primaries::notice::{RoleChange, RoleNotice};
 use crate::time::notice::ClockNotice;
 
 /// An event that an operator should know of.
@@ -108,6 +109,17 @@ pub enum Notice {
     Cluster(ClusterNotice),
     /// A notice about clocks.
     Clock(ClockNotice),
+    /// A notice about an election.
+    Role(RoleNotice),
+}
+
+impl Notice {
+    /// Whether it is part of normal operation, and so no warning.
+    #[must_use]
+    pub const fn is_routine(&self) -> bool {
+        use RoleChange::{Elected, TookOver};
+        matches!(self, Self::Role(RoleNotice { change: Elected | TookOver(_), .. }))
+    }
 }
 
 const OLD: &str = "the data here is an old copy";
@@ -181,6 +193,7 @@ impl fmt::Display for Notice {
             ),
             Self::Cluster(notice) => notice.fmt(f),
             Self::Clock(notice) => notice.fmt(f),
+            Self::Role(notice) => notice.fmt(f),
         }
     }
 }

@@ -34,6 +34,7 @@ mod handover;
 mod inheritance;
 mod lag;
 mod messages;
+pub(crate) mod notice;
 pub(crate) mod route;
 mod stamps;
 mod tenure;

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
+use super::notice::RoleChange;
 use super::route::DOUBT_MS;
 use super::{
     GONE_MS, Primaries, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, is_sole, near,
@@ -185,13 +186,14 @@ impl Primaries {
     }
 
     /// Steps down as primary or candidate of a shard.
-    pub(super) fn leave(&mut self, cx: &mut Context, shard: u16) {
+    pub(super) fn leave(&mut self, cx: &mut Context, shard: u16, why: RoleChange) {
         let Some(state) = self.state_mut(shard) else { return };
         let was_primary = state.is_primary();
         state.role = Role::Owner;
         self.version += 1;
         if was_primary {
             self.counts.lost += 1;
+            why.report(cx);
             self.in_sync.retain(|(_, of)| *of != shard);
             self.early.retain(|(_, of, _)| *of != shard);
             self.update_lease(cx, shard);
@@ -223,7 +225,7 @@ impl Primaries {
             Vacancy::Gone => false,
         };
         (state.heard, state.vacancy) = (cx.now, Vacancy::No);
-        self.leave(cx, shard);
+        self.leave(cx, shard, RoleChange::Replaced(term.node));
         assert!(!self.leads(cx.now, shard), "a lease ends before another term is followed");
         if before.count > 0 && before.node != term.node && !will_answer {
             cx.emit(Effect::PrimaryReplaced { former: before.node, shard });

@@ -13,6 +13,7 @@ use smallvec::smallvec;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
+use super::notice::RoleChange;
 use super::{
     Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
 };
@@ -224,6 +225,7 @@ impl Primaries {
                 continue;
             }
             let (answered, former) = (smallvec![cx.config.me], state.term.node);
+            RoleChange::of_election(state, cx.config.me).report(cx);
             self.follow(cx, shard, term);
             if let Some(state) = self.state_mut(shard) {
                 state.role = Role::CatchingUp { since, answered, former };

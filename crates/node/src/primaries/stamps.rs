@@ -4,6 +4,7 @@ use causality::NodeId;
 
 use super::Primaries;
 use super::messages::Term;
+use super::notice::RoleChange;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
@@ -40,14 +41,14 @@ impl Primaries {
     pub(crate) fn note_stamp(&mut self, cx: &mut Context, shard: u16, node: NodeId, count: u64) {
         let is_later = self.own_term(shard).is_some_and(|own| own < count);
         if is_later && cx.topology.is_near(node) && !cx.is_mutated(Mutation::TermsIgnored) {
-            self.step_down(cx, shard);
+            self.leave(cx, shard, RoleChange::Replaced(node));
         }
     }
 
-    /// Steps down as primary of a shard, if this node is that.
+    /// Steps down as primary of a shard whose writes were withdrawn, if this node still is that.
     pub(crate) fn step_down(&mut self, cx: &mut Context, shard: u16) {
         if self.own_term(shard).is_some() {
-            self.leave(cx, shard);
+            self.leave(cx, shard, RoleChange::Withdrew);
         }
     }
 }

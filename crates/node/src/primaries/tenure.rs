@@ -7,6 +7,7 @@
 
 use causality::{Instant, NodeId};
 
+use super::notice::RoleChange;
 use super::{FORGOTTEN_MS, Primaries, Role, ShardPrimary, Vacancy, near};
 use crate::context::{Context, PATIENCE_MS};
 use crate::mutation::Mutation;
@@ -55,7 +56,7 @@ impl Primaries {
             if may_prolong(cx, shard, confirmed) {
                 is_prolonged = true;
             } else {
-                self.leave(cx, shard);
+                self.leave(cx, shard, RoleChange::Unconfirmed);
             }
         }
         if is_prolonged {
