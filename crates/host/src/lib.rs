@@ -41,6 +41,6 @@ pub use host::Host;
 pub use mutation::Mutation;
 pub use problems::symptoms::span;
 pub use throttle::Throttle;
-pub use turns::delay::BUSY_INTERVAL;
+pub use turns::delay::{BUSY_INTERVAL, writing_time};
 pub use turns::inbox::Inbox;
 pub use turns::withdrawn::WITHDRAWN_FILE;

@@ -12,6 +12,12 @@ pub const BUSY_INTERVAL: Duration = Duration::from_millis(150);
 /// The speed of a slow disk: 10 MB a second.
 const BYTES_PER_MICRO: u64 = 10;
 
+/// How long a slow disk takes for so many bytes.
+#[must_use]
+pub const fn writing_time(size: u64) -> Duration {
+    Duration::from_micros(size / BYTES_PER_MICRO)
+}
+
 /// The delay of the output that is held.
 #[derive(Debug, Default)]
 pub(super) struct Delay {
@@ -22,8 +28,8 @@ pub(super) struct Delay {
 }
 
 impl Delay {
-    pub(super) const fn begin_flush(&mut self, now: Micros, size: u64) {
-        self.flush_due = Some(Micros(now.0 + size / BYTES_PER_MICRO));
+    pub(super) fn begin_flush(&mut self, now: Micros, size: u64) {
+        self.flush_due = Some(now + writing_time(size));
     }
 
     pub(super) const fn end_flush(&mut self) {

@@ -1,8 +1,9 @@
 //! The connections on which heartbeats leave, so that they do not wait behind data, and the thread
 //! that speaks for the node while a turn keeps it from speaking.
 //!
-//! That thread says only that the node is busy, and only while the node computes or a large message
-//! is making progress. A process that is stopped, or hangs on its disk, falls silent.
+//! That thread says only that the node is busy, and only while the node computes, waits for a write
+//! as long as its size explains, or a large message is making progress. A process that is stopped,
+//! or hangs on its disk, falls silent.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -10,9 +11,10 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
 
 use causality::NodeId;
-use host::BUSY_INTERVAL;
+use host::{BUSY_INTERVAL, writing_time};
 use tokio::sync::Notify;
 use wire::Message;
 
@@ -20,6 +22,9 @@ use super::handshake::Framed;
 
 /// Heartbeats are dropped while this many bytes wait for a peer that does not read.
 const UNSENT_SIZE_MAX: usize = 64 * 1024;
+
+/// The longest wait that writes explain: a turn flushes the log at least once per segment.
+const EXCUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The outgoing connections for heartbeats.
 #[derive(Debug, Default)]
@@ -50,9 +55,9 @@ impl Heartbeats {
     /// Starts the thread that watches the calling one, until the heartbeats are dropped.
     pub(super) fn watch_this_thread(self: &Arc<Self>) -> io::Result<()> {
         let (heartbeats, thread) = (Arc::downgrade(self), Path::new("/proc/thread-self"));
-        let stat = thread.canonicalize().unwrap_or_else(|_| thread.into()).join("stat");
+        let thread = thread.canonicalize().unwrap_or_else(|_| thread.into());
         let builder = std::thread::Builder::new().name("heartbeats".into());
-        builder.spawn(move || watch(&heartbeats, &stat)).map(drop)
+        builder.spawn(move || watch(&heartbeats, &thread)).map(drop)
     }
 
     /// Sends a peer's heartbeats over a connection, until that fails.
@@ -116,15 +121,43 @@ impl Drop for InUse<'_> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a thread of its own, which may wait")]
-fn watch(heartbeats: &Weak<Heartbeats>, stat: &Path) {
+fn watch(heartbeats: &Weak<Heartbeats>, thread: &Path) {
+    let (stat, io, mut excuse) = (thread.join("stat"), thread.join("io"), Excuse::default());
     loop {
         std::thread::sleep(BUSY_INTERVAL);
         let Some(heartbeats) = heartbeats.upgrade() else { return };
-        let is_in_long_turn = !heartbeats.has_turned.swap(false, Relaxed) && is_computing(stat);
+        let has_turned = heartbeats.has_turned.swap(false, Relaxed);
+        let is_excused = excuse.after_interval(written_size(&io).unwrap_or(0), has_turned);
+        let is_in_long_turn = !has_turned && (is_excused || is_computing(&stat));
         if heartbeats.has_sent_large.swap(false, Relaxed) || is_in_long_turn {
             heartbeats.report_busy();
         }
     }
+}
+
+/// How long the writes of the present turn may keep it waiting for the disk. A command that fills a
+/// segment of the log flushes it in the middle of its turn.
+#[derive(Debug, Default)]
+struct Excuse {
+    written_size: u64,
+    left: Duration,
+}
+
+impl Excuse {
+    /// Takes all that the thread has ever written; returns whether a wait is still explained.
+    fn after_interval(&mut self, written_size: u64, has_turned: bool) -> bool {
+        let size =
+            written_size.saturating_sub(std::mem::replace(&mut self.written_size, written_size));
+        let left = if has_turned { Duration::ZERO } else { self.left };
+        self.left = (left + writing_time(size)).min(EXCUSE_MAX).saturating_sub(BUSY_INTERVAL);
+        !self.left.is_zero()
+    }
+}
+
+/// The bytes that a thread has handed to the operating system.
+fn written_size(io: &Path) -> Option<u64> {
+    let counts = std::fs::read_to_string(io).ok()?;
+    counts.lines().find_map(|line| line.strip_prefix("wchar: "))?.parse().ok()
 }
 
 /// Whether a thread runs or waits for a processor. Without `/proc` it is taken to.
@@ -132,4 +165,21 @@ fn is_computing(stat: &Path) -> bool {
     let Ok(stat) = std::fs::read_to_string(stat) else { return true };
     // The state follows the thread's name, which may contain anything.
     stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('R'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For how many intervals a turn is excused that hangs after `size`, among others like it.
+    fn excused_count(size: u64) -> usize {
+        let mut excuse = Excuse::default();
+        (1..=10).for_each(|count| _ = excuse.after_interval(count * size, true));
+        (0..100).filter(|_| excuse.after_interval(10 * size, false)).count()
+    }
+
+    #[test]
+    fn only_the_size_of_its_own_writes_excuses_a_turn_that_waits() {
+        assert_eq!([4_000, 1_000_000, 20_000_000, 1 << 30].map(excused_count), [0, 0, 12, 32]);
+    }
 }
