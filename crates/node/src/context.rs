@@ -49,6 +49,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) waited_ms: u64,
     /// Until when nothing times out, because this node or one nearby has been busy.
     pub(crate) busy_until: Instant,
+    /// When that began.
+    pub(crate) busy_since: Instant,
     /// When the next exchange round begins.
     pub(crate) next_round: Instant,
     pub(crate) next_request: u64,
@@ -181,10 +183,15 @@ impl Context {
         self.now.plus(self.config.request_timeout_ms)
     }
 
-    /// Notes that large data or a long command delays messages in this datacenter.
-    pub(crate) fn note_busy(&mut self) {
+    /// Notes that large data or a long command has delayed messages in this datacenter.
+    pub(crate) fn note_busy(&mut self, since: Instant) {
         if !self.is_mutated(Mutation::BusyIgnored) {
-            self.busy_until = self.deadline();
+            if self.busy_until <= since {
+                self.busy_since = since;
+            }
+            // What has queued up meanwhile is handled first, and grows with the delay.
+            let backlog_ms = self.now.since(self.busy_since).min(PATIENCE_MS) / 4;
+            self.busy_until = self.deadline().plus(backlog_ms);
         }
     }
 

@@ -149,6 +149,8 @@ pub enum Mutation {
     BusyIgnored,
     /// A busy primary keeps its term although an owner may have restarted and forgotten its vote.
     BusyOutlastsRestart,
+    /// A follower that has been paused blames its primary for the silence.
+    PauseTakenForSilence,
     /// Calls that were forwarded to a silent primary wait for their timeout.
     SilentPrimaryAwaited,
     /// A transaction waits for a primary of all shards, although the members allow none.

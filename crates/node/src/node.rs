@@ -150,8 +150,8 @@ impl Node<dyn Store> {
     /// Notes that large data or a long command has delayed this node. What it waits for is late
     /// too, and so does not time out yet.
     pub fn note_busy(&mut self, now: Instant) {
-        self.cx.now = now;
-        self.cx.note_busy();
+        let since = std::mem::replace(&mut self.cx.now, now);
+        self.cx.note_busy(since);
     }
 
     /// Sets how the keys of a transaction are found, so that their rows can be read ahead.

@@ -185,6 +185,8 @@ pub(crate) struct Primaries {
     prolonged_at: Instant,
     lag: Lag,
     next_claim: Instant,
+    /// When this node last read a message about primaries, or ran the periodic work.
+    listened_at: Instant,
     last_tick: Instant,
     next_tick: Instant,
     fetches: BTreeMap<RequestId, (u16, Purpose)>,
@@ -254,7 +256,7 @@ impl ShardPrimary {
 impl Primaries {
     pub(crate) fn new(now: Instant, shard_count: u16) -> Self {
         let shards = (0..shard_count).map(|_| ShardPrimary::default()).collect();
-        Self { shards, sure_from: now.plus(FORGOTTEN_MS), ..Self::default() }
+        Self { shards, sure_from: now.plus(FORGOTTEN_MS), listened_at: now, ..Self::default() }
     }
 
     /// Whether this node runs the calls on a shard.

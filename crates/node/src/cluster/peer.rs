@@ -23,6 +23,8 @@ pub(crate) struct Peer {
     /// When the link last came up.
     pub(crate) linked_since: Instant,
     pub(crate) last_heard: Instant,
+    /// When it last said that it is busy.
+    pub(crate) busy_at: Option<Instant>,
     /// The last time it was certainly up; a message may arrive long after it was sent.
     pub(crate) lived_until: Instant,
     /// As last reported, it holds no write older than this on behalf of another owner.

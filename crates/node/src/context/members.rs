@@ -12,6 +12,9 @@ use crate::fallbacks::actor::is_fallback_actor;
 use crate::fallbacks::late::is_late_actor;
 use crate::mutation::Mutation;
 
+/// The gossip rounds in which a node that was taken for down has shown that it is not.
+const REFUTING_ROUNDS: u64 = 4;
+
 impl Context {
     pub(crate) fn linked_peers(&self) -> Vec<NodeId> {
         self.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id).collect()
@@ -40,7 +43,16 @@ impl Context {
             true => gossip::Liveness::Unknown,
             false => self.membership.gossip.liveness(node),
         };
-        Liveness::of(self.is_reachable(node), seems)
+        // A node answers no probe during a long command, and refutes the rumour only afterwards.
+        let was_busy = || {
+            let busy_at = self.peers.get(&node).and_then(|peer| peer.busy_at);
+            busy_at.is_some_and(|at| self.now.since(at) < self.rounds_ms(REFUTING_ROUNDS))
+        };
+        let is_excused = seems == gossip::Liveness::Down && was_busy();
+        Liveness::of(
+            self.is_reachable(node),
+            if is_excused { gossip::Liveness::Suspect } else { seems },
+        )
     }
 
     /// Returns the load that a node has gossiped: the bit length of its number of pending calls, so

@@ -27,6 +27,9 @@ impl Node<dyn Store> {
             return;
         };
         peer.last_heard = self.cx.now;
+        if matches!(message, Message::Busy) {
+            peer.busy_at = Some(self.cx.now);
+        }
         let Some(message) = self.defer(from, message) else { return };
         if self.is_of_deposed(from, &message) {
             return;

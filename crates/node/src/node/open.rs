@@ -77,6 +77,7 @@ impl<S: Store + 'static> Node<S> {
             steady: None,
             waited_ms: 0,
             busy_until: Instant(0),
+            busy_since: Instant(0),
             next_round: now,
             next_request: first_request(started),
             membership,

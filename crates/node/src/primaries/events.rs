@@ -20,6 +20,7 @@ impl Primaries {
         if from == cx.config.me || !cx.topology.is_near(from) || !message.has_valid_terms() {
             return;
         }
+        self.discount_pause(cx);
         match message {
             PrimaryMessage::VoteRequest { count, shards } => {
                 self.on_vote_request(cx, from, count, &shards);
@@ -52,12 +53,29 @@ impl Primaries {
 
     /// Hands shards over, apart from the `busy` ones, stands for election, and renews claims.
     pub(crate) fn run_elections(&mut self, cx: &mut Context, busy: &ShardSet) {
+        self.discount_pause(cx);
         self.announce_wanted(cx);
         self.hand_over(cx, busy);
         self.stand_for_election(cx);
         self.give_up_on_silent(cx);
         if self.next_claim <= cx.now {
             self.claim(cx);
+        }
+    }
+
+    /// Keeps a pause of this node from counting as silence of its primaries, whose claims may only
+    /// be unread: all followers apply a large write at the same time, and would elect each other. A
+    /// part of each pause does count, so a node that pauses again and again still votes in the end.
+    fn discount_pause(&mut self, cx: &Context) {
+        let listened_at = std::mem::replace(&mut self.listened_at, cx.now);
+        let pause_ms = cx.now.since(listened_at).saturating_sub(DOUBT_MS);
+        if pause_ms == 0 || cx.is_mutated(Mutation::PauseTakenForSilence) {
+            return;
+        }
+        for state in &mut self.shards {
+            if state.vacancy == Vacancy::No && state.term.node != cx.config.me {
+                state.heard = state.heard.plus(pause_ms).min(cx.now);
+            }
         }
     }
 

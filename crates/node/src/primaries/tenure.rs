@@ -24,7 +24,7 @@ impl Primaries {
         if !cx.topology.is_near(peer) || cx.is_mutated(Mutation::BusyIgnored) {
             return;
         }
-        cx.note_busy();
+        cx.note_busy(cx.now);
         // After a new link it may be another process, which is primary of nothing.
         let has_claimed = self.lag.claimed_at(peer).is_some_and(|claimed| {
             linked_since(cx, peer) <= claimed && cx.now < claimed.plus(PATIENCE_MS)

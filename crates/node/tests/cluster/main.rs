@@ -7,6 +7,7 @@ mod actor_retirement;
 mod batches;
 mod behaviour;
 mod bounded;
+mod busy;
 mod causal;
 mod clocks;
 mod contexts;

@@ -1,0 +1,112 @@
+//! Long commands: nodes that are busy are neither replaced nor given up.
+
+use api::{Call, CallOrder, Operation, Outcome};
+use node::{Event, Liveness, Mutation, Notice, RoleChange, RoleNotice};
+use wire::Message;
+
+use crate::net::{Net, call, id};
+
+/// Three nodes, of which the first is primary.
+fn start(mutation: Option<Mutation>) -> Net {
+    let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
+    net.mutate(mutation);
+    net.run(3_000);
+    net
+}
+
+/// Lets time pass in which a node tells others that it is busy.
+fn run_busy(net: &mut Net, busy: u32, told: &[u32], span_ms: u64) {
+    for _ in 0..span_ms / 100 {
+        for to in told {
+            net.event(id(*to), Event::Received { from: id(busy), message: Message::Busy });
+        }
+        net.run(100);
+    }
+}
+
+/// The changes of roles that were logged since the last call, by node.
+fn take_changes(net: &mut Net) -> Vec<(u32, RoleChange)> {
+    let change = |(node, notice): (causality::NodeId, _)| match notice {
+        Notice::Role(RoleNotice { change, .. }) => Some((node.0, change)),
+        _ => None,
+    };
+    let mut changes: Vec<_> = net.notices.drain(..).filter_map(change).collect();
+    changes.dedup();
+    changes
+}
+
+#[test]
+fn an_election_is_logged_with_its_reason() {
+    let mut net = start(None);
+    assert_eq!(take_changes(&mut net), [(1, RoleChange::Elected)]);
+    [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
+    net.run(3_000);
+    let mut changes = take_changes(&mut net);
+    changes.sort_by_key(|(node, _)| *node);
+    assert_eq!(changes, [(1, RoleChange::Unconfirmed), (2, RoleChange::ReplacedSilent(id(1)))]);
+}
+
+/// Both followers apply a large write, and go on a moment before they read the primary's claims.
+fn changes_after_followers_pause(mutation: Option<Mutation>) -> Vec<(u32, RoleChange)> {
+    let mut net = start(mutation);
+    take_changes(&mut net);
+    for follower in [2, 3].map(id) {
+        net.freeze(follower);
+        net.drop_between(id(1), follower);
+    }
+    run_busy(&mut net, 2, &[1], 3_000);
+    for follower in [2, 3].map(id) {
+        net.thaw(follower);
+        net.event(follower, Event::Woken);
+    }
+    net.run(100);
+    net.stop_dropping();
+    net.run(3_000);
+    take_changes(&mut net)
+}
+
+#[test]
+fn followers_do_not_blame_the_primary_for_their_own_pause() {
+    assert_eq!(changes_after_followers_pause(None), []);
+    assert_ne!(changes_after_followers_pause(Some(Mutation::PauseTakenForSilence)), []);
+}
+
+#[test]
+fn followers_that_pause_again_and_again_still_replace_a_silent_primary() {
+    let mut net = start(None);
+    take_changes(&mut net);
+    [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
+    for _ in 0..4 {
+        [2, 3].into_iter().for_each(|follower| net.freeze(id(follower)));
+        net.run(2_000);
+        [2, 3].into_iter().for_each(|follower| net.thaw(id(follower)));
+        net.run(50);
+    }
+    let changes = take_changes(&mut net);
+    assert!(changes.iter().any(|it| it.1 == RoleChange::ReplacedSilent(id(1))), "{changes:?}");
+}
+
+#[test]
+fn a_call_waits_for_the_backlog_of_a_long_delay_and_not_for_ever() {
+    let mut net = start(None);
+    [2, 3].into_iter().for_each(|follower| net.starve(id(follower), true));
+    let write = Call { order: CallOrder::Primary, ..call("key", Operation::Increment { by: 1 }) };
+    let request = net.ask_later(id(2), write);
+    run_busy(&mut net, 3, &[1, 2], 12_000);
+    net.run(4_000);
+    assert!(!net.has_reply(request), "a quarter of the delay is added to the timeout");
+    net.run(2_000);
+    let replies = net.take_replies();
+    assert!(matches!(replies[..], [(_, Outcome::Failed(_), _)]), "{replies:?}");
+}
+
+#[test]
+fn a_node_is_not_down_while_it_says_that_it_is_busy() {
+    let mut net = start(None);
+    let liveness = |net: &Net| net.nodes[&id(1)].liveness(id(3));
+    net.freeze(id(3));
+    run_busy(&mut net, 3, &[1, 2], 20_000);
+    assert_eq!(liveness(&net), Liveness::Suspect);
+    net.run(5_000);
+    assert_eq!(liveness(&net), Liveness::Down);
+}
