@@ -34,6 +34,9 @@ const LOG_BYTES_ON_LOW_DISK: u64 = 4 << 20;
 const ROWS_ON_LOW_DISK: usize = 4096;
 /// So does any change after this time: a few removals may be of much data.
 const MS_ON_LOW_DISK: u64 = 2_000;
+/// A dropped range, as of `FLUSHALL`, triggers one after this time on any disk: compaction frees it
+/// only afterwards, and no further write may come.
+const MS_AFTER_DROP: u64 = 30_000;
 
 /// Whether there is background work left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +72,7 @@ impl DurableStore {
     #[must_use]
     pub fn is_checkpoint_due(&self) -> bool {
         let log_bytes = self.log.bytes_since(self.manifest.log.position);
+        let age_ms = self.times.now.abs_diff(self.times.checkpointed);
         // A segment is freed only once a checkpoint has begun behind it.
         let has_new_segment = self.manifest.log.position.segment() < self.log.segment();
         self.checkpointing.is_none()
@@ -80,8 +84,9 @@ impl DurableStore {
                     && (self.has_new_range_tombstone
                         || self.memtable.changed_count() >= ROWS_ON_LOW_DISK
                         || (self.memtable.changed_count() > 0 || has_new_segment)
-                            && self.times.now.abs_diff(self.times.checkpointed) >= MS_ON_LOW_DISK
+                            && age_ms >= MS_ON_LOW_DISK
                         || log_bytes >= LOG_BYTES_ON_LOW_DISK)
+                || self.has_new_range_tombstone && age_ms >= MS_AFTER_DROP
                 || self.memtable.changed_bytes() >= self.changed_bytes_max()
                 || log_bytes >= self.options.replay_bytes_max)
     }

@@ -283,6 +283,23 @@ fn dropping_a_range_writes_no_per_row_tombstones() {
 }
 
 #[test]
+fn a_dropped_range_leaves_the_disk_although_nothing_more_is_written() {
+    let mut store = open(&SimDisk::new(1));
+    for number in 0..2_000_u16 {
+        store.put(Row { shard: 1, group: &number.to_be_bytes(), column: b"" }, &[7; 100]).unwrap();
+    }
+    store.checkpoint().unwrap();
+    let before = store.usage().table_bytes;
+    store.drop_groups(1, &[0], &[255]).unwrap();
+    assert!(!store.is_checkpoint_due(), "large keys may be deleted all the time");
+    store.set_time(30_000);
+    assert!(store.is_checkpoint_due());
+    store.checkpoint().unwrap();
+    store.compact_all().unwrap();
+    assert!(store.usage().table_bytes < before / 10 && !store.is_checkpoint_due());
+}
+
+#[test]
 fn dropping_a_shard_needs_no_immediate_io_and_removes_its_rows() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
