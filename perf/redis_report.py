@@ -88,6 +88,12 @@ def heading(about):
             "minutes in all."
         ),
         prose(
+            "Starling is built as a release is, with profile-guided optimization, but with the "
+            "system's C library. Its profile comes from these same commands; others gain less."
+            if about["is_optimized"]
+            else "This build of Starling has no profile-guided optimization, as a release has."
+        ),
+        prose(
             "Times are microseconds of user and system time, of all processes of a server, for one "
             "request. A ratio is Starling's time over the peer's in all rounds together, so that "
             "rare background work counts; the least and the most of one round are in brackets. "
