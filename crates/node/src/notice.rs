@@ -1,12 +1,14 @@
 //! Notices for the operator; each is one log line.
 
+pub(crate) mod roles;
+
 use std::fmt;
 
 use causality::{Incarnation, NodeId};
 
 use crate::cluster::notice::ClusterNotice;
-use crate::primaries::notice::{RoleChange, RoleNotice};
 use crate::time::notice::ClockNotice;
+use roles::{RoleChange, RoleNotice};
 
 /// An event that an operator should know of.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -34,7 +34,7 @@ mod handover;
 mod inheritance;
 mod lag;
 mod messages;
-pub(crate) mod notice;
+mod notice;
 pub(crate) mod route;
 mod stamps;
 mod tenure;

@@ -66,8 +66,7 @@ impl<S: Store + 'static> Node<S> {
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
-        let peers = membership.others(config.me);
-        let peers = peers.into_iter().map(|peer| (peer, Peer::default())).collect();
+        let peers = membership.others(config.me).into_iter().map(|it| (it, Peer::default()));
         let unstable = replicas.shards().collect();
         let cx = Context {
             now,
@@ -82,7 +81,7 @@ impl<S: Store + 'static> Node<S> {
             next_request: first_request(started),
             membership,
             topology,
-            peers,
+            peers: peers.collect(),
             replicas,
             fallbacks,
             transfers: Transfers::default(),

@@ -10,7 +10,6 @@ use smallvec::SmallVec;
 use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
-use super::notice::RoleChange;
 use super::route::DOUBT_MS;
 use super::{
     GONE_MS, Primaries, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, is_sole, near,
@@ -20,6 +19,7 @@ use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
+use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
 
 /// For how long a primary runs calls after a claim that a majority has confirmed: less than the

@@ -13,7 +13,6 @@ use smallvec::smallvec;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
-use super::notice::RoleChange;
 use super::{
     Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
 };
@@ -21,6 +20,7 @@ use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::fetch::{Fetch, Fetched, fetch_shard};
 use crate::mutation::Mutation;
+use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
 
 /// The stagger between candidates; nodes that start together are not ready at the same time.

@@ -4,9 +4,9 @@ use causality::NodeId;
 
 use super::Primaries;
 use super::messages::Term;
-use super::notice::RoleChange;
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::notice::roles::RoleChange;
 
 impl Primaries {
     /// The number of the term under which this node is primary of a shard.

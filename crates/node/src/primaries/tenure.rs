@@ -7,10 +7,10 @@
 
 use causality::{Instant, NodeId};
 
-use super::notice::RoleChange;
 use super::{FORGOTTEN_MS, Primaries, Role, ShardPrimary, Vacancy, near};
 use crate::context::{Context, PATIENCE_MS};
 use crate::mutation::Mutation;
+use crate::notice::roles::RoleChange;
 
 /// After how long without a confirmed claim a primary steps down.
 const TENURE_MS: u64 = 1_000;
