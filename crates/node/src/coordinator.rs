@@ -88,7 +88,7 @@ pub(crate) struct Coordinator {
     pub(crate) pipelines: Pipelines,
     pub(crate) rights: Rights,
     tentative: Tentative,
-    transactions: Transactions,
+    pub(crate) transactions: Transactions,
     gatherings: BTreeMap<TransactionId, Gathering>,
     sampler: Sampler,
     replies: Vec<Queued>,

@@ -151,6 +151,8 @@ pub enum Mutation {
     BusyOutlastsRestart,
     /// A follower that has been paused blames its primary for the silence.
     PauseTakenForSilence,
+    /// A forwarded transaction that was given up for a read from disk holds no later call back.
+    AttemptOvertaken,
     /// Calls that were forwarded to a silent primary wait for their timeout.
     SilentPrimaryAwaited,
     /// A transaction waits for a primary of all shards, although the members allow none.

@@ -5,7 +5,7 @@ use causality::Millis;
 use fastrand::Rng;
 use host::Host;
 use node::{CoordinationConfig, Mutation as M};
-use storage::Crash;
+use storage::{Crash, DurableStore, Store};
 
 use crate::connections::connection::Connection;
 use crate::faults::Fault;
@@ -324,6 +324,37 @@ fn long_command(seed: u64, mutation: Option<M>) -> Checked {
     load.check_undisturbed(won_count)
 }
 
+/// A script finds a key on disk, and is given up. The next command of its client needs no disk.
+fn script_at_the_disk(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = setup(3, mutation);
+    let mut load = Load::start(seed, &setup);
+    let mut client = load.connect(usize::from(seed % 2 == 1));
+    let script = "EVAL return{redis.call('get','cold'),redis.call('incr','hot')} 0";
+    let mut ask = |load: &mut Load<'_>, lines: &[&str]| {
+        client.connection.send(lines);
+        load.world.reschedule_wake(client.connection.at);
+        load.run_for(500)?;
+        Ok::<_, String>(std::iter::from_fn(|| client.connection.reply()).last())
+    };
+    let with_node = |load: &Load<'_>, act: fn(&mut DurableStore)| {
+        act(load.world.machines[0]
+            .awake(load.world.now)
+            .expect("it is up")
+            .host
+            .node_mut()
+            .store_mut());
+    };
+    ask(&mut load, &["SET cold 1", script])?;
+    with_node(&load, Store::ask_for_checkpoint);
+    load.run_for(2_000)?;
+    with_node(&load, DurableStore::drop_caches);
+    ask(&mut load, &["SET hot 10"])?;
+    match ask(&mut load, &[script, "INCR hot"])? {
+        Some(resp::Reply::Integer(12)) => Ok(()),
+        other => Err(format!("the script has run twice, or last: {other:?}")),
+    }
+}
+
 /// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.
 fn check(scene: fn(u64, Option<M>) -> Checked, count: u64, mutations: &[M]) {
     let more = std::env::var("STARLING_SEEDS").map_or(0, |text| text.parse().expect("a number"));
@@ -374,4 +405,9 @@ fn a_large_value_causes_no_election_and_no_error() {
 #[test]
 fn a_long_command_causes_no_election_and_no_error() {
     check(long_command, 2, &[M::BusyIgnored]);
+}
+
+#[test]
+fn a_script_that_waits_for_the_disk_runs_once_and_in_its_place() {
+    check(script_at_the_disk, 4, &[M::AttemptOvertaken]);
 }

@@ -75,7 +75,14 @@ impl World for NodeWorld<'_> {
         should_yield
     }
 
+    fn begin_side_effect(&mut self) -> bool {
+        self.node.begin_side_effect()
+    }
+
     fn log(&mut self, level: u8, text: &[u8]) {
+        if !self.begin_side_effect() {
+            return;
+        }
         let text = &text[..text.len().min(LOG_LINE_SIZE_MAX)];
         let text = String::from_utf8_lossy(text).replace(['\r', '\n'], " ");
         let log = &self.clients.shared.platform;
@@ -128,7 +135,14 @@ impl Clients {
             let first = FIRST_TURN_SLICES.div_ceil(self.shared.config.work_divisor);
             let slices = if running.since.is_none() { first } else { 1 };
             let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
-            node.set_origin(None);
+            here.node.set_origin(None);
+            // Its calls have failed since the miss, so it has usually ended. Killing a script would
+            // cost its user's Lua state.
+            if here.node.has_transaction_missed() {
+                running.run.abandon(at, &view, &mut here);
+                node.give_up_transaction(&running.command, out);
+                continue;
+            }
             running.run.take_reads().into_iter().for_each(|reads| self.track_reads(reads));
             match reply {
                 Some(reply) => {

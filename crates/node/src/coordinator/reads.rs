@@ -97,7 +97,12 @@ impl Coordinator {
                 incoming.may_wait_for_disk(cx).then(|| incoming.disk_waits.ahead_size());
             let ran = self.run_call(cx, reply_to, (shard, call), ahead_size);
             match ran {
-                Ok(_) => self.sampler.sample(cx, shard, call),
+                Ok(_) => {
+                    self.sampler.sample(cx, shard, call);
+                    if ahead_size.is_some() {
+                        self.keep_for_attempt(cx, incoming);
+                    }
+                }
                 Err(read) => self.wait_for_disk(cx, Miss::Attempted(read), incoming, ack_policy),
             }
             ran == Ok(true)

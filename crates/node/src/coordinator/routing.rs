@@ -314,9 +314,14 @@ impl Coordinator {
                 let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
                 let has_run = self.coordinate(cx, incoming, AckPolicy::WithPrimary);
                 // The driver runs a transaction after this event, in which held calls could start.
+                // Or it gives it up, to wait for the disk.
+                let is_attempted = self.transactions.is_last_attempted()
+                    && !cx.is_mutated(Mutation::AttemptOvertaken);
                 if let Some(position) = position
                     && (!has_run
-                        || is_atomic && self.pipelines.held(position.sender).next().is_some())
+                        || is_atomic
+                            && (is_attempted
+                                || self.pipelines.held(position.sender).next().is_some()))
                 {
                     self.pipelines.begin(requester, position, Access::ALONE, false);
                 }

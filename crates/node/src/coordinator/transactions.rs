@@ -6,6 +6,8 @@
 //! a write of it has been refused, no later one runs. The log has no mark between its first write
 //! and its commit, so a crash leaves all of it or none.
 
+mod attempts;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, SessionId};
@@ -26,6 +28,7 @@ use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
 use crate::mutation::Mutation;
 use crate::primaries::has_one_primary;
+use attempts::Attempt;
 
 /// The most bytes that a transaction may write, buffered until commit. Removals may take four times
 /// as much.
@@ -69,6 +72,8 @@ struct Admitted {
     finality: Finality,
     /// A shard in which one of its writes has changed nothing, perhaps because of a tentative one.
     rests_on: Option<u16>,
+    /// Set while it may be given up for a read from disk, and admitted again.
+    attempt: Option<Box<Attempt>>,
 }
 
 /// Whether a transaction's writes can be withdrawn.
@@ -190,6 +195,7 @@ impl Admitted {
     }
 
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
+        self.attempt = None;
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
         }
@@ -244,6 +250,7 @@ impl Coordinator {
             is_deposed: false,
             finality: if is_tentative { Finality::Tentative } else { Finality::Final },
             rests_on: None,
+            attempt: None,
         });
         cx.out.commands.push(AtomicCommand { id, command, confined_to, session, reply_to });
     }
@@ -251,6 +258,9 @@ impl Coordinator {
     /// Runs one call of the current transaction on the local replica.
     pub(crate) fn run_in_transaction(&mut self, cx: &mut Context, call: &Call) -> Outcome {
         let running = self.transactions.admitted.front_mut().expect("a transaction is running");
+        if running.has_missed() {
+            return Outcome::Failed(CallError::Busy);
+        }
         // Scripts are stored outside the order of a keyspace.
         if let Some(id) = running.group.filter(|_| !call.keyspaces().is_empty()) {
             return self.try_in_transaction(cx, id, call);
@@ -293,6 +303,7 @@ impl Coordinator {
             let point = may_be_point.then(|| execute_point(cx, &self.primaries, shard, call));
             point.flatten().map_or_else(|| execute(cx, &self.primaries, at, call), Ok)
         };
+        let mut run = |cx: &mut Context| running.attempt(cx, (shard, call), run);
         let executed = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
             cx.store.end_transaction();
@@ -321,6 +332,8 @@ impl Coordinator {
     pub(crate) fn suspend_transaction(&mut self, cx: &mut Context, run_time: RunTime) {
         self.forwards.keep_forwards_waiting(cx);
         self.transactions.run_time = run_time;
+        // Their time would be over before they could run again.
+        self.transactions.admitted.iter_mut().for_each(|one| one.attempt = None);
         for ((_, shard), ops) in
             self.transactions.admitted.iter().take(1).flat_map(|one| &one.written)
         {

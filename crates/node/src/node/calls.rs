@@ -56,6 +56,24 @@ impl Node<dyn Store> {
         self.coordinator.run_in_transaction(&mut self.cx, call)
     }
 
+    /// Whether the current transaction has missed a row on disk. Its calls fail from then on, and
+    /// it must end without any effect, in [`Self::give_up_transaction`].
+    #[must_use]
+    pub fn has_transaction_missed(&self) -> bool {
+        self.coordinator.transactions.has_missed()
+    }
+
+    /// Notes that the current transaction is about to have an effect besides its calls, and so
+    /// cannot run again. Returns false if it has missed a row, and must not.
+    pub fn begin_side_effect(&mut self) -> bool {
+        self.coordinator.transactions.end_attempt()
+    }
+
+    /// Forgets a transaction that has missed a row. It is handed out again when that has been read.
+    pub fn give_up_transaction(&mut self, command: &AtomicCommand, out: &mut Outbox) {
+        self.with_outbox(out, |node| node.coordinator.give_up_transaction(&mut node.cx, command));
+    }
+
     /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
     /// wait. Once it has written, so must everything that touches a replica.
     pub fn suspend_transaction(&mut self, run_time: RunTime, out: &mut Outbox) {

@@ -6,7 +6,9 @@ use resp::Writer;
 use smallvec::SmallVec;
 
 use super::world::World;
+use crate::command::{Command, Flag};
 use crate::continuation::{Pending, finish};
+use crate::refusal::Refusal;
 use crate::step::Step;
 
 /// How many calls are prefetched at once.
@@ -68,6 +70,15 @@ impl RunningCommand {
         let outcomes = SmallVec::with_capacity(calls.len());
         Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 })
     }
+}
+
+/// Asks for leave to run a command that may do more than make calls.
+pub(super) fn admit_effects(command: &Command, world: &mut dyn World) -> Result<(), Refusal> {
+    let is_data = command.flags.iter().any(|flag| matches!(flag, Flag::Readonly | Flag::Write));
+    let runs_script = || command.name.starts_with("eval") || command.name.starts_with("fcall");
+    let makes_only_calls =
+        command.container.is_none() && (is_data || runs_script() || command.name == "time");
+    if makes_only_calls || world.begin_side_effect() { Ok(()) } else { Err(CallError::Busy.into()) }
 }
 
 /// The error of a read for which the reply has no room left.

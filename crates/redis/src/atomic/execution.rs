@@ -8,7 +8,7 @@ use codec::{Coded, Reader};
 use lua::Sha;
 use resp::{Protocol, Writer};
 
-use super::command::{RunningCommand, too_large};
+use super::command::{RunningCommand, admit_effects, too_large};
 use super::format::{Answer, Context, Form, Header, Item};
 use super::running_script::RunningScript;
 use super::script_store::ScriptStore;
@@ -265,6 +265,7 @@ impl Execution {
         if self.is_over_budget() && is_read {
             return Err(too_large().into());
         }
+        admit_effects(command, world)?;
         let session = &mut self.session;
         session.note(command, now.instant);
         let permissions = authorize(session, command, args, now)?;
@@ -357,6 +358,14 @@ impl Execution {
         if let Some(script) = &mut self.script {
             script.kill(why);
         }
+    }
+
+    /// Ends an execution that has paused, without running anything more: the interpreter must be
+    /// free for the next.
+    pub fn abandon(mut self, now: Now, view: &ClusterView, world: &mut dyn World) {
+        (self.next, self.paused, self.brought) = (self.items.len(), None, Brought::Nothing);
+        self.kill("Script abandoned.");
+        while self.resume(now, view, world).is_none() {}
     }
 
     /// Applies the time limit at a pause. What has not written ends. What has written must not be

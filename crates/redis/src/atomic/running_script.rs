@@ -7,7 +7,7 @@ use lua::{Job, Library, Step};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::command::RunningCommand;
+use super::command::{RunningCommand, admit_effects};
 use super::crossing::Span;
 use super::loading::{Loader, Loading, Sequel};
 use super::script_store::{SCRIPTS, ScriptStore};
@@ -140,7 +140,8 @@ impl RunningScript {
                     }
                     let mut reply = Vec::new();
                     let writer = &mut Writer::new(&mut reply, protocol);
-                    let (step, is_write) = self.start_command(session, &words, now, view, writer);
+                    let (step, is_write) =
+                        self.start_command(session, &words, (now, view), world, writer);
                     let paused = RunningCommand::start(step, world, writer);
                     self.has_written |= is_write && !reply.starts_with(b"-");
                     let reply = self.reply_unless_paused(paused, protocol, reply)?;
@@ -199,12 +200,14 @@ impl RunningScript {
         &mut self,
         session: &mut Session,
         words: &[Vec<u8>],
-        now: Now,
-        view: &ClusterView,
+        (now, view): (Now, &ClusterView),
+        world: &mut dyn World,
         writer: &mut Writer<'_>,
     ) -> (crate::step::Step, bool) {
         let args: &SmallVec<[&[u8]; 8]> = &words.iter().map(Vec::as_slice).collect();
-        let (command, permissions) = match self.admit(session, args, now, view) {
+        let admitted = self.admit(session, args, now, view);
+        let admitted = admitted.and_then(|it| admit_effects(it.0, world).map(|()| it));
+        let (command, permissions) = match admitted {
             Ok(admitted) => admitted,
             Err(refusal) => {
                 refusal.write("", writer);

@@ -15,6 +15,12 @@ pub trait World {
     /// Whether execution should yield. True once per share of work.
     fn should_yield(&mut self) -> bool;
 
+    /// Announces an effect besides calls, such as a message to subscribers. Up to the first effect
+    /// or write, the node may give an execution up and begin it anew; false if it has.
+    fn begin_side_effect(&mut self) -> bool {
+        true
+    }
+
     /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
     fn log(&mut self, level: u8, text: &[u8]);
 }
