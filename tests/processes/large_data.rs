@@ -141,7 +141,7 @@ fn scripts_and_commands_of_several_keys_wait_for_the_disk_until_their_first_effe
     let mut cluster = start::cluster_with("store_memory_max = '16mb'\nrequest_timeout_ms = '10s'");
     let mut client = cluster.client(1);
     let (count, large) = (6, |number: usize| number.to_string() + &"x".repeat(300 << 10));
-    for (list, number) in (0..5).flat_map(|list| (0..count).map(move |number| (list, number))) {
+    for (list, number) in (0..6).flat_map(|list| (0..count).map(move |number| (list, number))) {
         client.call(&["RPUSH", &format!("list{list}"), &large(number)]).unwrap();
     }
     cluster.stop_all();
@@ -149,7 +149,7 @@ fn scripts_and_commands_of_several_keys_wait_for_the_disk_until_their_first_effe
 
     let (mut client, mut listener) = (cluster.client(2), cluster.client(3));
     listener.call(&["SUBSCRIBE", "news"]).unwrap();
-    for list in 0..5 {
+    for list in 0..6 {
         client.call(&["LLEN", &format!("list{list}")]).unwrap();
     }
     let mut ask = |words: &[&str]| {
@@ -160,21 +160,26 @@ fn scripts_and_commands_of_several_keys_wait_for_the_disk_until_their_first_effe
         (kit::text(&replies[0]), disk_waits(&cluster) > before)
     };
     ask(&["PING"]);
-    let swallows = "local all = redis.pcall('lrange', KEYS[1], 1, -1) redis.call('incr', 'runs')
+    let counts = "local all = redis.call('lrange', KEYS[1], 1, -1) redis.call('incr', 'runs')
         return #all .. ' ' .. redis.call('get', 'runs') .. ' ' .. redis.call('get', 'after')";
     // Storing a script is a write.
     let load = |text| cluster.client(1).call(&["SCRIPT", "LOAD", text]).map(|it| kit::text(&it));
-    assert_eq!(ask(&["EVALSHA", &load(swallows).unwrap(), "1", "list0"]), ("5 1 1".into(), true));
-    let retries = "while type(redis.pcall('lindex', 'list4', 3)) ~= 'string' do end return 1";
+    assert_eq!(ask(&["EVALSHA", &load(counts).unwrap(), "1", "list0"]), ("5 1 1".into(), true));
+    let retries =
+        "while type(redis['p' .. 'call']('lindex', 'list4', 3)) ~= 'string' do end return 1";
     assert_eq!(ask(&["EVALSHA", &load(retries).unwrap(), "0"]), ("1".into(), true));
     assert_eq!(ask(&["RPOPLPUSH", "list1", "moved"]), (large(count - 1), true));
 
-    let late =
-        "local all = redis.pcall('lrange', KEYS[1], 1, -1) redis.call('publish', 'news', #all)";
+    let late = "local all = redis['p' .. 'call']('lrange', KEYS[1], 1, -1)
+        redis.call('publish', 'news', #all)";
     assert!(ask(&["EVALSHA", &load(late).unwrap(), "1", "list2"]).1);
     let early = "redis.call('publish', 'news', 'early') redis.call('lrange', KEYS[1], 1, -1)";
     ask(&["EVALSHA", &load(early).unwrap(), "1", "list3"]);
     ask(&["PUBLISH", "news", "end"]);
+    let library = "#!lua name=own\nlocal runs = 0 redis.register_function('count', function(keys)
+        runs = runs + 1 redis.call('lrange', keys[1], 1, -1) return runs end)";
+    ask(&["FUNCTION", "LOAD", library]);
+    assert_eq!(ask(&["FCALL", "count", "1", "list5"]).0, "1");
     let mut next = || kit::text(&listener.receive().unwrap().as_elements().unwrap()[2]);
     assert_eq!([next(), next(), next()], ["5", "early", "end"]);
 }

@@ -158,6 +158,12 @@ impl Script {
         self.flags
     }
 
+    /// Whether it seems to catch errors. It may also do so by a name that it computes.
+    #[must_use]
+    pub fn mentions_pcall(&self) -> bool {
+        memchr::memmem::find(self.code(), b"pcall").is_some()
+    }
+
     fn code(&self) -> &[u8] {
         &self.body[self.start..]
     }

@@ -75,9 +75,8 @@ impl RunningCommand {
 /// Asks for leave to run a command that may do more than make calls.
 pub(super) fn admit_effects(command: &Command, world: &mut dyn World) -> Result<(), Refusal> {
     let is_data = command.flags.iter().any(|flag| matches!(flag, Flag::Readonly | Flag::Write));
-    let runs_script = || command.name.starts_with("eval") || command.name.starts_with("fcall");
-    let makes_only_calls =
-        command.container.is_none() && (is_data || runs_script() || command.name == "time");
+    let makes_only_calls = command.container.is_none()
+        && (is_data || command.name.starts_with("eval") || command.name == "time");
     if makes_only_calls || world.begin_side_effect() { Ok(()) } else { Err(CallError::Busy.into()) }
 }
 

@@ -273,6 +273,13 @@ impl Execution {
         match handler(command, args.len()) {
             Some(Handler::Script(script) | Handler::ScriptUnlessBusy(script, _)) => {
                 self.script = script.start(session, (args, &self.brought), world, writer)?;
+                if self
+                    .script
+                    .take_if(|it| !it.is_repeatable && !world.begin_side_effect())
+                    .is_some()
+                {
+                    return Err(CallError::Busy.into());
+                }
                 if let Some(script) = &mut self.script {
                     script.note_keys(session, (command, args), now, view);
                 }

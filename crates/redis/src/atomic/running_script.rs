@@ -58,6 +58,8 @@ pub struct RunningScript {
     pub(super) name: String,
     is_readonly: bool,
     is_function: bool,
+    /// Whether it may be given up at a call that fails, and begin anew.
+    pub(super) is_repeatable: bool,
     has_written: bool,
     calls_count: u32,
     /// The caller's database: a script may select another for itself.
@@ -74,6 +76,7 @@ impl RunningScript {
             name,
             is_readonly: options.is_readonly,
             is_function: options.by == ScriptRef::Function,
+            is_repeatable: false,
             has_written: false,
             calls_count: 0,
             database: session.database(),

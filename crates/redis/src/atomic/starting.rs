@@ -145,5 +145,9 @@ fn prepare(
         seed: session.seed(),
     };
     let is_readonly = is_readonly || flags.is_some_and(|flags| flags.no_writes);
-    Ok((RunningScript::new(session, name, RunOptions { is_readonly, by }), run))
+    let mut running = RunningScript::new(session, name, RunOptions { is_readonly, by });
+    // A function can keep variables in its library. A script that catches errors could go on until
+    // it is killed, which costs its user's Lua state.
+    running.is_repeatable = matches!(callee, Callee::Script(script) if !script.mentions_pcall());
+    Ok((running, run))
 }
