@@ -112,6 +112,17 @@ pub trait Disk: std::fmt::Debug {
     /// Any IO error.
     fn sync_task(&mut self, name: &str) -> io::Result<SyncTask>;
 
+    /// Has a file's bytes so far synced in the background, only so that [`Disk::is_behind`] can
+    /// tell. An error is left to [`Disk::sync`]; [`Disk::sync_task`] could miss it.
+    fn sync_behind(&mut self, name: &str) {
+        let _ = name;
+    }
+
+    /// Whether files grow faster than the device writes them.
+    fn is_behind(&self) -> bool {
+        false
+    }
+
     /// Makes the creations, renamings and removals of files durable.
     ///
     /// # Errors

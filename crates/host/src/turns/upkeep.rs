@@ -59,7 +59,8 @@ impl Upkeep {
             return;
         }
         self.paused_until = None;
-        let bytes = if is_idle { self.idle_size } else { store.due_work() };
+        let bytes =
+            if is_idle && !store.is_disk_behind() { self.idle_size } else { store.due_work() };
         if bytes == 0 {
             return;
         }

@@ -27,6 +27,8 @@ pub struct RealDisk {
     files: BTreeMap<String, Opened>,
     lock: Option<File>,
     helper: Option<Sender<BackgroundTask>>,
+    /// Each unfinished [`Disk::sync_behind`] holds a reference.
+    syncing: Arc<()>,
 }
 
 /// Bytes written back at a time ahead of a sync, to keep the sync short.
@@ -52,7 +54,13 @@ impl RealDisk {
     pub fn open(directory: impl AsRef<Path>) -> io::Result<Self> {
         let directory = directory.as_ref().to_path_buf();
         fs::create_dir_all(&directory)?;
-        Ok(Self { directory, files: BTreeMap::new(), lock: None, helper: None })
+        Ok(Self {
+            directory,
+            files: BTreeMap::new(),
+            lock: None,
+            helper: None,
+            syncing: Arc::default(),
+        })
     }
 
     /// Hands background work to a thread that runs it in order.
@@ -228,6 +236,18 @@ impl Disk for RealDisk {
         self.opened(name)?.dirty_bytes = 0;
         let file = self.reopen(name)?;
         Ok(Box::new(move || file.sync_data()))
+    }
+
+    fn sync_behind(&mut self, name: &str) {
+        if let (Some(helper), Ok(file)) = (&self.helper, self.reopen(name)) {
+            let syncing = Arc::clone(&self.syncing);
+            let _ = helper.send(Box::new(move || drop((file.sync_data(), syncing))));
+        }
+    }
+
+    fn is_behind(&self) -> bool {
+        // Its own reference, and one sync that is under way while the next part is written.
+        Arc::strong_count(&self.syncing) > 2
     }
 
     fn sync_names(&mut self) -> io::Result<()> {

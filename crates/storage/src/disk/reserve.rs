@@ -87,6 +87,14 @@ impl<D: Disk> Disk for WithReserve<D> {
         self.disk.read_if_cached(name, offset, into)
     }
 
+    fn sync_behind(&mut self, name: &str) {
+        self.disk.sync_behind(name);
+    }
+
+    fn is_behind(&self) -> bool {
+        self.disk.is_behind()
+    }
+
     fn will_read(&mut self, name: &str, offset: u64, len: usize) {
         self.disk.will_read(name, offset, len);
     }

@@ -139,6 +139,13 @@ impl DurableStore {
         if late < SLICE_BYTES { usize::from(self.memtable.has_dropped()) } else { late }
     }
 
+    /// Whether work that is not due should wait for the device. A table ends with a sync on the
+    /// owner's thread, and flushes of the log queue behind it: both take as long as the backlog.
+    #[must_use]
+    pub fn is_disk_behind(&self) -> bool {
+        self.disk.is_behind()
+    }
+
     /// The dirty bytes that trigger a checkpoint.
     pub(super) fn changed_bytes_max(&self) -> usize {
         CHANGED_BYTES_MAX.min(self.rows_bytes_max / 3)

@@ -19,6 +19,8 @@ const BLOCK_BYTES: usize = 4096;
 pub(crate) const PARTITION_BYTES: u64 = 512 << 10;
 /// Blocks go to the disk in writes of about this size.
 const WRITE_BYTES: usize = 192 << 10;
+/// The disk's progress is watched in steps of this size.
+const WATCHED_BYTES: u64 = 4 << 20;
 
 /// A table that is being written.
 #[derive(Debug)]
@@ -87,7 +89,14 @@ impl TableWriter {
         }
         self.block.add(row, value);
         self.info.rows += 1;
-        if self.buffer.len() >= WRITE_BYTES { self.write(disk) } else { Ok(()) }
+        if self.buffer.len() >= WRITE_BYTES {
+            let before = self.len() - self.buffer.len() as u64;
+            self.write(disk)?;
+            if before / WATCHED_BYTES < self.len() / WATCHED_BYTES {
+                disk.sync_behind(&self.name);
+            }
+        }
+        Ok(())
     }
 
     /// Writes the rest and makes the file durable. Returns the table; `None` if it has no rows.
