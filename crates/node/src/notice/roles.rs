@@ -19,7 +19,7 @@ pub struct RoleNotice {
 pub enum RoleChange {
     /// It was elected where it knew no other primary.
     Elected,
-    /// It was elected after this primary had given the shards up.
+    /// It was elected after this primary, or candidate, had given the shards up.
     TookOver(NodeId),
     /// It was elected because the port of this primary refuses connections.
     ReplacedGone(NodeId),
@@ -48,7 +48,7 @@ impl fmt::Display for RoleNotice {
         )?;
         match self.change {
             R::Elected => Ok(()),
-            R::TookOver(NodeId(former)) => write!(f, ": node {former} has handed over"),
+            R::TookOver(NodeId(former)) => write!(f, ": node {former} has stepped aside"),
             R::ReplacedGone(NodeId(former)) => write!(f, ": node {former} refuses connections"),
             R::ReplacedSilent(NodeId(former)) => write!(f, ": node {former} has fallen silent"),
             R::Unconfirmed => f.write_str(": no majority has answered its heartbeats"),
