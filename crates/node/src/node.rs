@@ -32,6 +32,7 @@ use crate::coordinator::disk_reads::KeyLister;
 use crate::event::{Event, Outbox};
 use crate::ledger::histogram::Micros;
 use crate::maintenance::Maintenance;
+use crate::primaries::route::DOUBT_MS;
 use crate::replication::Replication;
 use crate::startup::Startup;
 use cold_messages::ColdMessages;
@@ -152,6 +153,12 @@ impl Node<dyn Store> {
     pub fn note_busy(&mut self, now: Instant) {
         let since = std::mem::replace(&mut self.cx.now, now);
         self.cx.note_busy(since);
+    }
+
+    /// Whether messages may be late or unread, since this node or one nearby is busy.
+    #[must_use]
+    pub fn is_delayed(&self, now: Instant) -> bool {
+        now < self.cx.busy_until || now.since(self.cx.now) >= DOUBT_MS
     }
 
     /// Sets how the keys of a transaction are found, so that their rows can be read ahead.

@@ -61,10 +61,11 @@ impl Shared {
     /// The members that have no link to this node, or do not answer on it.
     fn unlinked_members(&self, members: &[MemberStatus], reports: &[PeerReport]) -> Vec<NodeId> {
         let unanswered = self.problems.unanswered.borrow();
+        let is_delayed = self.node.borrow().is_delayed(self.platform.now());
         let is_linked = |member: &MemberStatus| {
             let report = reports.iter().find(|it| it.id == member.id && it.link == "up");
             let is_silent = report.and_then(|it| it.silence_ms).is_some_and(|ms| ms >= SILENCE_MS);
-            let hangs = is_silent && unanswered.contains(&member.id);
+            let hangs = is_silent && !is_delayed && unanswered.contains(&member.id);
             report.is_some() && member.liveness != Liveness::Down && !hangs
         };
         let others = members.iter().filter(|it| it.id != self.config.node.me);

@@ -46,7 +46,11 @@ impl Context {
         // A node answers no probe during a long command, and refutes the rumour only afterwards.
         let was_busy = || {
             let busy_at = self.peers.get(&node).and_then(|peer| peer.busy_at);
-            busy_at.is_some_and(|at| self.now.since(at) < self.rounds_ms(REFUTING_ROUNDS))
+            // If this node has been busy too, the peer's later word may be unread.
+            let is_unread = |at| self.busy_since <= at && self.now < self.busy_until;
+            busy_at.is_some_and(|at| {
+                self.now.since(at) < self.rounds_ms(REFUTING_ROUNDS) || is_unread(at)
+            })
         };
         let is_excused = seems == gossip::Liveness::Down && was_busy();
         Liveness::of(

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 
 /// After how long without a claim calls wait for the next one, or for another primary.
-pub(super) const DOUBT_MS: u64 = 450;
+pub(crate) const DOUBT_MS: u64 = 450;
 
 /// How long after a primary's link breaks calls wait before they are sent through a proxy.
 const BROKEN_MS: u64 = 100;

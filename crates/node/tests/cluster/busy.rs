@@ -107,6 +107,6 @@ fn a_node_is_not_down_while_it_says_that_it_is_busy() {
     net.freeze(id(3));
     run_busy(&mut net, 3, &[1, 2], 20_000);
     assert_eq!(liveness(&net), Liveness::Suspect);
-    net.run(5_000);
+    net.run(8_000);
     assert_eq!(liveness(&net), Liveness::Down);
 }

@@ -23,7 +23,7 @@ use super::handshake::Framed;
 /// Heartbeats are dropped while this many bytes wait for a peer that does not read.
 const UNSENT_SIZE_MAX: usize = 64 * 1024;
 
-/// The longest wait that writes explain: a turn flushes the log at least once per segment.
+/// The longest wait that writes explain, and so the longest that a hung disk delays a failover.
 const EXCUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The outgoing connections for heartbeats.
@@ -127,7 +127,7 @@ fn watch(heartbeats: &Weak<Heartbeats>, thread: &Path) {
         std::thread::sleep(BUSY_INTERVAL);
         let Some(heartbeats) = heartbeats.upgrade() else { return };
         let has_turned = heartbeats.has_turned.swap(false, Relaxed);
-        let is_excused = excuse.after_interval(written_size(&io).unwrap_or(0), has_turned);
+        let is_excused = excuse.after_interval(written_size(&io).unwrap_or(0));
         let is_in_long_turn = !has_turned && (is_excused || is_computing(&stat));
         if heartbeats.has_sent_large.swap(false, Relaxed) || is_in_long_turn {
             heartbeats.report_busy();
@@ -135,8 +135,8 @@ fn watch(heartbeats: &Weak<Heartbeats>, thread: &Path) {
     }
 }
 
-/// How long the writes of the present turn may keep it waiting for the disk. A command that fills a
-/// segment of the log flushes it in the middle of its turn.
+/// How long a slow disk would still take for what the thread has written. A turn waits for that when
+/// it ends a segment of the log, or a table.
 #[derive(Debug, Default)]
 struct Excuse {
     written_size: u64,
@@ -145,11 +145,10 @@ struct Excuse {
 
 impl Excuse {
     /// Takes all that the thread has ever written; returns whether a wait is still explained.
-    fn after_interval(&mut self, written_size: u64, has_turned: bool) -> bool {
+    fn after_interval(&mut self, written_size: u64) -> bool {
         let size =
             written_size.saturating_sub(std::mem::replace(&mut self.written_size, written_size));
-        let left = if has_turned { Duration::ZERO } else { self.left };
-        self.left = (left + writing_time(size)).min(EXCUSE_MAX).saturating_sub(BUSY_INTERVAL);
+        self.left = (self.left + writing_time(size)).min(EXCUSE_MAX).saturating_sub(BUSY_INTERVAL);
         !self.left.is_zero()
     }
 }
@@ -171,15 +170,15 @@ fn is_computing(stat: &Path) -> bool {
 mod tests {
     use super::*;
 
-    /// For how many intervals a turn is excused that hangs after `size`, among others like it.
+    /// For how many intervals a turn is excused that hangs after ten in which `size` was written.
     fn excused_count(size: u64) -> usize {
         let mut excuse = Excuse::default();
-        (1..=10).for_each(|count| _ = excuse.after_interval(count * size, true));
-        (0..100).filter(|_| excuse.after_interval(10 * size, false)).count()
+        (1..=10).for_each(|count| _ = excuse.after_interval(count * size));
+        (0..100).filter(|_| excuse.after_interval(10 * size)).count()
     }
 
     #[test]
-    fn only_the_size_of_its_own_writes_excuses_a_turn_that_waits() {
-        assert_eq!([4_000, 1_000_000, 20_000_000, 1 << 30].map(excused_count), [0, 0, 12, 32]);
+    fn only_a_backlog_of_writes_excuses_a_turn_that_waits() {
+        assert_eq!([4_000, 1_000_000, 3_000_000, 1 << 30].map(excused_count), [0, 0, 9, 32]);
     }
 }
