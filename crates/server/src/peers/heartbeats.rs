@@ -135,8 +135,8 @@ fn watch(heartbeats: &Weak<Heartbeats>, thread: &Path) {
     }
 }
 
-/// How long a slow disk would still take for what the thread has written. A turn waits for that when
-/// it ends a segment of the log, or a table.
+/// How long a slow disk would still take for what the thread has written. A turn waits for that
+/// when it ends a segment of the log, or a table.
 #[derive(Debug, Default)]
 struct Excuse {
     written_size: u64,
