@@ -89,7 +89,7 @@ def heading(about):
         ),
         prose(
             "Starling is built as a release is, with profile-guided optimization, but with the "
-            "system's C library. Its profile comes from these same commands; others gain less."
+            "system's C library. Its profile comes from these same commands, which favours it."
             if about["is_optimized"]
             else "This build of Starling has no profile-guided optimization, as a release has."
         ),
