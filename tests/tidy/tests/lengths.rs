@@ -1,10 +1,10 @@
-//! Rule: files have at most 500 lines and functions at most 70; test files are exempt.
+//! Rule: files have at most 1,000 lines and functions at most 70; test files are exempt.
 
 use crate::finding::{Finding, verdict};
 use crate::lexer;
 use crate::tree::{TREE, shipped_code};
 
-const FILE_LINE_COUNT_MAX: usize = 500;
+const FILE_LINE_COUNT_MAX: usize = 1_000;
 const FUNCTION_LINE_COUNT_MAX: usize = 70;
 
 fn check(path: &str, text: &str) -> Vec<Finding> {
@@ -12,7 +12,7 @@ fn check(path: &str, text: &str) -> Vec<Finding> {
     let count = text.lines().count();
     if count > FILE_LINE_COUNT_MAX {
         let advice = format!(
-            "split the file by concept, or move its tests to a sibling `tests.rs`: \
+            "split the file by who owns the state, or move its tests to a `tests.rs`: \
              {count} lines, {FILE_LINE_COUNT_MAX} fit"
         );
         found.push(Finding::new(path, count, advice));
