@@ -52,7 +52,7 @@ def main():
     if shutil.which("valgrind") is None:
         print("skipped: valgrind is not installed (on Debian: apt-get install valgrind)")
         return 0
-    binary = build("--profile", "dist", "-p", "replica", "--example", "hot_paths")
+    binary = build("--profile", "dist", "-p", "starling-replica", "--example", "hot_paths")
     scenarios = output([binary, "--list"]).split() + COMMANDS
     if unknown := sorted(set(wanted) - set(scenarios)):
         print(f"unknown: {' '.join(unknown)}; there are: {' '.join(scenarios)}")

@@ -57,9 +57,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// package that needs nothing else: for this workspace it would download what only tests need.
 fn find_package(out: &Path) -> Result<PathBuf, Box<dyn Error>> {
     let manifest = "[workspace]\n[package]\nname = 'probe'\nedition = '2024'\n\
-                    [lib]\npath = 'lib.rs'\n[dependencies]\nlua-src = '*'\n";
+                    [lib]\npath = 'lib.rs'\n[dependencies]\nlua-src = '=551.1.1'\n";
     fs::write(out.join("Cargo.toml"), manifest)?;
-    fs::copy("../../Cargo.lock", out.join("Cargo.lock"))?;
     let asked = Command::new(env::var("CARGO")?)
         .args(["metadata", "--offline", "--format-version=1", "--manifest-path"])
         .arg(out.join("Cargo.toml"))

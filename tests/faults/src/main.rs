@@ -24,8 +24,8 @@ use scenario::{Scenario, Settings};
 
 /// Run fault scenarios against real processes and report any lost data
 #[derive(Debug, Parser)]
-#[command(after_help = "Example:\n  cargo run --release -p faults -- kill-one wipe-one\n  \
-                        cargo run --release -p faults -- --table docs/reliability.md")]
+#[command(after_help = "Example:\n  cargo run --release --bin faults -- kill-one wipe-one\n  \
+                        cargo run --release --bin faults -- --table docs/reliability.md")]
 struct Arguments {
     /// The scenarios to run; all of them when none is named
     names: Vec<String>,

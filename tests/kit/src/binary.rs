@@ -24,7 +24,7 @@ pub fn binary() -> io::Result<PathBuf> {
 
 fn build(folder: &Path) -> io::Result<()> {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["build", "--quiet", "--package", "starling", "--bin", "starling"]);
+    cargo.args(["build", "--quiet", "--package", "starling-db", "--bin", "starling"]);
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
     if folder.ends_with("release") {
         cargo.arg("--release");

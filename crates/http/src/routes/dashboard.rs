@@ -18,7 +18,7 @@ macro_rules! files {
         &[$(File {
             name: $name,
             media: $media,
-            bytes: include_bytes!(concat!("../../../../dashboard/", $name)),
+            bytes: include_bytes!(concat!("../../dashboard/", $name)),
         }),*]
     };
 }

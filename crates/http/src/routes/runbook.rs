@@ -9,7 +9,7 @@ use crate::Step;
 use crate::response::Response;
 use crate::route::{Media, ResponseSpec, Route};
 
-const TEXT: &str = include_str!("../../../../docs/operating/runbook.md");
+const TEXT: &str = include_str!("../../runbook.md");
 
 const HEAD: &str = "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
     <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\

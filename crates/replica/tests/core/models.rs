@@ -1,7 +1,8 @@
 //! The models: profiles of random steps over the real code, invariants after every step.
 //!
-//! `STARLING_SEEDS=20000 cargo test --release -p replica` runs the large budget;
-//! `STARLING_SEED=17 STARLING_PROFILE=mix cargo test -p replica trace -- --nocapture` replays one.
+//! `STARLING_SEEDS=20000 cargo test --release -p starling-replica` runs the large budget;
+//! `STARLING_SEED=17 STARLING_PROFILE=mix cargo test -p starling-replica trace -- --nocapture`
+//! replays one.
 
 use crate::checks::{check, check_healed};
 use crate::sim::{CheckResult, Profile, Sim};

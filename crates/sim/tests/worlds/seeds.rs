@@ -1,6 +1,7 @@
 //! Regression seeds, and a range of seeds for every profile.
 //!
-//! `STARLING_SEEDS=20000 cargo test --release -p sim` runs more seeds. A failure prints a command
+//! `STARLING_SEEDS=20000 cargo test --release -p starling-sim` runs more seeds.
+//! A failure prints a command
 //! to replay it; add `STARLING_TRACE=1` for every event. `STARLING_FIRST_SEED` sets the first seed
 //! (default 0).
 
@@ -31,7 +32,7 @@ fn fail(name: &str, failed: &Plan, found: &Violation) -> ! {
     let skipped = if number("STARLING_TRACE").is_some() { 0 } else { lines.len().max(60) - 60 };
     lines.iter().skip(skipped).for_each(|line| println!("{line}"));
     let replay = format!("STARLING_PROFILE={name} STARLING_SEED={}", failed.seed);
-    panic!("{found}\n  replay: {replay} cargo test -p sim seed -- --nocapture");
+    panic!("{found}\n  replay: {replay} cargo test -p starling-sim seed -- --nocapture");
 }
 
 fn pass(name: &str, seed: u64) -> Report {
