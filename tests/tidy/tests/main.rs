@@ -32,6 +32,7 @@ mod words;
 mod dependencies;
 mod reasons;
 mod sizes;
+mod unused;
 
 // The rules about documents.
 mod links;
