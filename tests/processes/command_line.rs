@@ -76,3 +76,13 @@ fn a_startup_error_is_one_sentence() {
     assert_eq!(said.lines().count(), 1, "{said}");
     assert!(!data.join("identity.toml").exists(), "the node did not start");
 }
+
+#[cfg(not(feature = "tools"))]
+#[test]
+fn a_tool_that_is_not_built_says_how_to_build_it() {
+    for arguments in [&["sim", "--nodes", "6"][..], &["bench"]] {
+        let output = starling().args(arguments).output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        assert!(String::from_utf8_lossy(&output.stderr).contains("--features tools"));
+    }
+}

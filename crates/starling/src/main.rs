@@ -4,6 +4,7 @@
 
 mod address;
 mod backup;
+#[cfg(feature = "tools")]
 mod bench;
 mod cert;
 mod changes;
@@ -25,6 +26,7 @@ mod output;
 mod predict;
 mod repair;
 mod serve;
+#[cfg(feature = "tools")]
 mod sim;
 mod status;
 mod table;
@@ -32,10 +34,17 @@ mod top;
 mod trace;
 mod up;
 mod withdrawn;
+#[cfg(not(feature = "tools"))]
+mod without_tools;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+
+#[cfg(not(feature = "tools"))]
+use crate::without_tools::{MissingTool as Bench, MissingTool as Sim};
+#[cfg(feature = "tools")]
+use crate::{bench::Bench, sim::Sim};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -61,7 +70,7 @@ enum Command {
     Up(Box<up::Up>),
     Serve(Box<serve::Serve>),
     Status(status::Status),
-    Sim(Box<sim::Sim>),
+    Sim(Box<Sim>),
     Node(node::Node),
     Keyspace(keyspace::Keyspace),
     Import(Box<import::Import>),
@@ -75,7 +84,7 @@ enum Command {
     Lag(lag::Lag),
     Top(top::Top),
     Check(check::Check),
-    Bench(Box<bench::Bench>),
+    Bench(Box<Bench>),
     Predict(predict::Predict),
     Repair(repair::Repair),
     Withdrawn(withdrawn::Withdrawn),
