@@ -23,3 +23,8 @@ pub use restore::RestoredDirectory;
 pub use serve::joining::{Join, JoinError, join_request};
 pub use serve::reload::Sources;
 pub use serve::{ServeError, check_files, serve, stop_requested};
+
+// The allocator's entry points are compiled where it is declared, and the profile `release` does
+// not optimize the binary's own crate. For the same reason `serve` is not generic.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -127,7 +127,7 @@ pub fn serve(
     sources: Sources,
     join: Option<Join>,
     parent: Option<u32>,
-    ready: impl FnOnce(&str),
+    ready: fn(&str),
 ) -> Result<(), ServeError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;
@@ -184,7 +184,7 @@ async fn run_until_stopped(
     origin: Origin,
     ports: Ports,
     (parent, mut reloads): (Option<u32>, Reloads),
-    ready: impl FnOnce(&str),
+    ready: fn(&str),
 ) -> Result<Rc<Host>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
     let http_port = ports.http.map(Port::listen).transpose()?;

@@ -46,9 +46,6 @@ use crate::without_tools::{MissingTool as Bench, MissingTool as Sim};
 #[cfg(feature = "tools")]
 use crate::{bench::Bench, sim::Sim};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 const AFTER_HELP: &str = "\
 Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 cluster degraded, 5 check failed.
 
