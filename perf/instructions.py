@@ -9,10 +9,12 @@ instructions, or 0.01 more allocations per operation (0.1 per command), is a fai
 the best of several runs without valgrind; it varies, so it only has a generous limit, and
 `--counts` skips it. `--update` rewrites the baseline.
 
-Without valgrind nothing is measured and nothing fails.
+Without valgrind, or with another compiler or architecture than the baseline's, nothing can be
+compared: it says "skipped", and exits with 77.
 """
 
 import json
+import platform
 import re
 import shutil
 import subprocess
@@ -29,6 +31,7 @@ COUNT = 4096
 TIMED_COUNT = 64 * 1024
 TIMED_RUNS = 7
 TOLERANCE = 0.05
+SKIPPED = 77
 COMMANDS = [*(f"{mix}-on-1" for mix in redis_comparison.COMMANDS), "set-on-3", "limit-on-3"]
 COMMANDS_COUNT = 1024
 # A scenario's overhead is measured as another scenario and subtracted.
@@ -51,7 +54,7 @@ def main():
     wanted = [one for one in arguments if one not in ("--counts", "--update")]
     if shutil.which("valgrind") is None:
         print("skipped: valgrind is not installed (on Debian: apt-get install valgrind)")
-        return 0
+        return SKIPPED
     binary = build("--profile", "dist", "-p", "starling-replica", "--example", "hot_paths")
     scenarios = output([binary, "--list"]).split() + COMMANDS
     if unknown := sorted(set(wanted) - set(scenarios)):
@@ -65,15 +68,15 @@ def main():
     measured = {name: measure(binary, name, timed_runs) for name in chosen if name not in COMMANDS}
     if commands := [name for name in chosen if name in COMMANDS]:
         # With the flags of the server's build, whose crates it then shares.
-        sender = build("--release", "--bin", "commands", "--features", "s3")
+        sender = build("--release", "--bin", "commands", "--features", "s3,tools")
         measured |= {name: measure_command(sender, name) for name in commands}
     report(measured, baseline)
     if is_update:
         write_baseline(measured)
         return 0
     if compiler() not in BASELINE.read_text():
-        print(f"not compared: the baseline is of another compiler than {compiler()}")
-        return 0
+        print(f"skipped: the baseline is of another compiler than {compiler()}")
+        return SKIPPED
     return verdict(measured, baseline, set(scenarios) if not wanted else set(chosen))
 
 
@@ -194,7 +197,7 @@ def verdict(measured, baseline, expected):
 
 
 def compiler():
-    return output(["rustc", "--version"]).strip()
+    return f"{output(['rustc', '--version']).strip()} on {platform.machine()}"
 
 
 def read_baseline():

@@ -121,6 +121,7 @@ pub(crate) fn nodes_of(up: &Up, datacenter: &str) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn two_datacenters_keep_the_order_through_a_cut_a_failover_and_the_loss_of_one() {
     let up = start::up(&["--nodes", "6", "--dcs", "2"]);
     let (first, second) = (nodes_of(&up, "dc1"), nodes_of(&up, "dc2"));
@@ -142,6 +143,7 @@ fn two_datacenters_keep_the_order_through_a_cut_a_failover_and_the_loss_of_one()
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_third_datacenter_gets_the_causes_through_the_second() {
     let up = start::up(&["--nodes", "3", "--dcs", "3"]);
     under_load(&up, |load| {

@@ -36,6 +36,7 @@ fn check(cluster: &Cluster, value: &str) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn every_disk_can_be_replaced_in_turn() {
     let mut cluster = start::cluster();
     write(&cluster, 1, "v");
@@ -66,6 +67,7 @@ fn every_disk_can_be_replaced_in_turn() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn all_nodes_can_be_restored_from_backups() {
     let mut cluster = start::cluster();
     write(&cluster, 1, "old");

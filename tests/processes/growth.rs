@@ -69,6 +69,7 @@ fn further_nodes_are_further_copies_and_five_survive_the_loss_of_two() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn sharding_is_a_planned_step_after_which_nothing_runs_in_halves() {
     let mut cluster = start::cluster_with(LINES);
     let first = cluster.redis(1);

@@ -78,6 +78,7 @@ fn with_ids(up: &Up, faults: impl FnOnce(&dyn Fn(&[usize]))) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn no_id_is_given_twice_through_a_cut_failovers_and_a_move() {
     let up = start::up(&["--nodes", "6", "--dcs", "2", "--dc-latency", "10ms"]);
     expect_soon(&up, 5, "STARLING KEYSPACE db0 HOME dc1", "OK");
@@ -199,6 +200,7 @@ fn start_linearizable() -> Up {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_linearizable_keyspace_gives_no_id_twice_whichever_datacenter_is_lost() {
     let up = start_linearizable();
     with_ids(&up, |go_on| {
@@ -277,6 +279,7 @@ fn a_linearizable_keyspace_has_every_type_and_transactions_within_a_shard() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn the_history_of_a_linearizable_keyspace_has_an_order_without_excuses() {
     let up = start::up(&["--nodes", "3", "--dcs", "3"]);
     expect_soon(&up, 2, "STARLING KEYSPACE db0 LINEARIZABLE all", "OK");

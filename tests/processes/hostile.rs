@@ -26,6 +26,7 @@ fn call_with(client: &mut Client, words: &[&str], more: &[String]) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn clients_that_do_not_read_are_closed_and_others_are_served() {
     // Node 1 is the primary, so the replies of node 2 also cross a link.
     for node in [1, 2] {
@@ -52,6 +53,7 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_killed_client_goes_even_if_it_does_not_read() {
     for settings in ["io_threads = 0", "io_threads = 1"] {
         let node = start::lone(settings);

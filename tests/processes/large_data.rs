@@ -35,6 +35,7 @@ fn is_whole(cluster: &Cluster, id: usize) -> Option<()> {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_shard_that_is_overwritten_all_the_time_is_rebuilt_by_one_sync() {
     let mut cluster = start::cluster_with("store_memory_max = '16mb'");
     let mut client = cluster.client(1);
@@ -185,6 +186,7 @@ fn scripts_and_commands_of_several_keys_wait_for_the_disk_until_their_first_effe
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn damage_that_only_compaction_reads_is_repaired_and_compacted_away() {
     let cluster = start::cluster_with("store_memory_max = '16mb'");
     let mut client = cluster.client(1);

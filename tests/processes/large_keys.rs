@@ -53,6 +53,7 @@ fn a_command_over_a_limit_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn large_keys_are_moved_and_trimmed_whole_and_without_an_election() {
     let cluster = start::cluster_with("");
     let client = &mut patient(&cluster, 2);
@@ -83,6 +84,7 @@ fn large_keys_are_moved_and_trimmed_whole_and_without_an_election() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn many_counters_are_deleted_without_an_election_or_a_false_alarm() {
     let cluster = start::cluster_with("");
     let client = &mut patient(&cluster, 2);
@@ -142,6 +144,7 @@ fn expired_elements_and_large_values_make_no_command_quadratic() {
 
 /// With a cost that is quadratic in the counters, these deletions take minutes.
 #[test]
+#[ignore = "runs in CI"]
 fn large_keys_are_deleted_and_stay_deleted() {
     let mut node = start::lone("");
     for add in

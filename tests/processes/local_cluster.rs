@@ -130,6 +130,7 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn check_with_faults_reports_each_and_leaves_a_healthy_cluster() {
     let up = start::up(&[]);
     let check = |flags: &[&str]| {

@@ -169,6 +169,7 @@ fn check(cluster: &Cluster, nodes: &[usize], written: &[Written]) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn moving_shards_lose_no_acknowledged_write() {
     let mut cluster = start::cluster_with(&format!("{LINES}\nprimaries = \"spread\""));
     let writer = Writer {
@@ -235,6 +236,7 @@ fn an_application_is_correct_while_a_member_joins_and_leaves() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_application_with_hash_tags_is_correct_while_the_cluster_is_sharded_and_united() {
     let mut cluster = start::cluster_with(LINES);
     let addresses = cluster.addresses();

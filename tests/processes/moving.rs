@@ -74,6 +74,7 @@ fn a_file_that_is_cut_says_where_and_leaves_no_part_of_a_key() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_import_goes_on_after_it_and_the_primary_were_killed() {
     let mut cluster = start::cluster();
     let client = &mut cluster.client(1);
@@ -99,6 +100,7 @@ fn an_import_goes_on_after_it_and_the_primary_were_killed() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_large_key_is_exported_whole_or_not_at_all() {
     let node = start::lone("");
     let (client, path) = (&mut node.client(1), node.file(1, "rdb").display().to_string());

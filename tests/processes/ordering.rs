@@ -50,21 +50,25 @@ fn an_application_is_correct_while_the_primary_is_killed() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_application_is_correct_while_the_primary_is_frozen() {
     race_through(&[&["pause", "1"]], &["resume", "1"]);
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_application_is_correct_while_the_primary_is_cut_off() {
     race_through(&[&["cut", "1", "2"], &["cut", "1", "3"]], &["heal"]);
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_application_is_correct_while_the_primary_is_cut_off_from_one_node() {
     race_through(&[&["cut", "1", "2"]], &["heal"]);
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_application_is_correct_while_the_operator_moves_the_primary() {
     let up = start::up(&[]);
     race(&up.addresses(), Slots::Many, || {

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
-use std::path::Path;
 
 use kit::{Client, Cluster, Member, TIMEOUT};
 use resp::Reply;
@@ -89,7 +88,7 @@ fn systemd_hears_of_a_start_without_peers_a_reload_and_a_stop() {
         assert!(message.starts_with(beginning), "{message}");
         message
     };
-    let mut cluster = Cluster::new(Path::new(start::BINARY), TIMEOUT);
+    let mut cluster = Cluster::new(&start::BINARY, TIMEOUT);
     for rack in 1..=3 {
         let mut member = Member::in_rack(rack);
         member.wrapper = vec!["env".into(), format!("NOTIFY_SOCKET={}", path.display())];

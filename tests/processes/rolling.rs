@@ -104,6 +104,7 @@ fn increment_until_closed(mut socket: &std::net::TcpStream) {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "runs in CI"]
 fn a_stopping_node_closes_together_with_its_last_reply() {
     for io_threads in [0, 0, 0, 0, 0, 1] {
         let mut node = start::lone(&format!("io_threads = {io_threads}"));

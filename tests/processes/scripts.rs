@@ -36,6 +36,7 @@ fn scripts_and_functions_reach_a_node_that_was_away_and_deleted_ones_stay_delete
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
     let cluster = start::cluster();
     for node in 1..=3 {

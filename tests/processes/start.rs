@@ -1,12 +1,16 @@
-//! The clusters that these tests start, all from the binary of this build.
+//! The clusters that these tests start.
 
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use kit::{Cluster, Member, TIMEOUT, Up};
 
-pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_starling");
+/// CI names the release build in `STARLING`.
+pub(crate) static BINARY: LazyLock<PathBuf> = LazyLock::new(|| {
+    std::env::var_os("STARLING").map_or(env!("CARGO_BIN_EXE_starling").into(), PathBuf::from)
+});
 
 /// What every node with peers is configured with.
 pub(crate) const SETTINGS: &str = "cluster_secret = \"s\"\nexchange_interval_ms = 100";
@@ -14,12 +18,12 @@ pub(crate) const SETTINGS: &str = "cluster_secret = \"s\"\nexchange_interval_ms 
 pub(crate) const PASSWORD: &str = "correct-horse";
 
 pub(crate) fn starling() -> Command {
-    Command::new(BINARY)
+    Command::new(&*BINARY)
 }
 
 /// A cluster of `starling up`.
 pub(crate) fn up(flags: &[&str]) -> Up {
-    Up::start(Path::new(BINARY), flags)
+    Up::start(&BINARY, flags)
 }
 
 /// Three linked nodes in one datacenter.
@@ -29,7 +33,7 @@ pub(crate) fn cluster() -> Cluster {
 
 /// The same with more lines in each configuration.
 pub(crate) fn cluster_with(lines: &str) -> Cluster {
-    let mut cluster = Cluster::new(Path::new(BINARY), TIMEOUT);
+    let mut cluster = Cluster::new(&BINARY, TIMEOUT);
     for id in [1, 2, 3].map(|rack| cluster.add(Member::in_rack(rack))) {
         cluster.configure(id, &format!("{lines}\n{SETTINGS}"), 1..=3);
     }
@@ -56,7 +60,7 @@ pub(crate) fn guarded(lines: &str) -> Cluster {
 
 /// One node that is not started yet.
 pub(crate) fn configured_alone(lines: &str) -> Cluster {
-    let mut node = Cluster::new(Path::new(BINARY), TIMEOUT);
+    let mut node = Cluster::new(&BINARY, TIMEOUT);
     let id = node.add(Member::in_rack(1));
     node.configure_alone(id, lines);
     node

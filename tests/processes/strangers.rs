@@ -145,6 +145,7 @@ fn a_guesser_locks_out_nobody_at_its_own_address() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn no_wrong_secret_is_refused_quickly() {
     let node = start::guarded("cluster_secret = \"0123456789abcdef0123456789abcdef\"\n");
     let cheap = format!("AUTH {PASSWORD}\r\nACL SETUSER cheap on #{}\r\nQUIT\r\n", "0".repeat(64));

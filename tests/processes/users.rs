@@ -327,6 +327,7 @@ fn passwords_reach_neither_the_slow_log_nor_monitors_nor_other_accounts() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn users_are_limited_in_bytes() {
     let node = start::lone("");
     let mut admin = node.client(1);

@@ -70,6 +70,7 @@ fn a_transfer_that_no_follower_has_got_is_withdrawn_and_listed() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_script_that_is_running_when_its_primary_is_cut_off_is_withdrawn() {
     let up = start::up(&[]);
     let mut client = up.client(1);

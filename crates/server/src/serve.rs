@@ -184,7 +184,7 @@ async fn run_until_stopped(
     origin: Origin,
     ports: Ports,
     (parent, mut reloads): (Option<u32>, Reloads),
-    ready: fn(&str),
+    ready: impl FnOnce(&str),
 ) -> Result<Rc<Host>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
     let http_port = ports.http.map(Port::listen).transpose()?;

@@ -263,7 +263,7 @@ impl World<'_> {
         Some(answer.and_then(|bytes| Response::from_bytes(&bytes).map_err(|it| it.to_string())))
     }
 
-    #[cfg(feature = "mutation")]
+    #[cfg(test)]
     fn mutated(&self, mut archive: Archive) -> Archive {
         if let Some(crate::Mutation::Archive(mutation)) = self.setup.mutation {
             archive.mutate(Some(mutation));
@@ -271,7 +271,7 @@ impl World<'_> {
         archive
     }
 
-    #[cfg(not(feature = "mutation"))]
+    #[cfg(not(test))]
     #[expect(clippy::unused_self, reason = "the same calls as with the feature")]
     const fn mutated(&self, archive: Archive) -> Archive {
         archive

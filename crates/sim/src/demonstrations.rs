@@ -142,6 +142,7 @@ fn every_state(check: impl Fn(Level, usize, usize)) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn writes_succeed_exactly_when_their_level_can_be_met() {
     every_state(|level, local, remote| {
         let (setup, what) = (setup(), format!("{level}, {local} and {remote} owners up"));
@@ -162,6 +163,7 @@ fn writes_succeed_exactly_when_their_level_can_be_met() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn reads_are_answered_exactly_when_their_level_can_be_met() {
     every_state(|level, local, remote| {
         // `any` is for writes alone.

@@ -39,6 +39,8 @@ mod sessions;
 mod setup;
 mod shrink;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod trace;
 #[cfg(test)]
 mod waiting;
@@ -47,7 +49,7 @@ mod world;
 pub use actions::Mix;
 pub use load::Loaded;
 pub use measures::{Measures, Moment, Path, Sent, percentile};
-#[cfg(feature = "mutation")]
+#[cfg(test)]
 pub use mutation::Mutation;
 pub use operator::Change;
 pub use page::{Page, page};

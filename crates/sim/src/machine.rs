@@ -148,11 +148,11 @@ impl Machine {
         })?;
         let platform = SimPlatform::new(self.seed ^ self.opened << 32, setup.flush_ms_max);
         platform.set_time(Micros::from_millis(self.clock.monotonic(now)), wall);
-        #[cfg(feature = "mutation")]
+        #[cfg(test)]
         platform.mutation.set(setup.mutation.and_then(Mutation::of_host));
         let process =
             Process::start(self.host_config(setup), node, platform, Rc::clone(&self.files));
-        #[cfg(feature = "mutation")]
+        #[cfg(test)]
         process.host.node_mut().mutate(setup.mutation.and_then(Mutation::of_node));
         setup.is_watched.then(|| process.host.keep_watch());
         self.process = Some(process);

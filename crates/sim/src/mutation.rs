@@ -1,22 +1,22 @@
 //! Deliberate bugs in the driver or the node, which only test suites can enable. The checkers must
 //! catch each of them.
 //!
-//! They are compiled in only with the feature `mutation`.
+//! They are compiled in only for this crate's tests.
 
 use crate::setup::Setup;
 
 /// One deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by test suites only"))]
+#[cfg_attr(not(test), expect(unreachable_pub, reason = "set by test suites only"))]
 pub enum Mutation {
     /// A bug in the node.
-    #[cfg(feature = "mutation")]
+    #[cfg(test)]
     Node(node::Mutation),
     /// A bug in the host.
-    #[cfg(feature = "mutation")]
+    #[cfg(test)]
     Host(host::Mutation),
     /// A bug in the archiver or the feed.
-    #[cfg(feature = "mutation")]
+    #[cfg(test)]
     Archive(archive::Mutation),
     /// A restart reuses the old incarnation, although the store may have lost minted dots.
     IncarnationKept,
@@ -24,13 +24,15 @@ pub enum Mutation {
     ReplaySkipped,
 }
 
-#[cfg(feature = "mutation")]
+#[cfg(test)]
 impl Mutation {
-    /// The driver mutations that the standard profiles catch.
-    pub const OF_DRIVERS: [Self; 4] = [
+    /// The wrong rules of flushes, checkpoints and restarts.
+    pub const OF_DRIVERS: [Self; 6] = [
         Self::Host(host::Mutation::ReleasedBeforeFlush),
         Self::Host(host::Mutation::AllSentAhead),
         Self::Host(host::Mutation::CheckpointWithoutClocks),
+        Self::Host(host::Mutation::CheckpointInTransaction),
+        Self::IncarnationKept,
         Self::ReplaySkipped,
     ];
 
@@ -66,14 +68,14 @@ impl Mutation {
 
 impl Setup {
     /// Returns whether a mutation is enabled in this run.
-    #[cfg(feature = "mutation")]
+    #[cfg(test)]
     pub(crate) fn is_broken(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }
 
     /// Returns whether a mutation is enabled in this run.
-    #[cfg(not(feature = "mutation"))]
-    #[expect(clippy::unused_self, reason = "the same calls as with the feature")]
+    #[cfg(not(test))]
+    #[expect(clippy::unused_self, reason = "the same calls as in tests")]
     pub(crate) const fn is_broken(&self, _: Mutation) -> bool {
         false
     }

@@ -5,7 +5,7 @@
 //! at most one machine is lost and not yet removed; a refused removal or replacement is retried.
 
 #[cfg(test)]
-mod planned;
+pub(crate) mod planned;
 #[cfg(test)]
 mod returning;
 

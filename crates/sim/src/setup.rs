@@ -119,7 +119,7 @@ pub struct Setup {
     /// How often nodes gossip.
     pub gossip_interval_ms: u64,
     /// The deliberate bug that is enabled, if any.
-    #[cfg(feature = "mutation")]
+    #[cfg(test)]
     pub mutation: Option<crate::mutation::Mutation>,
 }
 
@@ -326,7 +326,7 @@ impl Default for Setup {
             coordination: CoordinationConfig::default(),
             timeout_ms: 60_000,
             gossip_interval_ms: GossipConfig::default().interval_ms,
-            #[cfg(feature = "mutation")]
+            #[cfg(test)]
             mutation: None,
         }
     }

@@ -368,16 +368,19 @@ fn check(scene: fn(u64, Option<M>) -> Checked, count: u64, mutations: &[M]) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn no_single_fault_keeps_the_clients_of_healthy_nodes_waiting() {
     check(single_fault, 24, &[M::SilentPrimaryAwaited]);
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_that_catches_up_slowly_takes_nothing_over() {
     check(slow_return, 3, &[M::HandedToLaggard]);
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_that_catches_up_slowly_delays_no_election() {
     check(fault_during_return, 3, &[M::LaggardStands, M::HeartbeatsQueued]);
 }

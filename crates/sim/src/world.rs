@@ -165,6 +165,8 @@ impl<'a> World<'a> {
             self.now = due.max(self.now);
             self.history.set_now(self.now);
             self.step();
+            #[cfg(test)]
+            crate::tests::budget::count_step();
         }
         self.now = end.max(self.now);
         self.history.set_now(self.now);

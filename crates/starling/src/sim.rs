@@ -71,6 +71,9 @@ pub(crate) struct Sim {
     /// Generate random setups from a profile (mixed, small, members, ...) instead of these flags
     #[arg(long, value_parser = parse_profile)]
     profile: Option<Profile>,
+    /// List the profiles
+    #[arg(long, exclusive = true)]
+    list_profiles: bool,
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -93,6 +96,9 @@ pub(crate) struct Sim {
 
 impl Sim {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        if self.list_profiles {
+            return output::line(Profile::ALL.map(|profile| profile.name).join("\n"));
+        }
         self.check()?;
         if let Some(seed) = self.replay {
             return self.replay(seed);

@@ -66,11 +66,13 @@ fn metadata() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn convergence() {
     check("convergence");
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn levels() {
     assert!(!check("levels").targets.is_empty());
 }

@@ -29,6 +29,9 @@ use scenario::{Scenario, Settings};
 struct Arguments {
     /// The scenarios to run; all of them when none is named
     names: Vec<String>,
+    /// Run one scenario of each family; successive turns go through all
+    #[arg(long, value_name = "TURN", conflicts_with_all = ["names", "table"])]
+    sample: Option<usize>,
     /// List the scenarios
     #[arg(long)]
     list: bool,
@@ -67,6 +70,9 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 fn choose(arguments: &Arguments) -> anyhow::Result<Vec<&'static Scenario>> {
+    if let Some(turn) = arguments.sample {
+        return Ok(scenarios::sample(turn).collect());
+    }
     if arguments.names.is_empty() {
         return Ok(scenarios::all().collect());
     }

@@ -1,4 +1,5 @@
 //! Starts real clusters and talks to them, for the process tests, the fault runs and the examples.
+//! It also keeps the recorded seeds of the mutation tests.
 //!
 //! Nodes count from 1, as in their configurations. What cannot be started, stopped or awaited
 //! panics; only a [`Client`] returns errors, since callers expect some. Processes end, and their
@@ -13,6 +14,7 @@ mod cluster;
 mod ports;
 mod process;
 mod race;
+mod seeds;
 mod up;
 
 pub use binary::binary;
@@ -21,4 +23,5 @@ pub use clock::{TIMEOUT, now, poll, seconds, sleep, until};
 pub use cluster::{Cluster, Member};
 pub use ports::Addresses;
 pub use race::record;
+pub use seeds::{Mutant, check_recorded_seeds};
 pub use up::Up;

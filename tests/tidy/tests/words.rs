@@ -22,7 +22,7 @@ const WORDS: &[Word] = &[
     Word { text: "TODO", suffixes: WRITTEN, advice: "do it now, or open an issue" },
     Word { text: "FIXME", suffixes: WRITTEN, advice: "fix it now, or open an issue" },
     Word { text: "XXX", suffixes: WRITTEN, advice: "fix it now, or explain the problem" },
-    Word { text: "#[ignore", suffixes: RUST, advice: "fix the test or delete it" },
+    Word { text: "#[ignore", suffixes: RUST, advice: "fix it, delete it, or name its tier" },
     Word { text: "dbg!(", suffixes: RUST, advice: "delete the debugging aid" },
     Word { text: "/home/", suffixes: DOCUMENTS, advice: "write a path from the repository root" },
     Word { text: "/tmp/", suffixes: DOCUMENTS, advice: "write a path any reader has" },
@@ -30,13 +30,17 @@ const WORDS: &[Word] = &[
     Word { text: "/Users/", suffixes: DOCUMENTS, advice: "write a path any reader has" },
 ];
 
+/// The only reasons to leave a test out of `cargo test`: a later tier of `.ci/run` runs it.
+const TIERS: [&str; 2] = ["#[ignore = \"runs in CI\"]", "#[ignore = \"runs in the long run\"]"];
+
 fn check(path: &str, text: &str) -> Vec<Finding> {
     let bound: Vec<&Word> = WORDS
         .iter()
         .filter(|word| word.suffixes.iter().any(|suffix| path.ends_with(suffix)))
         .collect();
     let mut found = Vec::new();
-    for (index, line) in text.lines().enumerate() {
+    for (index, line) in text.lines().enumerate().filter(|(_, line)| !TIERS.contains(&line.trim()))
+    {
         for word in bound.iter().filter(|word| has(line, word.text)) {
             found.push(Finding::new(path, index + 1, format!("`{}`: {}", word.text, word.advice)));
         }

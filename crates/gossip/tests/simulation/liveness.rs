@@ -19,6 +19,7 @@ fn is_down(observation: &&Observation) -> bool {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn all_nodes_detect_a_failure_within_15_seconds() {
     let counts: &[u32] = if is_large_run() { &[3, 10, 100, 1_000] } else { &[3, 10, 100] };
     for &count in counts {
@@ -54,6 +55,7 @@ fn no_live_node_is_declared_down_at_5_percent_loss() {
 /// Nearly every node has a rumour at this loss rate. With only 16 rumours per message, refutations
 /// were delayed.
 #[test]
+#[ignore = "runs in CI"]
 fn no_live_node_is_declared_down_at_25_percent_loss() {
     let mut sim = warm(1, 150);
     sim.net = Net { loss_percent: 25, ..Net::HEALTHY };

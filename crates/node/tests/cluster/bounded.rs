@@ -301,6 +301,22 @@ fn a_gift_of_nothing_does_not_tell_of_an_unacknowledged_one() {
     };
     assert!(matches!(told(None), Outcome::Failed(_)));
     assert_eq!(told(Some(Mutation::EmptyGiftNotWritten)), Outcome::Integer(10));
+    assert_eq!(told(Some(Mutation::GiftToldEarly)), Outcome::Integer(10));
+}
+
+#[test]
+fn a_gift_that_is_only_seen_in_the_givers_account_is_not_sold() {
+    let sold = |mutation| {
+        let (mut net, _) = unacknowledged_gift(mutation);
+        net.run(10_000);
+        assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
+        // The other datacenter learns of the gift, but not that its units have been sold.
+        (4..=6).for_each(|node| net.rejoin(id(1), id(node)));
+        net.run(20_000);
+        net.ask(id(4), take_locally(10))
+    };
+    assert_eq!(sold(None), NO_RIGHTS);
+    assert_eq!(sold(Some(Mutation::GiftReadFromGiver)), TAKEN);
 }
 
 #[test]

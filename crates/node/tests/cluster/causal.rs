@@ -107,6 +107,43 @@ fn a_unit_whose_cause_does_not_come_is_never_applied() {
 }
 
 #[test]
+fn a_transaction_over_two_shards_arrives_whole_or_not_at_all() {
+    let is_torn = |mutation, lost: &'static str| {
+        let mut net = Net::start(&[1, 1], 1);
+        net.mutate(mutation);
+        net.run(2_000);
+        assert_ne!(net.shard_of("a"), net.shard_of("b"));
+        net.tap = Some(Box::new(move |_, _, message| writes(message, lost)));
+        transact(&mut net, id(1), &[set("a", "1"), set("b", "1")]);
+        net.run(2_000);
+        has(&mut net, id(2), "a") != has(&mut net, id(2), "b")
+    };
+    assert!(!is_torn(None, "a") && !is_torn(None, "b"));
+    assert!(["a", "b"].into_iter().any(|lost| is_torn(Some(Mutation::PartsSentAlone), lost)));
+}
+
+#[test]
+fn the_first_write_after_a_restart_waits_for_what_its_node_had_before() {
+    let has_effect = |mutation| {
+        let mut net = Net::start(&[1, 1, 1], 1);
+        net.run(2_000);
+        net.tap = Some(Box::new(|_, to, message| to == id(3) && writes(message, "cause")));
+        net.ask(id(1), set("cause", "v"));
+        net.run(500);
+        net.restart_as(id(2), 2);
+        net.mutate(mutation);
+        net.run(2_000);
+        assert!(has(&mut net, id(2), "cause"));
+        net.ask(id(2), set("effect", "v"));
+        net.run(2_000);
+        assert!(has(&mut net, id(1), "effect"));
+        has(&mut net, id(3), "effect")
+    };
+    assert!(!has_effect(None));
+    assert!(has_effect(Some(Mutation::CausesForgottenAtStart)));
+}
+
+#[test]
 fn a_page_that_a_primary_passes_on_waits_for_what_that_primary_had() {
     let has_effect = |mutation| {
         let mut net = Net::start(&[3, 1], 1);

@@ -58,6 +58,30 @@ fn an_answer_from_the_home_waits_for_a_majority_that_has_its_causes() {
 }
 
 #[test]
+fn a_new_home_answers_only_when_it_has_the_writes_of_the_old_one() {
+    let is_stale = |mutation| {
+        let mut net = start(&[1, 1], 1, false);
+        net.mutate(mutation);
+        net.tap =
+            Some(Box::new(|_, _, message| message.ops().any(|(_, op)| *op.cell.key == *b"k")));
+        net.ask(id(1), set("k", "job", Lifetime::Forever));
+        let datacenter = net.datacenter_of(id(2));
+        let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
+        let now = net.instant();
+        net.nodes.get_mut(&id(1)).unwrap().change_home(now, KEYSPACE, Some(home), false).unwrap();
+        net.event(id(1), Event::Woken);
+        net.run(5_000);
+        let early = get(&mut net, id(2));
+        net.tap = None;
+        net.run(10_000);
+        assert_eq!(get(&mut net, id(2)), Outcome::Value("job".into()));
+        early == Outcome::Nothing
+    };
+    assert!(!is_stale(None));
+    assert!(is_stale(Some(Mutation::HomeNotCaughtUp)));
+}
+
+#[test]
 fn a_job_does_not_reach_its_home_before_its_data() {
     let is_early = |mutation| {
         let mut net = start(&[1, 1], 1, false);

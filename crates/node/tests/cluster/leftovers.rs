@@ -275,6 +275,7 @@ fn expired_and_reset_keys_leave_no_rows() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_expiry_extended_during_a_partition_holds() {
     (0..3).for_each(|seed| assert_eq!(extend_expiry_during_partition(seed, None), Ok(())));
 }
@@ -285,6 +286,7 @@ fn an_increment_survives_the_removal_of_its_owner() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn every_leftover_mutation_is_caught() {
     for mutation in Mutation::OF_LEFTOVERS {
         let caught = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());

@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
 use causality::NodeId;
+use kit::Mutant;
 use node::{Mutation, QuorumMode, RequestId};
 
 use crate::net::{Net, call, id};
+use crate::scenarios::SCENARIOS;
 
 /// An attempt to add a member to the set.
 #[derive(Clone, Debug)]
@@ -334,18 +336,18 @@ fn every_reply_meets_its_consistency_level() {
     }
 }
 
-/// Whether any seed of any plan fails under a mutation.
-fn is_caught(mutation: Mutation) -> bool {
-    let plans = [STRICT, SLOPPY, TWO].map(|plan| Plan { mutation: Some(mutation), ..plan });
-    (0..30).any(|seed| plans.iter().any(|plan| run(seed, *plan).is_err()))
-}
-
-#[test]
-fn every_coordination_mutation_is_caught() {
-    for mutation in Mutation::COORDINATION {
-        let has_scenario = crate::scenarios::SCENARIOS.iter().any(|(wrong, _)| *wrong == mutation);
-        assert!(has_scenario || is_caught(mutation), "{mutation:?} is not caught");
-    }
+/// The wrong rules of coordination that have no scenario.
+pub fn mutants() -> impl Iterator<Item = Mutant> {
+    let is_unstaged = |mutation: &Mutation| SCENARIOS.iter().all(|(staged, _)| staged != mutation);
+    Mutation::COORDINATION.into_iter().filter(is_unstaged).map(|mutation| {
+        Mutant::new(format!("{mutation:?}"), move |seed| {
+            let fails =
+                |plan: &Plan| run(seed, Plan { mutation: Some(mutation), ..*plan }).is_err();
+            let Some(plan) = [STRICT, SLOPPY, TWO].into_iter().find(fails) else { return false };
+            assert_eq!(run(seed, plan).err(), None, "seed {seed} fails without {mutation:?}");
+            true
+        })
+    })
 }
 
 /// What node 1, a primary, reads after node `writer` has written without reaching it.

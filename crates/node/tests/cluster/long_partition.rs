@@ -19,6 +19,7 @@ fn at_one(key: &str, operation: Operation) -> Call {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
     let mut net = Net::start_with(&[3], 7, |config| config.verification.period_ms = 0);
     for at in 0..60 {

@@ -25,6 +25,7 @@ mod leftovers;
 mod levels;
 mod liveness;
 mod long_partition;
+mod mutations;
 mod net;
 mod pipelines;
 mod point_operations;

@@ -2,12 +2,14 @@
 //! holder, a queue element is popped once, and a read sees all earlier acknowledged writes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
 use api::{
     Call, CallOrder, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition,
 };
 use causality::{Millis, NodeId};
+use kit::Mutant;
 use node::{Config, Event, Mutation, Outbox, RequestId};
 
 use crate::net::{Net, call, id};
@@ -274,9 +276,8 @@ fn run_with_faults(
     race
 }
 
-#[test]
-fn no_fault_duplicates_an_id_a_lock_or_a_pop() {
-    for seed in 0..seeds() {
+fn check_races(seeds: Range<u64>) {
+    for seed in seeds {
         let datacenters: &[u32] = if seed % 5 > 2 { &[5] } else { &[3] };
         let loss = [0.0, 0.1, 0.4][usize::try_from(seed % 3).unwrap()];
         let race = run_with_faults(datacenters, seed, (&FAULTS, loss, None));
@@ -285,24 +286,33 @@ fn no_fault_duplicates_an_id_a_lock_or_a_pop() {
     }
 }
 
-fn seeds() -> u64 {
-    std::env::var("STARLING_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20)
+#[test]
+fn no_fault_duplicates_an_id_a_lock_or_a_pop() {
+    check_races(0..3);
 }
 
-/// Each mutation runs under the faults that expose it, first with a seed known to catch it.
 #[test]
-fn every_primary_mutation_is_caught() {
-    let rules: [(Mutation, &[Fault], f64, u64); 3] = [
-        (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.4, 2),
-        (Mutation::VotesForgotten, &[Fault::Forgotten], 0.0, 0),
-        (Mutation::LeaseTooLong, &[Fault::Mute], 0.0, 0),
-    ];
-    for (mutation, faults, loss, known) in rules {
-        let is_caught = |seed: &u64| {
-            !run_with_faults(&[3], *seed, (faults, loss, Some(mutation))).violations.is_empty()
-        };
-        assert!([known].into_iter().chain(0..40).any(|seed| is_caught(&seed)), "{mutation:?}");
-    }
+#[ignore = "runs in CI"]
+fn no_fault_duplicates_an_id_a_lock_or_a_pop_in_more_seeds() {
+    check_races(3..std::env::var("STARLING_SEEDS").map_or(20, |count| count.parse().unwrap()));
+}
+
+/// Wrong rules of primaries, each under the faults that expose it.
+pub fn mutants() -> [Mutant; 3] {
+    let mutant = |mutation: Mutation, faults: &'static [Fault], loss| {
+        Mutant::new(format!("{mutation:?}"), move |seed| {
+            let passes =
+                |rule| run_with_faults(&[3], seed, (faults, loss, rule)).violations.is_empty();
+            let is_caught = !passes(Some(mutation));
+            assert!(!is_caught || passes(None), "seed {seed} fails without {mutation:?}");
+            is_caught
+        })
+    };
+    [
+        mutant(Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.4),
+        mutant(Mutation::VotesForgotten, &[Fault::Forgotten], 0.0),
+        mutant(Mutation::LeaseTooLong, &[Fault::Mute], 0.0),
+    ]
 }
 
 /// A primary makes a write that reaches no peer, restarts, and issues the next id. Only that write
@@ -486,14 +496,14 @@ fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
 }
 
 /// A node resumes from a pause during which a peer issued an id, and the only other live node knows
-/// no primary. Returns that id and the reply to an increment sent right after the resume.
-fn ids_around_a_pause(mutation: Option<Mutation>) -> [Outcome; 2] {
+/// no primary. Returns that id and the reply to the same operation, right after the resume.
+fn ids_around_a_pause(operation: &Operation, mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.request_timeout_ms = 2_000;
     });
     net.mutate(mutation);
     net.run(3_000);
-    let next = || ordered("ids", Operation::Increment { by: 1 });
+    let next = || ordered("ids", operation.clone());
     net.freeze(id(1));
     [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
     net.run(2_000);
@@ -507,13 +517,17 @@ fn ids_around_a_pause(mutation: Option<Mutation>) -> [Outcome; 2] {
 
 #[test]
 fn a_node_that_wakes_from_a_pause_issues_no_id_without_a_primary() {
-    assert_eq!(ids_around_a_pause(None), [1, 2].map(Outcome::Integer));
-    let [missed, next] = ids_around_a_pause(Some(Mutation::AnsweredWithoutPrimary));
-    assert_eq!(missed, next, "the mutation duplicates an id");
+    // A push reads no value, but replies with the length of the list.
+    for operation in [Operation::Increment { by: 1 }, push(0..1)] {
+        assert_eq!(ids_around_a_pause(&operation, None), [1, 2].map(Outcome::Integer));
+        let [missed, next] = ids_around_a_pause(&operation, Some(Mutation::AnsweredWithoutPrimary));
+        assert_eq!(missed, next, "the mutation duplicates an id");
+    }
 }
 
 /// The primary's replica of one shard is corrupt, and its rebuild takes long.
 #[test]
+#[ignore = "runs in CI"]
 fn a_primary_with_a_damaged_shard_hands_over() {
     let mut race = Race::start(&[3], 1);
     let shard = race.net.shard_of("ids");

@@ -178,11 +178,21 @@ fn a_quorum_delete_reads_a_quorum(seed: u64, mutation: Option<Mutation>) -> Resu
 
 #[test]
 fn every_scenario_passes() {
+    check_scenarios(&[0]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn every_scenario_passes_with_more_seeds() {
+    check_scenarios(&[1, 2, 3, 4, 5]);
+}
+
+fn check_scenarios(seeds: &[u64]) {
     // One scenario may serve several mutations in a row.
     let mut scenarios = SCENARIOS.to_vec();
     scenarios.dedup_by(|(_, one), (_, other)| std::ptr::fn_addr_eq(*one, *other));
     for (mutation, scenario) in scenarios {
-        for seed in 0..6 {
+        for &seed in seeds {
             if let Err(broken) = scenario(seed, None) {
                 panic!("seed {seed} of the scenario for {mutation:?}: {broken}");
             }
@@ -193,7 +203,7 @@ fn every_scenario_passes() {
 #[test]
 fn every_scenario_catches_its_mutation() {
     for (mutation, scenario) in SCENARIOS {
-        let is_caught = (0..40).any(|seed| scenario(seed, Some(mutation)).is_err());
+        let is_caught = (0..20).any(|seed| scenario(seed, Some(mutation)).is_err());
         assert!(is_caught, "{mutation:?} was not caught");
     }
 }

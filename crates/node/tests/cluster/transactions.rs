@@ -188,6 +188,25 @@ fn a_fallback_node_runs_a_script_whatever_its_session_has_seen_of_other_shards()
     admitted(&mut net);
 }
 
+#[test]
+fn a_transaction_sees_what_its_session_wrote_in_another_shard() {
+    let seen = |mutation| {
+        let mut net = Net::start(&[3], 1);
+        net.run(3_000);
+        net.mutate(mutation);
+        assert_ne!(net.shard_of("a"), net.shard_of("b"));
+        let session = Some(api::SessionId(1));
+        net.drop_replication(1.0);
+        net.ask(id(2), Call { session, write: Level::One, ..call("b", INCREMENT) });
+        let atomic = unit("a", CallOrder::Primary, Level::One, Reads::All);
+        net.ask_later(id(2), Call { session, ..atomic });
+        let (node, _) = admitted(&mut net);
+        run(&mut net, node, &call("b", Operation::Get))
+    };
+    assert_eq!(seen(None), Outcome::Value(b"1".into()));
+    assert_eq!(seen(Some(Mutation::SessionOfFirstShard)), Outcome::Nothing);
+}
+
 /// Begins a transaction at the primary, and has it write to a key.
 fn begin_writing(net: &mut Net, key: &str) -> (NodeId, AtomicCommand) {
     net.ask_later(id(1), unit(key, CallOrder::Primary, Level::LocalQuorum, Reads::Keys(vec![])));

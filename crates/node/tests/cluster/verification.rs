@@ -332,6 +332,7 @@ fn a_repair_reports_unreachable_owners() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn every_verification_mutation_is_caught() {
     for mutation in Mutation::OF_VERIFICATION {
         let caught =

@@ -174,6 +174,7 @@ fn random_shards(rng: &mut fastrand::Rng) -> ShardCount {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn the_heap_matches_the_sorted_reference() {
     let mut is_raised = false;
     for seed in 0..300 {

@@ -48,6 +48,7 @@ fn commands_answer_as_those_of_redis() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_filter_that_grows_forgets_nothing_and_keeps_its_error_rate() {
     let mut say = session();
     say(&format!("BF.MADD f{}", items("in", 10_000)));

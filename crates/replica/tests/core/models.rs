@@ -87,11 +87,13 @@ fn per_key_exchange() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn all_faults_combined() {
     check_profile("all", Profile::ALL);
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn all_faults_combined_with_per_key_exchange() {
     check_profile("all-keyed", Profile::ALL_KEYED);
 }

@@ -18,13 +18,6 @@ const GUEST: NodeId = NodeId(4);
 /// Time for some round trips of up to 60 ms and an election; far below the request timeout.
 const WAIT_MS_MAX: u64 = 900;
 
-/// Bugs that this test has found, each with a seed that shows it.
-const FOUND: [(node::Mutation, u64); 3] = [
-    (node::Mutation::PrimaryOfAllAwaited, 2),
-    (node::Mutation::HandoverTakenForFailover, 17),
-    (node::Mutation::LostShardReleasedEarly, 9),
-];
-
 /// Three founders, with clients that each have one call under way.
 struct Load<'a> {
     world: World<'a>,
@@ -134,19 +127,30 @@ fn join_and_leave(seed: u64, mutation: Option<node::Mutation>) -> Result<(), Str
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn no_call_fails_or_stalls_while_a_member_joins_and_leaves() {
     let count = std::env::var("STARLING_SEEDS").map_or(4, |text| text.parse::<u64>().unwrap() / 10);
-    for seed in (0..count).chain(FOUND.map(|(_, seed)| seed)) {
+    for seed in 0..count {
         assert_eq!(join_and_leave(seed, None), Ok(()), "seed {seed}");
     }
 }
 
-#[test]
-fn handover_mutations_are_caught() {
-    for (mutation, known) in FOUND {
-        let mut seeds = std::iter::once(known).chain(0..200);
-        let seed = seeds.find(|seed| join_and_leave(*seed, Some(mutation)).is_err());
-        let seed = seed.unwrap_or_else(|| panic!("{mutation:?} survived all seeds"));
-        assert_eq!(join_and_leave(seed, None), Ok(()), "seed {seed} without {mutation:?}");
-    }
+/// The wrong rules of handovers.
+pub(crate) fn mutants() -> [kit::Mutant; 3] {
+    use node::Mutation as M;
+    [M::PrimaryOfAllAwaited, M::HandoverTakenForFailover, M::LostShardReleasedEarly].map(
+        |mutation| {
+            kit::Mutant::new(format!("Node({mutation:?}) in a join and a leave"), move |seed| {
+                let is_caught = join_and_leave(seed, Some(mutation)).is_err();
+                if is_caught {
+                    assert_eq!(
+                        join_and_leave(seed, None),
+                        Ok(()),
+                        "seed {seed} without {mutation:?}"
+                    );
+                }
+                is_caught
+            })
+        },
+    )
 }

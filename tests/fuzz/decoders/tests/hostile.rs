@@ -116,6 +116,7 @@ fn a_scan_of_large_elements_is_bounded(target: &mut Target) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn no_client_costs_more_than_its_budgets() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let attacks = [

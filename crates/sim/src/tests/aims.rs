@@ -4,11 +4,18 @@
 use api::Level;
 use archive::Mutation as A;
 use node::{CoordinationConfig, Mutation as M};
-use sim::{Mix, Mutation, Noise, Profile, Setup};
+
+use super::profile;
+use super::transactions::long_transactions;
+use crate::{Mix, Mutation, Noise, Setup};
 
 /// Returns a world in which a mutation is likely to be caught, if it needs one.
 pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
     let mutation = match mutation {
+        Mutation::Node(M::UnfinishedReplayed)
+        | Mutation::Host(host::Mutation::CheckpointInTransaction) => {
+            return Some(long_transactions(seed, 1, "tear"));
+        }
         Mutation::Node(mutation) => mutation,
         // Peers report which dots a node has used. If all were restored from backups of different
         // ages, only a new incarnation prevents reuse.
@@ -31,22 +38,15 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
                 ..usual
             });
         }
-        Mutation::Archive(A::WithdrawnTaken | A::LatenessUnsaid | A::RetentionDropsBase) => {
-            return Some(variant("deposed", seed));
-        }
-        // The node that the archiver follows is itself caught up by snapshots.
-        Mutation::Archive(A::DisorderIgnored) => {
-            return Some(Setup {
-                has_archive: true,
-                datacenters: vec![1, 1],
-                ..by_snapshots(seed)
-            });
-        }
+        Mutation::Archive(mutation) => return aimed_at_the_archiver(mutation, seed),
         _ => return None,
     };
     let at = |read, write| Setup { levels: vec![(read, write)], ..lossy(seed) };
     Some(match mutation {
         M::WriteAnsweredEarly | M::ReadAnsweredEarly | M::AcknowledgementOfAnyCall => lossy(seed),
+        M::ReadResponsesIgnored => at(Level::All, Level::One),
+        M::ExpiryForgotten | M::TimeStandsStill | M::ExpiredEarly => variant("true_clocks", seed),
+        M::SnapshotSyncEarly | M::RemovalNotSent => variant("true_clocks", seed),
         M::TwoIsOne => at(Level::Two, Level::Two),
         M::ThreeIsTwo => at(Level::One, Level::Three),
         M::LocalQuorumIsOne => at(Level::LocalQuorum, Level::LocalQuorum),
@@ -56,9 +56,6 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             Setup { datacenters: vec![1, 1], ..at(Level::LocalOne, Level::EachQuorum) }
         }
         M::SessionForgotten => Setup { sessions: 32, clients: 8, ..at(Level::One, Level::One) },
-        M::SessionOfFirstShard => {
-            Setup { datacenters: vec![3, 3], sessions: 4, scripts: true, ..Setup::default() }
-        }
         M::HintCountsAsOwner => Setup {
             noise: Noise::default(),
             faults: vec!["cut"],
@@ -87,8 +84,19 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
     })
 }
 
+fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
+    Some(match mutation {
+        A::WithdrawnTaken | A::LatenessUnsaid | A::RetentionDropsBase => variant("deposed", seed),
+        // The node that the archiver follows is itself caught up by snapshots.
+        A::DisorderIgnored => {
+            Setup { has_archive: true, datacenters: vec![1, 1], ..by_snapshots(seed) }
+        }
+        _ => return None,
+    })
+}
+
 fn variant(name: &str, seed: u64) -> Setup {
-    Profile::named(name).expect("the profile exists").variant(seed)
+    profile(name).variant(seed)
 }
 
 /// Many cuts, each of which is repaired by a snapshot sync.

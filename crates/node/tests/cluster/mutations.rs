@@ -1,0 +1,12 @@
+//! The mutations that random faults catch here. Those with a staged scenario need no seed.
+
+use crate::{levels, primaries};
+
+const SEEDS_MAX: u64 = 40;
+
+#[test]
+#[ignore = "runs in CI"]
+fn recorded_seeds_catch_their_mutations() {
+    let mutants: Vec<_> = levels::mutants().chain(primaries::mutants()).collect();
+    kit::check_recorded_seeds("tests/cluster/mutations.txt", &mutants, SEEDS_MAX);
+}

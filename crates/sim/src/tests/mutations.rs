@@ -1,0 +1,107 @@
+//! Mutation tests: every deliberate bug must be caught, by its seed in `mutations.txt`.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use kit::Mutant;
+use node::Mutation as M;
+
+use super::aims::aimed_at;
+use super::profile;
+use crate::{Mutation, Plan, run_plan};
+
+/// How many seeds a search tries. A mutation that needs more than 20 should get a staged scenario,
+/// or a world in `aims`.
+const SEEDS_MAX: u64 = 300;
+
+/// Any violation counts.
+const ANY: &str = "";
+
+/// Runs a plan with a mutation; returns how it was caught, if it was.
+fn how_caught(mut plan: Plan, mutation: Mutation) -> Option<String> {
+    plan.setup.mutation = Some(mutation);
+    match catch_unwind(AssertUnwindSafe(|| run_plan(&plan))) {
+        Ok(outcome) => outcome.err().map(|violation| violation.to_string()),
+        Err(_) => Some("an assertion of the node".into()),
+    }
+}
+
+/// A mutation that is caught by a violation that `says` something, in the world that is aimed at
+/// it, or else in a profile.
+fn mutant(mutation: Mutation, profile_name: &'static str, says: &'static str) -> Mutant {
+    let world = if aimed_at(mutation, 0).is_some() { "its own world" } else { profile_name };
+    Mutant::new(format!("{mutation:?} in {world}"), move |seed| {
+        let setup = aimed_at(mutation, seed).unwrap_or_else(|| profile(profile_name).variant(seed));
+        let plan = Plan::draw(seed, setup);
+        let is_caught = how_caught(plan.clone(), mutation).is_some_and(|how| how.contains(says));
+        if is_caught {
+            assert_eq!(run_plan(&plan).err(), None, "seed {seed} fails without {mutation:?}");
+        }
+        is_caught
+    })
+}
+
+fn mutants_of_the_node() -> Vec<Mutant> {
+    let mut all = Vec::new();
+    let mut add = |profile_name, says, mutations: &[M]| {
+        all.extend(mutations.iter().map(|it| mutant(Mutation::Node(*it), profile_name, says)));
+    };
+    add("small", ANY, &M::OF_CALLS);
+    add("small", ANY, &[M::HintCountsAsOwner, M::RepeatedAnswerCounts, M::RemovalReadsLocalOnly]);
+    add("members", ANY, &M::OF_MEMBERS);
+    add("clocks", ANY, &M::OF_TIME);
+    add("behind", ANY, &M::OF_SNAPSHOT_SYNCS);
+    add("homes", ANY, &M::OF_HOMES);
+    add("linearizable", ANY, &M::OF_AGREEMENT);
+    add("sellout", ANY, &M::OF_BOUNDED);
+    add("sessions", ANY, &[M::OrphansKept]);
+    add("backups", ANY, &[M::TentativeArchived]);
+    add("applications", ANY, &[M::PrimaryBypassed, M::WatermarkIgnored, M::FencedLocally]);
+    add("failover", ANY, &[M::OldRowsNotRestored, M::WithdrawnDotsReused, M::UnfinishedReplayed]);
+
+    // These test the search for an order, so neither another checker nor an assertion counts.
+    let no_order = "linearizability: no order";
+    add("failover", no_order, &[M::PrimaryBypassed, M::PrimaryNotCaughtUp]);
+    add("failover", no_order, &[M::LeaseTooLong, M::RefusalEndsLease, M::TermsIgnored]);
+
+    // All these rules converge, so only the named check counts.
+    let causal = "causal order";
+    add("mixed", causal, &[M::AfterPerShard, M::OwnOrderOnly, M::DependenciesIgnored]);
+    add("mixed", causal, &[M::FetchedByCell, M::KeyFetchedEarly, M::PageByShard]);
+    add("mixed", causal, &[M::OwnPredecessorOmitted, M::OwnOperationsOnly]);
+    add("applications", causal, &[M::PageCutAnywhere]);
+    add("truncated", causal, &[M::DisorderUnsaid, M::SkippedTakenForWhole]);
+    add("truncated", "an assertion", &[M::DisorderSaidLate]);
+    all
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn recorded_seeds_catch_their_mutations() {
+    let mut all = mutants_of_the_node();
+    all.extend(Mutation::OF_DRIVERS.map(|it| mutant(it, "small", ANY)));
+    all.extend(Mutation::OF_CONNECTIONS.map(|it| mutant(it, "connections", ANY)));
+    all.extend(archive::Mutation::ALL.map(|it| mutant(Mutation::Archive(it), "backups", ANY)));
+    all.extend(crate::operator::planned::mutants());
+    kit::check_recorded_seeds("src/tests/mutations.txt", &all, SEEDS_MAX);
+}
+
+/// Saying that the order is suspended excuses anything, so it must not be said without need.
+#[test]
+#[ignore = "runs in CI"]
+fn crashes_and_cuts_alone_suspend_no_causal_order() {
+    let was_unordered = |seed: u64, mutation| {
+        let mut setup = profile("failover").variant(seed);
+        setup.datacenters = vec![3; 1 + usize::from(seed.is_multiple_of(2))];
+        (setup.faults, setup.mutation) = (vec!["crash", "kill", "cut"], mutation);
+        (setup.clients, setup.duration_ms, setup.flush_ms_max) = (8, 6_000, 10);
+        setup.coordination.ops_given_max = 1 << 30;
+        let mut plan = Plan::draw(seed, setup);
+        // A founder that misses the first writes is bootstrapped like any new owner.
+        plan.begin_when_ready();
+        run_plan(&plan).unwrap().was_unordered
+    };
+    let suspended: Vec<u64> = (0..24).filter(|seed| was_unordered(*seed, None)).collect();
+    assert!(suspended.is_empty(), "seeds {suspended:?}");
+    let by_cell = Some(Mutation::Node(node::Mutation::RefilledByCell));
+    assert!((0..24).any(|seed| was_unordered(seed, by_cell)));
+}

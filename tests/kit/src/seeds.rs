@@ -1,0 +1,93 @@
+//! Tables of recorded seeds: for each deliberate bug, a seed on which the checkers catch it.
+//!
+//! A change of timing gives every seed another run. A row that no longer catches its bug fails the
+//! test at once. Seeds are searched for only with `STARLING_REWRITE=1`, which writes the table.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::sync::Mutex;
+use std::{env, fs, io, thread};
+
+const REWRITE: &str = "STARLING_REWRITE=1 cargo test --workspace recorded_seeds -- --ignored";
+
+/// A deliberate bug, and the runs that should catch it.
+pub struct Mutant {
+    name: String,
+    is_caught: Box<dyn Fn(u64) -> bool + Sync>,
+}
+
+impl Mutant {
+    /// `is_caught` runs a seed with the bug. If that fails, it asserts that it passes without.
+    pub fn new(name: String, is_caught: impl Fn(u64) -> bool + Sync + 'static) -> Self {
+        Self { name, is_caught: Box::new(is_caught) }
+    }
+
+    fn search(&self, seeds_max: u64) -> Option<u64> {
+        // The test harness would hold `eprintln!` back until the search is over.
+        _ = writeln!(io::stderr(), "searching for a seed: {}", self.name);
+        (0..seeds_max).find(|seed| (self.is_caught)(*seed))
+    }
+}
+
+/// Checks that the table at `path` has exactly these mutants, each with a seed that catches it.
+/// A search tries `seeds_max` seeds.
+pub fn check_recorded_seeds(path: &str, mutants: &[Mutant], seeds_max: u64) {
+    let is_rewriting = env::var_os("STARLING_REWRITE").is_some();
+    let table = fs::read_to_string(path).unwrap_or_default();
+    let caught = catch_all(&table, mutants, is_rewriting.then_some(seeds_max));
+    let names = mutants.iter().map(|mutant| mutant.name.as_str());
+    let survivors: Vec<&str> = names.filter(|name| !caught.contains_key(name)).collect();
+    let mut expected = format!("# Written by {REWRITE}\n");
+    expected.extend(caught.iter().map(|(name, seed)| format!("{name}: {seed}\n")));
+    if is_rewriting {
+        fs::write(path, expected).unwrap();
+        assert!(survivors.is_empty(), "{survivors:#?} survive {seeds_max} seeds: stage scenarios");
+    } else {
+        assert!(survivors.is_empty(), "{path} has stale seeds: {survivors:#?}\nRun {REWRITE}");
+        assert!(table == expected, "{path} is out of date. Run {REWRITE}");
+    }
+}
+
+/// Returns the mutants that are caught, each with its seed. Uses all cores.
+fn catch_all<'a>(
+    table: &str,
+    mutants: &'a [Mutant],
+    seeds_max: Option<u64>,
+) -> BTreeMap<&'a str, u64> {
+    let rows: BTreeMap<&str, &str> = table.lines().filter_map(|row| row.split_once(": ")).collect();
+    let queue = Mutex::new(mutants.iter());
+    let next = || queue.lock().unwrap().next();
+    let caught = Mutex::new(BTreeMap::new());
+    let work = || {
+        while let Some(mutant) = next() {
+            let name = mutant.name.as_str();
+            let recorded = rows.get(name).and_then(|seed| seed.parse().ok());
+            let confirmed = recorded.filter(|seed| (mutant.is_caught)(*seed));
+            if let Some(seed) = confirmed.or_else(|| mutant.search(seeds_max?)) {
+                let twin = caught.lock().unwrap().insert(name, seed);
+                assert_eq!(twin, None, "two mutants are named {name}");
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    caught.into_inner().unwrap()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_or_missing_seed_catches_nothing_unless_a_search_is_asked_for() {
+        let mutant = |name: &str| Mutant::new(name.into(), |seed| seed % 2 == 1);
+        let mutants = ["fresh", "missing", "stale"].map(mutant);
+        let table = "fresh: 7\nstale: 4\n";
+        assert_eq!(catch_all(table, &mutants, None), [("fresh", 7)].into());
+        let found = [("fresh", 7), ("missing", 1), ("stale", 1)];
+        assert_eq!(catch_all(table, &mutants, Some(2)), found.into());
+    }
+}
