@@ -101,6 +101,18 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
     assert!(disk_waits(&cluster) > 0);
 }
 
+/// Restarts all nodes, with nothing of what was written so far in their memory.
+///
+/// A start reads the rows of its log's entries, and the cache keeps the last of them. So the last
+/// entries are of other rows, twice as many as the cache holds.
+fn restart_cold(cluster: &mut Cluster) {
+    let mut client = cluster.client(1);
+    let large = "x".repeat(300 << 10);
+    assert!((0..40).all(|number| client.set(&format!("filler{number}"), &large)));
+    cluster.stop_all();
+    cluster.start_all();
+}
+
 fn disk_waits(cluster: &Cluster) -> u64 {
     let waits = |id| {
         let metrics = get(cluster.http(id), "/metrics").text();
@@ -119,8 +131,7 @@ fn ranges_pops_and_scans_wait_for_the_disk_aside() {
         client.call(&["RPUSH", "list", &large(number)]).unwrap();
         assert!(client.set(&key(number), &large(number)));
     }
-    cluster.stop_all();
-    cluster.start_all();
+    restart_cold(&mut cluster);
 
     let mut client = cluster.client(2);
     // What the commands name is in memory from now on. What they find is more than the cache holds.
@@ -145,8 +156,7 @@ fn scripts_and_commands_of_several_keys_wait_for_the_disk_until_their_first_effe
     for (list, number) in (0..6).flat_map(|list| (0..count).map(move |number| (list, number))) {
         client.call(&["RPUSH", &format!("list{list}"), &large(number)]).unwrap();
     }
-    cluster.stop_all();
-    cluster.start_all();
+    restart_cold(&mut cluster);
 
     let (mut client, mut listener) = (cluster.client(2), cluster.client(3));
     listener.call(&["SUBSCRIBE", "news"]).unwrap();
