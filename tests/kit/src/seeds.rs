@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::{env, fs, io, thread};
 
@@ -13,19 +14,53 @@ const REWRITE: &str = "STARLING_REWRITE=1 cargo test --workspace recorded_seeds 
 /// A deliberate bug, and the runs that should catch it.
 pub struct Mutant {
     name: String,
-    is_caught: Box<dyn Fn(u64) -> bool + Sync>,
+    run: Box<dyn Fn(u64, Rule) -> Result<(), String> + Sync>,
+    /// Only a failure that contains this text counts.
+    failure: &'static str,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rule {
+    Right,
+    Mutated,
 }
 
 impl Mutant {
-    /// `is_caught` runs a seed with the bug. If that fails, it asserts that it passes without.
-    pub fn new(name: String, is_caught: impl Fn(u64) -> bool + Sync + 'static) -> Self {
-        Self { name, is_caught: Box::new(is_caught) }
+    /// What a run that panics has failed with.
+    pub const ASSERTION: &str = "an assertion";
+
+    /// `run` runs a seed, with the mutation or without.
+    pub fn new<M: Copy + Sync + 'static>(
+        name: String,
+        mutation: M,
+        run: impl Fn(u64, Option<M>) -> Result<(), String> + Sync + 'static,
+    ) -> Self {
+        let run = move |seed, rule| run(seed, (rule == Rule::Mutated).then_some(mutation));
+        Self { name, run: Box::new(run), failure: "" }
+    }
+
+    /// Counts only failures that contain a text, to test one checker among several.
+    #[must_use]
+    pub fn failing_with(self, failure: &'static str) -> Self {
+        Self { failure, ..self }
+    }
+
+    /// Whether a seed fails with the mutation; it must then pass without.
+    fn is_caught(&self, seed: u64) -> bool {
+        let outcome = catch_unwind(AssertUnwindSafe(|| (self.run)(seed, Rule::Mutated)));
+        let outcome = outcome.unwrap_or_else(|_| Err(Self::ASSERTION.into()));
+        let is_caught = outcome.is_err_and(|failure| failure.contains(self.failure));
+        if is_caught {
+            let name = &self.name;
+            assert_eq!((self.run)(seed, Rule::Right), Ok(()), "seed {seed} fails without {name}");
+        }
+        is_caught
     }
 
     fn search(&self, seeds_max: u64) -> Option<u64> {
         // The test harness would hold `eprintln!` back until the search is over.
         _ = writeln!(io::stderr(), "searching for a seed: {}", self.name);
-        (0..seeds_max).find(|seed| (self.is_caught)(*seed))
+        (0..seeds_max).find(|seed| self.is_caught(*seed))
     }
 }
 
@@ -62,7 +97,7 @@ fn catch_all<'a>(
         while let Some(mutant) = next() {
             let name = mutant.name.as_str();
             let recorded = rows.get(name).and_then(|seed| seed.parse().ok());
-            let confirmed = recorded.filter(|seed| (mutant.is_caught)(*seed));
+            let confirmed = recorded.filter(|seed| mutant.is_caught(*seed));
             if let Some(seed) = confirmed.or_else(|| mutant.search(seeds_max?)) {
                 let twin = caught.lock().unwrap().insert(name, seed);
                 assert_eq!(twin, None, "two mutants are named {name}");
@@ -81,9 +116,26 @@ fn catch_all<'a>(
 mod tests {
     use super::*;
 
+    fn fails_on_odd_seeds(seed: u64, mutation: Option<()>) -> Result<(), String> {
+        if mutation.is_some() && seed % 2 == 1 { Err("a lost write".into()) } else { Ok(()) }
+    }
+
+    #[test]
+    fn only_the_named_failure_counts() {
+        let mutant = || Mutant::new("odd".into(), (), fails_on_odd_seeds);
+        assert!(mutant().failing_with("lost").is_caught(1));
+        assert!(!mutant().failing_with(Mutant::ASSERTION).is_caught(1));
+    }
+
+    #[test]
+    #[should_panic = "seed 1 fails without broken"]
+    fn a_seed_that_always_fails_proves_nothing() {
+        Mutant::new("broken".into(), (), |_, _| Err("always".into())).is_caught(1);
+    }
+
     #[test]
     fn a_stale_or_missing_seed_catches_nothing_unless_a_search_is_asked_for() {
-        let mutant = |name: &str| Mutant::new(name.into(), |seed| seed % 2 == 1);
+        let mutant = |name: &str| Mutant::new(name.into(), (), fails_on_odd_seeds);
         let mutants = ["fresh", "missing", "stale"].map(mutant);
         let table = "fresh: 7\nstale: 4\n";
         assert_eq!(catch_all(table, &mutants, None), [("fresh", 7)].into());

@@ -340,12 +340,9 @@ fn every_reply_meets_its_consistency_level() {
 pub fn mutants() -> impl Iterator<Item = Mutant> {
     let is_unstaged = |mutation: &Mutation| SCENARIOS.iter().all(|(staged, _)| staged != mutation);
     Mutation::COORDINATION.into_iter().filter(is_unstaged).map(|mutation| {
-        Mutant::new(format!("{mutation:?}"), move |seed| {
-            let fails =
-                |plan: &Plan| run(seed, Plan { mutation: Some(mutation), ..*plan }).is_err();
-            let Some(plan) = [STRICT, SLOPPY, TWO].into_iter().find(fails) else { return false };
-            assert_eq!(run(seed, plan).err(), None, "seed {seed} fails without {mutation:?}");
-            true
+        Mutant::new(format!("{mutation:?}"), mutation, |seed, mutation| {
+            let plans = [STRICT, SLOPPY, TWO];
+            plans.into_iter().try_for_each(|plan| run(seed, Plan { mutation, ..plan }))
         })
     })
 }

@@ -300,12 +300,9 @@ fn no_fault_duplicates_an_id_a_lock_or_a_pop_in_more_seeds() {
 /// Wrong rules of primaries, each under the faults that expose it.
 pub fn mutants() -> [Mutant; 3] {
     let mutant = |mutation: Mutation, faults: &'static [Fault], loss| {
-        Mutant::new(format!("{mutation:?}"), move |seed| {
-            let passes =
-                |rule| run_with_faults(&[3], seed, (faults, loss, rule)).violations.is_empty();
-            let is_caught = !passes(Some(mutation));
-            assert!(!is_caught || passes(None), "seed {seed} fails without {mutation:?}");
-            is_caught
+        Mutant::new(format!("{mutation:?}"), mutation, move |seed, mutation| {
+            let race = run_with_faults(&[3], seed, (faults, loss, mutation));
+            race.violations.into_iter().next().map_or(Ok(()), Err)
         })
     };
     [

@@ -1,7 +1,5 @@
 //! The suite must catch every mutation.
 
-use std::panic::catch_unwind;
-
 use kit::Mutant;
 use replica::Mutation;
 
@@ -12,13 +10,8 @@ use crate::sim::Profile;
 const SEEDS_MAX: u64 = 20_000;
 
 fn mutant(mutation: Mutation, profile: Profile, profile_name: &str) -> Mutant {
-    Mutant::new(format!("{mutation:?} in {profile_name}"), move |seed| {
-        let is_caught = !matches!(catch_unwind(|| run(seed, profile, Some(mutation))), Ok(Ok(())));
-        if is_caught {
-            assert_eq!(run(seed, profile, None), Ok(()), "seed {seed} fails without {mutation:?}");
-        }
-        is_caught
-    })
+    let name = format!("{mutation:?} in {profile_name}");
+    Mutant::new(name, mutation, move |seed, mutation| run(seed, profile, mutation))
 }
 
 macro_rules! caught {

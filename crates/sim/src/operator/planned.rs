@@ -138,19 +138,9 @@ fn no_call_fails_or_stalls_while_a_member_joins_and_leaves() {
 /// The wrong rules of handovers.
 pub(crate) fn mutants() -> [kit::Mutant; 3] {
     use node::Mutation as M;
-    [M::PrimaryOfAllAwaited, M::HandoverTakenForFailover, M::LostShardReleasedEarly].map(
-        |mutation| {
-            kit::Mutant::new(format!("Node({mutation:?}) in a join and a leave"), move |seed| {
-                let is_caught = join_and_leave(seed, Some(mutation)).is_err();
-                if is_caught {
-                    assert_eq!(
-                        join_and_leave(seed, None),
-                        Ok(()),
-                        "seed {seed} without {mutation:?}"
-                    );
-                }
-                is_caught
-            })
-        },
-    )
+    let all = [M::PrimaryOfAllAwaited, M::HandoverTakenForFailover, M::LostShardReleasedEarly];
+    all.map(|mutation| {
+        let name = format!("Node({mutation:?}) in a join and a leave");
+        kit::Mutant::new(name, mutation, join_and_leave)
+    })
 }

@@ -1,7 +1,5 @@
 //! Mutation tests: every deliberate bug must be caught, by its seed in `mutations.txt`.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use kit::Mutant;
 use node::Mutation as M;
 
@@ -16,28 +14,17 @@ const SEEDS_MAX: u64 = 300;
 /// Any violation counts.
 const ANY: &str = "";
 
-/// Runs a plan with a mutation; returns how it was caught, if it was.
-fn how_caught(mut plan: Plan, mutation: Mutation) -> Option<String> {
-    plan.setup.mutation = Some(mutation);
-    match catch_unwind(AssertUnwindSafe(|| run_plan(&plan))) {
-        Ok(outcome) => outcome.err().map(|violation| violation.to_string()),
-        Err(_) => Some("an assertion of the node".into()),
-    }
-}
-
 /// A mutation that is caught by a violation that `says` something, in the world that is aimed at
 /// it, or else in a profile.
 fn mutant(mutation: Mutation, profile_name: &'static str, says: &'static str) -> Mutant {
     let world = if aimed_at(mutation, 0).is_some() { "its own world" } else { profile_name };
-    Mutant::new(format!("{mutation:?} in {world}"), move |seed| {
+    let run = move |seed, enabled| {
         let setup = aimed_at(mutation, seed).unwrap_or_else(|| profile(profile_name).variant(seed));
-        let plan = Plan::draw(seed, setup);
-        let is_caught = how_caught(plan.clone(), mutation).is_some_and(|how| how.contains(says));
-        if is_caught {
-            assert_eq!(run_plan(&plan).err(), None, "seed {seed} fails without {mutation:?}");
-        }
-        is_caught
-    })
+        let mut plan = Plan::draw(seed, setup);
+        plan.setup.mutation = enabled;
+        run_plan(&plan).map(drop).map_err(|violation| violation.to_string())
+    };
+    Mutant::new(format!("{mutation:?} in {world}"), mutation, run).failing_with(says)
 }
 
 fn mutants_of_the_node() -> Vec<Mutant> {
@@ -70,7 +57,7 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("mixed", causal, &[M::OwnPredecessorOmitted, M::OwnOperationsOnly]);
     add("applications", causal, &[M::PageCutAnywhere]);
     add("truncated", causal, &[M::DisorderUnsaid, M::SkippedTakenForWhole]);
-    add("truncated", "an assertion", &[M::DisorderSaidLate]);
+    add("truncated", Mutant::ASSERTION, &[M::DisorderSaidLate]);
     all
 }
 
