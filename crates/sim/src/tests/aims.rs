@@ -7,7 +7,7 @@ use node::{CoordinationConfig, Mutation as M};
 
 use super::profile;
 use super::transactions::long_transactions;
-use crate::{Mix, Mutation, Noise, Setup};
+use crate::{Delay, Mix, Mutation, Noise, Setup};
 
 /// Returns a world in which a mutation is likely to be caught, if it needs one.
 pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
@@ -77,6 +77,15 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         },
         // A replica has writes that are neither in the snapshot nor in its own log.
         M::SnapshotNotJoined => by_snapshots(seed),
+        // Primaries change often, on fast links that reorder messages.
+        M::TermsIgnored => Setup {
+            shards: 4,
+            faults: vec!["primary", "primary", "primary", "primary", "split", "move"],
+            fault_every_ms: Some(1_000),
+            near: Delay::between(1, 2),
+            noise: Noise { lost_permille: 20, overtaking_permille: 100, ..Noise::default() },
+            ..variant("failover", seed)
+        },
         M::TentativeArchived => variant("deposed", seed),
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
@@ -85,8 +94,24 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
 }
 
 fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
+    let deposed = Setup { shards: 4, ..variant("deposed", seed) };
     Some(match mutation {
-        A::WithdrawnTaken | A::LatenessUnsaid | A::RetentionDropsBase => variant("deposed", seed),
+        A::WithdrawnTaken => Setup { faults: vec!["split"], ask_every_ms: 10, ..deposed },
+        // Followers lag, so the archiver gets writes long after they were acknowledged.
+        A::LatenessUnsaid | A::FollowerTrusted => {
+            Setup { noise: Noise { lost_permille: 150, ..Noise::default() }, ..deposed }
+        }
+        A::GapIgnored => Setup { log_history_size: 0, ..deposed },
+        // Long enough for bases to outlive the retention.
+        A::RetentionDropsBase => {
+            Setup { duration_ms: 40_000, ask_every_ms: 200, fault_every_ms: None, ..deposed }
+        }
+        // After a cut, old writes of the other datacenter arrive behind newer local ones.
+        A::TimeNotClamped => Setup { datacenters: vec![1, 1], faults: vec!["cut"], ..deposed },
+        // Keys are deleted in one datacenter while the other adds to them.
+        A::ClearMeansDeleted => {
+            Setup { has_archive: true, datacenters: vec![1, 1], ..variant("large", seed) }
+        }
         // The node that the archiver follows is itself caught up by snapshots.
         A::DisorderIgnored => {
             Setup { has_archive: true, datacenters: vec![1, 1], ..by_snapshots(seed) }
