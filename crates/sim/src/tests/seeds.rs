@@ -14,8 +14,8 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-/// Shrinks a failure, prints it and panics.
-fn fail(name: &str, failed: &Plan, found: &Violation) -> ! {
+/// Shrinks a failure, prints it and panics. `environment` chooses its profile for a replay.
+fn fail(environment: &str, failed: &Plan, found: &Violation) -> ! {
     budget::lift();
     let (plan, violation) = shrink(failed, found, 300);
     println!("shrunk to {} commands and {} faults:", plan.ask_count(), plan.fault_count());
@@ -25,7 +25,7 @@ fn fail(name: &str, failed: &Plan, found: &Violation) -> ! {
     assert_eq!(outcome.err(), Some(violation), "a smaller plan fails as it did before");
     let skipped = if number("STARLING_TRACE").is_some() { 0 } else { lines.len().max(60) - 60 };
     lines.iter().skip(skipped).for_each(|line| println!("{line}"));
-    let replay = format!("STARLING_PROFILE={name} STARLING_SEED={}", failed.seed);
+    let replay = format!("{environment} STARLING_SEED={}", failed.seed);
     panic!("{found}\n  replay: {replay} cargo test -p starling-sim environment -- --nocapture");
 }
 
@@ -33,8 +33,15 @@ fn pass(name: &str, seed: u64) -> Report {
     pass_plan(name, &Plan::draw(seed, profile(name).setup(seed)))
 }
 
+fn pass_variant(name: &str, seed: u64) -> Report {
+    let plan = Plan::draw(seed, profile(name).variant(seed));
+    let environment = format!("STARLING_PROFILE={name} STARLING_VARIANT=1");
+    run_plan(&plan).unwrap_or_else(|violation| fail(&environment, &plan, &violation))
+}
+
 fn pass_plan(name: &str, plan: &Plan) -> Report {
-    run_plan(plan).unwrap_or_else(|violation| fail(name, plan, &violation))
+    let environment = format!("STARLING_PROFILE={name}");
+    run_plan(plan).unwrap_or_else(|violation| fail(&environment, plan, &violation))
 }
 
 /// Two seeds run the configuration that ships, and one a variant.
@@ -146,8 +153,8 @@ fn long_run_of_the_corpus() {
         }
         println!("{line}");
         let seed = words[1].parse().expect("a seed");
-        let draw = if words[2..] == ["variant"] { Profile::variant } else { Profile::setup };
-        pass_plan(words[0], &Plan::draw(seed, draw(&profile(words[0]), seed)));
+        let pass = if words[2..] == ["variant"] { pass_variant } else { pass };
+        pass(words[0], seed);
     }
 }
 
@@ -220,10 +227,7 @@ fn tracing_does_not_change_a_run() {
 #[ignore = "runs in CI"]
 fn a_node_comes_back_after_thirty_days() {
     for seed in 0..number("STARLING_SEEDS").unwrap_or(4).div_ceil(20) {
-        let plan = Plan::away(seed);
-        match run_plan(&plan) {
-            Ok(report) => assert!(report.promised_count * 3 > report.attempted_count),
-            Err(violation) => fail("away", &plan, &violation),
-        }
+        let report = pass_plan("away", &Plan::away(seed));
+        assert!(report.promised_count * 3 > report.attempted_count);
     }
 }
