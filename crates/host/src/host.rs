@@ -71,6 +71,7 @@ impl Host {
             requests: Rc::default(),
             problems: Problems::default(),
             started: platform.now(),
+            stamped: Cell::default(),
             metadata,
             backups: Backups::open(&*directory),
             admissions: Throttle::new("cluster secret in a request to join", &platform),

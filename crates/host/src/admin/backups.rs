@@ -40,7 +40,7 @@ impl Shared {
         }
         self.limit_history();
         let mut node = self.node.borrow_mut();
-        crate::shared::stamp(&mut node, now);
+        self.stamp(&mut node, now);
         let response = node.answer_archiver(now, &request);
         // A new mark must be written, and a new pin needs a checkpoint.
         if matches!(request, Request::Head { .. } | Request::Pin(_)) {
