@@ -6,6 +6,7 @@ mod addresses;
 mod backups;
 mod bounded;
 mod bounds;
+mod busy;
 mod caching;
 mod causal;
 mod command_line;

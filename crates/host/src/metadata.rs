@@ -11,6 +11,10 @@
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
 //! later wins. Invariant: a node that cannot reload keeps its last known records.
+//!
+//! Without a majority, levels can still be changed and users removed: one owner stores the change,
+//! and the nodes in reach amend their copies. They never reload at a lower level, since an owner
+//! that has fallen behind would bring back what was removed.
 
 mod accounts;
 mod keyspaces;

@@ -114,5 +114,8 @@ pub(crate) const ANYTIME: &[Flag] = &[Flag::Loading, Flag::Stale];
 pub(crate) const ANYTIME_FAST: &[Flag] = &[Flag::Loading, Flag::Stale, Flag::Fast];
 /// Flags of commands that touch no data and that scripts may not call.
 pub(crate) const ANYTIME_NO_SCRIPT: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
+/// Flags of the commands with which an operator stops a client, also one whose script is busy.
+pub(crate) const ADMIN_EVEN_IF_BUSY: &[Flag] =
+    &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale, Flag::AllowBusy];
 /// Flags of administrative commands.
 pub(crate) const ADMIN: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];

@@ -72,6 +72,8 @@ pub struct Session {
     pub(crate) guard: Rc<Guard>,
     /// The user; `None` until a required login succeeds.
     user: Option<String>,
+    /// The permissions with which a forwarded command began, once it has paused.
+    pub(crate) kept_user: Option<Rc<User>>,
     /// The login whose password the driver is verifying.
     pub(crate) login: Option<Login>,
     /// True if `INFO` has said so before the client asked for `CLUSTER NODES`.
@@ -111,6 +113,7 @@ impl Session {
             sloppy_count: 0,
             guard,
             user: None,
+            kept_user: None,
             login: None,
             export_options: ExportOptions::default(),
             export: None,
@@ -243,7 +246,7 @@ impl Session {
 
     /// The current permissions of the session's user; `None` if there is none, or it is disabled.
     pub(crate) fn active_user(&self) -> Option<Rc<User>> {
-        self.guard.active(self.user()?)
+        self.kept_user.clone().or_else(|| self.guard.active(self.user()?))
     }
 
     /// Checks a command, and logs a denial. For a restricted user, returns the permissions against

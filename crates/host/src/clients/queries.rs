@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use redis::{Now, Query, Session, UsersChange};
 use resp::Writer;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Clients;
@@ -86,10 +87,15 @@ pub(super) async fn answer_later(
             accounts.set(&name, words).await.map(|()| Answer::Done)
         }
         Query::ChangeUsers(UsersChange::Remove(names)) => {
-            accounts.remove(&names).await.map(Answer::Count)
+            let notice = json!({ "what": "revoke", "users": names });
+            accounts.remove(&names, || shared.tell_peers(&notice)).await.map(Answer::Count)
         }
         Query::ChangeConsistency { keyspace, changes } => {
-            keyspaces.change(keyspace, &changes).await.map(|()| Answer::Done)
+            let fields = keyspaces.change(keyspace, &changes).await?;
+            if !fields.is_empty() {
+                shared.tell_peers(&json!({ "what": "keyspaces", "fields": fields }));
+            }
+            Ok(Answer::Done)
         }
         Query::ChangeHome { keyspace, home, is_forced } => {
             shared.change_home(keyspace, home, is_forced).await.map(|()| Answer::Done)
@@ -125,6 +131,15 @@ impl Clients {
             Some("crossings") => return self.shared.crossings_here(&self.hub),
             Some("transfers") => return serde_json::json!(self.shared.transfers_here()),
             Some("backup") => return serde_json::json!(self.shared.backup_here()),
+            Some("keyspaces") => {
+                let fields = Vec::deserialize(&query["fields"]).unwrap_or_default();
+                self.shared.metadata.keyspaces.amend(&fields);
+                return Value::Null;
+            }
+            Some("revoke") => {
+                let names = Vec::deserialize(&query["users"]).unwrap_or_default();
+                return self.shared.metadata.accounts.revoke(&names).into();
+            }
             Some("end_script") => {}
             _ => return self.shared.answer_query(query),
         }

@@ -1,7 +1,8 @@
 //! Runs transactions and scripts atomically, call by call, for clients of any node.
 //!
 //! Either may need more than one turn. Then calls on its keys wait, while peers and other work
-//! get turns in between. After `busy-reply-threshold`, waiting clients get a `BUSY` error.
+//! get turns in between. After `busy-reply-threshold`, waiting clients of this datacenter get a
+//! `BUSY` error.
 
 use std::collections::VecDeque;
 
@@ -42,6 +43,8 @@ pub(super) struct Running {
     since: Option<Micros>,
     /// When peers were last notified that it is busy.
     announced_at: Option<Micros>,
+    /// Whether it had written at its last pause.
+    has_written: bool,
 }
 
 /// The first transaction is running; the others wait for it.
@@ -120,7 +123,8 @@ impl Clients {
             if let Some(shard) = command.confined_to {
                 run.confine(shard, self.shared.config.node.shard_count);
             }
-            let running = Running { command, run, since: None, announced_at: None };
+            let running =
+                Running { command, run, since: None, announced_at: None, has_written: false };
             self.transactions.borrow_mut().push_back(running);
         }
     }
@@ -165,8 +169,17 @@ impl Clients {
                         out,
                     );
                     let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
-                    let has_written = node.has_unfinished_writes();
-                    running.run.limit_time(took_ms, limit_ms.max(LIMIT_MS_MIN), has_written);
+                    running.has_written = node.has_unfinished_writes();
+                    running.run.limit_time(
+                        took_ms,
+                        limit_ms.max(LIMIT_MS_MIN),
+                        running.has_written,
+                    );
+                    running.run.keep_user();
+                    let is_harmless = !running.has_written || running.run.is_reading_script();
+                    if is_harmless && running.run.has_lost_user() {
+                        running.run.end("Script ended because its user was removed or disabled.");
+                    }
                     let announced_at = running.announced_at.map_or(0, |at| at.0);
                     if is_too_long && steady.0.saturating_sub(announced_at) >= ANNOUNCE_MICROS {
                         running.announced_at = Some(steady);
@@ -179,33 +192,46 @@ impl Clients {
         }
     }
 
-    /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of
-    /// 0 announces its end.
+    /// Announces a busy script, so that the nodes of this datacenter refuse the commands that it
+    /// blocks; a `took` of 0 announces its end. Other datacenters have their own primaries, and
+    /// only their calls that come here are refused.
     fn announce_busy(&self, run: &Execution, took: Millis) {
         let script = run.busy_script();
         self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, self.shared.platform.now());
-        self.send_to_peers(None, &ClientMessage::Busy(script, took));
+        let (view, message) = (self.view(), ClientMessage::Busy(script, took));
+        for node in view.nodes.iter().filter(|node| node.is_near && node.id != view.me) {
+            self.send_to_peers(Some(node.id), &message);
+        }
     }
 
     fn next_transaction(&self) -> Option<Running> {
         self.transactions.borrow_mut().pop_front()
     }
 
-    /// Kills the running script, or says why it cannot; `None` if there is none.
+    /// Kills the running script, or says why it cannot; `None` if there is none. A busy
+    /// transaction counts as a script, because its `BUSY` says to kill one.
     pub(crate) fn end_script(&self, is_function: bool) -> Option<Result<(), &'static str>> {
         let mut transactions = self.transactions.borrow_mut();
-        let run = &mut transactions.front_mut()?.run;
-        let script = run.script()?;
-        if script.is_function() != is_function {
+        let Running { run, announced_at, has_written, .. } = transactions.front_mut()?;
+        let (runs_function, has_written) = match run.script() {
+            Some(script) => (script.is_function(), script.has_written()),
+            None => announced_at.map(|_| (false, *has_written))?,
+        };
+        if runs_function != is_function {
             return Some(Err(if is_function { BUSY_SCRIPT } else { BUSY_FUNCTION }));
         }
-        if script.has_written() {
+        if has_written {
             return Some(Err(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. \
                  It is ended after six times busy-reply-threshold, ten seconds at least.",
             ));
         }
-        run.kill("Script killed by user with SCRIPT KILL...");
+        let why = "Script killed by user with SCRIPT KILL...";
+        if run.script().is_some() {
+            run.kill(why);
+        } else {
+            run.end(why);
+        }
         Some(Ok(()))
     }
 }

@@ -2,19 +2,25 @@
 
 use core::net::IpAddr;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{Operation, Outcome};
+use api::{CallError, Operation, Outcome};
 use redis::{Guard, Secret, User, Users};
 
 use super::logins::{Attempt, LastLogin, Logins};
 use super::passwords::{self, Work};
-use super::record::Record;
+use super::record::{Record, Stored};
 use crate::config::Config;
 
 /// The limit of all users' names and rules. Every node reads them every few seconds.
 const USERS_SIZE_MAX: usize = 4 << 20;
+
+/// How often, and at which interval, the removal of users is tried while a transaction holds it up.
+/// That outlasts the default time limit of scripts.
+const REMOVAL_ATTEMPTS_MAX: usize = 600;
+const REMOVAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The user accounts, and the state for checking logins.
 pub(crate) struct Accounts {
@@ -118,11 +124,47 @@ impl Accounts {
     }
 
     /// Deletes users, and returns how many existed.
-    pub(crate) async fn remove(&self, names: &[String]) -> Result<i64, String> {
+    ///
+    /// Their own scripts could keep the change from being stored or loaded. So they are revoked
+    /// first, here and through `tell_peers`; and again afterwards, since a reload in between brings
+    /// them back.
+    pub(crate) async fn remove(
+        &self,
+        names: &[String],
+        tell_peers: impl Fn(),
+    ) -> Result<i64, String> {
+        let known_count = self.revoke(names);
         let fields = names.iter().map(|name| name.as_bytes().to_vec()).collect();
-        let outcome = self.record.write(Operation::MapRemove { fields }).await?;
-        self.reload().await?;
-        Ok(if let Outcome::Integer(count) = outcome { count } else { 0 })
+        let operation = Operation::MapRemove { fields };
+        for _ in 0..REMOVAL_ATTEMPTS_MAX {
+            self.revoke(names);
+            tell_peers();
+            let written = self.record.write_urgently(operation.clone()).await;
+            if matches!(written, Err(CallError::HeldUp)) {
+                self.record.platform.sleep(REMOVAL_PAUSE).await;
+                continue;
+            }
+            let written = written.map_err(|error| self.record.refusal(&error))?;
+            self.revoke(names);
+            tell_peers();
+            return Ok(match written {
+                (Outcome::Integer(count), Stored::ByMajority) => count,
+                // The attempt that missed its level may have removed them.
+                _ => known_count,
+            });
+        }
+        Err(self.record.refusal(&CallError::HeldUp))
+    }
+
+    /// Drops users from the local copy, ahead of the next reload. Returns how many it had.
+    pub(crate) fn revoke(&self, names: &[String]) -> i64 {
+        let names: BTreeSet<&String> = names.iter().collect();
+        let (gone, kept): (Vec<_>, _) =
+            self.record.known().into_iter().partition(|(name, _)| names.contains(name));
+        if self.record.keep(kept) {
+            self.adopt_users();
+        }
+        i64::try_from(gone.len()).unwrap_or(i64::MAX)
     }
 
     /// Loads the users.

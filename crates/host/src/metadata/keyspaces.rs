@@ -1,11 +1,12 @@
 //! The default consistency of each keyspace.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use api::{Consistency, KeyspaceConsistency, keyspaces, parse_keyspace};
 use cells::Keyspace;
 
-use super::record::Record;
+use super::record::{Pairs, Record, Stored, setting};
 
 pub(crate) struct Keyspaces {
     record: Record,
@@ -30,17 +31,33 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// Changes a keyspace's default consistency in the whole cluster.
+    /// Changes a keyspace's default consistency in the whole cluster. Returns the fields that peers
+    /// must be told, because they cannot reload them without a majority.
     pub(crate) async fn change(
         &self,
         keyspace: Keyspace,
         changes: &[(String, String)],
-    ) -> Result<(), String> {
+    ) -> Result<Pairs, String> {
         let name = keyspaces().find(|(one, _)| *one == keyspace).map(|(_, name)| name);
         let name = name.ok_or("ERR no such keyspace")?;
         let fields = changes.iter().map(|(what, value)| (format!("{name}.{what}"), value.clone()));
-        self.record.set(fields).await?;
-        self.reload().await
+        let fields: Pairs = fields.collect();
+        let written = self.record.write_urgently(setting(fields.clone())).await;
+        let (_, stored) = written.map_err(|error| self.record.refusal(&error))?;
+        if stored == Stored::ByMajority {
+            return self.reload().await.map(|()| Pairs::new());
+        }
+        self.amend(&fields);
+        Ok(fields)
+    }
+
+    /// Sets fields in the local copy, ahead of the next reload.
+    pub(crate) fn amend(&self, fields: &[(String, String)]) {
+        let all: BTreeMap<String, String> =
+            self.record.known().into_iter().chain(fields.iter().cloned()).collect();
+        if self.record.keep(all.into_iter().collect()) {
+            self.apply_record();
+        }
     }
 
     /// Applies the record. Invalid fields are skipped, since a later release may have written them.

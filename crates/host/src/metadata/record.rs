@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use api::{Call, CallOrder, Level, Operation, Outcome, UserTag};
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome, UserTag};
 use cells::Keyspace;
 
 use crate::platform::{Directory, Platform};
@@ -14,6 +14,14 @@ pub(super) type World<'a> = (&'a Rc<dyn Platform>, &'a Rc<dyn Directory>);
 
 /// Field names and values.
 pub(super) type Pairs = Vec<(String, String)>;
+
+/// Who has stored a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stored {
+    ByMajority,
+    /// It reaches the other owners when they are back. Until then no reload succeeds here.
+    ByMinority,
+}
 
 /// The local copy of one map in the system keyspace.
 pub(super) struct Record {
@@ -46,20 +54,26 @@ impl Record {
 
     /// Reloads the map from the cluster, and returns whether it has changed.
     pub(super) async fn reload(&self) -> Result<bool, String> {
-        let Outcome::Pairs(pairs) = self.call(Operation::MapAll).await? else { return Ok(false) };
+        let outcome = self.call(Level::LocalQuorum, Operation::MapAll).await;
+        let Outcome::Pairs(pairs) = outcome.map_err(|error| self.refusal(&error))? else {
+            return Ok(false);
+        };
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let mut pairs: Pairs =
-            pairs.iter().map(|(name, value)| (text(name), text(value))).collect();
+        Ok(self.keep(pairs.iter().map(|(name, value)| (text(name), text(value))).collect()))
+    }
+
+    /// Replaces the local copy until the next reload, and returns whether it has changed.
+    pub(super) fn keep(&self, mut pairs: Pairs) -> bool {
         pairs.sort();
         if *self.known.borrow() == pairs {
-            return Ok(false);
+            return false;
         }
         let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
         if let Err(error) = self.directory.write(self.name, &lines) {
             self.platform.warn(error);
         }
         self.known.replace(pairs);
-        Ok(true)
+        true
     }
 
     /// Sets fields, and notifies the peers.
@@ -67,34 +81,56 @@ impl Record {
         &self,
         fields: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(), String> {
-        let fields =
-            fields.into_iter().map(|(name, value)| (name.into_bytes(), value.into_bytes()));
-        self.write(Operation::MapSet { fields: fields.collect() }).await?;
+        let outcome = self.call(Level::LocalQuorum, setting(fields)).await;
+        outcome.map_err(|error| self.refusal(&error))?;
+        self.changed.notify();
         Ok(())
     }
 
-    pub(super) async fn write(&self, operation: Operation) -> Result<Outcome, String> {
-        let outcome = self.call(operation).await?;
+    /// Makes a change that an operator needs most while nodes are down: without a majority, one
+    /// owner is enough. Notifies the peers.
+    pub(super) async fn write_urgently(
+        &self,
+        operation: Operation,
+    ) -> Result<(Outcome, Stored), CallError> {
+        let written = match self.call(Level::LocalQuorum, operation.clone()).await {
+            Err(CallError::NotEnoughReplicas { .. }) => {
+                let outcome = self.call(Level::One, operation).await?;
+                let name = self.name;
+                self.platform.warn(format_args!("a change of {name} is stored without a majority"));
+                (outcome, Stored::ByMinority)
+            }
+            outcome => (outcome?, Stored::ByMajority),
+        };
         self.changed.notify();
-        Ok(outcome)
+        Ok(written)
     }
 
-    async fn call(&self, operation: Operation) -> Result<Outcome, String> {
+    /// The text of the error reply for a failed call.
+    pub(super) fn refusal(&self, error: &CallError) -> String {
+        format!("NOREPLICAS {} cannot be reached: {error}", self.name)
+    }
+
+    async fn call(&self, level: Level, operation: Operation) -> Result<Outcome, CallError> {
         let call = Call {
             keyspace: Keyspace::OWN,
             key: self.name.into(),
-            read: Level::LocalQuorum,
-            write: Level::LocalQuorum,
+            read: level,
+            write: level,
             session: None,
             staleness: None,
             order: CallOrder::Near,
             operation,
         };
         match self.caller.call(UserTag::default(), call).await.outcome {
-            Outcome::Failed(error) => {
-                Err(format!("NOREPLICAS {} cannot be reached: {error}", self.name))
-            }
+            Outcome::Failed(error) => Err(error),
             outcome => Ok(outcome),
         }
     }
+}
+
+/// The operation that sets fields.
+pub(super) fn setting(fields: impl IntoIterator<Item = (String, String)>) -> Operation {
+    let fields = fields.into_iter().map(|(name, value)| (name.into_bytes(), value.into_bytes()));
+    Operation::MapSet { fields: fields.collect() }
 }

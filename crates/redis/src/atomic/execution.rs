@@ -33,7 +33,7 @@ use crate::slot::shard_of;
 use crate::users::Guard;
 use crate::whole_value::checked_batch;
 
-const NOT_FINISHED: &str = "ERR not finished: the time limit was reached";
+const NOT_FINISHED: &str = "ERR not finished: the time limit was reached, or it was killed";
 const MALFORMED: &str = "ERR this command was forwarded by an incompatible release";
 const PRIMARIES_SPLIT: &str =
     "TRYAGAIN the keys got different primaries while the command was under way; nothing was run";
@@ -390,8 +390,32 @@ impl Execution {
             self.time_left = TimeLeft::ForWrites;
             return;
         }
+        self.end("Script ended at its time limit; what it wrote stays.");
+    }
+
+    /// Fixes the user's permissions at a pause, so that a change of users cannot leave the
+    /// execution half done.
+    pub fn keep_user(&mut self) {
+        self.session.kept_user = self.session.active_user();
+    }
+
+    /// Whether the user has been removed or disabled since [`Self::keep_user`].
+    #[must_use]
+    pub fn has_lost_user(&self) -> bool {
+        let name = self.session.user().unwrap_or_default();
+        self.session.kept_user.is_some() && self.session.guard.active(name).is_none()
+    }
+
+    /// Whether this is a script by itself that has written nothing, except perhaps its own text.
+    #[must_use]
+    pub fn is_reading_script(&self) -> bool {
+        self.form == Form::Single && self.script.as_ref().is_some_and(|it| !it.has_written())
+    }
+
+    /// Makes all that is left fail; a script fails with `why`.
+    pub fn end(&mut self, why: &'static str) {
         self.time_left = TimeLeft::None;
-        self.kill("Script ended at its time limit; what it wrote stays.");
+        self.kill(why);
         if self.paused.take().is_some() {
             self.answer.reply.truncate(self.reply_start);
             Writer::new(&mut self.answer.reply, self.session.protocol()).error(NOT_FINISHED);

@@ -11,7 +11,7 @@ use crate::command::{Category, Command};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::row::{ADMIN, ANYTIME_NO_SCRIPT, Row, row};
+use crate::row::{ADMIN, ADMIN_EVEN_IF_BUSY, ANYTIME_NO_SCRIPT, Row, row};
 use crate::step::{Query, Step, UsersChange};
 use crate::users::{Entry, User, is_name};
 
@@ -31,6 +31,7 @@ pub(crate) const COMMANDS: &[Row] =
             .flags(ANYTIME_NO_SCRIPT)
             .run(cat),
         subcommand("deluser", -3, "Delete users and revoke their connections' permissions")
+            .flags(ADMIN_EVEN_IF_BUSY)
             .run(deluser),
         subcommand("dryrun", -4, "Check whether a user may run a command, without running it")
             .run(dryrun),

@@ -16,7 +16,7 @@ use crate::hub::client_list::client_line;
 use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::row::{ADMIN, ANYTIME_NO_SCRIPT, Row, row};
+use crate::row::{ADMIN, ADMIN_EVEN_IF_BUSY, ANYTIME_NO_SCRIPT, Row, row};
 use crate::session::ReplyMode;
 use crate::step::Step;
 
@@ -40,9 +40,11 @@ pub(crate) const COMMANDS: &[Row] =
         subcommand("info", 2, "6.2.0", "Returns information about the current client connection.")
             .tips(&["nondeterministic_output"])
             .run(info),
-        subcommand("kill", -3, "2.4.0", "Kill the connection of a client").flags(ADMIN).run(kill),
+        subcommand("kill", -3, "2.4.0", "Kill the connection of a client")
+            .flags(ADMIN_EVEN_IF_BUSY)
+            .run(kill),
         subcommand("list", -2, "2.4.0", "Get the list of client connections")
-            .flags(ADMIN)
+            .flags(ADMIN_EVEN_IF_BUSY)
             .tips(&["nondeterministic_output"])
             .run(list),
         subcommand("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")

@@ -1,0 +1,91 @@
+//! A client that keeps its primary busy: whom that stops, and how an operator ends it.
+
+use kit::{Client, TIMEOUT, Up, until};
+
+use crate::causal::nodes_of;
+use crate::races::{ask, show};
+use crate::start;
+
+/// Connects as a new user `u`, whose commands are busy after 100 ms.
+fn offender(up: &Up, node: usize) -> Client {
+    let mut client = up.client(node);
+    for line in ["CONFIG SET busy-reply-threshold 100", "ACL SETUSER u on nopass ~* +@all"] {
+        assert_eq!(ask(&mut client, line), "OK");
+    }
+    for node in 1..=up.addresses().len() {
+        until("it knows the user", TIMEOUT, || {
+            (ask(&mut up.client(node), "AUTH u x") == "OK").then_some(())
+        });
+    }
+    assert_eq!(ask(&mut client, "AUTH u x"), "OK");
+    client
+}
+
+fn wait_until_busy(client: &mut Client) {
+    until("it is busy", TIMEOUT, || ask(client, "PING").starts_with("-BUSY").then_some(()));
+}
+
+fn wait_until_free(client: &mut Client) {
+    until("it is free", TIMEOUT, || (ask(client, "SET free 1") == "OK").then_some(()));
+}
+
+#[test]
+fn a_slow_script_or_transaction_stops_only_its_own_datacenter() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let (mut slow, mut near, mut far) = (offender(&up, 1), up.client(1), up.client(2));
+    let mut check = || {
+        wait_until_busy(&mut near);
+        for _ in 0..20 {
+            assert_eq!(ask(&mut far, "SET k v"), "OK");
+            assert_eq!(ask(&mut far, "GET k"), "v");
+        }
+        assert_eq!(ask(&mut near, "SCRIPT KILL"), "OK");
+        wait_until_free(&mut near);
+    };
+    slow.send(&["EVAL", "while true do end", "0"]).unwrap();
+    check();
+    assert!(show(&slow.receive().unwrap()).contains("Script killed"));
+
+    ask(&mut slow, &format!("RPUSH list{}", " a".repeat(20_000)));
+    ask(&mut slow, "MULTI");
+    slow.pipeline(vec![vec!["LPOS", "list", "b"]; 20_000]).unwrap();
+    slow.send(&["EXEC"]).unwrap();
+    check();
+    assert!(show(&slow.receive().unwrap()).contains("not finished"));
+    up.stop();
+}
+
+#[test]
+fn a_busy_user_is_removed_and_its_client_killed_at_any_node() {
+    let up = start::up(&["--nodes", "3"]);
+    for node in nodes_of(&up, "dc1").into_iter().take(2) {
+        let (mut slow, mut killed, mut operator) =
+            (offender(&up, node), offender(&up, node), up.client(node));
+        let id = ask(&mut killed, "CLIENT ID");
+        slow.send(&["EVAL", "while true do end", "0"]).unwrap();
+        wait_until_busy(&mut operator);
+        assert!(ask(&mut operator, "CLIENT LIST").contains("user=u"));
+        assert_eq!(ask(&mut operator, &format!("CLIENT KILL ID {id}")), "1");
+        assert!(killed.receive().is_err());
+        assert_eq!(ask(&mut operator, "ACL DELUSER u"), "1");
+        let reply = show(&slow.receive().unwrap());
+        assert!(reply.contains("its user was removed"), "{reply}");
+        wait_until_free(&mut operator);
+    }
+    up.stop();
+}
+
+#[test]
+fn a_script_that_has_written_stays_whole_when_its_user_is_removed() {
+    let script = "local function now() return tonumber(redis.call('TIME')[1]) end \
+        local stop = now() + 2 redis.call('INCR', 'n') \
+        while now() < stop do end return redis.call('INCR', 'n')";
+    let up = start::up(&["--nodes", "1"]);
+    let (mut slow, mut operator) = (offender(&up, 1), up.client(1));
+    slow.send(&["EVAL", script, "0"]).unwrap();
+    wait_until_busy(&mut operator);
+    assert_eq!(ask(&mut operator, "ACL DELUSER u"), "1");
+    assert_eq!(show(&slow.receive().unwrap()), "2");
+    assert!(ask(&mut operator, "AUTH u x").starts_with("-WRONGPASS"));
+    up.stop();
+}
