@@ -26,6 +26,7 @@ mod members;
 mod moving;
 mod notifications;
 mod ordering;
+mod plans;
 mod problems;
 mod races;
 mod reloading;

@@ -13,7 +13,7 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use api::hexadecimal;
+use api::{hexadecimal, keyspace_name};
 use causality::{ContextKey, Incarnation, NodeId};
 use codec::Coded;
 use http::documents::members::{ListedMember, Membership, Transfers};
@@ -241,8 +241,13 @@ impl Shared {
                 "copies_before": copies.before, "copies_after": copies.after,
                 "may_be_down_before": may_be_down(copies.before),
                 "may_be_down_after": may_be_down(copies.after),
+                "fallback_nodes_after": copies.fallbacks_after,
             })
         });
+        let lost_homes = forecast
+            .lost_homes
+            .iter()
+            .map(|(keyspace, home)| json!({ "keyspace": keyspace_name(*keyspace), "home": home }));
         json!({
             "nodes": nodes.collect::<Vec<_>>(),
             "datacenters": datacenters.collect::<Vec<_>>(),
@@ -252,6 +257,8 @@ impl Shared {
             "seconds": SECONDS_MIN + bytes / gainers as u64 / BYTES_PER_SECOND,
             "endangered_shards": forecast.endangered.len(),
             "lost_shards": forecast.lost.len(),
+            "absent_nodes": forecast.absent.iter().map(|id| id.0).collect::<Vec<_>>(),
+            "lost_homes": lost_homes.collect::<Vec<_>>(),
         })
     }
 

@@ -2,15 +2,18 @@
 //!
 //! Rules: one change at a time, begun from a view that every reachable member has adopted. The
 //! exception is removing a node that is down, which the previous change may be waiting for. Ids are
-//! never reused. A change that would leave a shard without a majority of its owners is refused
-//! unless the loss is accepted. Only operators add and remove members.
+//! never reused. A change that could lose a write that a quorum has acknowledged, or that takes a
+//! keyspace's home away, is refused unless the loss is accepted. Only operators add and remove
+//! members.
 
 use std::collections::BTreeMap;
 
+use api::keyspace_name;
 use causality::{Incarnation, Instant, NodeId};
+use cells::Keyspace;
 use placement::{
-    COPIES_MAX, ClusterSettings, Member, MemberState, Placement, Tally, Transition, View,
-    ViewError, Weight,
+    COPIES_MAX, ClusterSettings, Member, MemberState, Move, Placement, ShardId, Tally, Transition,
+    View, ViewError, Weight,
 };
 use thiserror::Error;
 use wire::{Contact, Roster};
@@ -96,9 +99,15 @@ pub enum ChangeError {
     /// Too few owners are left to be sure that nothing is lost.
     #[error(
         "{0} shard(s) would keep too few of their owners to be sure that nothing is lost: bring \
-         nodes back, or accept the loss"
+         nodes back, or accept the loss with `starling node remove ID --force`"
     )]
     Endangered(usize),
+    /// A keyspace would be left with a home that has no node.
+    #[error(
+        "{name} would lose its home with the last node of {home}: first move it with `starling \
+         keyspace {name} --home DATACENTER`", name = keyspace_name(*.0), home = .1
+    )]
+    HomeLost(Keyspace, String),
     /// The number of shards is fixed.
     #[error(
         "`shard_count` cannot change: every log, clock and stored row is kept by shard, and so are \
@@ -129,6 +138,8 @@ pub struct Copies {
     pub before: usize,
     /// The number of owners after the change.
     pub after: usize,
+    /// The number of nodes that could then stand in for an owner, being none themselves.
+    pub fallbacks_after: usize,
 }
 
 /// The predicted effect of a change.
@@ -146,6 +157,10 @@ pub struct Forecast {
     pub endangered: Vec<u16>,
     /// Shards of which no owner is up.
     pub lost: Vec<u16>,
+    /// The members that go while they are down, and so hand nothing over.
+    pub absent: Vec<NodeId>,
+    /// The keyspaces whose home loses its last node, each with that datacenter.
+    pub lost_homes: Vec<(Keyspace, String)>,
 }
 
 /// Predicts the effect of a change.
@@ -174,6 +189,9 @@ pub(crate) fn change_members(
     let is_loss_accepted = matches!(change, MemberChange::Remove(_, Loss::Accepted));
     if !forecast.endangered.is_empty() && !is_loss_accepted {
         return Err(ChangeError::Endangered(forecast.endangered.len()));
+    }
+    if let Some((keyspace, home)) = forecast.lost_homes.first().filter(|_| !is_loss_accepted) {
+        return Err(ChangeError::HomeLost(*keyspace, home.clone()));
     }
     let after = roster_after(cx, now, change)?;
     cx.membership.ordered = Some(after.clone());
@@ -315,40 +333,71 @@ fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<()
 
 fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
     let plan = transition.plan();
+    let going = plan.tallies().keys().filter(|id| transition.new.datacenter_of(**id).is_none());
     let mut forecast = Forecast {
         copies_in: copies_in(transition),
         tallies: plan.tallies().clone(),
         copies: plan.fetch_count(),
         elements: plan.fetch_count() * elements_per_shard(cx),
+        absent: going.copied().filter(|id| is_down(cx, *id)).collect(),
+        lost_homes: lost_homes(cx, transition),
         ..Forecast::default()
     };
+    let mut witnesses = forecast.absent.clone();
+    witnesses.retain(|id| may_be_last_of_quorum(cx, *id));
     for moved in plan.moves() {
-        let shard = moved.shard.0;
-        let old = &transition.old;
-        let up_count = |owners: &[NodeId]| {
-            let is_up = |id: &&NodeId| **id == cx.config.me || cx.liveness(**id) != Liveness::Down;
-            owners.iter().filter(is_up).count()
-        };
-        // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
-        let all: Vec<NodeId> = old.owners(moved.shard).collect();
-        let homes = moved.gains.iter().filter_map(|id| transition.new.datacenter_of(*id));
-        let local = homes.map(|home| old.owners_in(moved.shard, home));
-        let mut groups = local.chain([all.as_slice()]).filter(|group| !group.is_empty());
-        // Where copies only go, those that stay catch up with half of the owners.
-        let homes = moved.losses.iter().filter_map(|id| old.datacenter_of(*id));
-        let mut shrinking =
-            homes.filter(|home| !transition.new.owners_in(moved.shard, home).is_empty());
-        let is_short = |group: &[NodeId]| up_count(group) * 2 < group.len();
-        if !moved.gains.is_empty() && groups.any(|group| up_count(group) * 2 <= group.len())
-            || shrinking.any(|home| is_short(old.owners_in(moved.shard, home)) || is_short(&all))
-        {
-            forecast.endangered.push(shard);
+        let loses_witness = moved.losses.iter().any(|id| witnesses.contains(id));
+        if loses_witness || has_too_few_up(cx, transition, moved) {
+            forecast.endangered.push(moved.shard.0);
         }
-        if up_count(&all) == 0 {
-            forecast.lost.push(shard);
+        if transition.old.owners(moved.shard).all(|id| is_down(cx, id)) {
+            forecast.lost.push(moved.shard.0);
         }
     }
     forecast
+}
+
+fn is_down(cx: &Context, node: NodeId) -> bool {
+    node != cx.config.me && cx.liveness(node) == Liveness::Down
+}
+
+/// Whether a quorum of a shard's present owners may have a write that the next ones do not get.
+fn has_too_few_up(cx: &Context, Transition { old, new }: &Transition, moved: &Move) -> bool {
+    let up_count = |owners: &[NodeId]| owners.iter().filter(|id| !is_down(cx, **id)).count();
+    // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
+    let all: Vec<NodeId> = old.owners(moved.shard).collect();
+    let growing = moved.gains.iter().filter_map(|id| new.datacenter_of(*id));
+    let local = growing.map(|name| old.owners_in(moved.shard, name));
+    let mut groups = local.chain([all.as_slice()]).filter(|group| !group.is_empty());
+    if !moved.gains.is_empty() && groups.any(|group| up_count(group) * 2 <= group.len()) {
+        return true;
+    }
+    // Where copies only go, those that stay catch up with half of the owners. If none stays, those
+    // that go hand over what their datacenter has not sent yet.
+    let is_short = |group: &[NodeId]| up_count(group) * 2 < group.len();
+    moved.losses.iter().filter_map(|id| old.datacenter_of(*id)).any(|name| {
+        let is_kept = !new.owners_in(moved.shard, name).is_empty();
+        is_short(old.owners_in(moved.shard, name)) || is_kept && is_short(&all)
+    })
+}
+
+/// Whether a node may have formed a quorum with members that were given up. Those no longer count
+/// as owners, so the rest looks like enough; but unless the node has been seen since, nobody may
+/// have fetched what that quorum acknowledged.
+fn may_be_last_of_quorum(cx: &Context, node: NodeId) -> bool {
+    let mut members = cx.membership.roster.view.members();
+    let is_beside = |member: &Member| Some(&*member.datacenter) == cx.datacenter_of(node);
+    members.any(|member| member.state == MemberState::GivenUp && is_beside(member))
+        && !has_view(cx, node)
+}
+
+fn lost_homes(cx: &Context, Transition { old, new }: &Transition) -> Vec<(Keyspace, String)> {
+    let has_nodes = |table: &Placement, name: &str| !table.owners_in(ShardId(0), name).is_empty();
+    let lost = cx.membership.roster.homes.keys().filter_map(|keyspace| {
+        let name = &cx.home_of(*keyspace)?.datacenter;
+        (has_nodes(old, name) && !has_nodes(new, name)).then(|| (*keyspace, name.clone()))
+    });
+    lost.collect()
 }
 
 fn elements_per_shard(cx: &Context) -> u64 {
@@ -362,7 +411,11 @@ fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
         let counts = table.shards().shards().map(|shard| table.owners_in(shard, datacenter).len());
         counts.min().unwrap_or(0)
     };
-    let copies = |name: &str| Copies { before: fewest(old, name), after: fewest(new, name) };
+    let copies = |name: &str| Copies {
+        before: fewest(old, name),
+        after: fewest(new, name),
+        fallbacks_after: new.successors(ShardId(0), name).len(),
+    };
     old.datacenters().chain(new.datacenters()).map(|name| (name.to_owned(), copies(name))).collect()
 }
 

@@ -27,13 +27,16 @@ pub(super) fn show(
     output::line(table.text())?;
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
-    for line in
-        consequences(forecast).into_iter().chain(stranded(forecast)).chain(outgrown(forecast))
-    {
+    let warnings = [stranded(forecast), lost_homes(forecast), without_fallbacks(forecast)].concat();
+    for line in consequences(forecast).into_iter().chain(warnings).chain(outgrown(forecast)) {
         output::line(line)?;
     }
+    let is_risky =
+        forecast["endangered_shards"].as_u64() > Some(0) || !lost_homes(forecast).is_empty();
     output::line(if is_begun {
         "started: `starling node list` shows the progress"
+    } else if is_risky {
+        "nothing was changed: only `starling node remove ID --yes --force` accepts a loss"
     } else {
         "nothing was changed: add --yes to proceed"
     })
@@ -60,9 +63,19 @@ fn copies(forecast: &Value) -> String {
 /// How much data moves, roughly how long that takes, and what is at risk.
 fn summary(forecast: &Value) -> String {
     let number = |key: &str| forecast[key].as_u64().unwrap_or(0);
+    let absent = forecast["absent_nodes"].as_array().into_iter().flatten();
+    let absent: Vec<String> = absent.map(Value::to_string).collect();
     let risk = match (number("lost_shards"), number("endangered_shards")) {
-        (0, 0) => "no data is lost".to_owned(),
-        (0, few) => format!("AT RISK: {few} shard(s) have too few owners that are up"),
+        (0, 0) if absent.is_empty() => "no data is lost".to_owned(),
+        (0, 0) => format!(
+            "writes that a quorum has acknowledged are kept; those at lower levels are lost if \
+             only node {} has them",
+            absent.join(" or ")
+        ),
+        (0, few) => format!(
+            "AT RISK: {few} shard(s) have too few owners that are up: acknowledged writes that \
+             only lost nodes hold are lost"
+        ),
         (lost, few) => format!(
             "AT RISK: {lost} shard(s) have no owner that is up, {few} have too few: data held \
              only by lost nodes is lost"
@@ -86,6 +99,36 @@ fn stranded(forecast: &Value) -> Vec<String> {
         format!("WARNING: {name} has no node left: its rights in bounded counters are stranded")
     };
     emptied.map(warning).collect()
+}
+
+/// A warning for each keyspace whose home goes with its datacenter.
+fn lost_homes(forecast: &Value) -> Vec<String> {
+    let warning = |lost: &Value| {
+        let [name, home] = ["keyspace", "home"].map(|key| lost[key].as_str().unwrap_or_default());
+        format!(
+            "WARNING: {name} loses its home with {home}, and has no order until it gets another: \
+             see `starling keyspace --help`"
+        )
+    };
+    forecast["lost_homes"].as_array().into_iter().flatten().map(warning).collect()
+}
+
+/// A warning for each datacenter in which sloppy quorums will have no effect.
+fn without_fallbacks(forecast: &Value) -> Vec<String> {
+    if forecast["settings_after"]["quorum"] != "sloppy" {
+        return Vec::new();
+    }
+    let datacenters = forecast["datacenters"].as_array().into_iter().flatten();
+    let full =
+        datacenters.filter(|one| one["fallback_nodes_after"] == 0 && one["copies_after"] != 0);
+    let warning = |datacenter: &Value| {
+        let name = datacenter["datacenter"].as_str().unwrap_or_default();
+        format!(
+            "WARNING: no node can stand in for another in {name}, where each owns every shard. To \
+             write with fewer nodes, lower the level: `starling keyspace db0 --write one`"
+        )
+    };
+    full.map(warning).collect()
 }
 
 /// A reminder if the copies grow, where reads and writes at fixed levels have overlapped so far.
@@ -133,6 +176,8 @@ mod tests {
         let plan = json!({ "copies": 3, "elements": 9, "bytes": 900, "seconds": 5 });
         assert!(summary(&plan).ends_with("900 bytes, 5 s; no data is lost"));
         let mut risky = plan.clone();
+        risky["absent_nodes"] = json!([3]);
+        assert!(summary(&risky).ends_with("lower levels are lost if only node 3 has them"));
         risky["endangered_shards"] = json!(2);
         assert!(summary(&risky).contains("AT RISK: 2 shard(s) have too few"));
         risky["lost_shards"] = json!(1);

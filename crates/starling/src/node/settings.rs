@@ -15,10 +15,11 @@ Keys with the same {hash tag} are in one shard. MGET, MSET, DEL and pipelines go
 pub(crate) fn summary(settings: &Value) -> String {
     let value = |name: &str| settings[name].as_str().unwrap_or("?");
     let (shards, quorum) = (value("shard_count"), value("quorum"));
+    let caveat = if quorum == "sloppy" { ", but no node can stand in for another" } else { "" };
     match value("primaries") {
         "one" => format!(
             "not sharded: every node has all {shards} shards, and one in each datacenter is their \
-             primary; {quorum} quorums"
+             primary; {quorum} quorums{caveat}"
         ),
         _ => format!(
             "sharded: each of {shards} shards has up to {} copies and its own primary in each \

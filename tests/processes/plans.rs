@@ -1,0 +1,103 @@
+//! What an operator is told, and can still do, when nodes are lost.
+
+use std::net::SocketAddr;
+
+use kit::{TIMEOUT, until};
+
+use crate::members::{list, node_command};
+use crate::races::ask;
+use crate::start;
+
+fn wait_until_down(address: SocketAddr, count: usize) {
+    until("the nodes are down", TIMEOUT, || {
+        let list = list(address);
+        let down = list["members"].as_array()?.iter().filter(|one| one["liveness"] == "down");
+        (down.count() == count).then_some(())
+    });
+}
+
+/// Runs `starling node ...` until it is not refused for the moment.
+fn order(address: SocketAddr, line: &str) -> (bool, String) {
+    let words: Vec<&str> = line.split(' ').collect();
+    until(line, TIMEOUT, || {
+        Some(node_command(address, &words)).filter(|(_, text)| !text.contains("TRYAGAIN"))
+    })
+}
+
+/// Removes a node, which must warn and need `--force`. Returns the plan.
+fn give_up(address: SocketAddr, node: usize) -> String {
+    let (_, plan) = order(address, &format!("remove {node}"));
+    assert!(plan.contains("AT RISK"), "{plan}");
+    let (is_done, text) = order(address, &format!("remove {node} --yes"));
+    assert!(!is_done && text.contains("accept the loss"), "{text}");
+    let (is_done, text) = order(address, &format!("remove {node} --yes --force"));
+    assert!(is_done && text.contains("AT RISK"), "{text}");
+    plan
+}
+
+#[test]
+fn each_node_of_a_lost_quorum_needs_force() {
+    for count in [3, 5] {
+        let up = start::up(&["--nodes", &count.to_string()]);
+        let lost = count / 2 + 1..=count;
+        lost.clone().for_each(|node| up.order(&["kill", &node.to_string()]));
+        wait_until_down(up.redis(1), lost.clone().count());
+        lost.for_each(|node| drop(give_up(up.redis(1), node)));
+        up.stop();
+    }
+}
+
+#[test]
+fn the_last_node_of_a_datacenter_takes_its_writes_and_homes_along() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let (address, mut client) = (up.redis(1), up.client(1));
+    assert_eq!(ask(&mut client, "STARLING KEYSPACE db1 HOME dc2"), "OK");
+    let (is_done, text) = order(address, "leave 2 --yes");
+    assert!(!is_done && text.contains("db1 would lose its home"), "{text}");
+    up.order(&["kill", "2"]);
+    wait_until_down(address, 1);
+    let plan = give_up(address, 2);
+    assert!(plan.contains("db1 loses its home with dc2") && plan.contains("--force"), "{plan}");
+    for line in ["STARLING KEYSPACE db1 HOME dc1", "SELECT 1", "SET k v"] {
+        assert_eq!(ask(&mut client, line), "OK");
+    }
+    up.stop();
+}
+
+#[test]
+fn a_plan_names_what_sloppy_quorums_and_low_levels_do_not_give() {
+    let up = start::up(&["--nodes", "3"]);
+    let (_, plan) = order(up.redis(1), "set quorum sloppy");
+    assert!(plan.contains("no node can stand in for another in dc1"), "{plan}");
+    let (_, plan) = order(up.redis(1), "set quorum sloppy primaries spread replication 2");
+    assert!(plan.contains("sloppy quorums") && !plan.contains("stand in"), "{plan}");
+    up.order(&["kill", "3"]);
+    wait_until_down(up.redis(1), 1);
+    let (is_done, text) = order(up.redis(1), "remove 3 --yes");
+    assert!(is_done && text.contains("lower levels are lost if only node 3"), "{text}");
+    up.stop();
+}
+
+#[test]
+fn without_a_majority_levels_are_lowered_and_users_removed() {
+    for count in [2, 4] {
+        let up = start::up(&["--nodes", &count.to_string()]);
+        let (last_up, mut client) = (count / 2, up.client(1));
+        assert_eq!(ask(&mut client, "ACL SETUSER u on nopass"), "OK");
+        let knows_user = |node| ask(&mut up.client(node), "AUTH u x") == "OK";
+        until("all know the user", TIMEOUT, || (1..=count).all(knows_user).then_some(()));
+        (last_up + 1..=count).for_each(|node| up.order(&["kill", &node.to_string()]));
+        wait_until_down(up.redis(1), count / 2);
+        assert_eq!(ask(&mut client, "STARLING KEYSPACE db0 WRITE one"), "OK");
+        assert_eq!(ask(&mut client, "ACL DELUSER u"), "1");
+        let has_changes = |node| {
+            let levels = ask(&mut up.client(node), "STARLING KEYSPACE db0");
+            (levels.contains("write one") && !knows_user(node)).then_some(())
+        };
+        until("those in reach have the changes", TIMEOUT, || has_changes(last_up));
+        until("it writes", TIMEOUT, || up.client(last_up).set("k", "v").then_some(()));
+        (last_up + 1..=count).for_each(|node| up.order(&["start", &node.to_string()]));
+        until("the others have them too", TIMEOUT, || (1..=count).try_for_each(has_changes));
+        up.stop();
+    }
+}
