@@ -27,6 +27,7 @@ mod moving;
 mod notifications;
 mod ordering;
 mod plans;
+mod outages;
 mod problems;
 mod races;
 mod reloading;

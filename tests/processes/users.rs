@@ -174,6 +174,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
         (None, "GET", "/metrics".into(), 401),
         (None, "GET", "/v1/convergence".into(), 401),
         (None, "GET", "/health/ready".into(), 200),
+        (None, "GET", "/health/serving".into(), 200),
         (Some("writer:poke"), "PUT", key("news%3A1"), 204),
         (Some(&format!("default:{PASSWORD}")), "GET", "/v1/cluster".into(), 200),
     ] {

@@ -7,6 +7,7 @@
 mod facts;
 mod kinds;
 mod list;
+mod outages;
 pub(crate) mod state;
 pub(crate) mod symptoms;
 mod trends;
@@ -41,6 +42,7 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
         shared.platform.sleep_until(due).await;
         shared.end_second();
         shared.observe();
+        shared.note_outage();
         let is_well = shared.problems.list.borrow().own().is_empty() && !shared.has_doubts();
         if !(std::mem::replace(&mut was_well, is_well) && is_well) {
             shared.exchange_problems(Freshness::LastSecond).await;

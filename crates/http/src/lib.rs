@@ -86,6 +86,8 @@ pub enum Query {
     Live,
     /// The readiness probe.
     Ready,
+    /// The probe of load balancers: whether one of these keyspaces can be written.
+    Serving(api::Keyspaces),
     /// The metrics.
     Metrics(TextFormat),
     /// This node's status.

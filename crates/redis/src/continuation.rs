@@ -15,6 +15,7 @@ use resp::{Protocol, Writer};
 
 use crate::command::{Command, Flag};
 use crate::command_timer::CommandRow;
+use crate::hub::outage::{Telling, are_put_off};
 use crate::hub::{BlockedKey, UnblockReason};
 use crate::memory::Charge;
 use crate::permissions::Permissions;
@@ -211,6 +212,7 @@ pub(crate) struct Caller {
     pub(crate) consistency: Consistency,
     pub(crate) reads_near: bool,
     pub(crate) on_doubt: OnDoubt,
+    pub(crate) telling: Telling,
     pub(crate) session: SessionId,
     /// The memory of a large command.
     pub(crate) charge: Option<Rc<Charge>>,
@@ -395,6 +397,19 @@ impl Pending {
         };
         step.unwrap_or_else(|refusal| Step::refused(&refusal, command, writer))
     }
+
+    /// Like [`Self::resume`], but an error reply is told in the caller's way.
+    #[cold]
+    fn resume_in_outage(self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+        let (prefix, mut reply) = (self.caller.telling.prefix(), Vec::new());
+        writer.set_protocol(self.caller.protocol);
+        let step = self.resume(outcomes, &mut Writer::new(&mut reply, writer.protocol()));
+        match reply.strip_prefix(b"-") {
+            Some(error) => writer.raw(&[b"-", prefix.as_bytes(), error].concat()),
+            None => writer.raw(&reply),
+        }
+        step
+    }
 }
 
 /// Continues a command with the outcomes of its calls, in call order: writes its reply, or returns
@@ -402,6 +417,8 @@ impl Pending {
 pub fn finish(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
     if pending.caller.is_silent {
         pending.resume(outcomes, &mut Writer::new(&mut Vec::new(), writer.protocol()))
+    } else if pending.caller.telling != Telling::Plain && are_put_off(outcomes) {
+        pending.resume_in_outage(outcomes, writer)
     } else {
         pending.resume(outcomes, writer)
     }

@@ -8,11 +8,12 @@ use crate::args::is_keyword;
 use crate::atomic::crossing::check_command;
 use crate::atomic::script_forwarding::send_script;
 use crate::atomic::transaction::exec;
-use crate::atomic::units::{send_if_many_calls, send_if_many_keys};
+use crate::atomic::units::{reads_elsewhere, send_if_many_calls, send_if_many_keys};
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
 use crate::families::{handler, pubsub, table, tracking, transactions};
+use crate::hub::outage::NO_STALE_READS;
 use crate::monitors;
 use crate::permissions::Permissions;
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
@@ -189,8 +190,9 @@ pub(crate) fn run_executed(mut request: Request<'_, '_>) -> Step {
     step.unwrap_or_else(|refusal| Step::refused(&refusal, request.command, request.writer))
 }
 
-/// Checks that no script blocks the command, and that the user may run it. For a restricted user,
-/// returns the permissions against which its calls must be checked too.
+/// Checks that no script blocks the command, that the user may run it, and that it is no stale read
+/// where those are refused. For a restricted user, returns the permissions against which its calls
+/// must be checked too.
 fn admit(
     session: &Session,
     command: &Command,
@@ -205,7 +207,14 @@ fn admit(
     {
         return Err(Refusal::text(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }));
     }
-    authorize(session, command, args, now)
+    let permissions = authorize(session, command, args, now)?;
+    if session.hub.refuses_stale_reads()
+        && command.flags.contains(&Flag::Readonly)
+        && !reads_elsewhere(session)
+    {
+        return Err(Refusal::owned([session.telling().prefix(), NO_STALE_READS].concat()));
+    }
+    Ok(permissions)
 }
 
 /// Checks that the user may run a command.

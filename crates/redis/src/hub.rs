@@ -14,6 +14,7 @@ mod cursors;
 mod delivery;
 mod events;
 mod measuring;
+pub(crate) mod outage;
 mod publishing;
 pub(crate) mod settings;
 pub(crate) mod tracking;
@@ -38,6 +39,7 @@ pub use channels::{Message, Push};
 use command_stats::{Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursors_of};
 use events::EventClasses;
+use outage::Outage;
 pub use settings::is_cluster_parameter;
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
@@ -104,6 +106,9 @@ pub struct ClientHub {
     pub causal_order: Cell<&'static str>,
     /// For `CLUSTER INFO`; the driver sets it before that runs.
     pub health: Cell<Option<crate::cluster_view::ClusterHealth>>,
+    outage: Cell<Outage>,
+    /// Whether reads that need a primary are refused. Checked for every command.
+    refuses_stale_reads: Cell<bool>,
     /// The keyspaces that have a home.
     pub(crate) homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
     /// The primary of all keys in this datacenter, and whether that is this node.
@@ -147,6 +152,23 @@ impl ClientHub {
         let linearizable = homes.iter().filter(|(_, home)| home.is_linearizable);
         self.default_consistency.linearizable.set(linearizable.map(|(it, _)| *it).collect());
         self.homes.replace(homes);
+    }
+
+    /// Sets what the node has been unable to do for seconds.
+    pub fn set_outage(&self, outage: Outage) {
+        self.outage.set(outage);
+        let is_strict = self.settings.borrow().get("replica-serve-stale-data") == Some("no");
+        self.refuses_stale_reads.set(outage.has_no_primary && is_strict);
+    }
+
+    /// Returns what the node has been unable to do for seconds.
+    #[must_use]
+    pub const fn outage(&self) -> Outage {
+        self.outage.get()
+    }
+
+    pub(crate) const fn refuses_stale_reads(&self) -> bool {
+        self.refuses_stale_reads.get()
     }
 
     #[cfg(feature = "mutation")]
@@ -245,6 +267,7 @@ impl ClientHub {
         let classes = settings.get("notify-keyspace-events").and_then(EventClasses::parse);
         self.classes.set(classes.unwrap_or_default());
         self.limit_tracking();
+        self.set_outage(self.outage());
     }
 
     /// How long a script may run before other commands get `BUSY`.

@@ -64,6 +64,7 @@ pub use dispatch::begin;
 pub use export::local::{LocalExport, Selection, SetAside};
 pub use glob::matches_exactly;
 pub use hub::crossings::Crossing;
+pub use hub::outage::Outage;
 pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{

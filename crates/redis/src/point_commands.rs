@@ -163,6 +163,7 @@ impl Session {
             && !self.transaction.is_open()
             && !self.is_in_subscriber_mode()
             && !self.hub.has_pause()
+            && !self.hub.refuses_stale_reads()
             && self.hub.monitors.borrow().is_empty()
     }
 

@@ -9,6 +9,7 @@ use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::Command;
 use crate::continuation::{Caller, Next, Operations, Then};
+use crate::hub::outage::Telling;
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 use crate::session::Session;
@@ -91,6 +92,9 @@ impl<'t> Request<'t, '_> {
     }
 
     pub(crate) fn caller(&self) -> Caller {
+        // A library may repeat a whole pipeline after `LOADING`, of which other shards ran a part.
+        let telling =
+            if self.view.has_one_primary { self.session.telling() } else { Telling::Plain };
         Caller {
             command: self.command,
             protocol: self.session.protocol(),
@@ -100,6 +104,7 @@ impl<'t> Request<'t, '_> {
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
             on_doubt: self.session.on_doubt,
+            telling,
             session: self.session.session_id(),
             charge: None,
         }

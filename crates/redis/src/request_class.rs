@@ -61,8 +61,15 @@ impl Ending {
     /// Classifies an error reply by its code.
     #[cold]
     pub(crate) fn of_error(reply: &[u8]) -> Self {
-        const REFUSALS: [&[u8]; 5] =
-            [b"-NOREPLICAS ", b"-TRYAGAIN ", b"-OOM ", b"-BUSY ", b"-INDOUBT "];
+        const REFUSALS: [&[u8]; 7] = [
+            b"-NOREPLICAS ",
+            b"-TRYAGAIN ",
+            b"-OOM ",
+            b"-BUSY ",
+            b"-INDOUBT ",
+            b"-MASTERDOWN ",
+            b"-LOADING ",
+        ];
         if REFUSALS.iter().any(|code| reply.starts_with(code)) {
             Self::Refused
         } else {

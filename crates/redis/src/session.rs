@@ -20,6 +20,7 @@ use crate::command::Command;
 use crate::command_timer::CommandTimer;
 use crate::continuation::OnDoubt;
 use crate::hub::ClientHub;
+use crate::hub::outage::Telling;
 use crate::memory::Account;
 use crate::permissions::{Denials, Permissions};
 use crate::session::export::{ExportOptions, ExportSteps};
@@ -183,6 +184,28 @@ impl Session {
             Some(_) => Consistency { order: CallOrder::Primary, staleness: None, ..chosen },
             None => chosen,
         }
+    }
+
+    /// Whether the connection has its keyspace's defaults, and the node cannot write with them.
+    pub(crate) fn is_in_outage(&self) -> bool {
+        self.hub.outage().unwritable.contains(self.keyspace()) && self.has_defaults()
+    }
+
+    /// How the connection is told of an outage. After `LOADING` a library may repeat the command on
+    /// a new connection, which would lack what this one has chosen.
+    #[inline]
+    pub(crate) fn telling(&self) -> Telling {
+        match Telling::for_library(&self.info.library_name.borrow()) {
+            Telling::AsLoading if self.has_defaults() && self.on_doubt == OnDoubt::Close => {
+                Telling::AsLoading
+            }
+            _ => Telling::Plain,
+        }
+    }
+
+    fn has_defaults(&self) -> bool {
+        let is_usual = |chosen| chosen == self.hub.default_consistency.of(self.keyspace());
+        !self.reads_near && self.info.consistency.get().is_none_or(is_usual)
     }
 
     /// Returns the timer for the connection's commands.

@@ -38,7 +38,10 @@ pub(super) struct ClientIdentity<'a> {
 impl Http {
     /// Checks the permissions of the authenticated user. A public route has no user.
     pub(super) fn authorize(&self, name: Option<&str>, step: &mut Step) -> Result<(), Problem> {
-        if matches!(step, Step::Reply(_) | Step::Query(Query::Live | Query::Ready)) {
+        if matches!(
+            step,
+            Step::Reply(_) | Step::Query(Query::Live | Query::Ready | Query::Serving(_))
+        ) {
             return Ok(());
         }
         let name = name.ok_or_else(anonymous)?;

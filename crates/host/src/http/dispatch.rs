@@ -112,6 +112,9 @@ impl Http {
         match query {
             Query::Live => health::live(),
             Query::Ready => health::ready(&self.shared, self.is_closing.get()),
+            Query::Serving(keyspaces) => {
+                health::serving(&self.shared, self.is_closing.get(), keyspaces)
+            }
             Query::Metrics(format) => self.metrics(format),
             Query::Trace { keyspace, key } => {
                 match trace::trace(&self.shared, keyspace, &key).await {

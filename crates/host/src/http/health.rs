@@ -1,7 +1,8 @@
-//! The liveness and readiness probes.
+//! The probes: whether the node lives, is ready, and takes writes.
 
 use std::time::Duration;
 
+use api::Keyspaces;
 use http::documents::node::Verdict::{self, Pass, Warn};
 use http::documents::node::{Check, Health};
 use http::{Problem, Response};
@@ -49,6 +50,15 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
         check("cluster", cluster, diagnosis.headline),
     ];
     Response::json(200, &Health { status, checks })
+}
+
+/// Passes when the node is ready, and can write to at least one of some keyspaces.
+pub(super) fn serving(shared: &Shared, is_closing: bool, keyspaces: Keyspaces) -> Response {
+    let unwritable = shared.hub.outage().unwritable;
+    if keyspaces.iter().all(|keyspace| unwritable.contains(keyspace)) {
+        return Problem::not_ready("the node has been unable to write for seconds").response();
+    }
+    ready(shared, is_closing)
 }
 
 /// Checks that the wall clock agrees with the majority, and that cluster time is certain.

@@ -59,7 +59,11 @@ impl Shared {
     }
 
     /// The members that have no link to this node, or do not answer on it.
-    fn unlinked_members(&self, members: &[MemberStatus], reports: &[PeerReport]) -> Vec<NodeId> {
+    pub(super) fn unlinked_members(
+        &self,
+        members: &[MemberStatus],
+        reports: &[PeerReport],
+    ) -> Vec<NodeId> {
         let unanswered = self.problems.unanswered.borrow();
         let is_delayed = self.node.borrow().is_delayed(self.platform.now());
         let is_linked = |member: &MemberStatus| {
@@ -165,7 +169,12 @@ impl Shared {
     }
 
     /// What a keyspace's reads and writes need by default. A home elsewhere is a problem apart.
-    fn needs_of(&self, keyspace: Keyspace, homes: &[KeyspaceStatus], silence_ms: u64) -> [Need; 2] {
+    pub(super) fn needs_of(
+        &self,
+        keyspace: Keyspace,
+        homes: &[KeyspaceStatus],
+        silence_ms: u64,
+    ) -> [Need; 2] {
         let home = homes.iter().find(|it| it.keyspace == keyspace).and_then(|it| it.home.as_ref());
         let Consistency { read, write, staleness, .. } =
             self.metadata.default_consistency().of(keyspace);
@@ -181,7 +190,7 @@ impl Shared {
         }
     }
 
-    fn lacking(&self, need: Need, unlinked: &[NodeId]) -> usize {
+    pub(super) fn lacking(&self, need: Need, unlinked: &[NodeId]) -> usize {
         let node = self.node.borrow();
         match need {
             Need::Level(Level::Any) => 0,

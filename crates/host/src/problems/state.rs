@@ -1,9 +1,10 @@
 //! What a node keeps between two looks at its problems.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use causality::NodeId;
+use causality::{Instant, NodeId};
+use cells::Keyspace;
 
 use super::list::List;
 use super::trends::Trends;
@@ -15,4 +16,12 @@ pub(crate) struct Problems {
     /// The peers that did not answer the last query. Gossip takes many seconds to tell that a
     /// process hangs, and the list must not call it well beside a table that lacks it.
     pub(super) unanswered: RefCell<BTreeSet<NodeId>>,
+    pub(super) lacking_since: RefCell<BTreeMap<Lacking, Instant>>,
+}
+
+/// What a node can be without.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lacking {
+    Primary,
+    Writes(Keyspace),
 }

@@ -1,5 +1,6 @@
 //! The operational routes: health, metrics, status and the API description.
 
+use api::Keyspaces;
 use serde_json::json;
 
 use crate::exposition::TextFormat;
@@ -33,6 +34,29 @@ pub(crate) const ROUTES: &[Route] = &[
         ..Route::get("/health/ready", "ready", "Readiness probe", HEALTH, |_| {
             Ok(Step::Query(Query::Ready))
         })
+    },
+    Route {
+        is_public: true,
+        problems: &[NOT_READY],
+        ..Route::get(
+            "/health/serving",
+            "serving",
+            "Probe for load balancers: the node is ready, and can write to some keyspace",
+            HEALTH,
+            |_| Ok(Step::Query(Query::Serving(Keyspaces::ALL))),
+        )
+    },
+    Route {
+        is_public: true,
+        parameters: &[KEYSPACE],
+        problems: &[NO_SUCH_KEYSPACE, NOT_READY],
+        ..Route::get(
+            "/health/serving/{keyspace}",
+            "serving_keyspace",
+            "Probe for load balancers: the node is ready, and can write to this keyspace",
+            HEALTH,
+            |routed| Ok(Step::Query(Query::Serving(Keyspaces::of(parameter::keyspace(routed)?)))),
+        )
     },
     Route::get(
         "/metrics",

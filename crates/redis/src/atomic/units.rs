@@ -18,6 +18,7 @@ use crate::hub::ClientHub;
 use crate::monitors;
 use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
+use crate::session::Session;
 use crate::session::tracking::Caching;
 use crate::slot::{common_shard, shard_of};
 use crate::step::Step;
@@ -251,7 +252,7 @@ pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step 
     }
     // The cursor of a scan stays at this node, since the owner that is asked next may be another.
     let is_sent = |place: &Place| match place {
-        None => !reads_elsewhere(request) || !request.command.name.ends_with("scan"),
+        None => !reads_elsewhere(request.session) || !request.command.name.ends_with("scan"),
         Some(_) => request.command.flags.contains(&Flag::Write),
     };
     place_of_request(request)
@@ -291,9 +292,9 @@ pub(super) fn shard_of_command(
 }
 
 /// Whether the session's reads go to any owner.
-fn reads_elsewhere(request: &Request<'_, '_>) -> bool {
-    let Consistency { order, staleness, .. } = request.session.consistency();
-    order == CallOrder::Near || request.session.reads_near || staleness.is_some()
+pub(crate) fn reads_elsewhere(session: &Session) -> bool {
+    let Consistency { order, staleness, .. } = session.consistency();
+    order == CallOrder::Near || session.reads_near || staleness.is_some()
 }
 
 /// Whether both the reads and the writes of a session go by what the primary has. A read at a
@@ -305,7 +306,7 @@ pub(crate) fn needs_only_primary(request: &Request<'_, '_>) -> bool {
         Level::Quorum | Level::EachQuorum => request.view.has_one_datacenter,
         _ => false,
     };
-    !reads_elsewhere(request)
+    !reads_elsewhere(request.session)
         && matches!(read, Level::One | Level::LocalOne)
         && is_met_by_primary(write)
 }

@@ -3,7 +3,7 @@
 //!
 //! A blocked client is woken when a write on any node adds to one of its keys. It is not an error
 //! if a key changes type meanwhile. Nothing is popped for a client that disconnected before it was
-//! woken.
+//! woken. An attempt that is put off for lack of other nodes counts as one that has found nothing.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use crate::atomic::units::needs_only_primary;
 use crate::command::Flag;
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
+use crate::hub::outage::are_put_off;
 use crate::hub::{BlockedKey, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
@@ -151,6 +152,8 @@ pub(crate) struct Blocking {
     pub(crate) since: Millis,
     pub(crate) until: Option<Instant>,
     pub(crate) hub: Rc<ClientHub>,
+    /// In a transaction or script a wait ends at once, and would hide a failure.
+    is_atomic: bool,
 }
 
 impl Blocking {
@@ -165,7 +168,13 @@ impl Blocking {
     /// Starts waiting now; a timeout of 0 means for ever.
     pub(crate) fn of(request: &Request<'_, '_>, millis: u64) -> Self {
         let until = (millis > 0).then(|| request.now.instant.plus(millis));
-        Self { since: request.now.time, until, hub: Rc::clone(&request.session.hub) }
+        let (hub, is_atomic) = (Rc::clone(&request.session.hub), request.session.is_atomic);
+        Self { since: request.now.time, until, hub, is_atomic }
+    }
+
+    /// Whether the command waits on after these outcomes, as if it had found nothing.
+    pub(crate) fn outlasts(&self, outcomes: &[Outcome]) -> bool {
+        !self.is_atomic && are_put_off(outcomes)
     }
 
     /// Blocks on `keys`; `retry` builds the retry.
@@ -228,6 +237,11 @@ impl Pop {
             let ([outcome], Some(key)) = (outcomes, self.keys.get(at)) else {
                 return Err(unexpected_outcome());
             };
+            if let Some(blocking) = self.blocking.as_ref().filter(|it| it.outlasts(outcomes)) {
+                // Later keys are not tried: this one may have an element, which goes first.
+                let pop = Rc::clone(&self);
+                return Ok(blocking.wait(self.keys.clone(), move || pop.attempt(0, attempt)));
+            }
             match outcome {
                 Outcome::Failed(CallError::WrongType) if attempt == Attempt::Retry => {}
                 Outcome::Failed(error) => return Err(error.clone().into()),

@@ -9,6 +9,7 @@ use crate::args::{lowercase, next_arg, next_args, parse_integer};
 use crate::command::Flag;
 use crate::families::client::check_name;
 use crate::families::copies::parse_database;
+use crate::hub::outage::NO_WRITES;
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ANYTIME_FAST, Row, row};
@@ -39,6 +40,9 @@ fn ping(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if request.session.is_in_subscriber_mode() {
         request.writer.bulks([&b"pong"[..], request.args.get(1).copied().unwrap_or_default()]);
         return Ok(Step::Reply);
+    }
+    if request.session.is_in_outage() && !request.session.is_atomic {
+        return Err(Refusal::text(NO_WRITES));
     }
     match request.args {
         [_] => request.writer.simple("PONG"),

@@ -10,7 +10,7 @@ use crate::continuation::{Next, Then};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::unexpected_outcome;
+use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{GROW, Row, WRITE, row};
 use crate::step::Step;
@@ -87,12 +87,15 @@ pub(crate) fn start(
 
 /// Relays the reply of a blocking move that has run as a unit, or waits and sends it again.
 fn after_attempt(call: Call, blocking: Blocking) -> Then {
-    Then::next(move |outcomes, writer| {
-        let [Outcome::Value(reply)] = outcomes else { return Err(unexpected_outcome()) };
-        if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
-            writer.raw(reply);
-            blocking.wake_next((call.keyspace, call.key));
-            return Ok(Next::Answered);
+    Then::next_any(move |outcomes, writer| {
+        if !blocking.outlasts(outcomes) {
+            check_failures(outcomes)?;
+            let [Outcome::Value(reply)] = outcomes else { return Err(unexpected_outcome()) };
+            if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
+                writer.raw(reply);
+                blocking.wake_next((call.keyspace, call.key));
+                return Ok(Next::Answered);
+            }
         }
         let keys = vec![(call.keyspace, call.key.clone())];
         let again = Next::Call(vec![call.clone()], after_attempt(call, blocking.clone()));
@@ -109,17 +112,31 @@ impl Move {
             return self.copy_element();
         }
         let operations = vec![(self.source.clone(), Operation::List(ListOperation::Count))];
-        let then = Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Integer(0)] => Ok(self.handle_empty(writer)),
+        let then = self.before_pop(|this, outcomes, writer| match outcomes {
+            [Outcome::Integer(0)] => Ok(this.handle_empty(writer)),
             _ => {
                 // An empty push checks the target's type, its owners and their free space.
                 let (values, rule) = (Vec::new(), PushRule::IfPresent);
-                let probe = Operation::List(ListOperation::Push { end: self.to, values, rule });
-                let look = vec![(self.target.clone(), probe)];
-                Ok(Next::Run(look, Then::next(move |_, _| Ok(self.pop_source()))))
+                let probe = Operation::List(ListOperation::Push { end: this.to, values, rule });
+                let look = vec![(this.target.clone(), probe)];
+                Ok(Next::Run(look, this.before_pop(|this, _, _| Ok(this.pop_source()))))
             }
         });
         Next::Run(operations, then)
+    }
+
+    /// Continues after a round before which nothing was popped, so that the move may still wait.
+    fn before_pop(
+        self,
+        next: impl FnOnce(Self, &[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+    ) -> Then {
+        Then::next_any(move |outcomes, writer| {
+            if self.blocking.as_ref().is_some_and(|it| it.outlasts(outcomes)) {
+                return Ok(self.handle_empty(writer));
+            }
+            check_failures(outcomes)?;
+            next(self, outcomes, writer)
+        })
     }
 
     fn rotate(self) -> Next {
@@ -177,14 +194,14 @@ impl Move {
     fn pop_source(self) -> Next {
         let pop = ListOperation::Pop { end: self.from, limit: 1 };
         let operations = vec![(self.source.clone(), Operation::List(pop))];
-        let then = Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] => Ok(self.handle_empty(writer)),
+        let then = self.before_pop(|this, outcomes, writer| match outcomes {
+            [Outcome::Nothing] => Ok(this.handle_empty(writer)),
             [Outcome::Values(values)] => {
                 let value = values.first().ok_or_else(unexpected_outcome)?.clone();
-                if let Some(blocking) = &self.blocking {
-                    blocking.wake_next((self.keyspace, self.source.clone()));
+                if let Some(blocking) = &this.blocking {
+                    blocking.wake_next((this.keyspace, this.source.clone()));
                 }
-                Ok(self.push_target(value))
+                Ok(this.push_target(value))
             }
             _ => Err(unexpected_outcome()),
         });

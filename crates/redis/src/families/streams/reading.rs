@@ -24,6 +24,7 @@ use crate::args::{lowercase, next_arg, next_args, parse_integer, parse_timeout_m
 use crate::command::Flag;
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
+use crate::hub::BlockedKey;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -172,7 +173,10 @@ impl Reading {
         let expected = || StreamOperation::ExpectGroup(by.group.clone()).into();
         let operations =
             self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
-        let then = Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read()));
+        let then = Then::next_any(|outcomes, _| match self.outlasting(outcomes) {
+            Some(blocking) => Ok(blocking.wait(self.keys(), move || self.check_groups())),
+            None => self.check(outcomes).map(|()| self.read()),
+        });
         Next::Run(operations, then)
     }
 
@@ -183,6 +187,11 @@ impl Reading {
         let then = Then::next_any(move |outcomes, writer| {
             let each = self.sources.iter_mut().zip(outcomes);
             let found: Found<'_> = each.map(|(source, outcome)| source.take(outcome)).collect();
+            if found.iter().all(Option::is_none)
+                && let Some(blocking) = self.outlasting(outcomes)
+            {
+                return Ok(blocking.wait(self.keys(), move || self.read()));
+            }
             // Entries marked as delivered must be returned, even if another stream failed.
             if self.consumer.is_none() || found.iter().all(Option::is_none) {
                 self.check(outcomes)?;
@@ -201,6 +210,20 @@ impl Reading {
             }
             (Some(by), _) => StreamOperation::Deliver { by, limit, needs_acknowledgement },
         }
+    }
+
+    fn keys(&self) -> Vec<BlockedKey> {
+        self.sources.iter().map(|one| (self.caller.keyspace, one.key.clone())).collect()
+    }
+
+    /// The wait that goes on because all failed calls are put off. A read of a consumer's history
+    /// never waits: its timeout would say that nothing is pending.
+    fn outlasting(&self, outcomes: &[Outcome]) -> Option<Blocking> {
+        let is_history = |one: &Source| self.consumer.is_some() && one.from != ReadFrom::End;
+        let failed = outcomes.iter().filter(|one| matches!(one, Outcome::Failed(_)));
+        let failed: Vec<Outcome> = failed.cloned().collect();
+        let blocking = self.blocking.as_ref().filter(|it| it.outlasts(&failed))?;
+        (!self.sources.iter().any(is_history)).then(|| blocking.clone())
     }
 
     /// Returns the first failure. A blocked `XREAD` ignores a key that has changed its type.
@@ -284,10 +307,8 @@ impl Reading {
         let is_map = writer.protocol() == Protocol::Resp3;
         match (found.clone().count(), self.blocking.clone()) {
             (0, Some(blocking)) => {
-                let keys = self.sources.iter().map(|one| (self.caller.keyspace, one.key.clone()));
-                let keys = keys.collect();
                 self.has_waited = true;
-                return blocking.wait(keys, move || self.read());
+                return blocking.wait(self.keys(), move || self.read());
             }
             (0, None) => writer.null_array(),
             (count, _) if is_map => writer.map(count),
