@@ -9,6 +9,9 @@ are the workers of RQ and arq restarted, since they exit whenever a connection e
 
 A name that ends with `-home` runs on two datacenters, with one client and worker in each. The
 keyspace has its home in the first, whose primary is the one that is killed.
+
+Under a name that ends with `-cut`, a worker's node is without its majority for OUTAGE seconds; with
+`-away`, it is without its home. `multidb` and `haproxy` must move a client between datacenters.
 """
 
 import contextlib
@@ -21,6 +24,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 import redis
@@ -34,6 +38,8 @@ TIMEOUT_SECONDS = 40
 # increment is detected.
 LIMIT = 275
 KILLS = int(os.environ.get("KILLS", 2))
+OUTAGE_SECONDS = int(os.environ.get("OUTAGE", 0))
+MOVE_SECONDS = 15
 
 
 class Failure(Exception):
@@ -65,7 +71,8 @@ class Run:
     def __init__(self, name):
         self.folder = Path(tempfile.mkdtemp(prefix=f"{name}-"))
         (self.folder / "journal").touch()
-        self.has_home = name.endswith("-home")
+        self.has_home = name.endswith(("-home", "-away"))
+        self.has_two_datacenters = self.has_home or name in ("multidb", "haproxy")
         self.processes = {}
         self.clients = []
         self.fed_count = 0
@@ -78,14 +85,17 @@ class Run:
                 stdout=log, stderr=log, start_new_session=True)
         return self.processes[name]
 
-    def begin(self, client, worker=None):
-        flags = ["--nodes", "6", "--dcs", "2", "--dc-latency", "5ms"] if self.has_home else []
+    def start_cluster(self):
+        flags = ["--nodes", "6", "--dcs", "2", "--dc-latency", "5ms"] * self.has_two_datacenters
         self.spawn("up", [STARLING, "up", "--data", "data", "--port", str(PORT), *flags], PORT)
         self.wait("the cluster starts", lambda: "ready:" in (self.folder / "up.log").read_text())
         self.wait_for_first_node()
         if self.has_home:
             with redis.Redis("127.0.0.1", PORT) as first:
                 first.execute_command("STARLING", "KEYSPACE", "db0", "HOME", "dc1")
+
+    def begin(self, client, worker=None):
+        self.start_cluster()
         for port in [PORTS[1], PORT + 4] if self.has_home else PORTS[1:]:
             self.clients.append(self.spawn(f"client-{port}", client, port))
             if worker:
@@ -146,15 +156,18 @@ class Run:
             process.wait()
 
     def control(self, verb):
-        subprocess.run([STARLING, "up", verb, "1", "--data", self.folder / "data"], check=True)
+        self.order(verb, "1")
+
+    def order(self, *words):
+        subprocess.run([STARLING, "up", *words, "--data", self.folder / "data"], check=True)
 
     def feed(self, count):
         for number in range(self.fed_count, self.fed_count + count):
-            self.clients[number % 2].stdin.write(b"%d\n" % number)
+            self.clients[number % len(self.clients)].stdin.write(b"%d\n" % number)
         self.fed_count += count
 
-    def wait(self, what, is_done):
-        end = time.monotonic() + TIMEOUT_SECONDS
+    def wait(self, what, is_done, seconds=TIMEOUT_SECONDS):
+        end = time.monotonic() + seconds
         while True:
             for name, process in self.processes.items():
                 status = process.poll()
@@ -162,7 +175,7 @@ class Run:
                 require(is_well, f"{name} ended with status {status}")
             if is_done():
                 return
-            require(time.monotonic() < end, f"not within {TIMEOUT_SECONDS} s: {what}")
+            require(time.monotonic() < end, f"not within {seconds} s: {what}")
             time.sleep(0.01)
 
     def wait_for_first_node(self):
@@ -254,6 +267,53 @@ def many_kills(run, client, worker, jobs_count, kept=set):
     return f"{len(ran)} jobs ran and {len(left)} are still held, through {KILLS} kills"
 
 
+def outage(run, client, worker):
+    """Cuts the only worker off while it is idle. It must live, and run what is queued then."""
+    run.start_cluster()
+    run.clients.append(run.spawn("client", client, PORT))
+    run.spawn("worker", worker, PORT + 4 if run.has_home else PORTS[2])
+    run.feed(10)
+    run.wait_for_answers()
+    run.wait_for_jobs()
+    # RQ's worker exits if it cannot record the end of a job, as it does when Redis dies.
+    time.sleep(2)
+    run.order(*(["cut", "dc1", "dc2"] if run.has_home else ["partition", "1,2", "3"]))
+    end = time.monotonic() + OUTAGE_SECONDS
+    run.feed(10)
+    run.wait("the outage ends", lambda: time.monotonic() > end, OUTAGE_SECONDS + 1)
+    require(len(run.noted("ran")) == 10, "a job ran at the node that was cut off")
+    run.order("heal")
+    healed_at = time.monotonic()
+    # RQ waits up to a minute between its attempts.
+    run.wait("the worker resumes", lambda: len(run.noted("ran")) > 10, 60 + TIMEOUT_SECONDS)
+    pause = time.monotonic() - healed_at
+    run.wait_for_answers()
+    run.wait_for_jobs()
+    return f"{judge_jobs(run)}; resumed after {pause:.0f} s"
+
+
+def moves(run, how):
+    """Takes the majority of the first datacenter away and back, under a client that writes."""
+    def writes_at(port):
+        start = len(run.noted("wrote"))
+        began = time.monotonic()
+        run.wait(f"the client writes at port {port}",
+                 lambda: str(port) in run.noted("wrote")[start:], MOVE_SECONDS)
+        return f"{time.monotonic() - began:.0f} s"
+
+    run.start_cluster()
+    if how == "haproxy":
+        run.spawn("haproxy", ["haproxy", "-db", "-f", SOURCES / "haproxy.cfg"], PORT)
+    run.spawn("client", ["python", SOURCES / "with_failover.py", how], PORT)
+    writes_at(PORT)
+    for node in "23":
+        run.order("kill", node)
+    there = writes_at(PORT + 3)
+    for node in "23":
+        run.order("start", node)
+    return f"moved in {there}, and back in {writes_at(PORT)}"
+
+
 def lock(run):
     run.begin(["python", SOURCES / "with_lock.py"])
     run.kill_primary()
@@ -304,6 +364,19 @@ PROGRAMS = {
     "arq": lambda run: many_kills(run, ARQ, ARQ_WORKER, 300),
 }
 PROGRAMS |= {f"{name}-home": PROGRAMS[name] for name in ("rq", "bullmq", "lock")}
+BULLMQ = ["node", SOURCES / "with_bullmq.cjs"]
+QUEUES = {
+    "celery": (["python", SOURCES / "with_celery.py"], CELERY_WORKER),
+    # Its pop then times out after 15 s, so that it also tries to write during the outage.
+    "rq": (RQ, ["rq", "worker", "--worker-ttl", "30"]),
+    "bullmq": (BULLMQ, [*BULLMQ, "patient"]),
+    "sidekiq": (["ruby", SOURCES / "with_sidekiq.rb"], SIDEKIQ_WORKER),
+}
+if OUTAGE_SECONDS:
+    for queue, (client, worker) in QUEUES.items():
+        for fault in ("cut", "away"):
+            PROGRAMS[f"{queue}-{fault}"] = partial(outage, client=client, worker=worker)
+    PROGRAMS |= {how: partial(moves, how=how) for how in ("multidb", "haproxy")}
 
 
 def passes(name):

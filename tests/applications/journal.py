@@ -18,7 +18,7 @@ def note(event, value=""):
 def is_disconnect(error):
     """Whether an error comes from a lost connection; libraries wrap it in their own."""
     if error is None or isinstance(error, redis.ConnectionError):
-        return error is not None
+        return error is not None and not isinstance(error, redis.BusyLoadingError)
     return is_disconnect(error.__cause__ or error.__context__)
 
 

@@ -1,14 +1,15 @@
 // BullMQ; every third job is delayed. Runs a worker with the argument `worker`, else a producer
-// that receives the results through QueueEvents, which reads a stream.
+// that receives the results through QueueEvents, which reads a stream. With `patient`, the worker
+// only logs its errors, as BullMQ's guide has it.
 const assert = require('node:assert');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, QueueEvents, Worker } = require('bullmq');
 const { address: connection, survive, serve, double, drain } = require('./journal.cjs');
 
-function work() {
+function work(onError) {
   // A job whose fetch got no reply stalls; detect that in seconds instead of a minute.
   const options = { connection, lockDuration: 5000, stalledInterval: 1000, runRetryDelay: 100 };
-  new Worker('jobs', double, options).on('error', survive);
+  new Worker('jobs', double, options).on('error', onError);
 }
 
 async function enqueue() {
@@ -29,5 +30,6 @@ async function enqueue() {
   await Promise.all([events.close(), queue.close()]);
 }
 
-if (process.argv[2] === 'worker') work();
+if (process.argv[2] === 'worker') work(survive);
+else if (process.argv[2] === 'patient') work((error) => console.error(error.message));
 else enqueue();
