@@ -37,6 +37,10 @@ tlsSecretName: starling-tls
 # `tls_clients` must stay "on".
 settings: {}
 
+# A pod gets clients while this passes. With /health/serving one that cannot write gets none, not even
+# for reads; /health/serving/db0 judges one keyspace, and /health/ready ignores writes.
+readinessPath: /health/serving
+
 storage:
   size: 20Gi
   # By default the cluster's.

@@ -85,7 +85,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /health/ready, port: http, scheme: HTTPS }
+            httpGet: { path: {{ .Values.readinessPath }}, port: http, scheme: HTTPS }
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
