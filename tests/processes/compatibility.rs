@@ -1,5 +1,5 @@
-//! What every release has left in `tests/compatibility/releases` is still read, and what a newer
-//! one would leave or say is refused.
+//! Of what releases have left in `tests/compatibility/releases`, the archives are restored. The
+//! directories and nodes of 0.1 are refused, as is what a newer release would leave or say.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,8 @@ use std::process::Command;
 
 use causality::{Incarnation, NodeId};
 use kit::{Client, Cluster};
-use serde_json::Value;
+use serde_json::{Value, json};
+use server::config::Settings;
 use tempfile::TempDir;
 use wire::{
     Challenge, ClusterId, Encoder, FrameLimit, Hello, Message, Proof, ProtocolRange,
@@ -22,6 +23,8 @@ use crate::start::{self, starling};
 use crate::tools::say;
 
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compatibility/releases");
+
+const WAY_OUT: &str = "`starling export` of the old build and `starling import` of";
 
 fn releases() -> Vec<PathBuf> {
     let releases: Vec<_> = fs::read_dir(RELEASES).unwrap().map(|it| it.unwrap().path()).collect();
@@ -69,21 +72,48 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn the_configuration_data_and_session_token_of_every_release_are_read() {
-    for release in releases() {
-        let mut node = node_of(&release);
-        // The second start reads what this build has made of the files.
-        for _ in 0..2 {
-            try_start(&mut node).unwrap();
-            let client = &mut node.client(1);
-            let token = fs::read_to_string(release.join("token.txt")).unwrap();
-            assert_eq!(say(client, &format!("STARLING TOKEN SET {}", token.trim())), "OK");
-            check_contents(client, &release);
-            assert!(node.client(1).set("written", "later"));
-            node.stop(1);
-        }
-        assert!(!node.log(1).contains("damaged"), "{}", node.log(1));
-    }
+fn the_data_directory_of_release_0_1_is_refused_and_left_as_it_is() {
+    let mut node = node_of(&Path::new(RELEASES).join("0.1.0"));
+    let data = node.data(1);
+    let state = || (files(&data), fs::metadata(&data).unwrap().permissions());
+    let before = state();
+    let log = try_start(&mut node).unwrap_err();
+    assert!(log.contains("was written by an older release: it has format 1"), "{log}");
+    assert!(log.contains(WAY_OUT), "{log}");
+    assert!(state() == before);
+}
+
+#[test]
+fn a_node_of_release_0_1_is_not_admitted() {
+    let node = start::lone(start::SETTINGS);
+    let config = Settings::from_file(&node.file(1, "toml")).unwrap().into_config().unwrap();
+    let request = json!({
+        "cluster": host::cluster_name(config.cluster), "id": 2, "incarnation": 1,
+        "datacenter": "dc1", "rack": "r2", "weight": 100,
+        "redis": "127.0.0.1:1", "peers": "127.0.0.1:2", "replaces": null, "settings": {},
+    });
+    let request = request.to_string();
+    let proof = host::proof(&config.context_key(), &request);
+    let mut client = node.client(1);
+    let reply = client.call(&["STARLING", "NODE", "ADMIT", request.as_str(), proof.as_str()]);
+    let Ok(resp::Reply::Error(refusal)) = reply else { panic!("it was not refused") };
+    let refusal = String::from_utf8_lossy(&refusal);
+    assert!(refusal.contains(WAY_OUT), "{refusal}");
+    let listed: Value = serde_json::from_str(&say(&mut client, "STARLING NODE LIST")).unwrap();
+    assert_eq!(listed["members"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn a_cluster_of_release_0_1_is_not_joined() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut node = start::configured_alone(start::SETTINGS);
+    listener.set_nonblocking(true).unwrap();
+    node.start_node_with(1, &["--join", &listener.local_addr().unwrap().to_string()]);
+    let (mut socket, _) = kit::until("it asks to join", kit::TIMEOUT, || listener.accept().ok());
+    socket.write_all(b"-ERR unknown field `protocol`, expected one of `cluster`\r\n").unwrap();
+    kit::until("it exits", kit::TIMEOUT, || (!node.is_running(1)).then_some(()));
+    assert!(node.log(1).contains(WAY_OUT), "{}", node.log(1));
+    assert!(!node.data(1).join("identity.toml").exists());
 }
 
 #[test]
@@ -142,9 +172,19 @@ fn an_archive_of_a_newer_format_is_refused_and_left_as_it_is() {
 
 #[test]
 fn a_peer_without_a_common_version_is_named_in_the_log_whichever_side_dials() {
+    check_peer_is_refused(ProtocolVersion(200), "199 to 200: their releases are too far apart");
+}
+
+#[test]
+fn a_peer_of_release_0_1_is_refused_whichever_side_dials() {
+    let advice = "the older release cannot be upgraded; move its data to a new cluster with";
+    check_peer_is_refused(ProtocolVersion(1), &format!("1 to 1: {advice} {WAY_OUT}"));
+}
+
+fn check_peer_is_refused(version: ProtocolVersion, expected: &str) {
     let mut cluster = start::cluster();
     cluster.stop(3);
-    let (version, mut hello) = (ProtocolVersion(200), Vec::new());
+    let mut hello = Vec::new();
     let message = Message::Hello(Hello {
         versions: ProtocolRange::of_release(version),
         cluster: ClusterId(xxh3_64(b"starling")),
@@ -155,7 +195,7 @@ fn a_peer_without_a_common_version_is_named_in_the_log_whichever_side_dials() {
     });
     Encoder::new(version, FrameLimit::default()).message(&message, &mut hello).unwrap();
     let ours = ProtocolRange::SUPPORTED;
-    let reason = format!("this node speaks protocol versions {ours}, the peer speaks 199 to 200");
+    let reason = format!("this node speaks protocol versions {ours}, the peer speaks {expected}");
 
     cluster.wait_for_log(1, "link to node 3 is down");
     let mut dialled = TcpStream::connect(cluster.addresses_of(1).peers).unwrap();

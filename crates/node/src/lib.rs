@@ -28,8 +28,6 @@ mod notice;
 mod order;
 pub mod pbs;
 mod primaries;
-#[cfg(test)]
-mod releases;
 mod replication;
 mod report;
 mod requests;

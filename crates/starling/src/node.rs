@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use server::config::{Config, Settings};
-use server::{Join, Sources};
+use server::{Join, JoinError, Sources};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
@@ -240,7 +240,9 @@ fn join_cluster(
     let config: Config = in_file.clone().into_config()?;
     let [request, proof] = server::join_request(&config, replaces);
     let node = options.address.endpoint()?;
-    let forecast = ask(&node, &["PLAN", "ADMIT", &request, &proof])?;
+    let forecast = ask(&node, &["PLAN", "ADMIT", &request, &proof]).map_err(|error| {
+        JoinError::of_first_release(&error.to_string()).map_or(error, anyhow::Error::from)
+    })?;
     let title = match replaces {
         Some(lost) => format!("node {} replaces node {lost}", config.me.0),
         None => format!("node {} joins", config.me.0),

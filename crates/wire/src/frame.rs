@@ -188,6 +188,7 @@ mod tests {
     use super::*;
 
     const LIMIT: FrameLimit = FrameLimit(100);
+    const VERSION: u8 = ProtocolVersion::CURRENT.0;
 
     fn frame(version: u8, kind: u8, body: &[u8]) -> Vec<u8> {
         let mut bytes = u32::try_from(body.len() + 2).unwrap().to_le_bytes().to_vec();
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_frame_is_complete_at_its_last_byte() {
-        let mut stream = frame(1, Kind::Gossip as u8, b"hello");
+        let mut stream = frame(VERSION, Kind::Gossip as u8, b"hello");
         let size = stream.len();
         for end in 0..size {
             let scanned = scan(&stream[..end], LIMIT).unwrap();
@@ -209,13 +210,16 @@ mod tests {
         let Scan::Complete { frame, size: taken } = scan(&stream, LIMIT).unwrap() else {
             panic!("a whole frame is there")
         };
-        assert_eq!((frame.version.0, frame.kind, frame.body), (1, Kind::Gossip, &b"hello"[..]));
+        assert_eq!(
+            (frame.version.0, frame.kind, frame.body),
+            (VERSION, Kind::Gossip, &b"hello"[..])
+        );
         assert_eq!(taken, size);
     }
 
     #[test]
     fn the_missing_byte_count_completes_a_frame_in_two_reads() {
-        let stream = frame(1, Kind::Gossip as u8, &[7; 90]);
+        let stream = frame(VERSION, Kind::Gossip as u8, &[7; 90]);
         let mut reads = 0;
         let mut end = 0;
         while let Scan::Incomplete { missing } = scan(&stream[..end], LIMIT).unwrap() {
@@ -231,11 +235,11 @@ mod tests {
         check(&[101, 0, 0, 0], WireError::Length { found: 101, max: 100 });
         check(&[0xff; 4], WireError::Length { found: u32::MAX, max: 100 });
         check(&[1, 0, 0, 0], WireError::Length { found: 1, max: 100 });
-        check(&[50, 0, 0, 0, 1, 0xee], WireError::Kind(0xee));
+        check(&[50, 0, 0, 0, VERSION, 0xee], WireError::Kind(0xee));
         let supported = ProtocolRange::SUPPORTED;
         let version = WireError::Version { found: ProtocolVersion(9), supported };
         check(&[50, 0, 0, 0, 9, Kind::Gossip as u8], version);
-        assert_eq!(version.to_string(), "a frame of protocol version 9: this node speaks 1 to 1");
+        assert_eq!(version.to_string(), "a frame of protocol version 9: this node speaks 2 to 2");
         // A browser or a Redis client that connects to the peer port.
         check(b"GET / HTTP", WireError::Length { found: 0x2054_4547, max: 100 });
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a release speaks its own version and the one before it, so a cluster is upgraded one
 //! node after the other, one version at a time. Two nodes speak the newest version that both know.
+//! No release reaches back beyond `ProtocolVersion::OLDEST`.
 //! Differences between versions belong in `layout`.
 
 use std::fmt;
@@ -21,10 +22,7 @@ pub struct ProtocolRange {
 
 /// Two nodes have no version in common; no link was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error(
-    "this node speaks protocol versions {ours}, the peer speaks {theirs}: their releases are too \
-     far apart; upgrade one minor release at a time"
-)]
+#[error("this node speaks protocol versions {ours}, the peer speaks {theirs}: {}", self.advice())]
 pub struct VersionError {
     /// What this node speaks.
     pub ours: ProtocolRange,
@@ -34,19 +32,37 @@ pub struct VersionError {
 
 impl ProtocolVersion {
     /// The version of this release.
-    pub const CURRENT: Self = Self(1);
+    pub const CURRENT: Self = Self(2);
+
+    /// The oldest version from which a cluster can be upgraded while it serves.
+    const OLDEST: Self = Self(2);
+}
+
+impl VersionError {
+    fn advice(self) -> &'static str {
+        if self.ours.newest.min(self.theirs.newest) < ProtocolVersion::OLDEST {
+            "the older release cannot be upgraded; move its data to a new cluster with \
+             `starling export` of the old build and `starling import` of the new one"
+        } else {
+            "their releases are too far apart; upgrade one minor release at a time"
+        }
+    }
 }
 
 impl ProtocolRange {
     /// What this release speaks.
     pub const SUPPORTED: Self = Self::of_release(ProtocolVersion::CURRENT);
 
+    /// What release 0.1 speaks, whose requests to join do not say so.
+    pub const FIRST: Self = Self::of_release(ProtocolVersion(1));
+
     /// Returns what a release whose own version is `newest` speaks: that, and the one before it
-    /// if there was one.
+    /// if a cluster can be upgraded from that.
     #[must_use]
     pub const fn of_release(newest: ProtocolVersion) -> Self {
         assert!(0 < newest.0, "versions start at 1");
-        let oldest = if newest.0 == 1 { newest } else { ProtocolVersion(newest.0 - 1) };
+        let is_alone = newest.0 <= ProtocolVersion::OLDEST.0;
+        let oldest = if is_alone { newest } else { ProtocolVersion(newest.0 - 1) };
         Self { oldest, newest }
     }
 
@@ -113,8 +129,9 @@ mod tests {
             assert_eq!(theirs.agree(ours).ok(), expected.map(ProtocolVersion));
         };
         check(1, 1, Some(1));
-        check(1, 2, Some(1));
+        check(1, 2, None);
         check(2, 2, Some(2));
+        check(2, 3, Some(2));
         check(6, 7, Some(6));
         check(1, 3, None);
         check(5, 7, None);
@@ -123,11 +140,12 @@ mod tests {
 
     #[test]
     fn a_refusal_names_both_sides() {
-        let ours = ProtocolRange::of_release(ProtocolVersion(2));
+        let ours = ProtocolRange::of_release(ProtocolVersion(5));
         let theirs = ProtocolRange::of_release(ProtocolVersion(7));
         let refusal = ours.agree(theirs).unwrap_err().to_string();
-        assert!(refusal.contains("1 to 2"), "{refusal}");
+        assert!(refusal.contains("4 to 5"), "{refusal}");
         assert!(refusal.contains("6 to 7"), "{refusal}");
+        assert!(refusal.ends_with("upgrade one minor release at a time"), "{refusal}");
     }
 
     #[test]
@@ -135,7 +153,7 @@ mod tests {
         let stated = |oldest, newest| {
             ProtocolRange::stated(ProtocolVersion(oldest), ProtocolVersion(newest))
         };
-        assert_eq!(stated(1, 2), Some(ProtocolRange::of_release(ProtocolVersion(2))));
+        assert_eq!(stated(6, 7), Some(ProtocolRange::of_release(ProtocolVersion(7))));
         assert_eq!(stated(0, 2), None);
         assert_eq!(stated(3, 2), None);
     }

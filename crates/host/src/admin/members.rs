@@ -22,6 +22,7 @@ use placement::PrimaryMode;
 use redis::ClientHub;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use wire::{ProtocolRange, ProtocolVersion};
 
 use super::peer_queries::REPORT_TIMEOUT;
 use super::settings;
@@ -40,6 +41,8 @@ pub const TRY_AGAIN: &str = "TRYAGAIN";
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request {
+    /// The oldest and the newest protocol version that it speaks.
+    protocol: Option<[u8; 2]>,
     /// The cluster to join.
     #[serde(default)]
     cluster: Option<String>,
@@ -54,6 +57,21 @@ struct Request {
     /// The cluster's settings that its configuration states.
     #[serde(default)]
     settings: BTreeMap<String, String>,
+}
+
+impl Request {
+    /// Refuses a node that would become a member to which no link can be made.
+    fn check_protocol(&self) -> Result<(), String> {
+        let stated = match self.protocol {
+            Some([oldest, newest]) => {
+                ProtocolRange::stated(ProtocolVersion(oldest), ProtocolVersion(newest))
+            }
+            None => Some(ProtocolRange::FIRST),
+        };
+        let stated = stated.ok_or("ERR its `protocol` is not a range of versions")?;
+        // The joining node prints the refusal, so that is "this node" in it.
+        stated.agree(ProtocolRange::SUPPORTED).map(drop).map_err(|error| format!("ERR {error}"))
+    }
 }
 
 /// The cluster's name as it appears in a join request.
@@ -126,6 +144,7 @@ impl Shared {
         }
         let request: Request =
             serde_json::from_str(text).map_err(|error| format!("ERR {error}"))?;
+        request.check_protocol()?;
         if request.cluster.is_some_and(|cluster| cluster != cluster_name(self.config.node.cluster))
         {
             return Err("ERR its `cluster_id` does not match".into());

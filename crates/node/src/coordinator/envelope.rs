@@ -109,13 +109,6 @@ mod tests {
     use cells::Keyspace;
 
     use super::*;
-    use crate::releases::check_carried;
-
-    #[test]
-    fn the_calls_and_answers_of_every_release_are_read() {
-        check_carried::<ForwardedCall>("Forward");
-        check_carried::<ForwardedAnswer>("Forwarded");
-    }
 
     #[test]
     fn forwarded_calls_and_answers_round_trip_with_session_state() {

@@ -122,11 +122,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_messages_of_every_release_are_read() {
-        crate::releases::check_carried::<PrimaryMessage>("Primaries");
-    }
-
-    #[test]
     fn messages_round_trip_and_truncation_is_an_error() {
         let mut clock = Clock::new();
         clock.insert(Dot::new(Actor::from_bits(3), 4));

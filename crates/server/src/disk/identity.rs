@@ -3,10 +3,10 @@
 //! ```text
 //! DIR/lock            held by the process that serves the directory
 //! DIR/restoring       is there while a restore writes the store
-//! DIR/identity.toml   cluster, node, incarnation, and a checksum of all
+//! DIR/identity.toml   format, cluster, node, incarnation, and a checksum of all
 //! ```
 //!
-//! A release that writes anything which older ones cannot read first adds `format = N` to the
+//! A release that writes anything which older ones cannot read first raises `format` in the
 //! identity, so that those refuse the directory before they touch it. Without it the format is 1.
 //!
 //! Invariant: every start takes a new incarnation, durably, before anything is minted. The store
@@ -32,8 +32,8 @@ use crate::config::Config;
 /// The file by which an unfinished restore is known.
 pub(crate) const RESTORING: &str = "restoring";
 
-/// The newest format of a data directory that this release reads.
-const FORMAT: u32 = 1;
+/// The format of a data directory that this release writes, and the only one that it reads.
+const FORMAT: u32 = 2;
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
@@ -84,6 +84,18 @@ pub enum DirectoryError {
         /// The directory's format.
         found: u32,
     },
+    /// It has a format that is no longer read.
+    #[error(
+        "{path} was written by an older release: it has format {found}, and this release reads \
+         only {FORMAT}. Move the data to a new cluster with `starling export` of the old build \
+         and `starling import` of this one; nothing was changed"
+    )]
+    Older {
+        /// The identity file's path.
+        path: PathBuf,
+        /// The directory's format.
+        found: u32,
+    },
     /// The identity file is corrupt.
     #[error(
         "{path} is damaged ({what}): remove the whole data directory to have this node fetch \
@@ -106,6 +118,7 @@ struct Header {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record {
+    format: Option<u32>,
     cluster: String,
     node: u32,
     incarnation: u32,
@@ -115,12 +128,12 @@ struct Record {
 
 impl Record {
     fn new(cluster: String, node: u32, incarnation: u32) -> Self {
-        Self { cluster, node, incarnation, checksum: String::new() }
+        Self { format: Some(FORMAT), cluster, node, incarnation, checksum: String::new() }
     }
 
     fn expected_checksum(&self) -> String {
         let Self { cluster, node, incarnation, .. } = self;
-        let text = format!("{cluster} {node} {incarnation}");
+        let text = format!("{FORMAT} {cluster} {node} {incarnation}");
         format!("{:016x}", xxh3_64(text.as_bytes()))
     }
 }
@@ -150,9 +163,10 @@ impl Identity {
     /// [`Identity::save`], so that a refused join leaves none behind.
     pub(crate) fn open(config: &Config, now: Millis) -> Result<Self, DirectoryError> {
         let directory = &config.data;
-        make_private(directory).map_err(unusable(directory))?;
         let path = directory.join("identity.toml");
-        let known = read(&path)?;
+        // A directory of another format keeps even its permissions.
+        let known = if directory.is_dir() { read(&path)? } else { None };
+        make_private(directory).map_err(unusable(directory))?;
         if known.is_none() && directory.join(RESTORING).exists() {
             return Err(DirectoryError::Unfinished(directory.clone()));
         }
@@ -200,8 +214,8 @@ impl Identity {
             let Record { cluster, node, incarnation, .. } = &self.record;
             let checksum = self.record.expected_checksum();
             let text = format!(
-                "cluster = \"{cluster}\"\nnode = {node}\nincarnation = {incarnation}\n\
-                 checksum = \"{checksum}\"\n"
+                "format = {FORMAT}\ncluster = \"{cluster}\"\nnode = {node}\n\
+                 incarnation = {incarnation}\nchecksum = \"{checksum}\"\n"
             );
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
@@ -252,6 +266,10 @@ fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
         return Err(DirectoryError::Newer { path: path.into(), found });
     }
     let record: Record = toml::from_str(&text).map_err(|error| damaged(error.message()))?;
+    let found = record.format.unwrap_or(1);
+    if found < FORMAT {
+        return Err(DirectoryError::Older { path: path.into(), found });
+    }
     if record.checksum != record.expected_checksum() {
         return Err(damaged("its checksum does not match"));
     }

@@ -13,7 +13,7 @@ use host::{TRY_AGAIN, cluster_name, proof};
 use resp::{Replies, Reply, ReplyLimits};
 use serde_json::{Value, json};
 use thiserror::Error;
-use wire::Roster;
+use wire::{ProtocolRange, Roster, VersionError};
 
 use crate::config::Config;
 use crate::tls::{self, ClientTls, ClientsTls, TlsError};
@@ -52,12 +52,24 @@ pub enum JoinError {
     /// The cluster has refused the request.
     #[error("the cluster refused to admit this node: {0}")]
     Refused(String),
+    /// The cluster runs a release that this one cannot talk to.
+    #[error("cannot join the cluster: {0}")]
+    Version(VersionError),
     /// The reply is malformed.
     #[error(
         "{0} did not reply like a node of this release: give a node's Redis address, as for \
          `redis-cli`"
     )]
     Unexpected(String),
+}
+
+impl JoinError {
+    /// Explains the refusal of release 0.1, which does not know that a request states versions.
+    #[must_use]
+    pub fn of_first_release(refusal: &str) -> Option<Self> {
+        let error = VersionError { ours: ProtocolRange::SUPPORTED, theirs: ProtocolRange::FIRST };
+        refusal.starts_with("ERR unknown field `protocol`").then_some(Self::Version(error))
+    }
 }
 
 /// Builds a join request and its proof for a dry run.
@@ -71,11 +83,12 @@ fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> 
     let (own, founding) = (config.own(), config.founding());
     let stated: BTreeMap<_, _> =
         config.stated.iter().map(|one| (one.name(), founding.get(*one))).collect();
+    let versions = ProtocolRange::SUPPORTED;
     let request = json!({
         "cluster": cluster_name(config.cluster), "id": own.id, "incarnation": incarnation.0,
         "datacenter": own.datacenter, "rack": own.rack, "weight": 100,
         "redis": own.redis.to_string(), "peers": own.peers.to_string(), "replaces": replaces,
-        "settings": stated,
+        "settings": stated, "protocol": [versions.oldest().0, versions.newest().0],
     });
     let request = request.to_string();
     let proof = proof(&config.context_key(), &request);
@@ -159,7 +172,8 @@ fn roster_in(reply: io::Result<Option<Reply>>, address: &str) -> Result<Roster, 
     let unreachable = |cause| JoinError::Unreachable { address: address.into(), cause };
     let text = match reply.map_err(unreachable)? {
         Some(Reply::Error(text)) => {
-            return Err(JoinError::Refused(String::from_utf8_lossy(&text).into_owned()));
+            let text = String::from_utf8_lossy(&text).into_owned();
+            return Err(JoinError::of_first_release(&text).unwrap_or(JoinError::Refused(text)));
         }
         Some(reply) => reply.as_bytes().map(<[u8]>::to_vec).unwrap_or_default(),
         None => return Err(unexpected()),

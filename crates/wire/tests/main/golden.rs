@@ -4,7 +4,6 @@
 //! actor. Any difference is a protocol change and needs a new protocol version.
 
 use std::fmt::Write;
-use std::fs;
 
 use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run, Sealed,
@@ -17,14 +16,15 @@ use wire::shard::{
     VersionList,
 };
 use wire::{
-    Challenge, ClockHash, ClusterId, Decoder, Hello, Kind, Message, Outcome, Proof, ProtocolRange,
-    ProtocolVersion, Reason, Repair, RequestId, RootHash, ShardHash, ShardId,
+    Challenge, ClockHash, ClusterId, Decoder, FrameLimit, Hello, Kind, Message, Outcome, Proof,
+    ProtocolRange, ProtocolVersion, Reason, Repair, RequestId, RootHash, ShardHash, ShardId,
+    WireError, scan,
 };
 
 use crate::links::{encoded, encoder, frame};
 
 const GOLDEN: &str = include_str!("golden.txt");
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compatibility/releases");
+const OF_0_1: &str = include_str!("../../../../tests/compatibility/releases/0.1.0/messages.txt");
 const NOW: Millis = Millis(1_760_000_000_000);
 const LATER: Millis = Millis(1_760_000_060_000);
 const SHARD: ShardId = ShardId(513);
@@ -266,23 +266,23 @@ fn every_kind_matches_its_golden_bytes() {
 }
 
 #[test]
-fn the_messages_of_every_release_are_read() {
-    let releases: Vec<_> = fs::read_dir(RELEASES).unwrap().map(|it| it.unwrap().path()).collect();
-    assert!(!releases.is_empty());
-    for release in releases {
-        let text = fs::read_to_string(release.join("messages.txt")).unwrap();
-        let mut frames: Vec<(&str, Vec<u8>)> = Vec::new();
-        for word in text.split_whitespace() {
-            match u8::from_str_radix(word, 16) {
-                Ok(byte) => frames.last_mut().unwrap().1.push(byte),
-                Err(_) => frames.push((word, Vec::new())),
-            }
+fn of_release_0_1_only_the_handshake_is_read() {
+    let mut frames: Vec<(&str, Vec<u8>)> = Vec::new();
+    for word in OF_0_1.split_whitespace() {
+        match u8::from_str_radix(word, 16) {
+            Ok(byte) => frames.last_mut().unwrap().1.push(byte),
+            Err(_) => frames.push((word, Vec::new())),
         }
-        assert!(!frames.is_empty());
-        let mut decoder = Decoder::new();
-        for (name, bytes) in frames {
+    }
+    assert!(frames.len() > 30);
+    let supported = ProtocolRange::SUPPORTED;
+    for (name, bytes) in frames {
+        if ["Hello", "Refused", "Busy"].contains(&name) {
             let frame = frame(&bytes);
-            assert_eq!(decoder.message(&frame), Ok(sample(frame.kind)), "{release:?}: {name}");
+            assert_eq!(Decoder::new().message(&frame), Ok(sample(frame.kind)), "{name}");
+        } else {
+            let refusal = WireError::Version { found: ProtocolVersion(1), supported };
+            assert_eq!(scan(&bytes, FrameLimit::default()), Err(refusal), "{name}");
         }
     }
 }

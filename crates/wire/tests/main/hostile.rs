@@ -128,7 +128,7 @@ fn random_streams_do_not_panic() {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut stream: Vec<u8> = (0..rng.usize(..200)).map(|_| rng.u8(..)).collect();
         if rng.bool() {
-            stream.splice(..0, [rng.u8(..60), 0, 0, 0, 1, rng.u8(..24)]);
+            stream.splice(..0, [rng.u8(..60), 0, 0, 0, ProtocolVersion::CURRENT.0, rng.u8(..24)]);
         }
         let mut decoder = Decoder::new();
         let mut rest = &stream[..];

@@ -130,7 +130,7 @@ fn an_unsupported_version_is_named_in_the_error() {
     encoder.set_version(ProtocolVersion(3));
     let bytes = encoded(&mut encoder, &Message::Gossip(Box::default()));
     let refused = scan(&bytes, FrameLimit::default()).unwrap_err();
-    assert_eq!(refused.to_string(), "a frame of protocol version 3: this node speaks 1 to 1");
+    assert_eq!(refused.to_string(), "a frame of protocol version 3: this node speaks 2 to 2");
 }
 
 #[test]

@@ -103,6 +103,11 @@ fn a_damaged_identity_is_an_error() {
                 assert_eq!(words(&text), words(std::str::from_utf8(&sound).unwrap()));
                 continue;
             };
+            // Another digit is another format, whose checksum this release cannot judge.
+            if matches!(error, DirectoryError::Older { .. } | DirectoryError::Newer { .. }) {
+                assert_eq!(at, "format = ".len(), "bit {bit}: {error}");
+                continue;
+            }
             let error = error.to_string();
             assert!(error.contains("is damaged"), "bit {bit} of byte {at}: {error}");
             assert!(error.contains("remove the whole data directory"), "{error}");

@@ -64,7 +64,7 @@ fn of_release(me: u32, version: u8) -> Handshaker {
 
 #[test]
 fn both_ends_of_a_link_use_the_newest_common_version() {
-    for (ours, theirs, common) in [(1, 1, 1), (1, 2, 1), (2, 1, 1), (7, 7, 7), (8, 7, 7)] {
+    for (ours, theirs, common) in [(2, 2, 2), (7, 7, 7), (7, 8, 7), (8, 7, 7)] {
         for side in [Side::Connects, Side::ConnectsForHeartbeats] {
             let (us, them) = (of_release(1, ours), of_release(2, theirs));
             let (a, b) = run(async {
@@ -87,8 +87,8 @@ fn without_a_common_version_both_ends_name_both_ranges() {
 
 #[test]
 fn the_refusal_of_a_newer_release_is_understood() {
-    let (refused, _) = new_peer(&of_release(3, 1), &of_release(1, 2));
-    let (_, by_dialler) = new_peer(&of_release(1, 2), &of_release(3, 1));
+    let (refused, _) = new_peer(&of_release(3, 7), &of_release(1, 8));
+    let (_, by_dialler) = new_peer(&of_release(1, 8), &of_release(3, 7));
     for refused in [refused, by_dialler] {
         assert_eq!(refused.unwrap_err().to_string(), "it refuses: another process runs as node 3");
     }
