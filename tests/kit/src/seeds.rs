@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Mutex;
 use std::{env, fs, io, thread};
 
@@ -17,6 +17,8 @@ pub struct Mutant {
     run: Box<dyn Fn(u64, Rule) -> Result<(), String> + Sync>,
     /// Only a failure that contains this text counts.
     failure: &'static str,
+    /// Whether a panic counts too.
+    may_assert: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +38,7 @@ impl Mutant {
         run: impl Fn(u64, Option<M>) -> Result<(), String> + Sync + 'static,
     ) -> Self {
         let run = move |seed, rule| run(seed, (rule == Rule::Mutated).then_some(mutation));
-        Self { name, run: Box::new(run), failure: "" }
+        Self { name, run: Box::new(run), failure: "", may_assert: false }
     }
 
     /// Counts only failures that contain a text, to test one checker among several.
@@ -45,10 +47,18 @@ impl Mutant {
         Self { failure, ..self }
     }
 
+    /// Counts a panic too, for a bug that an assertion of the product may notice first.
+    #[must_use]
+    pub fn or_assertion(self) -> Self {
+        Self { may_assert: true, ..self }
+    }
+
     /// Whether a seed fails with the mutation; it must then pass without.
     fn is_caught(&self, seed: u64) -> bool {
         let outcome = catch_unwind(AssertUnwindSafe(|| (self.run)(seed, Rule::Mutated)));
-        let outcome = outcome.unwrap_or_else(|_| Err(Self::ASSERTION.into()));
+        let outcome = outcome.unwrap_or_else(|panic| {
+            if self.may_assert { Err(Self::ASSERTION.into()) } else { resume_unwind(panic) }
+        });
         let is_caught = outcome.is_err_and(|failure| failure.contains(self.failure));
         if is_caught {
             let name = &self.name;
@@ -125,6 +135,14 @@ mod tests {
         let mutant = || Mutant::new("odd".into(), (), fails_on_odd_seeds);
         assert!(mutant().failing_with("lost").is_caught(1));
         assert!(!mutant().failing_with(Mutant::ASSERTION).is_caught(1));
+    }
+
+    #[test]
+    #[should_panic = "the harness"]
+    fn a_panic_is_no_catch_unless_that_is_said() {
+        let panics = |_, mutation: Option<()>| mutation.map_or(Ok(()), |()| panic!("the harness"));
+        assert!(Mutant::new("asserted".into(), (), panics).or_assertion().is_caught(1));
+        Mutant::new("broken".into(), (), panics).is_caught(1);
     }
 
     #[test]

@@ -11,7 +11,7 @@ const SEEDS_MAX: u64 = 20_000;
 
 fn mutant(mutation: Mutation, profile: Profile, profile_name: &str) -> Mutant {
     let name = format!("{mutation:?} in {profile_name}");
-    Mutant::new(name, mutation, move |seed, mutation| run(seed, profile, mutation))
+    Mutant::new(name, mutation, move |seed, mutation| run(seed, profile, mutation)).or_assertion()
 }
 
 macro_rules! caught {

@@ -24,7 +24,7 @@ fn mutant(mutation: Mutation, profile_name: &'static str, says: &'static str) ->
         plan.setup.mutation = enabled;
         run_plan(&plan).map(drop).map_err(|violation| violation.to_string())
     };
-    Mutant::new(format!("{mutation:?} in {world}"), mutation, run).failing_with(says)
+    Mutant::new(format!("{mutation:?} in {world}"), mutation, run).failing_with(says).or_assertion()
 }
 
 fn mutants_of_the_node() -> Vec<Mutant> {
