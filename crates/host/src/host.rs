@@ -71,7 +71,6 @@ impl Host {
             requests: Rc::default(),
             problems: Problems::default(),
             started: platform.now(),
-            stamped: Cell::default(),
             metadata,
             backups: Backups::open(&*directory),
             admissions: Throttle::new("cluster secret in a request to join", &platform),

@@ -29,9 +29,6 @@ use crate::turns::profile::Profile;
 /// How often a waiting request checks whether the node has finished starting.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Cluster time that goes back by more has been set, and not slewed.
-const SLEW_MS_MAX: u64 = 50;
-
 /// The components of one host.
 pub(crate) struct Shared {
     pub(crate) config: Config,
@@ -54,8 +51,6 @@ pub(crate) struct Shared {
     pub(crate) problems: Problems,
     /// When the host was opened.
     pub(crate) started: Instant,
-    /// The cluster time of the log's next mark.
-    pub(crate) stamped: Cell<Millis>,
     pub(crate) metadata: Metadata,
     pub(crate) backups: Backups,
     /// Throttles the proofs of nodes that ask to join.
@@ -82,13 +77,6 @@ impl Shared {
         has_waited
     }
 
-    /// Has the log's next marks record the time.
-    pub(crate) fn stamp(&self, node: &mut Node<DurableStore>, now: Instant) {
-        let time = mark_time(self.stamped.get(), node.time(now));
-        self.stamped.set(time);
-        node.store_mut().set_time(time.0);
-    }
-
     /// Returns the store's use of disk and memory.
     pub(crate) fn usage(&self) -> Usage {
         self.node.borrow_mut().store_mut().usage()
@@ -109,21 +97,8 @@ pub(crate) fn checkpoint(node: &mut Node<DurableStore>) -> Result<(), HostError>
     Ok(())
 }
 
-/// The time for the log's next mark, after one of `last`.
-///
-/// Cluster time goes back a little when it is slewed, also in the middle of a turn. Marks must not
-/// follow: an archive dates no write later than its mark, so it would have writes too early.
-fn mark_time(last: Millis, time: Millis) -> Millis {
-    if last <= time.plus(SLEW_MS_MAX) { time.max(last) } else { time }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn marks_wait_for_a_slewed_clock_and_follow_one_that_is_set() {
-        let after = |time| mark_time(Millis(1_000), Millis(time)).0;
-        assert_eq!([1_001, 1_000, 999, 950, 400].map(after), [1_001, 1_000, 1_000, 1_000, 400]);
-    }
+/// Has the log's next marks record the time.
+pub(crate) fn stamp(node: &mut Node<DurableStore>, now: Instant) {
+    let time = node.time(now);
+    node.store_mut().set_time(time.0);
 }

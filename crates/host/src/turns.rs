@@ -38,7 +38,7 @@ use crate::clients::{Clients, Served};
 use crate::error::HostError;
 use crate::mutation::Mutation;
 use crate::platform::{Task, Timer};
-use crate::shared::{Shared, checkpoint};
+use crate::shared::{Shared, checkpoint, stamp};
 use delay::Delay;
 use held::{Held, answers_size};
 use inbox::{Arrivals, Source, driver_size, source_of};
@@ -200,7 +200,7 @@ impl<'a> Turns<'a> {
     ) -> Result<(), HostError> {
         let now = at.instant();
         self.shared.node.borrow_mut().set_steady_time(at);
-        self.shared.stamp(&mut self.shared.node.borrow_mut(), now);
+        stamp(&mut self.shared.node.borrow_mut(), now);
         // Commands need cluster time, which a starting node does not know yet.
         if !self.shared.node.borrow().is_starting() {
             self.clients.take_commands();
@@ -403,7 +403,7 @@ impl<'a> Turns<'a> {
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), HostError> {
-        self.shared.stamp(node, now);
+        stamp(node, now);
         let may_checkpoint = self.owes_checkpoint && !node.store_mut().is_in_transaction();
         let kept = if may_checkpoint { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {

@@ -10,7 +10,7 @@ use serde_json::json;
 use wire::archive::{Report, Request};
 
 use super::peer_queries::REPORT_TIMEOUT;
-use crate::shared::Shared;
+use crate::shared::{Shared, stamp};
 use state::FILE;
 
 /// How often the file is brought up to date.
@@ -40,7 +40,7 @@ impl Shared {
         }
         self.limit_history();
         let mut node = self.node.borrow_mut();
-        self.stamp(&mut node, now);
+        stamp(&mut node, now);
         let response = node.answer_archiver(now, &request);
         // A new mark must be written, and a new pin needs a checkpoint.
         if matches!(request, Request::Head { .. } | Request::Pin(_)) {

@@ -72,7 +72,8 @@ pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, reported: PeerClo
 
 fn agree_on_time(cx: &mut Context) {
     let members: Vec<NodeId> = cx.other_members().collect();
-    if let Some(by_ms) = cx.clock.agree(cx.now, &members) {
+    let near: Vec<NodeId> = cx.other_members().filter(|node| cx.topology.is_near(*node)).collect();
+    if let Some(by_ms) = cx.clock.agree(cx.now, &members, &near) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
     }
     cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);

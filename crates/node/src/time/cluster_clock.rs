@@ -6,10 +6,11 @@
 //!
 //! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
 //!   majority of the members must show about the same time; the node first reads all members'
-//!   clocks, or waits briefly.
+//!   clocks, or waits briefly. After [`DOUBT_MS`] a majority of its datacenter is enough, if no
+//!   member in reach disagrees.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
 //!   steps: when an operator sets the clocks, measured durations are off by at most
-//!   [`CALENDAR_PERCENT`].
+//!   [`CALENDAR_PERCENT`]. Time never goes back by such a step: it stands still instead.
 //!
 //! Expired data may be removed only while [`ClusterClock::is_certain`]: a majority has agreed on
 //! the time, nothing contradicts it, and the machines cannot all have booted with a wrong date.
@@ -132,6 +133,8 @@ pub(crate) struct ClusterClock {
     wall: i64,
     /// The last known time of the majority of wall clocks.
     calendar: i64,
+    /// Cluster time when it was last slewed.
+    slewed_at: Millis,
     /// The largest error of the readings that `calendar` is from.
     calendar_error_ms: i64,
     agreement: ClockAgreement,
@@ -170,6 +173,7 @@ impl ClusterClock {
             time,
             wall,
             calendar: wall,
+            slewed_at: Millis(0),
             calendar_error_ms: 0,
             agreement: ClockAgreement::Unknown,
             trust,
@@ -188,7 +192,7 @@ impl ClusterClock {
 
     /// Returns cluster time.
     pub(crate) fn time(&self, now: Instant) -> Millis {
-        Millis(now.0.saturating_add_signed(self.time))
+        Millis(now.0.saturating_add_signed(self.time)).max(self.slewed_at)
     }
 
     /// Returns what the wall clock shows.
@@ -283,15 +287,26 @@ impl ClusterClock {
         }
     }
 
-    /// Compares clocks with the other members. Returns by how much cluster time was stepped, if it
-    /// was.
-    pub(crate) fn agree(&mut self, now: Instant, others: &[NodeId]) -> Option<i64> {
+    /// Compares clocks with the other members, of which `near` are in this datacenter. Returns by
+    /// how much cluster time was stepped, if it was.
+    pub(crate) fn agree(
+        &mut self,
+        now: Instant,
+        others: &[NodeId],
+        near: &[NodeId],
+    ) -> Option<i64> {
         let span_ms = signed(now.since(self.compared));
         self.compared = now;
-        let known = others.iter().filter_map(|node| self.readings.get(node));
-        let known: Vec<Reading> =
-            known.filter(|reading| now.since(reading.at) <= self.known_ms).copied().collect();
-        let majority = others.len().div_ceil(2) + 1;
+        let reading = |node: &NodeId| {
+            self.readings.get(node).filter(|reading| now.since(reading.at) <= self.known_ms)
+        };
+        let known: Vec<Reading> = others.iter().filter_map(reading).copied().collect();
+        let mut majority = others.len().div_ceil(2) + 1;
+        let has_near_majority = near.iter().filter_map(reading).count() >= near.len().div_ceil(2);
+        if self.trust != Trust::Agreed && has_near_majority && now.since(self.started) >= DOUBT_MS {
+            // The others may never come back. All who are in reach must agree instead.
+            majority = majority.min(known.len() + 1);
+        }
         // Differences within the measurement error are ignored.
         let errors = known.iter().map(|reading| signed(reading.error_ms));
         self.slack_ms = errors.max().unwrap_or(0);
@@ -381,6 +396,7 @@ impl ClusterClock {
     fn step(&mut self, target: i64) -> Option<i64> {
         let by_ms = target - self.time;
         self.time = target;
+        self.slewed_at = Millis(0);
         (by_ms.abs() > BOUND_MS).then_some(by_ms)
     }
 
@@ -388,6 +404,7 @@ impl ClusterClock {
         let most = (span_ms * percent / 100).max(1);
         let away_ms = target - self.time;
         let beyond_ms = away_ms.signum() * (away_ms.abs() - self.slack_ms).max(0);
+        self.slewed_at = self.time(self.compared);
         self.time += beyond_ms.clamp(-most, most);
     }
 }

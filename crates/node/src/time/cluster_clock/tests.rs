@@ -81,7 +81,10 @@ impl Cluster {
             let others: Vec<NodeId> = others.filter(|id| *id != node.id).collect();
             let (now, wall) = (node.instant(self.now), node.wall(self.now));
             self.nodes[at].clock.set_wall(now, wall);
-            self.nodes[at].clock.agree(now, &others);
+            let clock = &mut self.nodes[at].clock;
+            let (before, was_certain) = (clock.time(now), clock.is_certain());
+            let is_stepped = clock.agree(now, &others, &others).is_some();
+            assert!(clock.time(now) >= before || is_stepped || !was_certain, "a slew went back");
         }
     }
 
