@@ -87,10 +87,9 @@ fn check_blocking(up: &Up, node: usize, cut: &[&str], refusal: &str) {
         client
     });
     let mut other = client(up, node, &[]);
-    assert_eq!(ask(&mut other, "BRPOP a 0.1"), "nothing");
-    // These never wait, so an empty reply would say that there is nothing.
+    // An empty reply would say that there is nothing.
     let history = "XREADGROUP GROUP group me BLOCK 100 STREAMS stream 0";
-    for line in ["LMPOP 1 a LEFT", history] {
+    for line in ["BRPOP a 0.1", "BLMOVE a b LEFT LEFT 0.1", "LMPOP 1 a LEFT", history] {
         assert!(ask(&mut other, line).starts_with(refusal), "{line}");
     }
 

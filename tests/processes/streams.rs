@@ -17,6 +17,10 @@ fn readers_and_groups_miss_no_entry_that_comes_late_with_a_lower_id() {
     assert_eq!(ask(&mut left, "XADD s 3 at left"), "3-0");
     assert_eq!(ask(&mut right, "XADD s 2 at right"), "2-0");
     assert_eq!(ask(&mut left, "XREAD STREAMS s 0"), "s 1-0 at first");
+    for held_back in ["XREAD STREAMS s 1", "XREAD BLOCK 50 STREAMS s 1"] {
+        let reply = ask(&mut left, held_back);
+        assert!(reply.contains("TRYAGAIN entries are held back until datacenter dc2"), "{reply}");
+    }
     let consume = "XREADGROUP GROUP g ann BLOCK 0 STREAMS s >";
     assert_eq!(ask(&mut left, consume), "s 1-0 at first 3-0 at left");
     assert_eq!(ask(&mut right, "STARLING STREAMS fast"), "OK");

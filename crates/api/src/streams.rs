@@ -121,12 +121,14 @@ coded_enum!(StreamReads { 0 => Complete, 1 => Fast });
 /// The fences that are needed before more entries can be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fences {
-    /// An owner in each datacenter.
+    /// An owner in each datacenter; none if one is out of reach.
     pub beside: Vec<NodeId>,
+    /// The datacenter that is out of reach.
+    pub absent: Option<String>,
     /// The operations that each primary must apply before it writes its fence.
     pub clock: Clock,
 }
-coded_struct!(Fences { beside, clock });
+coded_struct!(Fences { beside, absent, clock });
 
 /// The result of a stream operation.
 #[derive(Clone, Debug, PartialEq, Eq)]

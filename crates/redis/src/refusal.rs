@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use api::{CallError, TextError};
-use resp::Writer;
+use resp::{Protocol, Writer};
 
 use crate::memory::OverBudget;
 
@@ -122,6 +122,13 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),
         error => writer.error_fmt(format_args!("ERR {error}")),
     }
+}
+
+/// The same as text, for a reply that is written later.
+pub(crate) fn failure_text(error: &CallError) -> String {
+    let mut reply = Vec::new();
+    write_failure(error, &mut Writer::new(&mut reply, Protocol::Resp2));
+    String::from_utf8_lossy(&reply[1..]).trim_end().to_owned()
 }
 
 /// The error while a script blocks all clients.

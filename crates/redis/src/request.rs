@@ -91,10 +91,13 @@ impl<'t> Request<'t, '_> {
         self.caller().start(next)
     }
 
+    /// How the client is told of an outage.
+    pub(crate) fn telling(&self) -> Telling {
+        if self.view.has_one_primary { self.session.telling() } else { Telling::Plain }
+    }
+
     pub(crate) fn caller(&self) -> Caller {
         // A library may repeat a whole pipeline after `LOADING`, of which other shards ran a part.
-        let telling =
-            if self.view.has_one_primary { self.session.telling() } else { Telling::Plain };
         Caller {
             command: self.command,
             protocol: self.session.protocol(),
@@ -104,7 +107,7 @@ impl<'t> Request<'t, '_> {
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
             on_doubt: self.session.on_doubt,
-            telling,
+            telling: self.telling(),
             session: self.session.session_id(),
             charge: None,
         }

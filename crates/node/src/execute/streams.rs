@@ -25,8 +25,9 @@ use crate::primaries::Primaries;
 pub(super) struct StreamReplication {
     writers: Writers,
     committed: Committed,
-    /// An owner in each datacenter; `None` when some datacenter cannot be reached.
-    fenced_beside: Option<Vec<NodeId>>,
+    /// An owner in each datacenter, or the name of one that cannot be reached; `None` if the read
+    /// needs no fences.
+    fenced_beside: Option<Result<Vec<NodeId>, String>>,
 }
 
 /// Computes the state that an operation needs. Refuses a fence that another node must write.
@@ -51,7 +52,7 @@ pub(super) fn stream_replication(
         {
             let last = is_only_primary.then(|| primaries.committed_through(cx, shard)).flatten();
             found.committed = last.map_or(Committed::Nothing, Committed::Through);
-            found.fenced_beside = owner_in_each_datacenter(cx, shard, keyspace);
+            found.fenced_beside = Some(owner_in_each_datacenter(cx, shard, keyspace));
         }
         StreamOperation::Read { .. } => found.committed = Committed::Everything,
         StreamOperation::Fence { beside, .. } if !is_primary || !cx.topology.is_near(*beside) => {
@@ -62,15 +63,22 @@ pub(super) fn stream_replication(
     Ok(found)
 }
 
-fn owner_in_each_datacenter(cx: &Context, shard: u16, keyspace: Keyspace) -> Option<Vec<NodeId>> {
+fn owner_in_each_datacenter(
+    cx: &Context,
+    shard: u16,
+    keyspace: Keyspace,
+) -> Result<Vec<NodeId>, String> {
     let mut datacenters: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
     let is_local_only = cx.is_only_writer(keyspace) || cx.is_mutated(Mutation::FencedLocally);
     let is_fenced = |owner: &&Owner| owner.is_local || !is_local_only;
     for owner in cx.topology.all_owners(shard).iter().filter(is_fenced) {
-        let reachable = cx.is_reachable(owner.node).then_some(owner.node);
-        datacenters.entry(owner.datacenter).or_default().extend(reachable);
+        datacenters.entry(owner.datacenter).or_default().push(owner.node);
     }
-    let best = |nodes: Vec<NodeId>| nodes.into_iter().min_by_key(|node| cx.liveness(*node));
+    let best = |nodes: Vec<NodeId>| {
+        let reachable = nodes.iter().copied().filter(|node| cx.is_reachable(*node));
+        let best = reachable.min_by_key(|node| cx.liveness(*node));
+        best.ok_or_else(|| cx.datacenter_of(nodes[0]).unwrap_or_default().to_owned())
+    };
     datacenters.into_values().map(best).collect()
 }
 
@@ -134,8 +142,11 @@ fn run_on(
             };
             let after = after.unwrap_or(stream.last_id());
             let (entries, has_more) = stream.read(after, *limit, committed, None, draft)?;
-            let beside = fenced_beside.filter(|_| has_more);
-            let fences = beside.map(|beside| Fences { beside, clock: stream.clock() });
+            let fences = fenced_beside.filter(|_| has_more).map(|beside| Fences {
+                absent: beside.as_ref().err().cloned(),
+                beside: beside.unwrap_or_default(),
+                clock: stream.clock(),
+            });
             StreamOutcome::Read { after, entries, fences }.into()
         }
         StreamOperation::Fence { .. } => StreamOutcome::Fenced(stream.fence(draft)?).into(),

@@ -17,10 +17,10 @@ use crate::atomic::units::needs_only_primary;
 use crate::command::Flag;
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
-use crate::hub::outage::are_put_off;
+use crate::hub::outage::{Telling, are_put_off};
 use crate::hub::{BlockedKey, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, failure_text};
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{Row, row};
@@ -154,6 +154,7 @@ pub(crate) struct Blocking {
     pub(crate) hub: Rc<ClientHub>,
     /// In a transaction or script a wait ends at once, and would hide a failure.
     is_atomic: bool,
+    telling: Telling,
 }
 
 impl Blocking {
@@ -169,12 +170,15 @@ impl Blocking {
     pub(crate) fn of(request: &Request<'_, '_>, millis: u64) -> Self {
         let until = (millis > 0).then(|| request.now.instant.plus(millis));
         let (hub, is_atomic) = (Rc::clone(&request.session.hub), request.session.is_atomic);
-        Self { since: request.now.time, until, hub, is_atomic }
+        Self { since: request.now.time, until, hub, is_atomic, telling: request.telling() }
     }
 
-    /// Whether the command waits on after these outcomes, as if it had found nothing.
-    pub(crate) fn outlasts(&self, outcomes: &[Outcome]) -> bool {
-        !self.is_atomic && are_put_off(outcomes)
+    /// If the command waits on after these outcomes, returns its reply at the timeout. That is the
+    /// error of the last attempt: nil would say that there is nothing.
+    pub(crate) fn outlasting(&self, outcomes: &[Outcome]) -> Option<String> {
+        let Some(Outcome::Failed(error)) = outcomes.first() else { return None };
+        let text = || format!("{}{}", self.telling.prefix(), failure_text(error));
+        (!self.is_atomic && are_put_off(outcomes)).then(text)
     }
 
     /// Blocks on `keys`; `retry` builds the retry.
@@ -183,7 +187,20 @@ impl Blocking {
         keys: Vec<BlockedKey>,
         retry: impl FnOnce() -> Next + 'static,
     ) -> Next {
-        let on_timeout = |writer: &mut Writer<'_>| writer.null_array();
+        self.wait_or_fail(keys, None, retry)
+    }
+
+    /// The same, but with an `error` that is the reply at the timeout.
+    pub(crate) fn wait_or_fail(
+        &self,
+        keys: Vec<BlockedKey>,
+        error: Option<String>,
+        retry: impl FnOnce() -> Next + 'static,
+    ) -> Next {
+        let on_timeout = move |writer: &mut Writer<'_>| match &error {
+            Some(error) => writer.error(error),
+            None => writer.null_array(),
+        };
         let wait = Wait::new(self.since, self.until, on_timeout);
         Next::Wait(Wait { keys, retry: Some(Box::new(retry)), ..wait })
     }
@@ -237,10 +254,13 @@ impl Pop {
             let ([outcome], Some(key)) = (outcomes, self.keys.get(at)) else {
                 return Err(unexpected_outcome());
             };
-            if let Some(blocking) = self.blocking.as_ref().filter(|it| it.outlasts(outcomes)) {
+            if let Some(blocking) = &self.blocking
+                && let error @ Some(_) = blocking.outlasting(outcomes)
+            {
                 // Later keys are not tried: this one may have an element, which goes first.
                 let pop = Rc::clone(&self);
-                return Ok(blocking.wait(self.keys.clone(), move || pop.attempt(0, attempt)));
+                let retry = move || pop.attempt(0, attempt);
+                return Ok(blocking.wait_or_fail(self.keys.clone(), error, retry));
             }
             match outcome {
                 Outcome::Failed(CallError::WrongType) if attempt == Attempt::Retry => {}

@@ -88,7 +88,8 @@ pub(crate) fn start(
 /// Relays the reply of a blocking move that has run as a unit, or waits and sends it again.
 fn after_attempt(call: Call, blocking: Blocking) -> Then {
     Then::next_any(move |outcomes, writer| {
-        if !blocking.outlasts(outcomes) {
+        let error = blocking.outlasting(outcomes);
+        if error.is_none() {
             check_failures(outcomes)?;
             let [Outcome::Value(reply)] = outcomes else { return Err(unexpected_outcome()) };
             if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
@@ -99,7 +100,7 @@ fn after_attempt(call: Call, blocking: Blocking) -> Then {
         }
         let keys = vec![(call.keyspace, call.key.clone())];
         let again = Next::Call(vec![call.clone()], after_attempt(call, blocking.clone()));
-        Ok(blocking.wait(keys, || again))
+        Ok(blocking.wait_or_fail(keys, error, || again))
     })
 }
 
@@ -131,8 +132,11 @@ impl Move {
         next: impl FnOnce(Self, &[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
     ) -> Then {
         Then::next_any(move |outcomes, writer| {
-            if self.blocking.as_ref().is_some_and(|it| it.outlasts(outcomes)) {
-                return Ok(self.handle_empty(writer));
+            if let Some(blocking) = self.blocking.clone()
+                && let error @ Some(_) = blocking.outlasting(outcomes)
+            {
+                let keys = vec![(self.keyspace, self.source.clone())];
+                return Ok(blocking.wait_or_fail(keys, error, move || self.check_lists()));
             }
             check_failures(outcomes)?;
             next(self, outcomes, writer)

@@ -7,7 +7,8 @@
 //! read -> a fence at the primary of each datacenter -> read up to the lowest fence
 //! ```
 //!
-//! If a fence fails, the client gets the result of the first round.
+//! If a fence fails, the client gets the result of the first round. If that is nothing, it is told
+//! whom the entries wait for: nil would say that there are none.
 
 use std::borrow::Cow;
 
@@ -174,7 +175,9 @@ impl Reading {
         let operations =
             self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
         let then = Then::next_any(|outcomes, _| match self.outlasting(outcomes) {
-            Some(blocking) => Ok(blocking.wait(self.keys(), move || self.check_groups())),
+            Some((blocking, error)) => {
+                Ok(blocking.wait_or_fail(self.keys(), Some(error), move || self.check_groups()))
+            }
             None => self.check(outcomes).map(|()| self.read()),
         });
         Next::Run(operations, then)
@@ -188,9 +191,9 @@ impl Reading {
             let each = self.sources.iter_mut().zip(outcomes);
             let found: Found<'_> = each.map(|(source, outcome)| source.take(outcome)).collect();
             if found.iter().all(Option::is_none)
-                && let Some(blocking) = self.outlasting(outcomes)
+                && let Some((blocking, error)) = self.outlasting(outcomes)
             {
-                return Ok(blocking.wait(self.keys(), move || self.read()));
+                return Ok(blocking.wait_or_fail(self.keys(), Some(error), move || self.read()));
             }
             // Entries marked as delivered must be returned, even if another stream failed.
             if self.consumer.is_none() || found.iter().all(Option::is_none) {
@@ -216,14 +219,14 @@ impl Reading {
         self.sources.iter().map(|one| (self.caller.keyspace, one.key.clone())).collect()
     }
 
-    /// The wait that goes on because all failed calls are put off. A read of a consumer's history
-    /// never waits: its timeout would say that nothing is pending.
-    fn outlasting(&self, outcomes: &[Outcome]) -> Option<Blocking> {
+    /// The wait that goes on because all failed calls are put off, and its error at the timeout.
+    /// A read of a consumer's history never waits.
+    fn outlasting(&self, outcomes: &[Outcome]) -> Option<(Blocking, String)> {
         let is_history = |one: &Source| self.consumer.is_some() && one.from != ReadFrom::End;
         let failed = outcomes.iter().filter(|one| matches!(one, Outcome::Failed(_)));
         let failed: Vec<Outcome> = failed.cloned().collect();
-        let blocking = self.blocking.as_ref().filter(|it| it.outlasts(&failed))?;
-        (!self.sources.iter().any(is_history)).then(|| blocking.clone())
+        let blocking = self.blocking.as_ref().filter(|_| !self.sources.iter().any(is_history))?;
+        blocking.outlasting(&failed).map(|error| (blocking.clone(), error))
     }
 
     /// Returns the first failure. A blocked `XREAD` ignores a key that has changed its type.
@@ -249,7 +252,7 @@ impl Reading {
     fn fence(self, found: Found<'_>, writer: &mut Writer<'_>) -> Next {
         let mut calls = Vec::new();
         for source in &self.sources {
-            let Some(Fences { beside, clock }) = &source.fences else { continue };
+            let Some(Fences { beside, clock, .. }) = &source.fences else { continue };
             calls.extend(beside.iter().map(|beside| {
                 let fence = StreamOperation::Fence { beside: *beside, clock: clock.clone() };
                 self.bookkeeping(source, Level::LocalQuorum, fence)
@@ -270,9 +273,13 @@ impl Reading {
         writer: &mut Writer<'_>,
     ) -> Next {
         let (mut indexes, mut calls) = (Vec::new(), Vec::new());
-        for (index, source) in self.sources.iter().enumerate() {
-            let count = source.fences.as_ref().map_or(0, |fences| fences.beside.len());
-            let watermark = fenced.split_off(..count).and_then(watermark_of);
+        for index in 0..self.sources.len() {
+            let Some(fences) = &mut self.sources[index].fences else { continue };
+            let outcomes = fenced.split_off(..fences.beside.len()).unwrap_or_default();
+            // Only those that have failed are still waited for.
+            let mut have_failed = outcomes.iter().map(|one| matches!(one, Outcome::Failed(_)));
+            fences.beside.retain(|_| have_failed.next() == Some(true));
+            let (source, watermark) = (&self.sources[index], watermark_of(outcomes));
             if let (Some(watermark), ReadFrom::After(after)) = (watermark, source.from) {
                 let read = StreamOperation::ReadTo { after, limit: self.limit, watermark };
                 calls.push(self.bookkeeping(source, Level::LocalOne, read));
@@ -305,12 +312,17 @@ impl Reading {
         let each = self.sources.iter().zip(found);
         let found = each.filter_map(|(source, entries)| Some((&source.key, entries.as_ref()?)));
         let is_map = writer.protocol() == Protocol::Resp3;
+        let held_back = self.sources.iter().find_map(|one| one.fences.as_ref().map(held_back));
+        let held_back = held_back.map(|text| format!("{}{text}", self.caller.telling.prefix()));
         match (found.clone().count(), self.blocking.clone()) {
             (0, Some(blocking)) => {
                 self.has_waited = true;
-                return blocking.wait(self.keys(), move || self.read());
+                return blocking.wait_or_fail(self.keys(), held_back, move || self.read());
             }
-            (0, None) => writer.null_array(),
+            (0, None) => match held_back {
+                Some(error) => writer.error(error),
+                None => writer.null_array(),
+            },
             (count, _) if is_map => writer.map(count),
             (count, _) => writer.array(count),
         }
@@ -343,6 +355,19 @@ impl Source {
             _ => None,
         }
     }
+}
+
+/// The error of a read that has entries, but cannot tell whether lower ids will follow.
+fn held_back(fences: &Fences) -> String {
+    let awaited = match (&fences.absent, fences.beside.first()) {
+        (Some(name), _) => format!("datacenter {name} is in reach"),
+        (None, Some(node)) => format!("the datacenter of node {} has a primary in reach", node.0),
+        (None, None) => "they can be read at the primary".to_owned(),
+    };
+    format!(
+        "TRYAGAIN entries are held back until {awaited}, since lower ids may follow; \
+         XRANGE and `STARLING STREAMS fast` show them now"
+    )
 }
 
 /// Combines the watermarks of all fences; `None` if one failed.
