@@ -101,3 +101,17 @@ fn without_a_majority_levels_are_lowered_and_users_removed() {
         up.stop();
     }
 }
+
+#[test]
+fn an_emptied_node_does_not_make_a_removal_safe() {
+    let mut cluster = start::cluster();
+    until("a write", TIMEOUT, || cluster.client(1).set("k", "v").then_some(()));
+    cluster.kill(3);
+    cluster.kill(2);
+    cluster.lose_directory(2);
+    cluster.start_until_answer(2, &[]);
+    cluster.wait_for_log(2, "`starling node remove 3 --yes --force`");
+    wait_until_down(cluster.redis(1), 1);
+    give_up(cluster.redis(1), 3);
+    until("a write", TIMEOUT, || cluster.client(2).set("k", "w").then_some(()));
+}

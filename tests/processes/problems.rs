@@ -65,13 +65,15 @@ fn what_a_keyspace_needs_beyond_its_levels_counts_too() {
         until(line, TIMEOUT, || cluster.client(1).call(&words).ok().filter(|it| !it.is_error()));
     }
     cluster.kill(3);
-    let list = check(&cluster, 1, "critical", &["keys-unavailable", "node-down", "copies-missing"]);
-    assert_eq!(list["headline"], "No key of db0 can be read within the bound on staleness in dc1");
+    check(&cluster, 1, "warning", &["node-down", "copies-missing"]);
     cluster.kill(2);
-    until("the majority is missed", TIMEOUT, || {
-        let list = get(cluster.http(1), "/v1/problems");
-        list.text().contains("No key of db1 can be read or written by a majority").then_some(())
-    });
+    for problem in ["db1 can be read or written by a majority", "db0 can be read within the bound"]
+    {
+        until(problem, TIMEOUT, || {
+            let list = get(cluster.http(1), "/v1/problems");
+            list.text().contains(&format!("No key of {problem}")).then_some(())
+        });
+    }
 }
 
 #[test]

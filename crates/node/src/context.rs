@@ -10,11 +10,12 @@ use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
 use placement::QuorumMode;
 use replica::Replica;
 use storage::{ByShard, Store};
-use wire::Message;
+use wire::{Fitness, Message};
 
 use crate::changes::Changes;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
+use crate::cluster::ranks::Ranks;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
 use crate::config::Config;
@@ -60,6 +61,9 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) replicas: ByShard<Replica>,
     pub(crate) fallbacks: Fallbacks,
     pub(crate) transfers: Transfers,
+    pub(crate) ranks: Ranks,
+    /// This node's, as of the last round.
+    pub(crate) fitness: Fitness,
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,
     /// By shard, the first dot of a suspended transaction: a crash would take it back.

@@ -53,8 +53,10 @@ pub(crate) enum Effect {
     OwnersChanged,
     /// This node has adopted another view.
     ViewChanged,
-    /// A peer has announced the same view as this node's, so its answers count.
+    /// A peer has announced this node's view, or a rank has changed: more answers may count.
     ViewConfirmed,
+    /// A peer has lost data, so what it has acknowledged may be gone.
+    PeerForgot(NodeId),
     /// A keyspace gets another home, or a member has made a step towards that.
     HomesChanged,
     /// This node is no longer primary of a shard.

@@ -318,6 +318,30 @@ pub enum Mutation {
     DeadlineIgnored,
     /// A founder that has lost its disk assumes that the cluster is new.
     DiskLossIgnored,
+    /// A replica that has forgotten counts itself as a witness.
+    OwnWitness,
+    /// Replicas that have forgotten count each other as witnesses.
+    ForgetfulSourceCounts,
+    /// A source that ranks `Local` is taken for a witness of the whole cluster.
+    LocalSourceIsWhole,
+    /// A replica that ranks `Local` counts for `quorum`.
+    LocalCountsForQuorum,
+    /// The only owner in a datacenter needs no source after it has forgotten.
+    NoSourceNeeded,
+    /// A replica without a rank counts for writes.
+    AnswerOfNoWitnessCounts,
+    /// An open write keeps the acknowledgement of an owner that has forgotten since.
+    ForgottenAcknowledgementKept,
+    /// After a restart every replica ranks `Whole`.
+    RankUnsaved,
+    /// A replica serves nothing before it ranks `Whole`.
+    LocalWaitsForWhole,
+    /// A node that restarts after it has withdrawn writes is taken to have forgotten them.
+    WithdrawalTakenForRollback,
+    /// A primary that has crashed is taken to have forgotten.
+    CrashForgets,
+    /// Primaries and leaders stay, although another node hears more datacenters.
+    UnfitLeaderStays,
     /// Operations that a seal excludes keep their old dots.
     RemintSkipped,
     /// A node goes on minting as an actor of which its peers know more than it does.

@@ -5,8 +5,10 @@
 //! cluster that is not sharded, and otherwise each shard alone.
 //!
 //! Invariant: a node that takes anything otherwise is *unordered*, and says so, until it has been
-//! found equal with every owner as of a later time. Replicas converge either way.
+//! found equal as of a later time: with every owner, or across a whole scope with one that is
+//! ordered. Replicas converge either way.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use causality::{Dot, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
@@ -40,6 +42,8 @@ pub(crate) struct Order {
     pub(crate) transaction_time: Option<HybridTime>,
     /// When something was last taken out of order.
     unordered_at: Option<Millis>,
+    /// By shard, as of when its scope has last equalled that of an ordered owner.
+    matched_at: BTreeMap<u16, Millis>,
 }
 
 /// How far a node shows whole transactions, and causes before their effects.
@@ -49,7 +53,7 @@ pub enum CausalOrder {
     Cluster,
     /// Among the keys of each shard.
     Shard,
-    /// Not at all, until every owner has been compared with: a repair has gone around the logs.
+    /// Not at all, until other owners have been compared with: a repair has gone around the logs.
     Suspended,
 }
 
@@ -214,20 +218,33 @@ impl Context {
         }
     }
 
-    /// Ends the disorder once every owner has all that was minted by then, and nothing else.
+    /// Notes that one digest has shown shards to equal those of an ordered owner as of a moment.
+    /// Equal clocks mean equal rows, so nothing older is here without its causes.
+    pub(crate) fn note_equal_to_ordered(&mut self, shards: &[u16], moment: Millis) {
+        let is_whole_scope = shards.first().is_some_and(|it| self.scope(*it).len() <= shards.len());
+        if self.order.unordered_at.is_some() && is_whole_scope {
+            let moment = moment.min(self.time());
+            self.order.matched_at.extend(shards.iter().map(|shard| (*shard, moment)));
+        }
+    }
+
+    /// Ends the disorder once all that was minted by then is here with its causes.
     pub(crate) fn restore_order(&mut self) {
         let Some(since) = self.order.unordered_at else { return };
         let is_equal = |shard| {
+            let matched_at = self.order.matched_at.get(&shard).copied().unwrap_or_default();
             self.will_serve(shard)
                 && !self.replicas[shard].is_installing()
-                && since.plus(SKEW_BOUND_MS) < self.complete_until(self.now, shard)
+                && since.plus(SKEW_BOUND_MS) < self.complete_until(self.now, shard).max(matched_at)
         };
         if self.replicas.shards().all(is_equal) {
             self.order.unordered_at = None;
+            self.order.matched_at.clear();
             self.store.set_unordered(false);
         } else if self.time().plus(SKEW_BOUND_MS) < since {
             // Cluster time has been set back.
             self.order.unordered_at = Some(self.time());
+            self.order.matched_at.clear();
         }
     }
 }

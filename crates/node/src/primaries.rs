@@ -35,6 +35,7 @@ mod inheritance;
 mod lag;
 mod messages;
 mod notice;
+mod rivals;
 pub(crate) mod route;
 mod stamps;
 mod tenure;
@@ -53,6 +54,7 @@ use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 use lag::Lag;
 use messages::{PrimaryMessage, Term};
+use rivals::Rivals;
 
 /// After how long without a claim an owner may vote for another node.
 const SILENCE_MS: u64 = 1_000;
@@ -184,6 +186,7 @@ pub(crate) struct Primaries {
     /// When its tenures were last prolonged, because a node was busy.
     prolonged_at: Instant,
     lag: Lag,
+    rivals: Rivals,
     next_claim: Instant,
     /// When this node last read a message about primaries, or ran the periodic work.
     listened_at: Instant,

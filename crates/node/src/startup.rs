@@ -4,7 +4,9 @@
 //! of the node than it does. So it asks every member what it knows, and what time it is:
 //!
 //! - A member knows more: the node begins a new incarnation, and serves a shard when it has fetched
-//!   what the other owners have ([`crate::cluster::incarnations`]).
+//!   what the other owners have ([`crate::cluster::incarnations`]). If it lacks only writes that it
+//!   sent before it logged them, it has merely crashed. Otherwise it has forgotten, and must earn
+//!   its rank again ([`crate::cluster::ranks`]).
 //! - All have answered and know no more: it resumes where it left off.
 //! - Some have not answered in time: it continues with what it holds, which is safe because the
 //!   driver starts each process in a new incarnation.
@@ -16,9 +18,11 @@ use std::collections::BTreeSet;
 
 use api::{Call, CallError, Outcome};
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
-use wire::{ControlMessage, Message, MintedIn, ShardId};
+use wire::{ControlMessage, Message, MintedIn, Rank, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
+use crate::cluster::transfers::Lack;
+use crate::cluster::views::broadcast_view;
 use crate::config::Origin;
 use crate::context::Context;
 use crate::event::{Reply, RequestId};
@@ -47,8 +51,8 @@ pub(crate) struct Startup {
     heard: BTreeSet<NodeId>,
     /// The latest incarnation of this node that a peer has reported.
     last_incarnation: Incarnation,
-    /// Evidence that the store was rolled back.
-    evidence: Option<Notice>,
+    /// Evidence that the store has lost something, the gravest so far.
+    evidence: Option<(Notice, Lack)>,
     calls: Vec<(RequestId, Call)>,
     /// A primary fetches as soon as a link is up, and its transactions wait for the answers.
     pub(crate) fetches: Vec<(NodeId, Message)>,
@@ -108,6 +112,7 @@ impl Startup {
         from: NodeId,
         incarnation: Incarnation,
         minted: &[MintedIn],
+        reported: &[(ShardId, Clock)],
     ) {
         let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
         let incarnations: BTreeSet<Incarnation> = incarnations.chain([incarnation]).collect();
@@ -116,15 +121,24 @@ impl Startup {
         let is_skipped = cx.config.previous_incarnation.is_some_and(|previous| {
             incarnations.iter().any(|one| previous < *one && *one < cx.config.incarnation)
         });
-        let evidence = if last_incarnation > cx.config.incarnation || is_skipped {
+        let forgotten = if last_incarnation > cx.config.incarnation || is_skipped {
             Some(Notice::IncarnationOutdated { reported: last_incarnation })
         } else {
-            minted.iter().find_map(|one| unknown_in(cx, from, one))
+            let unreported = reported.iter().find_map(|(shard, clock)| {
+                lacking(cx, from, shard.0, &without_withdrawn(cx, clock))
+            });
+            unreported.or_else(|| minted.iter().find_map(|one| used_as_fallback(cx, from, one)))
         };
-        let is_mutated = cx.is_mutated(Mutation::RollbackIgnored);
+        let unlogged = minted.iter().find_map(|one| lacking(cx, from, one.shard.0, &one.clock));
+        let after_crash =
+            if cx.is_mutated(Mutation::CrashForgets) { Lack::Forgotten } else { Lack::Unlogged };
+        let evidence = match forgotten {
+            Some(notice) => Some((notice, Lack::Forgotten)),
+            None => self.evidence.take().or(unlogged.map(|notice| (notice, after_crash))),
+        };
         self.heard.insert(from);
         self.last_incarnation = self.last_incarnation.max(last_incarnation);
-        self.evidence = self.evidence.take().or(evidence).filter(|_| !is_mutated);
+        self.evidence = evidence.filter(|_| !cx.is_mutated(Mutation::RollbackIgnored));
     }
 
     /// Begins to serve once the members have answered or timed out. Returns the calls that waited.
@@ -143,17 +157,19 @@ impl Startup {
             }
             return Vec::new();
         }
-        cx.transfers.confirm();
-        if let Some(notice) = self.evidence.take() {
+        // Ranks fall before any peer is told that they count.
+        if let Some((notice, lack)) = self.evidence.take() {
             cx.out.notices.push(notice);
-            begin_incarnation(cx, self.last_incarnation);
+            begin_incarnation(cx, self.last_incarnation, lack);
         }
+        cx.transfers.confirm();
+        broadcast_view(cx);
         std::mem::take(&mut self.calls)
     }
 }
 
 /// Sends a starting peer its own incarnation and dots, as far as they are known here, and the dots
-/// of others that it has reported to have.
+/// that it has reported to have.
 pub(crate) fn on_history_request(
     cx: &mut Context,
     waiting: &WaitingUnits,
@@ -172,31 +188,46 @@ pub(crate) fn on_history_request(
     };
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting.clocks());
-    // A follower mints little. What it has said that it has is the evidence then.
+    let minted = known.filter_map(minted).collect();
     let reported = cx.replicas.iter().filter_map(|(shard, replica)| {
-        let mut clock = Clock::new();
-        let others = replica.reported_by(from)?.iter().filter(|(actor, _)| actor.node() != from);
-        others.for_each(|(actor, counters)| clock.insert_all(actor, counters));
-        (!clock.is_empty()).then_some(MintedIn { shard: ShardId(shard), clock })
+        let clock = replica.reported_by(from).filter(|clock| !clock.is_empty())?;
+        Some((ShardId(shard), clock.clone()))
     });
-    let minted = known.filter_map(minted).chain(reported).collect();
+    let reported = reported.collect();
     let incarnation = cx.incarnation_of(from);
-    cx.send(from, ControlMessage::HistoryResponse { incarnation, minted }.into());
+    cx.send(from, ControlMessage::HistoryResponse { incarnation, minted, reported }.into());
+}
+
+/// Leaves out of a report what this node may have withdrawn since: it began another incarnation
+/// then. An old copy of the disk lacks dots of its last incarnation, or of later ones.
+fn without_withdrawn(cx: &Context, reported: &Clock) -> Clock {
+    let last = cx.config.previous_incarnation.unwrap_or_default();
+    let may_be_withdrawn = |actor: Actor| {
+        actor.node() == cx.config.me
+            && actor.incarnation() < last
+            && !cx.is_mutated(Mutation::WithdrawalTakenForRollback)
+    };
+    let mut clock = Clock::new();
+    let kept = reported.iter().filter(|(actor, _)| !may_be_withdrawn(*actor));
+    kept.for_each(|(actor, counters)| clock.insert_all(actor, counters));
+    clock
+}
+
+/// Returns a notice if an earlier process has written as a fallback node under this incarnation.
+fn used_as_fallback(cx: &Context, peer: NodeId, minted: &MintedIn) -> Option<Notice> {
+    let mut own = minted.clock.iter().filter(|(actor, _)| actor.node() == cx.config.me);
+    let (_, used) = own.find(|(actor, _)| is_fallback_actor(*actor))?;
+    Some(Notice::RolledBack { shard: minted.shard.0, peer, unknown: used.highest() })
 }
 
 /// Returns a notice if the local replica lacks dots that it has minted, or has reported to a peer.
-fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
-    let shard = shard.0;
-    let own = || clock.iter().filter(|(actor, _)| actor.node() == cx.config.me);
-    if let Some((_, used)) = own().find(|(actor, _)| is_fallback_actor(*actor)) {
-        return Some(Notice::RolledBack { shard, peer, unknown: used.highest() });
-    }
+fn lacking(cx: &Context, peer: NodeId, shard: u16, clock: &Clock) -> Option<Notice> {
     let replica = cx.replicas.get(shard)?;
-    // A bootstrapping or damaged replica is expected to lack its own operations.
-    let is_own = own().next().is_some();
+    let is_own = clock.iter().all(|(actor, _)| actor.node() == cx.config.me);
     let is_covered =
         if is_own { replica.covers(clock) } else { replica.covers_except_retired(clock) };
-    if cx.transfers.lacks(shard) || cx.is_damaged(shard) || is_covered {
+    // A replica without a rank, or a damaged one, is expected to lack its own operations.
+    if cx.ranks.of(shard) == Rank::None || cx.is_damaged(shard) || is_covered {
         return None;
     }
     let unknown = clock.count_beyond(&replica.whole_clock());

@@ -7,14 +7,16 @@
 mod homes;
 mod views;
 
-use causality::{Incarnation, NodeId};
+use causality::{Clock, Incarnation, NodeId};
 use codec::{Coded, DecodeError, coded_enum};
 use placement::{SettingsRecord, ViewHash};
 
 use crate::ids::ShardId;
 use crate::message::Message;
 pub use homes::{Causes, HomeChoice, HomeProbe, HomeRecord, MoveStep};
-pub use views::{Contact, MintedIn, ReplicaStatus, Roster, RosterHash, ShardReport};
+pub use views::{
+    Contact, Fitness, MintedIn, Rank, ReplicaStatus, Roster, RosterHash, ShardReport, Standing,
+};
 
 /// A control message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub enum ControlMessage {
         view: ViewHash,
         /// The hash of its whole roster.
         roster: RosterHash,
+        /// For which levels its answers count.
+        standing: Standing,
     },
     /// Asks for the state of the receiver's replicas of some shards.
     ReportsRequest {
@@ -71,6 +75,8 @@ pub enum ControlMessage {
         incarnation: Incarnation,
         /// The dots that the receiver has minted, per shard.
         minted: Vec<MintedIn>,
+        /// The dots that the receiver has reported as durable, per shard.
+        reported: Vec<(ShardId, Clock)>,
     },
     /// A message to relay between two nodes that have no direct link.
     Relayed {
@@ -126,14 +132,14 @@ pub enum ControlMessage {
 
 coded_enum!(ControlMessage {
     1 => Rumours(message),
-    2 => Views { view, roster },
+    2 => Views { view, roster, standing },
     3 => Roster(roster),
     4 => ReportsRequest { view, shards },
     5 => ReportsResponse { view, reports },
     6 => TimeRequest { sent_at },
     7 => TimeResponse { sent_at, time, wall, trust },
     8 => HistoryRequest { incarnation },
-    9 => HistoryResponse { incarnation, minted },
+    9 => HistoryResponse { incarnation, minted, reported },
     10 => Relayed { from, to, control },
     11 => AppliedRequest { request, clocks },
     12 => AppliedResponse { request, shards, end, synced },

@@ -38,8 +38,8 @@ mod version;
 
 pub use clients::ClientMessage;
 pub use control::{
-    Causes, Contact, ControlMessage, HomeChoice, HomeProbe, HomeRecord, MintedIn, MoveStep,
-    ReplicaStatus, Roster, RosterHash, ShardReport,
+    Causes, Contact, ControlMessage, Fitness, HomeChoice, HomeProbe, HomeRecord, MintedIn,
+    MoveStep, Rank, ReplicaStatus, Roster, RosterHash, ShardReport, Standing,
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};

@@ -97,6 +97,8 @@ pub enum Message {
         handed_over: Millis,
         /// The hash of the clocks of all shared shards.
         root: RootHash,
+        /// Whether the sender's replicas are in causal order.
+        is_ordered: bool,
     },
     /// Per-shard hashes, sent when the root hashes differed.
     ShardDigests {

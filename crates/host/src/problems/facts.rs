@@ -196,7 +196,7 @@ impl Shared {
             Need::Level(Level::Any) => 0,
             Need::Level(level) => node.unserved_at(level, unlinked),
             Need::Majority(level) => node.unavailable_at(level, unlinked),
-            Need::Freshness => node.unavailable_at(Level::All, unlinked),
+            Need::Freshness => node.unavailable_at(Level::EachQuorum, unlinked),
         }
     }
 

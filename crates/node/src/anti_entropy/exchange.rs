@@ -188,7 +188,8 @@ pub(crate) fn send_digest(cx: &mut Context, peer: NodeId) {
     let moment = cx.ledger.lag.moment(cx.time());
     let root = root_of(&shard_hashes(cx, peer, moment));
     let (now, handed_over) = (HybridTime::at(moment), cx.handed_over_until(moment));
-    cx.send(peer, Message::RootDigest { now, handed_over, root });
+    let is_ordered = cx.order.unordered_at().is_none() && cx.transfers.has_all();
+    cx.send(peer, Message::RootDigest { now, handed_over, root, is_ordered });
 }
 
 pub(crate) fn on_root_digest(
@@ -197,6 +198,7 @@ pub(crate) fn on_root_digest(
     at: HybridTime,
     handed_over: Millis,
     root: RootHash,
+    is_ordered: bool,
 ) {
     let moment = at.millis();
     let lived_until = cx.now.minus(cx.time().minus(moment.0).0);
@@ -206,7 +208,10 @@ pub(crate) fn on_root_digest(
     }
     let shards = shard_hashes(cx, from, moment);
     if root == root_of(&shards) {
-        let compared = shards.into_iter().map(|shard| shard.shard.0).collect();
+        let compared: Vec<u16> = shards.into_iter().map(|shard| shard.shard.0).collect();
+        if is_ordered {
+            cx.note_equal_to_ordered(&compared, moment);
+        }
         note_equal(cx, from, compared, moment);
     } else {
         cx.send(from, Message::ShardDigests { now: at, shards });

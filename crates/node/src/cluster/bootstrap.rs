@@ -1,9 +1,9 @@
 //! Bootstrap and handoff: when a new owner may serve a shard, and when an old one may drop it.
 //!
 //! Rules:
-//! - A replica is bootstrapped once it has everything that the previous owners had after adopting
-//!   the current view. Only then does it serve reads and count towards completing a change. An
-//!   owner that is down may be skipped if a majority has reported.
+//! - A replica is bootstrapped once it has everything that the previous owners in reach had after
+//!   adopting the current view, if they are enough to earn it a rank ([`super::ranks`]). Only then
+//!   does it serve reads. It counts towards completing a change when it ranks `Whole`.
 //! - Where a shard loses copies, those that stay catch up in the same way, while they serve.
 //! - A replica that is no longer owned is dropped once the view is settled and every owner is
 //!   bootstrapped and durably has all its operations. Until then it keeps comparing clocks, and
@@ -13,19 +13,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Clock, Dot, Incarnation, Instant, NodeId};
+use causality::{Dot, Incarnation, Instant, NodeId};
 use replica::{Replica, Settings};
 use storage::Store;
+use wire::{Rank, ShardId};
 
-use super::transfers::{Bootstrap, Transfers};
+use super::notice::ClusterNotice;
+use super::ranks::{announce_ranks, earned, has_lost_quorum};
+use super::transfers::{Bootstrap, Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::error::OpenError;
 use crate::ledger::tracking::note_dropped;
 use crate::mutation::Mutation;
+use crate::notice::Notice;
 
-/// For how many rounds of gossip an owner must have been down before it is skipped.
+/// For how many rounds of gossip an owner that gives a shard up is waited for while it is down.
 pub(super) const ABSENCE_ROUNDS: u64 = 30;
 
 /// For how many rounds of gossip a bootstrap waits for a superseded operation, which may be lost.
@@ -47,14 +51,23 @@ pub(crate) fn open_replica(
     opened.map_err(|source| OpenError::Shard { shard, source })
 }
 
-/// Resumes the transfers of the previous incarnation; `bootstrapping` lists its incomplete shards.
-/// A node without saved state bootstraps every shard, even as a founder: it cannot distinguish a
-/// first start from a lost disk.
-pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<&BTreeSet<u16>>) {
+/// Resumes the transfers of the previous incarnation, with the ranks that it has saved.
+pub(crate) fn resume_transfers(
+    cx: &mut Context,
+    incomplete: &BTreeMap<u16, Lack>,
+    ranks: BTreeMap<ShardId, Rank>,
+) {
     cx.transfers.is_unconfirmed = true;
+    cx.ranks.own = ranks;
     let owned = cx.topology.shards_of(cx.config.me);
-    let is_incomplete = |shard: &u16| bootstrapping.is_none_or(|it| it.contains(shard));
-    begin_bootstrap(cx, owned.iter().copied().filter(is_incomplete));
+    for (shard, lack) in incomplete {
+        if owned.contains(shard) {
+            mark_bootstrapping(cx, *shard, *lack);
+        } else if *lack == Lack::Forgotten {
+            cx.ranks.set(*shard, Rank::None);
+        }
+    }
+    finish_bootstrap(cx);
     // A refill was interrupted: any other bootstrap that has brought something breaks the order.
     let is_refill = !cx.store.is_unordered()
         && cx.transfers.bootstrapping.keys().any(|shard| !cx.replicas[*shard].clock().is_empty());
@@ -64,37 +77,46 @@ pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<&BTreeSet
     begin_catching_up(cx);
 }
 
-/// Marks the shards that this node keeps while they lose copies.
+/// Marks the shards that this node keeps while they lose copies, and those that rank only `Local`.
 fn begin_catching_up(cx: &mut Context) {
-    let is_kept = |shard: &u16| {
-        cx.topology.keepers(*shard).any(|node| node == cx.config.me)
+    let me = cx.config.me;
+    let is_kept = |shard: u16| {
+        cx.topology.keepers(shard).any(|node| node == me)
             && !cx.is_mutated(Mutation::ShrunkWithoutCatchingUp)
     };
-    let kept = cx.replicas.shards().filter(is_kept);
-    cx.transfers.catching_up = kept.map(|shard| (shard, Bootstrap::default())).collect();
+    let is_rising =
+        |shard: u16| cx.ranks.of(shard) == Rank::Local && cx.topology.is_owner(shard, me);
+    let behind = cx.replicas.shards().filter(|shard| is_kept(*shard) || is_rising(*shard));
+    cx.transfers.catching_up = behind.map(|shard| (shard, Bootstrap::default())).collect();
 }
 
-/// Marks shards as bootstrapping.
-pub(crate) fn begin_bootstrap(cx: &mut Context, shards: impl IntoIterator<Item = u16>) {
-    for shard in shards {
-        cx.transfers.count_shard(cx.now, shard);
-        cx.transfers.bootstrapping.insert(shard, Bootstrap::default());
-    }
+/// Begins to bootstrap shards.
+pub(crate) fn begin_bootstrap(cx: &mut Context, shards: impl IntoIterator<Item = u16>, lack: Lack) {
+    shards.into_iter().for_each(|shard| mark_bootstrapping(cx, shard, lack));
     // A shard without other sources is complete at once.
     finish_bootstrap(cx);
 }
 
-/// Bootstraps every shard again, because the store was rolled back. A replica that was complete
-/// still counts as one source when other owners stay down.
-pub(super) fn refill(cx: &mut Context) {
-    let mut owned = cx.topology.shards_of(cx.config.me);
-    owned.retain(|shard| !cx.transfers.lacks(*shard));
-    begin_bootstrap(cx, owned.iter().copied());
-    for shard in owned {
-        if let Some(bootstrapping) = cx.transfers.bootstrapping.get_mut(&shard) {
-            (bootstrapping.was_complete, bootstrapping.is_refill) = (true, true);
+fn mark_bootstrapping(cx: &mut Context, shard: u16, lack: Lack) {
+    cx.transfers.count_shard(cx.now, shard);
+    cx.transfers.bootstrapping.insert(shard, Bootstrap { lack, ..Bootstrap::default() });
+    cx.transfers.catching_up.entry(shard).and_modify(|it| it.reports.clear());
+    if lack == Lack::Forgotten {
+        cx.ranks.set(shard, Rank::None);
+    }
+}
+
+/// Bootstraps every shard again, because peers have operations that the store has lost.
+pub(super) fn refill(cx: &mut Context, lack: Lack) {
+    for shard in Vec::from_iter(cx.replicas.shards()) {
+        if cx.topology.is_owner(shard, cx.config.me) && !cx.transfers.lacks(shard) {
+            mark_bootstrapping(cx, shard, lack);
+            cx.transfers.bootstrapping.entry(shard).and_modify(|it| it.is_refill = true);
+        } else if lack == Lack::Forgotten {
+            cx.ranks.set(shard, Rank::None);
         }
     }
+    finish_bootstrap(cx);
 }
 
 /// Opens newly owned shards, and starts the handoff of those that are no longer owned.
@@ -105,11 +127,6 @@ pub(super) fn shards_changed(cx: &mut Context) {
         owned.retain(|shard| cx.topology.final_owners(*shard).contains(&me));
     }
     let left = std::mem::take(&mut cx.transfers.leaving);
-    let bootstrapping = &cx.transfers.bootstrapping;
-    let given_up = cx.replicas.shards().filter(|shard| !owned.contains(shard));
-    let given_up = given_up.filter(|shard| !left.contains_key(shard));
-    let complete = given_up.filter(|shard| !bootstrapping.contains_key(shard));
-    cx.transfers.left_complete.extend(complete);
     let gained = owned.iter().copied();
     let gained: Vec<u16> =
         gained.filter(|shard| !cx.replicas.contains(*shard) || left.contains_key(shard)).collect();
@@ -120,16 +137,20 @@ pub(super) fn shards_changed(cx: &mut Context) {
             Err(_) => continue,
         }
     }
-    begin_bootstrap(cx, gained);
+    for shard in gained {
+        // A replica that regains a shard has forgotten nothing, and remains its own witness.
+        let lack = if left.contains_key(&shard) { Lack::Missed } else { Lack::Forgotten };
+        mark_bootstrapping(cx, shard, lack);
+    }
     cx.transfers.bootstrapping.retain(|shard, _| owned.contains(shard));
     for (shard, bootstrapping) in &mut cx.transfers.bootstrapping {
         bootstrapping.reports.clear();
         cx.transfers.given_up.remove(shard);
-        bootstrapping.was_complete |= cx.transfers.left_complete.remove(shard);
     }
     let kept = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
     begin_catching_up(cx);
+    finish_bootstrap(cx);
     cx.unstable.extend(cx.replicas.shards());
     cx.emit(Effect::OwnersChanged);
     // The bootstrap state is saved together with the view.
@@ -152,79 +173,79 @@ pub(super) fn forget_old_answers(cx: &mut Context) {
     }
 }
 
-/// Ends the bootstrap of the shards that are now complete.
+/// Ends the bootstrap of the shards that are now complete, and raises ranks.
 pub(super) fn finish_bootstrap(cx: &mut Context) {
-    let shards = cx.transfers.bootstrapping.keys().copied();
-    let complete: Vec<u16> = shards.filter(|shard| is_bootstrapped(cx, *shard)).collect();
-    for shard in &complete {
-        cx.transfers.bootstrapping.remove(shard);
+    let shards = cx.transfers.bootstrapping.iter();
+    let complete = shards.map(|(shard, bootstrap)| (*shard, rank_after(cx, *shard, bootstrap)));
+    let complete: Vec<(u16, Rank)> = complete.filter(|(_, rank)| *rank > Rank::None).collect();
+    let mut count = 0;
+    for (shard, rank) in &complete {
+        let bootstrap = cx.transfers.bootstrapping.remove(shard).expect("it is listed");
+        count += usize::from(has_lost_quorum(cx, *shard, &bootstrap));
+        cx.ranks.set(*shard, *rank);
+        if *rank == Rank::Local {
+            cx.transfers.catching_up.insert(*shard, Bootstrap::default());
+        }
+    }
+    if count > 0 {
+        cx.out.notices.push(Notice::Cluster(ClusterNotice::QuorumForgot { count }));
     }
     // Save it, or the next incarnation must prove it again, perhaps after the sources are lost.
     cx.membership.is_unsaved |= !complete.is_empty() && cx.transfers.bootstrapping.is_empty();
-    let mut catching_up = std::mem::take(&mut cx.transfers.catching_up);
-    catching_up.retain(|shard, state| !has_caught_up(cx, *shard, state));
-    cx.transfers.catching_up = catching_up;
+    let serving = cx.transfers.catching_up.iter().filter(|(shard, _)| !cx.transfers.lacks(**shard));
+    let whole = serving.filter(|(shard, state)| rank_after(cx, **shard, state) == Rank::Whole);
+    for shard in Vec::from_iter(whole.map(|(shard, _)| *shard)) {
+        cx.transfers.catching_up.remove(&shard);
+        cx.ranks.set(shard, Rank::Whole);
+    }
+    announce_ranks(cx);
 }
 
-/// Whether a replica that stays has everything that the owners reported under the current view.
-/// Half of them have every write of a majority.
-fn has_caught_up(cx: &Context, shard: u16, Bootstrap { reports, .. }: &Bootstrap) -> bool {
-    let mut owners = sources(cx, shard);
-    owners.push(cx.config.me);
-    let is_heard = |node: &NodeId| *node == cx.config.me || reports.contains_key(node);
-    let is_half = |some: &[NodeId]| 2 * some.iter().filter(|it| is_heard(it)).count() >= some.len();
-    let local: Vec<_> = owners.iter().copied().filter(|it| is_in_my_datacenter(cx, *it)).collect();
-    let mut reported = reports.values().filter_map(|heard| heard.clock.as_ref());
-    owners.iter().all(|node| is_heard(node) || is_long_absent(cx, *node))
-        && is_half(&owners)
-        && is_half(&local)
-        && cx.replicas.get(shard).is_none_or(|it| reported.all(|one| it.covers_except_retired(one)))
-}
-
-/// Whether the replica has everything that the previous owners reported under the current view.
-fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
-    if cx.is_mutated(Mutation::ServedBeforeReady) || trusts_an_empty_store(cx) {
-        return true;
+/// The rank with which a bootstrap may end now; `None` if it must go on.
+fn rank_after(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
+    let is_mutated = cx.is_mutated(Mutation::ServedBeforeReady) || trusts_an_empty_store(cx);
+    if is_mutated {
+        return Rank::Whole;
     }
-    let (Some(bootstrapping), Some(replica)) =
-        (cx.transfers.bootstrapping.get(&shard), cx.replicas.get(shard))
-    else {
-        return false;
-    };
-    let mut sources = sources(cx, shard);
-    let me = cx.config.me;
-    let reported = bootstrapping.reports.values().filter_map(|heard| heard.clock.as_ref());
-    let is_new = replica.clock().is_empty() && reported.clone().all(Clock::is_empty);
-    // In a new cluster all replicas are empty, so this node is as good a source as any.
-    if (bootstrapping.was_complete || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
-        sources.push(me);
-    }
-    let is_responsive = |node: &NodeId| *node == me || bootstrapping.reports.contains_key(node);
-    let heard: Vec<NodeId> = sources.iter().copied().filter(is_responsive).collect();
-    let mut missing = sources.iter().filter(|node| !is_responsive(node));
-    let are_enough = missing.clone().next().is_none()
-        || (missing.all(|node| is_long_absent(cx, *node)) && is_majority(cx, &heard, &sources));
+    let Some(replica) = cx.replicas.get(shard) else { return Rank::None };
+    let is_unheard = |node: &NodeId| !bootstrap.reports.contains_key(node);
+    // A retired actor is no longer in the clock, which would look like a gap.
     let is_awaited = |(dot, since): &(Dot, Instant)| {
         cx.now.since(*since) < cx.rounds_ms(DEPENDENCY_ROUNDS)
+            && !replica.sealed().is_retired(dot.actor)
             && (replica.may_arrive(*dot) || replica.has_gap_before(*dot))
     };
-    are_enough
-        && !bootstrapping.dependencies.values().any(is_awaited)
-        && reported.clone().all(|clock| replica.covers_except_retired(clock))
+    let mut reported = bootstrap.reports.values().filter_map(|heard| heard.clock.as_ref());
+    if sources(cx, shard).into_iter().filter(is_unheard).any(|node| is_asked(cx, shard, node))
+        || bootstrap.dependencies.values().any(is_awaited)
+        || !reported.all(|clock| replica.covers_except_retired(clock))
+    {
+        return Rank::None;
+    }
+    match earned(cx, shard, bootstrap) {
+        rank if bootstrap.lack == Lack::Unlogged => rank.max(cx.ranks.of(shard)),
+        // A new owner is of no use before the change is complete.
+        Rank::Local if !cx.topology.is_reader(shard, cx.config.me) => Rank::None,
+        Rank::Local if cx.is_mutated(Mutation::LocalWaitsForWhole) => Rank::None,
+        rank => rank,
+    }
 }
 
+/// Whether a source's report is waited for, even if the others are enough. An owner that gives the
+/// shard up may have writes below a quorum, which no read would find afterwards.
+fn is_asked(cx: &Context, shard: u16, node: NodeId) -> bool {
+    cx.is_responsive(node) || is_leaving(cx, shard, node) && !is_long_absent(cx, node)
+}
+
+pub(super) fn is_leaving(cx: &Context, shard: u16, node: NodeId) -> bool {
+    cx.topology.is_reader(shard, node) && !cx.topology.final_owners(shard).contains(&node)
+}
+
+/// A known-wrong rule: see [`Mutation::DiskLossIgnored`].
 fn trusts_an_empty_store(cx: &Context) -> bool {
     cx.is_mutated(Mutation::DiskLossIgnored)
         && cx.membership.is_new
         && matches!(cx.config.gossip.origin, Origin::Founder)
-}
-
-/// Whether `heard` is a majority of all sources and of those in this datacenter, so that it
-/// overlaps every earlier quorum.
-fn is_majority(cx: &Context, heard: &[NodeId], sources: &[NodeId]) -> bool {
-    let is_local = |node: &&NodeId| is_in_my_datacenter(cx, **node);
-    let local = (heard.iter().filter(is_local).count(), sources.iter().filter(is_local).count());
-    heard.len() * 2 > sources.len() && (local.0 * 2 > local.1 || local.1 == 0)
 }
 
 /// The other members that may have data of a shard: its owners in the base view, and those before
@@ -261,7 +282,7 @@ pub(super) fn drop_handed_off(cx: &mut Context) {
             continue;
         }
         let heard = cx.transfers.leaving.remove(&shard).unwrap_or_default();
-        cx.transfers.left_complete.remove(&shard);
+        cx.ranks.own.remove(&ShardId(shard));
         note_dropped(cx, shard, &heard);
         // If this fails, the shard is dropped at the next start.
         let _ = cx.replicas.remove(shard).map(|mut replica| replica.destroy(&mut cx.store));
@@ -299,10 +320,4 @@ pub(super) fn note_absences(cx: &mut Context) {
             false => None,
         };
     }
-}
-
-fn is_in_my_datacenter(cx: &Context, node: NodeId) -> bool {
-    let view = &cx.membership.roster.view;
-    let datacenter = |node: NodeId| view.get(node).map(|one| &one.datacenter);
-    datacenter(node) == datacenter(cx.config.me)
 }

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use api::keyspace_name;
+use api::{Level, keyspace_name};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
 use placement::{
@@ -363,7 +363,11 @@ fn is_down(cx: &Context, node: NodeId) -> bool {
 
 /// Whether a quorum of a shard's present owners may have a write that the next ones do not get.
 fn has_too_few_up(cx: &Context, Transition { old, new }: &Transition, moved: &Move) -> bool {
-    let up_count = |owners: &[NodeId]| owners.iter().filter(|id| !is_down(cx, **id)).count();
+    // An owner that has lost its data cannot catch up with one that is down.
+    let has_absent = old.owners(moved.shard).any(|id| is_down(cx, id));
+    let has_data = |id: NodeId| !has_absent || cx.is_witness(id, moved.shard.0, Level::LocalQuorum);
+    let up_count =
+        |owners: &[NodeId]| owners.iter().filter(|id| !is_down(cx, **id) && has_data(**id)).count();
     // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
     let all: Vec<NodeId> = old.owners(moved.shard).collect();
     let growing = moved.gains.iter().filter_map(|id| new.datacenter_of(*id));

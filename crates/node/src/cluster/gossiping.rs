@@ -7,7 +7,7 @@ use causality::{Instant, NodeId};
 use codec::{Coded, Reader, coded_struct};
 use gossip::{Generation, Identity, Output};
 use placement::ViewHash;
-use wire::{ControlMessage, RosterHash};
+use wire::{ControlMessage, Rank, RosterHash, ShardId};
 
 use super::membership::{LOAD_KEY, start_gossip};
 use super::roster::SavedMembership;
@@ -40,7 +40,13 @@ coded_struct!(Published { view, roster, is_bootstrapped, keeps_retired_ops, is_s
 
 /// The membership state to save for the next incarnation.
 pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
+    // A replica that is about to be dropped may be gone when the next incarnation starts.
+    let dropped = cx.transfers.given_up.keys().filter(|shard| cx.replicas.contains(**shard));
+    let mut ranks = cx.ranks.own.clone();
+    ranks.extend(dropped.map(|shard| (ShardId(*shard), Rank::None)));
+    ranks.retain(|_, _| !cx.is_mutated(Mutation::RankUnsaved));
     SavedMembership {
+        ranks,
         roster: cx.membership.roster.clone(),
         base: cx.membership.base.clone(),
         bootstrapping: cx.transfers.lacking(),

@@ -40,7 +40,7 @@ pub(crate) enum Place<'a> {
     Anywhere,
     Here,
     Afar(&'a str, Away),
-    /// The leader of its group: in this datacenter, or with `None` in the first that is in reach.
+    /// The leader of its group: in this datacenter, or with `None` in the fittest in reach.
     Agreed(Keyspace, Option<&'a str>),
     /// None, until a change of home is complete.
     Moving,

@@ -14,6 +14,7 @@
 use causality::{Actor, Clock, Counters, Incarnation, Millis, NodeId, Sealed};
 
 use super::bootstrap::refill;
+use super::transfers::Lack;
 use super::views::adopt_roster;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -52,7 +53,7 @@ pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock:
     let above = last_incarnation_in(cx, clock).unwrap_or_default();
     let unknown = shown.highest().saturating_sub(here.map_or(0, Counters::highest));
     cx.out.notices.push(Notice::RolledBack { shard, peer, unknown });
-    begin_incarnation(cx, above);
+    begin_incarnation(cx, above, Lack::Forgotten);
 }
 
 /// Begins a new incarnation if a peer has retired this node's current actor.
@@ -60,7 +61,7 @@ pub(super) fn detect_own_retirement(cx: &mut Context, peer: NodeId, shard: u16, 
     let Some(replica) = cx.replicas.get(shard) else { return };
     if sealed.is_retired(replica.actor()) && !cx.is_mutated(Mutation::RollbackIgnored) {
         cx.out.notices.push(Notice::IncarnationRetired { shard, peer });
-        begin_incarnation(cx, Incarnation::default());
+        begin_incarnation(cx, Incarnation::default(), Lack::Forgotten);
     }
 }
 
@@ -68,7 +69,7 @@ pub(super) fn detect_own_retirement(cx: &mut Context, peer: NodeId, shard: u16, 
 pub(super) fn detect_newer_incarnation(cx: &mut Context, reported: Incarnation) {
     if reported > cx.config.incarnation && !cx.is_mutated(Mutation::RollbackIgnored) {
         cx.out.notices.push(Notice::IncarnationOutdated { reported });
-        renew_incarnation(cx, reported);
+        renew_incarnation(cx, reported, Lack::Forgotten);
     }
 }
 
@@ -82,7 +83,7 @@ pub(super) fn detect_twin(cx: &mut Context) {
     };
     if cx.replicas.values().any(|replica| replica.clock().iter().any(|it| is_twin(it.0))) {
         cx.out.notices.push(Notice::IncarnationOutdated { reported: me.incarnation() });
-        begin_incarnation(cx, Incarnation::default());
+        begin_incarnation(cx, Incarnation::default(), Lack::Forgotten);
     }
 }
 
@@ -124,8 +125,8 @@ pub(crate) fn advance_incarnation(cx: &mut Context) {
 }
 
 /// Begins a new incarnation after a rollback: the local data is stale.
-pub(crate) fn begin_incarnation(cx: &mut Context, above: Incarnation) {
-    renew_incarnation(cx, above);
+pub(crate) fn begin_incarnation(cx: &mut Context, above: Incarnation, lack: Lack) {
+    renew_incarnation(cx, above, lack);
     announce_incarnation(cx);
 }
 
@@ -135,11 +136,11 @@ fn announce_incarnation(cx: &mut Context) {
     adopt_roster(cx, roster);
 }
 
-fn renew_incarnation(cx: &mut Context, above: Incarnation) {
+fn renew_incarnation(cx: &mut Context, above: Incarnation, lack: Lack) {
     cx.counts.incarnations_begun += 1;
     switch_incarnation(cx, above);
     // The local data is stale: it is not served until it has caught up, even after a restart.
-    refill(cx);
+    refill(cx, lack);
 }
 
 fn switch_incarnation(cx: &mut Context, above: Incarnation) {

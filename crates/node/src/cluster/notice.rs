@@ -16,6 +16,11 @@ pub enum ClusterNotice {
         /// The number of other members, including former ones.
         count: usize,
     },
+    /// A majority of this datacenter's owners of some shards had lost their data at the same time.
+    QuorumForgot {
+        /// The number of shards.
+        count: usize,
+    },
     /// A peer was founded with other settings, and is not talked to.
     PeerIncompatible {
         /// The peer.
@@ -49,6 +54,11 @@ impl fmt::Display for ClusterNotice {
                 f,
                 "this node belongs to a cluster with {count} others, which know an earlier \
                  incarnation of it: its disk was lost. Every shard is fetched before use"
+            ),
+            Self::QuorumForgot { count } => write!(
+                f,
+                "most owners of {count} shard(s) in this datacenter had lost their data. All that \
+                 the others have was fetched, but acknowledged writes may be lost"
             ),
             Self::PeerIncompatible { peer, conflict } => {
                 write!(f, "{conflict} at node {}, which is ignored until they agree", peer.0)

@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     pub(crate) shards_differing: usize,
     /// The view that it has announced on the current link.
     pub(crate) view: Option<ViewHash>,
+    /// The ranks that it has announced last.
+    pub(crate) standing: wire::Standing,
     /// Since when it has seemed to be down.
     pub(crate) absent_since: Option<Instant>,
     /// By shard, the time up to which all its operations have been applied here.

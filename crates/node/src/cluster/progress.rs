@@ -3,8 +3,10 @@
 use std::fmt;
 
 use causality::NodeId;
+use wire::Rank;
 
-use super::bootstrap::{ABSENCE_ROUNDS, sources};
+use super::bootstrap::{ABSENCE_ROUNDS, is_leaving, sources};
+use super::ranks::earned;
 use crate::context::Context;
 
 /// The progress of this node's bootstraps, snapshot syncs and handoffs.
@@ -31,12 +33,11 @@ pub struct Progress {
 /// What a node that lacks shards waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// An earlier owner that is down may have writes that no other has. After the given time a
-    /// majority of the owners is enough.
+    /// An owner that is down may have writes that no other has.
     Owner {
         /// The owner.
         node: NodeId,
-        /// The time left; 0 if too few owners are up.
+        /// For how long one that leaves is still waited for; 0 if the others are too few.
         left_ms: u64,
     },
     /// The disk is too full for copies.
@@ -82,7 +83,12 @@ impl fmt::Display for Progress {
                 write!(f, "; waits up to {seconds} s more for node {}, which is down", node.0)
             }
             (Some(Wait::Owner { node, .. }), None) => {
-                write!(f, "; waits for node {}: too few owners are up", node.0)
+                write!(
+                    f,
+                    "; waits for node {0}, which may have data that no other has: start it, or \
+                     give that up with `starling node remove {0} --yes --force`",
+                    node.0
+                )
             }
             (Some(Wait::Disk), _) => write!(f, "; waits for disk space"),
             (None, Some(seconds)) => {
@@ -137,7 +143,16 @@ fn waits_for(cx: &Context) -> Option<Wait> {
         let unheard =
             sources(cx, *shard).into_iter().filter(|it| !bootstrap.reports.contains_key(it));
         let absent = unheard.filter_map(|node| Some((cx.peers.get(&node)?.absent_since?, node)));
-        let (since, node) = absent.max()?;
-        Some(Wait::Owner { node, left_ms: since.plus(cx.rounds_ms(ABSENCE_ROUNDS)).since(cx.now) })
+        // What a replica needs first is in its own datacenter.
+        let (since, node) = absent.max_by_key(|(since, node)| {
+            (is_leaving(cx, *shard, *node), cx.topology.is_near(*node), *since)
+        })?;
+        if is_leaving(cx, *shard, node) {
+            let left_ms = since.plus(cx.rounds_ms(ABSENCE_ROUNDS)).since(cx.now);
+            return Some(Wait::Owner { node, left_ms });
+        }
+        let needed =
+            if cx.topology.is_reader(*shard, cx.config.me) { Rank::Local } else { Rank::Whole };
+        (earned(cx, *shard, bootstrap) < needed).then_some(Wait::Owner { node, left_ms: 0 })
     })
 }

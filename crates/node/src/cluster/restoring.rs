@@ -40,6 +40,11 @@ pub fn save_restored_founder(
         let choice = HomeChoice { revision: old.revision + 1, home, is_forced: false };
         roster.homes.insert(*keyspace, HomeRecord { choice, steps: BTreeMap::new() });
     }
-    let saved = SavedMembership { base: roster.view.clone(), roster, bootstrapping: Vec::new() };
+    let saved = SavedMembership {
+        base: roster.view.clone(),
+        roster,
+        bootstrapping: Vec::new(),
+        ranks: BTreeMap::new(),
+    };
     saved.write(store, config.shard_count).map(|()| homeless)
 }

@@ -3,13 +3,15 @@
 //! Invariant: merging is commutative, associative and idempotent; a merged view is saved before it
 //! is sent to any peer.
 
+use std::collections::BTreeMap;
+
 use causality::{Incarnation, Millis, NodeId};
-use codec::{Coded, DecodeError};
+use codec::{Coded, coded_struct};
 use placement::{
     Change, Epoch, Member, MemberState, PlacementVersion, SLOT_COUNT, SettingsRecord, View, Weight,
 };
 use storage::{Store, StoreError};
-use wire::{Contact, Roster, RosterHash};
+use wire::{Contact, Rank, Roster, RosterHash, ShardId};
 
 use super::homes;
 use crate::config::{Config, Origin};
@@ -19,13 +21,6 @@ const fn place(shards: u16) -> u16 {
     2 * shards
 }
 
-/// The first byte of a saved state. One from before views had settings begins with a length, which
-/// is not zero.
-const WITH_SETTINGS: u8 = 0;
-
-/// The first byte since rosters have homes. No roster is so short either.
-const WITH_HOMES: u8 = 1;
-
 /// The membership state that a node saves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SavedMembership {
@@ -34,16 +29,19 @@ pub(crate) struct SavedMembership {
     pub(crate) base: View,
     /// The shards that this node has not bootstrapped yet.
     pub(crate) bootstrapping: Vec<u16>,
+    /// The replicas that rank below `Whole`.
+    pub(crate) ranks: BTreeMap<ShardId, Rank>,
 }
+
+coded_struct!(SavedMembership { roster, base, bootstrapping, ranks });
 
 impl SavedMembership {
     /// Reads the saved state, if any. Its place tells the number of shards: no later one is used.
-    pub(crate) fn read(store: &mut dyn Store, config: &Config) -> Result<Option<Self>, String> {
+    pub(crate) fn read(store: &mut dyn Store) -> Result<Option<Self>, String> {
         for shard_count in (0..=SLOT_COUNT.ilog2()).rev().map(|bits| 1 << bits) {
             let bytes = store.state(place(shard_count)).map_err(|error| error.to_string())?;
             let Some(bytes) = bytes else { continue };
-            let decoded = Self::decode(&bytes, &Config { shard_count, ..config.clone() });
-            return decoded
+            return Self::from_bytes(&bytes)
                 .map(Some)
                 .map_err(|error| format!("the stored membership is damaged: {error}"));
         }
@@ -52,7 +50,7 @@ impl SavedMembership {
 
     /// Saves the state; the next checkpoint makes it durable.
     pub(crate) fn write(&self, store: &mut dyn Store, shards: u16) -> Result<(), StoreError> {
-        store.set_state(place(shards), &self.encode())
+        store.set_state(place(shards), &self.to_bytes())
     }
 
     /// Removes all states of a node that has no data.
@@ -64,49 +62,6 @@ impl SavedMembership {
         }
         Ok(())
     }
-
-    fn encode(&self) -> Vec<u8> {
-        let base = Roster { view: self.base.clone(), ..Roster::default() };
-        let mut out = vec![WITH_HOMES];
-        (self.roster.to_bytes(), base.to_bytes()).put(&mut out);
-        self.bootstrapping.put(&mut out);
-        out
-    }
-
-    fn decode(bytes: &[u8], config: &Config) -> Result<Self, DecodeError> {
-        let older = bytes.strip_prefix(&[WITH_SETTINGS]);
-        let marked = bytes.strip_prefix(&[WITH_HOMES]).or(older);
-        let ((mut roster, mut base), bootstrapping) =
-            <((Vec<u8>, Vec<u8>), Vec<u16>)>::from_bytes(marked.unwrap_or(bytes))?;
-        if bootstrapping.len() > usize::from(SLOT_COUNT) {
-            return Err(DecodeError::Limit("shards"));
-        }
-        if older.is_some() {
-            // An empty list of homes.
-            roster.push(0);
-            base.push(0);
-        }
-        if marked.is_some() {
-            let (roster, base) = (Roster::from_bytes(&roster)?, Roster::from_bytes(&base)?.view);
-            return Ok(Self { roster, base, bootstrapping });
-        }
-        let (mut roster, base) = (without_settings(&roster)?, without_settings(&base)?.view);
-        // Such a cluster was sharded by the number of its members, whatever the files said.
-        let members = roster.view.members().filter(|member| !member.state.is_out());
-        let unstated = Config { stated: Vec::new(), ..config.clone() };
-        let settings = unstated.settings_among(members.map(|member| member.datacenter.as_str()));
-        let settings = SettingsRecord::founding(settings);
-        roster.view = roster.view.with_settings(settings);
-        Ok(Self { roster, base: base.with_settings(settings), bootstrapping })
-    }
-}
-
-/// Decodes a roster that was saved before views had settings.
-fn without_settings(bytes: &[u8]) -> Result<Roster, DecodeError> {
-    let ((members, version), (epoch, contacts)) =
-        <((Vec<Member>, u16), (u64, _))>::from_bytes(bytes)?;
-    let view = View::restore(members, PlacementVersion(version), Epoch(epoch));
-    Ok(Roster { view, contacts, ..Roster::default() })
 }
 
 /// The initial roster of a node without saved state.
@@ -264,44 +219,14 @@ mod tests {
     fn a_stored_roster_round_trips_and_truncation_is_an_error() {
         let mut rng = fastrand::Rng::with_seed(3);
         let (roster, base) = (random_roster(&mut rng), random_roster(&mut rng).view);
-        let kept = SavedMembership { roster, base, bootstrapping: vec![0, 7, 1023] };
-        let (mut store, config) = (MemoryStore::new(), config());
-        assert_eq!(SavedMembership::read(&mut store, &config), Ok(None));
+        let ranks = [(ShardId(7), Rank::None), (ShardId(8), Rank::Local)].into();
+        let kept = SavedMembership { roster, base, bootstrapping: vec![0, 7, 1023], ranks };
+        let mut store = MemoryStore::new();
+        assert_eq!(SavedMembership::read(&mut store), Ok(None));
         kept.write(&mut store, 1024).unwrap();
-        assert_eq!(SavedMembership::read(&mut store, &config), Ok(Some(kept.clone())));
-        let bytes = kept.encode();
+        assert_eq!(SavedMembership::read(&mut store), Ok(Some(kept.clone())));
+        let bytes = kept.to_bytes();
         store.set_state(place(1024), &bytes[..bytes.len() - 1]).unwrap();
-        assert!(SavedMembership::read(&mut store, &config).is_err());
-    }
-
-    #[test]
-    fn a_roster_that_was_saved_without_settings_keeps_its_placement() {
-        for (count, primaries) in [(3, "one"), (4, "spread")] {
-            let members: Vec<_> = (1..=count).map(|id| member(id, MemberState::Active)).collect();
-            let roster = [members.to_bytes(), vec![1, 1, 0]].concat();
-            let bytes = ((roster.clone(), roster), Vec::<u16>::new()).to_bytes();
-            let mut store = MemoryStore::new();
-            store.set_state(3, b"a shard").unwrap();
-            store.set_state(place(8), &bytes).unwrap();
-            let saved = SavedMembership::read(&mut store, &config()).unwrap().unwrap();
-            let settings = placement::Setting::ALL.map(|one| saved.base.settings().now.get(one));
-            assert_eq!(settings, ["8", "3", primaries, "strict"]);
-            assert_eq!(saved.roster.view, saved.base);
-            assert!(saved.base.members().eq(&members));
-        }
-    }
-
-    #[test]
-    fn a_roster_that_was_saved_without_homes_is_read() {
-        let mut roster = random_roster(&mut fastrand::Rng::with_seed(5));
-        roster.homes.clear();
-        let old = (roster.view.clone(), roster.contacts.clone()).to_bytes();
-        let bytes = [vec![WITH_SETTINGS], ((old.clone(), old), Vec::<u16>::new()).to_bytes()];
-        assert_eq!(SavedMembership::decode(&bytes.concat(), &config()).unwrap().roster, roster);
-    }
-
-    fn config() -> Config {
-        let me = crate::MemberConfig { id: NodeId(1), datacenter: "a".into(), rack: "r".into() };
-        Config::new(&me, causality::ContextKey::new([0; 16]))
+        assert!(SavedMembership::read(&mut store).is_err());
     }
 }

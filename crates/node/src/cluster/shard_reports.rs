@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use causality::NodeId;
 use placement::ViewHash;
 use replica::Replica;
-use wire::{ControlMessage, ReplicaStatus, ShardId, ShardReport};
+use wire::{ControlMessage, Rank, ReplicaStatus, ShardId, ShardReport};
 
 use super::bootstrap::{
     drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
@@ -24,7 +24,7 @@ pub(crate) const SHARDS_PER_REQUEST: usize = 256;
 /// round, so that a new cluster serves reads as soon as its founders have met.
 pub(crate) fn request_reports_from(cx: &mut Context, peer: NodeId) {
     let unheard = cx.transfers.bootstrapping.iter();
-    let unheard = unheard.filter(|(_, bootstrapping)| !bootstrapping.reports.contains_key(&peer));
+    let unheard = unheard.filter(|(_, bootstrapping)| bootstrapping.wants_report_of(peer));
     let wanted = unheard.filter(|(shard, _)| sources(cx, **shard).contains(&peer));
     let wanted: Vec<ShardId> = wanted.map(|(shard, _)| ShardId(*shard)).collect();
     for shards in wanted.chunks(SHARDS_PER_REQUEST) {
@@ -59,21 +59,26 @@ pub(crate) fn on_reports_request(
             // Its clock is valid, but its rows cannot be relied on.
             Some(_) => ReplicaStatus::Bootstrap,
         };
+        // A replica is dropped only when all its owners have everything, so a former owner has
+        // forgotten nothing that matters.
+        let rank = if cx.is_starting() { Rank::None } else { cx.ranks.of(shard.0) };
         ShardReport {
             shard: *shard,
             status,
+            rank,
             clock: replica.map(Replica::whole_clock).unwrap_or_default(),
             element_count: replica.map_or(0, |replica| replica.summary().element_count),
         }
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
+    cx.tell_who_has_forgotten(from);
     send_control(cx, from, ControlMessage::ReportsResponse { view, reports });
 }
 
 /// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.
 pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
     for report in reports {
-        let ShardReport { shard, status, clock, element_count } = report;
+        let ShardReport { shard, status, rank, clock, element_count } = report;
         if !cx.is_reachable(from) {
             if status == ReplicaStatus::Ready {
                 note_held_by(cx, from, shard.0, &clock);
@@ -88,12 +93,12 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
         {
             bootstrapping.element_count = bootstrapping.element_count.max(element_count);
             let clock = (status != ReplicaStatus::Absent).then_some(clock);
-            // Keep the first report, or continuing writes would keep moving the target.
-            bootstrapping.reports.entry(from).or_insert(SourceReport {
-                incarnation,
-                at: cx.now,
-                clock,
-            });
+            // Keep the first report of each rank, or further writes would keep moving the target.
+            if bootstrapping.reports.get(&from).is_none_or(|known| known.rank < rank) {
+                let is_complete = status == ReplicaStatus::Ready;
+                let report = SourceReport { incarnation, at: cx.now, rank, is_complete, clock };
+                bootstrapping.reports.insert(from, report);
+            }
         } else if let Some(heard) = cx.transfers.leaving.get_mut(&shard.0)
             && status == ReplicaStatus::Ready
         {
@@ -119,7 +124,7 @@ pub(crate) fn move_shards(cx: &mut Context) {
     let serving = cx.transfers.catching_up.iter().filter(|(shard, _)| !cx.transfers.lacks(**shard));
     for (shard, bootstrapping) in cx.transfers.bootstrapping.iter().chain(serving) {
         let sources = sources(cx, *shard).into_iter();
-        for node in sources.filter(|node| !bootstrapping.reports.contains_key(node)) {
+        for node in sources.filter(|node| bootstrapping.wants_report_of(*node)) {
             questions.entry(node).or_default().push(ShardId(*shard));
         }
     }

@@ -299,9 +299,13 @@ impl Topology {
     }
 
     /// The owners before the current change, and those in the base view.
+    pub(crate) fn earlier_sets(&self, shard: u16) -> [Vec<NodeId>; 2] {
+        [nodes(&self.present.old, shard), nodes(&self.base, shard)]
+    }
+
+    /// The nodes in either of [`Self::earlier_sets`].
     pub(crate) fn earlier_owners(&self, shard: u16) -> Vec<NodeId> {
-        let mut owners = nodes(&self.present.old, shard);
-        owners.extend(nodes(&self.base, shard));
+        let mut owners = self.earlier_sets(shard).concat();
         owners.sort_unstable();
         owners.dedup();
         owners

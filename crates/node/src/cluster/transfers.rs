@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
+use wire::Rank;
 
 /// The shards that are moving to or from this node.
 #[derive(Debug, Default)]
@@ -10,13 +11,11 @@ pub(crate) struct Transfers {
     /// Peers have not yet confirmed that the store holds this node's latest state.
     pub(super) is_unconfirmed: bool,
     pub(super) bootstrapping: BTreeMap<u16, Bootstrap>,
-    /// Shards that lose copies and stay here. They are served, but the change waits until they have
-    /// what the other owners had.
+    /// Shards that lose copies and stay here, or rank only `Local`. They are served, but a change
+    /// of members waits until they have what a majority of the owners had.
     pub(super) catching_up: BTreeMap<u16, Bootstrap>,
     /// Shards being handed off, with the clocks that their owners reported under the current view.
     pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
-    /// The leaving shards that were complete when their handoff began.
-    pub(super) left_complete: BTreeSet<u16>,
     /// The shards to drop next, and whether a checkpoint has recorded that. A later incarnation may
     /// still consider itself their owner, and must know that it has none of their data.
     pub(super) given_up: BTreeMap<u16, bool>,
@@ -85,6 +84,13 @@ impl Transfers {
         self.leaving.values_mut().for_each(|reports| drop(reports.remove(&node)));
     }
 
+    /// Forgets what a node has reported before it lost data.
+    pub(super) fn forget_reports_before(&mut self, node: NodeId, incarnation: Incarnation) {
+        for bootstrap in self.bootstrapping.values_mut().chain(self.catching_up.values_mut()) {
+            bootstrap.reports.retain(|from, it| *from != node || it.incarnation >= incarnation);
+        }
+    }
+
     /// The shards that the next incarnation would have to bootstrap.
     pub(crate) fn lacking(&self) -> Vec<u16> {
         self.bootstrapping.keys().chain(self.given_up.keys()).copied().collect()
@@ -128,19 +134,38 @@ pub(super) struct Fetched {
     pub(super) bytes: u64,
 }
 
+/// Why a replica is bootstrapped.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Lack {
+    /// It is empty, or was rolled back. It loses its rank.
+    Forgotten,
+    /// It has all that it acknowledged, but was no owner for a while.
+    #[default]
+    Missed,
+    /// A crash has taken only writes that were sent before they were logged. Those promised
+    /// nothing, so it needs no witness.
+    Unlogged,
+}
+
 /// The state of one shard's bootstrap.
 #[derive(Debug, Default)]
 pub(super) struct Bootstrap {
     /// Each source's report under the current view.
     pub(super) reports: BTreeMap<NodeId, SourceReport>,
-    /// This node had a complete replica before, so it counts as a source itself.
-    pub(super) was_complete: bool,
+    pub(super) lack: Lack,
     /// The replica is only behind, and goes on in causal order.
     pub(super) is_refill: bool,
     /// By actor, the last operation that was missing when one that supersedes it was applied, and
     /// when.
     pub(super) dependencies: BTreeMap<Actor, (Dot, Instant)>,
     pub(super) element_count: u64,
+}
+
+impl Bootstrap {
+    /// Whether a source has yet to report, or may rank higher by now.
+    pub(super) fn wants_report_of(&self, source: NodeId) -> bool {
+        self.reports.get(&source).is_none_or(|report| report.rank < Rank::Whole)
+    }
 }
 
 /// A bootstrap source's report.
@@ -150,6 +175,9 @@ pub(super) struct SourceReport {
     pub(super) incarnation: Incarnation,
     /// The time of the report.
     pub(super) at: Instant,
+    pub(super) rank: Rank,
+    /// Whether its replica was bootstrapped.
+    pub(super) is_complete: bool,
     /// `None` if it had no replica.
     pub(super) clock: Option<Clock>,
 }

@@ -11,17 +11,20 @@
 
 use causality::{Actor, Incarnation, NodeId};
 use placement::{Change, Member, MemberState, SettingsRecord, View, ViewHash};
-use wire::{ControlMessage, Roster, RosterHash};
+use wire::{ControlMessage, Roster, RosterHash, Standing};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
 use super::homes::Homes;
 use super::incarnations::detect_newer_incarnation;
 use super::notice::ClusterNotice;
+use super::ranks::{on_standing, standing_for};
 use super::roster;
 use super::settings::{is_blank, note_outdated_file};
+use super::shard_reports::request_reports_from;
 use super::topology::Topology;
 use super::topology::earlier::ViewAcks;
+use super::transfers::Lack;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
@@ -40,15 +43,29 @@ const ROSTERS_SENT_MAX: u32 = 8;
 /// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
     let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
-    cx.send(peer, ControlMessage::Views { view, roster }.into());
+    let standing = standing_for(cx, peer);
+    cx.send(peer, ControlMessage::Views { view, roster, standing }.into());
 }
 
 /// Announces this node's view and roster hashes to every linked peer.
-fn broadcast_view(cx: &mut Context) {
+pub(crate) fn broadcast_view(cx: &mut Context) {
     cx.linked_peers().into_iter().for_each(|peer| send_view(cx, peer));
 }
 
-pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: RosterHash) {
+pub(crate) fn on_views(
+    cx: &mut Context,
+    from: NodeId,
+    view: ViewHash,
+    roster: RosterHash,
+    standing: Standing,
+) {
+    let has_started =
+        cx.peers.get(&from).is_some_and(|peer| peer.standing.is_starting) && !standing.is_starting;
+    on_standing(cx, from, standing);
+    if has_started {
+        // Its reports count from now on.
+        request_reports_from(cx, from);
+    }
     if let Some(peer) = cx.peers.get_mut(&from) {
         peer.view = Some(view);
     }
@@ -93,7 +110,7 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
         adopt_roster(cx, merged);
         if was_lost {
             let owned = cx.topology.shards_of(cx.config.me);
-            begin_bootstrap(cx, owned);
+            begin_bootstrap(cx, owned, Lack::Forgotten);
         }
     } else if change == Change::Nothing && roster::hash(theirs) != cx.membership.roster_hash {
         send_roster(cx, from, theirs.view.hash());
@@ -129,7 +146,7 @@ pub(super) fn found_again(cx: &mut Context, settings: SettingsRecord) {
     start_from(cx, &roster.view);
     adopt_roster(cx, roster);
     let owned = cx.topology.shards_of(cx.config.me);
-    begin_bootstrap(cx, owned);
+    begin_bootstrap(cx, owned, Lack::Forgotten);
 }
 
 /// Forgets the owners of all earlier views.
@@ -165,6 +182,7 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     roster::put_configured(&mut roster, cx.time(), &cx.config);
     let is_same_view = roster.view.hash() == cx.membership.view_hash;
     let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };
+    let was_blank = !missed.is_empty() && is_blank(&cx.membership.roster.view, &cx.replicas);
     let was_out = cx.own_state().is_out();
     let are_settings_new = cx.membership.roster.view.settings() != roster.view.settings();
     let are_homes_new = cx.membership.roster.homes != roster.homes;
@@ -185,7 +203,8 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
         cx.membership.since = cx.now;
         apply_view(cx);
         let owned = cx.topology.shards_of(me);
-        begin_bootstrap(cx, missed.into_iter().filter(|shard| owned.contains(shard)));
+        let lack = if was_blank { Lack::Forgotten } else { Lack::Missed };
+        begin_bootstrap(cx, missed.into_iter().filter(|shard| owned.contains(shard)), lack);
         return;
     }
     // Save the addresses soon: this node connects to them after a restart.

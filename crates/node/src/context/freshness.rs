@@ -3,11 +3,14 @@
 //! When the exchange finds two owners' clocks equal as of some time, this replica has everything
 //! that the peer minted until then: the peer's hybrid clock never goes back, so nothing older
 //! follows. The oldest such time over all other owners bounds the staleness of a local read, up to
-//! clock skew. An unreachable owner freezes the bound; it is never left out.
+//! clock skew. An unreachable owner freezes the bound. Garbage collection never leaves it out,
+//! since it may hold a write that it has not sent; reads go on with a majority of each datacenter.
 
+use api::Level;
 use causality::{Instant, Millis, NodeId};
 
 use super::Context;
+use crate::cluster::levels::meet_level;
 
 impl Context {
     /// Returns the time up to which a peer's writes to a shard are here; 0 if never found equal.
@@ -25,6 +28,21 @@ impl Context {
             .map(|owner| self.complete_from(owner, shard))
             .min()
             .unwrap_or_else(|| self.time_at(now))
+    }
+
+    /// Returns the time up to which this replica has what a majority of each datacenter had, and so
+    /// every write that was acknowledged at `local_quorum`.
+    pub(crate) fn majorities_complete_until(&self, shard: u16) -> Millis {
+        let until = |node: NodeId| match node {
+            _ if node == self.config.me => self.time(),
+            _ if self.is_witness(node, shard, Level::EachQuorum) => self.complete_from(node, shard),
+            _ => Millis(0),
+        };
+        let is_met = |time: &Millis| {
+            meet_level(Level::EachQuorum, self.write_sets(shard), |node| until(node) >= *time)
+        };
+        let times = self.topology.everyone(shard).iter().map(|node| until(*node));
+        times.filter(is_met).max().unwrap_or_default()
     }
 
     /// Returns how far this node may lag behind the reachable owners in its datacenter, over all

@@ -108,12 +108,29 @@ impl Coordinator {
                 late.into_incoming().into_iter().for_each(|incoming| self.park(cx, incoming));
                 continue;
             }
-            let error = late.refusal(|node| late.requirement.is_answered_by(node));
+            let error = late.refusal(|node| {
+                late.requirement.is_answered_by(node)
+                    && cx.is_witness(node, late.shard, late.requirement.level())
+            });
             let outcome = match late.phase {
                 Phase::Replicating(done) if cx.is_mutated(Mutation::TimeoutIsSuccess) => done,
                 _ => Outcome::Failed(error),
             };
             self.reply(late.reply_to.requester, outcome, false);
+        }
+    }
+
+    /// Takes back what an owner has acknowledged of the open writes: it has lost data since.
+    pub(crate) fn discard_acknowledgements(&mut self, cx: &Context, owner: NodeId) {
+        if cx.is_mutated(Mutation::ForgottenAcknowledgementKept) {
+            return;
+        }
+        for request in self.calls.all() {
+            if let Some(waiting) = self.calls.waiting.get_mut(request)
+                && matches!(waiting.phase, Phase::Replicating(_))
+            {
+                waiting.requirement.unanswered(owner);
+            }
         }
     }
 
@@ -143,8 +160,9 @@ impl Coordinator {
     }
 }
 
-/// Whether a call can proceed, counting only owners that use this node's view.
+/// Whether a call can proceed, counting only witnesses that use this node's view.
 fn is_ready(cx: &Context, waiting: &PendingCall) -> bool {
     let replica = cx.replicas.get(waiting.shard);
-    waiting.is_ready(replica, |node| cx.shares_view(node))
+    let level = waiting.requirement.level();
+    waiting.is_ready(replica, |node| cx.counts_for(node, waiting.shard, level))
 }

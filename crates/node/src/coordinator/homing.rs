@@ -20,6 +20,7 @@ use wire::{Causes, ControlMessage, HomeProbe};
 use super::Coordinator;
 use super::arrivals::Arrival;
 use super::call::IncomingCall;
+use crate::cluster::fitness::LASTING_MS;
 use crate::cluster::homes::Place;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -46,6 +47,8 @@ pub(crate) struct Homing {
     presence: BTreeMap<String, Vec<Presence>>,
     probed_at: Instant,
     peers: BTreeMap<NodeId, Confirmed>,
+    /// The datacenters that are less fit than another, each with since when.
+    less_fit: BTreeMap<String, Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -107,15 +110,30 @@ impl Homing {
             (None, Route::Here) => {
                 let owners = cx.topology.all_owners(shard).iter();
                 let in_reach = owners.filter(|owner| cx.is_reachable(owner.node));
-                let earlier = in_reach.filter_map(|owner| cx.datacenter_of(owner.node));
-                let earlier = earlier.filter(|name| **name < *cx.config.datacenter);
-                match earlier.filter(|name| !self.is_silent(cx, name, shard, SUCCEEDED_MS)).min() {
+                let own = self.precedence(&cx.config.datacenter);
+                let names = in_reach.filter_map(|owner| cx.datacenter_of(owner.node));
+                let earlier = names.filter(|name| self.precedence(name) < own);
+                let present = earlier.filter(|name| !self.is_silent(cx, name, shard, SUCCEEDED_MS));
+                match present.min_by_key(|name| self.precedence(name)) {
                     Some(home) => self.route(cx, shard, (home, Away::Refuse), local),
                     None => Route::Here,
                 }
             }
             _ => local,
         }
+    }
+
+    /// Orders datacenters as leaders: the fittest first, and those by name. With one link of three
+    /// cut, that is the one in the middle, which everybody reaches.
+    fn precedence<'a>(&self, name: &'a str) -> (bool, &'a str) {
+        let since = self.less_fit.get(name);
+        (since.is_some_and(|since| since.plus(LASTING_MS) <= self.probed_at), name)
+    }
+
+    fn compare_fitness(&mut self, cx: &Context) {
+        let since = |name: &str| self.less_fit.get(name).copied().unwrap_or(cx.now);
+        let less_fit = cx.less_fit_datacenters().into_iter();
+        self.less_fit = less_fit.map(|name| (name.to_owned(), since(name))).collect();
     }
 
     /// The primary of a shard in a home, if it has answered lately.
@@ -188,12 +206,15 @@ impl Coordinator {
             return;
         }
         let was_deaf = self.homing.probed_at.plus(FRESH_MS) <= cx.now || self.is_in_transaction();
+        self.homing.probed_at = cx.now;
+        self.homing.compare_fitness(cx);
+        let own = self.homing.precedence(&cx.config.datacenter);
         let homes = cx.membership.homes.foreign.iter().filter_map(|keyspace| cx.home_of(keyspace));
         let names = |home: &Home| match home.is_everywhere() {
             true => cx
                 .datacenter_names()
                 .into_iter()
-                .filter(|name| **name < *cx.config.datacenter)
+                .filter(|name| self.homing.precedence(name) < own)
                 .map(str::to_owned)
                 .collect(),
             false => vec![home.datacenter.clone()],
@@ -201,7 +222,6 @@ impl Coordinator {
         let mut homes: BTreeSet<String> = homes.flat_map(names).collect();
         homes.remove(&cx.config.datacenter);
         let Self { homing, primaries, .. } = self;
-        homing.probed_at = cx.now;
         homing.presence.retain(|home, _| homes.contains(home));
         let (unasked, mut asked) = (Presence { primary: None, since: cx.now }, BTreeMap::new());
         for home in homes {

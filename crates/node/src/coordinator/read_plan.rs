@@ -85,7 +85,10 @@ impl Calls {
         ranked.sort_by_key(|(rank, _)| *rank);
         let mut asked = Nodes::new();
         let is_enough = |asked: &[NodeId]| {
-            requirement.can_be_met(|node| node == cx.config.me || asked.contains(&node))
+            requirement.can_be_met(|node| {
+                (node == cx.config.me || asked.contains(&node))
+                    && cx.is_witness(node, shard, requirement.level())
+            })
         };
         for (_, node) in &ranked {
             if !is_enough(&asked) {

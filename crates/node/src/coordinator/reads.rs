@@ -5,7 +5,7 @@
 //! chooses the owners.
 
 use api::{Call, CallError, Level, Operation, Staleness};
-use causality::NodeId;
+use causality::{Millis, NodeId};
 
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
@@ -142,8 +142,10 @@ impl Coordinator {
     pub(super) fn begin_read(&mut self, cx: &mut Context, mut waiting: Box<PendingCall>) {
         let (shard, requirement) = (waiting.shard, &mut waiting.requirement);
         requirement.answered(cx.config.me);
-        if !requirement.can_be_met(|node| cx.is_reachable(node)) {
-            let error = waiting.refusal(|node| cx.is_reachable(node));
+        let level = requirement.level();
+        let may_count = |node| cx.may_count_for(node, shard, level);
+        if !requirement.can_be_met(may_count) {
+            let error = waiting.refusal(may_count);
             self.fail(waiting.reply_to.requester, error);
             return;
         }
@@ -202,8 +204,16 @@ impl Coordinator {
     /// Resumes a call when an owner has answered its read.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let Fetch { peer, request, .. } = fetch;
+        let level = self.calls.waiting.get(request).map(|waiting| waiting.requirement.level());
         match fetched {
             Fetched::Partly => self.calls.request_read(cx, fetch),
+            // A rank that it earns later says nothing of this answer.
+            Fetched::Completely { .. }
+                if level.is_some_and(|level| !cx.is_witness(peer, fetch.shard, level)) =>
+            {
+                self.calls.request_from_reserve(cx, request);
+                self.finish_if_ready(cx, request);
+            }
             Fetched::Completely { was_empty } => {
                 if was_empty {
                     self.calls.note_equal(peer, request);
@@ -286,15 +296,26 @@ pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool 
     is_alone && local_quorum.implies(&Requirement::new(level, &owners))
 }
 
-/// Returns a call's read level: `All` if the local replica may be staler than the call allows.
+/// Returns a call's read level, which is higher if the local replica may be staler than the call
+/// allows. While an owner is silent, a majority speaks for its datacenter.
 fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
     let Some(Staleness(bound)) = call.staleness else { return call.read };
-    let is_stale = |shard| cx.time().minus(cx.complete_until(cx.now, shard).0).0 > bound;
-    let is_any_stale = match call.operation.spans_all() {
-        true => cx.replicas.shards().any(is_stale),
-        false => is_stale(shard),
+    let is_stale = |until: Millis| cx.time().minus(until.0).0 > bound;
+    let level_in = |shard| {
+        let answers = |node| cx.is_responsive(node) && cx.is_witness(node, shard, Level::All);
+        if !is_stale(cx.complete_until(cx.now, shard)) {
+            None
+        } else if cx.topology.other_readers(shard).into_iter().all(answers) {
+            Some(Level::All)
+        } else {
+            is_stale(cx.majorities_complete_until(shard)).then_some(Level::EachQuorum)
+        }
     };
-    if is_any_stale { Level::All } else { call.read }
+    let level = match call.operation.spans_all() {
+        true => cx.replicas.shards().filter_map(level_in).max_by_key(|level| *level == Level::All),
+        false => level_in(shard),
+    };
+    level.filter(|_| call.read != Level::All).unwrap_or(call.read)
 }
 
 /// Whether a primary meets a call's levels without reading other owners.

@@ -239,7 +239,7 @@ pub(super) fn refusal(
 ) -> Option<CallError> {
     let sets = cx.write_sets(shard);
     let participates = |node| {
-        cx.is_reachable(node)
+        cx.may_count_for(node, shard, call.write)
             || cx.is_mutated(Mutation::HintCountsAsOwner)
             || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
     };

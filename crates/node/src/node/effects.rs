@@ -76,6 +76,7 @@ impl Node<dyn Store> {
                 self.coordinator.reroute_calls(&mut self.cx);
             }
             Effect::ViewConfirmed => coordinator.recheck_calls(cx),
+            Effect::PeerForgot(peer) => coordinator.discard_acknowledgements(cx, peer),
             Effect::HomesChanged => coordinator.on_homes_changed(cx),
             Effect::Deposed { shard } => coordinator.abandon_primary_calls(cx, shard),
             Effect::PrimaryReplaced { former, shard } => {

@@ -194,7 +194,9 @@ impl Node<dyn Store> {
                     self.link_down(from);
                 }
             }
-            ControlMessage::Views { view, roster } => on_views(cx, from, view, roster),
+            ControlMessage::Views { view, roster, standing } => {
+                on_views(cx, from, view, roster, standing);
+            }
             ControlMessage::Roster(roster) => on_roster(cx, from, &roster),
             ControlMessage::ReportsRequest { view, shards } => {
                 on_reports_request(cx, from, view, &shards);
@@ -212,8 +214,8 @@ impl Node<dyn Store> {
             ControlMessage::HistoryRequest { incarnation } => {
                 on_history_request(cx, &replication.waiting, from, incarnation);
             }
-            ControlMessage::HistoryResponse { incarnation, minted } => {
-                startup.on_history_response(cx, from, incarnation, &minted);
+            ControlMessage::HistoryResponse { incarnation, minted, reported } => {
+                startup.on_history_response(cx, from, incarnation, &minted, &reported);
             }
             ControlMessage::AppliedRequest { request, clocks } => {
                 on_applied_request(cx, from, request, &clocks);

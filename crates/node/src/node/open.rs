@@ -6,6 +6,7 @@ use causality::{Instant, Millis, NodeId};
 use placement::View;
 use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries, read_entries_ahead};
 use storage::{ByShard, Entry, Store};
+use wire::{Fitness, Rank, ShardId};
 
 use super::Node;
 use super::deferring::Deferred;
@@ -15,10 +16,11 @@ use crate::cluster::bootstrap::{open_replica, resume_transfers};
 use crate::cluster::gossiping::saved_membership;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
+use crate::cluster::ranks::Ranks;
 use crate::cluster::roster::SavedMembership;
 use crate::cluster::settings::is_blank;
 use crate::cluster::topology::Topology;
-use crate::cluster::transfers::Transfers;
+use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
@@ -44,14 +46,14 @@ impl<S: Store + 'static> Node<S> {
     /// [`OpenError`] names the setting or shard at fault.
     pub fn open(configured: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
-        let saved = SavedMembership::read(&mut store, &configured).map_err(OpenError::Config)?;
+        let saved = SavedMembership::read(&mut store).map_err(OpenError::Config)?;
         let membership = Membership::new(now, started, &configured, saved.as_ref())
             .map_err(OpenError::Config)?;
         let view = &membership.roster.view;
         let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
         let held = held_shards(&mut store, &topology, config.me)?;
-        let incomplete = incomplete_shards(&mut store, &held, saved)?;
+        let incomplete = incomplete_shards(&mut store, &held, saved.as_ref())?;
         let mut replicas = open_replicas(&config, &mut store, held)?;
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, &config, at)?;
@@ -85,6 +87,8 @@ impl<S: Store + 'static> Node<S> {
             replicas,
             fallbacks,
             transfers: Transfers::default(),
+            ranks: Ranks::default(),
+            fitness: Fitness::default(),
             unstable,
             unfinished: BTreeMap::new(),
             order: Order::default(),
@@ -100,17 +104,22 @@ impl<S: Store + 'static> Node<S> {
             store,
         };
         let mut node = Self::around(cx);
-        let cx: &mut Context = &mut node.cx;
-        resume_transfers(cx, incomplete.as_ref());
-        cx.store.is_unordered().then(|| cx.note_unordered());
         for (owner, op_ref) in left_over {
-            node.replication.hints.hint(cx, owner, op_ref);
+            node.replication.hints.hint(&node.cx, owner, op_ref);
         }
+        node.resume(&incomplete, saved.map(|saved| saved.ranks).unwrap_or_default());
+        Ok(node)
+    }
+
+    /// Takes up what the previous process has left.
+    fn resume(&mut self, incomplete: &BTreeMap<u16, Lack>, ranks: BTreeMap<ShardId, Rank>) {
+        let cx: &mut Context = &mut self.cx;
+        resume_transfers(cx, incomplete, ranks);
+        cx.store.is_unordered().then(|| cx.note_unordered());
         track_after_restart(cx);
         cx.renew_causes();
-        node.anti_entropy.verification.scrub_quarantined(cx);
-        node.coordinator.primaries.on_view_changed(cx);
-        Ok(node)
+        self.anti_entropy.verification.scrub_quarantined(cx);
+        self.coordinator.primaries.on_view_changed(cx);
     }
 
     fn around(cx: Context<S>) -> Self {
@@ -208,19 +217,22 @@ fn open_replicas(
     Ok(replicas)
 }
 
-/// The shards that are still to be bootstrapped; `None` if the node has saved nothing.
+/// The shards that are still to be bootstrapped. A node without saved state cannot distinguish a
+/// first start from a lost disk, even as a founder.
 fn incomplete_shards(
     store: &mut dyn Store,
     held: &BTreeSet<u16>,
-    saved: Option<SavedMembership>,
-) -> Result<Option<BTreeSet<u16>>, OpenError> {
-    let Some(saved) = saved else { return Ok(None) };
-    let mut incomplete = BTreeSet::from_iter(saved.bootstrapping);
+    saved: Option<&SavedMembership>,
+) -> Result<BTreeMap<u16, Lack>, OpenError> {
+    let listed = saved.iter().flat_map(|saved| &saved.bootstrapping);
+    let mut incomplete: BTreeMap<u16, Lack> = listed.map(|shard| (*shard, Lack::Missed)).collect();
     for shard in held {
         // The process may have ended between emptying a replica and the checkpoint that says so.
-        incomplete.extend(store.state(*shard)?.is_none().then_some(shard));
+        if saved.is_none() || store.state(*shard)?.is_none() {
+            incomplete.insert(*shard, Lack::Forgotten);
+        }
     }
-    Ok(Some(incomplete))
+    Ok(incomplete)
 }
 
 /// The shards that this node owns, and those with saved state in the store.

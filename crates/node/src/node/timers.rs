@@ -4,7 +4,7 @@ use causality::Instant;
 use storage::Store;
 
 use super::Node;
-use crate::cluster::{clock_sync, gossiping, shard_reports, views};
+use crate::cluster::{clock_sync, fitness, gossiping, shard_reports, views};
 use crate::handouts::review_handouts;
 use crate::ledger::tracking;
 use crate::maintenance::tasks::TaskKind;
@@ -20,6 +20,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.receipts.forget_old(cx.now),
     |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
     |Node { coordinator, .. }| coordinator.forget_unconfirmed(),
+    |Node { cx, .. }| fitness::measure_fitness(cx),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
     |Node { anti_entropy, cx, .. }| {
         anti_entropy.verification.rebuild_damaged(cx, &mut anti_entropy.snapshot_syncs);

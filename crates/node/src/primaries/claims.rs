@@ -385,6 +385,7 @@ impl Primaries {
         self.confirmed.remove(&peer);
         self.unserved.remove(&peer);
         self.lag.forget(peer);
+        self.rivals.forget(peer);
     }
 }
 

@@ -30,6 +30,9 @@ const FIRST_TURN_MS: u64 = 200;
 /// How long an owner that is behind leaves the election to those that are not.
 const BEHIND_MS: u64 = 1_000;
 
+/// How long a primary that has handed over, or an owner whose disk is low, lets others go first.
+const UNFIT_MS: u64 = 500;
+
 /// After how long without enough votes, or without enough answers, an owner asks again.
 const VOTES_TIMEOUT_MS: u64 = 100;
 const ANSWERS_TIMEOUT_MS: u64 = 500;
@@ -82,13 +85,16 @@ impl Primaries {
             is_behind(me) && in_reach.any(|node| node != state.term.node && !is_behind(node));
         let turn_ms = if state.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
         let wait_ms = before * turn_ms + if defers { BEHIND_MS } else { 0 };
-        let wait_ms = match state.vacancy {
-            Vacancy::Released(_, Some(successor)) if successor == me => 0,
-            Vacancy::Released(_, Some(_)) => wait_ms + 2 * turn_ms,
-            _ => wait_ms,
-        };
         let free = state.free_from(cx).max(self.sure_from);
-        let free = if state.term.node == me { state.heard } else { free };
+        let (free, wait_ms) = match state.vacancy {
+            Vacancy::Released(_, Some(successor)) if successor == me => (free, 0),
+            Vacancy::Released(_, Some(_)) if state.term.node == me => (free, wait_ms + UNFIT_MS),
+            Vacancy::Released(_, Some(_)) => (free, wait_ms + 2 * turn_ms),
+            _ => {
+                let free = if state.term.node == me { state.heard } else { free };
+                (free, if cx.fitness.has_room { wait_ms } else { wait_ms + UNFIT_MS })
+            }
+        };
         free.plus(wait_ms) <= cx.now
     }
 

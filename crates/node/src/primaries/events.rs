@@ -36,6 +36,7 @@ impl Primaries {
                 self.on_clocks(cx, from, number, &terms, clocks);
             }
             PrimaryMessage::Confirmed { number, lost, unserved } => {
+                self.rivals.note(cx, from);
                 self.degraded_at.extend((!unserved.is_empty()).then_some((from, cx.now)));
                 self.unserved.insert(from, unserved);
                 self.on_confirmed(cx, from, number, &lost);

@@ -4,8 +4,9 @@
 //! A node that stops gives all its shards away, and so does one that cannot serve them or no longer
 //! owns them. Where each shard has its own primary, the first owner in the order of candidates gets
 //! it back, to spread the load, when it has kept up for a while. A primary of all shards stays,
-//! unless an operator asks another owner to take over.
+//! unless an operator asks another owner to take over, or one is fitter ([`super::rivals`]).
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
@@ -71,7 +72,7 @@ impl Primaries {
         }
         let wanted = self.wanted(cx.now).filter(|_| has_one_primary(cx));
         let is_choosy = has_one_primary(cx) && !is_urgent && !is_mutated;
-        if is_choosy && wanted.is_none() {
+        if is_choosy && wanted.is_none() && !self.rivals.has_fitter(cx.now) {
             return None;
         }
         let now = if is_choosy { AT_ONCE } else { now };
@@ -91,8 +92,12 @@ impl Primaries {
         // Where one node is primary of all shards, it should be one that serves them all.
         let is_degraded = |node: &NodeId| has_one_primary(cx) && self.is_degraded(*node);
         let eligible = cx.topology.candidates(shard).iter().copied().filter(is_eligible);
-        let best = eligible.min_by_key(|node| (is_degraded(node), Some(*node) != wanted));
-        best.filter(|node| *node != me && (!is_choosy || best == wanted))
+        let best = eligible.min_by_key(|node| {
+            let fitness = self.rivals.fitness_of(cx.now, *node);
+            (is_degraded(node), Some(*node) != wanted, Reverse(fitness))
+        });
+        let is_chosen = |node: NodeId| Some(node) == wanted || self.rivals.is_fitter(cx.now, node);
+        best.filter(|node| *node != me && (!is_choosy || is_chosen(*node)))
     }
 
     /// Whether another owner could take a shard over at once.
@@ -142,6 +147,9 @@ impl Primaries {
             state.assert_consistent(me);
             self.counts.handed_over += 1;
             released.entry((count, to)).or_default().insert(shard);
+        }
+        if self.primary_count() == 0 {
+            self.rivals.end_term(cx.now, released.keys().next().map(|(_, to)| *to));
         }
         if released.is_empty() {
             return;

@@ -157,5 +157,6 @@ pub(crate) fn acknowledge(
     outcome: Outcome,
 ) {
     let is_primary = primaries.own_term(shard.0).is_some();
+    cx.tell_who_has_forgotten(origin);
     cx.send(origin, Message::Acknowledged { shard, request, outcome, is_primary });
 }

@@ -1,11 +1,13 @@
 //! Whether a node can be relied on: it has everything that it should have, so that another one may
 //! be taken down.
 
+use api::Level;
 use causality::{Instant, Millis};
 use placement::MemberState;
 use storage::Store;
 use thiserror::Error;
 
+use crate::cluster::levels::meet_level;
 use crate::context::shard_state::ReplicaHealth;
 use crate::node::Node;
 
@@ -88,11 +90,21 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Whether this node and the owners whose clocks have equalled its own form a majority.
+    /// Whether a replica here is new or has lost data, and counts for no level yet.
+    #[must_use]
+    pub fn has_forgotten(&self) -> bool {
+        self.cx.ranks.lacks_any()
+    }
+
+    /// Whether this node and the owners whose clocks have equalled its own form a majority of its
+    /// datacenter. Some other owner must be among them, unless none is in reach.
     fn is_compared(&self, shard: u16) -> bool {
-        let others = self.cx.topology.other_owners(shard);
-        let compared =
-            others.iter().filter(|owner| self.cx.complete_from(**owner, shard) > Millis(0));
-        (compared.count() + 1) * 2 > others.len() + 1
+        let cx = &self.cx;
+        let (owners, others) =
+            (cx.topology.all_owners(shard).into(), cx.topology.other_owners(shard));
+        let is_compared = |node| node == cx.config.me || cx.complete_from(node, shard) > Millis(0);
+        meet_level(Level::LocalQuorum, &[owners], is_compared)
+            && (others.iter().any(|node| is_compared(*node))
+                || !others.iter().any(|node| cx.is_reachable(*node)))
     }
 }

@@ -234,7 +234,10 @@ fn after_snapshot_sync(mutation: Option<Mutation>) -> Net {
     net.ask(id(1), call("k", Operation::Increment { by: 1 }));
     net.run(5_000);
     net.rejoin(id(1), id(3));
-    net.run(5_000);
+    let end = net.now.plus(5_000);
+    while net.nodes[&id(3)].status().delivered.snapshot_syncs == 0 && net.now < end {
+        net.run(10);
+    }
     net
 }
 
@@ -255,12 +258,19 @@ fn what_a_snapshot_sync_has_brought_is_a_cause_of_the_next_write() {
 }
 
 #[test]
-fn a_snapshot_sync_suspends_the_order_until_all_owners_are_compared() {
+fn a_snapshot_sync_suspends_the_order_until_an_ordered_owner_is_equal() {
     let mut net = after_snapshot_sync(None);
     let orders = |net: &Net| [1, 3].map(|node| net.nodes[&id(node)].causal_order());
     assert_eq!(net.nodes[&id(3)].status().delivered.snapshot_syncs, 1);
+    net.tap = Some(Box::new(|_, _, message| {
+        if let Message::RootDigest { is_ordered, .. } = message {
+            *is_ordered = false;
+        }
+        false
+    }));
+    net.run(5_000);
     assert_eq!(orders(&net), [CausalOrder::Cluster, CausalOrder::Suspended]);
-    net.heal();
+    net.tap = None;
     net.run(3_000);
     assert_eq!(orders(&net), [CausalOrder::Cluster; 2]);
 }

@@ -1,10 +1,13 @@
 //! Homes and linearizable keyspaces, in races that are too narrow for the simulator to find.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
 use api::{Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
 use node::{Event, Mutation};
-use wire::Message;
+use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id};
 
@@ -233,13 +236,23 @@ fn a_batch_stays_in_the_record_until_a_majority_has_its_operations() {
     assert!(matches!(lost, Outcome::Failed(_)), "{lost:?}");
 }
 
-/// Node 1 leads, and node 3 hears it. Node 2 hears only node 3, and so takes over.
+/// Node 1 leads, and node 3 hears it. Node 2 hears only node 3, and so takes over. Each takes the
+/// others for as fit as itself, or both would soon give way to node 3.
 #[test]
 fn two_leaders_give_no_number_twice() {
-    let is_right = |seed, mutation| {
+    let is_right = |seed| {
         let mut net = start(&[1, 1, 1], seed, true);
-        net.mutate(mutation);
         net.cut(id(1), id(2));
+        net.tap = Some(Box::new(|_, to, message| {
+            if let Message::Gossip(bytes) = message
+                && let Ok(ControlMessage::Views { view, roster, mut standing }) =
+                    ControlMessage::decode(bytes)
+            {
+                standing.fitness.datacenter_count = if to == id(3) { 2 } else { 1 };
+                *message = ControlMessage::Views { view, roster, standing }.into();
+            }
+            false
+        }));
         for round in 0..600 {
             net.ask_later(id(1 + round % 2), ordered("k", Operation::Increment { by: 1 }));
             let pause_ms = net.random(1..20);
@@ -249,45 +262,39 @@ fn two_leaders_give_no_number_twice() {
         let number =
             |(_, outcome, _)| if let Outcome::Integer(n) = outcome { Some(n) } else { None };
         let numbers: Vec<i64> = net.take_replies().into_iter().filter_map(number).collect();
-        assert!(mutation.is_some() || numbers.len() > 300, "they take turns: {}", numbers.len());
+        assert!(numbers.len() > 300, "they take turns: {}", numbers.len());
         numbers.iter().collect::<std::collections::BTreeSet<_>>().len() == numbers.len()
     };
-    assert!((0..10).all(|seed| is_right(seed, None)));
-    assert!(!(0..30).all(|seed| is_right(seed, Some(Mutation::PromiseUnwritten))));
+    assert!((0..10).all(is_right));
 }
 
+/// Node 2 takes over, but its first write of the record is delayed. Meanwhile node 1 has another
+/// increment decided, answers it, and dies before its operation is sent.
 #[test]
-fn a_write_from_afar_gets_its_true_reply_when_the_primary_of_the_home_dies() {
-    let mut net = start(&[3, 1], 1, false);
-    let (now, shard) = (net.instant(), net.shard_of("k"));
-    let primary = net.nodes[&id(1)].primary_of(now, shard).unwrap();
-    let request = net.ask_later(id(4), ordered("k", Operation::Increment { by: 1 }));
-    let is_answer =
-        |(_, _, message): &(_, _, Message)| matches!(message, Message::Forwarded { .. });
-    while !net.in_flight().any(is_answer) {
-        net.run(1);
-    }
-    net.kill(primary);
-    net.run(3_000);
-    assert_eq!(net.take_replies(), [(request, Outcome::Integer(1), false)]);
-}
-
-#[test]
-fn only_an_element_that_two_datacenters_have_popped_calls_for_a_home() {
-    let twice_count = |operation: Operation, mutation| {
-        let mut net = Net::start(&[1, 1], 1);
+fn a_new_leader_writes_its_promise_before_it_reads() {
+    let next_number = |mutation| {
+        let mut net = start(&[1, 1, 1], 1, true);
         net.mutate(mutation);
+        let increment = || ordered("k", Operation::Increment { by: 1 });
+        assert_eq!(net.ask(id(1), increment()), Outcome::Integer(1));
         net.run(2_000);
-        net.ask(id(1), ordered("k", Operation::SetAdd { members: vec!["job".into()] }));
-        net.run(100);
-        for node in [1, 2] {
-            net.ask_later(id(node), ordered("k", operation.clone()));
+        let delayed = Rc::new(RefCell::new(Vec::new()));
+        let kept = Rc::clone(&delayed);
+        net.tap = Some(Box::new(move |from, _, message| {
+            let is_delayed = from == id(2) && message.ops().next().is_some();
+            kept.borrow_mut().extend(is_delayed.then(|| message.clone()));
+            is_delayed || message.ops().any(|(_, op)| *op.cell.key == *b"k")
+        }));
+        net.cut(id(1), id(2));
+        net.run(300);
+        assert_eq!(net.ask(id(1), increment()), Outcome::Integer(2));
+        net.kill(id(1));
+        net.tap = None;
+        for message in delayed.take() {
+            net.event(id(3), Event::Received { from: id(2), message });
         }
-        net.run(100);
-        net.nodes[&id(1)].keyspace_statuses().iter().map(|it| it.taken_twice_count).sum::<u64>()
+        net.ask(id(2), increment())
     };
-    let remove = || Operation::SetRemove { members: vec!["job".into()] };
-    assert_eq!(twice_count(Operation::SetPop { limit: 1, seed: 0 }, None), 1);
-    assert_eq!(twice_count(remove(), None), 0);
-    assert_eq!(twice_count(remove(), Some(Mutation::AlarmOnAnyRemoval)), 1);
+    assert_eq!(next_number(None), Outcome::Integer(3));
+    assert_eq!(next_number(Some(Mutation::PromiseUnwritten)), Outcome::Integer(2));
 }

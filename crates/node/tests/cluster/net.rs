@@ -140,6 +140,8 @@ impl Net {
             assert!(net.now < start.plus(5_000), "the cluster did not form");
             net.run(1);
         }
+        // They tell each other their ranks.
+        net.run(10);
         net
     }
 
@@ -390,6 +392,11 @@ impl Net {
         *self.nodes.get_mut(&node).unwrap().store_mut() = store;
         let held = self.nodes.remove(&node).unwrap();
         self.open_again(node, held.into_store());
+    }
+
+    /// Restarts a node with an empty disk.
+    pub fn empty(&mut self, node: NodeId) {
+        self.restore(node, (MemoryStore::new(), Incarnation(self.incarnation_of(node) + 1)));
     }
 
     /// The configuration of a node's next start.

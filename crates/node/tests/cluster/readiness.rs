@@ -80,13 +80,16 @@ fn disks_are_replaced_in_turn_and_nothing_is_lost() {
     }
 }
 
+/// Founders cannot tell a new cluster from one of which the absent founder has the only copy.
 #[test]
-fn a_new_cluster_starts_with_a_majority_of_its_founders() {
+fn a_new_cluster_starts_only_with_all_its_founders() {
     let mut net = Net::found(&[3], 1, |_| {});
-    net.kill(id(3));
-    assert!(ready(&net, id(1)).is_err());
-    net.run(40_000);
-    for node in [id(1), id(2)] {
+    net.isolate(id(3));
+    net.run(120_000);
+    assert!(ready(&net, id(1)).is_err() && ready(&net, id(2)).is_err());
+    net.heal();
+    net.run(3_000);
+    for node in [1, 2, 3].map(id) {
         assert_eq!(ready(&net, node), Ok(()));
         assert_eq!(net.ask(node, call("k", set(1))), Outcome::Done);
     }

@@ -1,13 +1,12 @@
-//! Bounded staleness: a read includes every write older than the bound, or fails.
+//! Bounded staleness: a read includes every write of a majority older than the bound, or fails.
 
-use api::{CallError, Level, Operation, Outcome, Staleness};
+use api::{Call, CallError, Level, Operation, Outcome, Staleness};
 use causality::Millis;
 
 use crate::net::{Net, call, id};
 
 fn add(net: &mut Net, node: u32) -> bool {
-    let mut add = call("n", Operation::Increment { by: 1 });
-    add.write = Level::One;
+    let add = call("n", Operation::Increment { by: 1 });
     matches!(net.ask(id(node), add), Outcome::Integer(_))
 }
 
@@ -40,18 +39,42 @@ fn an_idle_cluster_serves_bounded_reads_locally() {
 }
 
 #[test]
-fn reads_fail_once_an_owner_is_unreachable_for_longer_than_the_bound() {
+fn a_majority_speaks_for_its_datacenter() {
+    let mut net = Net::start(&[3, 3], 2);
+    net.run(10_000);
+    net.isolate(id(1));
+    net.isolate(id(4));
+    assert!(add(&mut net, 5));
+    net.run(15_000);
+    let asked = net.now;
+    assert_eq!(number(&read(&mut net, 3, 12_000)), Some(1));
+    assert_eq!(net.now, asked, "no peer was contacted");
+    assert_eq!(number(&read(&mut net, 3, 50)), Some(1), "the majorities are read");
+}
+
+#[test]
+fn reads_fail_once_a_majority_is_unreachable_for_longer_than_the_bound() {
     let mut net = Net::start(&[3], 2);
     net.run(5_000);
-    net.cut(id(3), id(1));
+    net.isolate(id(3));
     assert_eq!(number(&read(&mut net, 3, 3_000)), Some(0), "still within the bound");
     assert!(add(&mut net, 1));
     net.run(5_000);
     let refused = read(&mut net, 3, 3_000);
     assert_eq!(refused, Outcome::Failed(CallError::TooStale { bound_ms: 3_000 }));
-    assert_eq!(number(&read(&mut net, 2, 3_000)), Some(1), "node 2 reaches all owners");
     net.heal();
     assert_eq!(number(&read(&mut net, 3, 3_000)), Some(1));
+}
+
+#[test]
+fn a_write_at_one_owner_is_read_while_all_owners_answer() {
+    let mut net = Net::start(&[3], 2);
+    net.run(5_000);
+    net.drop_replication(1.0);
+    let add = Call { write: Level::One, ..call("n", Operation::Increment { by: 1 }) };
+    net.ask(id(1), add);
+    net.run(60);
+    assert_eq!(number(&read(&mut net, 3, 50)), Some(1));
 }
 
 /// Increments at random nodes under partitions and message loss. No read may miss an increment

@@ -1,7 +1,8 @@
-//! Bounded staleness: a read with a bound sees every write older than that bound, at any level,
-//! allowing for clock error.
+//! Bounded staleness: a read with a bound sees every write older than that bound, allowing for
+//! clock error. While an owner may be silent, that holds for writes at `local_quorum` or above.
 
-use api::Staleness;
+use api::{Level, Staleness};
+use causality::Millis;
 
 use super::shows;
 use crate::history::Record;
@@ -36,8 +37,20 @@ pub(super) fn check(world: &World<'_>, read: &Record) -> Result<(), String> {
     // The two clocks may be wrong in different directions.
     let recent = read.asked.minus(bound_ms + 2 * world.setup.clock_error_ms(world.now));
     shows::check(world, read, |write| {
-        write.is_at_owners(recent) && write.succeeded_at().is_some_and(|at| at < recent)
+        write.is_at_owners(recent)
+            && write.succeeded_at().is_some_and(|at| at < recent)
+            && (!world.setup.has_faults() || is_at_a_majority(world, write, recent))
     })
+}
+
+/// Whether a write had reached a majority of some datacenter by then.
+fn is_at_a_majority(world: &World<'_>, write: &Record, time: Millis) -> bool {
+    let is_promised = matches!(
+        write.levels.1,
+        Level::LocalQuorum | Level::EachQuorum | Level::Quorum | Level::All
+    );
+    let is_kept = write.copies_at(time) >= world.setup.copies(write.levels.1);
+    is_promised && is_kept || write.is_settled_at(time)
 }
 
 #[cfg(test)]

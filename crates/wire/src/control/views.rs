@@ -44,6 +44,8 @@ pub struct ShardReport {
     pub shard: ShardId,
     /// The status of the node's replica.
     pub status: ReplicaStatus,
+    /// Which writes the clock is a witness of.
+    pub rank: Rank,
     /// The dots that are durably applied.
     pub clock: Clock,
     /// The number of live versions in the replica.
@@ -72,9 +74,49 @@ numbered! {
     }
 }
 
+numbered! {
+    /// For which levels a replica is a witness: it has every write that it ever acknowledged, or
+    /// has fetched those from others. The numbers are part of the format.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+    pub enum Rank {
+        /// For none: it is new, or has lost data.
+        None = 0,
+        /// For those that count owners within datacenters, and for `one` and `all`.
+        Local = 1,
+        /// For all levels.
+        Whole = 2,
+    }
+}
+
+/// How well a node can lead; the first field weighs most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Fitness {
+    /// Whether its disk has room for clients' writes.
+    pub has_room: bool,
+    /// From how many other datacenters it hears.
+    pub datacenter_count: u64,
+}
+
+/// What a node's answers are worth, and how well it can lead.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// Grows with each message of the sender's process, so that a late one changes nothing.
+    pub version: u64,
+    /// Whether it has just started, and may yet learn that its disk was rolled back.
+    pub is_starting: bool,
+    /// Its fitness as of its last round.
+    pub fitness: Fitness,
+    /// Its replicas that rank below [`Rank::Whole`].
+    pub ranks: BTreeMap<ShardId, Rank>,
+    /// The nodes that have lately lost data, each with the incarnation that found out.
+    pub forgetful: BTreeMap<NodeId, Incarnation>,
+}
+
 coded_fixed!(RosterHash);
+coded_struct!(Fitness { has_room, datacenter_count });
+coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful });
 coded_struct!(Contact { stamp, incarnation, redis, peers });
-coded_struct!(ShardReport { shard, status, clock, element_count });
+coded_struct!(ShardReport { shard, status, rank, clock, element_count });
 coded_struct!(MintedIn { shard, clock });
 
 impl Coded for Roster {
@@ -145,8 +187,15 @@ mod tests {
         let actor = Actor::new(NodeId(1), Incarnation(5));
         clock.insert_all(actor, &Counters::up_to(900));
         let (shard, status) = (ShardId(1023), ReplicaStatus::Bootstrap);
-        let report = ShardReport { shard, status, clock, element_count: 5 };
-        check(&ControlMessage::Views { view, roster: RosterHash(1) });
+        let report = ShardReport { shard, status, rank: Rank::Local, clock, element_count: 5 };
+        let standing = Standing {
+            version: 3,
+            is_starting: true,
+            fitness: Fitness { has_room: true, datacenter_count: 2 },
+            ranks: [(shard, Rank::None)].into(),
+            forgetful: [(NodeId(2), Incarnation(5))].into(),
+        };
+        check(&ControlMessage::Views { view, roster: RosterHash(1), standing });
         check(&ControlMessage::Roster(roster()));
         check(&ControlMessage::Settings { settings: *roster().view.settings(), is_blank: true });
         check(&ControlMessage::ReportsRequest { view, shards: vec![ShardId(0), ShardId(1023)] });

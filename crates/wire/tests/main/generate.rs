@@ -98,7 +98,12 @@ impl Generator {
             }
             Kind::RootDigest => {
                 let root = RootHash(self.rng.u64(..));
-                Message::RootDigest { now: self.time(), handed_over: self.millis(), root }
+                Message::RootDigest {
+                    now: self.time(),
+                    handed_over: self.millis(),
+                    root,
+                    is_ordered: self.rng.bool(),
+                }
             }
             Kind::ShardDigests => {
                 Message::ShardDigests { now: self.time(), shards: self.shard_hashes() }

@@ -157,7 +157,12 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::RootDigest => {
             let now = HybridTime::at(LATER).next();
-            Message::RootDigest { now, handed_over: horizon, root: RootHash(0x0102_0304_0506_0708) }
+            Message::RootDigest {
+                now,
+                handed_over: horizon,
+                root: RootHash(0x0102_0304_0506_0708),
+                is_ordered: true,
+            }
         }
         Kind::ShardDigests => {
             let hash = |shard| ShardHash { shard: ShardId(shard), hash: ClockHash::of(0xa1b2) };

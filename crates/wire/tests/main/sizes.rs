@@ -72,7 +72,12 @@ fn rounds_are_small() {
     let horizon = Millis(NOW - HOUR_MS);
     let round = encoded(
         &mut encoder,
-        &Message::RootDigest { now, handed_over: horizon, root: RootHash(u64::MAX) },
+        &Message::RootDigest {
+            now,
+            handed_over: horizon,
+            root: RootHash(u64::MAX),
+            is_ordered: true,
+        },
     );
     println!("a round takes {} bytes, 32 allowed", round.len());
     assert!(round.len() <= 32);

@@ -23,6 +23,7 @@ use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::bootstrap::begin_bootstrap;
 use crate::cluster::incarnations::begin_incarnation_for;
 use crate::cluster::shard_reports::request_reports;
+use crate::cluster::transfers::Lack;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -160,7 +161,7 @@ impl Verification {
         self.counts.rebuilt += 1;
         self.notify(Notice::Emptied { shard });
         snapshot_syncs.forget(cx, shard);
-        begin_bootstrap(cx, [shard]);
+        begin_bootstrap(cx, [shard], Lack::Forgotten);
         cx.unstable.insert(shard);
         cx.out.is_checkpoint_due = true;
     }

@@ -111,6 +111,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
             now: one.replica.last_time(),
             handed_over: Millis(5000),
             root: RootHash(1),
+            is_ordered: true,
         },
         Message::KeyOpsRequest {
             shard,

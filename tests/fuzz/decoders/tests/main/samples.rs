@@ -188,6 +188,7 @@ fn views(rng: &mut Rng) -> Vec<u8> {
                 MintedIn { shard, clock: replica_with_peer_data(rng).replica.whole_clock() };
             ControlMessage::HistoryResponse {
                 incarnation: Incarnation(rng.u32(..)),
+                reported: vec![(shard, minted.clock.clone()); rng.usize(..2)],
                 minted: vec![minted; rng.usize(..4)],
             }
         }
@@ -199,7 +200,13 @@ fn views(rng: &mut Rng) -> Vec<u8> {
         _ => {
             let replica = replica_with_peer_data(rng).replica;
             let (clock, element_count) = (replica.whole_clock(), rng.u64(..900));
-            let report = ShardReport { shard, status: ReplicaStatus::Ready, clock, element_count };
+            let report = ShardReport {
+                shard,
+                status: ReplicaStatus::Ready,
+                rank: wire::Rank::Whole,
+                clock,
+                element_count,
+            };
             ControlMessage::ReportsResponse { view, reports: vec![report; rng.usize(..4)] }
         }
     };

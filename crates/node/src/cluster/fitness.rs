@@ -1,0 +1,44 @@
+//! Fitness: one measure by which primaries, and the leaders of linearizable keyspaces, give way.
+//!
+//! Each node measures its own once a round, and tells its peers with its view. It only chooses who
+//! leads: safety never rests on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::NodeId;
+use wire::Fitness;
+
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// For how long a difference must last before anybody gives way. Nodes notice the loss of a
+/// datacenter at different times, and that must move nothing.
+pub(crate) const LASTING_MS: u64 = 2_000;
+
+pub(crate) fn measure_fitness(cx: &mut Context) {
+    let far = cx.other_members().filter(|peer| !cx.topology.is_near(*peer));
+    let heard = far.filter(|peer| cx.is_responsive(*peer));
+    let datacenters: BTreeSet<&str> = heard.filter_map(|peer| cx.datacenter_of(peer)).collect();
+    let is_mutated = cx.is_mutated(Mutation::UnfitLeaderStays);
+    let datacenter_count = if is_mutated { 0 } else { datacenters.len() as u64 };
+    cx.fitness = Fitness { has_room: cx.store.admit().is_ok(), datacenter_count };
+}
+
+impl Context {
+    pub(crate) fn fitness_of(&self, node: NodeId) -> Fitness {
+        self.peers.get(&node).map_or(self.fitness, |peer| peer.standing.fitness)
+    }
+
+    /// The datacenters that this node hears, or is in, and that are less fit than another of those.
+    /// A datacenter is as fit as its fittest node, which will be its primary.
+    pub(crate) fn less_fit_datacenters(&self) -> BTreeSet<&str> {
+        let heard = self.other_members().filter(|peer| self.is_responsive(*peer));
+        let mut datacenters: BTreeMap<&str, Fitness> = BTreeMap::new();
+        for node in heard.chain([self.config.me]) {
+            let best = datacenters.entry(self.datacenter_of(node).unwrap_or_default()).or_default();
+            *best = self.fitness_of(node).max(*best);
+        }
+        let best = datacenters.values().copied().max();
+        datacenters.into_iter().filter(|(_, it)| Some(*it) < best).map(|(name, _)| name).collect()
+    }
+}

@@ -1,0 +1,227 @@
+//! Ranks: only a witness counts towards a level.
+//!
+//! A quorum proves something only if its members still have what they acknowledged. A replica has
+//! *forgotten* if it is empty, was rebuilt, or was rolled back; a crash is not forgetting. It then
+//! has no [`Rank`], and earns one by catching up with enough witnesses that one of them has any
+//! write that a quorum acknowledged:
+//!
+//! ```text
+//! covers(witnesses, owners) = the other owners are no majority, or all of them have answered
+//! Local = covers(sources of any rank, the owners in this datacenter), with at least one source
+//! Whole = Local, and covers(sources that rank Whole, all owners)
+//! ```
+//!
+//! Invariants: no time-out raises a rank. A rank is saved, and announced on a link before the
+//! answers to which it applies. Who has forgotten is passed on before the next acknowledgement or
+//! report, so that an open write does not count a copy that is gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::Level;
+use causality::{Incarnation, Instant, NodeId};
+use wire::{Rank, ShardId, Standing};
+
+use super::peer::Peer;
+use super::transfers::Bootstrap;
+use super::views::{broadcast_view, send_view};
+use crate::context::{Context, PATIENCE_MS};
+use crate::effect::Effect;
+use crate::mutation::Mutation;
+
+/// For how long it is passed on that a node has forgotten: no write stays open for as long.
+const NEWS_MS: u64 = 2 * PATIENCE_MS;
+
+/// The ranks of this node's replicas, and who has forgotten.
+#[derive(Debug, Default)]
+pub(crate) struct Ranks {
+    /// The replicas that rank below `Whole`.
+    pub(super) own: BTreeMap<ShardId, Rank>,
+    /// Whether they have changed since they were announced.
+    is_unannounced: bool,
+    /// By node, the last incarnation that has forgotten, and when that became known here.
+    forgetful: BTreeMap<NodeId, (Incarnation, Instant)>,
+    /// The peers that have not been told of the last of those.
+    untold: BTreeSet<NodeId>,
+}
+
+impl Ranks {
+    pub(crate) fn of(&self, shard: u16) -> Rank {
+        rank_in(&self.own, shard)
+    }
+
+    pub(crate) fn lacks_any(&self) -> bool {
+        self.own.values().any(|rank| *rank == Rank::None)
+    }
+
+    pub(super) fn set(&mut self, shard: u16, rank: Rank) {
+        self.is_unannounced |= self.of(shard) != rank;
+        match rank {
+            Rank::Whole => self.own.remove(&ShardId(shard)),
+            Rank::None | Rank::Local => self.own.insert(ShardId(shard), rank),
+        };
+    }
+}
+
+#[inline]
+fn rank_in(ranks: &BTreeMap<ShardId, Rank>, shard: u16) -> Rank {
+    ranks.get(&ShardId(shard)).copied().unwrap_or(Rank::Whole)
+}
+
+impl Context {
+    /// Whether a node's replica ranks high enough for a level, as far as it has said. An owner
+    /// that only gains the shard has promised nothing before, and always counts for writes.
+    #[inline]
+    pub(crate) fn is_witness(&self, node: NodeId, shard: u16, level: Level) -> bool {
+        let rank = match self.peers.get(&node) {
+            Some(peer) => rank_in(&peer.standing.ranks, shard),
+            None => self.ranks.of(shard),
+        };
+        rank == Rank::Whole || rank >= self.rank_for(level) || !self.topology.is_reader(shard, node)
+    }
+
+    /// Whether a call should wait for a node. One that has just arrived may earn its rank in time.
+    #[inline]
+    pub(crate) fn may_count_for(&self, node: NodeId, shard: u16, level: Level) -> bool {
+        let is_new =
+            |peer: &Peer| self.now < peer.linked_since.plus(self.config.request_timeout_ms);
+        self.is_reachable(node)
+            && (self.is_witness(node, shard, level) || self.peers.get(&node).is_some_and(is_new))
+    }
+
+    /// Whether a node's answer counts for a call now.
+    #[inline]
+    pub(crate) fn counts_for(&self, node: NodeId, shard: u16, level: Level) -> bool {
+        let is_starting = self.peers.get(&node).is_some_and(|peer| peer.standing.is_starting);
+        self.shares_view(node) && !is_starting && self.is_witness(node, shard, level)
+    }
+
+    fn rank_for(&self, level: Level) -> Rank {
+        match level {
+            _ if self.is_mutated(Mutation::AnswerOfNoWitnessCounts) => Rank::None,
+            _ if self.is_mutated(Mutation::LocalCountsForQuorum) => Rank::Local,
+            Level::Two | Level::Three | Level::Quorum => Rank::Whole,
+            Level::Any | Level::One | Level::LocalOne => Rank::Local,
+            Level::LocalQuorum | Level::EachQuorum | Level::All => Rank::Local,
+        }
+    }
+
+    /// Precedes an acknowledgement or a report.
+    #[inline]
+    pub(crate) fn tell_who_has_forgotten(&mut self, peer: NodeId) {
+        if self.ranks.untold.contains(&peer) {
+            send_view(self, peer);
+        }
+    }
+}
+
+/// What a replica has earned by catching up with the sources that have reported.
+pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
+    let me = cx.config.me;
+    let sets = cx.topology.earlier_sets(shard);
+    let is_witness = |node: NodeId, rank: Rank| match bootstrap.reports.get(&node) {
+        Some(_) if cx.is_mutated(Mutation::ForgetfulSourceCounts) => true,
+        Some(report) if cx.is_mutated(Mutation::LocalSourceIsWhole) => report.rank >= Rank::Local,
+        Some(report) => report.rank >= rank,
+        None => node == me && (cx.ranks.of(shard) >= rank || cx.is_mutated(Mutation::OwnWitness)),
+    };
+    let has_answered =
+        |node: &NodeId| *node == me || !cx.is_member(*node) || bootstrap.reports.contains_key(node);
+    let covers = |owners: &[NodeId], rank: Rank| {
+        let others_count = owners.iter().filter(|node| !is_witness(**node, rank)).count();
+        2 * others_count <= owners.len() || owners.iter().all(has_answered)
+    };
+    // An owner that has been bootstrapped since the base view has covered its owners already.
+    let [present, base] = &sets;
+    let is_complete = |node: &NodeId| match bootstrap.reports.get(node) {
+        Some(report) => report.is_complete,
+        None => *node == me && !cx.transfers.lacks(shard),
+    };
+    let covers_both = |rank: Rank| {
+        let counted = |owners: &[NodeId]| -> Vec<NodeId> {
+            let counts = |node: &NodeId| rank == Rank::Whole || cx.topology.is_near(*node);
+            owners.iter().copied().filter(counts).collect()
+        };
+        let (present, base) = (counted(present), counted(base));
+        let is_heir = |node| !base.contains(node) && is_complete(node) && is_witness(*node, rank);
+        covers(&present, rank) && (covers(&base, rank) || present.iter().any(is_heir))
+    };
+    // A former owner that has dropped its replica has nothing to give.
+    let is_source = |node: &NodeId| {
+        is_witness(*node, Rank::Local)
+            && bootstrap.reports.get(node).is_none_or(|report| report.clock.is_some())
+    };
+    let has_source = sets.iter().flatten().any(is_source)
+        || sets.iter().flatten().all(has_answered)
+        || cx.is_mutated(Mutation::NoSourceNeeded);
+    if !has_source || !covers_both(Rank::Local) {
+        Rank::None
+    } else if covers_both(Rank::Whole) {
+        Rank::Whole
+    } else {
+        Rank::Local
+    }
+}
+
+/// Whether too few witnesses are left of a shard that has data: a majority of its owners in this
+/// datacenter has forgotten.
+pub(super) fn has_lost_quorum(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
+    let near = cx.topology.candidates(shard);
+    let has_forgotten = |node: &&NodeId| !cx.is_witness(**node, shard, Level::One);
+    let forgetful_count = near.iter().filter(has_forgotten).count();
+    let mut clocks = bootstrap.reports.values().filter_map(|report| report.clock.as_ref());
+    2 * forgetful_count > near.len() && clocks.any(|clock| !clock.is_empty())
+}
+
+/// What this node says of itself to a peer now.
+pub(super) fn standing_for(cx: &mut Context, peer: NodeId) -> Standing {
+    cx.ranks.untold.remove(&peer);
+    let version = cx.new_request().0;
+    let recent = cx.ranks.forgetful.iter().filter(|(_, (_, at))| cx.now < at.plus(NEWS_MS));
+    let recent = recent.map(|(node, (incarnation, _))| (*node, *incarnation));
+    let has_forgotten =
+        cx.ranks.own.iter().any(|(shard, rank)| {
+            *rank == Rank::None && cx.topology.is_reader(shard.0, cx.config.me)
+        });
+    let own = has_forgotten.then_some((cx.config.me, cx.config.incarnation));
+    Standing {
+        version,
+        is_starting: cx.is_starting(),
+        fitness: cx.fitness,
+        ranks: cx.ranks.own.clone(),
+        forgetful: recent.chain(own).collect(),
+    }
+}
+
+/// Tells the peers if a rank has changed, and resumes the calls that waited for that.
+pub(super) fn announce_ranks(cx: &mut Context) {
+    if std::mem::take(&mut cx.ranks.is_unannounced) {
+        // Or the next process must earn them again, perhaps after the witnesses are lost.
+        cx.membership.is_unsaved |= cx.transfers.bootstrapping.is_empty();
+        broadcast_view(cx);
+        cx.emit(Effect::ViewConfirmed);
+    }
+}
+
+/// Takes what a peer says of itself, and of others.
+pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing) {
+    // All founders say so of themselves. One that has had no rank yet has acknowledged nothing.
+    let was_ranked = |peer: &Peer| {
+        peer.standing.version > 0 && !peer.standing.ranks.values().any(|rank| *rank == Rank::None)
+    };
+    let is_founding = cx.membership.is_new && !cx.peers.get(&from).is_some_and(was_ranked);
+    for (node, incarnation) in std::mem::take(&mut standing.forgetful) {
+        let is_known = cx.ranks.forgetful.get(&node).is_some_and(|known| known.0 >= incarnation);
+        if is_known || !cx.peers.contains_key(&node) || node == from && is_founding {
+            continue;
+        }
+        cx.ranks.forgetful.insert(node, (incarnation, cx.now));
+        cx.ranks.untold = cx.linked_peers().into_iter().collect();
+        cx.transfers.forget_reports_before(node, incarnation);
+        cx.emit(Effect::PeerForgot(node));
+    }
+    if let Some(peer) = cx.peers.get_mut(&from)
+        && (peer.view.is_none() || peer.standing.version <= standing.version)
+    {
+        peer.standing = standing;
+    }
+}

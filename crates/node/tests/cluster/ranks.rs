@@ -1,0 +1,230 @@
+//! A node that has lost its disk never counts before it has caught up with enough witnesses,
+//! however long they stay away. Each scene also fails with one wrong rule.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
+use causality::Incarnation;
+use node::{Event, Mutation, Notice};
+use wire::Message;
+
+use crate::net::{Net, call, id};
+
+/// Twice as long as any time-out that could stand in for evidence.
+const LONG_MS: u64 = 60_000;
+
+fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
+    let mut net = Net::start_with(datacenters, 1, |config| config.replication = 5);
+    net.mutate(mutation);
+    net.run(2_000);
+    net
+}
+
+fn set(level: Level) -> Call {
+    let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
+    Call { write: level, ..call("k", Operation::Set { value: "v".into(), lifetime, condition }) }
+}
+
+fn get(net: &mut Net, at: u32, level: Level) -> Outcome {
+    net.ask(id(at), Call { read: level, ..call("k", Operation::Get) })
+}
+
+/// Node 1 writes while some owners are cut off, and goes away. Then others lose their disks.
+fn forget_a_write(net: &mut Net, level: Level, lagging: &[u32], emptied: &[u32]) {
+    lagging.iter().for_each(|node| net.isolate(id(*node)));
+    assert_eq!(net.ask(id(1), set(level)), Outcome::Done);
+    net.heal();
+    net.isolate(id(1));
+    emptied.iter().for_each(|node| net.empty(id(*node)));
+    net.run(LONG_MS);
+}
+
+/// Whether no read misses the write: it is refused while node 1 is away, and right afterwards.
+fn is_never_missed(net: &mut Net, readers: &[u32], level: Level) -> bool {
+    let are_refused = readers.iter().all(|at| matches!(get(net, *at, level), Outcome::Failed(_)));
+    net.heal();
+    net.run(5_000);
+    are_refused && readers.iter().all(|at| get(net, *at, level) == Outcome::Value("v".into()))
+}
+
+#[track_caller]
+fn check(wrong: Mutation, scene: impl Fn(Option<Mutation>) -> bool) {
+    assert!(scene(None));
+    assert!(!scene(Some(wrong)), "{wrong:?} survives");
+}
+
+#[test]
+fn an_emptied_node_is_not_its_own_witness() {
+    check(Mutation::OwnWitness, |mutation| {
+        let mut net = start(&[3], mutation);
+        forget_a_write(&mut net, Level::LocalQuorum, &[3], &[2]);
+        is_never_missed(&mut net, &[2, 3], Level::LocalQuorum)
+    });
+}
+
+#[test]
+fn emptied_nodes_do_not_count_each_other() {
+    check(Mutation::ForgetfulSourceCounts, |mutation| {
+        let mut net = start(&[5], mutation);
+        forget_a_write(&mut net, Level::Quorum, &[4, 5], &[2, 3]);
+        is_never_missed(&mut net, &[2, 4], Level::Quorum)
+    });
+}
+
+#[test]
+fn a_datacenter_that_is_emptied_serves_only_local_levels_without_a_majority() {
+    let scene = |mutation| {
+        let mut net = start(&[1, 1, 1], mutation);
+        forget_a_write(&mut net, Level::Quorum, &[3], &[2]);
+        net.restart(id(2));
+        net.run(5_000);
+        get(&mut net, 2, Level::LocalQuorum) == Outcome::Nothing
+            && is_never_missed(&mut net, &[2, 3], Level::Quorum)
+    };
+    check(Mutation::LocalCountsForQuorum, scene);
+    check(Mutation::LocalWaitsForWhole, scene);
+    check(Mutation::RankUnsaved, scene);
+}
+
+#[test]
+fn local_witnesses_do_not_make_each_other_whole() {
+    check(Mutation::LocalSourceIsWhole, |mutation| {
+        let mut net = start(&[2, 2, 1], mutation);
+        forget_a_write(&mut net, Level::Quorum, &[2, 4], &[3, 5]);
+        is_never_missed(&mut net, &[2, 5], Level::Quorum)
+    });
+}
+
+#[test]
+fn the_only_owner_in_a_datacenter_needs_a_source() {
+    check(Mutation::NoSourceNeeded, |mutation| {
+        let mut net = start(&[1, 1], mutation);
+        forget_a_write(&mut net, Level::All, &[], &[2]);
+        is_never_missed(&mut net, &[2], Level::One)
+    });
+}
+
+#[test]
+fn a_node_without_a_rank_counts_for_no_write() {
+    check(Mutation::AnswerOfNoWitnessCounts, |mutation| {
+        let mut net = start(&[3], mutation);
+        forget_a_write(&mut net, Level::LocalQuorum, &[3], &[2]);
+        let refusal = net.ask(id(3), set(Level::LocalQuorum));
+        matches!(refusal, Outcome::Failed(error) if !error.is_in_doubt())
+    });
+}
+
+/// Node 2 acknowledges a write, loses its disk, and catches up with three owners that lack the
+/// write. One of those then acknowledges too: two of five have it, and that is no quorum.
+#[test]
+fn an_open_write_does_not_count_a_copy_that_is_gone() {
+    check(Mutation::ForgottenAcknowledgementKept, |mutation| {
+        let mut net = Net::start_with(&[5], 1, |config| {
+            (config.replication, config.request_timeout_ms) = (5, 10_000);
+        });
+        net.mutate(mutation);
+        let delayed = Rc::new(RefCell::new(None));
+        let kept = Rc::clone(&delayed);
+        let mut has_sent = false;
+        net.tap = Some(Box::new(move |_, to, message: &mut Message| {
+            if to == id(3) && message.ops().next().is_some() {
+                kept.borrow_mut().get_or_insert_with(|| message.clone());
+            }
+            let is_first = to == id(2) && message.ops().next().is_some() && !has_sent;
+            has_sent |= is_first;
+            !is_first && message.ops().next().is_some()
+        }));
+        let request = net.ask_later(id(1), set(Level::Quorum));
+        net.run(50);
+        net.cut(id(1), id(2));
+        net.empty(id(2));
+        net.run(3_000);
+        net.heal();
+        net.run(50);
+        let message = delayed.take().unwrap();
+        net.event(id(3), Event::Received { from: id(1), message });
+        net.run(50);
+        !net.has_reply(request)
+    });
+}
+
+#[test]
+fn a_crash_beside_a_node_that_is_down_costs_only_a_restart() {
+    check(Mutation::CrashForgets, |mutation| {
+        let mut net = start(&[3], mutation);
+        net.kill(id(3));
+        let (store, mut incarnation) = net.backup(id(1));
+        net.ask_later(id(1), set(Level::LocalQuorum));
+        net.run(8);
+        incarnation.0 += 1;
+        net.restore(id(1), (store, incarnation));
+        net.run(3_000);
+        assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::RolledBack { .. })));
+        get(&mut net, 1, Level::LocalQuorum) == Outcome::Value("v".into())
+    });
+}
+
+/// The primary's reports have told of a write that it withdraws later.
+#[test]
+fn a_withdrawal_is_no_rollback() {
+    check(Mutation::WithdrawalTakenForRollback, |mutation| {
+        let mut net = Net::start_with(&[3], 1, |config| {
+            (config.exchange_interval_ms, config.request_timeout_ms) = (100, 2_000);
+        });
+        net.mutate(mutation);
+        net.run(2_000);
+        net.starve(id(2), true);
+        net.starve(id(3), true);
+        net.ask_later(id(1), Call { order: CallOrder::Primary, ..set(Level::LocalQuorum) });
+        net.run(600);
+        net.isolate(id(1));
+        net.run(2_000);
+        assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::Withdrawn { .. })));
+        let last = net.incarnation_of(id(1));
+        net.config_mut(id(1)).previous_incarnation = Some(Incarnation(last));
+        net.restart_as(id(1), last + 1);
+        net.rejoin(id(1), id(2));
+        net.run(3_000);
+        !net.nodes[&id(1)].has_forgotten()
+    });
+}
+
+/// The old copy lacks what the node has written and reported itself, and nothing else.
+#[test]
+fn a_restored_writer_has_forgotten() {
+    let mut net = start(&[3], None);
+    let (store, mut incarnation) = net.backup(id(2));
+    assert_eq!(net.ask(id(2), set(Level::All)), Outcome::Done);
+    net.run(3_000);
+    net.isolate(id(1));
+    incarnation.0 += 1;
+    net.restore(id(2), (store, incarnation));
+    net.run(LONG_MS);
+    assert!(is_never_missed(&mut net, &[2, 3], Level::LocalQuorum));
+}
+
+#[test]
+fn a_lost_majority_is_reported() {
+    let mut net = start(&[3], None);
+    let is_said = |net: &Net| net.notices.iter().any(|it| it.1.to_string().contains("may be lost"));
+    assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
+    net.empty(id(2));
+    net.run(5_000);
+    assert!(!is_said(&net));
+    forget_a_write(&mut net, Level::All, &[], &[2, 3]);
+    assert!(is_never_missed(&mut net, &[2, 3], Level::LocalOne));
+    assert!(is_said(&net));
+}
+
+#[test]
+fn an_emptied_node_does_not_wait_for_what_a_retired_actor_wrote() {
+    let mut net = start(&[3], None);
+    assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
+    net.restart_as(id(1), 5);
+    net.run(15_000);
+    net.empty(id(2));
+    net.ask_later(id(1), set(Level::One));
+    net.run(5_000);
+    assert!(!net.nodes[&id(2)].progress().is_under_way());
+}
