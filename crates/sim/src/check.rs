@@ -14,6 +14,7 @@ mod names;
 pub(crate) mod problems;
 mod quorums;
 mod quotas;
+mod ranks;
 mod removal;
 mod resurrected;
 mod same;
@@ -85,6 +86,8 @@ pub(crate) struct Checkers {
     turn_count: usize,
     /// A disk has lost data, and the owners have not been equal since.
     has_lost_data: bool,
+    /// The founders have met, and their disks say so.
+    has_settled: bool,
     causal: causal::Causal,
     dots: names::UniqueDots,
     starts: ledger::Starts,
@@ -110,7 +113,7 @@ impl Checkers {
                 world.judge("unique dots", self.dots.arrived([from, at], message))?;
             }
             Observed::Answered { record } => self.answered(world, world.history.record(record))?,
-            Observed::Settled => self.has_lost_data = false,
+            Observed::Settled => (self.has_lost_data, self.has_settled) = (false, true),
             Observed::DataLost { at } => {
                 self.has_lost_data = true;
                 self.dots.data_lost(at);
@@ -131,6 +134,9 @@ impl Checkers {
             world.judge("equal clocks, equal state", equal::check(world))?;
         }
         world.judge("causal order", self.causal.turned(world, at))?;
+        if self.has_settled {
+            world.judge("a crash is not forgetting", ranks::check(world, at))?;
+        }
         self.monotonic.turned(world, at);
         if world.setup.has_changes() {
             world.judge(TRANSFERS, self.transfers.turned(world, at))?;

@@ -22,6 +22,7 @@ mod demonstrations;
 mod describe;
 mod faults;
 mod history;
+mod lasting;
 mod links;
 mod load;
 mod machine;

@@ -173,7 +173,7 @@ impl Machine {
         }
         Options {
             segment_bytes: 4 << 10,
-            free_bytes_min: if setup.faults.contains(&"low") { FREE_BYTES_MIN } else { 0 },
+            free_bytes_min: if setup.refuses_at_low_disks() { FREE_BYTES_MIN } else { 0 },
             replay_bytes_max: 32 << 10,
             log_bytes_max: setup.log_bytes_max,
             load_bytes_min: self.scaled(setup, usual.load_bytes_min, 0),

@@ -29,6 +29,8 @@ pub(crate) struct Arrival {
 pub(crate) struct Network {
     rng: Rng,
     noise: Noise,
+    /// Until when no message is lost.
+    pub(crate) lossless_until: Millis,
     /// Whether messages may still be late, which holds up all behind them on their link.
     has_stalls: bool,
     in_flight: BTreeMap<(Millis, u64), Arrival>,
@@ -55,6 +57,7 @@ impl Network {
         Self {
             rng: Rng::with_seed(seed),
             noise,
+            lossless_until: Millis(0),
             has_stalls: true,
             in_flight: BTreeMap::new(),
             in_flight_counts: BTreeMap::new(),
@@ -73,7 +76,9 @@ impl Network {
 
     pub(crate) fn send(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
         let link = (arrival.from, arrival.to);
-        if self.cuts.contains_key(&link) || self.is_drawn(self.noise.lost_permille) {
+        if self.cuts.contains_key(&link)
+            || now >= self.lossless_until && self.is_drawn(self.noise.lost_permille)
+        {
             self.lost_count += 1;
             return;
         }

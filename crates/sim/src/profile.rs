@@ -67,12 +67,16 @@ impl Profile {
 
     /// Draws the setup for a seed. Of any four seeds in a row, three run the configuration that
     /// ships. The fourth runs a variant, and every other time its calls go to the nearest owner.
+    /// The first ends with a fault that stays, if its world allows for one.
     #[must_use]
     pub fn setup(&self, seed: u64) -> Setup {
         let variant = self.variant(seed);
         match seed % 8 {
             3 => variant,
             7 => Setup { order: CallOrder::Primary, ..variant },
+            0 | 4 => {
+                Setup { has_lasting_fault: variant.suits_a_lasting_fault(), ..variant.shipped() }
+            }
             _ => variant.shipped(),
         }
     }

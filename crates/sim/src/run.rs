@@ -1,4 +1,4 @@
-//! One run: the workload with faults, recovery without faults, then the final checks.
+//! One run: the workload with faults, recovery, perhaps a fault that stays, and the final checks.
 
 use std::fmt;
 
@@ -112,6 +112,10 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     world.collect_status();
     let converged_after_ms = heal(world)?;
+    if setup.has_lasting_fault {
+        world.outlast_a_fault(&mut fastrand::Rng::with_seed(plan.seed.rotate_left(17)))?;
+        heal(world)?;
+    }
     // Latent corruption can ruin a disk this late, once for each corrupted disk.
     while !world.check_end()? {
         heal(world)?;

@@ -63,6 +63,8 @@ pub struct Setup {
     pub far: Delay,
     /// Random loss, duplication and reordering of messages.
     pub noise: Noise,
+    /// For how long after the start no message is lost.
+    pub lossless_ms: u64,
     /// How long nodes take to notice a broken link.
     pub notice_ms: u64,
     /// The maximum difference between wall clocks at the start.
@@ -90,6 +92,8 @@ pub struct Setup {
     /// Whether more faults are aimed at changes of members, and lost machines may come back. All
     /// levels must then be `Quorum`, at which a lost machine excuses no missing write.
     pub has_churn: bool,
+    /// Whether a phase follows in which one fault stays, and the rest of the cluster must work.
+    pub has_lasting_fault: bool,
     /// What clients do.
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
@@ -187,6 +191,22 @@ impl Setup {
 
     pub(crate) const fn has_faults(&self) -> bool {
         self.fault_every_ms.is_some()
+    }
+
+    /// Whether a fault may stay. Its demands are judged for the founders, and its disturbances
+    /// empty disks, which only some workloads allow for. Rot may empty one at any later time.
+    pub(crate) fn suits_a_lasting_fault(&self) -> bool {
+        self.has_faults()
+            && self.node_count() > 1
+            && matches!(self.workload, Workload::Calls | Workload::Applications)
+            && !self.has_changes()
+            && !self.has_archive
+            && !self.faults.contains(&"rot")
+    }
+
+    /// Whether nodes refuse writes before their disk is full. The fault `full` needs them not to.
+    pub(crate) fn refuses_at_low_disks(&self) -> bool {
+        self.faults.contains(&"low") || self.has_lasting_fault && !self.faults.contains(&"full")
     }
 
     /// Whether the cluster is founded with one primary of everything in each datacenter.
@@ -299,6 +319,7 @@ impl Default for Setup {
             near: Delay::between(1, 20),
             far: Delay::between(20, 60),
             noise: Noise::default(),
+            lossless_ms: 0,
             notice_ms: 0,
             skew_ms: 0,
             drift_ppm: 0,
@@ -312,6 +333,7 @@ impl Default for Setup {
             exchange_interval_ms: Config::EXCHANGE_INTERVAL_MS,
             faults: DEFAULT_FAULTS.into(),
             has_churn: false,
+            has_lasting_fault: false,
             mix: Mix::default(),
             scripts: false,
             workload: Workload::Calls,

@@ -362,7 +362,7 @@ fn check(scene: fn(u64, Option<M>) -> Checked, count: u64, mutations: &[M]) {
         assert_eq!(scene(seed, None), Ok(()), "seed {seed}");
     }
     for mutation in mutations {
-        let caught = (0..count.max(8)).find_map(|seed| scene(seed, Some(*mutation)).err());
+        let caught = (0..count.max(16)).find_map(|seed| scene(seed, Some(*mutation)).err());
         println!("{mutation:?}: {}", caught.unwrap_or_else(|| panic!("{mutation:?} survived")));
     }
 }

@@ -142,6 +142,7 @@ impl<'a> World<'a> {
             checked: BTreeMap::new(),
             equal_since: None,
         };
+        world.network.lossless_until = START.plus(setup.lossless_ms);
         for at in 0..world.machines.len() {
             world.boot(at);
         }

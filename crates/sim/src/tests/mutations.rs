@@ -82,8 +82,9 @@ fn crashes_and_cuts_alone_suspend_no_causal_order() {
         (setup.faults, setup.mutation) = (vec!["crash", "kill", "cut"], mutation);
         (setup.clients, setup.duration_ms, setup.flush_ms_max) = (8, 6_000, 10);
         setup.coordination.ops_given_max = 1 << 30;
-        let mut plan = Plan::draw(seed, setup);
         // A founder that misses the first writes is bootstrapped like any new owner.
+        setup.lossless_ms = Plan::READY_MS;
+        let mut plan = Plan::draw(seed, setup);
         plan.begin_when_ready();
         run_plan(&plan).unwrap().was_unordered
     };

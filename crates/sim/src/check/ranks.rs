@@ -1,0 +1,12 @@
+//! A crash is not forgetting: no node loses its rank unless a disk has lost data. It would need
+//! every other owner of its datacenter then, and one may stay away.
+
+use crate::world::World;
+
+pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
+    let has_reason = world.data_loss_count > 0 || world.setup.has_changes();
+    if !has_reason && world.machines[at].node().is_some_and(|node| node.has_forgotten()) {
+        return Err(format!("n{} takes itself for rolled back", at + 1));
+    }
+    Ok(())
+}

@@ -1,0 +1,309 @@
+//! The phase in which a fault stays, while further ones come and go.
+//!
+//! All other faults are healed before anything is demanded, so until then a refusal is always
+//! right. Here some nodes stay *outside*: down, cut off or unfit. The others are the *core*. After
+//! each disturbance, every node of the core must do within ten seconds all that its part of the
+//! core is enough for. That is judged from the faults, never from what the nodes believe.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use api::{Call, CallOrder, Level, Operation, Outcome, Staleness};
+use cells::Keyspace;
+use fastrand::Rng;
+use node::RequestId;
+use storage::{Crash, Store as _};
+
+use crate::faults::{FREE_BYTES_MIN, Fault};
+use crate::run::Violation;
+use crate::setup::Setup;
+use crate::world::World;
+
+const CHECKER: &str = "liveness";
+
+/// How soon after a disturbance a demand must be met.
+const WITHIN_MS: u64 = 10_000;
+
+/// How often a demand that was refused is made again. The workload goes on at the same pace.
+const POLL_MS: u64 = 100;
+
+const DISTURBANCES_COUNT: usize = 3;
+
+/// For how long primaries are watched at the end, once handovers have had their time.
+const SETTLED_MS: u64 = 5_000;
+const WATCHED_MS: u64 = 3_000;
+
+/// Longer than any run.
+const LASTING_MS: u64 = 1 << 40;
+
+/// No workload uses it.
+const KEYSPACE: Keyspace = Keyspace(9);
+
+/// What a node of the core must be able to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Demand {
+    /// An increment at the default levels.
+    LocalWrite,
+    /// Passing the readiness check.
+    Ready,
+    /// An increment at `quorum`.
+    QuorumWrite,
+    /// A read with bounded staleness.
+    BoundedRead,
+}
+
+/// The fault that stays.
+#[derive(Debug)]
+struct Lasting {
+    fault: Fault,
+    outside: Vec<usize>,
+}
+
+/// A demand at a machine.
+type Owed = (usize, Demand);
+
+impl Lasting {
+    fn draw(world: &World<'_>, rng: &mut Rng) -> Self {
+        let setup = world.setup;
+        let span_ms = LASTING_MS;
+        let node = world.primary_or_any(rng, &Vec::from_iter(0..setup.node_count()));
+        let datacenter = Vec::from_iter(setup.nodes_of(world.machines[node].datacenter));
+        let is_whole_datacenter = setup.datacenters.len() > 1 && rng.bool();
+        let outside = if is_whole_datacenter { datacenter } else { vec![node] };
+        let other = (node + rng.usize(1..setup.node_count().max(2))) % setup.node_count();
+        let fault = match rng.u8(..if is_whole_datacenter { 2 } else { 5 }) {
+            0 => Fault::Crash { nodes: outside.clone(), kind: Crash::Process, span_ms },
+            1 => Fault::cut_off(&outside, setup, span_ms),
+            2 => Fault::Cut { ways: vec![(node, other), (other, node)], span_ms },
+            3 if setup.refuses_at_low_disks() => {
+                Fault::Full { node, room: FREE_BYTES_MIN * 5 / 8, span_ms }
+            }
+            _ => Fault::Cut { ways: vec![(node, other)], span_ms },
+        };
+        Self { fault, outside }
+    }
+
+    /// How many further owners of any shard a datacenter can spare; `None` without a majority.
+    fn spare_count(&self, setup: &Setup, datacenter: usize) -> Option<u32> {
+        let owner_count = setup.owner_counts().nth(datacenter)?;
+        ((owner_count - 1) / 2).checked_sub(self.outside_count(setup, datacenter))
+    }
+
+    /// The most owners of one shard that are outside in a datacenter.
+    fn outside_count(&self, setup: &Setup, datacenter: usize) -> u32 {
+        let nodes = setup.nodes_of(datacenter).filter(|at| self.outside.contains(at));
+        nodes.take(setup.replication.into()).map(|_| 1).sum()
+    }
+
+    /// The machines of the core whose datacenter has a majority in it.
+    fn able(&self, setup: &Setup) -> Vec<usize> {
+        let datacenters = 0..setup.datacenters.len();
+        let able = datacenters.filter(|at| self.spare_count(setup, *at).is_some());
+        able.flat_map(|at| setup.nodes_of(at)).filter(|at| !self.outside.contains(at)).collect()
+    }
+
+    /// The demands that the core is enough for. An emptied node is no witness of earlier writes.
+    fn demands(&self, setup: &Setup, emptied_count: u32) -> Vec<Demand> {
+        let datacenters = || 0..setup.datacenters.len();
+        let outside_count: u32 = datacenters().map(|at| self.outside_count(setup, at)).sum();
+        let has_majority = 2 * (outside_count + emptied_count) < setup.owner_count();
+        let has_each = datacenters().all(|at| self.spare_count(setup, at).is_some());
+        let mut demands = vec![Demand::LocalWrite, Demand::Ready];
+        demands.extend(has_majority.then_some(Demand::QuorumWrite));
+        demands.extend(has_each.then_some(Demand::BoundedRead));
+        demands
+    }
+}
+
+impl Demand {
+    /// The call that must succeed; `None` if it is no call.
+    fn call(self, rng: &mut Rng) -> Option<Call> {
+        let write = Call {
+            keyspace: KEYSPACE,
+            key: format!("alive{}", rng.u8(..16)).into_bytes(),
+            read: Level::LocalOne,
+            write: Level::LocalQuorum,
+            session: None,
+            staleness: None,
+            order: CallOrder::Primary,
+            operation: Operation::Increment { by: 1 },
+        };
+        match self {
+            Self::LocalWrite => Some(write),
+            Self::Ready => None,
+            Self::QuorumWrite => Some(Call { write: Level::Quorum, ..write }),
+            Self::BoundedRead => {
+                Some(Call { operation: Operation::Get, staleness: Some(Staleness(1_000)), ..write })
+            }
+        }
+    }
+}
+
+impl World<'_> {
+    /// Runs the phase on a cluster that has converged. The fault is still there afterwards.
+    pub(crate) fn outlast_a_fault(&mut self, rng: &mut Rng) -> Result<(), Violation> {
+        let setup = self.setup;
+        self.network.end_stalls();
+        let lasting = Lasting::draw(self, rng);
+        let able = lasting.able(setup);
+        let mut demands = lasting.demands(setup, 0);
+        let spare_counts = (0..setup.datacenters.len()).map(|at| lasting.spare_count(setup, at));
+        let spare_counts: Vec<Option<u32>> = spare_counts.collect();
+        let after_emptying = lasting.demands(setup, 1);
+        let mut cause = format!("{:?}", lasting.fault);
+        let is_low_disk = matches!(lasting.fault, Fault::Full { .. });
+        self.inject(lasting.fault.into());
+        if is_low_disk {
+            self.work_until_disk_is_low(rng, lasting.outside[0])?;
+        }
+        if able.is_empty() {
+            return Ok(());
+        }
+        self.demand(rng, &able, &demands, &cause)?;
+        let mut has_emptied = false;
+        for _ in 0..DISTURBANCES_COUNT {
+            let node = self.primary_or_any(rng, &able);
+            let span_ms = rng.u64(1..1_000);
+            let may_empty = !has_emptied && spare_counts[self.machines[node].datacenter] > Some(0);
+            let fault = match rng.u8(..3) {
+                0 if may_empty => {
+                    (has_emptied, demands) = (true, after_emptying.clone());
+                    Fault::Wipe { node, span_ms, is_under_way: false.into() }
+                }
+                1 => Fault::Crash { nodes: vec![node], kind: Crash::PowerLosesAll, span_ms },
+                _ => Fault::Crash { nodes: vec![node], kind: Crash::Process, span_ms },
+            };
+            // A primary sends before it logs, so these leave writes that only its peers have.
+            self.make(node, Demand::LocalWrite, rng);
+            self.run_for(rng.u64(..=setup.flush_ms_max));
+            cause = format!("{cause}, then {fault:?}");
+            self.inject(fault.into());
+            self.work_for(rng, span_ms)?;
+            self.demand(rng, &able, &demands, &cause)?;
+        }
+        self.check_primaries_stay(rng, &able, &cause)
+    }
+
+    /// One of some machines; every other time a primary, if there is one among them.
+    fn primary_or_any(&self, rng: &mut Rng, machines: &[usize]) -> usize {
+        let primaries: Vec<usize> =
+            machines.iter().copied().filter(|at| self.is_primary(*at)).collect();
+        let among = if primaries.is_empty() || rng.bool() { machines } else { &primaries };
+        among[rng.usize(..among.len())]
+    }
+
+    /// Lets time pass under the run's workload.
+    fn work_for(&mut self, rng: &mut Rng, span_ms: u64) -> Result<(), Violation> {
+        for _ in 0..span_ms.div_ceil(POLL_MS) {
+            self.ask(rng.u32(..self.setup.clients), rng);
+            self.run_for(POLL_MS);
+            self.verdict()?;
+        }
+        Ok(())
+    }
+
+    /// A store looks at its disk only every so many turns, and takes writes until then.
+    fn work_until_disk_is_low(&mut self, rng: &mut Rng, at: usize) -> Result<(), Violation> {
+        for _ in 0..6 * WITHIN_MS / POLL_MS {
+            let process = self.machines[at].awake(self.now);
+            if process.is_some_and(|it| it.host.node_mut().store_mut().admit().is_err()) {
+                return Ok(());
+            }
+            self.work_for(rng, POLL_MS)?;
+        }
+        Err(self.violation(CHECKER, format!("n{} does not notice its low disk", at + 1)))
+    }
+
+    /// Sends the call of a demand, if it has one.
+    fn make(&mut self, at: usize, demand: Demand, rng: &mut Rng) -> Option<RequestId> {
+        demand.call(rng).map(|call| self.begin_look(at, call))
+    }
+
+    /// Makes each demand at each machine, again and again until it is met.
+    fn demand(
+        &mut self,
+        rng: &mut Rng,
+        machines: &[usize],
+        demands: &[Demand],
+        cause: &str,
+    ) -> Result<(), Violation> {
+        let end = self.now.plus(WITHIN_MS);
+        let all = machines.iter().flat_map(|at| demands.iter().map(|demand| (*at, *demand)));
+        let mut owed: BTreeSet<Owed> = all.collect();
+        let mut open: BTreeMap<Owed, RequestId> = BTreeMap::new();
+        let mut refusals: BTreeMap<Owed, String> = BTreeMap::new();
+        while let Some(&(at, demand)) = owed.first() {
+            if self.now >= end {
+                let refusal = refusals.get(&(at, demand)).map_or("no answer", String::as_str);
+                let text = format!("{demand} at n{} after {cause}: {refusal}", at + 1);
+                return Err(self.violation(CHECKER, text));
+            }
+            for (at, demand) in &owed {
+                if !open.contains_key(&(*at, *demand)) && self.machines[*at].is_up() {
+                    open.extend(self.make(*at, *demand, rng).map(|it| ((*at, *demand), it)));
+                }
+            }
+            self.work_for(rng, POLL_MS)?;
+            for one in owed.clone() {
+                let Some(verdict) = self.verdict_on(one.0, open.get(&one).copied()) else {
+                    continue;
+                };
+                open.remove(&one);
+                match verdict {
+                    Ok(()) => _ = owed.remove(&one),
+                    Err(refusal) => _ = refusals.insert(one, refusal),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// How a call has ended, or else whether the machine is ready; `None` while it is not known.
+    fn verdict_on(&mut self, at: usize, call: Option<RequestId>) -> Option<Result<(), String>> {
+        if let Some(request) = call {
+            return Some(match self.checked.remove(&request)? {
+                Outcome::Failed(error) => Err(error.to_string()),
+                _ => Ok(()),
+            });
+        }
+        let machine = &self.machines[at];
+        let ready = machine.node()?.check_ready(machine.clock.monotonic(self.now), u64::MAX);
+        Some(ready.map(drop).map_err(|why| why.to_string()))
+    }
+
+    /// Checks that no primary changes any more. Lost claims may cause an election at any time, and
+    /// where primaries are spread, shards go back to a node long after its return.
+    fn check_primaries_stay(
+        &mut self,
+        rng: &mut Rng,
+        machines: &[usize],
+        cause: &str,
+    ) -> Result<(), Violation> {
+        if self.setup.noise.lost_permille > 0 || !self.setup.has_one_primary() {
+            return Ok(());
+        }
+        let won_count = |world: &Self| -> u64 {
+            let nodes = machines.iter().filter_map(|at| world.machines[*at].node());
+            nodes.map(|node| node.primary_counts().won).sum()
+        };
+        self.work_for(rng, SETTLED_MS)?;
+        let before = won_count(self);
+        self.work_for(rng, WATCHED_MS)?;
+        if won_count(self) == before {
+            Ok(())
+        } else {
+            Err(self.violation(CHECKER, format!("primaries still change after {cause}")))
+        }
+    }
+}
+
+impl fmt::Display for Demand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::LocalWrite => "no write at the default levels",
+            Self::Ready => "no readiness",
+            Self::QuorumWrite => "no write at quorum",
+            Self::BoundedRead => "no read with bounded staleness",
+        })
+    }
+}
