@@ -204,6 +204,10 @@ pub(super) fn announce_ranks(cx: &mut Context) {
 
 /// Takes what a peer says of itself, and of others.
 pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing) {
+    let is_later = |peer: &Peer| peer.view.is_some() && peer.standing.version > standing.version;
+    if cx.peers.get(&from).is_none_or(is_later) {
+        return;
+    }
     // All founders say so of themselves. One that has had no rank yet has acknowledged nothing.
     let was_ranked = |peer: &Peer| {
         peer.standing.version > 0 && !peer.standing.ranks.values().any(|rank| *rank == Rank::None)
@@ -219,9 +223,7 @@ pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing
         cx.transfers.forget_reports_before(node, incarnation);
         cx.emit(Effect::PeerForgot(node));
     }
-    if let Some(peer) = cx.peers.get_mut(&from)
-        && (peer.view.is_none() || peer.standing.version <= standing.version)
-    {
+    if let Some(peer) = cx.peers.get_mut(&from) {
         peer.standing = standing;
     }
 }
