@@ -2,7 +2,7 @@
 
 use crate::{levels, primaries};
 
-const SEEDS_MAX: u64 = 40;
+const SEEDS_MAX: u64 = 200;
 
 #[test]
 #[ignore = "runs in CI"]

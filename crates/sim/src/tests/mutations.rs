@@ -9,7 +9,7 @@ use crate::{Mutation, Plan, run_plan};
 
 /// How many seeds a search tries. A mutation that needs more than 20 should get a staged scenario,
 /// or a world in `aims`.
-const SEEDS_MAX: u64 = 300;
+const SEEDS_MAX: u64 = 600;
 
 /// Any violation counts.
 const ANY: &str = "";
