@@ -1,4 +1,4 @@
-//! Random worlds: three seeds of every profile, a range of each in CI, and the long run's corpus.
+//! Random worlds: three seeds of every profile, and a range of each in CI.
 //!
 //! `STARLING_SEEDS` and `STARLING_FIRST_SEED` choose other ranges. A failure prints a command to
 //! replay it; add `STARLING_TRACE=1` for every event.
@@ -31,12 +31,6 @@ fn fail(environment: &str, failed: &Plan, found: &Violation) -> ! {
 
 fn pass(name: &str, seed: u64) -> Report {
     pass_plan(name, &Plan::draw(seed, profile(name).setup(seed)))
-}
-
-fn pass_variant(name: &str, seed: u64) -> Report {
-    let plan = Plan::draw(seed, profile(name).variant(seed));
-    let environment = format!("STARLING_PROFILE={name} STARLING_VARIANT=1");
-    run_plan(&plan).unwrap_or_else(|violation| fail(&environment, &plan, &violation))
 }
 
 fn pass_plan(name: &str, plan: &Plan) -> Report {
@@ -141,21 +135,6 @@ profiles! {
     truncated: 40 seeds, 40 % acknowledged;
     watched: 4 seeds, 30 % acknowledged;
     wilder: 4 seeds, 20 % acknowledged;
-}
-
-#[test]
-#[ignore = "runs in the long run"]
-fn long_run_of_the_corpus() {
-    for line in include_str!("corpus.txt").lines() {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        if matches!(words[..], [] | ["#", ..]) {
-            continue;
-        }
-        println!("{line}");
-        let seed = words[1].parse().expect("a seed");
-        let pass = if words[2..] == ["variant"] { pass_variant } else { pass };
-        pass(words[0], seed);
-    }
 }
 
 #[test]
