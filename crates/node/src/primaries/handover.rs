@@ -93,7 +93,7 @@ impl Primaries {
         let is_degraded = |node: &NodeId| has_one_primary(cx) && self.is_degraded(*node);
         let eligible = cx.topology.candidates(shard).iter().copied().filter(is_eligible);
         let best = eligible.min_by_key(|node| {
-            let fitness = self.rivals.fitness_of(cx.now, *node);
+            let fitness = self.rivals.fitness_of(cx, *node);
             (is_degraded(node), Some(*node) != wanted, Reverse(fitness))
         });
         let is_chosen = |node: NodeId| Some(node) == wanted || self.rivals.is_fitter(cx.now, node);

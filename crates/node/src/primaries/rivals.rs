@@ -19,31 +19,24 @@ const CALM_MS: u64 = 600_000;
 /// How the followers compare with this node.
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
-    own: Fitness,
-    followers: BTreeMap<NodeId, Rival>,
+    /// Those that are fitter, each with since when.
+    fitter: BTreeMap<NodeId, Instant>,
     /// When this node last gave way, and how often it has in a row.
     gave_way: Option<(Instant, u32)>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Rival {
-    fitness: Fitness,
-    /// Since when it has been fitter than this node.
-    fitter_since: Option<Instant>,
 }
 
 impl Rivals {
     /// Compares this node with a follower that has confirmed a claim.
     pub(super) fn note(&mut self, cx: &Context, follower: NodeId) {
-        self.own = cx.fitness;
-        let fitness = cx.fitness_of(follower);
-        let before = self.followers.get(&follower).and_then(|rival| rival.fitter_since);
-        let fitter_since = (fitness > self.own).then(|| before.unwrap_or(cx.now));
-        self.followers.insert(follower, Rival { fitness, fitter_since });
+        if cx.fitness_of(follower) > cx.fitness {
+            self.fitter.entry(follower).or_insert(cx.now);
+        } else {
+            self.forget(follower);
+        }
     }
 
     pub(super) fn forget(&mut self, follower: NodeId) {
-        self.followers.remove(&follower);
+        self.fitter.remove(&follower);
     }
 
     /// Notes that this node is primary of nothing; `successor` has taken its last shard.
@@ -51,26 +44,23 @@ impl Rivals {
         if successor.is_some_and(|node| self.is_fitter(now, node)) {
             self.gave_way = Some((now, (self.doublings(now) + 1).min(DOUBLINGS_MAX)));
         }
-        self.followers.clear();
+        self.fitter.clear();
     }
 
     /// Whether a follower has been fitter for long enough to take over.
     pub(super) fn is_fitter(&self, now: Instant, node: NodeId) -> bool {
-        let since = self.followers.get(&node).and_then(|rival| rival.fitter_since);
+        let since = self.fitter.get(&node);
         since.is_some_and(|since| since.plus(LASTING_MS << self.doublings(now)) <= now)
     }
 
     pub(super) fn has_fitter(&self, now: Instant) -> bool {
-        self.followers.keys().any(|node| self.is_fitter(now, *node))
+        self.fitter.keys().any(|node| self.is_fitter(now, *node))
     }
 
     /// The fitness by which a successor is chosen. An advantage counts only once it has lasted.
-    pub(super) fn fitness_of(&self, now: Instant, node: NodeId) -> Fitness {
-        match self.followers.get(&node) {
-            Some(rival) if self.is_fitter(now, node) => rival.fitness,
-            Some(rival) => rival.fitness.min(self.own),
-            None => self.own,
-        }
+    pub(super) fn fitness_of(&self, cx: &Context, node: NodeId) -> Fitness {
+        let fitness = cx.fitness_of(node);
+        if self.is_fitter(cx.now, node) { fitness } else { fitness.min(cx.fitness) }
     }
 
     fn doublings(&self, now: Instant) -> u32 {
