@@ -1,5 +1,5 @@
-//! Of what releases have left in `tests/compatibility/releases`, the archives are restored. The
-//! directories and nodes of 0.1 are refused, as is what a newer release would leave or say.
+//! The directories, archives and nodes of 0.1 (`tests/compatibility/releases`) are refused, as is
+//! what a newer release would leave or say.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use causality::{Incarnation, NodeId};
-use kit::{Client, Cluster};
+use kit::Cluster;
 use serde_json::{Value, json};
 use server::config::Settings;
 use tempfile::TempDir;
@@ -50,15 +50,6 @@ fn try_start(node: &mut Cluster) -> Result<(), String> {
     let data = node.data(1).display().to_string();
     let addresses = ["--redis-address", &redis, "--http-address", &http, "--peer-address", &peers];
     node.try_start(1, &[&addresses[..], &["--data-directory", &data]].concat())
-}
-
-/// Checks each line `COMMAND => REPLY` of a release.
-fn check_contents(client: &mut Client, release: &Path) {
-    let text = fs::read_to_string(release.join("contents.txt")).unwrap();
-    assert!(text.lines().count() > 20);
-    for (command, expected) in text.lines().map(|line| line.split_once(" =>").unwrap()) {
-        assert_eq!(say(client, command), expected.trim_start(), "{release:?}: {command}");
-    }
 }
 
 /// All files below a directory, with their contents.
@@ -117,30 +108,6 @@ fn a_cluster_of_release_0_1_is_not_joined() {
 }
 
 #[test]
-fn the_archive_of_every_release_is_restored() {
-    for release in releases() {
-        let place = TempDir::new().unwrap();
-        let (archive, key) = (place.path().join("archive"), release.join("archive.key"));
-        copy(&release.join("archive"), &archive);
-        let backup = |words: &[&str]| {
-            let mut command = starling();
-            command.arg("backup").args(words).arg(&archive).arg("--key-file").arg(&key);
-            let ended = command.output().unwrap();
-            assert!(ended.status.success(), "{release:?}: {words:?}: {ended:?}");
-            ended.stdout
-        };
-        backup(&["verify"]);
-        let listed: Value = serde_json::from_slice(&backup(&["list", "--json"])).unwrap();
-        let moment = listed["newest"].as_str().unwrap();
-        let mut node =
-            start::configured_alone(&format!("cluster_id = \"new@{moment}\"\nshard_count = 4"));
-        backup(&["restore", "--config", node.file(1, "toml").to_str().unwrap()]);
-        node.start_until_ready(1);
-        check_contents(&mut node.client(1), &release);
-    }
-}
-
-#[test]
 fn a_data_directory_of_a_newer_format_is_refused_and_left_as_it_is() {
     let mut node = node_of(&releases()[0]);
     fs::write(node.data(1).join("identity.toml"), "format = 200\nsomething = \"new\"\n").unwrap();
@@ -151,13 +118,25 @@ fn a_data_directory_of_a_newer_format_is_refused_and_left_as_it_is() {
 }
 
 #[test]
+fn the_archive_of_release_0_1_is_refused_and_left_as_it_is() {
+    check_archive_is_refused(None, WAY_OUT);
+}
+
+#[test]
 fn an_archive_of_a_newer_format_is_refused_and_left_as_it_is() {
+    let label = b"starling archive\xc8something new";
+    check_archive_is_refused(Some(label), "by a newer release: it has format 200");
+}
+
+/// Tries all commands on the archive of 0.1, perhaps with another label.
+fn check_archive_is_refused(label: Option<&[u8]>, expected: &str) {
     let (node, place) = (start::lone(""), TempDir::new().unwrap());
     let archive = place.path().join("archive");
-    copy(&releases()[0].join("archive"), &archive);
-    let label = b"starling archive\xc8something new";
-    fs::write(archive.join("archive"), [&label[..], &xxh3_64(label).to_le_bytes()].concat())
-        .unwrap();
+    copy(&Path::new(RELEASES).join("0.1.0/archive"), &archive);
+    if let Some(label) = label {
+        fs::write(archive.join("archive"), [label, &xxh3_64(label).to_le_bytes()].concat())
+            .unwrap();
+    }
     let before = files(&archive);
     for words in [&["list"][..], &["verify"], &["create"], &["run"], &["restore", "--keys", "*"]] {
         let mut command = starling();
@@ -165,7 +144,7 @@ fn an_archive_of_a_newer_format_is_refused_and_left_as_it_is() {
         let ended = command.env("STARLING_NODE", node.redis(1).to_string()).output().unwrap();
         let said = String::from_utf8_lossy(&ended.stderr);
         assert!(!ended.status.success(), "{words:?}");
-        assert!(said.contains("by a newer release: it has format 200"), "{words:?}: {said}");
+        assert!(said.contains(expected), "{words:?}: {said}");
     }
     assert!(files(&archive) == before);
 }

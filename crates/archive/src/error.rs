@@ -46,6 +46,18 @@ pub enum Error {
         /// The newest that this release reads.
         known: u8,
     },
+    /// The archive has a format that is no longer read. Nothing was written.
+    #[error(
+        "the archive was written by an older release: it has format {found}, and this release \
+         reads only {known}. Restore it with the old build, and move the data with `starling \
+         export` of the old build and `starling import` of this one; nothing was changed"
+    )]
+    Older {
+        /// The archive's format.
+        found: u8,
+        /// The one that this release reads.
+        known: u8,
+    },
     /// The key does not fit. Nothing was read or written.
     #[error("{0}")]
     Key(&'static str),

@@ -27,7 +27,7 @@ use crate::records::{Latest, LogObject};
 
 const LABEL: &str = "archive";
 const MAGIC: &[u8] = b"starling archive";
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 const SALT_SIZE: usize = 16;
 /// LZ4 expands nothing by more than this factor.
 const RATIO_MAX: usize = 255;
@@ -306,6 +306,7 @@ fn read_label(bytes: &[u8]) -> Result<Label, Error> {
             Label::from_bytes(label).map_err(|_| damaged("it is malformed"))
         }
         Some(&[found, ..]) if found > FORMAT => Err(Error::Newer { found, known: FORMAT }),
+        Some(&[found, ..]) if found > 0 => Err(Error::Older { found, known: FORMAT }),
         _ => Err(damaged("it is not the label of an archive")),
     }
 }

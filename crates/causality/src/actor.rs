@@ -17,6 +17,9 @@ pub struct Incarnation(pub u32);
 impl NodeId {
     /// The highest id: an [`Actor`] has 16 bits for it.
     pub const MAX: Self = Self(0xffff);
+
+    /// The node of the actors that mint for linearizable keyspaces. No member has that id.
+    pub const GROUP: Self = Self(0);
 }
 
 /// Tells apart two processes that have taken the same incarnation. Each draws its own at random.

@@ -19,7 +19,7 @@ pub use address::{CellAddress, Family, KeyAddress, Keyspace};
 pub use apply::{Effect, Facts, apply};
 pub use cell::{Cell, Version};
 pub use change::{Change, ReadCells, ReadControl};
-pub use digest::{CellHash, element_digest};
+pub use digest::{CellHash, content_digest, element_digest, version_digest};
 pub use families::Families;
 pub use op::{Body, Insert, Op, OwnedBody, OwnedCellAddress, OwnedOp};
 pub use types::{Draft, TypeError};

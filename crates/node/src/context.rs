@@ -62,6 +62,9 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) fallbacks: Fallbacks,
     pub(crate) transfers: Transfers,
     pub(crate) ranks: Ranks,
+    pub(crate) settling: Settling,
+    /// The shards with the owners from whose rows they differ, although their clocks are equal.
+    pub(crate) diverged: BTreeSet<(u16, NodeId)>,
     /// This node's, as of the last round.
     pub(crate) fitness: Fitness,
     /// Shards whose log may hold operations that not every owner has reported.

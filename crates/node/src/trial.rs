@@ -13,9 +13,6 @@ use storage::{Overlaid, Overlay, Store};
 
 use crate::context::Context;
 
-/// The node of every group's actor. No member has that id.
-pub(crate) const GROUP_NODE: NodeId = NodeId(0);
-
 /// How the keys of the groups' records begin, in the system keyspace.
 pub(crate) const RECORD_PREFIX: &str = "agreement:";
 
@@ -102,7 +99,7 @@ impl DerefMut for Rows<'_> {
 /// Whether an actor mints for a group.
 #[must_use]
 pub fn is_group_actor(actor: Actor) -> bool {
-    actor.node() == GROUP_NODE
+    actor.node() == NodeId::GROUP
 }
 
 /// Whether agreement rests on an operation, so that it is acknowledged only once it is durable.

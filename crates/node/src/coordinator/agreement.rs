@@ -20,7 +20,7 @@ mod record;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, Home, Level, Outcome};
-use causality::{Actor, HybridTime, Incarnation, Instant, Tag};
+use causality::{Actor, HybridTime, Incarnation, Instant, NodeId, Tag};
 use cells::{Keyspace, OwnedOp};
 use codec::Coded;
 use wire::HomeChoice;
@@ -31,7 +31,7 @@ use super::sessions::Needs;
 use crate::context::Context;
 use crate::event::{ReplyTo, Requester};
 use crate::primaries::route::Route;
-use crate::trial::{GROUP_NODE, RECORD_PREFIX};
+use crate::trial::RECORD_PREFIX;
 use batches::Batch;
 use record::Ballot;
 
@@ -101,7 +101,7 @@ impl Group {
         // Two choices that were forced on both sides of a cut may have the same revision.
         let [low, high, ..] = xxhash_rust::xxh3::xxh3_64(&choice.to_bytes()).to_le_bytes();
         let revision = u32::try_from(choice.revision % (1 << 24)).expect("it has 24 bits");
-        let actor = Actor::new(GROUP_NODE, Incarnation(keyspace.0 << 24 | revision));
+        let actor = Actor::new(NodeId::GROUP, Incarnation(keyspace.0 << 24 | revision));
         let mut keys = (0_u32..).map(|salt| format!("{RECORD_PREFIX}{}:{salt}", keyspace.0));
         let key = keys.find(|key| cx.topology.shard_of(key.as_bytes()) == shard);
         Self {

@@ -41,6 +41,12 @@ impl Coordinator {
         ahead_size: Option<usize>,
     ) -> Result<bool, ReadId> {
         if let Place::Agreed(keyspace, _) = cx.place_of(call) {
+            // Its order may have forked, and then an answer would depend on who leads.
+            if cx.diverged.iter().any(|(of, _)| *of == shard) {
+                let text = format!("the copies of shard {shard} differ: see `starling status`");
+                self.fail(reply_to.requester, CallError::Storage(text));
+                return Ok(true);
+            }
             self.join_group(cx, (keyspace, shard), reply_to, call);
             return Ok(false);
         }

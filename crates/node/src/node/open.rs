@@ -88,6 +88,8 @@ impl<S: Store + 'static> Node<S> {
             fallbacks,
             transfers: Transfers::default(),
             ranks: Ranks::default(),
+            settling: Settling::resumed(saved.as_ref().map_or(Millis(0), |it| it.settled_until)),
+            diverged: BTreeSet::new(),
             fitness: Fitness::default(),
             unstable,
             unfinished: BTreeMap::new(),

@@ -6,7 +6,7 @@
 //! which cells are touched by the operations that the source lacks.
 
 use causality::{Clock, HybridTime, Millis};
-use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
+use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, version_digest};
 use merkle::{Digest, Tree};
 use storage::Store;
 use wire::shard::{Detail, Reinstate, Summary};
@@ -56,7 +56,7 @@ impl Digests {
     ) {
         let hash = CellHash::new(address);
         for version in &cell.live {
-            self.tree.add(key_hash, Digest(element_digest(hash, version.dot)));
+            self.tree.add(key_hash, Digest(version_digest(hash, version)));
             self.newest = self.newest.max(version.time);
             self.unknown_count += u64::from(!state.is_applied(version.dot));
         }

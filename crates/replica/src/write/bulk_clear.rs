@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use causality::Clock;
-use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, element_digest};
+use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, version_digest};
 use merkle::Digest;
 use storage::{Row, ScanControl, Store};
 
@@ -116,7 +116,7 @@ impl Replica {
                 _ if !address.family().is_some_and(is_summed) => {}
                 Ok(cell) => {
                     let hash = CellHash::new(address);
-                    let digests = cell.live.iter().map(|one| element_digest(hash, one.dot));
+                    let digests = cell.live.iter().map(|one| version_digest(hash, one));
                     let (digest, bytes) =
                         (digests.fold(0, u128::wrapping_add), bytes_of(address, &cell));
                     sums.add(ElementSums { digest, version_count: cell.live.len() as u64, bytes });

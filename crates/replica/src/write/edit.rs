@@ -7,7 +7,7 @@
 //! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
 
 use causality::{Dot, Dots, Millis};
-use cells::{Cell, CellAddress, CellHash, Effect, Family, element_digest};
+use cells::{Cell, CellAddress, CellHash, Effect, Family, Version, content_digest, element_digest};
 use merkle::Digest;
 use smallvec::SmallVec;
 use storage::{Row, Store};
@@ -24,14 +24,26 @@ use crate::repair::scrub::Digests;
 use crate::replica::Replica;
 use crate::tracking::conflicts::NewConflicts;
 
-/// An inserted or dropped version; the expiry is for the index.
-pub(crate) type DotAndExpiry = (Dot, Option<Millis>);
+/// What digests and indexes need of an inserted or dropped version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct VersionSummary {
+    dot: Dot,
+    expiry: Option<Millis>,
+    content: u64,
+}
+
+impl VersionSummary {
+    #[inline]
+    pub(crate) fn of(&Version { dot, expiry, payload, .. }: &Version<'_>) -> Self {
+        Self { dot, expiry, content: content_digest(dot, payload) }
+    }
+}
 
 /// A change of one cell, apart from its row's bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Edit {
-    dropped: SmallVec<[DotAndExpiry; 1]>,
-    inserted: SmallVec<[DotAndExpiry; 1]>,
+    dropped: SmallVec<[VersionSummary; 1]>,
+    inserted: SmallVec<[VersionSummary; 1]>,
     pub(crate) before: CellSummary,
     pub(crate) after: CellSummary,
     conflicts: NewConflicts,
@@ -76,7 +88,7 @@ pub(crate) fn gone_digest(address: CellAddress<'_>, gone: &Dots) -> u128 {
         return 0;
     }
     let hash = CellHash::new(address);
-    gone.iter().fold(0, |sum: u128, dot| sum.wrapping_add(element_digest(hash, *dot)))
+    gone.iter().fold(0, |sum: u128, dot| sum.wrapping_add(element_digest(hash, *dot, 0)))
 }
 
 impl Edit {
@@ -87,10 +99,9 @@ impl Edit {
         cell: &Cell<'_>,
         effect: &Effect<'_>,
     ) -> Self {
-        let dot_and_expiry = |version: &cells::Version<'_>| (version.dot, version.expiry);
         let (mut dropped, mut inserted) = (SmallVec::new(), SmallVec::new());
-        effect.dropped.iter().for_each(|version| dropped.push(dot_and_expiry(version)));
-        effect.inserted.iter().for_each(|version| inserted.push(dot_and_expiry(version)));
+        effect.dropped.iter().for_each(|version| dropped.push(VersionSummary::of(version)));
+        effect.inserted.iter().for_each(|version| inserted.push(VersionSummary::of(version)));
         Self {
             dropped,
             inserted,
@@ -102,12 +113,11 @@ impl Edit {
 
     /// Describes the step from one state of a cell to another.
     pub(crate) fn between(address: CellAddress<'_>, old: &Cell<'_>, new: &Cell<'_>) -> Self {
-        let dot_and_expiry = |version: &cells::Version<'_>| (version.dot, version.expiry);
         let lost = old.live.iter().filter(|version| new.version(version.dot).is_none());
         let gained = new.live.iter().filter(|version| old.version(version.dot).is_none());
         Self {
-            dropped: lost.map(dot_and_expiry).collect(),
-            inserted: gained.map(dot_and_expiry).collect(),
+            dropped: lost.map(VersionSummary::of).collect(),
+            inserted: gained.map(VersionSummary::of).collect(),
             before: CellSummary::of(address, old),
             after: CellSummary::of(address, new),
             conflicts: NewConflicts::default(),
@@ -115,7 +125,7 @@ impl Edit {
     }
 
     /// Whether one version replaced another, and nothing else changed.
-    pub(crate) fn is_overwrite(&self, from: DotAndExpiry, to: DotAndExpiry) -> bool {
+    pub(crate) fn is_overwrite(&self, from: VersionSummary, to: VersionSummary) -> bool {
         self.dropped[..] == [from]
             && self.inserted[..] == [to]
             && self.before.live
@@ -220,7 +230,7 @@ impl Replica {
     /// Returns what the edit has added.
     fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) -> ElementSums {
         let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
-        edit.dropped.iter().for_each(|(dot, _)| self.subtract_version(cell, key_hash, *dot));
+        edit.dropped.iter().for_each(|version| self.subtract_version(cell, key_hash, *version));
         let gone = edit.after.gone_digest.wrapping_sub(edit.before.gone_digest);
         self.state.gone_digest = self.state.gone_digest.wrapping_add(gone);
         if let Some(resize) = &mut self.resize
@@ -228,7 +238,7 @@ impl Replica {
         {
             digests.gone = digests.gone.wrapping_add(gone);
         }
-        edit.inserted.iter().for_each(|(dot, _)| self.add_version(cell, key_hash, *dot));
+        edit.inserted.iter().for_each(|version| self.add_version(cell, key_hash, *version));
         ElementSums {
             digest: self.state.digest.wrapping_sub(before),
             version_count: (edit.inserted.len() as u64).wrapping_sub(edit.dropped.len() as u64),
@@ -241,9 +251,9 @@ impl Replica {
         &mut self,
         (address, cell): (CellAddress<'_>, CellHash),
         key_hash: u64,
-        dot: Dot,
+        version: VersionSummary,
     ) {
-        let digest = element_digest(cell, dot);
+        let digest = element_digest(cell, version.dot, version.content);
         self.tree.subtract(key_hash, Digest(digest));
         if let Some(resize) = &mut self.resize
             && let Some(Digests { tree, .. }) = resize.digests_with(address, key_hash)
@@ -260,9 +270,9 @@ impl Replica {
         &mut self,
         (address, cell): (CellAddress<'_>, CellHash),
         key_hash: u64,
-        dot: Dot,
+        version: VersionSummary,
     ) {
-        let digest = element_digest(cell, dot);
+        let digest = element_digest(cell, version.dot, version.content);
         self.tree.add(key_hash, Digest(digest));
         if let Some(resize) = &mut self.resize
             && let Some(Digests { tree, .. }) = resize.digests_with(address, key_hash)
@@ -377,7 +387,7 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         (address, group): (CellAddress<'_>, &[u8]),
-        (dot, expiry): DotAndExpiry,
+        VersionSummary { dot, expiry, .. }: VersionSummary,
         listed: Listed,
     ) -> Result<(), ReplicaError> {
         let Some(expiry) = expiry else { return Ok(()) };

@@ -15,13 +15,13 @@ use crate::error::ReplicaError;
 use crate::format::encode_only;
 use crate::index::key_metadata::ElementSums;
 use crate::replica::Replica;
-use crate::write::edit::{DotAndExpiry, Listed, Target};
+use crate::write::edit::{Listed, Target, VersionSummary};
 
 /// One version replaced by another.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overwrite {
-    removed: DotAndExpiry,
-    inserted: DotAndExpiry,
+    removed: VersionSummary,
+    inserted: VersionSummary,
     size_before: u64,
     size_after: u64,
 }
@@ -55,11 +55,12 @@ impl Replica {
         if !is_independent || !is_superseded || is_refused() {
             return None;
         }
-        encode_only(&Version { dot: op.dot, time: op.time, expiry, payload }, row);
+        let new = Version { dot: op.dot, time: op.time, expiry, payload };
+        encode_only(&new, row);
         debug_assert!(self.matches_general_path(cell, op, row), "{op:?} over {cell:?}");
         Some(Overwrite {
-            removed: (old.dot, old.expiry),
-            inserted: (op.dot, expiry),
+            removed: VersionSummary::of(old),
+            inserted: VersionSummary::of(&new),
             size_before: old.payload.len() as u64,
             size_after: payload.len() as u64,
         })
@@ -75,8 +76,8 @@ impl Replica {
         let Target { address, key_hash, group, row } = *target;
         store.put(Row { shard: self.rows, group, column: address.column }, row)?;
         let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
-        self.subtract_version(cell, key_hash, overwrite.removed.0);
-        self.add_version(cell, key_hash, overwrite.inserted.0);
+        self.subtract_version(cell, key_hash, overwrite.removed);
+        self.add_version(cell, key_hash, overwrite.inserted);
         if overwrite.size_before != overwrite.size_after {
             self.totals.note_bytes(address.key, overwrite.size_before, overwrite.size_after);
         }
@@ -90,7 +91,9 @@ impl Replica {
     fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {
         let mut whole = Vec::new();
         let edit = self.edit_row(cell.clone(), op, &mut whole);
-        let (old, new) = ((cell.live[0].dot, cell.live[0].expiry), (op.dot, op.body.expiry()));
+        let Body::Insert(Insert { payload, expiry }) = op.body else { return false };
+        let new = Version { dot: op.dot, time: op.time, expiry, payload };
+        let [old, new] = [&cell.live[0], &new].map(VersionSummary::of);
         whole == row && edit.is_some_and(|edit| edit.is_overwrite(old, new))
     }
 }

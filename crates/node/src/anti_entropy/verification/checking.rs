@@ -122,6 +122,7 @@ impl Verification {
             let is_mutated = cx.is_mutated(Mutation::OneOwnerVerified);
             pairs.extend(others.take(if is_mutated { 1 } else { usize::MAX }).map(|o| (shard, o)));
         }
+        cx.diverged.retain(|(shard, peer)| cx.topology.is_owner(*shard, *peer));
         let replicas = &cx.replicas;
         let has_losses = |shard: u16| replicas.get(shard).is_some_and(replica::Replica::has_losses);
         let period_ms = cx.config.verification.period_ms;
@@ -243,6 +244,7 @@ impl Verification {
                 {
                     replica.mark_losses_repaired();
                 }
+                cx.diverged.remove(&(shard, from));
                 self.end_check(cx, shard, Verdict::Verified);
             }
             Comparison::ClocksDiffer { horizon } => {
@@ -273,6 +275,7 @@ impl Verification {
                     cx.out.notices.push(Notice::Diverged { shard, peer: from });
                 } else if check.rounds > ROUNDS_MAX {
                     self.counts.unrepaired += 1;
+                    cx.diverged.insert((shard, from));
                     cx.out.notices.push(Notice::Unrepaired { shard, peer: from });
                     self.end_check(cx, shard, Verdict::Unrepaired);
                 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Dot, Dots, Incarnation, NodeId};
-use cells::{Cell, CellHash, OwnedCellAddress, element_digest};
+use cells::{Cell, CellHash, OwnedCellAddress, version_digest};
 use replica::{Mutation, Replica, Settings};
 
 use crate::recording::RecordingStore;
@@ -111,7 +111,7 @@ impl Node {
         self.each_cell(|address, cell| {
             let hash = CellHash::new(address);
             for version in cell.live.iter() {
-                sum = sum.wrapping_add(element_digest(hash, version.dot));
+                sum = sum.wrapping_add(version_digest(hash, version));
             }
         });
         sum
