@@ -56,6 +56,23 @@ fn a_slow_script_or_transaction_stops_only_its_own_datacenter() {
 }
 
 #[test]
+fn a_slow_script_from_another_datacenter_makes_its_home_refuse_nothing() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let (mut slow, mut home) = (offender(&up, 2), up.client(1));
+    assert_eq!(ask(&mut home, "STARLING KEYSPACE db1 HOME dc1"), "OK");
+    assert_eq!(ask(&mut slow, "SELECT 1"), "OK");
+    until("the home is in reach", TIMEOUT, || (ask(&mut slow, "SET k v") == "OK").then_some(()));
+    slow.send(&["EVAL", "while true do end", "0"]).unwrap();
+    let end = kit::now() + kit::seconds(6);
+    while kit::now() < end {
+        assert_eq!(ask(&mut home, "SET k v"), "OK");
+    }
+    let reply = show(&slow.receive().unwrap());
+    assert!(reply.contains("time limit"), "{reply}");
+    up.stop();
+}
+
+#[test]
 fn a_busy_user_is_removed_and_its_client_killed_at_any_node() {
     let up = start::up(&["--nodes", "3"]);
     for node in nodes_of(&up, "dc1").into_iter().take(2) {

@@ -162,6 +162,8 @@ pub struct AtomicCommand {
     /// The only shard that it may use: it was sent to the primary of all shards, and there is none
     /// any more.
     pub confined_to: Option<u16>,
+    /// Whether its client is in another datacenter.
+    pub is_from_afar: bool,
     /// The session, if the client is connected to this node.
     pub(crate) session: Option<SessionId>,
     pub(crate) reply_to: ReplyTo,

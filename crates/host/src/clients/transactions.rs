@@ -34,6 +34,9 @@ const ANNOUNCE_MICROS: u64 = 200_000;
 const LIMIT_FACTOR: u64 = 6;
 const LIMIT_MS_MIN: u64 = 10_000;
 
+/// The same for a client of another datacenter: the default of `busy-reply-threshold`.
+const AFAR_LIMIT_MS_MIN: u64 = 5_000;
+
 /// A running or queued transaction.
 #[derive(Debug)]
 pub(super) struct Running {
@@ -163,18 +166,13 @@ impl Clients {
                     let steady = self.shared.platform.steady();
                     let took_ms =
                         steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
-                    let is_too_long = took_ms >= self.hub.busy_after_ms();
+                    let (is_too_long, limit_ms) = self.time_limits(&running.command, took_ms);
                     node.suspend_transaction(
                         if is_too_long { RunTime::TooLong } else { RunTime::Long },
                         out,
                     );
-                    let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
                     running.has_written = node.has_unfinished_writes();
-                    running.run.limit_time(
-                        took_ms,
-                        limit_ms.max(LIMIT_MS_MIN),
-                        running.has_written,
-                    );
+                    running.run.limit_time(took_ms, limit_ms, running.has_written);
                     running.run.keep_user();
                     let is_harmless = !running.has_written || running.run.is_reading_script();
                     if is_harmless && running.run.has_lost_user() {
@@ -189,6 +187,17 @@ impl Clients {
                     return;
                 }
             }
+        }
+    }
+
+    /// Whether other calls are refused by now, and when the transaction is ended. A client of
+    /// another datacenter must not make this one refuse anything, so its time ends at that point.
+    fn time_limits(&self, command: &AtomicCommand, took_ms: u64) -> (bool, u64) {
+        let busy_ms = self.hub.busy_after_ms();
+        if command.is_from_afar {
+            (false, busy_ms.max(AFAR_LIMIT_MS_MIN))
+        } else {
+            (took_ms >= busy_ms, busy_ms.saturating_mul(LIMIT_FACTOR).max(LIMIT_MS_MIN))
         }
     }
 

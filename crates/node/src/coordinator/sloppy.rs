@@ -43,7 +43,7 @@ impl Coordinator {
         let at = (shard, ReplicaKind::Fallback);
         let executed = match Self::admit_on_fallback(cx, shard, call) {
             Ok(()) if matches!(call.operation, Operation::Atomic { .. }) => {
-                return self.begin_transaction(cx, reply_to, at, call);
+                return self.begin_transaction(cx, reply_to, at, (call, reply_to.requester));
             }
             admitted => admitted.and_then(|()| execute(cx, &self.primaries, at, call)),
         };

@@ -215,13 +215,14 @@ impl Admitted {
 }
 
 impl Coordinator {
-    /// Hands a transaction whose call has been admitted to the driver.
+    /// Hands a transaction whose call has been admitted to the driver. In a linearizable keyspace
+    /// its reply goes to the group, and only from there to the `caller`.
     pub(super) fn begin_transaction(
         &mut self,
         cx: &mut Context,
         reply_to: ReplyTo,
         at @ (shard, kind): (u16, ReplicaKind),
-        call: &Call,
+        (call, caller): (&Call, Requester),
     ) {
         let Operation::Atomic { command, is_write, spans_all, .. } = &call.operation else {
             unreachable!("only this operation is a transaction");
@@ -252,7 +253,15 @@ impl Coordinator {
             rests_on: None,
             attempt: None,
         });
-        cx.out.commands.push(AtomicCommand { id, command, confined_to, session, reply_to });
+        let is_from_afar = self.forwards.is_from_afar(caller);
+        cx.out.commands.push(AtomicCommand {
+            id,
+            command,
+            confined_to,
+            is_from_afar,
+            session,
+            reply_to,
+        });
     }
 
     /// Runs one call of the current transaction on the local replica.

@@ -56,7 +56,12 @@ impl Coordinator {
             return Ok(true);
         }
         if matches!(call.operation, Operation::Atomic { .. }) {
-            self.begin_transaction(cx, reply_to, (shard, ReplicaKind::Owned), call);
+            self.begin_transaction(
+                cx,
+                reply_to,
+                (shard, ReplicaKind::Owned),
+                (call, reply_to.requester),
+            );
             return Ok(true);
         }
         let withheld = self.rights.withheld(cx, shard, call);

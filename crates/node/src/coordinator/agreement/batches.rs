@@ -93,6 +93,7 @@ impl Coordinator {
             }
             let (first, outcome, said) = (group.batch.ops.len(), Outcome::Nothing, Vec::new());
             let (call, deadline) = (incoming.call.clone(), incoming.deadline);
+            let caller = incoming.requester;
             group.batch.tried.push(Tried {
                 incoming,
                 outcome,
@@ -110,7 +111,7 @@ impl Coordinator {
                     cx,
                     reply_to,
                     (group.id.1, ReplicaKind::Owned),
-                    &call,
+                    (&call, caller),
                 );
             }
             let outcome = self.try_call(cx, group, &call);
