@@ -67,6 +67,12 @@ impl Level {
         Self::NAMES.into_iter().map(|(level, _)| level)
     }
 
+    /// Whether a write at this level is at a majority of the owners in some datacenter.
+    #[must_use]
+    pub const fn needs_a_majority(self) -> bool {
+        matches!(self, Self::LocalQuorum | Self::Quorum | Self::EachQuorum | Self::All)
+    }
+
     /// Returns the level's name, such as `local_quorum`.
     #[must_use]
     pub fn name(self) -> &'static str {

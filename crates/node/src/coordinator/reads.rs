@@ -261,17 +261,21 @@ pub(super) fn read_phase_level(
     if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalReadsLocalOnly) {
         return level;
     }
+    if is_cut_off(cx, shard, call) { level } else { level_for_both(cx, shard, level, call.write) }
+}
+
+/// The lowest level that implies two others.
+fn level_for_both(cx: &Context, shard: u16, one: Level, other: Level) -> Level {
     let owners = cx.topology.owners(shard);
-    let [read, write] = [level, call.write].map(|level| Requirement::new(level, &owners));
-    if read.implies(&write) || is_cut_off(cx, shard, call) {
-        return level;
+    let [first, second] = [one, other].map(|level| Requirement::new(level, &owners));
+    if first.implies(&second) {
+        return one;
     }
     let implies_both = |level: &Level| {
         let both = Requirement::new(*level, &owners);
-        both.implies(&read) && both.implies(&write)
+        both.implies(&first) && both.implies(&second)
     };
-    let levels = [call.write, Level::EachQuorum];
-    levels.into_iter().find(implies_both).unwrap_or(Level::All)
+    [other, Level::EachQuorum].into_iter().find(implies_both).unwrap_or(Level::All)
 }
 
 /// Whether a sloppy read-modify-write reaches too few owners for its level. It proceeds anyway, on
@@ -297,7 +301,8 @@ pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool 
 }
 
 /// Returns a call's read level, which is higher if the local replica may be staler than the call
-/// allows. While an owner is silent, a majority speaks for its datacenter.
+/// allows. While an owner is silent, a majority speaks for its datacenter, unless the caller's own
+/// writes may be at that owner alone.
 fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
     let Some(Staleness(bound)) = call.staleness else { return call.read };
     let is_stale = |until: Millis| cx.time().minus(until.0).0 > bound;
@@ -305,7 +310,9 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
         let answers = |node| cx.is_responsive(node) && cx.is_witness(node, shard, Level::All);
         if !is_stale(cx.complete_until(cx.now, shard)) {
             None
-        } else if cx.topology.other_readers(shard).into_iter().all(answers) {
+        } else if !call.write.needs_a_majority()
+            || cx.topology.other_readers(shard).into_iter().all(answers)
+        {
             Some(Level::All)
         } else {
             is_stale(cx.majorities_complete_until(shard)).then_some(Level::EachQuorum)
@@ -315,7 +322,11 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
         true => cx.replicas.shards().filter_map(level_in).max_by_key(|level| *level == Level::All),
         false => level_in(shard),
     };
-    level.filter(|_| call.read != Level::All).unwrap_or(call.read)
+    match level {
+        Some(Level::All) => Level::All,
+        Some(level) => level_for_both(cx, shard, level, call.read),
+        None => call.read,
+    }
 }
 
 /// Whether a primary meets a call's levels without reading other owners.

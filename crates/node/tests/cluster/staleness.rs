@@ -126,3 +126,24 @@ fn no_read_exceeds_its_staleness_bound() {
     }
     assert!(served > 1_000, "only {served} reads were served");
 }
+
+#[test]
+fn a_caller_that_writes_below_a_majority_is_refused_while_an_owner_is_silent() {
+    let mut net = Net::start(&[3], 1);
+    net.isolate(id(3));
+    let at_one = |operation| Call { write: Level::One, ..call("n", operation) };
+    assert_eq!(net.ask(id(3), at_one(Operation::Increment { by: 1 })), Outcome::Integer(1));
+    net.run(5_000);
+    let bounded = Call { staleness: Some(Staleness(2_000)), ..at_one(Operation::Get) };
+    assert_eq!(net.ask(id(1), bounded), Outcome::Failed(CallError::TooStale { bound_ms: 2_000 }));
+}
+
+#[test]
+fn a_bound_never_lowers_the_level_of_a_read() {
+    let mut net = Net::start(&[3], 1);
+    net.isolate(id(3));
+    net.run(5_000);
+    let staleness = Some(Staleness(1));
+    let read = Call { read: Level::Three, staleness, ..call("n", Operation::Get) };
+    assert!(matches!(net.ask(id(1), read), Outcome::Failed(_)));
+}
