@@ -94,6 +94,9 @@ class Starling(Server):
             self.start(command)
         self.wait_for_all()
         if self.node_count > 1:
+            init = [self.binary, "init", "--node", f"127.0.0.1:{self.ports[0]}"]
+            done = subprocess.run(init, capture_output=True, text=True)
+            assert done.returncode == 0, done.stderr
             time.sleep(3)  # the links are up
         return self
 

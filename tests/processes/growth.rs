@@ -152,6 +152,7 @@ fn a_founder_with_another_file_is_refused_until_it_is_corrected() {
         assert!(said.contains(says), "{said}");
     }
     cluster.start_until_ready(3);
+    cluster.found();
     until("a write at all owners", PATIENCE, || {
         let keys = ["STARLING LEVEL WRITE all", "MSET a 1 b 1 c 1 d 1 e 1 f 1"];
         last_reply(&cluster, 3, &keys).starts_with("Simple").then_some(())

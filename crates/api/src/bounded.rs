@@ -36,7 +36,9 @@ pub enum BoundedOperation {
     Give {
         /// The generation whose rights move.
         generation: GenerationId,
-        /// The receiving datacenter.
+        /// The giving account. A datacenter that has another one by now gives `Nothing`.
+        from: String,
+        /// The receiving account.
         to: String,
         /// The most that is given.
         amount: u64,
@@ -47,8 +49,10 @@ pub enum BoundedOperation {
     Receive {
         /// The generation whose rights move.
         generation: GenerationId,
-        /// The giving datacenter.
+        /// The giving account.
         from: String,
+        /// The receiving account. A datacenter that has another one by now receives `Nothing`.
+        to: String,
         /// What `Give` has returned.
         total: u64,
         /// A node of the receiving datacenter.
@@ -61,8 +65,8 @@ coded_enum!(BoundedOperation {
     2 => Get,
     3 => Info,
     4 => Balance,
-    5 => Give { generation, to, amount, beside },
-    6 => Receive { generation, from, total, beside },
+    5 => Give { generation, from, to, amount, beside },
+    6 => Receive { generation, from, to, total, beside },
 });
 
 /// Whose rights a take may use.

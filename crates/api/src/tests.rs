@@ -21,8 +21,20 @@ fn bounded() -> Vec<BoundedOperation> {
         BoundedOperation::Get,
         BoundedOperation::Info,
         BoundedOperation::Balance,
-        BoundedOperation::Give { generation, to: "west".into(), amount: 5, beside },
-        BoundedOperation::Receive { generation, from: "east".into(), total: 9, beside },
+        BoundedOperation::Give {
+            generation,
+            from: "east".into(),
+            to: "west".into(),
+            amount: 5,
+            beside,
+        },
+        BoundedOperation::Receive {
+            generation,
+            from: "east".into(),
+            to: "west".into(),
+            total: 9,
+            beside,
+        },
     ]
 }
 

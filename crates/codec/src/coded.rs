@@ -3,7 +3,7 @@
 //! Unsigned numbers are varints, signed ones 8 bytes, little-endian. Bytes, lists and maps have
 //! their length before them. An option, a boolean and the variant of an enum take one byte.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{DecodeError, Reader, put_slice, put_varint};
 
@@ -216,6 +216,17 @@ impl<K: Coded + Ord, V: Coded> Coded for BTreeMap<K, V> {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Vec::<(K, V)>::read(reader)?.into_iter().collect())
+    }
+}
+
+impl<T: Coded + Ord> Coded for BTreeSet<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        self.iter().for_each(|item| item.put(out));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Vec::<T>::read(reader)?.into_iter().collect())
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::Call;
+use api::{Call, Keyspaces};
 use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
@@ -16,7 +16,7 @@ use crate::admin::peer_queries::PeerQueries;
 use crate::clients::{Clients, eviction, view};
 use crate::config::Config;
 use crate::error::HostError;
-use crate::http::Http;
+use crate::http::{Http, health};
 use crate::metadata::Metadata;
 use crate::platform::{Directory, Links, Platform, Stream};
 use crate::problems::state::Problems;
@@ -108,6 +108,12 @@ impl Host {
     #[must_use]
     pub fn diagnose(&self) -> Diagnosis {
         self.shared.diagnose()
+    }
+
+    /// Whether `/health/serving` passes for some keyspaces.
+    #[must_use]
+    pub fn is_serving(&self, keyspaces: Keyspaces) -> bool {
+        health::serving(&self.shared, false, keyspaces).status == 200
     }
 
     /// Keeps the statistics of the last day for the dashboard, for ever.

@@ -9,7 +9,7 @@ mod changes;
 mod connection;
 mod dispatch;
 mod event_stream;
-mod health;
+pub(crate) mod health;
 pub(crate) mod history;
 mod key_pages;
 mod key_summary;

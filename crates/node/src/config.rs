@@ -26,6 +26,9 @@ pub struct GossipConfig {
     pub contacts: Vec<(NodeId, String, String)>,
     /// How the node came to be a member. Saved membership state takes precedence.
     pub origin: Origin,
+    /// Whether a founder waits for [`Node::found`](crate::Node::found) before it serves an empty
+    /// database.
+    pub awaits_init: bool,
 }
 
 /// How a node comes to be a member.
@@ -41,7 +44,13 @@ pub enum Origin {
 
 impl Default for GossipConfig {
     fn default() -> Self {
-        Self { interval_ms: 1_000, fanout: 3, contacts: Vec::new(), origin: Origin::Founder }
+        Self {
+            interval_ms: 1_000,
+            fanout: 3,
+            contacts: Vec::new(),
+            origin: Origin::Founder,
+            awaits_init: false,
+        }
     }
 }
 
@@ -121,6 +130,8 @@ pub struct Config {
     pub incarnation: Incarnation,
     /// The last incarnation that its disk knew of before; `None` for a new disk.
     pub previous_incarnation: Option<Incarnation>,
+    /// Whether the operator has said that the disk is an old copy, which peers may not notice.
+    pub is_old_copy: bool,
     /// Drawn at random for each process.
     pub tag: Tag,
     /// This node's datacenter.
@@ -168,6 +179,7 @@ impl Config {
             me: member.id,
             incarnation: Incarnation(1),
             previous_incarnation: None,
+            is_old_copy: false,
             tag: Tag(0),
             datacenter: member.datacenter.clone(),
             members: vec![member.clone()],

@@ -1,10 +1,10 @@
 //! What every component may use: the time, the outbox, the store, the members and the replicas.
 
-mod freshness;
+pub(crate) mod freshness;
 mod members;
 pub(crate) mod shard_state;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
 use placement::QuorumMode;
@@ -30,6 +30,7 @@ use crate::order::Order;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
 use crate::withdrawn::Withdrawn;
+use freshness::Settling;
 
 /// The longest that anything waits because a node is busy.
 pub(crate) const PATIENCE_MS: u64 = 30_000;

@@ -380,6 +380,16 @@ pub enum Mutation {
     HomeChangedAtOnce,
     /// A new home does not fetch what the others wrote.
     HomeNotCaughtUp,
+    /// An absent member is left out of a change of home by any owner, although it may be primary.
+    FencedByAnyOwner,
+    /// Owners that have stopped for a change of home vote for a member that has not.
+    LatecomerElected,
+    /// Empty founders begin to serve when all have met.
+    FoundedUnasked,
+    /// A datacenter that has lost a majority of its disks spends what its account still shows.
+    AccountKeptAfterLoss,
+    /// A stream is read up to any entry that every owner has.
+    SettledWhenStable,
     /// Writes for the nearest owner run there, although their keyspace has a home.
     NearBesideHome,
     /// A datacenter that cannot reach the home runs calls although it should refuse them.

@@ -51,6 +51,8 @@ pub struct Config {
     pub cluster: u64,
     /// That name ends with a moment: the cluster was founded by a restore.
     pub is_restored: bool,
+    /// The operator has said that the data directory was put back from a copy.
+    pub is_old_copy: bool,
     /// The shared secret that authenticates peers.
     pub secret: String,
     /// The password of the user `default`, if there is one.
@@ -209,6 +211,7 @@ impl Config {
             me: self.me,
             incarnation,
             previous_incarnation: None,
+            is_old_copy: self.is_old_copy,
             tag: causality::Tag(0),
             datacenter: self.own().datacenter.clone(),
             members: members.collect(),
@@ -224,6 +227,8 @@ impl Config {
                 fanout: self.gossip_fanout,
                 contacts: contacts.collect(),
                 origin,
+                // A single node begins empty, as Redis does.
+                awaits_init: self.members.len() > 1,
             },
             coordination: self.coordination,
             verification: self.verification,

@@ -278,7 +278,7 @@ impl Fault {
             Self::Restore { node, ref backup, .. } => {
                 if let Some(backup) = backup.take() {
                     world.crash(node, Crash::Process);
-                    world.machines[node].restore(backup);
+                    world.machines[node].restore(backup, world.setup);
                     world.record_data_loss(node);
                     world.boot(node);
                 }

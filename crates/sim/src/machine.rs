@@ -69,6 +69,8 @@ pub(crate) struct Machine {
     seed: u64,
     opened: u64,
     previous_incarnation: Option<Incarnation>,
+    /// Whether the next start is told that the disk is an old copy.
+    is_old_copy: bool,
 }
 
 /// An old copy of a machine's directory.
@@ -107,6 +109,7 @@ impl Machine {
             seed,
             opened: 0,
             previous_incarnation: None,
+            is_old_copy: false,
         }
     }
 
@@ -154,6 +157,9 @@ impl Machine {
             Process::start(self.host_config(setup), node, platform, Rc::clone(&self.files));
         #[cfg(test)]
         process.host.node_mut().mutate(setup.mutation.and_then(Mutation::of_node));
+        if self.opened == 1 {
+            process.host.node_mut().found(self.clock.monotonic(now));
+        }
         setup.is_watched.then(|| process.host.keep_watch());
         self.process = Some(process);
         Ok(())
@@ -215,6 +221,8 @@ impl Machine {
 
     /// Ends the process at once; the disk keeps what it had made durable, and perhaps more.
     pub(crate) fn crash(&mut self, crash: Crash) {
+        let has_caught_up = self.node().is_some_and(|node| !node.has_forgotten());
+        self.is_old_copy &= !has_caught_up;
         self.process = None;
         self.waiting.clear();
         self.disk.crash(crash);
@@ -263,8 +271,9 @@ impl Machine {
     }
 
     /// Puts an old copy of the directory back.
-    pub(crate) fn restore(&mut self, backup: Backup) {
+    pub(crate) fn restore(&mut self, backup: Backup, setup: &Setup) {
         self.crash(Crash::Process);
+        self.is_old_copy = setup.announces_restores;
         self.disk = backup.data;
         self.identity = backup.identity;
         self.files = Rc::new(backup.files);
@@ -410,6 +419,7 @@ impl Machine {
             me: self.id,
             incarnation: Incarnation(self.files.incarnation.get()),
             previous_incarnation: self.previous_incarnation,
+            is_old_copy: self.is_old_copy,
             tag: match setup.is_broken(Mutation::IncarnationKept) {
                 true => Tag(0),
                 false => Tag(fastrand::Rng::with_seed(self.seed ^ self.opened << 32).u16(..)),
@@ -427,6 +437,7 @@ impl Machine {
                 interval_ms: setup.gossip_interval_ms,
                 contacts: [self.id].into_iter().chain(others).map(contact).collect(),
                 origin: self.roster.clone().map_or(Origin::Founder, Origin::Admitted),
+                awaits_init: founders().count() > 1,
                 ..GossipConfig::default()
             },
             coordination: node::CoordinationConfig {

@@ -193,6 +193,18 @@ impl World<'_> {
         }
     }
 
+    /// Founds the cluster again if no node remembers it: all disks are lost, or were never written.
+    pub(crate) fn found_if_forgotten(&mut self) {
+        if self.machines.iter().filter_map(|machine| machine.node()).any(|node| node.is_founded()) {
+            return;
+        }
+        for machine in &self.machines {
+            if let Some(process) = machine.awake(self.now) {
+                process.host.node_mut().found(machine.clock.monotonic(self.now));
+            }
+        }
+    }
+
     /// Force-removes a lost member, which may have had the only copy of data that others wait for.
     pub(crate) fn accept_losses(&mut self) {
         let Some(&by) = self.present().first() else { return };
@@ -222,6 +234,9 @@ impl World<'_> {
                 process.members().iter().find(|one| one.state.is_joining_or_leaving())
             {
                 return Some(format!("n{} is {:?} to n{id}", member.id.0, member.state));
+            }
+            if process.keyspace_statuses().iter().any(|it| it.state == node::HomeState::Moving) {
+                return Some(format!("a home is moving at n{id}"));
             }
             if process.settings().is_changing() {
                 return Some(format!("the settings are changing at n{id}"));

@@ -67,10 +67,11 @@ impl Profile {
 
     /// Draws the setup for a seed. Of any four seeds in a row, three run the configuration that
     /// ships. The fourth runs a variant, and every other time its calls go to the nearest owner.
-    /// The first ends with a fault that stays, if its world allows for one.
+    /// The first ends with a fault that stays, if its world allows for one. In odd seeds a restored
+    /// node is told so.
     #[must_use]
     pub fn setup(&self, seed: u64) -> Setup {
-        let variant = self.variant(seed);
+        let variant = Setup { announces_restores: seed % 2 == 1, ..self.variant(seed) };
         match seed % 8 {
             3 => variant,
             7 => Setup { order: CallOrder::Primary, ..variant },

@@ -158,6 +158,7 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
     while world.now.0 - start.0 < timeout_ms {
         world.run_for(250);
         world.verdict()?;
+        world.found_if_forgotten();
         // Pending calls must finish first.
         left = match world.is_asked() {
             true => Some("a command got no reply".into()),

@@ -94,6 +94,8 @@ pub struct Setup {
     pub has_churn: bool,
     /// Whether a phase follows in which one fault stays, and the rest of the cluster must work.
     pub has_lasting_fault: bool,
+    /// Whether a node whose disk is put back from a copy is told so, as by `serve --restored`.
+    pub announces_restores: bool,
     /// What clients do.
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
@@ -334,6 +336,7 @@ impl Default for Setup {
             faults: DEFAULT_FAULTS.into(),
             has_churn: false,
             has_lasting_fault: false,
+            announces_restores: false,
             mix: Mix::default(),
             scripts: false,
             workload: Workload::Calls,

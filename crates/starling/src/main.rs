@@ -18,6 +18,7 @@ mod duration;
 mod export;
 mod http_client;
 mod import;
+mod init;
 mod keyspace;
 mod lag;
 mod manual;
@@ -66,6 +67,7 @@ struct Cli {
 enum Command {
     Up(Box<up::Up>),
     Serve(Box<serve::Serve>),
+    Init(init::Init),
     Status(status::Status),
     Sim(Box<Sim>),
     Node(node::Node),
@@ -136,6 +138,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Check(check) => check.run(),
         Command::Bench(bench) => bench.run(),
         Command::Predict(predict) => predict.run(),
+        Command::Init(init) => init.run(),
         Command::Repair(repair) => repair.run(),
         Command::Withdrawn(withdrawn) => withdrawn.run(),
         Command::Config(config) => config.run(),

@@ -260,7 +260,7 @@ fn join_cluster(
 }
 
 /// Sends a subcommand of `STARLING NODE`.
-fn ask(node: &Endpoint, arguments: &[&str]) -> anyhow::Result<Value> {
+pub(crate) fn ask(node: &Endpoint, arguments: &[&str]) -> anyhow::Result<Value> {
     let arguments = arguments.iter().map(|word| word.as_bytes());
     let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(arguments).collect();
     let reply = Client::connect(node, TIMEOUT)?.call(&args)?;

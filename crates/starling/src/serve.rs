@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use server::config::Settings;
+use server::config::{Config, Settings};
 use server::{Join, Sources};
 
 use crate::{Exit, output};
@@ -29,6 +29,9 @@ pub(crate) struct Serve {
     /// Replace this permanently lost node
     #[arg(long, value_name = "ID", requires = "join")]
     replace: Option<u32>,
+    /// The data directory was put back from a copy: count for no level before catching up
+    #[arg(long)]
+    restored: bool,
     #[command(flatten)]
     settings: Settings,
 }
@@ -37,6 +40,7 @@ impl Serve {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let in_file = crate::config::read_file(self.config.as_deref())?;
         let config = self.settings.clone().over(in_file.clone()).into_config()?;
+        let config = Config { is_old_copy: self.restored, ..config };
         let sources = Sources { file: self.config, in_file, given: self.settings };
         let join = self.join.map(|address| Join { address, replaces: self.replace });
         server::serve(&config, sources, join, self.parent, |ready| {

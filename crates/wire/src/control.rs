@@ -15,7 +15,8 @@ use crate::ids::ShardId;
 use crate::message::Message;
 pub use homes::{Causes, HomeChoice, HomeProbe, HomeRecord, MoveStep};
 pub use views::{
-    Contact, Fitness, MintedIn, Rank, ReplicaStatus, Roster, RosterHash, ShardReport, Standing,
+    Contact, Fitness, MintedIn, Past, Rank, ReplicaStatus, Roster, RosterHash, ShardReport,
+    Standing,
 };
 
 /// A control message.

@@ -39,7 +39,7 @@ mod version;
 pub use clients::ClientMessage;
 pub use control::{
     Causes, Contact, ControlMessage, Fitness, HomeChoice, HomeProbe, HomeRecord, MintedIn,
-    MoveStep, Rank, ReplicaStatus, Roster, RosterHash, ShardReport, Standing,
+    MoveStep, Past, Rank, ReplicaStatus, Roster, RosterHash, ShardReport, Standing,
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};

@@ -27,6 +27,8 @@ pub struct Cluster {
     timeout: Duration,
     nodes: Vec<Node>,
     directory: TempDir,
+    /// No node has been started yet.
+    is_new: bool,
 }
 
 /// Where a node runs.
@@ -60,7 +62,7 @@ impl Cluster {
     /// A cluster without nodes. Each may take as long as `timeout` to start, stop or link up.
     pub fn new(binary: &Path, timeout: Duration) -> Self {
         let directory = TempDir::new().unwrap();
-        Self { binary: binary.into(), timeout, nodes: Vec::new(), directory }
+        Self { binary: binary.into(), timeout, nodes: Vec::new(), directory, is_new: true }
     }
 
     /// Adds a node that is neither configured nor started; returns its id.
@@ -96,14 +98,19 @@ impl Cluster {
         self.directory.disable_cleanup(true);
     }
 
-    /// Starts every member that is down, and waits until all are linked.
+    /// Starts every member that is down, and waits until all are linked. If no node has run
+    /// before, it also founds the cluster.
     pub fn start_all(&mut self) {
+        let is_new = self.is_new;
         for id in self.members() {
             if self.nodes[id - 1].process.is_none() {
                 self.start_node(id);
             }
         }
         self.wait_for_links();
+        if is_new {
+            self.found();
+        }
     }
 
     /// Starts a node, without waiting for it.
@@ -114,6 +121,7 @@ impl Cluster {
     /// Starts a node with more arguments, without waiting for it.
     pub fn start_node_with(&mut self, id: usize, args: &[&str]) {
         assert!(self.nodes[id - 1].process.is_none(), "node {id} runs already");
+        self.is_new = false;
         self.nodes[id - 1].process = Some(self.spawn(id, &self.file(id, "toml"), args));
     }
 
@@ -249,6 +257,22 @@ impl Cluster {
     /// Replaces the directory of a node that does not run by the copy of node `saved`.
     pub fn restore_directory(&self, id: usize, saved: usize) {
         replace_directory(&self.data(id), &self.file(saved, "saved"));
+    }
+
+    /// Founds the cluster, as `starling init` does, and waits until every member knows of it.
+    pub fn found(&self) {
+        for id in self.members() {
+            self.wait(id, "is founded", || {
+                let mut client = Client::with_timeout(self.redis(id), seconds(2)).ok()?;
+                let reply = client.call(&["STARLING", "NODE", "INIT"]).ok()?;
+                // An old release that lacks the command founds by itself.
+                if reply.as_bytes()?.starts_with(b"ERR unknown subcommand") {
+                    return Some(());
+                }
+                let answer: Value = serde_json::from_slice(reply.as_bytes()?).ok()?;
+                (answer["is_complete"] == true).then_some(())
+            });
+        }
     }
 
     /// Waits until every member is linked to every other, and knows of no stranger.

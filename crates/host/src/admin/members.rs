@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! LIST                                  the members, and this node's transfer progress
+//! INIT                                  founds a new cluster, once all founders have met
 //! PLAN LEAVE | REMOVE | SET | ADMIT ... a dry run
 //! LEAVE id     REMOVE id [FORCE]        begins
 //! SET name value [name value ...]       begins to change the cluster's settings
@@ -17,7 +18,7 @@ use api::{hexadecimal, keyspace_name};
 use causality::{ContextKey, Incarnation, NodeId};
 use codec::Coded;
 use http::documents::members::{ListedMember, Membership, Transfers};
-use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus};
+use node::{Admission, ChangeError, Event, Forecast, Loss, MemberChange, MemberStatus, Wait};
 use placement::PrimaryMode;
 use redis::ClientHub;
 use serde::Deserialize;
@@ -96,9 +97,12 @@ impl Shared {
     ) -> Result<Value, String> {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let (verb, rest) =
-            args.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE, SET")?;
+            args.split_first().ok_or("ERR say what: LIST, INIT, PLAN, LEAVE, REMOVE, SET")?;
         if verb.eq_ignore_ascii_case("list") && rest.is_empty() {
             return Ok(self.list());
+        }
+        if verb.eq_ignore_ascii_case("init") && rest.is_empty() {
+            return Ok(self.init());
         }
         let is_plan = verb.eq_ignore_ascii_case("plan");
         let change = self.change(from, if is_plan { rest } else { &args }).await?;
@@ -113,6 +117,17 @@ impl Shared {
         Ok(answer)
     }
 
+    fn init(&self) -> Value {
+        let mut node = self.node.borrow_mut();
+        node.found(self.platform.now());
+        self.inbox.push(Event::Woken);
+        let waits_for = match node.progress().waits_for {
+            Some(Wait::Founder(NodeId(id))) => Some(format!("node {id}, which does not answer")),
+            _ => None,
+        };
+        json!({ "is_founded": node.is_founded(), "is_complete": node.are_all_whole(), "waits_for": waits_for })
+    }
+
     async fn change(&self, from: IpAddr, args: &[&str]) -> Result<MemberChange, String> {
         let verb = args.first().map(|verb| verb.to_ascii_uppercase()).unwrap_or_default();
         match (verb.as_str(), &args[1.min(args.len())..]) {
@@ -123,8 +138,8 @@ impl Shared {
             }
             ("SET", words) => self.settings_with(words).map(MemberChange::Set),
             ("ADMIT", [request, proof]) => self.admission(from, request, proof).await,
-            _ => Err("ERR unknown subcommand: expected LIST, PLAN, LEAVE id, REMOVE id [FORCE], \
-                 SET name value or ADMIT"
+            _ => Err("ERR unknown subcommand: expected LIST, INIT, PLAN, LEAVE id, \
+                 REMOVE id [FORCE], SET name value or ADMIT"
                 .into()),
         }
     }
@@ -174,7 +189,7 @@ impl Shared {
     fn begin(&self, change: &MemberChange) -> Result<Value, String> {
         let begun = self.node.borrow_mut().change_members(self.platform.now(), change);
         let (forecast, roster) = begun.map_err(refusal)?;
-        self.inbox.push(node::Event::Woken);
+        self.inbox.push(Event::Woken);
         let mut answer = self.describe_forecast(&forecast);
         if matches!(change, MemberChange::Admit(_)) {
             answer["roster"] = json!(hexadecimal::encode(&roster.to_bytes()));

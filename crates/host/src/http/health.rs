@@ -53,7 +53,7 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
 }
 
 /// Passes when the node is ready, and can write to at least one of some keyspaces.
-pub(super) fn serving(shared: &Shared, is_closing: bool, keyspaces: Keyspaces) -> Response {
+pub(crate) fn serving(shared: &Shared, is_closing: bool, keyspaces: Keyspaces) -> Response {
     let unwritable = shared.hub.outage().unwritable;
     if keyspaces.iter().all(|keyspace| unwritable.contains(keyspace)) {
         return Problem::not_ready("the node has been unable to write for seconds").response();

@@ -8,7 +8,7 @@ use cells::Keyspace;
 use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, MemberStatus};
 use placement::MemberState;
 
-use super::symptoms::{Facts, Need, Peer, Reach, UsualNeed};
+use super::symptoms::{DAY_MS, Facts, Need, Peer, Reach, UsualNeed};
 use crate::admin::status::PeerReport;
 use crate::shared::Shared;
 
@@ -28,6 +28,8 @@ impl Shared {
             me: status.id.0,
             datacenter: status.datacenter.clone(),
             is_starting: node.is_starting(),
+            is_unfounded: !node.is_founded(),
+            log_size: usage.log_bytes.saturating_sub(usage.history_bytes),
             peers: self.peer_facts(&members, &reports, &unlinked),
             shard_count: self.config.node.shard_count.into(),
             needs: self.usual_needs(&homes, &reports, &unlinked),
@@ -90,6 +92,8 @@ impl Shared {
             trends.has_grown(("unrepaired", 0), counts.unrepaired, (now, HOUR_MS));
         facts.has_lost_rows = trends.has_grown(("restored", 0), counts.restored, (now, HOUR_MS))
             || status.verification.repairing_count > 0;
+        let lost_count = self.node.borrow().lost_quorum_count();
+        facts.has_lost_quorum = trends.has_grown(("lost", 0), lost_count, (now, DAY_MS));
         let delivered = status.delivered;
         let writes =
             seen.ledger.minted + delivered.by_write + delivered.by_hint + delivered.by_exchange;
@@ -184,7 +188,8 @@ impl Shared {
                 [Need::Majority(Level::LocalQuorum); 2]
             }
             (_, Some(Staleness(bound_ms))) if silence_ms > bound_ms => {
-                [Need::Freshness, Need::Level(write)]
+                let read = if write.needs_a_majority() { Level::EachQuorum } else { Level::All };
+                [Need::Freshness(read), Need::Level(write)]
             }
             _ => [Need::Level(read), Need::Level(write)],
         }
@@ -195,8 +200,7 @@ impl Shared {
         match need {
             Need::Level(Level::Any) => 0,
             Need::Level(level) => node.unserved_at(level, unlinked),
-            Need::Majority(level) => node.unavailable_at(level, unlinked),
-            Need::Freshness => node.unavailable_at(Level::EachQuorum, unlinked),
+            Need::Majority(level) | Need::Freshness(level) => node.unavailable_at(level, unlinked),
         }
     }
 

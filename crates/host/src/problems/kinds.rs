@@ -33,6 +33,10 @@ macro_rules! kinds {
 }
 
 kinds! {
+    NOT_FOUNDED "not-founded" Critical 2
+        "No key can be read or written."
+        "Start all founders. If the cluster is new, run `starling init`. If it has served before, \
+         all disks are lost or not mounted: find them, or restore a backup.";
     KEYS_UNAVAILABLE "keys-unavailable" Critical 0
         "Those commands fail. Others, or those at a lower level, may still work."
         "Bring back the nodes that are down, or the network to them.";
@@ -89,6 +93,9 @@ kinds! {
     SHARDS_FILLING "shards-filling" Warning 0
         "The other owners serve them until they are complete."
         "Wait, and stop no other node meanwhile.";
+    WRITES_LOST "writes-lost" Warning 0
+        "Writes that no other node had are gone, and its rights in bounded counters are stranded."
+        "Compare with a backup, and add to bounded counters what is truly left.";
     ROWS_LOST "rows-lost" Warning 0
         "Reads at that node alone may have missed them."
         "Check its disk and its log for the cause.";

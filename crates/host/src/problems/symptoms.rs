@@ -10,8 +10,10 @@ use super::kinds::{self, Kind};
 
 /// A peer that lacks a write for longer than this lags.
 const LAG_MS: u64 = 5_000;
+/// A smaller log is not worth a word.
+const LOG_SIZE_USUAL: u64 = 16 << 20;
 const CALLS_WAITING_MAX: usize = 10_000;
-const DAY_MS: u64 = 24 * 3_600 * 1_000;
+pub(super) const DAY_MS: u64 = 24 * 3_600 * 1_000;
 const CERTIFICATE_MS: u64 = 14 * DAY_MS;
 pub(super) const BACKUP_AGE_MS: u64 = 300_000;
 /// A change of members that makes no progress for this long stands still.
@@ -35,7 +37,10 @@ pub(super) struct Facts {
     pub(super) me: u32,
     pub(super) datacenter: String,
     pub(super) is_starting: bool,
+    pub(super) is_unfounded: bool,
     pub(super) peers: Vec<Peer>,
+    /// The bytes of the log that are kept until all owners have them.
+    pub(super) log_size: u64,
     pub(super) shard_count: usize,
     pub(super) needs: Vec<UsualNeed>,
     pub(super) busy_ms: Option<u64>,
@@ -55,6 +60,7 @@ pub(super) struct Facts {
     /// What a change of members or settings is about, and for how long it has made no progress.
     pub(super) change: Option<(String, u64)>,
     pub(super) has_lost_rows: bool,
+    pub(super) has_lost_quorum: bool,
     pub(super) has_unrepaired: bool,
     /// Parts of wholes: refused requests, conflicting writes, stale reads.
     pub(super) refused: (u64, u64),
@@ -87,8 +93,8 @@ pub(super) enum Need {
     Level(Level),
     /// In a linearizable keyspace: those of this level, whatever its defaults say.
     Majority(Level),
-    /// All, because one has been silent for longer than a bound on staleness.
-    Freshness,
+    /// Those of this level, because one has been silent for longer than a bound on staleness.
+    Freshness(Level),
 }
 
 /// What some keyspaces need by default, and the shards that lack it.
@@ -108,6 +114,12 @@ struct Found<'a>(&'a Facts, Vec<Symptom>);
 /// Everything that is wrong by these facts.
 pub(super) fn of(facts: &Facts) -> Vec<Symptom> {
     let mut found = Found(facts, Vec::new());
+    if facts.is_unfounded && !facts.is_starting {
+        let what = "The nodes are empty, and the cluster has not been founded".into();
+        found.add(kinds::NOT_FOUNDED, String::new(), vec![facts.me], what);
+        found.members();
+        return found.1;
+    }
     found.keys();
     found.members();
     found.replication();
@@ -128,6 +140,22 @@ impl Found<'_> {
         self.add(kind, format!("node {}", self.0.me), vec![self.0.me], what);
     }
 
+    /// Adds a symptom of nodes that are away, with what that costs here once it is worth a word.
+    fn absent(&mut self, kind: &'static Kind, subject: String, nodes: Vec<u32>, what: String) {
+        let Facts { me, log_size, .. } = self.0;
+        if *log_size < LOG_SIZE_USUAL {
+            return self.add(kind, subject, nodes, what);
+        }
+        let what = format!("{what}, and node {me} keeps {} MiB of log", log_size >> 20);
+        let (id, flags) = match nodes[..] {
+            [id] if kind.name == kinds::NODE_DOWN.name => (id.to_string(), "--yes"),
+            _ => ("ID".into(), "--yes --force"),
+        };
+        let action =
+            format!("{} `starling node remove {id} {flags}` releases the log.", kind.action);
+        self.1.push(Symptom { kind, subject, nodes, what, action: Some(action) });
+    }
+
     fn keys(&mut self) {
         let Facts { me, datacenter, shard_count: all, .. } = self.0;
         let is_cut = |peer: &Peer| peer.reach == Reach::Relayed && peer.datacenter == *datacenter;
@@ -140,7 +168,7 @@ impl Found<'_> {
             let (name, how) = match usual.need {
                 Need::Level(level) => (level.name(), format!("at level {level}")),
                 Need::Majority(_) => ("majority", "by a majority".into()),
-                Need::Freshness => ("staleness", "within the bound on staleness".into()),
+                Need::Freshness(_) => ("staleness", "within the bound on staleness".into()),
             };
             let done = match (usual.is_for_reads, usual.is_for_writes) {
                 (true, true) => "read or written",
@@ -174,7 +202,7 @@ impl Found<'_> {
             if name != here && peers.iter().all(|peer| peer.reach == Reach::Silent) {
                 let what = format!("{name} does not answer {here}: it is down, or cut off");
                 let nodes = peers.iter().map(|peer| peer.id).collect();
-                self.add(kinds::DATACENTER_DOWN, name.clone(), nodes, what);
+                self.absent(kinds::DATACENTER_DOWN, name.clone(), nodes, what);
                 continue;
             }
             for Peer { id, reach, .. } in peers {
@@ -187,7 +215,7 @@ impl Found<'_> {
                     }
                     Reach::Silent => {
                         let what = format!("Node {id} in {name} does not answer");
-                        self.add(kinds::NODE_DOWN, format!("node {id}"), vec![*id], what);
+                        self.absent(kinds::NODE_DOWN, format!("node {id}"), vec![*id], what);
                     }
                 }
             }
@@ -253,6 +281,12 @@ impl Found<'_> {
         if self.0.has_unrepaired {
             let what = format!("Node {me} differs from another owner, and repair has not helped");
             self.own(kinds::COPIES_DIFFER, what);
+        }
+        if self.0.has_lost_quorum {
+            let here = &self.0.datacenter;
+            let what =
+                format!("Most copies in {here} were lost at once: acknowledged writes may be lost");
+            self.add(kinds::WRITES_LOST, here.clone(), vec![*me], what);
         }
         if self.0.has_lost_rows {
             let what = format!("Node {me} has lost rows, which are restored from other owners");

@@ -18,8 +18,7 @@ use replica::{Replica, Settings};
 use storage::Store;
 use wire::{Rank, ShardId};
 
-use super::notice::ClusterNotice;
-use super::ranks::{announce_ranks, earned, has_lost_quorum};
+use super::ranks::{announce_ranks, earned, has_lost_quorum, note_ranked};
 use super::transfers::{Bootstrap, Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::Context;
@@ -27,7 +26,6 @@ use crate::effect::Effect;
 use crate::error::OpenError;
 use crate::ledger::tracking::note_dropped;
 use crate::mutation::Mutation;
-use crate::notice::Notice;
 
 /// For how many rounds of gossip an owner that gives a shard up is waited for while it is down.
 pub(super) const ABSENCE_ROUNDS: u64 = 30;
@@ -178,17 +176,17 @@ pub(super) fn finish_bootstrap(cx: &mut Context) {
     let shards = cx.transfers.bootstrapping.iter();
     let complete = shards.map(|(shard, bootstrap)| (*shard, rank_after(cx, *shard, bootstrap)));
     let complete: Vec<(u16, Rank)> = complete.filter(|(_, rank)| *rank > Rank::None).collect();
-    let mut count = 0;
+    if !complete.is_empty() {
+        let shards = complete.iter().map(|(shard, _)| *shard);
+        let lost: Vec<u16> = shards.filter(|shard| has_lost_quorum(cx, *shard)).collect();
+        note_ranked(cx, &lost);
+    }
     for (shard, rank) in &complete {
-        let bootstrap = cx.transfers.bootstrapping.remove(shard).expect("it is listed");
-        count += usize::from(has_lost_quorum(cx, *shard, &bootstrap));
+        cx.transfers.bootstrapping.remove(shard);
         cx.ranks.set(*shard, *rank);
         if *rank == Rank::Local {
             cx.transfers.catching_up.insert(*shard, Bootstrap::default());
         }
-    }
-    if count > 0 {
-        cx.out.notices.push(Notice::Cluster(ClusterNotice::QuorumForgot { count }));
     }
     // Save it, or the next incarnation must prove it again, perhaps after the sources are lost.
     cx.membership.is_unsaved |= !complete.is_empty() && cx.transfers.bootstrapping.is_empty();

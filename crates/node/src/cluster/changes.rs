@@ -16,7 +16,7 @@ use placement::{
     View, ViewError, Weight,
 };
 use thiserror::Error;
-use wire::{Contact, Roster};
+use wire::{Contact, Past, Roster};
 
 use super::gossiping::{has_view, is_view_settled};
 use super::liveness::Liveness;
@@ -232,7 +232,12 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
             check_may_begin(cx, now, None)?;
             leave(&mut roster.view, *node)?;
         }
-        MemberChange::Remove(node, loss) => remove(cx, now, &mut roster.view, *node, *loss)?,
+        MemberChange::Remove(node, loss) => {
+            remove(cx, now, &mut roster.view, *node, *loss)?;
+            if *loss == Loss::Accepted {
+                note_losses(cx, &mut roster.past, *node);
+            }
+        }
         MemberChange::Set(next) => {
             let settings = *roster.view.settings();
             if next.shard_count != settings.now.shard_count {
@@ -311,6 +316,23 @@ fn remove(
     }
     check_may_begin(cx, now, Some(node))?;
     leave(view, node)
+}
+
+/// Notes the shards in which a majority of a datacenter is given up with a node.
+fn note_losses(cx: &Context, past: &mut Past, node: NodeId) {
+    let Some(datacenter) = cx.datacenter_of(node) else { return };
+    for shard in cx.topology.shards_of(node) {
+        let owners = cx.topology.owners(shard);
+        let owners = owners.iter().map(|owner| owner.node);
+        let beside: Vec<NodeId> =
+            owners.filter(|it| cx.datacenter_of(*it) == Some(datacenter)).collect();
+        let lacks =
+            |it: &&NodeId| **it == node || is_down(cx, **it) || cx.has_forgotten(**it, shard);
+        if 2 * beside.iter().filter(lacks).count() > beside.len() || may_be_last_of_quorum(cx, node)
+        {
+            past.note_loss(datacenter, shard, cx.time());
+        }
+    }
 }
 
 /// Checks that the previous change is complete. Removing a node that is down is exempt: the

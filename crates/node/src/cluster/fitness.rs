@@ -17,11 +17,14 @@ pub(crate) const LASTING_MS: u64 = 2_000;
 
 pub(crate) fn measure_fitness(cx: &mut Context) {
     let far = cx.other_members().filter(|peer| !cx.topology.is_near(*peer));
-    let heard = far.filter(|peer| cx.is_responsive(*peer));
-    let datacenters: BTreeSet<&str> = heard.filter_map(|peer| cx.datacenter_of(peer)).collect();
-    let is_mutated = cx.is_mutated(Mutation::UnfitLeaderStays);
-    let datacenter_count = if is_mutated { 0 } else { datacenters.len() as u64 };
-    cx.fitness = Fitness { has_room: cx.store.admit().is_ok(), datacenter_count };
+    let is_heard =
+        |peer: &NodeId| cx.is_responsive(*peer) && !cx.is_mutated(Mutation::UnfitLeaderStays);
+    let heard: Vec<NodeId> = far.filter(is_heard).collect();
+    let datacenters: BTreeSet<&str> =
+        heard.iter().filter_map(|peer| cx.datacenter_of(*peer)).collect();
+    let datacenter_count = datacenters.len() as u64;
+    let node_count = if cx.membership.homes.homed.is_empty() { 0 } else { heard.len() as u64 };
+    cx.fitness = Fitness { has_room: cx.store.admit().is_ok(), datacenter_count, node_count };
 }
 
 impl Context {
@@ -36,7 +39,8 @@ impl Context {
         let mut datacenters: BTreeMap<&str, Fitness> = BTreeMap::new();
         for node in heard.chain([self.config.me]) {
             let best = datacenters.entry(self.datacenter_of(node).unwrap_or_default()).or_default();
-            *best = self.fitness_of(node).max(*best);
+            // Each datacenter has another number of nodes to hear from.
+            *best = Fitness { node_count: 0, ..self.fitness_of(node) }.max(*best);
         }
         let best = datacenters.values().copied().max();
         datacenters.into_iter().filter(|(_, it)| Some(*it) < best).map(|(name, _)| name).collect()

@@ -50,6 +50,7 @@ pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
         roster: cx.membership.roster.clone(),
         base: cx.membership.base.clone(),
         bootstrapping: cx.transfers.lacking(),
+        settled_until: cx.settling.until,
     }
 }
 

@@ -6,21 +6,28 @@
 //!
 //! Each member notes its steps in the roster, so every node can tell when a change is complete.
 //!
+//! A member that is away is *fenced* instead, shard by shard, by the primaries of its datacenter. A
+//! majority there has stopped, and votes for no member that has not. So it cannot run a call under
+//! the old choice, and when it is back it makes both steps before it runs one under the new.
+//!
 //! Invariant: unless a change was forced, no datacenter runs a call under the new choice while a
 //! node may still run one under the old, or before it has what those calls have written.
 
 use std::collections::BTreeSet;
 
-use api::{Away, Call, CallOrder, Home, Keyspaces};
+use api::{Away, Call, CallOrder, Home, Keyspaces, Level};
 use causality::NodeId;
 use cells::Keyspace;
 use placement::Change;
 use thiserror::Error;
 use wire::{HomeChoice, HomeRecord, MoveStep, Roster};
 
+use super::levels::meet_level;
 use super::views::adopt_roster;
+use crate::config::Config;
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
 
 /// What the homes in the roster mean for this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,10 +74,10 @@ pub enum HomeError {
     NoThird(String),
     /// A member might go on running the keyspace.
     #[error(
-        "node {} does not answer, and may still run calls on this keyspace: wait for it, or add \
-         FORCE if it is down, or if two orders for a while are acceptable", .0.0
+        "node {} does not answer, and may still run calls on this keyspace, since {}: wait for it, \
+         or add FORCE if it is down, or if two orders for a while are acceptable", .0.0, .1
     )]
-    MemberSilent(NodeId),
+    MemberSilent(NodeId, &'static str),
     /// No node of the new home could fetch what it lacks.
     #[error("no node of datacenter `{0}` answers")]
     HomeSilent(String),
@@ -80,10 +87,10 @@ pub enum HomeError {
 }
 
 impl Homes {
-    pub(super) fn of(roster: &Roster, datacenter: &str) -> Self {
+    pub(super) fn of(roster: &Roster, config: &Config) -> Self {
         let mut homes = Self::default();
         for (keyspace, record) in &roster.homes {
-            let is_moving = awaited(roster, record).next().is_some();
+            let is_moving = awaited(roster, record, config.me).next().is_some();
             let home = record.choice.home.as_ref();
             if is_moving {
                 homes.moving.insert(*keyspace);
@@ -92,7 +99,9 @@ impl Homes {
                 homes.homed.insert(*keyspace);
             }
             if is_moving
-                || home.is_some_and(|home| home.datacenter != datacenter || home.is_linearizable)
+                || home.is_some_and(|home| {
+                    home.datacenter != config.datacenter || home.is_linearizable
+                })
             {
                 homes.foreign.insert(*keyspace);
             }
@@ -153,6 +162,15 @@ impl Context {
             && self.home_of(keyspace).is_some_and(|home| home.away == Away::Refuse)
     }
 
+    /// Whether a member may still run a keyspace that this node has stopped for a change of home.
+    pub(crate) fn is_late_for_a_move(&self, node: NodeId) -> bool {
+        let is_asked =
+            |record: &HomeRecord, node| record.steps.get(&node) == Some(&MoveStep::Asked);
+        let mut records = self.membership.roster.homes.values();
+        records.any(|it| it.may_skip_absent && is_asked(it, node) && !is_asked(it, self.config.me))
+            && !self.is_mutated(Mutation::LatecomerElected)
+    }
+
     /// The datacenters that have members, by name.
     pub(crate) fn datacenter_names(&self) -> BTreeSet<&str> {
         let members = self.membership.roster.view.members().filter(|member| !member.state.is_out());
@@ -174,16 +192,25 @@ pub(super) fn merge(known: &mut HomeRecord, other: &HomeRecord) -> Change {
             let own = known.steps.entry(*node).or_insert(*step);
             *own = (*own).max(*step);
         }
+        known.may_skip_absent |= other.may_skip_absent;
+        for (node, shards) in &other.fenced {
+            known.fenced.entry(*node).or_default().extend(shards);
+        }
     }
     if *known == before { Change::Nothing } else { Change::Changed }
 }
 
-/// The members that have not made their last step, each with the one that it has made.
+/// The members that `me` waits for, each with the step that it has made. A member that is fenced is
+/// awaited only by itself.
 pub(crate) fn awaited<'a>(
     roster: &'a Roster,
     record: &'a HomeRecord,
+    me: NodeId,
 ) -> impl Iterator<Item = (NodeId, MoveStep)> + 'a {
-    record.steps.iter().map(|(node, step)| (*node, *step)).filter(|(node, step)| {
+    let shard_count = usize::from(roster.view.settings().now.shard_count);
+    let is_fenced = move |node| record.fenced.get(&node).is_some_and(|it| it.len() >= shard_count);
+    let steps = record.steps.iter().map(|(node, step)| (*node, *step));
+    steps.filter(move |(node, _)| *node == me || !is_fenced(*node)).filter(|(node, step)| {
         // A roster that has a choice has the members in it.
         let Some(member) = roster.view.get(*node) else { return true };
         let home = record.choice.home.as_ref();
@@ -201,6 +228,16 @@ pub(crate) fn take_step(cx: &mut Context, keyspace: Keyspace, step: MoveStep) {
     roster.homes.get_mut(&keyspace).expect("it is moving").steps.insert(cx.config.me, step);
     cx.out.is_checkpoint_due = true;
     adopt_roster(cx, roster);
+}
+
+/// Notes that some members cannot be primary of these shards under the old choice.
+pub(crate) fn fence(cx: &mut Context, keyspace: Keyspace, absent: &[NodeId], shards: &ShardSet) {
+    let mut roster = cx.membership.roster.clone();
+    let fenced = &mut roster.homes.get_mut(&keyspace).expect("it is moving").fenced;
+    absent.iter().for_each(|node| fenced.entry(*node).or_default().extend(shards.iter()));
+    if roster != cx.membership.roster {
+        adopt_roster(cx, roster);
+    }
 }
 
 /// Orders a change of home for the next turn. Returns the choice that must be in force at its end.
@@ -236,15 +273,48 @@ pub(crate) fn change_home(
             return Err(HomeError::HomeSilent(name.clone()));
         }
     }
-    if let Some(node) = silent.first().filter(|_| !is_forced) {
-        return Err(HomeError::MemberSilent(*node));
+    let may_skip_absent = may_skip_absent(cx, keyspace, home.as_ref());
+    if !is_forced {
+        check_absent(cx, &silent, may_skip_absent)?;
     }
     let choice = HomeChoice { revision: before.revision + 1, home, is_forced };
-    let asked = answering.into_iter().filter(|_| !cx.is_mutated(Mutation::HomeChangedAtOnce));
+    let asked = answering.into_iter().chain(silent.into_iter().filter(|_| !is_forced));
+    let asked = asked.filter(|_| !cx.is_mutated(Mutation::HomeChangedAtOnce));
     let steps = asked.map(|node| (node, MoveStep::Asked)).collect();
-    roster.homes.insert(keyspace, HomeRecord { choice: choice.clone(), steps });
+    let record =
+        HomeRecord { choice: choice.clone(), steps, may_skip_absent, ..HomeRecord::default() };
+    roster.homes.insert(keyspace, record);
     cx.membership.ordered = Some(roster);
     Ok(choice)
+}
+
+/// A linearizable keyspace needs every member: a leader that is away may have answered calls that
+/// no other has applied, and a write without a primary must not merge into its order.
+fn may_skip_absent(cx: &Context, keyspace: Keyspace, home: Option<&Home>) -> bool {
+    let earlier = cx.membership.roster.homes.get(&keyspace);
+    let is_moving = cx.membership.homes.moving.contains(keyspace);
+    !home.into_iter().chain(cx.home_of(keyspace)).any(|home| home.is_linearizable)
+        && earlier.is_none_or(|earlier| earlier.may_skip_absent || !is_moving)
+}
+
+/// Checks that the members which do not answer can be fenced.
+fn check_absent(cx: &Context, silent: &[NodeId], may_skip: bool) -> Result<(), HomeError> {
+    let has_majorities = |node: NodeId| {
+        let is_beside = |other| cx.datacenter_of(other) == cx.datacenter_of(node);
+        let answers = |other| !is_beside(other) || !silent.contains(&other);
+        (0..cx.topology.shard_count())
+            .all(|it| meet_level(Level::EachQuorum, cx.write_sets(it), answers))
+    };
+    match silent.iter().find(|node| !may_skip || !has_majorities(**node)) {
+        None => Ok(()),
+        Some(node) if may_skip => {
+            Err(HomeError::MemberSilent(*node, "no majority of its datacenter answers"))
+        }
+        Some(node) => Err(HomeError::MemberSilent(
+            *node,
+            "a linearizable keyspace changes only with all nodes",
+        )),
+    }
 }
 
 /// Checks that a majority of each shard's owners is left when one of several datacenters is lost.

@@ -28,6 +28,8 @@ pub(crate) struct Membership {
     pub(super) rosters_sent: u32,
     /// Whether the store had no saved membership, so that this may be the first start.
     pub(crate) is_new: bool,
+    /// Whether this node may earn the first rank of the cluster. It is never saved.
+    pub(crate) may_found: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.
     pub(crate) is_unsaved: bool,
     /// The roster of a change that an operator has requested since the last turn.
@@ -62,16 +64,22 @@ impl Membership {
             gossip: start_gossip(now, config, Generation(started.0), &roster)?,
             view_hash: roster.view.hash(),
             roster_hash: roster::hash(&roster),
-            homes: Homes::of(&roster, &config.datacenter),
+            homes: Homes::of(&roster, config),
             roster,
             base,
             since: now,
             rosters_sent: 0,
             is_new,
-            is_unsaved: is_new,
+            may_found: config.gossip.origin == Origin::Founder && !config.gossip.awaits_init,
+            is_unsaved: is_new || config.is_old_copy,
             ordered: None,
             version: 1,
         })
+    }
+
+    pub(super) fn note_roster_changed(&mut self) {
+        self.roster_hash = roster::hash(&self.roster);
+        self.version += 1;
     }
 
     /// Computes the topology, including the base view, which the last incarnation may have used.

@@ -35,6 +35,8 @@ pub(crate) struct Peer {
     pub(crate) view: Option<ViewHash>,
     /// The ranks that it has announced last.
     pub(crate) standing: wire::Standing,
+    /// When those last changed, in cluster time.
+    pub(crate) ranked_at: Millis,
     /// Since when it has seemed to be down.
     pub(crate) absent_since: Option<Instant>,
     /// By shard, the time up to which all its operations have been applied here.

@@ -42,6 +42,10 @@ pub enum Wait {
     },
     /// The disk is too full for copies.
     Disk,
+    /// The operator has not said that the cluster is new.
+    Init,
+    /// A founder that has not answered may have the data of an earlier cluster.
+    Founder(NodeId),
 }
 
 impl Progress {
@@ -64,7 +68,7 @@ impl Progress {
         match self.waits_for {
             _ if !self.is_under_way() => None,
             Some(Wait::Owner { left_ms, .. }) => (left_ms > 0).then_some(left_ms),
-            Some(Wait::Disk) => None,
+            Some(Wait::Disk | Wait::Init | Wait::Founder(_)) => None,
             None if left == 0 => None,
             None => self.passed_ms.saturating_mul(left).checked_div(self.elements_done),
         }
@@ -91,6 +95,10 @@ impl fmt::Display for Progress {
                 )
             }
             (Some(Wait::Disk), _) => write!(f, "; waits for disk space"),
+            (Some(Wait::Init), _) => write!(f, "; waits for `starling init`"),
+            (Some(Wait::Founder(node)), _) => {
+                write!(f, "; waits for node {}: all founders must meet once", node.0)
+            }
             (None, Some(seconds)) => {
                 let tenths = self.bytes_per_second() / 100_000;
                 write!(f, ", {}.{} MB/s, {seconds} s left", tenths / 10, tenths % 10)
@@ -137,6 +145,10 @@ pub(crate) fn progress(cx: &Context) -> Progress {
 fn waits_for(cx: &Context) -> Option<Wait> {
     if !cx.store.has_room_for_copies() {
         return Some(Wait::Disk);
+    }
+    if !cx.is_founded() {
+        let absent = cx.other_members().find(|node| !cx.is_reachable(*node));
+        return absent.map(Wait::Founder).or((!cx.membership.may_found).then_some(Wait::Init));
     }
     let mut waiting = cx.transfers.bootstrapping.iter().filter(|_| cx.transfers.syncing.is_empty());
     waiting.find_map(|(shard, bootstrap)| {

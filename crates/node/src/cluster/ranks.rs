@@ -11,6 +11,9 @@
 //! Whole = Local, and covers(sources that rank Whole, all owners)
 //! ```
 //!
+//! Empty founders cannot tell a new cluster from one whose disks are all lost. So the first rank is
+//! earned only when an operator has said that the cluster is new.
+//!
 //! Invariants: no time-out raises a rank. A rank is saved, and announced on a link before the
 //! answers to which it applies. Who has forgotten is passed on before the next acknowledgement or
 //! report, so that an open write does not count a copy that is gone.
@@ -19,14 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Level;
 use causality::{Incarnation, Instant, NodeId};
-use wire::{Rank, ShardId, Standing};
+use wire::{ControlMessage, Rank, ShardId, Standing};
 
+use super::notice::ClusterNotice;
 use super::peer::Peer;
 use super::transfers::Bootstrap;
 use super::views::{broadcast_view, send_view};
 use crate::context::{Context, PATIENCE_MS};
 use crate::effect::Effect;
 use crate::mutation::Mutation;
+use crate::notice::Notice;
 
 /// For how long it is passed on that a node has forgotten: no write stays open for as long.
 const NEWS_MS: u64 = 2 * PATIENCE_MS;
@@ -42,6 +47,8 @@ pub(crate) struct Ranks {
     forgetful: BTreeMap<NodeId, (Incarnation, Instant)>,
     /// The peers that have not been told of the last of those.
     untold: BTreeSet<NodeId>,
+    /// How many shards this process has found without a majority of witnesses in its datacenter.
+    pub(crate) lost_count: u64,
 }
 
 impl Ranks {
@@ -72,27 +79,58 @@ impl Context {
     /// that only gains the shard has promised nothing before, and always counts for writes.
     #[inline]
     pub(crate) fn is_witness(&self, node: NodeId, shard: u16, level: Level) -> bool {
-        let rank = match self.peers.get(&node) {
-            Some(peer) => rank_in(&peer.standing.ranks, shard),
-            None => self.ranks.of(shard),
-        };
+        self.ranks_high_enough((node, self.peers.get(&node)), shard, level)
+    }
+
+    #[inline]
+    fn ranks_high_enough(
+        &self,
+        (node, peer): (NodeId, Option<&Peer>),
+        shard: u16,
+        level: Level,
+    ) -> bool {
+        let rank = rank_in(peer.map_or(&self.ranks.own, |peer| &peer.standing.ranks), shard);
         rank == Rank::Whole || rank >= self.rank_for(level) || !self.topology.is_reader(shard, node)
     }
 
     /// Whether a call should wait for a node. One that has just arrived may earn its rank in time.
     #[inline]
     pub(crate) fn may_count_for(&self, node: NodeId, shard: u16, level: Level) -> bool {
-        let is_new =
-            |peer: &Peer| self.now < peer.linked_since.plus(self.config.request_timeout_ms);
-        self.is_reachable(node)
-            && (self.is_witness(node, shard, level) || self.peers.get(&node).is_some_and(is_new))
+        let Some(peer) = self.peers.get(&node) else {
+            return node == self.config.me && self.ranks_high_enough((node, None), shard, level);
+        };
+        peer.is_linked
+            && (self.ranks_high_enough((node, Some(peer)), shard, level)
+                || self.now < peer.linked_since.plus(self.config.request_timeout_ms))
     }
 
     /// Whether a node's answer counts for a call now.
     #[inline]
     pub(crate) fn counts_for(&self, node: NodeId, shard: u16, level: Level) -> bool {
-        let is_starting = self.peers.get(&node).is_some_and(|peer| peer.standing.is_starting);
-        self.shares_view(node) && !is_starting && self.is_witness(node, shard, level)
+        let peer = self.peers.get(&node);
+        let is_current =
+            |peer: &Peer| peer.view == Some(self.view_hash()) && !peer.standing.is_starting;
+        peer.map_or(node == self.config.me, is_current)
+            && self.ranks_high_enough((node, peer), shard, level)
+    }
+
+    /// Whether any member is known to have had a rank.
+    pub(crate) fn is_founded(&self) -> bool {
+        !self.membership.roster.past.ranked.is_empty()
+    }
+
+    /// Whether this node and all peers in reach count for every level, as far as it knows.
+    pub(crate) fn are_all_whole(&self) -> bool {
+        let is_whole = |peer: &Peer| {
+            peer.view.is_some() && !peer.standing.is_starting && peer.standing.ranks.is_empty()
+        };
+        self.ranks.own.is_empty() && self.peers.values().filter(|peer| peer.is_linked).all(is_whole)
+    }
+
+    /// Whether a member has had a rank, and has none in a shard now.
+    pub(super) fn has_forgotten(&self, node: NodeId, shard: u16) -> bool {
+        !self.is_witness(node, shard, Level::One)
+            && self.membership.roster.past.ranked.contains(&node)
     }
 
     fn rank_for(&self, level: Level) -> Rank {
@@ -150,8 +188,10 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
         is_witness(*node, Rank::Local)
             && bootstrap.reports.get(node).is_none_or(|report| report.clock.is_some())
     };
+    let may_begin_empty =
+        cx.is_founded() || cx.membership.may_found || cx.is_mutated(Mutation::FoundedUnasked);
     let has_source = sets.iter().flatten().any(is_source)
-        || sets.iter().flatten().all(has_answered)
+        || may_begin_empty && sets.iter().flatten().all(has_answered)
         || cx.is_mutated(Mutation::NoSourceNeeded);
     if !has_source || !covers_both(Rank::Local) {
         Rank::None
@@ -162,14 +202,29 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
     }
 }
 
-/// Whether too few witnesses are left of a shard that has data: a majority of its owners in this
-/// datacenter has forgotten.
-pub(super) fn has_lost_quorum(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
+/// Whether a write that a majority of this datacenter has acknowledged may be on no disk any more.
+pub(super) fn has_lost_quorum(cx: &Context, shard: u16) -> bool {
     let near = cx.topology.candidates(shard);
-    let has_forgotten = |node: &&NodeId| !cx.is_witness(**node, shard, Level::One);
-    let forgetful_count = near.iter().filter(has_forgotten).count();
-    let mut clocks = bootstrap.reports.values().filter_map(|report| report.clock.as_ref());
-    2 * forgetful_count > near.len() && clocks.any(|clock| !clock.is_empty())
+    2 * near.iter().filter(|node| cx.has_forgotten(**node, shard)).count() > near.len()
+}
+
+/// Notes in the roster that this node has earned ranks, and in which shards writes may be lost.
+pub(super) fn note_ranked(cx: &mut Context, lost: &[u16]) {
+    let time = cx.time();
+    let past = &mut cx.membership.roster.past;
+    lost.iter().for_each(|shard| past.note_loss(&cx.config.datacenter, *shard, time));
+    if past.ranked.insert(cx.config.me) || !lost.is_empty() {
+        cx.membership.note_roster_changed();
+    }
+    if !lost.is_empty() {
+        cx.ranks.lost_count += lost.len() as u64;
+        cx.out.notices.push(Notice::Cluster(ClusterNotice::QuorumForgot { count: lost.len() }));
+        // It precedes the rank, so no primary counts this node without knowing of the loss.
+        cx.out.is_checkpoint_due = true;
+        for peer in cx.linked_peers() {
+            cx.send(peer, ControlMessage::Roster(cx.membership.roster.clone()).into());
+        }
+    }
 }
 
 /// What this node says of itself to a peer now.
@@ -223,7 +278,11 @@ pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing
         cx.transfers.forget_reports_before(node, incarnation);
         cx.emit(Effect::PeerForgot(node));
     }
+    let time = cx.time();
     if let Some(peer) = cx.peers.get_mut(&from) {
+        if peer.standing.ranks != standing.ranks {
+            peer.ranked_at = time;
+        }
         peer.standing = standing;
     }
 }

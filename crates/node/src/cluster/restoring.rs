@@ -38,13 +38,15 @@ pub fn save_restored_founder(
         // A later choice has other actors than the old groups, which are retired, and its groups
         // begin a new order.
         let choice = HomeChoice { revision: old.revision + 1, home, is_forced: false };
-        roster.homes.insert(*keyspace, HomeRecord { choice, steps: BTreeMap::new() });
+        roster.homes.insert(*keyspace, HomeRecord { choice, ..HomeRecord::default() });
     }
+    roster.past.ranked.extend(config.members.iter().map(|member| member.id));
     let saved = SavedMembership {
         base: roster.view.clone(),
         roster,
         bootstrapping: Vec::new(),
         ranks: BTreeMap::new(),
+        settled_until: Millis(0),
     };
     saved.write(store, config.shard_count).map(|()| homeless)
 }

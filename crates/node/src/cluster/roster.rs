@@ -31,9 +31,11 @@ pub(crate) struct SavedMembership {
     pub(crate) bootstrapping: Vec<u16>,
     /// The replicas that rank below `Whole`.
     pub(crate) ranks: BTreeMap<ShardId, Rank>,
+    /// See [`crate::context::freshness::Settling`].
+    pub(crate) settled_until: Millis,
 }
 
-coded_struct!(SavedMembership { roster, base, bootstrapping, ranks });
+coded_struct!(SavedMembership { roster, base, bootstrapping, ranks, settled_until });
 
 impl SavedMembership {
     /// Reads the saved state, if any. Its place tells the number of shards: no later one is used.
@@ -106,7 +108,7 @@ pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
             change = Change::Changed;
         }
     }
-    change
+    if roster.past.merge(&other.past) { Change::Changed } else { change }
 }
 
 /// Keeps a contact if it is later than the known one.
@@ -156,8 +158,10 @@ pub(super) fn hash(roster: &Roster) -> RosterHash {
     let members = roster.view.members().cloned();
     let view = View::restore(members, roster.view.placement_version(), Epoch(0));
     let view = view.with_settings(*roster.view.settings());
+    let Roster { contacts, homes, past, .. } = roster;
     let bytes =
-        Roster { view, contacts: roster.contacts.clone(), homes: roster.homes.clone() }.to_bytes();
+        Roster { view, contacts: contacts.clone(), homes: homes.clone(), past: past.clone() }
+            .to_bytes();
     RosterHash(xxhash_rust::xxh3::xxh3_64(&bytes))
 }
 
@@ -191,7 +195,11 @@ mod tests {
             let choice = HomeChoice { revision: rng.u64(1..3), home: None, is_forced: rng.bool() };
             let steps = [(NodeId(id), MoveStep::from_bytes(&[rng.u8(..3)]).unwrap())].into();
             let known = roster.homes.entry(cells::Keyspace(rng.u32(1..3))).or_default();
-            let _ = homes::merge(known, &HomeRecord { choice, steps });
+            let fenced = [(NodeId(id), [rng.u16(..3)].into())].into();
+            let record = HomeRecord { choice, steps, may_skip_absent: rng.bool(), fenced };
+            let _ = homes::merge(known, &record);
+            roster.past.ranked.insert(NodeId(rng.u32(1..9)));
+            roster.past.note_loss("a", rng.u16(..3), Millis(rng.u64(..9)));
         }
         roster
     }
@@ -220,7 +228,8 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(3);
         let (roster, base) = (random_roster(&mut rng), random_roster(&mut rng).view);
         let ranks = [(ShardId(7), Rank::None), (ShardId(8), Rank::Local)].into();
-        let kept = SavedMembership { roster, base, bootstrapping: vec![0, 7, 1023], ranks };
+        let bootstrapping = vec![0, 7, 1023];
+        let kept = SavedMembership { roster, base, bootstrapping, ranks, settled_until: Millis(9) };
         let mut store = MemoryStore::new();
         assert_eq!(SavedMembership::read(&mut store), Ok(None));
         kept.write(&mut store, 1024).unwrap();

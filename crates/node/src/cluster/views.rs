@@ -13,7 +13,7 @@ use causality::{Actor, Incarnation, NodeId};
 use placement::{Change, Member, MemberState, SettingsRecord, View, ViewHash};
 use wire::{ControlMessage, Roster, RosterHash, Standing};
 
-use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
+use super::bootstrap::{begin_bootstrap, finish_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
 use super::homes::Homes;
 use super::incarnations::detect_newer_incarnation;
@@ -107,10 +107,13 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
         if was_lost {
             rejoin(cx, &merged);
         }
+        let was_founded = cx.is_founded();
         adopt_roster(cx, merged);
         if was_lost {
             let owned = cx.topology.shards_of(cx.config.me);
             begin_bootstrap(cx, owned, Lack::Forgotten);
+        } else if !was_founded {
+            finish_bootstrap(cx);
         }
     } else if change == Change::Nothing && roster::hash(theirs) != cx.membership.roster_hash {
         send_roster(cx, from, theirs.view.hash());
@@ -159,12 +162,14 @@ fn has_few_peers(cx: &Context) -> bool {
     cx.peers.len() <= FEW_PEERS
 }
 
-/// Sends the roster to a peer. The limit per round does not apply to peers with another view, or
-/// while calls wait for a change of home.
+/// Sends the roster to a peer. The limit per round does not apply to peers with another view, while
+/// calls wait for a change of home, or within a datacenter that has lost data.
 fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
     if view == cx.membership.view_hash
         && !has_few_peers(cx)
         && cx.membership.homes.moving.is_empty()
+        && !(cx.topology.is_near(peer)
+            && cx.membership.roster.past.losses.contains_key(&cx.config.datacenter))
     {
         if cx.membership.rosters_sent == ROSTERS_SENT_MAX {
             return;
@@ -180,19 +185,21 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let me = cx.config.me;
     detect_newer_incarnation(cx, roster::incarnation_of(&roster, me));
     roster::put_configured(&mut roster, cx.time(), &cx.config);
+    // This node may have earned a rank since the roster was derived from its own.
+    roster.past.merge(&cx.membership.roster.past);
+    cx.out.is_checkpoint_due |= roster.past.losses != cx.membership.roster.past.losses;
     let is_same_view = roster.view.hash() == cx.membership.view_hash;
     let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };
     let was_blank = !missed.is_empty() && is_blank(&cx.membership.roster.view, &cx.replicas);
     let was_out = cx.own_state().is_out();
     let are_settings_new = cx.membership.roster.view.settings() != roster.view.settings();
     let are_homes_new = cx.membership.roster.homes != roster.homes;
-    let homes = Homes::of(&roster, &cx.config.datacenter);
+    let homes = Homes::of(&roster, &cx.config);
     cx.out.is_checkpoint_due |= std::mem::replace(&mut cx.membership.homes, homes) != homes;
     cx.effects.extend(are_homes_new.then_some(Effect::HomesChanged));
     cx.membership.view_hash = roster.view.hash();
-    cx.membership.roster_hash = roster::hash(&roster);
     cx.membership.roster = roster;
-    cx.membership.version += 1;
+    cx.membership.note_roster_changed();
     if !is_same_view {
         if cx.own_state().is_out() && !was_out {
             cx.out.notices.push(Notice::Cluster(ClusterNotice::Removed));

@@ -7,12 +7,51 @@
 //! since it may hold a write that it has not sent; reads go on with a majority of each datacenter.
 
 use api::Level;
-use causality::{Instant, Millis, NodeId};
+use causality::{Instant, Millis, NodeId, SKEW_BOUND_MS};
 
 use super::Context;
 use crate::cluster::levels::meet_level;
+use crate::mutation::Mutation;
+
+/// After how long without progress the settled time is saved: an owner is away, and may stay so.
+const STALLED_MS: u64 = 5_000;
+
+/// Finds the time before which all writes are *settled*: every owner has them, and everything that
+/// an owner wrote before it had them is here.
+#[derive(Debug, Default)]
+pub(crate) struct Settling {
+    pub(crate) until: Millis,
+    /// When the last three comparisons with all owners ended, each begun after the one before.
+    marks: [Millis; 3],
+    is_unsaved: bool,
+}
+
+impl Settling {
+    pub(crate) fn resumed(until: Millis) -> Self {
+        Self { until, ..Self::default() }
+    }
+}
 
 impl Context {
+    /// Of the three comparisons that follow a mark, the first shows that all earlier writes are
+    /// here, the second that every owner has them, and the third that what it wrote before is here.
+    pub(crate) fn advance_settling(&mut self) {
+        let time = self.time();
+        let [first, second, third] = self.settling.marks;
+        let is_compared = |shard| self.complete_until(self.now, shard) > third.plus(SKEW_BOUND_MS);
+        if self.is_mutated(Mutation::SettledWhenStable) {
+            self.settling.until = time;
+        } else if self.clock.is_certain() && time < third.max(self.settling.until) {
+            // Cluster time was wrong.
+            self.settling = Settling::default();
+        } else if self.clock.is_certain() && self.replicas.shards().all(is_compared) {
+            let until = self.settling.until.max(first);
+            self.settling = Settling { until, marks: [second, third, time], is_unsaved: true };
+        } else if third.plus(STALLED_MS) < time && std::mem::take(&mut self.settling.is_unsaved) {
+            self.store.ask_for_checkpoint();
+        }
+    }
+
     /// Returns the time up to which a peer's writes to a shard are here; 0 if never found equal.
     pub(crate) fn complete_from(&self, peer: NodeId, shard: u16) -> Millis {
         let until =
@@ -33,10 +72,12 @@ impl Context {
     /// Returns the time up to which this replica has what a majority of each datacenter had, and so
     /// every write that was acknowledged at `local_quorum`.
     pub(crate) fn majorities_complete_until(&self, shard: u16) -> Millis {
-        let until = |node: NodeId| match node {
-            _ if node == self.config.me => self.time(),
-            _ if self.is_witness(node, shard, Level::EachQuorum) => self.complete_from(node, shard),
-            _ => Millis(0),
+        let until = |node: NodeId| {
+            let Some(peer) = self.peers.get(&node) else { return self.time() };
+            let until = self.complete_from(node, shard);
+            // A comparison from before it had its rank says nothing of what it has fetched since.
+            let counts = self.is_witness(node, shard, Level::EachQuorum) && until > peer.ranked_at;
+            if counts { until } else { Millis(0) }
         };
         let is_met = |time: &Millis| {
             meet_level(Level::EachQuorum, self.write_sets(shard), |node| until(node) >= *time)

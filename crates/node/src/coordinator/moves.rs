@@ -8,11 +8,13 @@ use cells::Keyspace;
 use wire::{HomeChoice, HomeRecord, MoveStep, RequestId};
 
 use super::Coordinator;
-use crate::cluster::homes::{awaited, take_step};
-use crate::cluster::levels::Requirement;
+use crate::cluster::homes::{awaited, fence, take_step};
+use crate::cluster::levels::{Requirement, meet_level};
 use crate::context::Context;
 use crate::event::TransactionId;
 use crate::mutation::Mutation;
+use crate::primaries::UNANSWERED_MS;
+use crate::shard_set::ShardSet;
 
 /// How often a step is tried while it waits for calls, and how soon a failed read is repeated.
 const TRY_EVERY_MS: u64 = 10;
@@ -23,11 +25,22 @@ const LEVELS: [Level; 5] =
     [Level::All, Level::EachQuorum, Level::Quorum, Level::LocalQuorum, Level::LocalOne];
 const SAFE_LEVELS_COUNT: usize = 2;
 
+/// Those of a latecomer, whose datacenter has a majority that has caught up.
+const LATE_LEVELS: [Level; 1] = [Level::LocalQuorum];
+
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    open: BTreeMap<Keyspace, (HomeChoice, Stage)>,
+    open: BTreeMap<Keyspace, Move>,
     /// When to look at them, unless the roster changes before.
     due: Instant,
+}
+
+#[derive(Debug)]
+struct Move {
+    choice: HomeChoice,
+    stage: Stage,
+    /// The shards that this node led when it saw a majority of their owners stopped, and when.
+    fencing: Option<(ShardSet, Instant)>,
 }
 
 #[derive(Debug)]
@@ -53,7 +66,7 @@ impl Moves {
 
     /// Notes the end of a read of a shard.
     pub(super) fn end_read(&mut self, now: Instant, read: (u16, TransactionId), is_complete: bool) {
-        for (_, stage) in self.open.values_mut() {
+        for Move { stage, .. } in self.open.values_mut() {
             if let Stage::Reading(left) = stage
                 && left.get(&read.0) == Some(&Read::Begun(read.1))
             {
@@ -83,10 +96,53 @@ impl Coordinator {
         }
         for keyspace in cx.membership.homes.moving.iter() {
             let record = cx.membership.roster.homes[&keyspace].clone();
-            let known = self.moves.open.remove(&keyspace).filter(|(it, _)| *it == record.choice);
-            let stage = known.map_or(Stage::Begun, |(_, stage)| stage);
+            let known = self.moves.open.remove(&keyspace).filter(|it| it.choice == record.choice);
+            let (stage, fencing) = known.map_or((Stage::Begun, None), |it| (it.stage, it.fencing));
             let stage = self.advance_move(cx, keyspace, &record, stage);
-            self.moves.open.insert(keyspace, (record.choice, stage));
+            let fencing = self.fence_absent(cx, keyspace, &record, fencing);
+            self.moves.open.insert(keyspace, Move { choice: record.choice, stage, fencing });
+        }
+    }
+
+    /// Fences the absent members of this datacenter in the shards that this node leads. It must
+    /// still lead them a lease after a majority has stopped: then no later term was voted for
+    /// before that, and the primary of an earlier one has stepped down.
+    fn fence_absent(
+        &self,
+        cx: &mut Context,
+        keyspace: Keyspace,
+        record: &HomeRecord,
+        fencing: Option<(ShardSet, Instant)>,
+    ) -> Option<(ShardSet, Instant)> {
+        let me = cx.config.me;
+        let is_absent =
+            |node: &NodeId| *node != me && cx.topology.is_near(*node) && !cx.is_responsive(*node);
+        let awaited = awaited(&cx.membership.roster, record, me).map(|(node, _)| node);
+        let absent: Vec<NodeId> = awaited.filter(is_absent).collect();
+        let step_of = |node| record.steps.get(&node).copied();
+        if absent.is_empty() || !record.may_skip_absent || step_of(me) == Some(MoveStep::Asked) {
+            return None;
+        }
+        if cx.is_mutated(Mutation::FencedByAnyOwner) {
+            let all = (0..cx.topology.shard_count()).collect();
+            fence(cx, keyspace, &absent, &all);
+        }
+        let leased = self.primaries.leased(cx.now);
+        match fencing {
+            Some((_, since)) if cx.now < since.plus(UNANSWERED_MS) => fencing,
+            Some((shards, _)) => {
+                let shards = shards.iter().filter(|shard| leased.contains(*shard)).collect();
+                fence(cx, keyspace, &absent, &shards);
+                None
+            }
+            None => {
+                let has_stopped = |node| node == me || step_of(node) >= Some(MoveStep::Stopped);
+                let is_stopped = |shard: &u16| {
+                    meet_level(Level::LocalQuorum, cx.write_sets(*shard), has_stopped)
+                };
+                let shards: ShardSet = leased.iter().filter(is_stopped).collect();
+                (!shards.is_empty()).then_some((shards, cx.now))
+            }
         }
     }
 
@@ -97,7 +153,8 @@ impl Coordinator {
         record: &HomeRecord,
         stage: Stage,
     ) -> Stage {
-        let left: BTreeMap<NodeId, MoveStep> = awaited(&cx.membership.roster, record).collect();
+        let left: BTreeMap<NodeId, MoveStep> =
+            awaited(&cx.membership.roster, record, cx.config.me).collect();
         let have_all_stopped = left.values().all(|step| *step == MoveStep::Stopped);
         match (left.get(&cx.config.me), stage) {
             (Some(MoveStep::Asked), Stage::Draining(last)) => {
@@ -128,9 +185,16 @@ impl Coordinator {
     /// Starts to fetch what other owners have. A shard that is not served is fetched anyway.
     fn catch_up(&mut self, cx: &mut Context, record: &HomeRecord, left: &mut BTreeMap<u16, Read>) {
         let is_forced = record.choice.is_forced;
-        let levels = if is_forced { &LEVELS[..] } else { &LEVELS[..SAFE_LEVELS_COUNT] };
+        let has_caught_up = |node| record.steps.get(&node) == Some(&MoveStep::CaughtUp);
         left.retain(|shard, _| cx.serves(*shard) && !cx.is_mutated(Mutation::HomeNotCaughtUp));
         for (shard, read) in left {
+            let levels = if is_forced {
+                &LEVELS[..]
+            } else if meet_level(Level::LocalQuorum, cx.write_sets(*shard), has_caught_up) {
+                &LATE_LEVELS[..]
+            } else {
+                &LEVELS[..SAFE_LEVELS_COUNT]
+            };
             let owners = cx.topology.owners(*shard);
             let answers =
                 |node| cx.is_reachable(node) && (!is_forced || record.steps.contains_key(&node));

@@ -121,14 +121,15 @@ impl Rights {
     /// Returns a gift of nothing in place of one that takes here are waiting for. Otherwise two
     /// datacenters could pass the same rights back and forth; the one with the lower name wins.
     pub(super) fn withheld(&self, cx: &Context, shard: u16, call: &Call) -> Option<Call> {
-        let BoundedOperation::Give { generation, to, beside, .. } = call.operation.on_bounded()?
-        else {
+        let gift @ BoundedOperation::Give { to, .. } = call.operation.on_bounded()? else {
             return None;
         };
         let mover = self.movers.get(self.ids.get(&(call.keyspace, call.key.clone()))?)?;
         (mover.wanted() > 0 && Datacenters::of(cx, shard).own < *to).then(|| {
-            let (generation, to, beside) = (*generation, to.clone(), *beside);
-            let nothing = BoundedOperation::Give { generation, to, amount: 0, beside };
+            let mut nothing = gift.clone();
+            if let BoundedOperation::Give { amount, .. } = &mut nothing {
+                *amount = 0;
+            }
             Call { operation: nothing.into(), ..call.clone() }
         })
     }
@@ -240,7 +241,7 @@ impl Mover {
             Stage::Given(Move { generation, from, to, .. }, total) => {
                 if let Some(&beside) = datacenters.in_reach.get(&to) {
                     self.stage = Stage::Receiving;
-                    return Some(BoundedOperation::Receive { generation, from, total, beside });
+                    return Some(BoundedOperation::Receive { generation, from, to, total, beside });
                 }
             }
             Stage::Paused(until) if until <= now => {}
@@ -253,9 +254,9 @@ impl Mover {
         }
         while let Some(one) = self.next_move(now, counter, datacenters) {
             if let Some(&beside) = datacenters.in_reach.get(&one.from) {
-                let Move { generation, to, amount, .. } = one.clone();
+                let Move { generation, from, to, amount } = one.clone();
                 self.stage = Stage::Giving(one);
-                return Some(BoundedOperation::Give { generation, to, amount, beside });
+                return Some(BoundedOperation::Give { generation, from, to, amount, beside });
             }
         }
         if matches!(self.stage, Stage::Idle) {

@@ -12,7 +12,7 @@ use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
 use super::said::ChangeKinds;
-use crate::cluster::datacenters::Datacenters;
+use crate::cluster::datacenters::{Datacenters, datacenter_in};
 use crate::cluster::levels::{Requirement, implies_local_quorum};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
@@ -50,10 +50,12 @@ pub(super) fn accounting(
         if !is_ordered || !is_strong {
             return Err(CallError::BoundedUnordered);
         }
+        // It does not wait for an owner to earn its rank: that may close this account.
+        let counts = |node| cx.is_reachable(node) && cx.is_witness(node, shard, call.write);
         if let Some(strict) = (!is_alone).then(|| Requirement::across(call.write, sets))
-            && !strict.can_be_met(|node| cx.is_reachable(node))
+            && !strict.can_be_met(counts)
         {
-            return Err(strict.missed(|node| cx.is_reachable(node)));
+            return Err(strict.missed(counts));
         }
         if kind == ReplicaKind::Fallback || !(is_alone || primaries.leads(cx.now, shard)) {
             return Err(CallError::NoPrimary);
@@ -115,9 +117,10 @@ pub(super) fn run(
             *is_uneven = counter.exists() && datacenters.in_reach.len() > 1;
             Ok(Outcome::Done)
         }
-        BoundedOperation::Give { to: other, .. }
-        | BoundedOperation::Receive { from: other, .. }
-            if other == own =>
+        // The totals of one account must never be counted for another.
+        BoundedOperation::Give { from: here, to: there, .. }
+        | BoundedOperation::Receive { to: here, from: there, .. }
+            if here != own || there == own =>
         {
             Ok(Outcome::Nothing)
         }
@@ -141,7 +144,7 @@ fn rights_and_share(counter: &Bounded, datacenters: &Datacenters) -> (u64, u64) 
     (counter.rights(&datacenters.own), in_reach / datacenters.in_reach.len() as u64)
 }
 
-/// Every datacenter that has members, and those without that have left something behind.
+/// Every datacenter that has members, and the closed accounts in which something is left.
 fn holdings(counter: &Bounded, datacenters: &Datacenters) -> Vec<Holding> {
     let accounts = counter.generations.iter().flat_map(|generation| &generation.accounts);
     let named = accounts.flat_map(|(name, account)| account.given.keys().chain([name]));
@@ -152,7 +155,7 @@ fn holdings(counter: &Bounded, datacenters: &Datacenters) -> Vec<Holding> {
             gifts.fold(0, u64::saturating_add)
         };
         Holding {
-            name: name.clone(),
+            name: datacenter_in(name).to_owned(),
             rights: counter.sum(|generation| generation.apparent_rights(name)),
             debt: counter.sum(|generation| generation.accounts.get(name).map_or(0, Account::debt)),
             incoming: counter.sum(incoming),

@@ -44,14 +44,14 @@ pub(super) fn stream_replication(
         && (cx.is_only_writer(keyspace)
             || cx.topology.all_owners(shard).iter().all(|owner| owner.is_local));
     let writers = if is_alone || is_only_primary { Writers::One } else { Writers::Several };
-    let mut found =
-        StreamReplication { writers, committed: Committed::Nothing, fenced_beside: None };
+    let committed = Committed::SettledBefore(cx.settling.until);
+    let mut found = StreamReplication { writers, committed, fenced_beside: None };
     match operation {
         StreamOperation::Read { reads: StreamReads::Complete, .. }
             if !is_alone && !cx.is_mutated(Mutation::WatermarkIgnored) =>
         {
             let last = is_only_primary.then(|| primaries.committed_through(cx, shard)).flatten();
-            found.committed = last.map_or(Committed::Nothing, Committed::Through);
+            found.committed = last.map_or(committed, Committed::Through);
             found.fenced_beside = Some(owner_in_each_datacenter(cx, shard, keyspace));
         }
         StreamOperation::Read { .. } => found.committed = Committed::Everything,

@@ -67,6 +67,32 @@ impl Node<dyn Store> {
         !self.cx.withdrawn.is_empty()
     }
 
+    /// Says that the cluster is new. It is founded once all founders have met, unless this process
+    /// ends before. The driver must wake the node.
+    pub fn found(&mut self, now: Instant) {
+        if !self.cx.is_founded() && !std::mem::replace(&mut self.cx.membership.may_found, true) {
+            self.cx.next_round = now;
+        }
+    }
+
+    /// Whether the cluster has ever served, as far as this node knows.
+    #[must_use]
+    pub fn is_founded(&self) -> bool {
+        self.cx.is_founded()
+    }
+
+    /// Whether this node and all peers in reach count for every level, as far as it knows.
+    #[must_use]
+    pub fn are_all_whole(&self) -> bool {
+        self.cx.are_all_whole()
+    }
+
+    /// In how many shards this process has found that acknowledged writes may be lost.
+    #[must_use]
+    pub const fn lost_quorum_count(&self) -> u64 {
+        self.cx.ranks.lost_count
+    }
+
     /// Returns cluster time.
     #[must_use]
     pub fn time(&self, now: Instant) -> Millis {

@@ -22,6 +22,7 @@ use crate::cluster::settings::is_blank;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
+use crate::context::freshness::Settling;
 use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
@@ -53,7 +54,8 @@ impl<S: Store + 'static> Node<S> {
         let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
         let held = held_shards(&mut store, &topology, config.me)?;
-        let incomplete = incomplete_shards(&mut store, &held, saved.as_ref())?;
+        let trusted = saved.as_ref().filter(|_| !config.is_old_copy);
+        let incomplete = incomplete_shards(&mut store, &held, trusted)?;
         let mut replicas = open_replicas(&config, &mut store, held)?;
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, &config, at)?;

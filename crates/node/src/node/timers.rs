@@ -34,6 +34,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { cx, .. }| forget_withdrawn(cx),
     |Node { cx, .. }| cx.restore_order(),
+    |Node { cx, .. }| cx.advance_settling(),
     |Node { cx, .. }| review_handouts(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { maintenance, cx, .. }| maintenance.pruning.expire_and_prune(cx),

@@ -157,6 +157,7 @@ impl Primaries {
         shards: &ShardSet,
     ) {
         let knows_own_votes = self.knows_own_votes(cx);
+        let is_eligible = !cx.is_late_for_a_move(from);
         let term = Term { count, node: from };
         let (mut granted, mut highest) = (ShardSet::default(), 0);
         let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
@@ -168,7 +169,7 @@ impl Primaries {
             // A repeated request gets the same answer; the first may have been lost.
             let is_promised = term == state.term;
             // Terms are ordered by count and then by node, so two candidates never share one.
-            let may_promise = term > state.term && state.may_vote_for(cx, from);
+            let may_promise = is_eligible && term > state.term && state.may_vote_for(cx, from);
             if knows_own_votes && (is_promised || may_promise) {
                 if let Role::Candidate { count, .. } = &state.role {
                     given_up.entry(*count).or_default().insert(shard);

@@ -99,7 +99,8 @@ impl Node<dyn Store> {
             };
             let roster = &cx.membership.roster;
             let record = roster.homes.get(&keyspace).into_iter();
-            let left: Vec<(NodeId, MoveStep)> = record.flat_map(|it| awaited(roster, it)).collect();
+            let left: Vec<(NodeId, MoveStep)> =
+                record.flat_map(|it| awaited(roster, it, cx.config.me)).collect();
             // The new home waits for those that have not stopped.
             let first = left.iter().map(|(_, step)| *step).min();
             let awaited = left.iter().filter(|(_, step)| Some(*step) == first);

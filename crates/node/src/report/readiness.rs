@@ -18,6 +18,9 @@ pub enum NotReady {
     /// It does not serve yet.
     #[error("the node is checking with its peers that its data is current")]
     Starting,
+    /// No member has ever served.
+    #[error("the cluster is not founded: start all founders, and if it is new run `starling init`")]
+    NotFounded,
     /// It is still joining.
     #[error("the node is joining the cluster and has not fetched its shards yet")]
     Joining,
@@ -61,6 +64,9 @@ impl Node<dyn Store> {
         }
         if self.cx.own_state().is_out() {
             return Err(NotReady::Removed);
+        }
+        if !self.cx.is_founded() {
+            return Err(NotReady::NotFounded);
         }
         let owned = self.cx.topology.shards_of(self.cx.config.me);
         let left = owned.iter().filter(|shard| self.cx.transfers.lacks(**shard)).count();

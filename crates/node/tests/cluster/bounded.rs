@@ -5,7 +5,7 @@ use api::{Batch, Call, CallError, CallOrder, IdempotencyKey, Level, Operation, O
 use causality::Millis;
 use cells::types::bounded::GenerationId;
 use cells::{Family, KeyAddress};
-use node::{Event, Mutation, Outbox, QuorumMode, RequestId, RunTime};
+use node::{Event, Loss, MemberChange, Mutation, Outbox, QuorumMode, RequestId, RunTime};
 use storage::{ScanControl, Store as _};
 
 use crate::net::{Net, call, id};
@@ -226,9 +226,10 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
     net.take_outbox(id(1), out);
     net.isolate(id(1));
     net.run(5_000);
-    assert_eq!(net.ask(id(2), take(10)), TAKEN);
+    let successor = net.nodes[&id(2)].primary_of(net.instant(), net.shard_of(KEY)).unwrap();
+    assert_eq!(net.ask(successor, take(10)), TAKEN);
     // The successor dies, and the first node is elected again.
-    net.kill(id(2));
+    net.kill(successor);
     net.run(2_000);
     net.heal();
     net.run(3_000);
@@ -286,7 +287,8 @@ fn unacknowledged_gift(mutation: Option<Mutation>) -> (Net, Call) {
     let birth =
         versions.find(|one| one.column[0] == Family::Generation as u8).expect("it exists").dot;
     let (generation, to) = (GenerationId { birth, expiry: None }, net.datacenter_of(id(4)));
-    let give = ordered(BoundedOperation::Give { generation, to, amount: 5, beside: id(1) });
+    let from = net.datacenter_of(id(1));
+    let give = ordered(BoundedOperation::Give { generation, from, to, amount: 5, beside: id(1) });
     net.ask_later(id(1), give.clone());
     net.run(10);
     prevent_withdrawal(&mut net);
@@ -370,4 +372,64 @@ fn an_expired_counter_leaves_nothing() {
     assert_eq!(net.ask(id(4), ordered(Operation::Exists)), Outcome::Integer(0));
     net.run(120_000);
     assert_eq!(rows(&mut net), 0);
+}
+
+/// Takes single units at a node until it is refused.
+fn sell_all(net: &mut Net, at: u32) -> usize {
+    (0..200).take_while(|_| net.ask(id(at), take(1)) == TAKEN).count()
+}
+
+/// The second datacenter sells its half while it is cut off. Then `lose` makes it forget that.
+fn sold_despite(mutation: Option<Mutation>, lose: impl Fn(&mut Net)) -> usize {
+    let mut net = start(&[3, 3], 1);
+    net.mutate(mutation);
+    assert_eq!(net.ask(id(1), add(100)), Outcome::Integer(100));
+    assert_eq!(rights(&mut net), [50, 50]);
+    cut(&mut net);
+    net.isolate(id(6));
+    net.run(3_000);
+    assert_eq!(sell_all(&mut net, 4), 50);
+    lose(&mut net);
+    net.run(10_000);
+    50 + sell_all(&mut net, 6) + sell_all(&mut net, 1)
+}
+
+#[test]
+fn a_datacenter_that_has_lost_most_disks_sells_nothing_twice() {
+    for emptied in [4..=5, 4..=6] {
+        let lose = |net: &mut Net| {
+            emptied.clone().for_each(|node| net.empty(id(node)));
+            net.heal();
+        };
+        assert_eq!(sold_despite(None, lose), 100);
+        assert_eq!(sold_despite(Some(Mutation::AccountKeptAfterLoss), lose), 150);
+    }
+}
+
+#[test]
+fn a_datacenter_whose_majority_is_given_up_sells_nothing_twice() {
+    let lose = |net: &mut Net| {
+        (4..=5).for_each(|node| net.kill(id(node)));
+        net.heal();
+        for node in 4..=5 {
+            net.run(10_000);
+            let (now, change) = (net.instant(), MemberChange::Remove(id(node), Loss::Accepted));
+            net.nodes.get_mut(&id(1)).unwrap().change_members(now, &change).unwrap();
+            net.event(id(1), Event::Woken);
+        }
+    };
+    assert_eq!(sold_despite(None, lose), 100);
+    assert_eq!(sold_despite(Some(Mutation::AccountKeptAfterLoss), lose), 150);
+}
+
+#[test]
+fn a_datacenter_that_has_lost_one_disk_keeps_its_rights() {
+    let mut net = start(&[3, 3], 1);
+    assert_eq!(net.ask(id(1), add(100)), Outcome::Integer(100));
+    assert_eq!(rights(&mut net), [50, 50]);
+    for node in 4..=6 {
+        net.empty(id(node));
+        net.run(5_000);
+    }
+    assert_eq!(rights(&mut net), [50, 50]);
 }

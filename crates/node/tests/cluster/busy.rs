@@ -79,8 +79,11 @@ fn followers_that_pause_again_and_again_still_replace_a_silent_primary() {
     for _ in 0..4 {
         [2, 3].into_iter().for_each(|follower| net.freeze(id(follower)));
         net.run(2_000);
-        [2, 3].into_iter().for_each(|follower| net.thaw(id(follower)));
-        net.run(50);
+        // In the same millisecond they would vote for each other.
+        net.thaw(id(2));
+        net.run(10);
+        net.thaw(id(3));
+        net.run(40);
     }
     let changes = take_changes(&mut net);
     assert!(changes.iter().any(|it| it.1 == RoleChange::ReplacedSilent(id(1))), "{changes:?}");

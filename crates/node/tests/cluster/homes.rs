@@ -6,7 +6,7 @@ use std::rc::Rc;
 use api::{Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
-use node::{Event, Mutation};
+use node::{Event, HomeError, Mutation};
 use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id};
@@ -297,4 +297,151 @@ fn a_new_leader_writes_its_promise_before_it_reads() {
     };
     assert_eq!(next_number(None), Outcome::Integer(3));
     assert_eq!(next_number(Some(Mutation::PromiseUnwritten)), Outcome::Integer(2));
+}
+
+fn begin_move(net: &mut Net, by: u32, to: u32) -> Result<(), HomeError> {
+    let datacenter = net.datacenter_of(id(to));
+    let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
+    let now = net.instant();
+    net.nodes.get_mut(&id(by)).unwrap().change_home(now, KEYSPACE, Some(home), false)?;
+    net.event(id(by), Event::Woken);
+    Ok(())
+}
+
+fn primary_beside(net: &Net, node: u32) -> NodeId {
+    net.nodes[&id(node)].primary_of(net.instant(), net.shard_of("k")).unwrap()
+}
+
+fn increment(net: &mut Net, at: NodeId) -> Outcome {
+    net.ask(at, ordered("k", Operation::Increment { by: 1 }))
+}
+
+#[test]
+fn a_home_moves_while_a_node_of_each_datacenter_is_away() {
+    let mut net = start(&[3, 3], 1, false);
+    assert_eq!(increment(&mut net, id(5)), Outcome::Integer(1));
+    let away = [primary_beside(&net, 1), primary_beside(&net, 4)];
+    away.into_iter().for_each(|node| net.isolate(node));
+    let by = (1..=3).find(|node| !away.contains(&id(*node))).unwrap();
+    begin_move(&mut net, by, 4).unwrap();
+    net.run(5_000);
+    assert_eq!(increment(&mut net, id(by)), Outcome::Integer(2));
+    // A latecomer needs only its own datacenter.
+    (4..=6).for_each(|node| net.rejoin(away[1], id(node)));
+    net.run(2_000);
+    assert_eq!(increment(&mut net, away[1]), Outcome::Integer(3));
+    net.heal();
+    net.run(3_000);
+    assert_eq!(increment(&mut net, away[0]), Outcome::Integer(4));
+}
+
+#[test]
+fn a_move_outlives_a_node_that_dies_during_it() {
+    let mut net = start(&[3, 3], 1, false);
+    begin_move(&mut net, 2, 4).unwrap();
+    net.run(8);
+    net.kill(id(6));
+    net.run(5_000);
+    assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1));
+}
+
+#[test]
+fn a_move_that_cannot_fence_the_absent_is_refused() {
+    let mut net = start(&[3, 3], 1, false);
+    (5..=6).for_each(|node| net.kill(id(node)));
+    assert!(matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..))));
+    let mut net = start(&[3, 3, 3], 1, true);
+    net.kill(id(9));
+    assert!(matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..))));
+}
+
+/// Keeps all news of the roster from a node.
+fn keep_ignorant(net: &mut Net, node: NodeId) {
+    net.tap = Some(Box::new(move |_, to, message| {
+        let Message::Gossip(bytes) = message else { return false };
+        to == node && matches!(ControlMessage::decode(bytes), Ok(ControlMessage::Roster(_)))
+    }));
+}
+
+/// Whether the old home and the new one both count from the same number.
+fn has_two_orders(net: &mut Net, old: NodeId) -> bool {
+    let requests =
+        [old, id(4)].map(|at| net.ask_later(at, ordered("k", Operation::Increment { by: 1 })));
+    net.run(3_000);
+    let replies = net.take_replies();
+    requests.iter().all(|request| replies.contains(&(*request, Outcome::Integer(1), false)))
+}
+
+/// The old primary is cut off from one follower, keeps its lease by the other, and hears no news.
+#[test]
+fn a_primary_is_not_left_out_of_a_move_while_it_has_its_lease() {
+    let scene = |mutation| {
+        let mut net = start(&[3, 1], 1, false);
+        net.mutate(mutation);
+        let old = primary_beside(&net, 1);
+        let follower = (1..=3).find(|node| id(*node) != old).unwrap();
+        keep_ignorant(&mut net, old);
+        net.cut(old, id(follower));
+        begin_move(&mut net, follower, 4).unwrap();
+        net.run(5_000);
+        has_two_orders(&mut net, old)
+    };
+    assert!(!scene(None));
+    assert!(scene(Some(Mutation::FencedByAnyOwner)));
+}
+
+#[test]
+fn a_node_that_has_missed_a_move_is_not_elected_before_it_has_stopped() {
+    let scene = |mutation| {
+        let mut net = start(&[3, 1], 1, false);
+        net.mutate(mutation);
+        net.isolate(id(1));
+        begin_move(&mut net, 2, 4).unwrap();
+        net.run(5_000);
+        keep_ignorant(&mut net, id(1));
+        net.heal();
+        net.run(2_000);
+        let now = net.instant();
+        net.nodes.get_mut(&id(1)).unwrap().take_over(now);
+        net.run(3_000);
+        has_two_orders(&mut net, id(1))
+    };
+    assert!(!scene(None));
+    assert!(scene(Some(Mutation::LatecomerElected)));
+}
+
+#[test]
+fn a_home_stays_in_reach_when_only_the_link_between_the_primaries_fails() {
+    let is_reached = |mutation| {
+        let mut net = start(&[3, 3], 1, false);
+        net.mutate(mutation);
+        net.cut(primary_beside(&net, 1), primary_beside(&net, 4));
+        net.run(5_000);
+        increment(&mut net, id(5)) == Outcome::Integer(1)
+    };
+    assert!(is_reached(None));
+    assert!(!is_reached(Some(Mutation::UnfitLeaderStays)));
+}
+
+/// Node 2 is restored where no peer can notice it, and decides a position again with node 3.
+#[test]
+fn an_order_that_has_forked_is_found_and_stopped() {
+    let mut net = start(&[1, 1, 1], 1, true);
+    let (copy, incarnation) = net.backup(id(2));
+    net.isolate(id(3));
+    net.run(5_000);
+    assert_eq!(net.ask(id(1), set("k", "a", Lifetime::Forever)), Outcome::Done);
+    net.run(100);
+    net.isolate(id(1));
+    net.rejoin(id(2), id(3));
+    net.restore(id(2), (copy, causality::Incarnation(incarnation.0 + 1)));
+    net.run(5_000);
+    assert_eq!(net.ask(id(2), set("k", "b", Lifetime::Forever)), Outcome::Done);
+    net.heal();
+    net.run(10_000);
+    let now = net.instant();
+    net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, None).unwrap();
+    net.run(10_000);
+    assert!(net.nodes[&id(1)].status().verification.counts.unrepaired > 0);
+    assert!(matches!(get(&mut net, id(1)), Outcome::Failed(CallError::Storage(_))));
 }

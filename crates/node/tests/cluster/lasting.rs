@@ -1,5 +1,7 @@
 //! What goes on while a node, a link or a datacenter stays away.
 
+use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
+use api::{Call, CallOrder, Outcome};
 use causality::NodeId;
 use node::Mutation;
 
@@ -70,4 +72,59 @@ fn causal_order_resumes_with_one_ordered_owner() {
     assert!(was_unordered);
     net.run(10_000);
     assert!(!net.nodes[&id(2)].is_unordered());
+}
+
+fn on_stream(operation: StreamOperation) -> Call {
+    Call { order: CallOrder::Primary, ..call("s", operation.into()) }
+}
+
+fn append(net: &mut Net, at: u32, millis: u64) {
+    let (id_of_entry, fields) = (StreamId { millis, sequence: 0 }, vec!["f".into(), "v".into()]);
+    let add =
+        StreamOperation::Add { id: NewId::Exactly(id_of_entry), fields, trim: None, creates: true };
+    assert!(matches!(net.ask(id(at), on_stream(add)), Outcome::Stream(_)));
+}
+
+/// The ids that a reader gets from the start, without a fence.
+fn readable(net: &mut Net) -> Vec<u64> {
+    let from = ReadFrom::After(StreamId::default());
+    let read = StreamOperation::Read { from, limit: 10, reads: StreamReads::Complete };
+    let Outcome::Stream(outcome) = net.ask(id(1), on_stream(read)) else { panic!("a stream") };
+    let StreamOutcome::Read { entries, .. } = *outcome else { panic!("entries") };
+    entries.iter().map(|entry| entry.id.millis).collect()
+}
+
+#[test]
+fn old_entries_of_a_stream_stay_readable_while_a_datacenter_is_away() {
+    let mut net = Net::start(&[3, 3], 1);
+    net.run(2_000);
+    append(&mut net, 1, 1);
+    append(&mut net, 4, 2);
+    net.run(50_000);
+    (4..=6).for_each(|node| net.kill(id(node)));
+    append(&mut net, 1, 3);
+    net.run(15_000);
+    assert_eq!(readable(&mut net), [1, 2]);
+    (1..=3).for_each(|node| net.restart(id(node)));
+    net.run(5_000);
+    assert_eq!(readable(&mut net), [1, 2]);
+}
+
+/// The second datacenter has entry 2 and says so, but its own entry 1 never gets out.
+#[test]
+fn an_entry_that_every_owner_has_is_held_back_until_their_earlier_ones_are_here() {
+    let read = |mutation| {
+        let mut net = Net::start(&[1, 1], 1);
+        net.mutate(mutation);
+        net.run(15_000);
+        net.starve(id(1), true);
+        append(&mut net, 2, 1);
+        append(&mut net, 1, 2);
+        append(&mut net, 2, 3);
+        net.run(15_000);
+        net.kill(id(2));
+        readable(&mut net)
+    };
+    assert_eq!(read(None), [0; 0]);
+    assert_eq!(read(Some(Mutation::SettledWhenStable)), [2]);
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Incarnation;
-use node::{Event, Mutation, Notice};
+use node::{Event, Mutation, Notice, Wait};
 use wire::Message;
 
 use crate::net::{Net, call, id};
@@ -227,4 +227,72 @@ fn an_emptied_node_does_not_wait_for_what_a_retired_actor_wrote() {
     net.ask_later(id(1), set(Level::One));
     net.run(5_000);
     assert!(!net.nodes[&id(2)].progress().is_under_way());
+}
+
+fn is_served(net: &mut Net) -> bool {
+    !matches!(get(net, 2, Level::One), Outcome::Failed(_))
+}
+
+fn init(net: &mut Net, at: u32) {
+    let now = net.instant();
+    net.nodes.get_mut(&id(at)).unwrap().found(now);
+}
+
+#[test]
+fn founders_that_have_all_lost_their_disks_serve_no_empty_database() {
+    check(Mutation::FoundedUnasked, |mutation| {
+        let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
+        init(&mut net, 1);
+        net.run(3_000);
+        assert_eq!(net.ask(id(3), set(Level::All)), Outcome::Done);
+        net.mutate(mutation);
+        (1..=3).for_each(|node| net.isolate(id(node)));
+        (1..=3).for_each(|node| net.empty(id(node)));
+        net.heal();
+        net.run(LONG_MS);
+        let has_waited = !is_served(&mut net);
+        init(&mut net, 3);
+        net.run(1_000);
+        has_waited && is_served(&mut net)
+    });
+}
+
+#[test]
+fn a_cluster_is_founded_only_when_all_founders_have_met() {
+    let mut net = Net::found(&[3, 3], 1, |config| config.gossip.awaits_init = true);
+    net.isolate(id(6));
+    init(&mut net, 1);
+    net.run(LONG_MS);
+    assert!(!is_served(&mut net));
+    assert_eq!(net.nodes[&id(1)].progress().waits_for, Some(Wait::Founder(id(6))));
+    net.rejoin(id(1), id(6));
+    net.run(3_000);
+    assert_eq!(net.ask(id(1), set(Level::LocalQuorum)), Outcome::Done);
+    net.heal();
+    net.run(3_000);
+    assert_eq!(get(&mut net, 6, Level::All), Outcome::Value("v".into()));
+    assert!(
+        net.nodes.values().all(|node| node.lost_quorum_count() == 0),
+        "latecomers lost nothing"
+    );
+}
+
+/// Node 3 has restarted since the copy was made, and never had the write: it cannot tell.
+#[test]
+fn an_old_copy_that_is_announced_does_not_count_although_no_peer_notices_it() {
+    let is_safe = |is_old_copy| {
+        let mut net = start(&[3], None);
+        let copy = net.backup(id(2));
+        net.isolate(id(3));
+        assert_eq!(net.ask(id(1), set(Level::Quorum)), Outcome::Done);
+        net.restart(id(3));
+        net.isolate(id(1));
+        net.rejoin(id(2), id(3));
+        net.config_mut(id(2)).is_old_copy = is_old_copy;
+        net.restore(id(2), copy);
+        net.run(LONG_MS);
+        is_never_missed(&mut net, &[2, 3], Level::Quorum)
+    };
+    assert!(is_safe(true));
+    assert!(!is_safe(false));
 }

@@ -47,6 +47,7 @@ impl Settings {
             seeds: seeds(&settings, me).to_vec(),
             listen,
             is_restored: settings.cluster_id.as_deref().and_then(Timestamp::in_name).is_some(),
+            is_old_copy: false,
             cluster: xxh3_64(required(settings.cluster_id, "cluster_id")?.as_bytes()),
             secret,
             tls,
@@ -81,23 +82,31 @@ impl Settings {
             log,
         };
         check_numbers(&config)?;
-        let is_open = config.password.is_none() && config.tls.is_none() && config.is_on_loopback();
-        if config.secret.is_empty() && config.members.len() > 1 && !is_open {
-            return Err(ConfigError::NoSecret);
-        }
-        if settings.insecure != Some(true)
-            && let Some((key, address)) = unencrypted_port(&config)
-        {
-            return Err(ConfigError::Exposed { key, address });
-        }
-        if is_guarded
-            && config.password.is_none()
-            && let Some((key, address)) = public_client_port(&config)
-        {
-            return Err(ConfigError::Unguarded { key, address });
-        }
+        check_protection(&config, settings.insecure == Some(true), is_guarded)?;
         Ok(config)
     }
+}
+
+/// Refuses ports that strangers could use, unless the settings allow that.
+fn check_protection(
+    config: &Config,
+    is_insecure: bool,
+    is_guarded: bool,
+) -> Result<(), ConfigError> {
+    let is_open = config.password.is_none() && config.tls.is_none() && config.is_on_loopback();
+    if config.secret.is_empty() && config.members.len() > 1 && !is_open {
+        return Err(ConfigError::NoSecret);
+    }
+    if !is_insecure && let Some((key, address)) = unencrypted_port(config) {
+        return Err(ConfigError::Exposed { key, address });
+    }
+    if is_guarded
+        && config.password.is_none()
+        && let Some((key, address)) = public_client_port(config)
+    {
+        return Err(ConfigError::Unguarded { key, address });
+    }
+    Ok(())
 }
 
 impl Config {

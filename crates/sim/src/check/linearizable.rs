@@ -123,7 +123,7 @@ impl World<'_> {
         if setup.is_linearizable && setup.faults.iter().all(keeps_flushed) {
             return false;
         }
-        setup.faults.contains(&"restore")
+        setup.faults.contains(&"restore") && !setup.announces_restores
             || setup.flush != FlushPolicy::Always
             || self.order.emptied.iter().filter(is_near).count() > owner_count / 2
     }

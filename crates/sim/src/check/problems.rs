@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Call, CallOrder, Consistency, Operation, Outcome};
 use cells::Keyspace;
-use storage::Crash;
+use storage::{Crash, FlushPolicy};
 
 use crate::world::World;
 
@@ -46,7 +46,11 @@ fn check_at(
     let id = world.machines[at].id.0;
     let process = world.machines[at].awake(world.now).ok_or_else(|| format!("n{id} is down"))?;
     let mut problems = process.host.diagnose().problems;
-    problems.retain(|problem| problem.kind != "rows-lost");
+    // These tell of the past.
+    let loses_disks = |fault: &&str| ["wipe", "restore", "rot", "members"].contains(fault);
+    let may_lose_writes =
+        world.setup.faults.iter().any(loses_disks) || world.setup.flush != FlushPolicy::Always;
+    problems.retain(|it| it.kind != "rows-lost" && !(it.kind == "writes-lost" && may_lose_writes));
     let texts: Vec<&str> = problems.iter().map(|problem| problem.what.as_str()).collect();
     let down = problems.iter().filter(|problem| problem.kind.ends_with("-down"));
     let down: BTreeSet<u32> = down.flat_map(|problem| problem.nodes.clone()).collect();

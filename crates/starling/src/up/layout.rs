@@ -36,6 +36,8 @@ const FEED_PORT_OFFSET: u16 = 3000;
 pub(super) const NAME: &str = "up";
 /// The file that is there while `--restore` writes the nodes' directories.
 pub(super) const RESTORING: &str = "restoring";
+/// The file that marks a new cluster until it is founded.
+pub(super) const FOUNDING: &str = "founding";
 const NODES_COUNT_MAX: u16 = 64;
 /// Node certificates are recreated at every start.
 const CERTIFICATE_DAYS: u32 = 90;
@@ -100,6 +102,9 @@ impl Layout {
             write_file(&directory.join("starling.toml"), &self.config(node, secret))?;
             write_file(&directory.join("cut"), "")?;
         }
+        if !self.root.join("cluster.json").exists() {
+            write_file(&self.root.join(FOUNDING), "")?;
+        }
         let description = json!({
             "name": self.name, "nodes": self.nodes_count, "dcs": self.datacenters_count,
             "port": self.port, "dc_latency_ms": self.latency_ms, "tls": self.is_tls,
@@ -111,7 +116,7 @@ impl Layout {
     pub(super) fn remove(&self) {
         // What stays is refused by the next attempt.
         self.nodes().for_each(|node| _ = fs::remove_dir_all(self.directory(node)));
-        for name in ["cluster.json", RESTORING] {
+        for name in ["cluster.json", RESTORING, FOUNDING] {
             let _ = fs::remove_file(self.root.join(name));
         }
     }

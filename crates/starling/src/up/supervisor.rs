@@ -15,10 +15,10 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
-use super::layout::{Layout, Links, create_directory};
+use super::layout::{FOUNDING, Layout, Links, create_directory};
 use super::process::{POLL_INTERVAL, Process};
 use crate::backup::location::Location;
-use crate::{output, status};
+use crate::{init, output, status};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -97,14 +97,32 @@ impl Supervisor {
                     bail!("node {node} did not start: {}", process.last_log_line());
                 }
             }
-            if self.layout.nodes().all(|node| is_ready(&self.layout, node)) {
+            if self.found_if_new()? && self.layout.nodes().all(|node| is_ready(&self.layout, node))
+            {
                 return Ok(true);
             }
-            ensure!(Instant::now() < deadline, "the nodes did not find each other in time");
+            ensure!(
+                Instant::now() < deadline,
+                "the nodes did not get ready in time: {}",
+                self.processes[0].last_log_line()
+            );
             if timeout(POLL_INTERVAL, self.stop_requested()).await.is_ok() {
                 return Ok(false);
             }
         }
+    }
+
+    /// Founds a cluster whose directory this command has made; nodes that were emptied later wait.
+    /// Returns whether that is done.
+    fn found_if_new(&self) -> anyhow::Result<bool> {
+        let mark = self.layout.root.join(FOUNDING);
+        // A node that does not answer yet is asked again.
+        let ask = |node| self.layout.endpoint(node).and_then(|node| init::request(&node));
+        if mark.exists() && self.layout.nodes().all(|node| ask(node).is_ok_and(|it| it.is_complete))
+        {
+            fs::remove_file(&mark)?;
+        }
+        Ok(!mark.exists())
     }
 
     /// Starts the archiver, if there is one, and waits until the present can be restored; false if

@@ -1,6 +1,6 @@
 //! The homes of keyspaces, and the probes by which other datacenters find them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::Home;
 use causality::{Dot, NodeId};
@@ -13,6 +13,10 @@ pub struct HomeRecord {
     pub choice: HomeChoice,
     /// The members that take part in the change.
     pub steps: BTreeMap<NodeId, MoveStep>,
+    /// Whether the change may complete without a member that is fenced in all shards.
+    pub may_skip_absent: bool,
+    /// By absent member, the shards of which it cannot be primary before it has stopped.
+    pub fenced: BTreeMap<NodeId, BTreeSet<u16>>,
 }
 
 /// An operator's choice. The greatest wins.
@@ -53,6 +57,6 @@ pub struct HomeProbe {
     pub causes: Causes,
 }
 
-coded_struct!(HomeRecord { choice, steps });
+coded_struct!(HomeRecord { choice, steps, may_skip_absent, fenced });
 coded_struct!(HomeChoice { revision, home, is_forced });
 coded_struct!(HomeProbe { asked_at, shards, causes });

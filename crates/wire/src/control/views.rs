@@ -1,8 +1,8 @@
 //! Membership views, and the reports that owners exchange while shards move.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Clock, Incarnation, NodeId};
+use causality::{Clock, Incarnation, Millis, NodeId};
 use cells::Keyspace;
 use codec::{Coded, DecodeError, Reader, coded_fixed, coded_struct};
 use placement::{ShardId, View};
@@ -35,6 +35,42 @@ pub struct Roster {
     pub contacts: BTreeMap<NodeId, Contact>,
     /// The keyspaces for which a home was ever chosen.
     pub homes: BTreeMap<Keyspace, HomeRecord>,
+    /// What an empty node cannot know of itself.
+    pub past: Past,
+}
+
+/// What a cluster remembers of its members' data. It only grows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Past {
+    /// The members that have ever had a [`Rank`]. Until there is one, the cluster is not founded.
+    pub ranked: BTreeSet<NodeId>,
+    /// By datacenter and shard, when a majority of the owners there had last lost its data.
+    pub losses: BTreeMap<String, BTreeMap<u16, Millis>>,
+}
+
+impl Past {
+    /// Adds what another knows; returns whether that was news.
+    pub fn merge(&mut self, other: &Self) -> bool {
+        if self == other {
+            return false;
+        }
+        let before = self.clone();
+        self.ranked.extend(&other.ranked);
+        for (datacenter, shards) in &other.losses {
+            let known = self.losses.entry(datacenter.clone()).or_default();
+            for (shard, time) in shards {
+                let known = known.entry(*shard).or_default();
+                *known = (*known).max(*time);
+            }
+        }
+        *self != before
+    }
+
+    /// Notes a loss, as later than all known ones.
+    pub fn note_loss(&mut self, datacenter: &str, shard: u16, time: Millis) {
+        let known = self.losses.entry(datacenter.into()).or_default().entry(shard).or_default();
+        *known = time.max(known.plus(1));
+    }
 }
 
 /// A node's state for one shard, reported to a node that bootstraps it or hands it off.
@@ -95,6 +131,8 @@ pub struct Fitness {
     pub has_room: bool,
     /// From how many other datacenters it hears.
     pub datacenter_count: u64,
+    /// From how many of their nodes, if a keyspace has a home: calls go from primary to primary.
+    pub node_count: u64,
 }
 
 /// What a node's answers are worth, and how well it can lead.
@@ -113,7 +151,8 @@ pub struct Standing {
 }
 
 coded_fixed!(RosterHash);
-coded_struct!(Fitness { has_room, datacenter_count });
+coded_struct!(Past { ranked, losses });
+coded_struct!(Fitness { has_room, datacenter_count, node_count });
 coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful });
 coded_struct!(Contact { stamp, incarnation, redis, peers });
 coded_struct!(ShardReport { shard, status, rank, clock, element_count });
@@ -124,6 +163,7 @@ impl Coded for Roster {
         self.view.put(out);
         self.contacts.put(out);
         self.homes.put(out);
+        self.past.put(out);
     }
 
     /// Contacts ascend, so that a roster has one form only.
@@ -132,7 +172,8 @@ impl Coded for Roster {
         if !contacts.is_sorted_by(|one, next| one.0 < next.0) {
             return Err(DecodeError::Inconsistent("contacts"));
         }
-        Ok(Self { view, contacts: contacts.into_iter().collect(), homes: Coded::read(reader)? })
+        let (homes, past) = Coded::read(reader)?;
+        Ok(Self { view, contacts: contacts.into_iter().collect(), homes, past })
     }
 }
 
@@ -167,9 +208,13 @@ mod tests {
             is_linearizable: false,
         });
         let choice = crate::HomeChoice { revision: 2, home, is_forced: true };
-        let record = HomeRecord { choice, steps: [(NodeId(1), crate::MoveStep::Stopped)].into() };
+        let steps = [(NodeId(1), crate::MoveStep::Stopped)].into();
+        let fenced = [(NodeId(7), [0, 3].into())].into();
+        let record = HomeRecord { choice, steps, may_skip_absent: true, fenced };
+        let mut past = Past { ranked: [NodeId(1)].into(), ..Past::default() };
+        past.note_loss("a", 3, Millis(5));
         let homes = [(Keyspace(2), record)].into();
-        Roster { view, contacts: [(NodeId(1), contact)].into(), homes }
+        Roster { view, contacts: [(NodeId(1), contact)].into(), homes, past }
     }
 
     fn check(control: &ControlMessage) {
@@ -191,7 +236,7 @@ mod tests {
         let standing = Standing {
             version: 3,
             is_starting: true,
-            fitness: Fitness { has_room: true, datacenter_count: 2 },
+            fitness: Fitness { has_room: true, datacenter_count: 2, node_count: 4 },
             ranks: [(shard, Rank::None)].into(),
             forgetful: [(NodeId(2), Incarnation(5))].into(),
         };

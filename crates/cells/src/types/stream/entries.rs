@@ -1,6 +1,6 @@
 //! Appending entries, deleting them, and reading the partitions merged by id.
 
-use causality::{Dot, Dots, NodeId};
+use causality::{Dot, Dots, HybridTime, NodeId};
 use codec::{Coded, coded_struct};
 use smallvec::SmallVec;
 
@@ -54,6 +54,7 @@ pub(super) struct Stored {
     pub(super) entry: Entry,
     pub(super) node: NodeId,
     pub(super) dot: Dot,
+    pub(super) time: HybridTime,
     /// The last entry of its partition when it was added.
     pub(super) previous: Option<Dot>,
 }
@@ -206,7 +207,7 @@ impl<R: ReadCells> Stream<'_, R> {
             let (previous, fields) = decode(version.payload)?;
             let entry = Entry { id, fields };
             grow(&mut size, &entry)?;
-            all.push(Stored { entry, node, dot: version.dot, previous });
+            all.push(Stored { entry, node, dot: version.dot, time: version.time, previous });
             Ok(ReadControl::Continue)
         })?;
         Ok(all)

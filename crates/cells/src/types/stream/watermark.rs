@@ -7,7 +7,9 @@
 //! - A watermark is the lowest fence of all datacenters, with the operations that their primaries
 //!   had. At a replica that has those operations, the stream is complete up to that id.
 //!
-//! Where there is one datacenter, an entry that a majority has is a fence by itself.
+//! Where there is one datacenter, an entry that a majority has is a fence by itself. So, anywhere,
+//! is one that every owner has, once all that they wrote before they got it is here. That keeps old
+//! entries readable while a datacenter is away.
 
 use causality::{Clock, Dot, Millis};
 use codec::coded_struct;
@@ -31,8 +33,8 @@ coded_struct!(Watermark { id, clock });
 /// Which entries may be given to readers without a watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Committed {
-    /// None.
-    Nothing,
+    /// Entries that were added before this time and that every owner has, and all with lower ids.
+    SettledBefore(Millis),
     /// Entries added by this operation or an earlier one of its actor, and all with lower ids.
     Through(Dot),
     /// All.
@@ -73,8 +75,8 @@ impl<R: ReadCells> Stream<'_, R> {
     ) -> Result<(Vec<Entry>, bool), TypeError> {
         let starts = self.starts(|_| after.next());
         let stored = self.collect(starts, IdRange::ALL, Toward::Up, limit)?;
-        let is_committed = |Stored { dot, .. }: &Stored| match committed {
-            Committed::Nothing => false,
+        let is_committed = |Stored { dot, time, .. }: &Stored| match committed {
+            Committed::SettledBefore(until) => time.millis() < until && self.cells.is_stable(*dot),
             Committed::Through(last) => dot.actor == last.actor && dot.counter <= last.counter,
             Committed::Everything => true,
         };

@@ -233,8 +233,19 @@ fn roster(rng: &mut Rng) -> Roster {
     });
     let choice = wire::HomeChoice { revision: 1, home, is_forced: false };
     let steps = members.iter().map(|member| (member.id, wire::MoveStep::Stopped)).collect();
-    let homes = [(cells::Keyspace(rng.u32(1..4)), wire::HomeRecord { choice, steps })].into();
-    Roster { view: View::restore(members, PlacementVersion::V1, Epoch(2)), contacts, homes }
+    let homes = [(
+        cells::Keyspace(rng.u32(1..4)),
+        wire::HomeRecord {
+            choice,
+            steps,
+            may_skip_absent: true,
+            fenced: [(NodeId(2), [0, 5].into())].into(),
+        },
+    )]
+    .into();
+    let mut past = wire::Past { ranked: [NodeId(1)].into(), ..wire::Past::default() };
+    past.note_loss("a", 5, causality::Millis(7));
+    Roster { view: View::restore(members, PlacementVersion::V1, Epoch(2)), contacts, homes, past }
 }
 
 /// The first message of a turn; the rest are dropped.

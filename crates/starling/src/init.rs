@@ -1,0 +1,86 @@
+//! `starling init`: founds a new cluster.
+//!
+//! Empty nodes cannot tell a new cluster from one whose disks are all lost, so they wait for this.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+use serde::Deserialize;
+
+use crate::address::{Endpoint, NodeAddress};
+use crate::clock::{now, sleep};
+use crate::{Exit, duration, node, output};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Found a new cluster, once
+///
+/// The nodes of a member list serve only after this, so that they never take lost disks for a new
+/// cluster. It waits until the node answers and all founders have met. A cluster that has served
+/// before is not changed.
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  starling init --node 127.0.0.1:7001")]
+pub(crate) struct Init {
+    #[command(flatten)]
+    address: NodeAddress,
+    /// Give up after this long
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration::parse)]
+    timeout: u64,
+}
+
+/// How far the founding has got.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Founding {
+    /// Some node has begun to serve.
+    is_founded: bool,
+    /// The node that was asked knows that all have.
+    pub(crate) is_complete: bool,
+    /// What it waits for, if that is more than a message.
+    waits_for: Option<String>,
+}
+
+impl Init {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let node = self.address.endpoint()?;
+        let deadline = now() + Duration::from_millis(self.timeout);
+        let mut has_begun = false;
+        let mut said = None;
+        loop {
+            let awaited = match request(&node) {
+                Ok(Founding { is_founded: true, .. }) if !has_begun => {
+                    return output::line("the cluster was founded before; nothing was changed");
+                }
+                Ok(Founding { is_complete: true, .. }) => {
+                    return output::line("the cluster is founded");
+                }
+                Ok(Founding { waits_for, .. }) => {
+                    has_begun = true;
+                    waits_for
+                }
+                Err(error) if is_refusal(&error) => return Err(error),
+                Err(error) => Some(format!("the node: {error:#}")),
+            };
+            if now() >= deadline {
+                let awaited = awaited.as_deref().unwrap_or("the founders to meet");
+                bail!("the cluster is not founded yet: it waits for {awaited}");
+            }
+            if let Some(awaited) = awaited.filter(|awaited| said.as_ref() != Some(awaited)) {
+                output::note(&format!("waiting for {awaited}"));
+                said = Some(awaited);
+            }
+            sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+/// Tells a node that its cluster is new. A node that restarts forgets that.
+pub(crate) fn request(node: &Endpoint) -> anyhow::Result<Founding> {
+    Ok(serde_json::from_value(node::ask(node, &["INIT"])?)?)
+}
+
+/// Whether the node has answered, and would answer the same again.
+fn is_refusal(error: &anyhow::Error) -> bool {
+    let text = format!("{error:#}");
+    ["NOAUTH", "NOPERM", "WRONGPASS"].iter().any(|code| text.contains(code))
+}
