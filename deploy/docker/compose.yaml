@@ -51,6 +51,17 @@ services:
       STARLING_NODE_ID: "3"
     ports: ["127.0.0.1:7003:7001", "127.0.0.1:8003:8001"]
     volumes: ["n3:/var/lib/starling"]
+  # Founds the cluster and exits. Docker does not restart it with the nodes, but each `compose up`
+  # runs it: that changes nothing unless all three volumes are empty.
+  init:
+    <<: *node
+    command: [init]
+    restart: "no"
+    depends_on: [n1, n2, n3]
+    secrets: [password]
+    environment:
+      STARLING_NODE: n1:7001
+      STARLING_PASSWORD_FILE: /run/secrets/password
 
 secrets:
   secret:

@@ -2,6 +2,7 @@
 
 A pod gets its arguments, environment, user, secrets, volume claims and readiness probe, a new
 address in a network of its own, and a root directory with nothing but the binary and its libraries.
+The pod of a job runs until it succeeds.
 One hosts file stands for the DNS of headless services. The caller is root, in its own namespaces.
 """
 
@@ -74,7 +75,10 @@ class Pod:
             return path
         path = kubelet.folder / f"{self.metadata['uid']}-{name}"
         path.mkdir()
-        for key, value in kubelet.api(f"secrets/{volume['secret']['secretName']}")["data"].items():
+        data = kubelet.api(f"secrets/{volume['secret']['secretName']}")["data"]
+        if items := volume["secret"].get("items"):
+            data = {item["path"]: data[item["key"]] for item in items}
+        for key, value in data.items():
             (path / key).write_bytes(base64.b64decode(value))
             os.chown(path / key, 0, group)
             (path / key).chmod(volume["secret"]["defaultMode"])
@@ -91,7 +95,7 @@ class Pod:
         return re.sub(r"\$\((\w+)\)", lambda name: self.variables[name[1]], text)
 
     def keep_running(self):
-        if self.process is None or self.process.poll() is not None:
+        if self.process is None or self.process.poll() is not None and not self.has_succeeded():
             command = [*self.enter, "starling", *map(self.expand, self.container["args"])]
             with self.log.open("ab") as log:
                 self.process = subprocess.Popen(command, stdout=log, stderr=log)
@@ -101,7 +105,12 @@ class Pod:
             self.process.terminate()
             self.process.wait(self.spec["terminationGracePeriodSeconds"])
 
+    def has_succeeded(self):
+        return self.spec["restartPolicy"] != "Always" and self.process and self.process.poll() == 0
+
     def probe(self, kind):
+        if kind not in self.container:
+            return True
         get = self.container[kind]["httpGet"]
         ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
         return answers(f"{get['scheme']}://{self.address}:{ports[get['port']]}{get['path']}")
@@ -138,7 +147,8 @@ class Kubelet:
         return next((pod for pod in self.pods.values() if pod.name == name), None)
 
     def step(self):
-        wanted = {pod["metadata"]["uid"]: pod for pod in self.api("pods")["items"]}
+        unfinished = self.api("pods?fieldSelector=status.phase!=Succeeded")["items"]
+        wanted = {pod["metadata"]["uid"]: pod for pod in unfinished}
         for uid in self.pods.keys() - wanted.keys():
             self.pods.pop(uid).stop()
         for uid in wanted.keys() - self.pods.keys():
@@ -148,22 +158,24 @@ class Kubelet:
         for pod in self.pods.values():
             pod.stop() if pod.name in self.held else pod.keep_running()
             is_ready = all(map(pod.probe, ("startupProbe", "livenessProbe", "readinessProbe")))
-            if is_ready != pod.is_ready:
-                self.report(pod, is_ready)
+            if pod.has_succeeded():
+                self.report(pod, "Succeeded", False)
+            elif is_ready != pod.is_ready:
+                self.report(pod, "Running", is_ready)
 
     def publish_names(self):
         lines = []
-        for pod in self.pods.values():
+        for pod in (pod for pod in self.pods.values() if "subdomain" in pod.spec):
             domain = f"{pod.spec['subdomain']}.{self.namespace}.svc.cluster.local"
             lines.append(f"{pod.address} {pod.spec['hostname']}.{domain} {domain}\n")
         # In place: every pod has a hard link to it.
         (self.image / "etc/hosts").write_text("".join(lines))
 
-    def report(self, pod, is_ready):
+    def report(self, pod, phase, is_ready):
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         ready = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}
         patch = {"metadata": {"uid": pod.metadata["uid"]}}
-        patch["status"] = {"phase": "Running", "conditions": [ready]}
+        patch["status"] = {"phase": phase, "conditions": [ready]}
         try:
             self.api(f"pods/{pod.name}/status", patch)
             pod.is_ready = is_ready

@@ -18,7 +18,9 @@ firstId: 1
 replicas: 3
 
 # How many of the first pods found the cluster together; all others join it. It is 0 in every release
-# but the first. Later it can be set to 0, and to nothing else.
+# but the first. Later it can be set to 0, and to nothing else. With more than one, installing runs
+# `starling init` in a Job. `helm template` always renders that Job: if you deploy its output, set
+# this to 0 once the cluster runs.
 founders: 3
 
 # Redis addresses of members in other releases, to join through. This release's pods are always tried.

@@ -22,16 +22,8 @@ spec:
         starling/cluster: {{ sha256sum .Values.clusterId | trunc 16 | quote }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "starling.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 60
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
           {{- $cluster := dict "starling/cluster" (sha256sum .Values.clusterId | trunc 16) }}
@@ -42,23 +34,10 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             - { weight: 100, podAffinityTerm: {{ toJson $term }} }
           {{- end }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
       topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
       containers:
         - name: starling
-          {{- $repository := required "set image.repository to where you have pushed the image" .Values.image.repository }}
-          image: {{ printf "%s:%s" $repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "starling.container" . | nindent 10 }}
           args: {{- include "starling.arguments" . | nindent 12 }}
           env:
             - name: POD_NAME
@@ -92,10 +71,6 @@ spec:
             # Until the service sends no new clients here.
             preStop: { sleep: { seconds: 5 } }
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/starling }
             - { name: secret, mountPath: /etc/starling/secret, readOnly: true }
