@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use api::{Call, CallOrder, Level, Operation, Outcome, Staleness};
+use api::{Away, Call, CallOrder, Home, Keyspaces, Level, Operation, Outcome, Staleness};
 use cells::Keyspace;
 use fastrand::Rng;
-use node::RequestId;
+use node::{Event, RequestId};
 use storage::{Crash, Store as _};
 
 use crate::faults::{FREE_BYTES_MIN, Fault};
@@ -36,10 +36,11 @@ const WATCHED_MS: u64 = 3_000;
 /// Longer than any run.
 const LASTING_MS: u64 = 1 << 40;
 
-/// No workload uses it.
+/// No workload uses these. The second gets a home.
 const KEYSPACE: Keyspace = Keyspace(9);
+const HOMED: Keyspace = Keyspace(10);
 
-/// What a node of the core must be able to do.
+/// What a node must be able to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Demand {
     /// An increment at the default levels.
@@ -50,6 +51,14 @@ enum Demand {
     QuorumWrite,
     /// A read with bounded staleness.
     BoundedRead,
+    /// Making its datacenter the home of a keyspace, without force.
+    Move,
+    /// An increment in that keyspace.
+    HomeWrite,
+    /// Passing the health check of balancers.
+    Serving,
+    /// Failing it, for a node that has no majority.
+    NotServing,
 }
 
 /// The fault that stays.
@@ -110,8 +119,30 @@ impl Lasting {
         let has_each = datacenters().all(|at| self.spare_count(setup, at).is_some());
         let mut demands = vec![Demand::LocalWrite, Demand::Ready];
         demands.extend(has_majority.then_some(Demand::QuorumWrite));
-        demands.extend(has_each.then_some(Demand::BoundedRead));
+        demands.extend(
+            has_each.then_some([Demand::BoundedRead, Demand::HomeWrite]).into_iter().flatten(),
+        );
+        demands.extend(setup.is_watched.then_some(Demand::Serving));
         demands
+    }
+
+    /// The machines that run, but reach no majority of their datacenter even through others.
+    fn unable(&self, setup: &Setup) -> Vec<usize> {
+        let is_down = matches!(self.fault, Fault::Crash { .. });
+        let links_count = self.outside.len() * (setup.node_count() - self.outside.len());
+        let is_cut_off =
+            matches!(&self.fault, Fault::Cut { ways, .. } if ways.len() == 2 * links_count);
+        if !is_down && !is_cut_off {
+            return Vec::new();
+        }
+        let is_unable = |datacenter: usize, at: usize| {
+            let is_outside = self.outside.contains(&at);
+            let nodes = setup.nodes_of(datacenter);
+            let side = nodes.clone().filter(|other| self.outside.contains(other) == is_outside);
+            !(is_down && is_outside) && 2 * side.count() <= nodes.len()
+        };
+        let unable_in = |it| setup.nodes_of(it).filter(move |at| is_unable(it, *at));
+        (0..setup.datacenters.len()).flat_map(unable_in).collect()
     }
 }
 
@@ -130,7 +161,8 @@ impl Demand {
         };
         match self {
             Self::LocalWrite => Some(write),
-            Self::Ready => None,
+            Self::Ready | Self::Move | Self::Serving | Self::NotServing => None,
+            Self::HomeWrite => Some(Call { keyspace: HOMED, ..write }),
             Self::QuorumWrite => Some(Call { write: Level::Quorum, ..write }),
             Self::BoundedRead => {
                 Some(Call { operation: Operation::Get, staleness: Some(Staleness(1_000)), ..write })
@@ -146,6 +178,7 @@ impl World<'_> {
         self.network.end_stalls();
         let lasting = Lasting::draw(self, rng);
         let able = lasting.able(setup);
+        let unable = lasting.unable(setup);
         let mut demands = lasting.demands(setup, 0);
         let spare_counts = (0..setup.datacenters.len()).map(|at| lasting.spare_count(setup, at));
         let spare_counts: Vec<Option<u32>> = spare_counts.collect();
@@ -156,8 +189,16 @@ impl World<'_> {
         if is_low_disk {
             self.work_until_disk_is_low(rng, lasting.outside[0])?;
         }
+        // Where keys are spread, a node without a majority for some shards has one for others.
+        if setup.is_watched && setup.has_one_primary() {
+            self.demand(rng, &unable, &[Demand::NotServing], &cause)?;
+        }
         if able.is_empty() {
             return Ok(());
+        }
+        if demands.contains(&Demand::HomeWrite) {
+            let mover = able[rng.usize(..able.len())];
+            self.demand(rng, &[mover], &[Demand::Move], &cause)?;
         }
         self.demand(rng, &able, &demands, &cause)?;
         let mut has_emptied = false;
@@ -245,7 +286,7 @@ impl World<'_> {
             }
             self.work_for(rng, POLL_MS)?;
             for one in owed.clone() {
-                let Some(verdict) = self.verdict_on(one.0, open.get(&one).copied()) else {
+                let Some(verdict) = self.verdict_on(one, open.get(&one).copied()) else {
                     continue;
                 };
                 open.remove(&one);
@@ -258,8 +299,12 @@ impl World<'_> {
         Ok(())
     }
 
-    /// How a call has ended, or else whether the machine is ready; `None` while it is not known.
-    fn verdict_on(&mut self, at: usize, call: Option<RequestId>) -> Option<Result<(), String>> {
+    /// How a demand has ended; `None` while that is not known.
+    fn verdict_on(
+        &mut self,
+        (at, demand): Owed,
+        call: Option<RequestId>,
+    ) -> Option<Result<(), String>> {
         if let Some(request) = call {
             return Some(match self.checked.remove(&request)? {
                 Outcome::Failed(error) => Err(error.to_string()),
@@ -267,8 +312,31 @@ impl World<'_> {
             });
         }
         let machine = &self.machines[at];
-        let ready = machine.node()?.check_ready(machine.clock.monotonic(self.now), u64::MAX);
-        Some(ready.map(drop).map_err(|why| why.to_string()))
+        let now = machine.clock.monotonic(self.now);
+        let host = &machine.awake(self.now)?.host;
+        match demand {
+            Demand::Ready => Some(
+                host.node().check_ready(now, u64::MAX).map(drop).map_err(|why| why.to_string()),
+            ),
+            Demand::Serving | Demand::NotServing => {
+                let is_met =
+                    host.is_serving(Keyspaces::of(KEYSPACE)) == (demand == Demand::Serving);
+                Some(is_met.then_some(()).ok_or_else(|| host.diagnose().headline))
+            }
+            Demand::Move => {
+                let datacenter = format!("dc{}", machine.datacenter);
+                let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
+                let chosen = host.node_mut().change_home(now, HOMED, Some(home), false);
+                let is_done = host.node().home_choice(HOMED) == chosen.clone().ok();
+                self.event(at, Event::Woken);
+                let verdict = chosen.map_err(|error| error.to_string());
+                Some(
+                    verdict
+                        .and_then(|_| is_done.then_some(()).ok_or_else(|| "it is moving".into())),
+                )
+            }
+            _ => None,
+        }
     }
 
     /// Checks that no primary changes any more. Lost claims may cause an election at any time, and
@@ -304,6 +372,10 @@ impl fmt::Display for Demand {
             Self::Ready => "no readiness",
             Self::QuorumWrite => "no write at quorum",
             Self::BoundedRead => "no read with bounded staleness",
+            Self::Move => "no move of a home",
+            Self::HomeWrite => "no write in a keyspace with a home",
+            Self::Serving => "a failing health check",
+            Self::NotServing => "a passing health check",
         })
     }
 }

@@ -4,6 +4,7 @@
 
 mod aims;
 pub(crate) mod budget;
+mod growth;
 mod mutations;
 mod seeds;
 mod transactions;
