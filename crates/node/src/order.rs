@@ -6,7 +6,7 @@
 //!
 //! Invariant: a node that takes anything otherwise is *unordered*, and says so, until it has been
 //! found equal as of a later time: with every owner, or across a whole scope with one that is
-//! ordered. Replicas converge either way.
+//! ordered. Its log stays out of order up to there. Replicas converge either way.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -42,6 +42,8 @@ pub(crate) struct Order {
     pub(crate) transaction_time: Option<HybridTime>,
     /// When something was last taken out of order.
     unordered_at: Option<Millis>,
+    /// What that was when the order last resumed in this process.
+    formerly_unordered_at: Option<Millis>,
     /// By shard, as of when its scope has last equalled that of an ordered owner.
     matched_at: BTreeMap<u16, Millis>,
 }
@@ -218,6 +220,15 @@ impl Context {
         }
     }
 
+    /// When something was last taken out of order, if the log up to a mark may lack causes. That
+    /// outlasts the disorder: what has ended it lies later in the log.
+    pub(crate) fn log_unordered_at(&self, mark: u64) -> Option<Millis> {
+        self.order.unordered_at.or_else(|| {
+            self.store.log_order()?.last_unordered_mark().filter(|last| mark <= *last)?;
+            Some(self.order.formerly_unordered_at.map_or(self.time(), |at| at.min(self.time())))
+        })
+    }
+
     /// Notes that one digest has shown shards to equal those of an ordered owner as of a moment.
     /// Equal clocks mean equal rows, so nothing older is here without its causes.
     pub(crate) fn note_equal_to_ordered(&mut self, shards: &[u16], moment: Millis) {
@@ -238,7 +249,7 @@ impl Context {
                 && since.plus(SKEW_BOUND_MS) < self.complete_until(self.now, shard).max(matched_at)
         };
         if self.replicas.shards().all(is_equal) {
-            self.order.unordered_at = None;
+            self.order.formerly_unordered_at = self.order.unordered_at.take();
             self.order.matched_at.clear();
             self.store.set_unordered(false);
         } else if self.time().plus(SKEW_BOUND_MS) < since {

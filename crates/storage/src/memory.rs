@@ -21,6 +21,8 @@ pub struct MemoryStore {
     appended_count: u64,
     required_flushes_count: u64,
     marks: Vec<u64>,
+    is_unordered: bool,
+    last_unordered_mark: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -59,6 +61,9 @@ impl MemoryStore {
         if self.marks.last() != Some(&self.appended_count) {
             self.marks.push(self.appended_count);
         }
+        if self.is_unordered {
+            self.last_unordered_mark = Some(self.appended_count);
+        }
     }
 
     /// Counts the pins that have not ended.
@@ -89,6 +94,10 @@ impl LogOrder for MemoryStore {
 
     fn mark_after(&self, position: u64) -> Option<u64> {
         self.marks.get(self.marks.partition_point(|mark| *mark <= position)).copied()
+    }
+
+    fn last_unordered_mark(&self) -> Option<u64> {
+        self.last_unordered_mark
     }
 }
 
@@ -208,6 +217,14 @@ impl Store for MemoryStore {
             record.extend_from_slice(held);
         }
         Ok(held.is_some())
+    }
+
+    fn set_unordered(&mut self, is_unordered: bool) {
+        self.is_unordered = is_unordered;
+    }
+
+    fn is_unordered(&self) -> bool {
+        self.is_unordered
     }
 
     fn log_order(&self) -> Option<&dyn LogOrder> {

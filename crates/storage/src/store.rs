@@ -385,6 +385,10 @@ pub trait LogOrder {
     /// Returns a position soon after another at which every transaction is whole; `None` if the
     /// next that is known is the end of the log.
     fn mark_after(&self, position: u64) -> Option<u64>;
+
+    /// Returns the last mark that was written under [`Store::set_unordered`]. Up to there, an entry
+    /// may precede its causes.
+    fn last_unordered_mark(&self) -> Option<u64>;
 }
 
 /// Two log positions, comparable only within one process.

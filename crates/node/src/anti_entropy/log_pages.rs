@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use causality::{Clock, Dot};
+use causality::{Clock, Dot, Millis};
 use cells::OwnedOp;
 use wire::{After, Batch, LogPage, PageEnd, Parts, ShardDot, ShardId, ShardOps, ShardQuery};
 
@@ -35,6 +35,8 @@ struct Merge<'a> {
     /// The next dot of each stream.
     heap: BinaryHeap<Reverse<(u64, usize, Dot)>>,
     skipped: After,
+    /// The mark at which the page ends, if more follows.
+    ended_at: Option<u64>,
 }
 
 impl Merge<'_> {
@@ -62,13 +64,12 @@ impl Merge<'_> {
 
 /// Builds the next page for a peer.
 pub(super) fn next_page(cx: &mut Context, queries: &[ShardQuery]) -> LogPage {
-    let unordered_at = cx.order.unordered_at().unwrap_or_default();
     let incarnation = cx.config.incarnation.0;
     let mut missing: BTreeMap<u16, Clock> = BTreeMap::new();
     for ShardQuery { shard, query } in queries {
         let Some(replica) = cx.replicas.get(shard.0) else { continue };
         let Some(dots) = replica.lacking_at(query) else {
-            let (skipped, parts) = (After::new(), Parts::new());
+            let (unordered_at, skipped, parts) = (Millis(0), After::new(), Parts::new());
             return LogPage {
                 end: PageEnd::SealedNeeded,
                 incarnation,
@@ -93,6 +94,7 @@ pub(super) fn next_page(cx: &mut Context, queries: &[ShardQuery]) -> LogPage {
     }
     let budget = queries.iter().map(|one| one.query.budget as usize).max().unwrap_or(0);
     let (by_shard, end) = read_page(cx, &mut merge, budget.clamp(1, BUDGET_MAX));
+    let unordered_at = cx.log_unordered_at(merge.ended_at.unwrap_or(u64::MAX)).unwrap_or_default();
     let part = |(shard, ops): (u16, Vec<OwnedOp>)| {
         ShardOps::new(Batch { shard: ShardId(shard), request: UNAWAITED }, After::new(), ops.into())
     };
@@ -111,6 +113,7 @@ fn read_page(
     let (mut size, mut mark) = (0, None);
     while let Some(Reverse((position, index, dot))) = merge.heap.pop() {
         if mark.is_some_and(|mark| mark <= position) {
+            merge.ended_at = mark;
             return (by_shard, PageEnd::Mark);
         }
         if size >= budget.max(4 << 10) * OVERRUN_FACTOR {

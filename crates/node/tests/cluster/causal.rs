@@ -274,3 +274,31 @@ fn a_snapshot_sync_suspends_the_order_until_an_ordered_owner_is_equal() {
     net.run(3_000);
     assert_eq!(orders(&net), [CausalOrder::Cluster; 2]);
 }
+
+#[test]
+fn a_page_from_where_a_log_is_out_of_order_suspends_the_order_after_that_has_resumed() {
+    let mut net = Net::start_with(&[3, 1], 1, |config| config.coordination.page_size = 1);
+    net.run(2_000);
+    net.isolate(id(4));
+    net.ask(id(1), set("cause", "v"));
+    net.run(2_000);
+    // Node 2 loses its disk, and logs the effect before it gets the cause back.
+    net.tap = Some(Box::new(|_, to, message| to == id(2) && message.kind() == Kind::OpsResponse));
+    net.empty(id(2));
+    net.run(200);
+    net.ask(id(1), set("effect", "v"));
+    net.run(200);
+    net.tap = None;
+    net.run(15_000);
+    assert_eq!(net.nodes[&id(2)].causal_order(), CausalOrder::Cluster);
+
+    net.tap = Some(Box::new(|_, to, message| to == id(4) && writes(message, "cause")));
+    net.rejoin(id(2), id(4));
+    net.run(5_000);
+    assert_eq!(["cause", "effect"].map(|key| has(&mut net, id(4), key)), [false, true]);
+    assert_eq!(net.nodes[&id(4)].causal_order(), CausalOrder::Suspended);
+    net.tap = None;
+    net.heal();
+    net.run(10_000);
+    assert!(net.nodes.values().all(|node| node.causal_order() == CausalOrder::Cluster));
+}

@@ -53,15 +53,20 @@ impl Marks {
 pub(super) struct MarkIndex {
     spacing: u64,
     positions: Vec<Position>,
+    /// The last mark that says [`UNORDERED`], whether or not it is among those.
+    last_unordered: Option<Position>,
 }
 
 impl MarkIndex {
     pub(super) fn new(options: &Options) -> Self {
         let spacing = (options.segment_bytes / 16).min(SPACING_MAX).into();
-        Self { spacing, positions: Vec::new() }
+        Self { spacing, positions: Vec::new(), last_unordered: None }
     }
 
-    pub(super) fn note(&mut self, mark: Position) {
+    pub(super) fn note(&mut self, mark: Position, time: u64) {
+        if time & UNORDERED != 0 {
+            self.last_unordered = Some(mark);
+        }
         if self.positions.last().is_none_or(|last| last.0 + self.spacing <= mark.0) {
             self.positions.push(mark);
         }
@@ -84,6 +89,10 @@ impl LogOrder for Log {
     fn mark_after(&self, position: u64) -> Option<u64> {
         let marks = &self.marks.index.positions;
         Some(marks.get(marks.partition_point(|mark| mark.0 <= position))?.0)
+    }
+
+    fn last_unordered_mark(&self) -> Option<u64> {
+        self.marks.index.last_unordered.map(|mark| mark.0)
     }
 }
 
@@ -128,7 +137,7 @@ impl Log {
             self.stamp();
             self.push(0, Body::Mark { time: self.marks.next() });
             (self.marks.last, self.marks.was_unordered) = (self.end(), is_unordered);
-            self.marks.index.note(self.marks.last);
+            self.marks.index.note(self.marks.last, self.marks.next());
             for (_, mark) in &mut self.obsolete {
                 mark.get_or_insert(self.marks.last);
             }

@@ -326,7 +326,7 @@ impl<'a> Scan<'a> {
             Body::Mark { time } => {
                 self.is_unordered = time & UNORDERED != 0;
                 (self.mark, self.unfinished_count) = (Some(Position(at.0 + MARK_BYTES)), 0);
-                self.mark_index.note(Position(at.0 + MARK_BYTES));
+                self.mark_index.note(Position(at.0 + MARK_BYTES), time);
             }
             Body::Synced { .. } => {}
         }

@@ -98,5 +98,8 @@ fn disorder_is_durable_with_what_caused_or_ended_it() {
 
     store.set_unordered(false);
     store.commit_turn(storage::Millis(0)).unwrap();
-    assert!(!reopen(store).is_unordered());
+    let last_unordered = |store: &DurableStore| store.log_order().unwrap().last_unordered_mark();
+    assert!(last_unordered(&store).is_some());
+    let store = reopen(store);
+    assert!(!store.is_unordered() && last_unordered(&store).is_some());
 }
