@@ -216,6 +216,8 @@ impl Context {
     pub(crate) fn note_unordered_at(&mut self, time: Millis) {
         if !self.is_mutated(Mutation::DisorderUnsaid) {
             self.order.unordered_at = self.order.unordered_at.max(Some(time));
+            // The time may be long past, and an owner that was equal may never have had this.
+            self.order.matched_at.clear();
             self.store.set_unordered(true);
         }
     }

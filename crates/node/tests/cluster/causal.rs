@@ -1,9 +1,12 @@
 //! Whole transactions and causal order, where the simulator cannot see them: who wins, what it
 //! costs on healthy links, and what the status says.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
-use node::{CausalOrder, Mutation, Outbox, RunTime};
+use node::{CausalOrder, Event, Mutation, Outbox, RunTime};
 use wire::{Kind, Message};
 
 use crate::net::{Net, call, id};
@@ -275,14 +278,13 @@ fn a_snapshot_sync_suspends_the_order_until_an_ordered_owner_is_equal() {
     assert_eq!(orders(&net), [CausalOrder::Cluster; 2]);
 }
 
-#[test]
-fn a_page_from_where_a_log_is_out_of_order_suspends_the_order_after_that_has_resumed() {
-    let mut net = Net::start_with(&[3, 1], 1, |config| config.coordination.page_size = 1);
+/// Node 2 is ordered again, and its log has an effect before its cause. Nodes 4 and 5 are cut off.
+fn after_rebuild() -> Net {
+    let mut net = Net::start_with(&[3, 2], 1, |config| config.coordination.page_size = 1);
     net.run(2_000);
-    net.isolate(id(4));
+    (1..=3).for_each(|left| (4..=5).for_each(|right| net.cut(id(left), id(right))));
     net.ask(id(1), set("cause", "v"));
     net.run(2_000);
-    // Node 2 loses its disk, and logs the effect before it gets the cause back.
     net.tap = Some(Box::new(|_, to, message| to == id(2) && message.kind() == Kind::OpsResponse));
     net.empty(id(2));
     net.run(200);
@@ -291,7 +293,12 @@ fn a_page_from_where_a_log_is_out_of_order_suspends_the_order_after_that_has_res
     net.tap = None;
     net.run(15_000);
     assert_eq!(net.nodes[&id(2)].causal_order(), CausalOrder::Cluster);
+    net
+}
 
+#[test]
+fn a_page_from_where_a_log_is_out_of_order_suspends_the_order_after_that_has_resumed() {
+    let mut net = after_rebuild();
     net.tap = Some(Box::new(|_, to, message| to == id(4) && writes(message, "cause")));
     net.rejoin(id(2), id(4));
     net.run(5_000);
@@ -301,4 +308,34 @@ fn a_page_from_where_a_log_is_out_of_order_suspends_the_order_after_that_has_res
     net.heal();
     net.run(10_000);
     assert!(net.nodes.values().all(|node| node.causal_order() == CausalOrder::Cluster));
+}
+
+#[test]
+fn having_equalled_an_ordered_owner_does_not_vouch_for_a_later_page() {
+    let mut net = after_rebuild();
+    let held = Rc::new(RefCell::new([None, None]));
+    let (now, kept) = (net.now, Rc::clone(&held));
+    // Node 5 suspends the order at node 4. What would resume it is held back, as is node 2's page.
+    net.tap = Some(Box::new(move |from, to, message| {
+        let place = match message {
+            _ if to != id(4) => return false,
+            Message::LogResponse { page, .. } if from == id(5) => {
+                page.unordered_at = now;
+                return false;
+            }
+            Message::RootDigest { .. } if from == id(5) => 0,
+            Message::LogResponse { .. } => 1,
+            _ => return message.kind() == Kind::Unit,
+        };
+        kept.borrow_mut()[place] = Some(Event::Received { from, message: message.clone() });
+        true
+    }));
+    net.ask(id(5), Call { order: CallOrder::Near, write: Level::One, ..set("other", "v") });
+    net.rejoin(id(2), id(4));
+    net.run(8_000);
+    assert_eq!(net.nodes[&id(4)].causal_order(), CausalOrder::Suspended);
+    held.take().into_iter().for_each(|event| net.event(id(4), event.unwrap()));
+    net.run(1_000);
+    assert_eq!(["cause", "effect"].map(|key| has(&mut net, id(4), key)), [false, true]);
+    assert_eq!(net.nodes[&id(4)].causal_order(), CausalOrder::Suspended);
 }
