@@ -318,7 +318,7 @@ fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
 }
 
 #[test]
-fn a_repair_reports_unreachable_owners() {
+fn a_repair_skips_and_reports_owners_that_are_down() {
     let mut net = start(6, None);
     fill(&mut net, 40);
     net.isolate(id(3));
@@ -327,6 +327,7 @@ fn a_repair_reports_unreachable_owners() {
     let repair = repaired(&mut net, 1);
     assert!(!repair.is_clean(), "{repair:?}");
     assert_eq!((repair.shards_done, repair.skipped, repair.unrepaired), (16, 16, 0), "{repair:?}");
+    assert!(net.instant().since(now) < 1_000, "it has waited for an owner that is down");
     let not_owned = net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, Some(&[99].into()));
     assert_eq!(not_owned, Err(RepairError::NotOwned(99)));
 }

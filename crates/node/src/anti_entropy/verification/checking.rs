@@ -12,6 +12,7 @@ use super::schedule::Pair;
 use super::{Check, CheckState, Step, Verdict, Verification};
 use crate::anti_entropy::Rpc;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -152,7 +153,9 @@ impl Verification {
             if self.open.contains_key(&shard) {
                 continue;
             }
-            if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
+            if cx.liveness(peer) == Liveness::Down {
+                self.repairs.skip((shard, peer));
+            } else if snapshot_syncs.is_comparable(cx, shard) {
                 self.open.insert(shard, Check::new(peer, cx.now));
                 let retry = cx.now.plus(RETRY_MS);
                 self.schedule.reschedule((shard, peer), retry);

@@ -17,7 +17,7 @@ use crate::context::Context;
 /// How many repairs are remembered.
 const REMEMBERED_MAX: usize = 16;
 
-/// The most attempts for an owner that does not answer or cannot compare.
+/// The most attempts for an owner that is not down, but does not answer or cannot compare.
 const TRIES_MAX: u32 = 5;
 
 /// The pause between two tries.
@@ -139,16 +139,26 @@ impl Repairs {
 
     /// Notes how a comparison ended.
     pub(super) fn compared(&mut self, now: Instant, (shard, peer): Pair, verdict: Verdict) {
+        let peers = self.active.as_mut().and_then(|active| active.open.get_mut(&shard));
+        let Some(one) = peers.and_then(|peers| peers.get_mut(&peer)) else { return };
+        one.count += 1;
+        if verdict == Verdict::Unknown && one.count < TRIES_MAX {
+            one.due = now.plus(TRY_PAUSE_MS);
+        } else {
+            self.end((shard, peer), verdict);
+        }
+    }
+
+    /// Gives up a comparison that is due, without further tries.
+    pub(super) fn skip(&mut self, pair: Pair) {
+        self.end(pair, Verdict::Unknown);
+    }
+
+    fn end(&mut self, (shard, peer): Pair, verdict: Verdict) {
         let (Some(active), Some(repair)) = (&mut self.active, self.history.back_mut()) else {
             return;
         };
         let Some(peers) = active.open.get_mut(&shard) else { return };
-        let Some(one) = peers.get_mut(&peer) else { return };
-        one.count += 1;
-        if verdict == Verdict::Unknown && one.count < TRIES_MAX {
-            one.due = now.plus(TRY_PAUSE_MS);
-            return;
-        }
         repair.skipped += u64::from(verdict == Verdict::Unknown);
         peers.remove(&peer);
         if peers.is_empty() {
