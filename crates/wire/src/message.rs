@@ -100,7 +100,7 @@ pub enum Message {
         /// Whether the sender's replicas are in causal order.
         is_ordered: bool,
     },
-    /// Per-shard hashes, sent when the root hashes differed.
+    /// Per-shard hashes, sent when the root hashes differ, or did in the round before.
     ShardDigests {
         /// The time of that round.
         now: HybridTime,

@@ -90,6 +90,15 @@ impl Exchange {
 
     /// Continues a partial fetch, or starts the next queued one.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
+        // Under load, the clocks of an owner that gets writes only this way are never found equal.
+        if matches!(fetched, Fetched::Completely { .. })
+            && let Some(since) = self.fetches.open_since(fetch.shard, fetch.peer)
+        {
+            let until = cx.ledger.lag.moment(cx.time().minus(cx.now.since(since)));
+            if let Some(peer) = cx.peers.get_mut(&fetch.peer) {
+                peer.note_caught_up(fetch.shard, until);
+            }
+        }
         if fetched == Fetched::Partly {
             fetch_shard(cx, fetch);
         } else if let Some((shard, next)) = self.fetches.end(fetch.shard, fetch.peer, moment(cx)) {
@@ -207,13 +216,18 @@ pub(crate) fn on_root_digest(
         peer.handed_over = handed_over;
     }
     let shards = shard_hashes(cx, from, moment);
-    if root == root_of(&shards) {
-        let compared: Vec<u16> = shards.into_iter().map(|shard| shard.shard.0).collect();
+    let is_equal = root == root_of(&shards);
+    // The peer has found our last digest different. If ours always comes just before we catch up,
+    // and its own just after, only an answer tells it of any shard that is equal.
+    let has_differed = cx.peers.get(&from).is_some_and(|peer| peer.shards_differing > 0);
+    if is_equal {
+        let compared: Vec<u16> = shards.iter().map(|shard| shard.shard.0).collect();
         if is_ordered {
             cx.note_equal_to_ordered(&compared, moment);
         }
         note_equal(cx, from, compared, moment);
-    } else {
+    }
+    if !is_equal || has_differed {
         cx.send(from, Message::ShardDigests { now: at, shards });
     }
 }

@@ -6,11 +6,13 @@ use placement::ViewHash;
 impl Peer {
     /// Notes that everything the peer minted in a shard up to `moment` has been applied here.
     pub(crate) fn note_complete(&mut self, shard: u16, moment: Millis) {
-        let (until, at) = (&mut self.complete_until, usize::from(shard));
-        if until.len() <= at {
-            until.resize(at + 1, Millis(0));
-        }
-        until[at] = until[at].max(moment);
+        raise(&mut self.complete_until, shard, moment);
+        self.note_caught_up(shard, moment);
+    }
+
+    /// Notes that this node lacks nothing of a shard that the peer had as of `moment`.
+    pub(crate) fn note_caught_up(&mut self, shard: u16, moment: Millis) {
+        raise(&mut self.caught_up_until, shard, moment);
     }
 }
 
@@ -41,4 +43,15 @@ pub(crate) struct Peer {
     pub(crate) absent_since: Option<Instant>,
     /// By shard, the time up to which all its operations have been applied here.
     pub(crate) complete_until: Vec<Millis>,
+    /// By shard, the time as of which its clock was equal or all that it had was fetched. The time
+    /// of a fetch is an estimate, so only readiness rests on it.
+    pub(crate) caught_up_until: Vec<Millis>,
+}
+
+fn raise(times: &mut Vec<Millis>, shard: u16, moment: Millis) {
+    let at = usize::from(shard);
+    if times.len() <= at {
+        times.resize(at + 1, Millis(0));
+    }
+    times[at] = times[at].max(moment);
 }

@@ -86,8 +86,15 @@ impl Context {
         times.filter(is_met).max().unwrap_or_default()
     }
 
+    /// Returns the time as of which this replica lacks nothing that a peer had; 0 if unknown.
+    pub(crate) fn caught_up_with(&self, peer: NodeId, shard: u16) -> Millis {
+        let until =
+            self.peers.get(&peer).and_then(|peer| peer.caught_up_until.get(usize::from(shard)));
+        until.copied().unwrap_or_default()
+    }
+
     /// Returns how far this node may lag behind the reachable owners in its datacenter, over all
-    /// its shards; `None` if one of them has not been found equal yet.
+    /// its shards; `None` if it has not caught up with one of them yet.
     #[must_use]
     pub(crate) fn behind(&self, now: Instant) -> Option<Millis> {
         let shards = self.topology.shards_of(self.config.me);
@@ -97,7 +104,7 @@ impl Context {
             near.map(move |owner| (owner.node, shard))
         });
         let reachable = pairs.filter(|(owner, _)| self.is_reachable(*owner));
-        let until = reachable.map(|(owner, shard)| self.complete_from(owner, shard)).min();
+        let until = reachable.map(|(owner, shard)| self.caught_up_with(owner, shard)).min();
         match until {
             None => Some(Millis(0)),
             Some(Millis(0)) => None,

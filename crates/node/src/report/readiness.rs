@@ -102,13 +102,13 @@ impl Node<dyn Store> {
         self.cx.ranks.lacks_any()
     }
 
-    /// Whether this node and the owners whose clocks have equalled its own form a majority of its
+    /// Whether this node and the owners with which it has caught up form a majority of its
     /// datacenter. Some other owner must be among them, unless none is in reach.
     fn is_compared(&self, shard: u16) -> bool {
         let cx = &self.cx;
         let (owners, others) =
             (cx.topology.all_owners(shard).into(), cx.topology.other_owners(shard));
-        let is_compared = |node| node == cx.config.me || cx.complete_from(node, shard) > Millis(0);
+        let is_compared = |node| node == cx.config.me || cx.caught_up_with(node, shard) > Millis(0);
         meet_level(Level::LocalQuorum, &[owners], is_compared)
             && (others.iter().any(|node| is_compared(*node))
                 || !others.iter().any(|node| cx.is_reachable(*node)))

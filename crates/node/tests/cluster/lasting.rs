@@ -128,3 +128,33 @@ fn an_entry_that_every_owner_has_is_held_back_until_their_earlier_ones_are_here(
     assert_eq!(read(None), [0; 0]);
     assert_eq!(read(Some(Mutation::SettledWhenStable)), [2]);
 }
+
+/// One follower gets the primary's writes only by the exchange with the other. Whether their clocks
+/// are ever found equal, and by which of them, depends on how their rounds interleave.
+#[test]
+fn followers_become_ready_under_load_while_one_is_cut_from_the_primary() {
+    let write_for = |net: &mut Net, leader, span_ms: u64| {
+        for _ in 0..span_ms / 50 {
+            net.ask_later(leader, call("k", api::Operation::Increment { by: 1 }));
+            net.run(50);
+        }
+    };
+    let mut unready = Vec::new();
+    for offset_ms in (0..1_000).step_by(100) {
+        let mut net = Net::start(&[3], 1);
+        net.run(3_000);
+        let leader = primary(&net);
+        let followers: Vec<NodeId> = (1..=3).map(id).filter(|it| *it != leader).collect();
+        net.cut(leader, followers[0]);
+        for follower in &followers {
+            write_for(&mut net, leader, 2_000 + offset_ms);
+            net.restart(*follower);
+        }
+        write_for(&mut net, leader, 6_000);
+        for follower in followers {
+            let ready = net.nodes[&follower].check_ready(net.instant(), 3_000);
+            unready.extend(ready.err().map(|why| (offset_ms, follower, why)));
+        }
+    }
+    assert_eq!(unready, []);
+}

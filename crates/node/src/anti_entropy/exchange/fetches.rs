@@ -35,6 +35,7 @@ pub(crate) struct Moment {
 #[derive(Debug)]
 struct OpenFetch {
     peer: NodeId,
+    since: Instant,
     deadline: Instant,
     /// Another peer whose clock has differed meanwhile.
     next: Option<NodeId>,
@@ -56,7 +57,7 @@ impl OpenFetches {
         }
         self.waiting.remove(&shard);
         let deadline = moment.now.plus(TIMEOUT_MS);
-        self.open.insert(shard, OpenFetch { peer, deadline, next: None });
+        self.open.insert(shard, OpenFetch { peer, since: moment.now, deadline, next: None });
         true
     }
 
@@ -91,6 +92,11 @@ impl OpenFetches {
     pub(crate) fn forget(&mut self, peer: NodeId) {
         self.open.retain(|_, fetch| fetch.peer != peer);
         self.waiting.retain(|_, next| *next != peer);
+    }
+
+    /// Returns when the open fetch of a shard from a peer began.
+    pub(crate) fn open_since(&self, shard: u16, peer: NodeId) -> Option<Instant> {
+        self.open.get(&shard).filter(|fetch| fetch.peer == peer).map(|fetch| fetch.since)
     }
 }
 
