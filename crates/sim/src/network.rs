@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use causality::Millis;
 use fastrand::Rng;
-use wire::{Encoder, FrameLimit, Message, ProtocolVersion};
+use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion};
 
 use crate::setup::{Delay, Noise};
 
@@ -99,7 +99,10 @@ impl Network {
         let slow_ms = self.slow_ms.get(&link).copied().unwrap_or(0);
         let delay = if self.has_stalls { *delay } else { Delay { late_permille: 0, ..*delay } };
         let mut at = self.leaves_at(now, &arrival).plus(delay.draw(&mut self.rng) + slow_ms);
-        if !self.is_drawn(self.noise.overtaking_permille) {
+        // A snapshot sync relies on the order of real links for its speed: it takes a page or a
+        // request that comes early for a lost one, and stalls until its next resend.
+        let is_paging = matches!(arrival.message.kind(), Kind::Page | Kind::PageRequest);
+        if !self.is_drawn(self.noise.overtaking_permille) || is_paging && !self.has_stalls {
             let last = self.last_arrival.entry((link, arrival.message.is_heartbeat())).or_default();
             *last = at.max(*last);
             at = *last;
@@ -185,7 +188,8 @@ impl Network {
         *held = held.saturating_add_signed(by_ms);
     }
 
-    /// Lets no message be late or lost from now on; the usual delays and the other noise remain.
+    /// Lets no message be late or lost from now on, and no page of a snapshot overtake another. The
+    /// usual delays and the other noise remain.
     pub(crate) const fn end_stalls(&mut self) {
         (self.has_stalls, self.noise.lost_permille) = (false, 0);
     }
