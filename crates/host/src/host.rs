@@ -74,6 +74,7 @@ impl Host {
             metadata,
             backups: Backups::open(&*directory),
             admissions: Throttle::new("cluster secret in a request to join", &platform),
+            owes_checkpoint: Cell::new(false),
             profile: Profile::default(),
             space: FreeSpace::default(),
             config,
@@ -160,6 +161,12 @@ impl Host {
     #[must_use]
     pub fn events_count(&self) -> u64 {
         self.shared.profile.events_count.get()
+    }
+
+    /// Whether the node has progress that only a checkpoint keeps, and none is written yet.
+    #[must_use]
+    pub fn owes_checkpoint(&self) -> bool {
+        self.shared.owes_checkpoint.get() || self.node().has_unsaved_progress()
     }
 
     /// Accepts the remaining rows of a damaged shard as correct, durably; false if it cannot.

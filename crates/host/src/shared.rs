@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     pub(crate) backups: Backups,
     /// Throttles the proofs of nodes that ask to join.
     pub(crate) admissions: Rc<Throttle>,
+    /// Held output depends on a checkpoint that is not written yet. Written only by the turns.
+    pub(crate) owes_checkpoint: Cell<bool>,
     /// Written only by the turns.
     pub(crate) profile: Profile,
     /// Written only by [`crate::space::watch`].

@@ -87,8 +87,6 @@ pub(crate) struct Turns<'a> {
     group_commit: GroupCommit,
     /// The last turn could not be written, because the disk is full.
     is_disk_full: bool,
-    /// Held output depends on a checkpoint that is not written yet.
-    owes_checkpoint: bool,
     /// A write stall: the memtable must be written to tables first.
     is_write_stalled: bool,
     /// Where the last event came from.
@@ -113,7 +111,6 @@ impl<'a> Turns<'a> {
             timer: Timer::default(),
             group_commit: GroupCommit::default(),
             is_disk_full: false,
-            owes_checkpoint: false,
             is_write_stalled: false,
             last_source: Source::Timer,
             spare: Default::default(),
@@ -318,7 +315,7 @@ impl<'a> Turns<'a> {
             let platform = &self.shared.platform;
             platform.debug(format_args!("cluster time was not saved for the next start: {error}"));
         }
-        self.owes_checkpoint |= out.is_checkpoint_due;
+        self.shared.owes_checkpoint.update(|owes| owes || out.is_checkpoint_due);
         Ok(())
     }
 
@@ -388,7 +385,7 @@ impl<'a> Turns<'a> {
     /// Sends a primary's writes before they are logged. If the process is killed, its disk then
     /// holds no write unknown to the next primary. It also lets all owners flush in parallel.
     fn send_ahead(&self, node: &Node<DurableStore>, now: Instant, out: &mut Outbox) {
-        if !out.sends.is_empty() && !self.owes_checkpoint {
+        if !out.sends.is_empty() && !self.shared.owes_checkpoint.get() {
             let is_any = self.shared.platform.is_mutated(Mutation::AllSentAhead);
             let may_leave = |(_, one): &mut _| is_any || node.is_written_as_primary(now, one);
             self.shared.peers.send(out.sends.extract_if(.., may_leave));
@@ -404,12 +401,13 @@ impl<'a> Turns<'a> {
         outputs_count: usize,
     ) -> Result<(), HostError> {
         stamp(node, now);
-        let may_checkpoint = self.owes_checkpoint && !node.store_mut().is_in_transaction();
+        let may_checkpoint =
+            self.shared.owes_checkpoint.get() && !node.store_mut().is_in_transaction();
         let kept = if may_checkpoint { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {
             Ok(()) => {
                 self.is_disk_full = false;
-                self.owes_checkpoint &= !may_checkpoint;
+                self.shared.owes_checkpoint.update(|owes| owes && !may_checkpoint);
             }
             Err(HostError::Store(error @ StoreError::Full { .. })) => {
                 if !replace(&mut self.is_disk_full, true) {
@@ -443,7 +441,7 @@ impl<'a> Turns<'a> {
         if let Some((out, _)) = self.held.hold(store.flush_ticket(), counts, output) {
             self.recycle(out);
         }
-        if self.owes_checkpoint {
+        if self.shared.owes_checkpoint.get() {
             return Vec::new();
         }
         let is_early = self.shared.platform.is_mutated(Mutation::ReleasedBeforeFlush);

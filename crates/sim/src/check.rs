@@ -113,7 +113,11 @@ impl Checkers {
                 world.judge("unique dots", self.dots.arrived([from, at], message))?;
             }
             Observed::Answered { record } => self.answered(world, world.history.record(record))?,
-            Observed::Settled => (self.has_lost_data, self.has_settled) = (false, true),
+            Observed::Settled => {
+                self.has_lost_data = false;
+                // A rank is not in the log, and a full disk may refuse its checkpoint.
+                self.has_settled |= !world.machines.iter().any(|it| it.owes_checkpoint());
+            }
             Observed::DataLost { at } => {
                 self.has_lost_data = true;
                 self.dots.data_lost(at);

@@ -366,6 +366,10 @@ impl Machine {
         })
     }
 
+    pub(crate) fn owes_checkpoint(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.host.owes_checkpoint())
+    }
+
     /// How far the node's cluster time is ahead of true time.
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
         let time = self.node().map_or(now, |node| node.time(self.clock.monotonic(now)));

@@ -102,6 +102,12 @@ impl Node<dyn Store> {
         self.cx.ranks.lacks_any()
     }
 
+    /// Whether the next event will ask for a checkpoint, to keep a rank that has been earned.
+    #[must_use]
+    pub const fn has_unsaved_progress(&self) -> bool {
+        self.cx.membership.is_unsaved
+    }
+
     /// Whether this node and the owners with which it has caught up form a majority of its
     /// datacenter. Some other owner must be among them, unless none is in reach.
     fn is_compared(&self, shard: u16) -> bool {
