@@ -276,6 +276,7 @@ pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing
         cx.ranks.forgetful.insert(node, (incarnation, cx.now));
         cx.ranks.untold = cx.linked_peers().into_iter().collect();
         cx.transfers.forget_reports_before(node, incarnation);
+        cx.diverged.retain(|(_, peer)| *peer != node);
         cx.emit(Effect::PeerForgot(node));
     }
     let time = cx.time();
