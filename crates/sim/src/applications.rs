@@ -147,6 +147,7 @@ impl World<'_> {
             (call.ended, call.replies) = (Some(since_start(self.now)), replies.to_vec());
         }
         self.applications.promises.was_unordered = self.was_unordered_since(begun);
+        self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
         self.applications.promises.was_primaryless = self.may_be_unordered(begun)
             || !self.order.history.losses.is_empty()
             || self.data_loss_count > 0 && self.setup.flush != storage::FlushPolicy::Always;

@@ -168,8 +168,12 @@ impl Promises {
         self.unacknowledged.get(&client).map_or("0", String::as_str)
     }
 
+    /// A count includes the earlier increments of its node. So if a majority has lost a transfer, a
+    /// later one that survives brings half of it back.
     const fn are_transfers_whole(&self) -> bool {
-        !self.has_lost_rows && (!self.was_unordered || self.is_over && self.ends_with_whole_calls())
+        !self.has_lost_rows
+            && !self.has_lost_writes
+            && (!self.was_unordered || self.is_over && self.ends_with_whole_calls())
     }
 
     /// Whether a call with an unknown end has all its writes or none, once the nodes are equal. A
