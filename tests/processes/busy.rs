@@ -73,6 +73,22 @@ fn a_slow_script_from_another_datacenter_makes_its_home_refuse_nothing() {
 }
 
 #[test]
+fn a_client_that_hangs_up_during_a_slow_script_does_not_depose_the_primary() {
+    let up = start::up(&["--nodes", "3"]);
+    wait_until_free(&mut up.client(1));
+    let mut slow = up.client(2);
+    slow.send(&["EVAL", "while true do end", "0"]).unwrap();
+    for _ in 0..4 {
+        let mut impatient: Vec<Client> = (1..=3).map(|node| up.client(node)).collect();
+        impatient.iter_mut().for_each(|client| client.send(&["INCR", "n"]).unwrap());
+        kit::sleep(kit::seconds(1));
+    }
+    assert_eq!(ask(&mut up.client(2), "SCRIPT KILL"), "OK");
+    assert!(show(&slow.receive().unwrap()).contains("Script killed"));
+    up.stop();
+}
+
+#[test]
 fn a_busy_user_is_removed_and_its_client_killed_at_any_node() {
     let up = start::up(&["--nodes", "3"]);
     for node in nodes_of(&up, "dc1").into_iter().take(2) {

@@ -39,7 +39,11 @@ impl Platform for System {
     }
 
     fn yield_now(&self) -> Task<'static> {
-        Box::pin(yield_now())
+        // Tokio's yield ends at any wake-up of its task, perhaps before the sockets are polled, and
+        // dozens of long turns could then pass without a heartbeat being read. Nothing else wakes
+        // a task of its own.
+        let yielded = spawn_local(yield_now());
+        Box::pin(async { yielded.await.expect("it does not panic, and is never aborted") })
     }
 
     fn spawn(&self, task: Task<'static>) {
