@@ -196,8 +196,11 @@ impl Coordinator {
                 &LEVELS[..SAFE_LEVELS_COUNT]
             };
             let owners = cx.topology.owners(*shard);
-            let answers =
-                |node| cx.is_reachable(node) && (!is_forced || record.steps.contains_key(&node));
+            // A process that hangs keeps its links.
+            let answers = |node| {
+                (node == cx.config.me || cx.is_responsive(node))
+                    && (!is_forced || record.steps.contains_key(&node))
+            };
             let is_met = |level: &&Level| Requirement::new(**level, &owners).can_be_met(answers);
             if matches!(*read, Read::Due(due) if due <= cx.now)
                 && let Some(level) = levels.iter().find(is_met)

@@ -346,6 +346,17 @@ fn a_move_outlives_a_node_that_dies_during_it() {
 }
 
 #[test]
+fn a_move_does_not_wait_for_a_node_that_hangs() {
+    for node in [1, 3, 6] {
+        let mut net = start(&[3, 3], 1, false);
+        net.freeze(id(node));
+        begin_move(&mut net, 2, 4).unwrap();
+        net.run(8_000);
+        assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1), "node {node}");
+    }
+}
+
+#[test]
 fn a_move_that_cannot_fence_the_absent_is_refused() {
     let mut net = start(&[3, 3], 1, false);
     (5..=6).for_each(|node| net.kill(id(node)));
