@@ -112,6 +112,8 @@ fn an_emptied_node_does_not_make_a_removal_safe() {
     cluster.start_until_answer(2, &[]);
     cluster.wait_for_log(2, "`starling node remove 3 --yes --force`");
     wait_until_down(cluster.redis(1), 1);
+    let says_so = || ask(&mut cluster.client(1), "PING") != "PONG";
+    until("it says that it cannot write", 2 * TIMEOUT, || says_so().then_some(()));
     give_up(cluster.redis(1), 3);
     until("a write", TIMEOUT, || cluster.client(2).set("k", "w").then_some(()));
 }

@@ -46,7 +46,7 @@ impl Shared {
         // A node without a link to the primary does not hear its claims, and uses a proxy.
         let is_vacant = is_most(node.shards_without_primary(now, &unlinked))
             && !self.hears_through_others(&members, &unlinked);
-        if unlinked.is_empty() && !is_vacant {
+        if unlinked.is_empty() && !is_vacant && node.are_all_whole() {
             return Outage::default();
         }
         let has_no_primary =

@@ -58,7 +58,7 @@ impl Node<dyn Store> {
         let is_served = |shard| {
             let replaced = fallback_nodes(&self.cx, shard);
             let is_replaced = |node| replaced.iter().any(|one| one.owner == node);
-            let counts = |node| self.is_there(node, silent) || is_replaced(node);
+            let counts = |node| self.counts(node, (shard, level), silent) || is_replaced(node);
             meet_level(level, self.cx.write_sets(shard), counts)
         };
         (0..self.cx.config.shard_count).filter(|shard| !is_served(*shard)).count()
@@ -75,11 +75,15 @@ impl Node<dyn Store> {
     }
 
     fn can_meet(&self, shard: u16, level: Level, silent: &[NodeId]) -> bool {
-        meet_level(level, self.cx.write_sets(shard), |node| self.is_there(node, silent))
+        meet_level(level, self.cx.write_sets(shard), |node| {
+            self.counts(node, (shard, level), silent)
+        })
     }
 
-    /// A process that hangs keeps its links.
-    fn is_there(&self, node: NodeId, silent: &[NodeId]) -> bool {
-        self.cx.liveness(node) != Liveness::Down && !silent.contains(&node)
+    /// A process that hangs keeps its links, and so does one that has lost its data.
+    fn counts(&self, node: NodeId, (shard, level): (u16, Level), silent: &[NodeId]) -> bool {
+        self.cx.liveness(node) != Liveness::Down
+            && !silent.contains(&node)
+            && self.cx.is_witness(node, shard, level)
     }
 }
