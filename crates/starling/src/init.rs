@@ -13,6 +13,7 @@ use crate::clock::{now, sleep};
 use crate::{Exit, duration, node, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PENDING: &str = ". The request stays in force until the node that got it restarts";
 
 /// Found a new cluster, once
 ///
@@ -63,7 +64,8 @@ impl Init {
             };
             if now() >= deadline {
                 let awaited = awaited.as_deref().unwrap_or("the founders to meet");
-                bail!("the cluster is not founded yet: it waits for {awaited}");
+                let pending = if has_begun { PENDING } else { "" };
+                bail!("the cluster is not founded yet: it waits for {awaited}{pending}");
             }
             if let Some(awaited) = awaited.filter(|awaited| said.as_ref() != Some(awaited)) {
                 output::note(&format!("waiting for {awaited}"));

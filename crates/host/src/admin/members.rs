@@ -125,7 +125,8 @@ impl Shared {
             Some(Wait::Founder(NodeId(id))) => Some(format!("node {id}, which does not answer")),
             _ => None,
         };
-        json!({ "is_founded": node.is_founded(), "is_complete": node.are_all_whole(), "waits_for": waits_for })
+        let (is_founded, is_complete) = (node.is_founded(), node.are_all_whole());
+        json!({ "is_founded": is_founded, "is_complete": is_complete, "waits_for": waits_for })
     }
 
     async fn change(&self, from: IpAddr, args: &[&str]) -> Result<MemberChange, String> {

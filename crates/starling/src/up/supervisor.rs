@@ -77,6 +77,12 @@ impl Supervisor {
         }
         // Write only now: a refused run must not touch the files of a running cluster.
         self.layout.write()?;
+        let has_data = |node| self.layout.directory(node).join("data").exists();
+        ensure!(
+            self.layout.root.join(FOUNDING).exists() || self.layout.nodes().any(has_data),
+            "the data of all nodes is gone: to begin a new cluster, remove {} too",
+            self.layout.root.display()
+        );
         for process in &mut self.processes {
             process.start()?;
         }
