@@ -176,17 +176,17 @@ pub(super) fn finish_bootstrap(cx: &mut Context) {
     let shards = cx.transfers.bootstrapping.iter();
     let complete = shards.map(|(shard, bootstrap)| (*shard, rank_after(cx, *shard, bootstrap)));
     let complete: Vec<(u16, Rank)> = complete.filter(|(_, rank)| *rank > Rank::None).collect();
-    if !complete.is_empty() {
-        let shards = complete.iter().map(|(shard, _)| *shard);
-        let lost: Vec<u16> = shards.filter(|shard| has_lost_quorum(cx, *shard)).collect();
-        note_ranked(cx, &lost);
-    }
+    let shards = complete.iter().map(|(shard, _)| *shard);
+    let lost: Vec<u16> = shards.filter(|shard| has_lost_quorum(cx, *shard)).collect();
     for (shard, rank) in &complete {
         cx.transfers.bootstrapping.remove(shard);
         cx.ranks.set(*shard, *rank);
         if *rank == Rank::Local {
             cx.transfers.catching_up.insert(*shard, Bootstrap::default());
         }
+    }
+    if !complete.is_empty() {
+        note_ranked(cx, &lost);
     }
     // Save it, or the next incarnation must prove it again, perhaps after the sources are lost.
     cx.membership.is_unsaved |= !complete.is_empty() && cx.transfers.bootstrapping.is_empty();

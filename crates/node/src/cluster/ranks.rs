@@ -116,7 +116,7 @@ impl Context {
 
     /// Whether any member is known to have had a rank.
     pub(crate) fn is_founded(&self) -> bool {
-        !self.membership.roster.past.ranked.is_empty()
+        self.membership.roster.past.is_founded
     }
 
     /// Whether this node and all peers in reach count for every level, as far as it knows.
@@ -213,9 +213,13 @@ pub(super) fn note_ranked(cx: &mut Context, lost: &[u16]) {
     let time = cx.time();
     let past = &mut cx.membership.roster.past;
     lost.iter().for_each(|shard| past.note_loss(&cx.config.datacenter, *shard, time));
-    if past.ranked.insert(cx.config.me) || !lost.is_empty() {
+    // A founder that is stopped before it has saved all its ranks has forgotten nothing.
+    let is_first_time = cx.transfers.bootstrapping.is_empty() && past.ranked.insert(cx.config.me);
+    let was_founded = std::mem::replace(&mut past.is_founded, true);
+    if is_first_time || !was_founded || !lost.is_empty() {
         cx.membership.note_roster_changed();
     }
+    cx.out.is_checkpoint_due |= is_first_time;
     if !lost.is_empty() {
         cx.ranks.lost_count += lost.len() as u64;
         cx.out.notices.push(Notice::Cluster(ClusterNotice::QuorumForgot { count: lost.len() }));

@@ -40,6 +40,7 @@ pub fn save_restored_founder(
         let choice = HomeChoice { revision: old.revision + 1, home, is_forced: false };
         roster.homes.insert(*keyspace, HomeRecord { choice, ..HomeRecord::default() });
     }
+    roster.past.is_founded = true;
     roster.past.ranked.extend(config.members.iter().map(|member| member.id));
     let saved = SavedMembership {
         base: roster.view.clone(),

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Incarnation;
 use node::{Event, Mutation, Notice, Wait};
-use wire::Message;
+use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id};
 
@@ -275,6 +275,28 @@ fn a_cluster_is_founded_only_when_all_founders_have_met() {
         net.nodes.values().all(|node| node.lost_quorum_count() == 0),
         "latecomers lost nothing"
     );
+}
+
+/// For a while nodes 1 and 2 have ranks in all shards but one.
+#[test]
+fn founders_that_are_interrupted_have_lost_nothing() {
+    let mut net = Net::found(&[3], 1, |_| {});
+    let shard = net.shard_of("k");
+    net.tap = Some(Box::new(move |_, to, message| {
+        if let Message::Gossip(bytes) = message
+            && let Ok(ControlMessage::ReportsResponse { view, mut reports }) =
+                ControlMessage::decode(bytes)
+        {
+            reports.retain(|report| to == id(3) || report.shard.0 != shard);
+            *message = ControlMessage::ReportsResponse { view, reports }.into();
+        }
+        false
+    }));
+    net.run(3_000);
+    net.tap = None;
+    net.run(3_000);
+    assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
+    assert!(net.nodes.values().all(|node| node.lost_quorum_count() == 0));
 }
 
 /// Node 3 has restarted since the copy was made, and never had the write: it cannot tell.

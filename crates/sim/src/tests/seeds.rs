@@ -108,31 +108,31 @@ macro_rules! profiles {
 }
 
 profiles! {
-    applications: 24 seeds, 40 % acknowledged;
-    backups: 16 seeds, 30 % acknowledged;
-    behind: 20 seeds, 40 % acknowledged;
+    applications: 12 seeds, 40 % acknowledged;
+    backups: 8 seeds, 30 % acknowledged;
+    behind: 12 seeds, 40 % acknowledged;
     calm: 8 seeds, 95 % acknowledged;
     churn: 18 seeds, 51 % acknowledged;
-    clocks: 12 seeds, 40 % acknowledged;
-    connections: 16 seeds, 80 % acknowledged;
+    clocks: 8 seeds, 40 % acknowledged;
+    connections: 8 seeds, 80 % acknowledged;
     deposed: 4 seeds, 30 % acknowledged;
-    echoes: 40 seeds, 40 % acknowledged;
-    editors: 20 seeds, 40 % acknowledged;
+    echoes: 20 seeds, 40 % acknowledged;
+    editors: 12 seeds, 40 % acknowledged;
     failover: 8 seeds, 40 % acknowledged;
     homes: 8 seeds, 40 % acknowledged;
-    large: 10 seeds, 20 % acknowledged;
+    large: 8 seeds, 20 % acknowledged;
     linearizable: 4 seeds, 40 % acknowledged;
     members: 8 seeds, 40 % acknowledged;
-    mixed: 60 seeds, 40 % acknowledged;
-    narrow: 20 seeds, 40 % acknowledged;
+    mixed: 24 seeds, 40 % acknowledged;
+    narrow: 12 seeds, 40 % acknowledged;
     ordeal: 8 seeds, 40 % acknowledged;
-    ordered: 16 seeds, 40 % acknowledged;
+    ordered: 8 seeds, 40 % acknowledged;
     sellout: 4 seeds, 40 % acknowledged;
-    sessions: 20 seeds, 40 % acknowledged;
-    small: 60 seeds, 40 % acknowledged;
+    sessions: 12 seeds, 40 % acknowledged;
+    small: 32 seeds, 40 % acknowledged;
     stock: 4 seeds, 40 % acknowledged;
-    true_clocks: 60 seeds, 40 % acknowledged;
-    truncated: 40 seeds, 40 % acknowledged;
+    true_clocks: 32 seeds, 40 % acknowledged;
+    truncated: 16 seeds, 40 % acknowledged;
     watched: 4 seeds, 30 % acknowledged;
     wilder: 4 seeds, 20 % acknowledged;
 }

@@ -42,7 +42,9 @@ pub struct Roster {
 /// What a cluster remembers of its members' data. It only grows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// The members that have ever had a [`Rank`]. Until there is one, the cluster is not founded.
+    /// Whether any replica has ever had a [`Rank`].
+    pub is_founded: bool,
+    /// The members that have once had a rank in all their shards, and had saved that.
     pub ranked: BTreeSet<NodeId>,
     /// By datacenter and shard, when a majority of the owners there had last lost its data.
     pub losses: BTreeMap<String, BTreeMap<u16, Millis>>,
@@ -55,6 +57,7 @@ impl Past {
             return false;
         }
         let before = self.clone();
+        self.is_founded |= other.is_founded;
         self.ranked.extend(&other.ranked);
         for (datacenter, shards) in &other.losses {
             let known = self.losses.entry(datacenter.clone()).or_default();
@@ -151,7 +154,7 @@ pub struct Standing {
 }
 
 coded_fixed!(RosterHash);
-coded_struct!(Past { ranked, losses });
+coded_struct!(Past { is_founded, ranked, losses });
 coded_struct!(Fitness { has_room, datacenter_count, node_count });
 coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful });
 coded_struct!(Contact { stamp, incarnation, redis, peers });
@@ -211,7 +214,7 @@ mod tests {
         let steps = [(NodeId(1), crate::MoveStep::Stopped)].into();
         let fenced = [(NodeId(7), [0, 3].into())].into();
         let record = HomeRecord { choice, steps, may_skip_absent: true, fenced };
-        let mut past = Past { ranked: [NodeId(1)].into(), ..Past::default() };
+        let mut past = Past { is_founded: true, ranked: [NodeId(1)].into(), ..Past::default() };
         past.note_loss("a", 3, Millis(5));
         let homes = [(Keyspace(2), record)].into();
         Roster { view, contacts: [(NodeId(1), contact)].into(), homes, past }
