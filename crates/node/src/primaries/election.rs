@@ -14,7 +14,8 @@ use smallvec::smallvec;
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
+    Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near, near_peers,
+    send_message,
 };
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
@@ -259,8 +260,10 @@ impl Primaries {
             return false;
         };
         let owners = cx.topology.owners(shard);
-        let is_awaited =
-            |node| node != *former && !answered.contains(&node) && cx.is_responsive(node);
+        // One that is as silent as a lost primary has probably gone with it.
+        let is_awaited = |node| {
+            node != *former && !answered.contains(&node) && cx.is_heard_within(node, SILENCE_MS)
+        };
         let is_early = cx.now < since.plus(ALL_ANSWERS_MS);
         if is_early
             && near(&owners).any(is_awaited)
