@@ -5,6 +5,7 @@ use causality::Millis;
 use fastrand::Rng;
 use host::Host;
 use node::{CoordinationConfig, Mutation as M};
+use placement::ShardCount;
 use storage::{Crash, DurableStore, Store};
 
 use crate::connections::connection::Connection;
@@ -119,13 +120,22 @@ impl<'a> Load<'a> {
 
     /// The first node misses 16 MB, and returns with links of 2 Mbit/s from each peer. Its catch-up
     /// is as long as one of 250 MB at 100 Mbit/s, or longer.
-    fn return_far_behind(&mut self) -> Checked {
+    fn return_far_behind(&mut self, prefixes: &[String]) -> Checked {
         self.crash(&[0], Crash::Process, 1_000_000);
         self.run_for(1_000)?;
-        (0..160).try_for_each(|key| self.set(1, &format!("large{key}"), 100_000))?;
+        let mut keys = (0..160).zip(prefixes.iter().cycle());
+        keys.try_for_each(|(key, prefix)| self.set(1, &format!("{prefix}{key}"), 100_000))?;
         self.world.network.bandwidths.insert(0, 250);
         self.world.end_faults();
         Ok(())
+    }
+
+    /// A hash tag of a shard that a machine leads.
+    fn tag_led_by(&self, at: usize) -> String {
+        let shards = ShardCount::new(self.world.setup.shards.into()).expect("it is valid");
+        let node = self.world.machines[at].node().expect("it is up");
+        let is_led = |tag: &String| node.own_term(shards.shard_of_key(tag.as_bytes()).0).is_some();
+        (0..100).map(|number| format!("{{{number}}}")).find(is_led).expect("it leads some")
     }
 
     /// How many shards each node has won, summed.
@@ -196,7 +206,10 @@ fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
     let mut load = Load::start(seed, &setup);
     // From now on the others hand shards to each other at once, and not during the catch-up.
     load.run_for(10_000)?;
-    load.return_far_behind()?;
+    // With tags it lacks much of one shard of each primary, and soon has all the others.
+    let prefixes =
+        if seed == 1 { vec![load.tag_led_by(1), load.tag_led_by(2)] } else { vec!["large".into()] };
+    load.return_far_behind(&prefixes)?;
     load.add_clients([1, 2]);
     let won_count = load.won_count();
     // One shard is complete long before the others.
@@ -210,7 +223,7 @@ fn fault_during_return(seed: u64, mutation: Option<M>) -> Checked {
     let count = if seed.is_multiple_of(2) { 5 } else { 3 };
     let setup = few_shards(count, mutation);
     let mut load = Load::start(seed, &setup);
-    load.return_far_behind()?;
+    load.return_far_behind(&["large".into()])?;
     load.add_clients(2..count.into());
     let span_ms = load.rng.u64(2_000..5_000);
     load.run_for(span_ms)?;
@@ -245,7 +258,7 @@ fn moves(seed: u64, mutation: Option<M>) -> Checked {
             return Err(format!("n{} has not taken over", at + 1));
         }
     }
-    load.return_far_behind()?;
+    load.return_far_behind(&["large".into()])?;
     let won_count = load.won_count();
     load.run_for(100)?;
     if move_to(&mut load, 0)? {
