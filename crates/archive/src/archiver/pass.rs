@@ -199,7 +199,8 @@ impl Pass {
                 }
                 logged.put(&mut self.open.entries);
                 if archive.is_mutated(Mutation::CutByOperationTime) {
-                    self.end_unit(time.millis().plus(u64::from(shard)), false);
+                    self.open.time = time.millis().plus(u64::from(shard));
+                    self.end_unit(self.open.time, false);
                 }
             }
             Logged::Mark { time, is_unordered } => self.end_unit(time, is_unordered),
