@@ -170,7 +170,11 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
         if world.now.0 - start.0 >= timeout_ms / 2 {
             // A far owner is compared with once in a rotation of pairs, which may take half a
             // minute; a lost digest costs another.
-            check::is_only_unordered(world).then(|| world.network.end_stalls());
+            // A lost or overtaken page costs a snapshot sync two seconds, and pages are tiny here.
+            let is_copying = world.processes().any(|node| node.progress().is_under_way());
+            if is_copying || check::is_only_unordered(world) {
+                world.network.end_stalls();
+            }
             world.accept_damaged_shards();
             world.accept_losses();
         }
