@@ -116,7 +116,8 @@ impl Checkers {
             Observed::Settled => {
                 self.has_lost_data = false;
                 // A rank is not in the log, and a full disk may refuse its checkpoint.
-                self.has_settled |= !world.machines.iter().any(|it| it.owes_checkpoint());
+                self.has_settled |=
+                    !world.machines.iter().any(crate::machine::Machine::owes_checkpoint);
             }
             Observed::DataLost { at } => {
                 self.has_lost_data = true;

@@ -195,7 +195,7 @@ impl World<'_> {
 
     /// Founds the cluster again if no node remembers it: all disks are lost, or were never written.
     pub(crate) fn found_if_forgotten(&mut self) {
-        if self.machines.iter().filter_map(|machine| machine.node()).any(|node| node.is_founded()) {
+        if self.processes().any(|node| node.is_founded()) {
             return;
         }
         for machine in &self.machines {
