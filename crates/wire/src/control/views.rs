@@ -271,7 +271,7 @@ mod tests {
         let decode = |order: [usize; 2]| {
             let mut out = vec![3];
             order.map(|at| members[at].clone()).to_vec().put(&mut out);
-            out.extend_from_slice(&[1, 0, 0, 64, 3, 0, 0, 64, 3, 0, 0, 0, 0]);
+            out.extend_from_slice(&[1, 0, 0, 64, 3, 0, 0, 64, 3, 0, 0, 0, 0, 0, 0, 0]);
             ControlMessage::decode(&out)
         };
         assert!(decode([0, 1]).is_ok());
