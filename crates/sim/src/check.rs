@@ -58,6 +58,8 @@ pub(crate) enum Observed<'a> {
     Started { at: usize },
     /// A node has handled an event.
     Turned { at: usize },
+    /// A node's store has failed in a turn, and its process is about to end.
+    Failed { at: usize },
     /// A node sends a message.
     Sent { at: usize, message: &'a Message },
     /// A node receives a message.
@@ -105,6 +107,7 @@ impl Checkers {
                 self.causal.started(world, at);
             }
             Observed::Turned { at } => self.turned(world, at)?,
+            Observed::Failed { at } => self.causal.failed(world, at),
             Observed::Sent { at, message } => {
                 self.monotonic.sent(world, at, message);
                 self.causal.sent(world, at, message);

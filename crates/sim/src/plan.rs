@@ -143,7 +143,7 @@ impl Plan {
         self.inject(outage.from_ms, Fault::Crash { nodes, kind: Crash::Process, span_ms });
     }
 
-    fn inject(&mut self, at_ms: u64, fault: Fault) {
+    pub(crate) fn inject(&mut self, at_ms: u64, fault: Fault) {
         self.steps.push(Step { at_ms, act: Act::Inject(Rc::new(fault)) });
         self.steps.sort_by_key(|step| step.at_ms);
     }

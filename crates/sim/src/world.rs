@@ -410,6 +410,7 @@ impl<'a> World<'a> {
         self.receive_replies(at);
         self.read_connections(at);
         if let Some(failure) = failure {
+            self.observe(Observed::Failed { at });
             self.log(at, || failure.to_string());
             self.crash(at, Crash::Process);
             self.after(RESTART_MS, Due::Restart(at));

@@ -32,6 +32,8 @@ pub(super) struct Causal {
     units: BTreeMap<(u16, Dot), Rc<[Part]>>,
     /// By shard, the dots that were withdrawn or lost.
     withdrawn: BTreeMap<u16, Clock>,
+    /// By machine, what it has withdrawn in the turn in which its store failed.
+    withdrawn_last: BTreeMap<usize, Vec<(u16, Clock)>>,
 }
 
 struct Minted {
@@ -44,8 +46,25 @@ impl Causal {
     /// A start shows what the disk has kept: it has minted none of that just now.
     pub(super) fn started(&mut self, world: &World<'_>, at: usize) {
         let Some(node) = world.machines[at].node() else { return };
-        self.held.insert(at, Rc::new(clocks_of(&node, &Clocks::new())));
+        let now = clocks_of(&node, &Clocks::new());
+        for (shard, dots) in self.withdrawn_last.remove(&at).into_iter().flatten() {
+            let Some(kept) = now.get(&shard) else { continue };
+            self.withdrawn.entry(shard).or_default().union(&dots.difference(kept));
+        }
+        self.held.insert(at, Rc::new(now));
         self.checked.remove(&at);
+    }
+
+    /// A checkpoint that has failed may be on the disk all the same. The next start shows whether
+    /// its withdrawal holds.
+    pub(super) fn failed(&mut self, world: &World<'_>, at: usize) {
+        let Some((node, before)) = world.machines[at].node().zip(self.held.get(&at)) else {
+            return;
+        };
+        let gone = node
+            .clocks()
+            .filter_map(|(shard, clock)| Some((shard, before.get(&shard)?.difference(clock))));
+        self.withdrawn_last.insert(at, gone.collect());
     }
 
     /// What was only there is lost. A backup may bring it back, after its effects.

@@ -92,7 +92,10 @@ impl LateWrites {
                     .into_iter()
                     .for_each(|id| self.keep(id));
             }
-            Observed::Answered { .. } | Observed::Settled | Observed::DataLost { .. } => {}
+            Observed::Answered { .. }
+            | Observed::Failed { .. }
+            | Observed::Settled
+            | Observed::DataLost { .. } => {}
         }
     }
 

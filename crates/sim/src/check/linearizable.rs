@@ -69,6 +69,7 @@ impl World<'_> {
             }
             Observed::Settled => self.order.emptied.clear(),
             Observed::Started { .. }
+            | Observed::Failed { .. }
             | Observed::Sent { .. }
             | Observed::Arrived { .. }
             | Observed::Answered { .. } => {}
