@@ -171,7 +171,9 @@ impl Node<dyn Store> {
         self.cx.transfers.is_bootstrapping(shard)
     }
 
-    fn handoff(&self) -> HandoffStatus {
+    /// Returns what it keeps for other nodes.
+    #[must_use]
+    pub fn handoff(&self) -> HandoffStatus {
         let (hint_count, hint_bytes) = self.replication.hints.waiting();
         let (fallback_count, fallback_bytes) = (self.cx.fallbacks.len(), self.cx.fallbacks.bytes());
         HandoffStatus {

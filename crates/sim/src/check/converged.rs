@@ -52,7 +52,7 @@ fn difference(world: &World<'_>) -> Option<String> {
                 ));
             }
         }
-        let kept = process.status().handoff.fallback_count;
+        let kept = process.handoff().fallback_count;
         if kept > 0 {
             return Some(format!("n{id} holds hints for {kept} shards"));
         }

@@ -18,7 +18,7 @@ pub(super) fn traces(world: &World<'_>) -> Option<String> {
 
 fn traces_at(world: &World<'_>, machine: &Machine) -> Option<String> {
     let process = machine.node()?;
-    let fallbacks = process.status().handoff.fallback_count;
+    let fallbacks = process.handoff().fallback_count;
     if fallbacks > 0 {
         return Some(format!("n{} still has {fallbacks} fallback replicas", machine.id.0));
     }

@@ -73,10 +73,9 @@ impl Monotonic {
 
 /// Whether a node forwards reads for some of its shards.
 fn is_fetching(world: &World<'_>, at: usize) -> bool {
-    world.machines[at].node().is_some_and(|process| {
-        let is_held = |shard: &u16| process.health(*shard).is_some();
-        (0..world.setup.shards).filter(is_held).any(|shard| !process.serves(shard))
-    })
+    world.machines[at]
+        .node()
+        .is_some_and(|process| process.clocks().any(|(shard, _)| !process.serves(shard)))
 }
 
 /// Returns whether an item may have been removed, may have expired, or was withdrawn.

@@ -13,15 +13,15 @@ const PENDING_TIMEOUTS: u64 = 4;
 
 pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
     let Some(process) = world.machines[at].node() else { return Ok(()) };
-    let (limits, status, node) = (&world.setup.coordination, process.status(), at + 1);
-    let (waiting, most) = (status.waiting_count, limits.calls_max);
+    let (limits, handoff, node) = (&world.setup.coordination, process.handoff(), at + 1);
+    let (waiting, most) = (process.pending_calls().count(), limits.calls_max);
     if waiting > most {
         return Err(format!("{waiting} pending calls at n{node}, limit {most}"));
     }
     // Writes that no owner has are never dropped; the fallback limit bounds them instead.
     let owners = u64::from(world.setup.owner_count());
     let kept_max = limits.hint_bytes_max + SLACK_BYTES;
-    let (fallback_bytes, hint_bytes) = (status.handoff.fallback_bytes, status.handoff.hint_bytes);
+    let (fallback_bytes, hint_bytes) = (handoff.fallback_bytes, handoff.hint_bytes);
     if fallback_bytes > kept_max {
         return Err(format!("{fallback_bytes} fallback bytes at n{node}, limit {kept_max}"));
     }
