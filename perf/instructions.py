@@ -1,6 +1,6 @@
 """Counts the instructions of hot paths: `perf/run instructions [FLAG ...] [SCENARIO ...]`.
 
-Every scenario of crates/replica/examples/hot_paths runs under callgrind with N and with 2N
+Every scenario of perf/lab/src/bin/hot_paths runs under callgrind with N and with 2N
 operations; the difference is the cost of N operations, without startup. A scenario such as
 `get-on-1` sends a command to that many simulated nodes, and counts all that they do for it, from
 the bytes of the request to those of the reply. Allocations and instructions (excluding libc)
@@ -26,7 +26,7 @@ import redis_comparison
 
 ROOT = Path(__file__).resolve().parent.parent
 BASELINE = ROOT / "perf" / "instructions.baseline"
-# A multiple of the example's 1024 keys, so that N and 2N do the same.
+# A multiple of the scenarios' 1024 keys, so that N and 2N do the same.
 COUNT = 4096
 TIMED_COUNT = 64 * 1024
 TIMED_RUNS = 7
@@ -55,7 +55,7 @@ def main():
     if shutil.which("valgrind") is None:
         print("skipped: valgrind is not installed (on Debian: apt-get install valgrind)")
         return SKIPPED
-    binary = build("--profile", "dist", "-p", "starling-replica", "--example", "hot_paths")
+    binary = build("hot_paths")
     scenarios = output([binary, "--list"]).split() + COMMANDS
     if unknown := sorted(set(wanted) - set(scenarios)):
         print(f"unknown: {' '.join(unknown)}; there are: {' '.join(scenarios)}")
@@ -67,8 +67,7 @@ def main():
     baseline = {} if is_update else read_baseline()
     measured = {name: measure(binary, name, timed_runs) for name in chosen if name not in COMMANDS}
     if commands := [name for name in chosen if name in COMMANDS]:
-        # With the flags of the server's build, whose crates it then shares.
-        sender = build("--release", "--bin", "commands", "--features", "s3,tools")
+        sender = build("commands")
         measured |= {name: measure_command(sender, name) for name in commands}
     report(measured, baseline)
     if is_update:
@@ -80,8 +79,10 @@ def main():
     return verdict(measured, baseline, set(scenarios) if not wanted else set(chosen))
 
 
-def build(*target):
+def build(name):
     """Builds a program and returns where cargo put it."""
+    # With the flags of the server's build, whose crates it then shares.
+    target = ["--release", "--bin", name, "--features", "s3,tools"]
     messages = output(["cargo", "build", *target, "--message-format=json-render-diagnostics"])
     built = [json.loads(line) for line in messages.splitlines() if line.startswith("{")]
     paths = [one["executable"] for one in built if one.get("executable")]

@@ -1,5 +1,5 @@
 //! Runs one hot path of the core many times, for `perf/run instructions` to count and to time:
-//! `cargo run --release -p starling-replica --example hot_paths -- SCENARIO COUNT`.
+//! `hot_paths SCENARIO COUNT`.
 //!
 //! Invariants: a scenario does the same warm-up whatever COUNT is, and its memory does not grow
 //! with COUNT, so the difference between two counts is the cost of the operations alone. Every
