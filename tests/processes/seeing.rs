@@ -74,7 +74,7 @@ fn a_healthy_cluster_passes_the_check_and_its_history_can_be_checked_again() {
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().join("history.jsonl");
     let path = path.to_str().unwrap();
-    let words = ["check", "--duration", "500ms", "--json", "--within", "20s", "--save", path];
+    let words = ["check", "--duration", "4s", "--json", "--within", "20s", "--save", path];
     let output = run(&cluster, &words);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(output.status.success(), "{report}");

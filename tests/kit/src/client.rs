@@ -11,6 +11,9 @@ use serde_json::Value;
 
 use crate::seconds;
 
+/// Ends a test that hangs. A debug build on a busy machine needs seconds for some commands.
+const REPLY_TIMEOUT: Duration = seconds(30);
+
 /// A connection. An error reply is a reply; an `Err` means that none came.
 pub struct Client {
     socket: TcpStream,
@@ -18,9 +21,9 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects; this and each reply may take five seconds.
+    /// Connects within five seconds.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
-        Self::over(TcpStream::connect_timeout(&address, seconds(5))?, seconds(5))
+        Self::over(TcpStream::connect_timeout(&address, seconds(5))?, REPLY_TIMEOUT)
     }
 
     /// Connects to a node that may be cut off or paused: gives up on it soon, and on each request
