@@ -70,7 +70,9 @@ impl Mutant {
     fn search(&self, seeds_max: u64) -> Option<u64> {
         // The test harness would hold `eprintln!` back until the search is over.
         _ = writeln!(io::stderr(), "searching for a seed: {}", self.name);
-        (0..seeds_max).find(|seed| self.is_caught(*seed))
+        // One seed that fails without its mutation must not cost the seeds found for all others.
+        let search = || (0..seeds_max).find(|seed| self.is_caught(*seed));
+        catch_unwind(AssertUnwindSafe(search)).unwrap_or_default()
     }
 }
 
@@ -86,7 +88,7 @@ pub fn check_recorded_seeds(path: &str, mutants: &[Mutant], seeds_max: u64) {
     expected.extend(caught.iter().map(|(name, seed)| format!("{name}: {seed}\n")));
     if is_rewriting {
         fs::write(path, expected).unwrap();
-        assert!(survivors.is_empty(), "{survivors:#?} survive {seeds_max} seeds: stage scenarios");
+        assert!(survivors.is_empty(), "{survivors:#?} panic, or survive {seeds_max} seeds");
     } else {
         assert!(survivors.is_empty(), "{path} has stale seeds: {survivors:#?}\nRun {REWRITE}");
         assert!(table == expected, "{path} is out of date. Run {REWRITE}");
