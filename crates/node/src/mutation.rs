@@ -342,6 +342,8 @@ pub enum Mutation {
     CrashForgets,
     /// Primaries and leaders stay, although another node hears more datacenters.
     UnfitLeaderStays,
+    /// A datacenter leads a linearizable keyspace, although half of the owners follow another.
+    OutvotedLeads,
     /// Operations that a seal excludes keep their old dots.
     RemintSkipped,
     /// A node goes on minting as an actor of which its peers know more than it does.

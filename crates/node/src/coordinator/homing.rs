@@ -54,6 +54,8 @@ pub(crate) struct Homing {
 #[derive(Clone, Copy, Debug)]
 struct Presence {
     primary: Option<NodeId>,
+    /// Whether it wants another datacenter than this one to lead.
+    wants_other: bool,
     /// When it last answered, or when this node began to ask.
     since: Instant,
 }
@@ -107,20 +109,37 @@ impl Homing {
             (Some(home), _) if home != cx.config.datacenter => {
                 self.route(cx, shard, (home, Away::Refuse), local)
             }
-            (None, Route::Here) => {
-                let owners = cx.topology.all_owners(shard).iter();
-                let in_reach = owners.filter(|owner| cx.is_reachable(owner.node));
-                let own = self.precedence(&cx.config.datacenter);
-                let names = in_reach.filter_map(|owner| cx.datacenter_of(owner.node));
-                let earlier = names.filter(|name| self.precedence(name) < own);
-                let present = earlier.filter(|name| !self.is_silent(cx, name, shard, SUCCEEDED_MS));
-                match present.min_by_key(|name| self.precedence(name)) {
-                    Some(home) => self.route(cx, shard, (home, Away::Refuse), local),
-                    None => Route::Here,
-                }
-            }
+            (None, Route::Here) => match self.leader_afar(cx, shard) {
+                Some(leader) => self.route(cx, shard, (leader, Away::Refuse), local),
+                None if self.is_outvoted(cx, shard) => Route::Later,
+                None => Route::Here,
+            },
             _ => local,
         }
+    }
+
+    /// The datacenter that should lead a shard, as far as this node can see, unless it is its own.
+    fn leader_afar<'a>(&self, cx: &'a Context, shard: u16) -> Option<&'a str> {
+        let owners = cx.topology.all_owners(shard).iter();
+        let in_reach = owners.filter(|owner| cx.is_reachable(owner.node));
+        let own = self.precedence(&cx.config.datacenter);
+        let names = in_reach.filter_map(|owner| cx.datacenter_of(owner.node));
+        let earlier = names.filter(|name| self.precedence(name) < own);
+        let present = earlier.filter(|name| !self.is_silent(cx, name, shard, SUCCEEDED_MS));
+        present.min_by_key(|name| self.precedence(name))
+    }
+
+    /// Whether half of the owners follow a leader that this node cannot see. Two datacenters that
+    /// do not reach each other may both reach a majority, and would spoil each other's ballots.
+    fn is_outvoted(&self, cx: &Context, shard: u16) -> bool {
+        let wants_other = |node: NodeId| {
+            let presence = cx.datacenter_of(node).and_then(|name| self.presence(name, shard));
+            let presence = presence.filter(|it| it.primary.is_some() && it.wants_other);
+            presence.is_some_and(|it| cx.now < it.since.plus(FRESH_MS))
+        };
+        let owners = cx.topology.all_owners(shard);
+        2 * owners.iter().filter(|owner| wants_other(owner.node)).count() >= owners.len()
+            && !cx.is_mutated(Mutation::OutvotedLeads)
     }
 
     /// Orders datacenters as leaders: the fittest first, and those by name. With one link of three
@@ -179,7 +198,8 @@ impl Homing {
         let Some(home) = home else { return };
         for shard in &answer.shards {
             if let Some(presence) = home.get_mut(usize::from(*shard)) {
-                *presence = Presence { primary: Some(from), since: cx.now };
+                let wants_other = answer.led_by_others.binary_search(shard).is_ok();
+                *presence = Presence { primary: Some(from), wants_other, since: cx.now };
             }
         }
         if let Some(confirmed) = self.peers.get_mut(&from)
@@ -194,7 +214,7 @@ impl Homing {
         if cx.topology.is_one_scope() {
             self.peers.entry(to).or_default().next.get_or_insert_with(|| (cx.now, causes.clone()));
         }
-        let probe = HomeProbe { asked_at: cx.now.0, shards, causes };
+        let probe = HomeProbe { asked_at: cx.now.0, shards, led_by_others: Vec::new(), causes };
         cx.send(to, ControlMessage::HomeRequest(probe).into());
     }
 }
@@ -208,22 +228,17 @@ impl Coordinator {
         let was_deaf = self.homing.probed_at.plus(FRESH_MS) <= cx.now || self.is_in_transaction();
         self.homing.probed_at = cx.now;
         self.homing.compare_fitness(cx);
-        let own = self.homing.precedence(&cx.config.datacenter);
         let homes = cx.membership.homes.foreign.iter().filter_map(|keyspace| cx.home_of(keyspace));
         let names = |home: &Home| match home.is_everywhere() {
-            true => cx
-                .datacenter_names()
-                .into_iter()
-                .filter(|name| self.homing.precedence(name) < own)
-                .map(str::to_owned)
-                .collect(),
+            true => cx.datacenter_names().into_iter().map(str::to_owned).collect(),
             false => vec![home.datacenter.clone()],
         };
         let mut homes: BTreeSet<String> = homes.flat_map(names).collect();
         homes.remove(&cx.config.datacenter);
         let Self { homing, primaries, .. } = self;
         homing.presence.retain(|home, _| homes.contains(home));
-        let (unasked, mut asked) = (Presence { primary: None, since: cx.now }, BTreeMap::new());
+        let unasked = Presence { primary: None, wants_other: false, since: cx.now };
+        let mut asked = BTreeMap::new();
         for home in homes {
             let all = homing.presence.entry(home.clone()).or_default();
             all.resize(cx.topology.shard_count().into(), unasked);
@@ -267,6 +282,9 @@ impl Coordinator {
         let leads = |shard: &u16| *shard < count && self.primaries.leads(cx.now, *shard);
         probe.shards.retain(leads);
         if !probe.shards.is_empty() {
+            let is_other =
+                |shard: &u16| self.homing.leader_afar(cx, *shard) != cx.datacenter_of(to);
+            probe.led_by_others = probe.shards.iter().copied().filter(is_other).collect();
             probe.causes = causes_of(cx, to, &probe.shards);
             cx.send(to, ControlMessage::HomeResponse(probe).into());
         }

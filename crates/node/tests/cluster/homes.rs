@@ -434,6 +434,22 @@ fn a_home_stays_in_reach_when_only_the_link_between_the_primaries_fails() {
     assert!(!is_reached(Some(Mutation::UnfitLeaderStays)));
 }
 
+/// Nodes 1 and 2 are equally fit, and each reaches a majority.
+#[test]
+fn only_one_of_two_datacenters_leads_that_do_not_reach_each_other() {
+    let served = |mutation| {
+        let mut net = start(&[1, 1, 1, 1], 1, true);
+        net.mutate(mutation);
+        net.cut(id(1), id(2));
+        net.cut(id(3), id(4));
+        net.run(5_000);
+        let is_served = |node: &u32| matches!(increment(&mut net, id(*node)), Outcome::Integer(_));
+        (1..=4).filter(is_served).collect::<Vec<_>>()
+    };
+    assert_eq!(served(None), [1, 3, 4]);
+    assert!(served(Some(Mutation::OutvotedLeads)).contains(&2));
+}
+
 /// Node 2 is restored where no peer can notice it, and decides a position again with node 3.
 #[test]
 fn an_order_that_has_forked_is_found_and_stopped() {

@@ -53,10 +53,13 @@ pub struct HomeProbe {
     pub asked_at: u64,
     /// The shards.
     pub shards: Vec<u16>,
-    /// What the sender has of them.
+    /// In an answer, those in which the sender wants another leader than the requester for
+    /// linearizable keyspaces.
+    pub led_by_others: Vec<u16>,
+    /// What the sender has of the shards.
     pub causes: Causes,
 }
 
 coded_struct!(HomeRecord { choice, steps, may_skip_absent, fenced });
 coded_struct!(HomeChoice { revision, home, is_forced });
-coded_struct!(HomeProbe { asked_at, shards, causes });
+coded_struct!(HomeProbe { asked_at, shards, led_by_others, causes });
