@@ -29,6 +29,7 @@ impl Shared {
             datacenter: status.datacenter.clone(),
             is_starting: node.is_starting(),
             is_unfounded: !node.is_founded(),
+            lost_quorums: self.recent_losses(&members),
             log_size: usage.log_bytes.saturating_sub(usage.history_bytes),
             peers: self.peer_facts(&members, &reports, &unlinked),
             shard_count: self.config.node.shard_count.into(),
@@ -58,6 +59,18 @@ impl Shared {
         }
         self.add_trends(&mut facts, &seen);
         facts
+    }
+
+    /// The datacenters that have lost a majority of their copies within a day, and still exist.
+    fn recent_losses(&self, members: &[MemberStatus]) -> Vec<(String, Vec<u32>)> {
+        let node = self.node.borrow();
+        let time = node.time(self.platform.now());
+        let recent = node.lost_quorums().filter(|(_, at)| time < at.plus(DAY_MS));
+        let with_members = |(name, _): (&str, _)| {
+            let there = members.iter().filter(|member| member.datacenter == name);
+            (name.to_owned(), there.map(|member| member.id.0).collect::<Vec<_>>())
+        };
+        recent.map(with_members).filter(|(_, nodes)| !nodes.is_empty()).collect()
     }
 
     /// The members that have no link to this node, or do not answer on it.
@@ -92,8 +105,6 @@ impl Shared {
             trends.has_grown(("unrepaired", 0), counts.unrepaired, (now, HOUR_MS));
         facts.has_lost_rows = trends.has_grown(("restored", 0), counts.restored, (now, HOUR_MS))
             || status.verification.repairing_count > 0;
-        let lost_count = self.node.borrow().lost_quorum_count();
-        facts.has_lost_quorum = trends.has_grown(("lost", 0), lost_count, (now, DAY_MS));
         let delivered = status.delivered;
         let writes =
             seen.ledger.minted + delivered.by_write + delivered.by_hint + delivered.by_exchange;

@@ -60,7 +60,8 @@ pub(super) struct Facts {
     /// What a change of members or settings is about, and for how long it has made no progress.
     pub(super) change: Option<(String, u64)>,
     pub(super) has_lost_rows: bool,
-    pub(super) has_lost_quorum: bool,
+    /// The datacenters that may have lost acknowledged writes, each with its nodes.
+    pub(super) lost_quorums: Vec<(String, Vec<u32>)>,
     pub(super) has_unrepaired: bool,
     /// Parts of wholes: refused requests, conflicting writes, stale reads.
     pub(super) refused: (u64, u64),
@@ -282,11 +283,10 @@ impl Found<'_> {
             let what = format!("Node {me} differs from another owner, and repair has not helped");
             self.own(kinds::COPIES_DIFFER, what);
         }
-        if self.0.has_lost_quorum {
-            let here = &self.0.datacenter;
+        for (name, nodes) in &self.0.lost_quorums {
             let what =
-                format!("Most copies in {here} were lost at once: acknowledged writes may be lost");
-            self.add(kinds::WRITES_LOST, here.clone(), vec![*me], what);
+                format!("Most copies in {name} were lost at once: acknowledged writes may be lost");
+            self.add(kinds::WRITES_LOST, name.clone(), nodes.clone(), what);
         }
         if self.0.has_lost_rows {
             let what = format!("Node {me} has lost rows, which are restored from other owners");

@@ -47,8 +47,6 @@ pub(crate) struct Ranks {
     forgetful: BTreeMap<NodeId, (Incarnation, Instant)>,
     /// The peers that have not been told of the last of those.
     untold: BTreeSet<NodeId>,
-    /// How many shards this process has found without a majority of witnesses in its datacenter.
-    pub(crate) lost_count: u64,
 }
 
 impl Ranks {
@@ -221,7 +219,6 @@ pub(super) fn note_ranked(cx: &mut Context, lost: &[u16]) {
     }
     cx.out.is_checkpoint_due |= is_first_time;
     if !lost.is_empty() {
-        cx.ranks.lost_count += lost.len() as u64;
         cx.out.notices.push(Notice::Cluster(ClusterNotice::QuorumForgot { count: lost.len() }));
         // It precedes the rank, so no primary counts this node without knowing of the loss.
         cx.out.is_checkpoint_due = true;

@@ -87,10 +87,11 @@ impl Node<dyn Store> {
         self.cx.are_all_whole()
     }
 
-    /// In how many shards this process has found that acknowledged writes may be lost.
-    #[must_use]
-    pub const fn lost_quorum_count(&self) -> u64 {
-        self.cx.ranks.lost_count
+    /// The datacenters in which a majority of some shard's owners has lost its data, or was given
+    /// up, each with the last time of that.
+    pub fn lost_quorums(&self) -> impl Iterator<Item = (&str, Millis)> {
+        let losses = self.cx.membership.roster.past.losses.iter();
+        losses.filter_map(|(name, shards)| Some((name.as_str(), *shards.values().max()?)))
     }
 
     /// Returns cluster time.

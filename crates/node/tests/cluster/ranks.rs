@@ -272,7 +272,7 @@ fn a_cluster_is_founded_only_when_all_founders_have_met() {
     net.run(3_000);
     assert_eq!(get(&mut net, 6, Level::All), Outcome::Value("v".into()));
     assert!(
-        net.nodes.values().all(|node| node.lost_quorum_count() == 0),
+        net.nodes.values().all(|node| node.lost_quorums().count() == 0),
         "latecomers lost nothing"
     );
 }
@@ -296,7 +296,7 @@ fn founders_that_are_interrupted_have_lost_nothing() {
     net.tap = None;
     net.run(3_000);
     assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
-    assert!(net.nodes.values().all(|node| node.lost_quorum_count() == 0));
+    assert!(net.nodes.values().all(|node| node.lost_quorums().count() == 0));
 }
 
 /// Node 3 has restarted since the copy was made, and never had the write: it cannot tell.
