@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 pub use error::ConfigError;
 pub use explain::explain;
-pub(crate) use explain::sharding;
+pub(crate) use explain::{idle_sloppy_quorums, sharding};
 pub use host::{Address, Member};
 pub use memory::store_memory;
 pub use settings::Settings;

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 
-use crate::config::{Config, sharding};
+use crate::config::{Config, idle_sloppy_quorums, sharding};
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::{DataDirectory, saved_time, store};
 use crate::log::Log;
@@ -207,6 +207,9 @@ async fn run_until_stopped(
         accepting.push(listen(port, io_threads(Some(0))?, Host::accept_http));
     }
     config.log.info(format_args!("the cluster is {}", sharding(host.node().settings().now)));
+    if let Some(text) = idle_sloppy_quorums(config).filter(|_| !host.node().is_founded()) {
+        config.log.warn(text);
+    }
     let members = host.node().members();
     if let Some(address) = config.unguarded_address() {
         config.log.warn(format_args!("no `password_file` guards {address}: `auth` is \"off\""));

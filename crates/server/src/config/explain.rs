@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use placement::{ClusterSettings, PrimaryMode};
+use placement::{ClusterSettings, PrimaryMode, QuorumMode};
 
 use super::{Config, Flush};
 use crate::tls::ClientsTls;
@@ -48,10 +48,23 @@ pub fn explain(config: &Config) -> String {
             say(format!("warning: replication is {wanted}, but {name} has only {count} node(s)"));
         }
     }
+    idle_sloppy_quorums(config).into_iter().for_each(|text| say(format!("warning: {text}")));
     if config.secret.is_empty() && config.members.len() > 1 {
         say("warning: `cluster_secret` is empty: any local process can connect as a peer".into());
     }
     text
+}
+
+/// A warning if sloppy quorums are asked for, and each founder owns every shard.
+pub(crate) fn idle_sloppy_quorums(config: &Config) -> Option<&'static str> {
+    let founding = config.founding();
+    let beside = |name: &str| config.members.iter().filter(|it| it.datacenter == name).count();
+    let has_spare =
+        config.members.iter().any(|it| beside(&it.datacenter) > founding.copies().into());
+    (founding.quorum == QuorumMode::Sloppy && config.seeds.is_empty() && !has_spare).then_some(
+        "`quorum` is \"sloppy\", but no founder can stand in for another: each owns every shard. \
+         To write with fewer nodes, lower the level: `starling keyspace db0 --write one`",
+    )
 }
 
 /// Says whether a cluster is sharded, and what that means for applications.

@@ -296,6 +296,8 @@ fn a_configuration_is_explained_with_its_warnings() {
         assert!(text.contains(part), "{part:?} is missing in\n{text}");
     }
     assert!(!explain(&config("node_id = 1\nreplication = 1").unwrap()).contains("warning"));
+    let sloppy = config("node_id = 1\nreplication = 1\nquorum = \"sloppy\"").unwrap();
+    assert!(explain(&sloppy).contains("no founder can stand in"));
 }
 
 #[test]
