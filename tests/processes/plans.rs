@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 
-use kit::{TIMEOUT, until};
+use kit::{TIMEOUT, Up, until};
 
 use crate::members::{list, node_command};
 use crate::races::ask;
 use crate::start;
+use crate::web::get;
 
 fn wait_until_down(address: SocketAddr, count: usize) {
     until("the nodes are down", TIMEOUT, || {
@@ -16,11 +17,18 @@ fn wait_until_down(address: SocketAddr, count: usize) {
     });
 }
 
+fn wait_until_listed(up: &Up, words: &str) {
+    until(words, TIMEOUT, || {
+        let problems = get(up.http(1), "/v1/problems").json();
+        problems.to_string().contains(words).then_some(())
+    });
+}
+
 /// Runs `starling node ...` until it is not refused for the moment.
 fn order(address: SocketAddr, line: &str) -> (bool, String) {
     let words: Vec<&str> = line.split(' ').collect();
     until(line, TIMEOUT, || {
-        Some(node_command(address, &words)).filter(|(_, text)| !text.contains("TRYAGAIN"))
+        Some(node_command(address, &words)).filter(|(_, text)| !text.contains("starling: TRYAGAIN"))
     })
 }
 
@@ -43,6 +51,7 @@ fn each_node_of_a_lost_quorum_needs_force() {
         lost.clone().for_each(|node| up.order(&["kill", &node.to_string()]));
         wait_until_down(up.redis(1), lost.clone().count());
         lost.for_each(|node| drop(give_up(up.redis(1), node)));
+        wait_until_listed(&up, "acknowledged writes may be lost");
         up.stop();
     }
 }
@@ -58,6 +67,7 @@ fn the_last_node_of_a_datacenter_takes_its_writes_and_homes_along() {
     wait_until_down(address, 1);
     let plan = give_up(address, 2);
     assert!(plan.contains("db1 loses its home with dc2") && plan.contains("--force"), "{plan}");
+    wait_until_listed(&up, "Give db1 another home");
     for line in ["STARLING KEYSPACE db1 HOME dc1", "SELECT 1", "SET k v"] {
         assert_eq!(ask(&mut client, line), "OK");
     }

@@ -152,7 +152,7 @@ impl Node {
                 let text = id.to_string();
                 let arguments: &[&str] =
                     if force { &["REMOVE", &text, "FORCE"] } else { &["REMOVE", &text] };
-                let exit = options.change(arguments, &format!("node {id} is removed"), wait)?;
+                let exit = options.change(arguments, &format!("remove node {id}"), wait)?;
                 options.finish(wait, exit, id)
             }
             Action::Set(Set { words, wait, options }) => {

@@ -101,8 +101,7 @@ kinds! {
         "Check its disk and its log for the cause.";
     ORDER_SUSPENDED "order-suspended" Warning 0
         "Reads there may show half a transaction, or an effect before its cause."
-        "It ends once the node is compared with every owner. Bring back or remove those that are \
-         down.";
+        "It ends by itself. Only if every owner has it, bring back or remove those that are down.";
     REPLICATION_LAG "replication-lag" Warning 3
         "Reads there may be stale, and those writes have fewer copies."
         "Look at its load, its disk and its links.";

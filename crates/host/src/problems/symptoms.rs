@@ -357,19 +357,25 @@ impl Found<'_> {
             (HomeState::Away, Some(home)) => {
                 let there = &home.datacenter;
                 let verb = if home.is_linearizable { "LINEARIZABLE" } else { "HOME" };
-                let mut peers = self.0.peers.iter().filter(|peer| peer.datacenter == *there);
-                let (what, action) = match peers.any(|peer| peer.reach != Reach::Silent) {
-                    true => (
+                let command = format!("STARLING KEYSPACE {name} {verb} {here}");
+                let peers = || self.0.peers.iter().filter(|peer| peer.datacenter == *there);
+                let (what, action) = if peers().next().is_none() {
+                    (
+                        format!("{there}, the home of {name}, has left the cluster"),
+                        format!("Give {name} another home: `{command}`"),
+                    )
+                } else if peers().any(|peer| peer.reach != Reach::Silent) {
+                    (
                         format!("{here} reaches no primary in {there}, the home of {name}"),
                         format!("{there} answers. Start its nodes that are down, or repair links."),
-                    ),
-                    false => (
+                    )
+                } else {
+                    (
                         format!("{here} does not reach {there}, the home of {name}"),
                         format!(
-                            "Repair the network. If {there} is lost for good: \
-                             `STARLING KEYSPACE {name} {verb} {here} FORCE`"
+                            "Repair the network. If {there} is lost for good: `{command} FORCE`"
                         ),
-                    ),
+                    )
                 };
                 let is_merging = home.away == Away::Merge;
                 let kind = if is_merging { kinds::HOME_MERGING } else { kinds::HOME_AWAY };

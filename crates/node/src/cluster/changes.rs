@@ -99,7 +99,7 @@ pub enum ChangeError {
     /// Too few owners are left to be sure that nothing is lost.
     #[error(
         "{0} shard(s) would keep too few of their owners to be sure that nothing is lost: bring \
-         nodes back, or accept the loss with `starling node remove ID --force`"
+         nodes back, or accept the loss with `starling node remove ID --yes --force`"
     )]
     Endangered(usize),
     /// A keyspace would be left with a home that has no node.

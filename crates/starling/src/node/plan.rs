@@ -18,7 +18,7 @@ pub(super) fn show(
         answer["begun"] = is_begun.into();
         return output::line(answer.to_string());
     }
-    let mut table = Table::new(&["node", "shards before", "shards after", "fetches", "hands off"]);
+    let mut table = Table::new(&["node", "shards before", "shards after", "fetches", "gives up"]);
     for node in forecast["nodes"].as_array().into_iter().flatten() {
         let keys = ["node", "shards_before", "shards_after", "fetches", "drops"];
         table.row(keys.iter().map(|key| &node[*key]));
@@ -106,8 +106,8 @@ fn lost_homes(forecast: &Value) -> Vec<String> {
     let warning = |lost: &Value| {
         let [name, home] = ["keyspace", "home"].map(|key| lost[key].as_str().unwrap_or_default());
         format!(
-            "WARNING: {name} loses its home with {home}, and has no order until it gets another: \
-             see `starling keyspace --help`"
+            "WARNING: {name} loses its home with {home}. Its commands get TRYAGAIN, or run \
+             unordered under `AWAY merge`, until `starling keyspace {name} --home DATACENTER`"
         )
     };
     forecast["lost_homes"].as_array().into_iter().flatten().map(warning).collect()
