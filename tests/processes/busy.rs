@@ -109,6 +109,19 @@ fn a_busy_user_is_removed_and_its_client_killed_at_any_node() {
 }
 
 #[test]
+fn another_user_is_removed_while_a_new_script_runs() {
+    let up = start::up(&["--nodes", "1"]);
+    let (mut slow, mut operator) = (offender(&up, 1), up.client(1));
+    assert_eq!(ask(&mut operator, "ACL SETUSER other on nopass"), "OK");
+    slow.send(&["EVAL", "while true do end", "0"]).unwrap();
+    wait_until_busy(&mut operator);
+    assert_eq!(ask(&mut operator, "ACL DELUSER other"), "1");
+    assert_eq!(ask(&mut operator, "SCRIPT KILL"), "OK");
+    assert!(show(&slow.receive().unwrap()).contains("Script killed"));
+    up.stop();
+}
+
+#[test]
 fn a_script_that_has_written_stays_whole_when_its_user_is_removed() {
     let script = "local function now() return tonumber(redis.call('TIME')[1]) end \
         local stop = now() + 2 redis.call('INCR', 'n') \

@@ -174,8 +174,7 @@ impl Clients {
                     running.has_written = node.has_unfinished_writes();
                     running.run.limit_time(took_ms, limit_ms, running.has_written);
                     running.run.keep_user();
-                    let is_harmless = !running.has_written || running.run.is_reading_script();
-                    if is_harmless && running.run.has_lost_user() {
+                    if !running.has_written && running.run.has_lost_user() {
                         running.run.end("Script ended because its user was removed or disabled.");
                     }
                     let announced_at = running.announced_at.map_or(0, |at| at.0);

@@ -406,12 +406,6 @@ impl Execution {
         self.session.kept_user.is_some() && self.session.guard.active(name).is_none()
     }
 
-    /// Whether this is a script by itself that has written nothing, except perhaps its own text.
-    #[must_use]
-    pub fn is_reading_script(&self) -> bool {
-        self.form == Form::Single && self.script.as_ref().is_some_and(|it| !it.has_written())
-    }
-
     /// Makes all that is left fail; a script fails with `why`.
     pub fn end(&mut self, why: &'static str) {
         self.time_left = TimeLeft::None;

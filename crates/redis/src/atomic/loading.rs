@@ -16,7 +16,7 @@ use crate::refusal::Refusal;
 /// The texts of a command, and what follows when they are compiled.
 #[derive(Debug)]
 pub(crate) enum Loading {
-    /// `EVAL` of a script that is not stored: it is kept, and then runs.
+    /// `EVAL` of a script that is not stored: it runs, and then is kept.
     Evaluated(Rc<Script>, Run),
     /// `SCRIPT LOAD`.
     Script(Rc<Script>),
@@ -55,7 +55,8 @@ pub(crate) enum Source {
 pub(super) enum Sequel {
     /// Another text.
     Compile(Job, Loading),
-    Run(Run),
+    /// The script runs, and must be stored afterwards.
+    Run(Rc<Script>, Run),
     /// The reply has been written.
     Answered,
 }
@@ -90,11 +91,7 @@ impl Loading {
         mut loader: Loader<'_, '_>,
     ) -> Result<Sequel, Refusal> {
         match self {
-            Self::Evaluated(script, run) => {
-                // On failure the script still runs; clients resend it after `NOSCRIPT`.
-                let _ = loader.store.keep(loader.user, script.sha(), script.body());
-                return Ok(Sequel::Run(run));
-            }
+            Self::Evaluated(script, run) => return Ok(Sequel::Run(script, run)),
             Self::Script(script) => {
                 loader.store.load(loader.user, script.sha(), script.body())?;
                 loader.writer.bulk(script.sha().as_str().as_bytes());

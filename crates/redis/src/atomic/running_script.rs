@@ -3,7 +3,7 @@
 use std::cell::RefMut;
 use std::rc::Rc;
 
-use lua::{Job, Library, Step};
+use lua::{Job, Library, Script, Step};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
@@ -54,6 +54,9 @@ pub struct RunningScript {
     resume: Resume,
     /// What follows the current job, if that only compiles.
     loading: Option<Loading>,
+    /// A new text, which is stored when it has run. Storing is a write, and a transaction that has
+    /// written holds up all other writes of its node, also the removal of a user.
+    unstored: Option<Rc<Script>>,
     /// The function's name, or the script's hash.
     pub(super) name: String,
     is_readonly: bool,
@@ -73,6 +76,7 @@ impl RunningScript {
         Self {
             resume: Resume::Continue,
             loading: None,
+            unstored: None,
             name,
             is_readonly: options.is_readonly,
             is_function: options.by == ScriptRef::Function,
@@ -163,6 +167,11 @@ impl RunningScript {
                 Step::Compiled => self.after_compiling(None, session, world)?,
                 Step::Registered(library) => self.after_compiling(Some(library), session, world)?,
                 Step::Done(reply) => {
+                    if let Some(script) = self.unstored.take() {
+                        // After a failure clients get `NOSCRIPT`, and send the script again.
+                        let user = session.user().unwrap_or_default();
+                        let _ = ScriptStore::new(world).keep(user, script.sha(), script.body());
+                    }
                     session.set_database(self.database);
                     return Some(reply);
                 }
@@ -183,7 +192,10 @@ impl RunningScript {
         let writer = &mut Writer::new(&mut reply, session.protocol());
         let loader = Loader { user, catalog, store: ScriptStore::new(world), writer };
         match loading.advance(library, loader) {
-            Ok(Sequel::Run(run)) => return Some(scripts.interpreter.begin(user, Job::Run(run))),
+            Ok(Sequel::Run(script, run)) => {
+                self.unstored = Some(script);
+                return Some(scripts.interpreter.begin(user, Job::Run(run)));
+            }
             Ok(Sequel::Compile(job, loading)) if world.should_yield() => {
                 self.begin(job, Some(loading));
                 return None;
