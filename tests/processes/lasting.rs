@@ -44,7 +44,8 @@ fn check_founding(cluster: &mut Cluster, asked: usize) {
             assert_eq!(get(cluster.http(id), "/health/ready").status, 503);
             assert_eq!(get(cluster.http(id), "/health/serving").status, 503);
         }
-        assert!(!cluster.client(1).set("early", "v"));
+        let refusal = ask(&mut cluster.client(1), "SET early v");
+        assert!(refusal.starts_with("-NOREPLICAS") && refusal.contains("init"), "{refusal}");
     }
     until("the status names the problem", TIMEOUT, || {
         run(cluster, 1, "status").1.contains("not-founded").then_some(())

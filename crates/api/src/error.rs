@@ -129,6 +129,14 @@ pub enum CallError {
     /// The owners have no primary for the key at the moment. Nothing was written.
     #[error("the key has no primary at the moment; try again")]
     NoPrimary,
+    /// This node knows of no member that has ever had data. Nothing was written.
+    #[error(
+        "this node waits for the other founders and, if the cluster is new, for `starling init`"
+    )]
+    NotFounded,
+    /// A script or transaction was killed while its primary lost that role. Nothing was written.
+    #[error("the script or transaction was killed, and has written nothing")]
+    Killed,
     /// The datacenter that runs the keyspace's calls is out of reach, or another is taking over.
     /// Nothing was written.
     #[error("the home of this keyspace is out of reach, or is being changed; try again")]
@@ -218,6 +226,8 @@ coded_enum!(CallError {
     62 => OtherHome,
     63 => NoMajority,
     64 => OtherShard,
+    65 => NotFounded,
+    66 => Killed,
 });
 
 impl CallError {

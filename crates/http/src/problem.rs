@@ -313,6 +313,7 @@ impl From<CallError> for Problem {
             | CallError::AfterUnanswered
             | CallError::Full { .. }
             | CallError::TooManyReceipts
+            | CallError::Killed
             | CallError::Elsewhere(_) => Self::busy(&detail),
             CallError::TooLarge { .. }
             | CallError::TooManyElements
@@ -321,6 +322,7 @@ impl From<CallError> for Problem {
             CallError::OtherHome | CallError::OtherShard => Self::new(BAD_REQUEST, detail),
             CallError::NoOwner
             | CallError::NoPrimary
+            | CallError::NotFounded
             | CallError::HomeAway
             | CallError::NoMajority => Self::new(NO_OWNER, detail).with_header("Retry-After", "1"),
             CallError::NoRights => Self::new(NO_RIGHTS, detail).with_header("Retry-After", "1"),

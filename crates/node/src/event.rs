@@ -164,6 +164,8 @@ pub struct AtomicCommand {
     pub confined_to: Option<u16>,
     /// Whether its client is in another datacenter.
     pub is_from_afar: bool,
+    /// Whether the driver has ended it early. It is then not run again at another primary.
+    pub is_killed: bool,
     /// The session, if the client is connected to this node.
     pub(crate) session: Option<SessionId>,
     pub(crate) reply_to: ReplyTo,

@@ -102,6 +102,7 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         CallError::NotEnoughReplicas { .. }
         | CallError::NoOwner
         | CallError::NoPrimary
+        | CallError::NotFounded
         | CallError::TooStale { .. } => {
             writer.error_fmt(format_args!("NOREPLICAS {error}"));
         }

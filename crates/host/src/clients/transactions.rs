@@ -156,6 +156,7 @@ impl Clients {
                     if running.announced_at.is_some() {
                         self.announce_busy(&running.run, Millis(0));
                     }
+                    running.command.is_killed = running.run.is_killed();
                     node.finish_transaction(now, running.command, reply, out);
                     self.queue_transactions(std::mem::take(&mut out.commands), at);
                     if self.has_running_transaction() && slice.is_over() {

@@ -332,6 +332,10 @@ pub(super) const fn had_no_effect(outcome: &Outcome) -> bool {
     let Outcome::Failed(error) = outcome else { return false };
     matches!(
         error,
-        CallError::Busy | CallError::NoOwner | CallError::NoPrimary | CallError::SessionAhead
+        CallError::Busy
+            | CallError::NoOwner
+            | CallError::NoPrimary
+            | CallError::NotFounded
+            | CallError::SessionAhead
     )
 }

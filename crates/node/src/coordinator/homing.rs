@@ -334,6 +334,7 @@ pub(super) fn order_at_home(cx: &Context, call: &mut Call) {
 /// Why a call has found no primary.
 pub(super) fn routing_error(cx: &Context, call: &Call) -> CallError {
     match cx.place_of(call) {
+        _ if !cx.is_founded() => CallError::NotFounded,
         Place::Anywhere | Place::Here => CallError::NoPrimary,
         Place::Afar(..) | Place::Moving => CallError::HomeAway,
         Place::Agreed(..) => CallError::NoMajority,

@@ -301,6 +301,7 @@ const fn is_unavailable(outcome: &Outcome) -> bool {
             CallError::NotEnoughReplicas { .. }
                 | CallError::Unanswered
                 | CallError::NoPrimary
+                | CallError::NotFounded
                 | CallError::HomeAway
                 | CallError::NoMajority
                 | CallError::SessionAhead

@@ -255,6 +255,7 @@ impl Coordinator {
         });
         let is_from_afar = self.forwards.is_from_afar(caller);
         cx.out.commands.push(AtomicCommand {
+            is_killed: false,
             id,
             command,
             confined_to,
@@ -369,7 +370,7 @@ impl Coordinator {
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
-        AtomicCommand { id, reply_to, session, .. }: AtomicCommand,
+        AtomicCommand { id, reply_to, session, is_killed, .. }: AtomicCommand,
         reply: Vec<u8>,
     ) {
         cx.store.end_transaction();
@@ -407,7 +408,7 @@ impl Coordinator {
             true => Outcome::Failed(CallError::Unanswered),
             // It may have read between the writes of the next primary.
             false if finality == Finality::Deposed && written.is_empty() => {
-                Outcome::Failed(CallError::NoPrimary)
+                Outcome::Failed(if is_killed { CallError::Killed } else { CallError::NoPrimary })
             }
             false => Outcome::Value(reply),
         };

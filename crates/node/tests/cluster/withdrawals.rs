@@ -56,6 +56,15 @@ fn heal(net: &mut Net, keys: &[&str]) -> Vec<String> {
 
 /// Begins a transaction at the primary, and runs its calls.
 fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
+    net.ask_later(id(1), transaction());
+    let ((_, command), now) = (net.commands.pop().unwrap(), net.instant());
+    for call in calls {
+        net.nodes.get_mut(&id(1)).unwrap().run_in_transaction(now, call);
+    }
+    command
+}
+
+fn transaction() -> Call {
     let (command, reads) = (Vec::new(), Reads::All);
     let unit = Operation::Atomic {
         command,
@@ -65,12 +74,7 @@ fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
         reads,
         keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
     };
-    net.ask_later(id(1), ordered("a", unit));
-    let ((_, command), now) = (net.commands.pop().unwrap(), net.instant());
-    for call in calls {
-        net.nodes.get_mut(&id(1)).unwrap().run_in_transaction(now, call);
-    }
-    command
+    ordered("a", unit)
 }
 
 fn finish(net: &mut Net, command: node::AtomicCommand) -> Outbox {
@@ -304,4 +308,24 @@ fn the_next_primary_waits_for_the_one_follower_that_has_a_write() {
     };
     assert_eq!(first_read(None).1, Outcome::Value(b"100".into()));
     assert_eq!(first_read(Some(Mutation::CaughtUpFromFirstMajority)).1, Outcome::Nothing);
+}
+
+#[test]
+fn a_killed_script_is_not_run_again_at_the_next_primary() {
+    let is_run_again = |is_killed| {
+        let mut net = start(&[3], None);
+        net.ask_later(id(2), transaction());
+        net.run(10);
+        let (_, mut command) = net.commands.pop().unwrap();
+        silence(&mut net);
+        net.run(1_000);
+        net.stop_dropping();
+        command.is_killed = is_killed;
+        let out = finish(&mut net, command);
+        net.take_outbox(id(1), out);
+        net.run(900);
+        !net.commands.is_empty()
+    };
+    assert!(is_run_again(false));
+    assert!(!is_run_again(true));
 }

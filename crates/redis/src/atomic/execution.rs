@@ -64,6 +64,7 @@ pub struct Execution {
     /// The offset in the reply where that of the current item begins.
     reply_start: usize,
     time_left: TimeLeft,
+    is_killed: bool,
     /// The offset of the item that last paused, and how long the execution had taken by its first
     /// pause, in milliseconds.
     paused_since: (usize, u64),
@@ -109,6 +110,7 @@ impl Execution {
             paused: None,
             reply_start: 0,
             time_left: TimeLeft::ForAll,
+            is_killed: false,
             paused_since: (0, 0),
             answer,
         };
@@ -362,9 +364,16 @@ impl Execution {
 
     /// Makes the script fail with `why` when it is next resumed.
     pub fn kill(&mut self, why: &'static str) {
+        self.is_killed = true;
         if let Some(script) = &mut self.script {
             script.kill(why);
         }
+    }
+
+    /// Whether it has been killed or ended.
+    #[must_use]
+    pub const fn is_killed(&self) -> bool {
+        self.is_killed
     }
 
     /// Ends an execution that has paused, without running anything more: the interpreter must be

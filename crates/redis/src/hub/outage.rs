@@ -59,9 +59,11 @@ pub(crate) const fn is_put_off(outcome: &Outcome) -> bool {
         CallError::NotEnoughReplicas { needed, owners, is_written, .. } => {
             !is_written && needed <= owners
         }
-        CallError::NoOwner | CallError::NoPrimary | CallError::HomeAway | CallError::NoMajority => {
-            true
-        }
+        CallError::NoOwner
+        | CallError::NoPrimary
+        | CallError::NotFounded
+        | CallError::HomeAway
+        | CallError::NoMajority => true,
         _ => false,
     }
 }
