@@ -129,16 +129,20 @@ impl Homing {
         present.min_by_key(|name| self.precedence(name))
     }
 
-    /// Whether half of the owners follow a leader that this node cannot see. Two datacenters that
-    /// do not reach each other may both reach a majority, and would spoil each other's ballots.
+    /// Whether this node reaches no majority without owners that follow another leader. Two
+    /// datacenters that do not reach each other may both reach a majority, and would spoil each
+    /// other's ballots.
     fn is_outvoted(&self, cx: &Context, shard: u16) -> bool {
         let wants_other = |node: NodeId| {
             let presence = cx.datacenter_of(node).and_then(|name| self.presence(name, shard));
             let presence = presence.filter(|it| it.primary.is_some() && it.wants_other);
             presence.is_some_and(|it| cx.now < it.since.plus(FRESH_MS))
         };
-        let owners = cx.topology.all_owners(shard);
-        2 * owners.iter().filter(|owner| wants_other(owner.node)).count() >= owners.len()
+        let owners = || cx.topology.all_owners(shard).iter().map(|owner| owner.node);
+        let may_follow =
+            |node: &NodeId| *node == cx.config.me || cx.is_responsive(*node) && !wants_other(*node);
+        owners().any(wants_other)
+            && 2 * owners().filter(may_follow).count() <= owners().count()
             && !cx.is_mutated(Mutation::OutvotedLeads)
     }
 

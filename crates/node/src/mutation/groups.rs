@@ -80,12 +80,7 @@ impl Mutation {
         [Self::HomeChangedAtOnce, Self::NearBesideHome, Self::AwayMerges];
 
     /// The wrong rules of linearizable keyspaces that the simulator catches.
-    pub const OF_AGREEMENT: [Self; 4] = [
-        Self::ProposalDropped,
-        Self::AppliedUndecided,
-        Self::DecisionUnchecked,
-        Self::LongestProposalWins,
-    ];
+    pub const OF_AGREEMENT: [Self; 2] = [Self::ProposalDropped, Self::DecisionUnchecked];
 
     /// The wrong rules of damaged shards.
     pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedWithoutCopy];

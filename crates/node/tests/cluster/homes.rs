@@ -203,10 +203,8 @@ fn a_batch_is_checked_only_when_a_majority_has_it() {
     assert_eq!(outcome(Some(Mutation::CheckOverlapsWrite)), Outcome::Done);
 }
 
-/// Reads a counter after its leader is lost, whose last increments are only in the records.
-fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Outcome {
-    let mut net = start(&[1, 1, 1], 1, true);
-    net.mutate(mutation);
+/// Loses the operations of decided batches.
+fn deliver_only_records(net: &mut Net) {
     net.tap = Some(Box::new(|_, _, message| {
         // As after a repair out of order. Otherwise a record would wait for the batch before it.
         if let Message::Unit(unit) = message {
@@ -214,6 +212,13 @@ fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Ou
         }
         message.ops().any(|(_, op)| node::is_group_actor(op.dot.actor))
     }));
+}
+
+/// Reads a counter after its leader is lost, whose last increments are only in the records.
+fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Outcome {
+    let mut net = start(&[1, 1, 1], 1, true);
+    net.mutate(mutation);
+    deliver_only_records(&mut net);
     for count in 1..=increments_count {
         let outcome = net.ask(id(1), ordered("k", Operation::Increment { by: 1 }));
         assert_eq!(outcome, Outcome::Integer(count));
@@ -236,6 +241,40 @@ fn a_batch_stays_in_the_record_until_a_majority_has_its_operations() {
     assert!(matches!(lost, Outcome::Failed(_)), "{lost:?}");
 }
 
+/// Node 1 proposes three operations to nobody. Node 2 has one decided in their place, and dies.
+#[test]
+fn a_proposal_that_was_never_decided_yields_to_a_later_one() {
+    let count = |mutation| {
+        let mut net = start(&[1, 1, 1], 1, true);
+        net.mutate(mutation);
+        [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
+        let fields = ["a", "b", "c"].map(|name| (name.into(), Vec::new())).into();
+        net.ask_later(id(1), ordered("k", Operation::MapSet { fields }));
+        net.run(4_000);
+        deliver_only_records(&mut net);
+        assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1));
+        net.kill(id(2));
+        net.tap = None;
+        net.stop_dropping();
+        net.run(5_000);
+        get(&mut net, id(1))
+    };
+    assert_eq!(count(None), Outcome::Value("1".into()));
+    assert_eq!(count(Some(Mutation::LongestProposalWins)), Outcome::Failed(CallError::WrongType));
+    // Node 1 then has operations that the order does not, and can never lead again.
+    assert_eq!(count(Some(Mutation::AppliedUndecided)), Outcome::Failed(CallError::NoMajority));
+}
+
+/// Makes an answer to a probe say that its sender would follow the requester.
+fn hide_other_leaders(message: &mut Message) {
+    if let Message::Gossip(bytes) = message
+        && let Ok(ControlMessage::HomeResponse(mut probe)) = ControlMessage::decode(bytes)
+    {
+        probe.led_by_others.clear();
+        *message = ControlMessage::HomeResponse(probe).into();
+    }
+}
+
 /// Node 1 leads, and node 3 hears it. Node 2 hears only node 3, and so takes over. Each takes the
 /// others for as fit as itself, or both would soon give way to node 3.
 #[test]
@@ -244,6 +283,7 @@ fn two_leaders_give_no_number_twice() {
         let mut net = start(&[1, 1, 1], seed, true);
         net.cut(id(1), id(2));
         net.tap = Some(Box::new(|_, to, message| {
+            hide_other_leaders(message);
             if let Message::Gossip(bytes) = message
                 && let Ok(ControlMessage::Views { view, roster, mut standing }) =
                     ControlMessage::decode(bytes)
@@ -277,10 +317,15 @@ fn a_new_leader_writes_its_promise_before_it_reads() {
         net.mutate(mutation);
         let increment = || ordered("k", Operation::Increment { by: 1 });
         assert_eq!(net.ask(id(1), increment()), Outcome::Integer(1));
+        net.tap = Some(Box::new(|_, _, message| {
+            hide_other_leaders(message);
+            false
+        }));
         net.run(2_000);
         let delayed = Rc::new(RefCell::new(Vec::new()));
         let kept = Rc::clone(&delayed);
         net.tap = Some(Box::new(move |from, _, message| {
+            hide_other_leaders(message);
             let is_delayed = from == id(2) && message.ops().next().is_some();
             kept.borrow_mut().extend(is_delayed.then(|| message.clone()));
             is_delayed || message.ops().any(|(_, op)| *op.cell.key == *b"k")
@@ -448,6 +493,24 @@ fn only_one_of_two_datacenters_leads_that_do_not_reach_each_other() {
     };
     assert_eq!(served(None), [1, 3, 4]);
     assert!(served(Some(Mutation::OutvotedLeads)).contains(&2));
+}
+
+#[test]
+fn no_write_ends_in_doubt_when_one_link_of_three_breaks() {
+    let doubts_count = |mutation| {
+        let mut net = start(&[1, 1, 1], 1, true);
+        net.mutate(mutation);
+        net.cut(id(1), id(2));
+        for round in 0..150 {
+            net.ask_later(id(1 + round % 2), ordered("k", Operation::Increment { by: 1 }));
+            net.run(10);
+        }
+        net.run(4_000);
+        let is_in_doubt = |it: &Outcome| matches!(it, Outcome::Failed(it) if it.is_in_doubt());
+        net.take_replies().iter().filter(|(_, outcome, _)| is_in_doubt(outcome)).count()
+    };
+    assert_eq!(doubts_count(None), 0);
+    assert!(doubts_count(Some(Mutation::OutvotedLeads)) > 0);
 }
 
 /// Node 2 is restored where no peer can notice it, and decides a position again with node 3.
