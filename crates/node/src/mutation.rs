@@ -342,7 +342,7 @@ pub enum Mutation {
     CrashForgets,
     /// Primaries and leaders stay, although another node hears more datacenters.
     UnfitLeaderStays,
-    /// A datacenter leads a linearizable keyspace, although the owners that it needs follow another.
+    /// A datacenter leads a linearizable keyspace, although owners that it needs follow another.
     OutvotedLeads,
     /// Operations that a seal excludes keep their old dots.
     RemintSkipped,
