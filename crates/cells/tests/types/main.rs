@@ -23,6 +23,7 @@ mod lists;
 mod positions;
 mod races;
 mod reference;
+mod resets;
 mod sketches;
 mod strings;
 mod texts;
