@@ -1,7 +1,7 @@
 //! Counts the work of a job, pauses it, and ends it when it is killed.
 //!
 //! A unit of work is about one instruction of Lua's virtual machine. The hook spends for
-//! instructions and allocated memory; Rust code that scripts call spends for itself, and checks the
+//! instructions and large allocations; Rust code that scripts call spends for itself, and checks the
 //! size of what it builds, because a small table can refer to a large string many times.
 //!
 //! Invariant: once a job is killed, spending fails. Whatever catches an error spends before it
@@ -20,7 +20,7 @@ use crate::interpreter::{Gauges, Input, Step};
 pub(crate) const MEMORY_MAX: usize = 256 * 1024 * 1024;
 
 /// The work between two pauses.
-const PAUSE_WORK: u64 = 1_000;
+pub(crate) const PAUSE_WORK: u64 = 1_000;
 
 /// The work of moving one value between Lua and Rust.
 pub(crate) const VALUE_WORK: usize = 8;

@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 use mlua::{HookTriggers, Lua, VmState};
 
-use crate::budget::{Budget, COPIED_SIZE};
+use crate::budget::{Budget, COPIED_SIZE, PAUSE_WORK};
 use crate::interpreter::Step;
 
 /// The usual instructions between two calls. A string can grow a hundredfold in that many.
@@ -16,6 +16,11 @@ const PERIOD: usize = 16;
 
 /// The instructions between two pauses times the size of the largest object stay below this.
 const TOUCHED_SIZE_MAX: usize = 16 * 1024 * 1024;
+
+/// Less growth between two looks is not counted. It says more about the collector than about the
+/// script, and the collector's timing depends on addresses, which work must not. Objects this small
+/// need no pauses besides those that work makes.
+const GROWTH_MIN: usize = TOUCHED_SIZE_MAX / PAUSE_WORK as usize;
 
 /// In a larger heap a lookup may walk a long chain, so pauses are at most this far apart.
 const LARGE_HEAP: (usize, usize) = (2 * 1024 * 1024, 64);
@@ -47,12 +52,15 @@ impl Hook {
         Ok(largest_size)
     }
 
-    /// Looks at the heap; returns by how much it has changed.
+    /// Looks at the heap; returns by how much it has grown, if that counts.
     pub(crate) fn watch(&self, lua: &Lua) -> mlua::Result<usize> {
-        let (size, size_before) = (lua.used_memory(), self.heap_size.get());
-        self.heap_size.set(size);
-        self.note(lua, size.saturating_sub(size_before))?;
-        Ok(size.abs_diff(size_before))
+        let size = lua.used_memory();
+        let growth = size.saturating_sub(self.heap_size.replace(size));
+        if growth < GROWTH_MIN {
+            return Ok(0);
+        }
+        self.note(lua, growth)?;
+        Ok(growth)
     }
 
     /// Notes that the job has an object of that size.
@@ -72,7 +80,7 @@ impl Hook {
         Self::default().install(lua)
     }
 
-    /// The hook spends for instructions, and for memory allocated or freed.
+    /// The hook spends for instructions, and for large allocations.
     fn install(&self, lua: &Lua) -> mlua::Result<()> {
         let (budget, period) = (Budget::of(lua), self.period());
         let triggers = HookTriggers::new().every_nth_instruction(period.try_into().unwrap_or(1));

@@ -77,7 +77,7 @@ impl States {
         if is_sound && heap_size <= KEPT_SIZE_MAX {
             self.idle.push(State { user, runtime, heap_size });
         } else {
-            self.budget.count(heap_size / COPIED_SIZE);
+            self.budget.count(dropping_work(heap_size));
         }
         step
     }
@@ -95,11 +95,16 @@ impl States {
         let mut size: usize = self.idle.iter().map(|state| state.heap_size).sum();
         while size > ALL_KEPT_SIZE_MAX || self.idle.len() > STATES_COUNT_MAX {
             let dropped_size = self.idle.remove(0).heap_size;
-            self.budget.count(dropped_size / COPIED_SIZE);
+            self.budget.count(dropping_work(dropped_size));
             size -= dropped_size;
         }
         self.gauges.heap_size.set(size);
         let counts = self.idle.iter().map(|state| state.runtime.scripts_count());
         self.gauges.scripts_count.set(counts.sum());
     }
+}
+
+/// Counts whole megabytes, since the exact size depends on when the collector has run.
+const fn dropping_work(heap_size: usize) -> usize {
+    heap_size.next_multiple_of(1024 * 1024) / COPIED_SIZE
 }

@@ -213,6 +213,29 @@ fn loops_in_libraries_are_counted_and_pause() {
     }
 }
 
+/// Turns end by work, and a seed of the simulator must give the same run in every process. The
+/// size of a new state, and so the collector's timing, depends on where the program was loaded.
+#[test]
+fn an_ordinary_script_costs_the_same_whenever_the_collector_runs() {
+    let body = "local t = {} for i = 1, 50 do t[i] = {redis.call('get', 'k' .. i)} end
+        return cjson.encode(t)";
+    let costs = |garbage_size: usize| {
+        let mut interpreter = Interpreter::default();
+        run_with(&mut interpreter, &format!("return #('x'):rep({garbage_size})"), |_| Vec::new());
+        interpreter.take_work();
+        let mut costs = Vec::new();
+        for round in 0..100 {
+            run_with(&mut interpreter, body, |_| format!(":{round}\r\n").into());
+            costs.push(interpreter.take_work());
+        }
+        interpreter.begin("ann", job(script(body)));
+        interpreter.kill("killed");
+        costs.push(interpreter.take_work());
+        costs
+    };
+    assert_eq!(costs(1_000), costs(9_000));
+}
+
 /// A move takes one unit in C, and more than eight in Lua, where it can pause.
 #[test]
 fn only_dense_lists_are_shifted_in_one_piece() {
