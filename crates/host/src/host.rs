@@ -163,6 +163,12 @@ impl Host {
         self.shared.profile.events_count.get()
     }
 
+    /// The units of work that the node's thread has counted. They decide where its turns end.
+    #[must_use]
+    pub fn work_spent(&self) -> u64 {
+        self.clients.work().spent()
+    }
+
     /// Whether the node has progress that only a checkpoint keeps, and none is written yet.
     #[must_use]
     pub fn owes_checkpoint(&self) -> bool {

@@ -31,6 +31,8 @@ pub(crate) struct Output {
     pub(crate) replies: Vec<Reply>,
     /// Whether the node has handled an event.
     pub(crate) has_turned: bool,
+    /// All the work that the process has counted.
+    pub(crate) work_spent: u64,
     /// Why the process has ended.
     pub(crate) failure: Option<HostError>,
 }
@@ -104,7 +106,8 @@ impl Process {
     pub(crate) fn run(&self) -> Output {
         let before = self.host.events_count();
         self.platform.run();
-        Output { has_turned: self.host.events_count() > before, ..self.outside.output.take() }
+        let has_turned = self.host.events_count() > before;
+        Output { has_turned, work_spent: self.host.work_spent(), ..self.outside.output.take() }
     }
 
     fn call(&self, request: RequestId, call: Call) {

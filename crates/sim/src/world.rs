@@ -391,6 +391,8 @@ impl<'a> World<'a> {
     pub(crate) fn run(&mut self, at: usize) {
         let Some(mut out) = self.machines[at].run(self.now) else { return };
         let (failure, has_turned) = (out.failure.take(), out.has_turned);
+        // Work that varies between runs of a seed only rarely moves the end of a turn.
+        self.trace.sum(&[out.work_spent]);
         if let (Some(meter), Some(node)) = (&mut self.meter, self.machines[at].node()) {
             meter.ran(self.now, at, |(shard, dot)| node.has_applied(shard, dot));
         }

@@ -3,6 +3,8 @@
 //! `STARLING_SEEDS` and `STARLING_FIRST_SEED` choose other ranges. A failure prints a command to
 //! replay it; add `STARLING_TRACE=1` for every event.
 
+use std::process::Command;
+
 use api::Consistency;
 use causality::{ContextKey, NodeId};
 use node::{Config, CoordinationConfig, MemberConfig};
@@ -44,6 +46,16 @@ fn check_three(name: &str) {
     assert!(promised_count > 0, "no command was acknowledged");
 }
 
+/// Runs a seed again in a new process, where even the program itself has other addresses.
+fn check_repeats(name: &str, seed: u64, report: &Report) {
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    test.args(["seed_from_the_environment", "--nocapture"]).env_remove("STARLING_VARIANT");
+    test.env("STARLING_PROFILE", name).env("STARLING_SEED", seed.to_string());
+    let printed = String::from_utf8(test.output().unwrap().stdout).unwrap();
+    let expected = format!("{report:#?}");
+    assert!(printed.contains(&expected), "seed {seed} gave {expected}, and then {printed}");
+}
+
 /// Runs enough seeds of a profile to check also that its faults leave something to be checked.
 fn check_range(name: &str, count: u64, promised_percent: usize) {
     let count = number("STARLING_SEEDS").unwrap_or(count);
@@ -54,7 +66,7 @@ fn check_range(name: &str, count: u64, promised_percent: usize) {
     for seed in first..first + count {
         let report = pass(name, seed);
         if seed == first {
-            assert_eq!(pass(name, seed), report, "seed {seed} gives another run the second time");
+            check_repeats(name, seed, &report);
         }
         promised += report.promised_count;
         attempted += report.attempted_count;
