@@ -33,7 +33,7 @@ fn clients_and_requests_over_the_limits_get_errors() {
 fn a_value_of_many_megabytes_reaches_every_node() {
     // Where fresh memory is slow, three nodes take more than a second for this write, and a primary
     // would lose its term meanwhile. This is about replication, so no primary is asked.
-    let cluster = start::cluster_with("request_timeout_ms = 10000");
+    let cluster = start::patient_cluster();
     let mut client = cluster.client(1);
     client.call(&["STARLING", "ORDER", "near"]).unwrap();
     assert!(client.set("large", &"v".repeat(20 << 20)));

@@ -225,7 +225,7 @@ fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
 #[test]
 fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
     const COUNT: usize = 40_000;
-    let cluster = start::cluster();
+    let cluster = start::patient_cluster();
     let mut args: Vec<String> = (0..COUNT).map(|number| format!("s{number}")).collect();
     args.extend(vec!["0".to_owned(); COUNT]);
     let (mut reader, mut bystander) = (cluster.client(1), cluster.client(2));
@@ -235,14 +235,16 @@ fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
         info.contains("blocked_clients:1").then_some(())
     });
     // Its announcement is ahead of these answers on the link.
-    (0..20).for_each(|_| assert!(bystander.set("k", "v")));
+    for _ in 0..20 {
+        assert_eq!(text(&bystander.call(&["SET", "k", "v"]).unwrap()), "OK");
+    }
     bystander.call(&["XADD", &format!("s{}", COUNT - 1), "1", "f", "v"]).unwrap();
     assert!(matches!(reader.receive().unwrap(), Reply::Array(_)));
 }
 
 #[test]
 fn a_pop_from_many_keys_keeps_their_order() {
-    let cluster = start::cluster();
+    let cluster = start::patient_cluster();
     let mut client = cluster.client(2);
     let mut pop = |seconds: &str| {
         let keys = (0..30_000).map(|number| format!("q{number}"));

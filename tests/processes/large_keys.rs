@@ -178,7 +178,7 @@ fn a_node_answers_others_during_a_long_transaction() {
 
 #[test]
 fn a_call_whose_prefetch_outlasts_a_turn_is_still_answered() {
-    let cluster = start::cluster_with("request_timeout_ms = 10000");
+    let cluster = start::patient_cluster();
     let client = &mut cluster.client(1);
     // Only a store that is too large for the CPU cache prefetches.
     fill(client, 40_000, "'SET', 'k' .. i, i");

@@ -31,7 +31,12 @@ pub(crate) fn cluster() -> Cluster {
     cluster_with("")
 }
 
-/// The same with more lines in each configuration.
+/// For commands so large that a debug build on a busy machine outlasts the usual request timeout.
+pub(crate) fn patient_cluster() -> Cluster {
+    cluster_with("request_timeout_ms = 10000")
+}
+
+/// Three linked nodes with more lines in each configuration.
 pub(crate) fn cluster_with(lines: &str) -> Cluster {
     let mut cluster = Cluster::new(&BINARY, TIMEOUT);
     for id in [1, 2, 3].map(|rack| cluster.add(Member::in_rack(rack))) {
