@@ -8,6 +8,8 @@ const SIZE_MIN: usize = 2;
 const SIZE_MAX: usize = 64;
 /// How much longer than the quickest a page may take.
 const QUEUED_MS_MAX: u64 = 50;
+/// After so many slow pages in a row with the least window, the delay is not of their making.
+const SLOW_COUNT_MAX: usize = 2 * SIZE_MIN;
 
 /// The window of a receiver.
 #[derive(Debug)]
@@ -15,11 +17,13 @@ pub(super) struct Window {
     size: usize,
     quickest_ms: u64,
     last_ms: u64,
+    /// The slow pages in a row since the window is at its least.
+    slow_count: usize,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: 8, quickest_ms: u64::MAX, last_ms: 0 }
+        Self { size: 8, quickest_ms: u64::MAX, last_ms: 0, slow_count: 0 }
     }
 }
 
@@ -28,6 +32,11 @@ impl Window {
     pub(super) fn answered(&mut self, took_ms: u64) {
         (self.quickest_ms, self.last_ms) = (self.quickest_ms.min(took_ms), took_ms);
         let is_queued = took_ms - self.quickest_ms > QUEUED_MS_MAX;
+        self.slow_count = if is_queued && self.size == SIZE_MIN { self.slow_count + 1 } else { 0 };
+        if self.slow_count == SLOW_COUNT_MAX {
+            // The quickest page came from a nearer source, or before a disk became slow.
+            self.quickest_ms = took_ms;
+        }
         self.size = if is_queued { self.size - 1 } else { self.size + 1 }.clamp(SIZE_MIN, SIZE_MAX);
     }
 
@@ -52,8 +61,12 @@ mod tests {
 
     /// The window after many pages on a link with this round trip, and this time for each page.
     fn settled(round_trip_ms: u64, page_ms: u64) -> usize {
+        settled_after(round_trip_ms + page_ms, round_trip_ms, page_ms)
+    }
+
+    fn settled_after(first_ms: u64, round_trip_ms: u64, page_ms: u64) -> usize {
         let mut window = Window::default();
-        window.answered(round_trip_ms + page_ms);
+        window.answered(first_ms);
         for _ in 0..1_000 {
             window.answered((round_trip_ms + page_ms).max(window.size() as u64 * page_ms));
         }
@@ -64,6 +77,11 @@ mod tests {
     fn it_fills_a_long_link_and_does_not_queue_on_a_slow_one() {
         assert!((41..=64).contains(&settled(80, 2)), "{}", settled(80, 2));
         assert!((2..=4).contains(&settled(1, 21)), "{}", settled(1, 21));
-        assert_eq!(settled(1, 500), SIZE_MIN);
+        assert!(settled(1, 500) <= SIZE_MIN + 1, "{}", settled(1, 500));
+    }
+
+    #[test]
+    fn one_quick_page_does_not_keep_it_small_on_a_long_link() {
+        assert!((41..=64).contains(&settled_after(1, 80, 2)), "{}", settled_after(1, 80, 2));
     }
 }
