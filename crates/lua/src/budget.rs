@@ -1,8 +1,8 @@
 //! Counts the work of a job, pauses it, and ends it when it is killed.
 //!
 //! A unit of work is about one instruction of Lua's virtual machine. The hook spends for
-//! instructions and large allocations; Rust code that scripts call spends for itself, and checks the
-//! size of what it builds, because a small table can refer to a large string many times.
+//! instructions and large allocations; Rust code that scripts call spends for itself, and checks
+//! the size of what it builds, because a small table can refer to a large string many times.
 //!
 //! Invariant: once a job is killed, spending fails. Whatever catches an error spends before it
 //! returns (`guards.lua`), so nothing can hold on to a killed job.
@@ -20,7 +20,7 @@ use crate::interpreter::{Gauges, Input, Step};
 pub(crate) const MEMORY_MAX: usize = 256 * 1024 * 1024;
 
 /// The work between two pauses.
-pub(crate) const PAUSE_WORK: u64 = 1_000;
+pub(crate) const PAUSE_WORK: usize = 1_000;
 
 /// The work of moving one value between Lua and Rust.
 pub(crate) const VALUE_WORK: usize = 8;
@@ -111,7 +111,7 @@ impl Budget {
     }
 
     fn exchange(&self, step: Step) -> mlua::Result<Input> {
-        self.pause_at.set(self.gauges.work.get().saturating_add(PAUSE_WORK));
+        self.pause_at.set(self.gauges.work.get().saturating_add(PAUSE_WORK as u64));
         self.channel.suspend(step)
     }
 

@@ -20,7 +20,7 @@ const TOUCHED_SIZE_MAX: usize = 16 * 1024 * 1024;
 /// Less growth between two looks is not counted. It says more about the collector than about the
 /// script, and the collector's timing depends on addresses, which work must not. Objects this small
 /// need no pauses besides those that work makes.
-const GROWTH_MIN: usize = TOUCHED_SIZE_MAX / PAUSE_WORK as usize;
+const GROWTH_MIN: usize = TOUCHED_SIZE_MAX / PAUSE_WORK;
 
 /// In a larger heap a lookup may walk a long chain, so pauses are at most this far apart.
 const LARGE_HEAP: (usize, usize) = (2 * 1024 * 1024, 64);
