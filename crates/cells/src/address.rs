@@ -18,6 +18,7 @@ impl Keyspace {
 }
 
 /// What a column holds. The numbers are part of the disk and wire formats: never reuse one.
+/// Those that are missing are retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Family {
@@ -26,29 +27,16 @@ pub enum Family {
     Clear = 1,
     /// The key's own expiry, for the types made of many cells.
     KeyExpiry = 2,
-    /// The string: a register with siblings.
+    /// The string: a register with siblings, and its increments.
     Register = 3,
-    /// Increments of the string: one cell per counter entry, keyed by the dot that created it.
-    RegisterCount = 4,
-    /// How much of each of those entries was reset: one cell per entry.
-    RegisterFloor = 5,
     /// Set members.
     SetMember = 6,
-    /// Map fields that are registers.
+    /// Map fields: registers, and their increments.
     MapField = 7,
-    /// Increments of map fields; the subkey is the field, then the entry's birth dot.
-    MapCount = 8,
-    /// Resets of increments of map fields.
-    MapFloor = 9,
-    /// Sorted set members with their score.
+    /// Sorted set members with their scores, and the increments of those.
     ZsetMember = 10,
-    /// Increments of scores; the subkey is the member, then the entry's birth dot.
-    ZsetCount = 11,
-    /// Resets of increments of scores.
-    ZsetFloor = 12,
     /// List elements by position.
     ListItem = 13,
-    // 14 is retired.
     /// HyperLogLog registers as one merged sketch.
     Sketch = 15,
     /// Stream entries; the subkey is the node that added the entry, then its id.
@@ -94,15 +82,9 @@ impl Family {
             1 => Self::Clear,
             2 => Self::KeyExpiry,
             3 => Self::Register,
-            4 => Self::RegisterCount,
-            5 => Self::RegisterFloor,
             6 => Self::SetMember,
             7 => Self::MapField,
-            8 => Self::MapCount,
-            9 => Self::MapFloor,
             10 => Self::ZsetMember,
-            11 => Self::ZsetCount,
-            12 => Self::ZsetFloor,
             13 => Self::ListItem,
             15 => Self::Sketch,
             16 => Self::StreamEntry,
@@ -123,27 +105,19 @@ impl Family {
         Self::from_byte(*column.first()?)
     }
 
-    /// Returns whether a whole-key clear hides the family's versions. Counter entries and floors
-    /// are cumulative totals, so a deletion raises the floors instead. Accounts are totals too, and
-    /// end with their generation.
+    /// Returns whether a whole-key clear hides the family's versions. Accounts are cumulative
+    /// totals, and end with their generation instead.
     #[must_use]
     pub const fn is_clearable(self) -> bool {
-        !matches!(
-            self,
-            Self::RegisterCount
-                | Self::RegisterFloor
-                | Self::MapCount
-                | Self::MapFloor
-                | Self::ZsetCount
-                | Self::ZsetFloor
-                | Self::Account
-        )
+        !matches!(self, Self::Account)
     }
 
-    /// Returns whether this family holds counter floors, which record resets.
+    /// Returns whether the family's cells hold a [counter](crate::types::counter) beside the
+    /// written values.
     #[must_use]
-    pub const fn is_floor(self) -> bool {
-        matches!(self, Self::RegisterFloor | Self::MapFloor | Self::ZsetFloor)
+    #[inline]
+    pub const fn has_counters(self) -> bool {
+        matches!(self, Self::Register | Self::MapField | Self::ZsetMember)
     }
 
     /// Builds a column of this family.
@@ -198,7 +172,7 @@ mod tests {
     #[test]
     fn families_keep_their_numbers() {
         for number in 0..=u8::MAX {
-            let is_used = (1..=22).contains(&number) && number != 14;
+            let is_used = (1..=22).contains(&number) && ![4, 5, 8, 9, 11, 12, 14].contains(&number);
             let read = Family::from_byte(number).map(|family| family as u8);
             assert_eq!(read, is_used.then_some(number));
         }

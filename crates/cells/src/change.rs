@@ -5,7 +5,6 @@
 
 use causality::{Clock, Dot, Dots, Millis};
 
-use crate::types::counter::Part;
 use crate::{Cell, Families, Family, TypeError};
 
 /// One change to one cell, before it has a dot.
@@ -28,7 +27,8 @@ pub enum ReadControl {
     Stop,
 }
 
-/// The cells of one key at one replica. Expired and cleared versions are never shown.
+/// The cells of one key at one replica. Expired and cleared versions are never shown, nor are
+/// the [spent](crate::types::counter::has_spent) entries of counters.
 pub trait ReadCells {
     /// Reads one cell and hands it to `see`; an absent cell is an empty one.
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError>;
@@ -82,9 +82,6 @@ pub trait ReadCells {
         let _ = index;
         Ok(None)
     }
-
-    /// The number of fields of a hash or members of a sorted set, if it is known without a scan.
-    fn cardinality(&mut self, part: Part) -> Result<Option<u64>, TypeError>;
 
     /// Returns what is known about the key's families without reading its cells. Callers use it to
     /// skip lookups of families that most keys do not have.

@@ -72,11 +72,10 @@ mod tests {
 
     #[test]
     fn certain_families_are_possible_and_unlisted_ones_are_not() {
-        let known =
-            Families::PLAIN.with_certain(Family::RegisterCount).with_possible(Family::Sketch);
+        let known = Families::PLAIN.with_certain(Family::SetMember).with_possible(Family::Sketch);
         assert!(!known.is_plain() && Families::PLAIN.is_plain());
         assert!(known.may_have(Family::Register) && !known.surely_has(Family::Register));
-        assert!(known.surely_has(Family::RegisterCount) && known.may_have(Family::RegisterCount));
+        assert!(known.surely_has(Family::SetMember) && known.may_have(Family::SetMember));
         assert!(known.may_have(Family::Sketch) && !known.surely_has(Family::Sketch));
         assert!(!known.may_have(Family::ListItem) && Families::UNKNOWN.may_have(Family::ListItem));
     }

@@ -17,6 +17,9 @@ pub struct Op<'a> {
     pub cell: CellAddress<'a>,
     /// The dots it supersedes in that cell; exactly those, whether they have arrived or not.
     pub removed: &'a [Dot],
+    /// The encoded [totals](crate::types::counter::Observed) of the counter entries among those;
+    /// usually empty. They are logged, and never stored in a row.
+    pub totals: &'a [u8],
     /// What it does.
     pub body: Body<'a>,
 }
@@ -70,6 +73,8 @@ pub struct OwnedOp {
     pub cell: OwnedCellAddress,
     /// The dots it supersedes in that cell.
     pub removed: Dots,
+    /// See [`Op::totals`].
+    pub totals: Box<[u8]>,
     /// What it does.
     pub body: OwnedBody,
 }
@@ -115,6 +120,7 @@ impl OwnedOp {
             time: self.time,
             cell: self.cell.borrow(),
             removed: &self.removed,
+            totals: &self.totals,
             body: self.body.borrow(),
         }
     }
@@ -122,7 +128,8 @@ impl OwnedOp {
     /// Returns about how many bytes of memory it takes.
     #[must_use]
     pub fn size(&self) -> usize {
-        size_of::<Self>() + self.cell.key.len() + self.cell.column.len() + self.payload_size()
+        let address_size = self.cell.key.len() + self.cell.column.len();
+        size_of::<Self>() + address_size + self.totals.len() + self.payload_size()
     }
 
     /// Returns the size of the inserted value.
@@ -172,6 +179,13 @@ impl From<&Op<'_>> for OwnedOp {
             Body::Dead { expiry } => OwnedBody::Dead { expiry: *expiry },
             Body::Clear(covered) => OwnedBody::Clear(covered.as_ref().clone()),
         };
-        Self { dot: op.dot, time: op.time, cell: op.cell.into(), removed: op.removed.into(), body }
+        Self {
+            dot: op.dot,
+            time: op.time,
+            cell: op.cell.into(),
+            removed: op.removed.into(),
+            totals: op.totals.into(),
+            body,
+        }
     }
 }

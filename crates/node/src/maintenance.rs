@@ -1,6 +1,7 @@
 //! Maintenance: incrementally removes expired and obsolete data.
 
 mod accounts;
+pub(crate) mod counters;
 mod expiry;
 mod leftovers;
 pub(crate) mod orphans;
@@ -49,5 +50,10 @@ impl Maintenance {
         self.sealing.close_fallbacks(cx);
         self.retiring.retire_actors(cx, snapshot_syncs, &mut self.sealing);
         self.walk.remove_leftovers(cx, snapshot_syncs);
+        // What was put off, and what the walk or the replay of the log has found.
+        let raced = cx.replicas.iter().filter(|(_, replica)| replica.has_races());
+        for shard in raced.map(|(shard, _)| shard).collect::<Vec<_>>() {
+            counters::settle_counters(cx, shard);
+        }
     }
 }

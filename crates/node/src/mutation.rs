@@ -233,8 +233,8 @@ pub enum Mutation {
     RetiredDespiteHints,
     /// Keys are purged once expired by this node's clock, even if other owners have extended them.
     ReapedByClock,
-    /// A counter's floors are removed with its entries, even if a copy may still arrive.
-    FloorsForgotten,
+    /// An increment that has raced a reset brings its entry's whole totals back.
+    NoFloors,
     /// A value whose expiry was changed survives its concurrent removal.
     OrphansKept,
     /// The link on which a write is stuck stays when the write is given up.

@@ -4,6 +4,6 @@ pub(crate) mod clock_cutoff;
 pub(crate) mod exchange;
 pub(crate) mod key_exchange;
 mod log_order;
-mod log_truncation;
+pub(crate) mod log_truncation;
 pub(crate) mod tree_resize;
 mod tree_walk;

@@ -1,6 +1,5 @@
 //! Data derived from the cells. It is local: neither replicated nor part of the digest.
 
-mod counter_fields;
 pub(crate) mod expiry;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;

@@ -75,11 +75,25 @@ pub enum Mutation {
     KeysWithoutClears,
     /// The clear of a large key also drops the elements that its minter had not seen.
     BulkClearDropsUnseen,
+    /// An entry that survives a removal gets no floor from the totals of that.
+    TotalsIgnored,
+    /// An increment of an entry that was reset gets no floor.
+    IncrementUnchecked,
+    /// An entry that survives a clear gets no floor from the log.
+    ClearUnchecked,
+    /// An entry that is absent was reset, although the log would have that reset.
+    AbsenceIsEvidence,
+    /// An entry that is absent was not reset unless the log has that, although it may lack it.
+    AbsenceIsNoEvidence,
+    /// An operation leaves the log when all owners have it, before what is concurrent has arrived.
+    PrunedWhenAllHaveIt,
+    /// A floor with nothing above it stays.
+    SpentKept,
 }
 
 #[cfg(feature = "mutation")]
 impl Mutation {
-    /// Every wrong rule.
+    /// The wrong rules that the model of replicas catches; those of counters have scenes.
     pub const ALL: [Self; 28] = [
         Self::ContextCountsAsApplied,
         Self::GoneForgotten,

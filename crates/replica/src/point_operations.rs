@@ -6,7 +6,7 @@
 
 use causality::{Dot, Dots, Millis};
 use cells::types::{History, Item, counter, register};
-use cells::{Body, Cell, CellAddress, Family, Insert, KeyAddress, Op};
+use cells::{Body, Cell, CellAddress, Insert, KeyAddress, Op};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
@@ -14,6 +14,7 @@ use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
 use crate::format::only_version;
 use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
+use crate::write::mint::Minted;
 
 /// The result of [`Replica::overwrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,8 +109,9 @@ impl Replica {
         let cell = CellAddress { key, column };
         // The payload of a member is empty, so it is never taken for a touch.
         register::name_origins(&before, &body, &mut removed);
-        let (dot, time) = self.mint_over(store, now, cell, (&removed, body.clone()), &before)?;
-        on_minted(&Op { dot, time, cell, removed: &removed, body });
+        let Minted { dot, time, totals } =
+            self.mint_over(store, now, cell, (&removed, body.clone()), &before)?;
+        on_minted(&Op { dot, time, cell, removed: &removed, totals: &totals, body });
         Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))
     }
 
@@ -127,41 +129,17 @@ impl Replica {
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         self.check_serving()?;
         put_group(key, &mut self.scratch.group);
-        let (column, row, metadata) = match store.opening(self.rows, &self.scratch.group) {
-            Some([Some((METADATA_COLUMN, metadata)), Some((column, row))]) => {
-                (column, row, metadata)
-            }
-            Some([None, _]) => return self.create_counter(store, now, key, by),
+        let row = match store.opening(self.rows, &self.scratch.group) {
+            Some([Some((REGISTER, row)), _]) => row,
+            Some([None, _]) => &[],
             _ => return Ok(None),
         };
-        let family = Family::RegisterCount as u8;
-        if KeyMetadata::only(metadata) != Some((family, 1)) || column.first() != Some(&family) {
-            return Ok(None);
-        }
         let mut written = std::mem::take(&mut self.scratch.written);
-        written.column.clear();
-        written.column.extend_from_slice(column);
         written.before.clear();
         written.before.extend_from_slice(row);
         let done = self.add_to_entry(store, now, key, by, &mut written);
         self.scratch.written = written;
         done
-    }
-
-    fn create_counter(
-        &mut self,
-        store: &mut dyn Store,
-        now: Millis,
-        key: KeyAddress<'_>,
-        sum: i64,
-    ) -> Result<Option<(Dot, i64)>, ReplicaError> {
-        let Some((column, payload)) = counter::begin(self.next_dot(), sum) else {
-            return Ok(None);
-        };
-        let body = Body::Insert(Insert { payload: &payload, expiry: None });
-        let cell = CellAddress { key, column: &column };
-        let (dot, _) = self.mint_over(store, now, cell, (&[], body), &Cell::default())?;
-        Ok(Some((dot, sum)))
     }
 
     fn add_to_entry(
@@ -170,16 +148,20 @@ impl Replica {
         now: Millis,
         key: KeyAddress<'_>,
         by: i64,
-        WriteBuffers { column, payload, before }: &mut WriteBuffers,
+        WriteBuffers { payload, before, .. }: &mut WriteBuffers,
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
-        let only = only_version(before).filter(|version| version.expiry.is_none());
-        let grown = only
-            .and_then(|only| Some((only, counter::grow(column, &only, (self.me, by), payload)?)));
-        let Some((only, sum)) = grown else { return Ok(None) };
-        let (cell, removed) = (CellAddress { key, column }, [only.dot]);
-        let body = Body::Insert(Insert { payload, expiry: None });
-        let (dot, _) = self.mint_over(store, now, cell, (&removed, body), &only.into())?;
-        Ok(Some((dot, sum)))
+        let only = only_version(before);
+        let sum = match only {
+            Some(only) => counter::grow(only.payload, self.me, by, payload),
+            None if before.is_empty() => counter::begin(self.next_dot(), by, payload).map(|()| by),
+            None => None,
+        };
+        let Some(sum) = sum else { return Ok(None) };
+        let removed = only.map(|only| only.dot);
+        let change = (removed.as_slice(), Body::Insert(Insert { payload, expiry: None }));
+        let cell = CellAddress { key, column: REGISTER };
+        let before = only.map(Cell::from).unwrap_or_default();
+        Ok(Some((self.mint_over(store, now, cell, change, &before)?.dot, sum)))
     }
 
     /// Calls `see` with the cell's row, if there is one.

@@ -19,6 +19,7 @@ use wire::shard::Summary;
 
 use crate::anti_entropy::clock_cutoff::{CachedHash, MintTimes};
 use crate::anti_entropy::key_exchange::LogKeyIndex;
+use crate::anti_entropy::log_truncation::CoveredReport;
 use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
 use crate::format::{Saved, Sums, decode_cell, decode_record};
@@ -32,6 +33,7 @@ use crate::state::DurableState;
 use crate::tracking::changed_keys::ChangedKeys;
 use crate::tracking::conflicts::ConflictLog;
 use crate::tracking::orphans::Orphan;
+use crate::tracking::races::Races;
 use crate::tracking::watches::Watches;
 use crate::write::undo::UndoLog;
 
@@ -102,6 +104,8 @@ pub struct Replica {
     pub(crate) sync: Option<Box<SnapshotSync>>,
     /// The clocks that the other owners last reported.
     pub(crate) reported: BTreeMap<NodeId, Clock>,
+    /// For each of those owners, an earlier report all of whose operations are applied here.
+    pub(crate) covered_reports: BTreeMap<NodeId, CoveredReport>,
     /// The mint times of the last few seconds' operations.
     pub(crate) mint_times: MintTimes,
     /// The log's index by key.
@@ -113,6 +117,7 @@ pub struct Replica {
     pub(crate) reused_keys: ReusedKeys,
     pub(crate) cached_hash: Option<CachedHash>,
     pub(crate) conflict_log: ConflictLog,
+    pub(crate) races: Races,
     pub(crate) orphans: Vec<Orphan>,
     /// What are orphans only if some dots arrive, with those dots.
     pub(crate) undecided_orphans: Vec<(Dots, Orphan)>,
@@ -211,6 +216,7 @@ impl Replica {
             is_unverified: false,
             sync: None,
             reported: BTreeMap::new(),
+            covered_reports: BTreeMap::new(),
             mint_times: MintTimes::default(),
             by_key: LogKeyIndex::default(),
             totals: Totals::default(),
@@ -218,6 +224,7 @@ impl Replica {
             reused_keys: ReusedKeys::default(),
             cached_hash: None,
             conflict_log: ConflictLog::default(),
+            races: Races::default(),
             orphans: Vec::new(),
             undecided_orphans: Vec::new(),
             changes: ChangedKeys::default(),

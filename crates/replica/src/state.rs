@@ -20,8 +20,8 @@ pub(crate) struct DurableState {
     pub(crate) sealed: Sealed,
     /// The log holds every applied dot above its actor's truncation point.
     pub(crate) floors: BTreeMap<Actor, u64>,
-    /// For actors whose log was truncated without waiting for every owner: the counter up to which
-    /// all owners are known to have its operations.
+    /// The counter up to which all owners are known to have an actor's operations, where that is
+    /// not its truncation point.
     pub(crate) unconfirmed: BTreeMap<Actor, u64>,
     /// Versions expired by this time have been dropped. Clock and horizon determine the rows.
     pub(crate) horizon: Millis,

@@ -5,7 +5,7 @@ mod bulk_clear;
 pub(crate) mod clear;
 pub(crate) mod edit;
 mod expiry_horizon;
-mod mint;
+pub(crate) mod mint;
 pub(crate) mod overwrite;
 pub(crate) mod pending_clears;
 pub(crate) mod trial;

@@ -122,6 +122,8 @@ pub struct Member {
     pub time: HybridTime,
     /// The dots that it supersedes.
     pub removed: Dots,
+    /// See [`cells::Op::totals`].
+    pub totals: Box<[u8]>,
     /// What it does; `Dead` when the version it inserted is no longer live at the sender.
     pub body: OwnedBody,
 }

@@ -6,7 +6,7 @@ use cells::types::bounded::Bounded;
 use cells::types::key::Kind;
 use cells::types::stream::{IdRange, Stream, StreamId};
 use cells::types::zset::Toward;
-use cells::types::{bitmap, counter, map, register, set, sketch, string, text, zset};
+use cells::types::{bitmap, map, register, set, sketch, string, text, zset};
 use cells::{Family, ReadCells, TypeError};
 use replica::Reader;
 
@@ -44,12 +44,11 @@ pub(super) fn element_of(kind: Kind, column: &[u8]) -> Result<Option<Vec<u8>>, T
     let subkey = &column[1..];
     Ok(match family {
         Family::MapField => Some(map::name_of(subkey)?),
-        Family::MapCount | Family::MapFloor => {
-            Some(map::name_of(counter::split_birth(subkey, family)?.0)?)
+        Family::SetMember | Family::ZsetMember | Family::ListItem | Family::Chunk => {
+            Some(subkey.to_vec())
         }
-        Family::SetMember | Family::ListItem | Family::Chunk => Some(subkey.to_vec()),
         Family::StreamEntry => subkey.last_chunk::<16>().map(|id| id.to_vec()),
-        _ => zset::member_of(column)?.map(<[u8]>::to_vec),
+        _ => None,
     })
 }
 

@@ -17,10 +17,9 @@ mod account;
 
 use std::collections::BTreeMap;
 
-use causality::{Dot, Dots, Millis};
+use causality::{Actor, Dot, Dots, Millis};
 use codec::{Coded, coded_struct};
 
-use super::counter::{column, read_birth};
 use super::{Draft, TypeError};
 use crate::{Family, ReadCells, ReadControl};
 pub use account::Account;
@@ -79,8 +78,7 @@ impl GenerationId {
     /// The column of a datacenter's account.
     #[must_use]
     pub fn account_column(self, datacenter: &str) -> Vec<u8> {
-        let birth = [self.birth.actor.bits(), self.birth.counter].map(u64::to_be_bytes);
-        [&[Family::Account as u8], birth.as_flattened(), datacenter.as_bytes()].concat()
+        [&birth_column(Family::Account, self.birth), datacenter.as_bytes()].concat()
     }
 
     fn write(
@@ -199,7 +197,7 @@ impl Bounded {
             return Err(TypeError::Overflow);
         }
         if !self.exists() {
-            let column = column(Family::Generation, &[], new.birth);
+            let column = birth_column(Family::Generation, new.birth);
             draft.insert(column, Dots::new(), Vec::new(), new.expiry);
             self.generations.push(Generation { id: new, accounts: BTreeMap::new() });
         }
@@ -327,4 +325,15 @@ fn generation_ids(cells: &mut impl ReadCells) -> Result<Vec<GenerationId>, TypeE
     })?;
     ids.sort_unstable_by_key(|id| (id.expiry.is_none(), id.expiry, id.birth));
     Ok(ids)
+}
+
+fn birth_column(family: Family, birth: Dot) -> Vec<u8> {
+    family.column([birth.actor.bits(), birth.counter].map(u64::to_be_bytes).as_flattened())
+}
+
+fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
+    let ([actor, counter], []) = bytes.as_chunks() else {
+        return Err(TypeError::Malformed(family));
+    };
+    Ok(Dot::new(Actor::from_bits(u64::from_be_bytes(*actor)), u64::from_be_bytes(*counter)))
 }

@@ -132,22 +132,17 @@ impl Draft {
             );
             is_plain && change.insert.is_none()
         };
-        // The other changes get other dots, so they must not contain their own.
-        let is_floor = |change: &Change| family(change).is_some_and(Family::is_floor);
-        let removals = || self.changes.iter().filter(|change| is_removal(change));
-        let Some(removed_from) = removals().find_map(family) else { return Ok(()) };
-        let count = removals().count() as u64;
-        if count < count_min
-            || !self.changes.iter().all(|change| is_removal(change) || is_floor(change))
-            || cells.count(removed_from)? / GATHERED_PART_MIN > count
+        let Some(removed_from) = self.changes.first().and_then(family) else { return Ok(()) };
+        // Other changes would get other dots, and may contain their own.
+        if !self.changes.iter().all(is_removal)
+            || cells.count(removed_from)? / GATHERED_PART_MIN > self.changes.len() as u64
         {
             return Ok(());
         }
-        let mut dots: Vec<Dot> = removals().flat_map(|one| one.removed.iter().copied()).collect();
+        let mut dots: Vec<Dot> = self.changes.drain(..).flat_map(|one| one.removed).collect();
         dots.sort_unstable();
         let (column, covered) = (Family::Clear.column(&[]), dots.into_iter().collect());
         self.scope = Scope::Range(Box::new(RangeClear { column, covered }));
-        self.changes.retain(|change| !is_removal(change));
         Ok(())
     }
 

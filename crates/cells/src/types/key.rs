@@ -7,17 +7,13 @@
 use causality::{Dots, HybridTime, Millis};
 use smallvec::SmallVec;
 
-use super::counter::{Part, has_any, reset_entry, tallies};
-use super::{Draft, History, KeyExpiry, TypeError, bounded, key_expiry, register, string};
+use super::{Draft, History, KeyExpiry, TypeError, bounded, counter, key_expiry, register, string};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 pub use super::kind::Kind;
 
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
 const CELL_COUNT_MAX: usize = 4;
-
-/// So is one with more counters than this, since its other cells would have to be looked for.
-const PASSED_COUNT_MAX: usize = 1_024;
 
 /// How many cells are sampled to estimate a key's last write.
 const SAMPLED_COUNT_MAX: usize = 8;
@@ -114,7 +110,7 @@ pub fn approximate_write_time(cells: &mut impl ReadCells) -> Result<HybridTime, 
 }
 
 /// Deletes the observed data of all the key's types: with a clear, or with removals if there are
-/// few cells, and by resetting every counter. Returns whether the key existed.
+/// few cells. Returns whether the key existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -138,11 +134,6 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
         None => draft.clear_key_except(if is_kept { record.dots() } else { &[] }),
     }
     draft.note_deleted();
-    for part in Part::ALL {
-        for (subkey, tally) in tallies(cells, part)? {
-            tally.reset(part, &subkey, draft);
-        }
-    }
     Ok(was_there)
 }
 
@@ -201,7 +192,8 @@ pub fn begin(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeEr
     }
     let family = |change: &Change| Family::of_column(&change.column);
     let is_written = |change: &Change| {
-        change.insert.is_some() && family(change).is_some_and(key_expiry::expires_with_key)
+        let written = family(change).zip(change.insert.as_ref());
+        written.is_some_and(|(family, (payload, _))| key_expiry::expires_with_key(family, payload))
     };
     if !draft.changes().iter().any(is_written) {
         return Ok(());
@@ -231,8 +223,8 @@ pub struct ReapLimits {
     pub visit_max: usize,
 }
 
-/// Garbage-collects an expired key: removes the versions and resets the increments that its expiry
-/// record hides. `stored` must include hidden versions. Returns the column to resume from, if any.
+/// Garbage-collects an expired key: removes the versions that its expiry record hides.
+/// `stored` must include hidden versions. Returns the column to resume from, if any.
 /// The record itself is removed only by a call that visits all cells.
 ///
 /// # Errors
@@ -251,42 +243,33 @@ pub fn reap(
         }
         return Ok(None);
     }
-    let (mut removals, mut counts) = (Vec::new(), Vec::new());
+    let mut removals = Vec::new();
     let (mut visited, mut next, mut shows) = (0, None, false);
     let first = from.unwrap_or(&FIRST_TYPE);
     scan_types(stored, first, |family, column, cell| {
-        if visited == limits.visit_max || removals.len() + counts.len() == limits.count_max {
+        if visited == limits.visit_max || removals.len() == limits.count_max {
             next = Some(column.to_vec());
             return ReadControl::Stop;
         }
         visited += 1;
         let hidden = cell.live.iter().filter(|version| record.hides(family, version, now));
         let removed: Dots = hidden.map(|version| version.dot).collect();
-        shows |= removed.len() < cell.live.len();
-        if removed.is_empty() {
-            return ReadControl::Continue;
-        }
-        let removal = Change { column: column.to_vec(), removed, insert: None };
-        if let Some(part) = Part::of_count(family) {
-            counts.push((part, removal));
-        } else {
-            removals.push(removal);
+        let is_floor = |payload| family.has_counters() && counter::is_floor(payload);
+        shows |= removed.len() < cell.live.iter().filter(|one| !is_floor(one.payload)).count();
+        if !removed.is_empty() {
+            removals.push(Change { column: column.to_vec(), removed, insert: None });
         }
         ReadControl::Continue
     })?;
     let has_seen_all = from.is_none() && next.is_none();
     let is_over = record.expiry(now).is_none() && record.expired_before(now) < limits.forget_before;
-    if has_seen_all && is_over && !shows && !(removals.is_empty() && counts.is_empty()) {
+    if has_seen_all && is_over && !shows && !removals.is_empty() {
         // No write that the record must hide can still arrive, so one clear removes it and all
-        // cells. Increments are not covered by clears; these are final, so they need no floors.
+        // cells.
         draft.clear_key();
-        counts.into_iter().for_each(|(_, removal)| draft.push(removal));
         return Ok(None);
     }
     removals.into_iter().for_each(|removal| draft.push(removal));
-    for (part, entry) in counts {
-        reset_entry(stored, part, &entry.column[1..], draft)?;
-    }
     if has_seen_all && is_over {
         record.forget(draft);
     }
@@ -301,18 +284,17 @@ fn change_expiry(
     if !exists(cells)? {
         return Ok(false);
     }
-    if cells.families().may_have(Family::Register) {
-        register::touch(cells, &[Family::Register as u8], end, draft)?;
-    }
+    let is_counted = cells.families().may_have(Family::Register)
+        && register::touch(cells, &[Family::Register as u8], end, draft)?;
     let now = cells.now();
     let record = KeyExpiry::read(cells)?;
-    if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells)?) {
+    if record.expiry(now) != end && (end.is_none() || is_counted || has_collection(cells)?) {
         record.change(cells, end, draft);
     }
     Ok(true)
 }
 
-/// Returns whether a type has an element, or an increment that was not reset.
+/// Returns whether a type has an element.
 fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<bool, TypeError> {
     if !families.may_have_any(kind.showing()) {
         return Ok(false);
@@ -321,48 +303,16 @@ fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<b
         false if families.may_have(family) => has_element(cells, family),
         is_sure => Ok(is_sure),
     };
-    let has_elements =
-        has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?;
-    match kind.part() {
-        Some(part) if !has_elements && families.may_have(part.count()) => {
-            // An increment is visible unless a floor hides it.
-            let is_sure = families.surely_has(part.count()) && !families.may_have(part.floor());
-            Ok(is_sure || has_any(cells, part)?)
-        }
-        _ => Ok(has_elements),
-    }
+    Ok(has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?)
 }
 
-/// Returns whether the key has an increment that was not reset.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn counts(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
-    for part in Part::ALL {
-        if cells.families().may_have(part.count()) && has_any(cells, part)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Returns whether the key has an increment, or the reset of one. A reset is kept for as long as
-/// increments that have not seen it can arrive.
-fn has_counted(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
-    for part in Part::ALL {
-        if cells.families().may_have(part.floor()) && has_element(cells, part.floor())? {
-            return Ok(true);
-        }
-    }
-    counts(cells)
-}
-
-/// An increment of a written string sets the record itself; other increments rely on it.
+/// Whether increments elsewhere may rely on the key's expiry record. A string has one only because
+/// it was incremented.
 fn may_be_incremented(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     let families = cells.families();
     Ok(shows(cells, Kind::Map, families)?
         || shows(cells, Kind::Zset, families)?
-        || has_counted(cells)?)
+        || shows(cells, Kind::String, families)?)
 }
 
 fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {
@@ -380,23 +330,23 @@ fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeE
 fn newest(cells: &mut impl ReadCells, kind: Kind) -> Result<HybridTime, TypeError> {
     let mut newest = HybridTime::default();
     scan_types(cells, &FIRST_TYPE, |family, _, cell| {
-        // Floors are traces of deletions, not live data.
-        if Kind::of(family) == Some(kind) && !family.is_floor() {
-            let is_register = register::is_register(Some(family));
-            newest = newest.max(if is_register { register::written(cell) } else { cell.newest() });
+        if Kind::of(family) == Some(kind) {
+            let is_value = family.has_counters();
+            newest = newest.max(if is_value { register::written(cell) } else { cell.newest() });
         }
         ReadControl::Continue
     })?;
     Ok(newest)
 }
 
-fn needs_expiry_record(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+/// Whether the key has cells besides its string that expire with its record.
+fn has_collection(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     if cells.families().is_plain() {
         return Ok(false);
     }
     let mut found = false;
-    scan_types(cells, &FIRST_TYPE, |family, _, _| {
-        found = key_expiry::expires_with_key(family);
+    scan_types(cells, &FIRST_TYPE, |family, _, cell| {
+        found = cell.live.iter().any(|one| key_expiry::expires_with_key(family, one.payload));
         if found { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     Ok(found)
@@ -404,17 +354,14 @@ fn needs_expiry_record(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
 
 /// Returns one removal for each clearable cell; `None` if the key has too many cells.
 fn few_cells(cells: &mut impl ReadCells) -> Result<Option<Vec<Change>>, TypeError> {
-    let (mut removals, mut passed_count, mut are_few) = (Vec::new(), 0, true);
+    let mut removals = Vec::new();
     scan_types(cells, &FIRST_TYPE, |family, column, cell| {
         if family.is_clearable() {
             removals.push(Change { column: column.to_vec(), removed: cell.dots(), insert: None });
-        } else {
-            passed_count += 1;
         }
-        are_few = removals.len() <= CELL_COUNT_MAX && passed_count <= PASSED_COUNT_MAX;
-        if are_few { ReadControl::Continue } else { ReadControl::Stop }
+        if removals.len() <= CELL_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop }
     })?;
-    Ok(are_few.then_some(removals))
+    Ok((removals.len() <= CELL_COUNT_MAX).then_some(removals))
 }
 
 /// Visits the cells of the key's types; cells of a future format are skipped.

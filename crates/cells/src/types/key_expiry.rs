@@ -23,7 +23,7 @@ use causality::format::{put_clock, read_clock};
 use causality::{Clock, Dot, Dots, HybridTime, Millis, SKEW_BOUND_MS};
 use codec::{DecodeError, Reader};
 
-use super::{Draft, History, TypeError};
+use super::{Draft, History, TypeError, counter};
 use crate::{Cell, Family, ReadCells, Version};
 
 const NEVER: Millis = Millis(u64::MAX);
@@ -131,8 +131,7 @@ impl KeyExpiry {
         }
     }
 
-    /// Returns whether the record hides a version of a family. Registers have expiries of their
-    /// own, and hiding a floor would undo a counter's reset.
+    /// Returns whether the record hides a version of a family.
     #[must_use]
     pub fn hides(&self, family: Family, version: &Version<'_>, now: Millis) -> bool {
         let is_covered = || {
@@ -140,7 +139,7 @@ impl KeyExpiry {
                 || self.expiry <= now && self.expiring.contains(version.dot, version.time)
                 || version.time.millis() < self.formerly_before(now)
         };
-        expires_with_key(family) && is_covered()
+        expires_with_key(family, version.payload) && is_covered()
     }
 
     /// Returns the expiry, if there is one and it is in the future.
@@ -249,23 +248,14 @@ impl KeyExpiry {
     }
 }
 
-/// Returns whether a family's versions expire with their key's record.
-pub(crate) const fn expires_with_key(family: Family) -> bool {
+/// Returns whether a version expires with its key's record. A written string has an expiry of its
+/// own, and hiding a floor would undo a counter's reset.
+pub(crate) const fn expires_with_key(family: Family, payload: &[u8]) -> bool {
     match family {
-        Family::Clear
-        | Family::KeyExpiry
-        | Family::Register
-        | Family::RegisterFloor
-        | Family::MapFloor
-        | Family::ZsetFloor
-        | Family::Generation
-        | Family::Account => false,
-        Family::RegisterCount
-        | Family::SetMember
-        | Family::MapField
-        | Family::MapCount
-        | Family::ZsetMember
-        | Family::ZsetCount
+        Family::Clear | Family::KeyExpiry | Family::Generation | Family::Account => false,
+        Family::Register => counter::is_entry(payload),
+        Family::MapField | Family::ZsetMember => !counter::is_floor(payload),
+        Family::SetMember
         | Family::ListItem
         | Family::Text
         | Family::Chunk

@@ -1,6 +1,5 @@
 //! The types of keys, and the families of cells that each consists of.
 
-use super::counter::Part;
 use crate::{Families, Family};
 
 /// The type of a key.
@@ -50,10 +49,10 @@ impl Kind {
             Family::Clear | Family::KeyExpiry | Family::StreamMark | Family::Account => None,
             Family::Generation => Some(Self::Bounded),
             Family::StreamEntry | Family::StreamState => Some(Self::Stream),
-            Family::Register | Family::RegisterCount | Family::RegisterFloor => Some(Self::String),
+            Family::Register => Some(Self::String),
             Family::SetMember => Some(Self::Set),
-            Family::MapField | Family::MapCount | Family::MapFloor => Some(Self::Map),
-            Family::ZsetMember | Family::ZsetCount | Family::ZsetFloor => Some(Self::Zset),
+            Family::MapField => Some(Self::Map),
+            Family::ZsetMember => Some(Self::Zset),
             Family::ListItem => Some(Self::List),
             Family::Sketch => Some(Self::Sketch),
             Family::Text => Some(Self::Text),
@@ -80,26 +79,6 @@ impl Kind {
     /// The families whose versions can make a key exist as this type.
     pub(super) const fn showing(self) -> Families {
         let first = Families::NONE.with_possible(self.first_family());
-        match (self, self.part()) {
-            (Self::Stream, _) => first.with_possible(Family::StreamState),
-            (_, Some(part)) => first.with_possible(part.count()),
-            (_, None) => first,
-        }
-    }
-
-    /// Returns the counters that are part of a type.
-    pub(super) const fn part(self) -> Option<Part> {
-        match self {
-            Self::String => Some(Part::String),
-            Self::Map => Some(Part::Map),
-            Self::Zset => Some(Part::Zset),
-            Self::Set
-            | Self::List
-            | Self::Sketch
-            | Self::Stream
-            | Self::Bounded
-            | Self::Text
-            | Self::Bitmap => None,
-        }
+        if matches!(self, Self::Stream) { first.with_possible(Family::StreamState) } else { first }
     }
 }

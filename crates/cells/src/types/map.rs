@@ -1,11 +1,11 @@
 //! The map: fields that are registers, counters, or both; writing wins over a concurrent removal.
 //!
-//! A field's subkey is its length-prefixed name. A field that was only ever incremented has no
-//! register; it exists as long as one of its increments has not been reset.
+//! A field's subkey is its length-prefixed name.
 
 use causality::{Dot, HybridTime, Millis};
+use codec::{Reader, put_slice};
 
-use super::counter::{self, Part, name_subkey};
+use super::counter::Tally;
 use super::number::{self, Number, ValueAddress};
 use super::{Draft, Elements, TypeError, register};
 use crate::{Family, ReadCells, ReadControl};
@@ -42,7 +42,8 @@ pub fn set(
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    address(&name_subkey(field)).write(cells, value, draft)
+    let column = address(&name_subkey(field)).column();
+    draft.overwrite(cells, column, register::write_payload(value), None)
 }
 
 /// Writes a field with an expiry, or removes the field if the expiry is in the past.
@@ -82,7 +83,7 @@ pub fn expire(
     if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
         return set_until(cells, field, &value, expiry, draft);
     }
-    register::touch(cells, &address(&subkey).column(), expiry, draft)
+    register::touch(cells, &address(&subkey).column(), expiry, draft).map(drop)
 }
 
 /// Returns the expiry of a field, if there is such a field.
@@ -110,7 +111,7 @@ pub fn has_expiries(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     Ok(found)
 }
 
-/// Removes a field and resets the observed increments; returns whether it existed.
+/// Removes a field with its increments; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -119,7 +120,7 @@ pub fn remove(
     field: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    address(&name_subkey(field)).remove(cells, draft)
+    draft.delete(cells, address(&name_subkey(field)).column())
 }
 
 /// Adds an integer to a field; returns the sum. An absent field counts as zero.
@@ -157,26 +158,15 @@ pub fn increment_decimal(
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn fields(cells: &mut impl ReadCells) -> Result<Vec<Field>, TypeError> {
-    let (mut tallies, nothing) = (counter::tallies(cells, Part::Map)?, counter::Tally::default());
     let mut fields = Vec::with_capacity(FIELDS_COUNT_USUAL);
     cells.scan_prefix(&[Family::MapField as u8], |subkey, cell| {
-        let (winner, tally) = (register::winner(cell)?, tallies.remove(subkey));
-        let value = number::show(winner.map(|one| one.value), tally.as_ref().unwrap_or(&nothing));
-        if let Some(value) = value {
+        let winner = register::winner(cell)?;
+        if let Some(value) = number::show(winner.map(|one| one.value), &Tally::of(cell)?) {
             let written = winner.map(|winner| (winner.time, winner.dot));
             fields.push(Field { name: name_of(subkey)?, value, written });
         }
         Ok(ReadControl::Continue)
     })?;
-    let written_count = fields.len();
-    for (subkey, tally) in tallies {
-        if let Some(value) = number::show(None, &tally) {
-            fields.push(Field { name: name_of(&subkey)?, value, written: None });
-        }
-    }
-    if fields.len() > written_count {
-        fields.sort_by_cached_key(|field| name_subkey(&field.name));
-    }
     Ok(fields)
 }
 
@@ -185,10 +175,7 @@ pub fn fields(cells: &mut impl ReadCells) -> Result<Vec<Field>, TypeError> {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
-    match cells.cardinality(Part::Map)? {
-        Some(count) => Ok(count),
-        None => Ok(cells.count(Family::MapField)? + count_counter_fields(cells)?),
-    }
+    cells.count(Family::MapField)
 }
 
 /// Returns the names of up to `limit` fields after `after`, in the order of their subkeys.
@@ -201,13 +188,8 @@ pub fn page(
     limit: usize,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
     let after = after.map(name_subkey);
-    let after = after.as_deref();
-    let mut subkeys = Elements { cells, family: Family::MapField }.page(after, limit)?;
-    let (from, fits) = (after.unwrap_or_default(), |subkey: &[u8]| Some(subkey) != after);
-    subkeys.extend(counter::page(cells, Part::Map, &[], from, limit, fits)?);
-    subkeys.sort_unstable();
-    subkeys.dedup();
-    subkeys.iter().take(limit).map(|subkey| name_of(subkey)).collect()
+    let subkeys = Elements { cells, family: Family::MapField }.page(after.as_deref(), limit)?;
+    subkeys.iter().map(|subkey| name_of(subkey)).collect()
 }
 
 /// Returns the name of the field with a subkey.
@@ -215,45 +197,26 @@ pub fn page(
 /// # Errors
 /// A `Malformed` subkey.
 pub fn name_of(subkey: &[u8]) -> Result<Vec<u8>, TypeError> {
-    counter::read_name(subkey, Family::MapField).map(<[u8]>::to_vec)
+    read_name(subkey).map(<[u8]>::to_vec).ok_or(TypeError::Malformed(Family::MapField))
 }
 
-/// Returns the field whose value a cell is part of; `None` for other cells, and malformed ones.
+/// Returns the field of a cell; `None` for other cells, and malformed ones.
 #[must_use]
 pub fn field_of(column: &[u8]) -> Option<&[u8]> {
-    let (family, subkey) = (Family::of_column(column)?, column.get(1..)?);
-    let name = match family {
-        Family::MapField => subkey,
-        Family::MapCount | Family::MapFloor => counter::split_birth(subkey, family).ok()?.0,
-        _ => return None,
-    };
-    counter::read_name(name, family).ok()
+    read_name(column.strip_prefix(&[Family::MapField as u8])?)
 }
 
-/// Whether a field has increments that were not reset, and no register.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn is_counter_field(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<bool, TypeError> {
-    Ok(cells.read_in(Family::MapField, subkey, |cell| cell.live.is_empty())?
-        && counter::tally(cells, Part::Map, subkey)?.total().is_some())
+fn name_subkey(name: &[u8]) -> Vec<u8> {
+    let mut subkey = Vec::with_capacity(name.len() + 2);
+    put_slice(&mut subkey, name);
+    subkey
 }
 
-/// Counts the fields that have increments and no register, by scanning all counters.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn count_counter_fields(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
-    let mut count = 0;
-    for (subkey, tally) in counter::tallies(cells, Part::Map)? {
-        let column = Family::MapField.column(&subkey);
-        if tally.total().is_some() && cells.read(&column, |cell| cell.live.is_empty())? {
-            count += 1;
-        }
-    }
-    Ok(count)
+fn read_name(subkey: &[u8]) -> Option<&[u8]> {
+    let mut reader = Reader::new(subkey);
+    reader.slice("name", subkey.len()).ok().filter(|_| reader.is_empty())
 }
 
 const fn address(subkey: &[u8]) -> ValueAddress<'_> {
-    ValueAddress { register: Family::MapField, part: Part::Map, subkey }
+    ValueAddress { family: Family::MapField, subkey }
 }

@@ -6,21 +6,21 @@
 
 use causality::{Dots, Millis};
 
-use super::counter::{self, Part, Tally};
+use super::counter::Tally;
 use super::{Draft, Fixed, TypeError, float, register};
-use crate::{Family, ReadCells};
+use crate::{Cell, Family, ReadCells};
 
 /// The address of a register and its counter within a key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValueAddress<'a> {
-    pub(crate) register: Family,
-    pub(crate) part: Part,
+    pub(crate) family: Family,
     pub(crate) subkey: &'a [u8],
 }
 
 /// A register and its counter, as read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Number {
+    /// All versions of the cell.
     pub(crate) dots: Dots,
     pub(crate) written: Option<Vec<u8>>,
     pub(crate) expiry: Option<Millis>,
@@ -30,49 +30,20 @@ pub(crate) struct Number {
 impl ValueAddress<'_> {
     /// Reads the register and its counter.
     pub(crate) fn read(self, cells: &mut impl ReadCells) -> Result<Number, TypeError> {
-        let tally = counter::tally(cells, self.part, self.subkey)?;
-        if !cells.families().may_have(self.register) {
-            return Ok(Number { dots: Dots::new(), written: None, expiry: None, tally });
+        if !cells.families().may_have(self.family) {
+            return Ok(Number::default());
         }
-        cells.read_in(self.register, self.subkey, |cell| {
+        cells.read_in(self.family, self.subkey, |cell| {
             let winner = register::winner(cell)?;
             let written = winner.map(|winner| winner.value.to_vec());
             let expiry = winner.and_then(|winner| winner.expiry);
-            Ok(Number { dots: cell.dots(), written, expiry, tally })
+            Ok(Number { dots: cell.dots(), written, expiry, tally: Tally::of(cell)? })
         })?
     }
 
     /// Reads the value alone; `None` if there is none.
     pub(crate) fn show(self, cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
-        let tally = counter::tally(cells, self.part, self.subkey)?;
-        cells.read_in(self.register, self.subkey, |cell| {
-            Ok(show(register::winner(cell)?.map(|winner| winner.value), &tally))
-        })?
-    }
-
-    /// Writes the value and resets the observed increments; returns whether it is new.
-    pub(crate) fn write(
-        self,
-        cells: &mut impl ReadCells,
-        value: &[u8],
-        draft: &mut Draft,
-    ) -> Result<bool, TypeError> {
-        let is_new = draft.overwrite(cells, self.column(), register::write_payload(value), None)?;
-        let tally = counter::tally(cells, self.part, self.subkey)?;
-        tally.reset(self.part, self.subkey, draft);
-        Ok(is_new && tally.total().is_none())
-    }
-
-    /// Removes the value and resets the observed increments; returns whether it existed.
-    pub(crate) fn remove(
-        self,
-        cells: &mut impl ReadCells,
-        draft: &mut Draft,
-    ) -> Result<bool, TypeError> {
-        let was_written = draft.delete(cells, self.column())?;
-        let tally = counter::tally(cells, self.part, self.subkey)?;
-        tally.reset(self.part, self.subkey, draft);
-        Ok(was_written || tally.total().is_some())
+        cells.read_in(self.family, self.subkey, show_cell)?
     }
 
     /// Adds an integer; returns the sum.
@@ -122,9 +93,9 @@ impl ValueAddress<'_> {
     /// overflow, or if the field has an expiry, which increments would outlive.
     fn count(self, number: &Number, by: Fixed, sum: Fixed, draft: &mut Draft) {
         let total = number.tally.total().unwrap_or_default();
-        let is_expiring_field = self.part == Part::Map && number.expiry.is_some();
+        let is_expiring_field = self.family == Family::MapField && number.expiry.is_some();
         if total.checked_add(by).is_some() && !is_expiring_field {
-            number.tally.add(self.part, self.subkey, by, draft);
+            number.tally.add(self.column(), by, draft);
         } else {
             self.replace(number, sum.to_string().as_bytes(), draft);
         }
@@ -133,7 +104,6 @@ impl ValueAddress<'_> {
     pub(crate) fn replace(self, number: &Number, value: &[u8], draft: &mut Draft) {
         let payload = register::write_payload(value);
         draft.insert(self.column(), number.dots.clone(), payload, number.expiry);
-        number.tally.reset(self.part, self.subkey, draft);
     }
 
     fn add_float(
@@ -158,14 +128,14 @@ impl ValueAddress<'_> {
     }
 
     pub(crate) fn column(self) -> Vec<u8> {
-        self.register.column(self.subkey)
+        self.family.column(self.subkey)
     }
 }
 
 impl Number {
     /// A value that is in no cell.
     pub(crate) fn of(value: Vec<u8>) -> Self {
-        Self { dots: Dots::new(), written: Some(value), expiry: None, tally: Tally::default() }
+        Self { written: Some(value), ..Self::default() }
     }
 
     /// Returns the value as an integer: 0 if it is absent, `None` if it is not an integer.
@@ -180,6 +150,11 @@ impl Number {
     pub(crate) fn show(&self) -> Option<Vec<u8>> {
         show(self.written.as_deref(), &self.tally)
     }
+}
+
+/// Returns the value of a cell; `None` if it has none.
+fn show_cell(cell: &Cell<'_>) -> Result<Option<Vec<u8>>, TypeError> {
+    Ok(show(register::winner(cell)?.map(|winner| winner.value), &Tally::of(cell)?))
 }
 
 /// Adds the increments to the written value.

@@ -9,6 +9,8 @@
 //! session does not undo a logout. Such a touch is an *orphan*. Dropping it in `apply` would make
 //! replicas diverge, so a replica that finds one ([`orphans`]) removes it by an ordinary operation.
 //!
+//! The cell may also hold the versions of a [`counter`], which are no siblings.
+//!
 //! ```text
 //! payload: 0 | value                                                          a write
 //!          1 + n | time 8 B | actor 8 B | counter 8 B | n x ancestor | value  a touch of it
@@ -22,7 +24,7 @@ use causality::{Actor, Dot, Dots, HybridTime, Millis};
 use codec::{DecodeError, Reader};
 use smallvec::SmallVec;
 
-use super::{Draft, TypeError};
+use super::{Draft, TypeError, counter};
 use crate::{Body, Cell, Family, Op, ReadCells, Version};
 
 /// A write that would leave more concurrent values than this is refused.
@@ -155,17 +157,22 @@ impl Touch {
 /// `Malformed` payloads.
 pub fn siblings<'a>(cell: &Cell<'a>) -> Result<SmallVec<[Sibling<'a>; 1]>, TypeError> {
     let mut siblings = SmallVec::<[Sibling<'a>; 1]>::new();
-    for version in &cell.live {
+    for version in cell.live.iter().filter(|version| counter::is_written(version.payload)) {
         siblings.push(Sibling::read(version).map_err(|_| TypeError::Malformed(Family::Register))?);
     }
     siblings.sort_unstable_by_key(|sibling| std::cmp::Reverse(sibling.rank()));
     Ok(siblings)
 }
 
-/// Returns when the newest value was written: a touch does not make it newer.
+/// Returns when the cell was last written or incremented: a touch or a floor does not count.
 pub(super) fn written(cell: &Cell<'_>) -> HybridTime {
     let time = |one: &Version<'_>| Sibling::of_touch(one).map_or(one.time, |touch| touch.origin.0);
-    cell.live.iter().map(time).max().unwrap_or_default()
+    cell.live
+        .iter()
+        .filter(|one| !counter::is_floor(one.payload))
+        .map(time)
+        .max()
+        .unwrap_or_default()
 }
 
 /// Returns the value that the last writer wrote.
@@ -175,13 +182,16 @@ pub(super) fn written(cell: &Cell<'_>) -> HybridTime {
 #[inline]
 pub fn winner<'a>(cell: &Cell<'a>) -> Result<Option<Sibling<'a>>, TypeError> {
     if let [only] = cell.live.as_slice() {
+        if !counter::is_written(only.payload) {
+            return Ok(None);
+        }
         let read = Sibling::read(only).map_err(|_| TypeError::Malformed(Family::Register));
         return read.map(Some);
     }
     Ok(siblings(cell)?.first().copied())
 }
 
-/// Returns the value of a cell's only version; `None` if its payload is malformed.
+/// Returns the value of a cell's only version; `None` if it is a counter's, or malformed.
 pub(crate) fn value_of<'a>(only: &Version<'a>) -> Option<&'a [u8]> {
     Sibling::read(only).ok().map(|sibling| sibling.value)
 }
@@ -200,7 +210,7 @@ pub(crate) fn put_write(value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(value);
 }
 
-/// Sets the expiry of every live value.
+/// Sets the expiry of every written value. Returns whether the cell has increments too.
 ///
 /// # Errors
 /// `Malformed` payloads.
@@ -209,9 +219,9 @@ pub fn touch(
     column: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
-) -> Result<(), TypeError> {
+) -> Result<bool, TypeError> {
     let mut touches = SmallVec::<[Touch; 1]>::new();
-    cells.read(column, |cell| {
+    let is_counted = cells.read(column, |cell| {
         // One touch replaces all touches of a write. One for each would double their number
         // whenever two datacenters renew at once.
         for same in siblings(cell)?.chunk_by(|left, right| left.origin == right.origin) {
@@ -222,14 +232,14 @@ pub fn touch(
                 touches.push(Touch::of(&same[0], replaced));
             }
         }
-        Ok::<_, TypeError>(())
+        Ok::<_, TypeError>(counter::has_entry(cell))
     })??;
     for touch in &mut touches {
         touch.add_ancestors(|dot| cells.is_stable(dot));
         let (replaced, payload) = (take(&mut touch.replaced), take(&mut touch.payload));
         draft.insert(column.to_vec(), replaced, payload, expiry);
     }
-    Ok(())
+    Ok(is_counted)
 }
 
 /// Whether the cells of a family are registers.
@@ -256,7 +266,7 @@ fn is_touch(payload: &[u8]) -> bool {
 pub fn ends_values(body: &Body<'_>) -> bool {
     match body {
         Body::Remove => true,
-        Body::Insert(insert) => !is_touch(insert.payload),
+        Body::Insert(insert) => insert.payload.first() == Some(&WRITE),
         // A dead version may have been a touch.
         Body::Dead { .. } | Body::Clear(_) => false,
     }
@@ -297,8 +307,10 @@ impl<F: Fn(Dot) -> bool> Held<'_, '_, F> {
     pub fn has_removed(&self, version: &Version<'_>) -> bool {
         let Some(touch) = Sibling::of_touch(version) else { return false };
         let is_due = |one: Ancestor| one.until > self.horizon && (self.is_applied)(one.dot);
-        let may_be_same =
-            |held| Sibling::read(held).map_or(true, |held| held.origin == touch.origin);
+        let may_be_same = |held: &Version<'_>| {
+            counter::is_written(held.payload)
+                && Sibling::read(held).map_or(true, |held| held.origin == touch.origin)
+        };
         touch.ancestors().any(is_due) && !self.cell.live.iter().any(may_be_same)
     }
 }

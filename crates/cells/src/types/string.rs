@@ -6,8 +6,8 @@
 
 use causality::{Dot, Dots, HybridTime, Millis};
 
-use super::counter::{Observed, Part};
-use super::number::{Number, ValueAddress};
+use super::counter::{Observed, Tally};
+use super::number::{self, Number, ValueAddress};
 use super::register::SIBLING_COUNT_MAX;
 use super::{Draft, KeyExpiry, TypeError, counter, register};
 use crate::{Family, ReadCells};
@@ -15,8 +15,7 @@ use crate::{Family, ReadCells};
 /// The maximum string size: it must fit in one operation.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
-const ADDRESS: ValueAddress<'_> =
-    ValueAddress { register: Family::Register, part: Part::String, subkey: &[] };
+const ADDRESS: ValueAddress<'_> = ValueAddress { family: Family::Register, subkey: &[] };
 
 /// A string's visible value and expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,19 +55,21 @@ pub fn with_value<T>(
     cells: &mut impl ReadCells,
     see: impl FnOnce(Option<&[u8]>) -> T,
 ) -> Result<T, TypeError> {
-    if cells.families().may_have(Family::RegisterCount) {
-        return Ok(see(get(cells)?.as_deref()));
-    }
-    let column = [Family::Register as u8];
-    cells.read(&column, |cell| Ok(see(register::winner(cell)?.map(|one| one.value))))?
+    cells.read(&[Family::Register as u8], |cell| {
+        let written = register::winner(cell)?.map(|one| one.value);
+        if counter::has_entry(cell) {
+            return Ok(see(number::show(written, &Tally::of(cell)?).as_deref()));
+        }
+        Ok(see(written))
+    })?
 }
 
-/// Removes the value and resets its increments.
+/// Removes the value and its increments.
 pub(crate) fn remove(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
-    match [Family::Register, Family::RegisterCount].map(|one| cells.families().may_have(one)) {
-        [false, false] => Ok(()),
-        _ => ADDRESS.remove(cells, draft).map(drop),
+    if cells.families().may_have(Family::Register) {
+        draft.delete(cells, ADDRESS.column())?;
     }
+    Ok(())
 }
 
 /// Returns what [`increment`] would make of a value.
@@ -124,14 +125,17 @@ pub fn set(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    draft.overwrite(cells, ADDRESS.column(), register::write_payload(value), expiry)?;
-    reset(cells, expiry, draft)
+    let column = ADDRESS.column();
+    let (removed, was_counted) = cells.read(&column, |it| (it.dots(), counter::has_entry(it)))?;
+    draft.insert(column, removed, register::write_payload(value), expiry);
+    // Concurrent increments are added to the new value, so they must end when it does.
+    if was_counted { KeyExpiry::set(cells, expiry, draft) } else { Ok(()) }
 }
 
 /// The client's context for a string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// The dots of the siblings that the client has read.
+    /// The dots of the siblings and counter entries that the client has read.
     pub dots: Vec<Dot>,
     /// The increments that the client has read.
     pub added: Observed,
@@ -145,14 +149,32 @@ impl Seen {
         dots.dedup();
         dots
     }
+
+    /// Resets the entries that have grown since the client read them, or that are behind here.
+    /// Returns whether the string has increments.
+    fn reset(&self, cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
+        let column = ADDRESS.column();
+        cells.read(&column, |cell| {
+            let mut left = cell.clone();
+            left.live.retain(|version| !self.dots.contains(&version.dot));
+            let changes = counter::settle(&column, &left, &self.added)?;
+            changes.into_iter().for_each(|change| draft.push(change));
+            Ok(counter::has_entry(cell))
+        })?
+    }
 }
 
-/// Returns the increments that were not reset.
+/// Returns the context of a client that reads the string now.
 ///
 /// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn added(cells: &mut impl ReadCells) -> Result<Observed, TypeError> {
-    Ok(counter::tally(cells, Part::String, &[])?.observed())
+/// Reading failed.
+pub fn seen(cells: &mut impl ReadCells) -> Result<Seen, TypeError> {
+    cells.read(&ADDRESS.column(), |cell| {
+        // A floor must stay if its entry has grown meanwhile.
+        let named = cell.live.iter().filter(|version| !counter::is_floor(version.payload));
+        let dots: Vec<Dot> = named.map(|version| version.dot).collect();
+        Seen { added: Observed::of(cell, &dots), dots }
+    })
 }
 
 /// Overwrites exactly the versions that the client has read, including those that have not arrived
@@ -168,14 +190,15 @@ pub fn resolve(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    let live = cells.live_dots(&ADDRESS.column())?;
-    let count = 1 + live.iter().filter(|dot| !seen.dots.contains(dot)).count();
+    let count = cells.read(&ADDRESS.column(), |cell| {
+        let written = cell.live.iter().filter(|version| counter::is_written(version.payload));
+        1 + written.filter(|version| !seen.dots.contains(&version.dot)).count()
+    })?;
     if count > SIBLING_COUNT_MAX {
         return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
     }
     draft.insert(ADDRESS.column(), seen.sorted_dots(), register::write_payload(value), expiry);
-    seen.added.reset(cells, draft)?;
-    if counter::tally(cells, Part::String, &[])?.total().is_some() {
+    if seen.reset(cells, draft)? {
         KeyExpiry::set(cells, expiry, draft)?;
     }
     Ok(())
@@ -192,7 +215,7 @@ pub fn remove_observed(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     draft.remove(ADDRESS.column(), seen.sorted_dots());
-    seen.added.reset(cells, draft)
+    seen.reset(cells, draft).map(drop)
 }
 
 /// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
@@ -284,21 +307,6 @@ fn expiry_of(cells: &mut impl ReadCells, number: &Number) -> Result<Option<Milli
     }
     let now = cells.now();
     Ok(KeyExpiry::read(cells)?.expiry(now))
-}
-
-/// Resets the observed increments. Concurrent ones are added to the new value, so they must end
-/// when it does.
-fn reset(
-    cells: &mut impl ReadCells,
-    expiry: Option<Millis>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    let tally = counter::tally(cells, Part::String, &[])?;
-    if tally.total().is_none() {
-        return Ok(());
-    }
-    tally.reset(Part::String, &[], draft);
-    KeyExpiry::set(cells, expiry, draft)
 }
 
 /// Makes the increments of a written string expire together with it.

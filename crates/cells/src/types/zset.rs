@@ -3,16 +3,20 @@
 //! A score is what the last writer wrote plus the increments that no write has reset. The order by
 //! (score, member) is not replicated: each replica derives it with [`index_key`] from its visible
 //! scores.
+//!
+//! ```text
+//! payload: 0 | score 8 B, as in `score_key`; or a version of the member's counter
+//! ```
 
-use std::collections::BTreeMap;
-
-use super::counter::{self, Part, Tally, name_subkey, read_name};
-use super::pick::Ordered;
+use super::counter::{self, Tally};
 use super::{Draft, Elements, Fixed, TypeError};
 use crate::{Cell, Family, ReadCells, ReadControl};
 
 /// Smaller increments would keep only nine or fewer significant digits in seventeen places.
 const INCREMENT_MIN: f64 = 1e-8;
+
+/// The first byte of a written score.
+const WRITE: u8 = 0;
 
 /// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,15 +60,18 @@ pub fn split_index_key(key: &[u8]) -> Option<(f64, &[u8])> {
     Some((score_of_key(*score)?, member))
 }
 
-/// Computes a member's score from its cell and its increments; `None` if it is absent.
+/// Computes a member's score from its cell; `None` if it is absent.
 ///
 /// # Errors
 /// A `Malformed` cell.
-pub fn visible_score(cell: &Cell<'_>, tally: &Tally) -> Result<Option<f64>, TypeError> {
-    let written = match cell.winner() {
-        Some(version) => Some(read_score(version.payload)?),
-        None => None,
-    };
+pub fn visible_score(cell: &Cell<'_>) -> Result<Option<f64>, TypeError> {
+    score_with(cell, &Tally::of(cell)?)
+}
+
+fn score_with(cell: &Cell<'_>, tally: &Tally) -> Result<Option<f64>, TypeError> {
+    let written = cell.live.iter().filter(|version| counter::is_written(version.payload));
+    let winner = written.max_by_key(|version| version.rank());
+    let written = winner.map(|version| read_score(version.payload)).transpose()?;
     Ok(match (written, tally.total()) {
         (written, None) => written,
         (None, Some(total)) => Some(total.to_float()),
@@ -72,19 +79,10 @@ pub fn visible_score(cell: &Cell<'_>, tally: &Tally) -> Result<Option<f64>, Type
     })
 }
 
-/// Returns the member whose score a cell is part of; `None` for cells of other types.
-///
-/// # Errors
-/// `Malformed` columns.
-pub fn member_of(column: &[u8]) -> Result<Option<&[u8]>, TypeError> {
-    let Some((byte, subkey)) = column.split_first() else { return Ok(None) };
-    match Family::from_byte(*byte) {
-        Some(Family::ZsetMember) => Ok(Some(subkey)),
-        Some(family @ (Family::ZsetCount | Family::ZsetFloor)) => {
-            read_name(counter::split_birth(subkey, family)?.0, Family::ZsetCount).map(Some)
-        }
-        _ => Ok(None),
-    }
+/// Returns the member of a cell; `None` for cells of other types.
+#[must_use]
+pub fn member_of(column: &[u8]) -> Option<&[u8]> {
+    column.strip_prefix(&[Family::ZsetMember as u8])
 }
 
 /// Returns a member's score.
@@ -92,31 +90,7 @@ pub fn member_of(column: &[u8]) -> Result<Option<&[u8]>, TypeError> {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn score(cells: &mut impl ReadCells, member: &[u8]) -> Result<Option<f64>, TypeError> {
-    let tally = match cells.families().may_have(Family::ZsetCount) {
-        true => counter::tally(cells, Part::Zset, &name_subkey(member))?,
-        false => Tally::default(),
-    };
-    cells.read_in(Family::ZsetMember, member, |cell| visible_score(cell, &tally))?
-}
-
-/// Returns a member's score as it is, and as it will be when one of its columns holds `cell`.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn scores_around(
-    cells: &mut impl ReadCells,
-    member: &[u8],
-    (column, cell): (&[u8], &Cell<'_>),
-) -> Result<[Option<f64>; 2], TypeError> {
-    if column[0] == Family::ZsetMember as u8 {
-        let tally = counter::tally(cells, Part::Zset, &name_subkey(member))?;
-        let before = cells.read(column, |old| visible_score(old, &tally))??;
-        return Ok([before, visible_score(cell, &tally)?]);
-    }
-    let [before, after] = counter::tallies_around(cells, Part::Zset, (column, cell))?;
-    cells.read_in(Family::ZsetMember, member, |written| {
-        Ok([visible_score(written, &before)?, visible_score(written, &after)?])
-    })?
+    cells.read_in(Family::ZsetMember, member, visible_score)?
 }
 
 /// Gives a member a score; returns whether the member was new. Each member may occur only once per
@@ -133,10 +107,8 @@ pub fn add(
     if score.is_nan() {
         return Err(TypeError::NotANumber);
     }
-    let column = Family::ZsetMember.column(member);
-    let is_new = draft.overwrite(cells, column, score_key(score).to_vec(), None)?;
-    let was_counted = reset(cells, member, draft)?;
-    Ok(is_new && !was_counted)
+    let payload = [&[WRITE][..], &score_key(score)].concat();
+    draft.overwrite(cells, Family::ZsetMember.column(member), payload, None)
 }
 
 /// Adds to a member's score; returns the new score. An absent member counts as zero. Infinite and
@@ -158,7 +130,6 @@ pub fn increment(
 #[derive(Debug)]
 pub struct Member<'a> {
     name: &'a [u8],
-    subkey: Vec<u8>,
     tally: Tally,
     /// Its score, if it exists.
     pub score: Option<f64>,
@@ -170,11 +141,10 @@ impl<'a> Member<'a> {
     /// # Errors
     /// Reading failed, or `Malformed` cells.
     pub fn read(cells: &mut impl ReadCells, name: &'a [u8]) -> Result<Self, TypeError> {
-        let subkey = name_subkey(name);
-        let tally = counter::tally(cells, Part::Zset, &subkey)?;
-        let score =
-            cells.read_in(Family::ZsetMember, name, |cell| visible_score(cell, &tally))??;
-        Ok(Self { name, subkey, tally, score })
+        cells.read_in(Family::ZsetMember, name, |cell| {
+            let tally = Tally::of(cell)?;
+            Ok(Self { name, score: score_with(cell, &tally)?, tally })
+        })?
     }
 }
 
@@ -184,7 +154,7 @@ impl<'a> Member<'a> {
 /// As [`increment`].
 pub fn increment_found(
     cells: &mut impl ReadCells,
-    &Member { name: member, ref subkey, ref tally, score: shown }: &Member<'_>,
+    &Member { name: member, ref tally, score: shown }: &Member<'_>,
     by: f64,
     draft: &mut Draft,
 ) -> Result<f64, TypeError> {
@@ -199,7 +169,7 @@ pub fn increment_found(
     let amount = Fixed::from_float(by).filter(|_| by.abs() >= INCREMENT_MIN);
     match amount.filter(|amount| total.checked_add(*amount).is_some()) {
         Some(amount) => {
-            tally.add(Part::Zset, subkey, amount, draft);
+            tally.add(Family::ZsetMember.column(member), amount, draft);
             Ok(sum(before, amount))
         }
         None => {
@@ -218,20 +188,7 @@ pub fn remove(
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let was_written = draft.delete(cells, Family::ZsetMember.column(member))?;
-    let was_counted = reset(cells, member, draft)?;
-    Ok(was_written || was_counted)
-}
-
-/// Resets the observed increments of a member; returns whether there were any.
-fn reset(cells: &mut impl ReadCells, member: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
-    if !cells.families().may_have(Family::ZsetCount) {
-        return Ok(false);
-    }
-    let subkey = name_subkey(member);
-    let tally = counter::tally(cells, Part::Zset, &subkey)?;
-    tally.reset(Part::Zset, &subkey, draft);
-    Ok(tally.total().is_some())
+    draft.delete(cells, Family::ZsetMember.column(member))
 }
 
 /// Returns every member with its score, in the order of (score, member).
@@ -239,19 +196,11 @@ fn reset(cells: &mut impl ReadCells, member: &[u8], draft: &mut Draft) -> Result
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn members(cells: &mut impl ReadCells) -> Result<Vec<(Vec<u8>, f64)>, TypeError> {
-    let mut tallies = tallies(cells)?;
-    let nothing = Tally::default();
     let mut members = Vec::new();
     cells.scan_prefix(&[Family::ZsetMember as u8], |member, cell| {
-        let tally = tallies.remove(member).unwrap_or_else(|| nothing.clone());
-        let score = visible_score(cell, &tally)?;
-        members.extend(score.map(|score| (member.to_vec(), score)));
+        members.extend(visible_score(cell)?.map(|score| (member.to_vec(), score)));
         Ok(ReadControl::Continue)
     })?;
-    let counted = tallies
-        .into_iter()
-        .filter_map(|(member, tally)| tally.total().map(|total| (member, total.to_float())));
-    members.extend(counted);
     members.sort_by_cached_key(|(member, score)| index_key(*score, member));
     Ok(members)
 }
@@ -265,25 +214,7 @@ pub fn page(
     after: Option<&[u8]>,
     limit: usize,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
-    let mut members = Elements { cells, family: Family::ZsetMember }.page(after, limit)?;
-    // Counters are stored by the length of the name first: each length is a sorted run.
-    let (family, mut next_run) = (Family::ZsetCount, Vec::new());
-    while let Some(first) = (Elements { cells, family }).first_from(&next_run)? {
-        let (subkey, _) = counter::split_birth(&first, family)?;
-        let size = read_name(subkey, Family::ZsetCount)?.len();
-        let (prefix, start) = (&subkey[..subkey.len() - size], after.unwrap_or_default());
-        let from = [prefix, &start[..size.min(start.len())]].concat();
-        let fits = |subkey: &[u8]| subkey.get(prefix.len()..) > after;
-        for subkey in counter::page(cells, Part::Zset, prefix, &from, limit, fits)? {
-            members.push(read_name(&subkey, Family::ZsetCount)?.to_vec());
-        }
-        next_run = prefix.to_vec();
-        *next_run.last_mut().expect("a varint ends in a byte below 128") += 1;
-    }
-    members.sort_unstable();
-    members.dedup();
-    members.truncate(limit);
-    Ok(members)
+    Elements { cells, family: Family::ZsetMember }.page(after, limit)
 }
 
 /// Counts the members.
@@ -291,18 +222,7 @@ pub fn page(
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
-    match cells.cardinality(Part::Zset)? {
-        Some(count) => Ok(count),
-        None => Ok(members(cells)?.len() as u64),
-    }
-}
-
-/// Reads the increments of every member, by member.
-fn tallies(cells: &mut impl ReadCells) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
-    let by_subkey = counter::tallies(cells, Part::Zset)?.into_iter();
-    let named = by_subkey
-        .map(|(subkey, tally)| Ok((read_name(&subkey, Family::ZsetCount)?.to_vec(), tally)));
-    named.collect()
+    cells.count(Family::ZsetMember)
 }
 
 /// Returns the score that a version has written.
@@ -310,7 +230,7 @@ fn tallies(cells: &mut impl ReadCells) -> Result<BTreeMap<Vec<u8>, Tally>, TypeE
 /// # Errors
 /// A `Malformed` payload.
 pub fn read_score(payload: &[u8]) -> Result<f64, TypeError> {
-    let key = <[u8; 8]>::try_from(payload).ok();
+    let key = payload.strip_prefix(&[WRITE]).and_then(|key| key.try_into().ok());
     key.and_then(score_of_key).ok_or(TypeError::Malformed(Family::ZsetMember))
 }
 

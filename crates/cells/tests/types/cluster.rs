@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Incarnation, Millis, NodeId};
-use cells::types::counter::Part;
+use cells::types::counter::{self, Increment, Observed};
 use cells::types::{Draft, KeyExpiry, TypeError, key};
 use cells::{
     Cell, Facts, Families, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp,
@@ -165,16 +165,18 @@ impl Replica {
     }
 
     fn mint_op(&mut self, column: &[u8], removed: &[Dot], body: OwnedBody) -> OwnedOp {
-        let seen = self.cells.get(column).map(|held| held.borrow().newest()).unwrap_or_default();
+        let held = self.cells.get(column).cloned().unwrap_or_default();
+        let (cell, family) = (held.borrow(), Family::of_column(column));
         let op = OwnedOp {
             dot: self.next_dot(),
-            time: self.time.mint(self.now, seen),
+            time: self.time.mint(self.now, cell.newest()),
             cell: OwnedCellAddress {
                 keyspace: KEY.keyspace,
                 key: KEY.key.into(),
                 column: column.into(),
             },
             removed: removed.into(),
+            totals: Observed::totals_for(family, &cell, removed, &body.borrow()).into(),
             body,
         };
         self.apply(&op);
@@ -190,6 +192,7 @@ impl View<'_> {
         if self.visibility == Visibility::Visible {
             cell.live.retain(|v| !v.is_expired(now) && !self.key_expiry.hides(family, v, now));
         }
+        counter::hide_spent(Some(family), &mut cell);
         cell
     }
 }
@@ -239,10 +242,6 @@ impl ReadCells for View<'_> {
         Ok(of_family.count() as u64)
     }
 
-    fn cardinality(&mut self, _: Part) -> Result<Option<u64>, TypeError> {
-        Ok(None)
-    }
-
     /// Returns `UNKNOWN` at even times and the stored families at odd ones, to cover both paths.
     fn families(&self) -> Families {
         if self.replica.now.0.is_multiple_of(2) {
@@ -289,6 +288,7 @@ impl ReadCells for View<'_> {
 #[derive(Clone)]
 pub(crate) struct Minted {
     pub(crate) op: OwnedOp,
+    /// Empty for a floor, or the removal of a spent entry: no client has asked for those.
     pub(crate) seen: Clock,
 }
 
@@ -324,6 +324,33 @@ impl Cluster {
         self.minted.extend(ops.into_iter().map(|op| Minted { op, seen: seen.clone() }));
     }
 
+    /// Settles the counters of a replica by all the races among the operations that it has. The
+    /// crate `replica` finds the same one by one, and tests that.
+    fn settle_counters(&mut self, at: usize) {
+        let replica = &mut self.replicas[at];
+        let all = self.minted.iter().map(|minted| &minted.op);
+        let known: Vec<&OwnedOp> = all.filter(|op| replica.applied.contains(op.dot)).collect();
+        let resets = || known.iter().filter(|op| Increment::of(&op.borrow()).is_none());
+        let is_reset = |dot: &Dot| {
+            resets().any(|op| op.removed.contains(dot))
+                || replica.clears.iter().any(|covered| covered.contains(*dot))
+        };
+        let mut draft = Draft::new(replica.next_dot());
+        let has_counter = |column: &[u8]| Family::of_column(column).unwrap().has_counters();
+        for (column, held) in replica.cells.iter().filter(|(column, _)| has_counter(column)) {
+            let mut reset = Observed::default();
+            for op in known.iter().filter(|op| *op.cell.column == **column) {
+                reset.join(&Observed::decode(&op.totals).unwrap());
+                let raced = Increment::of(&op.borrow()).filter(|_| op.removed.iter().any(is_reset));
+                raced.inspect(|increment| reset.include_predecessor(*increment));
+            }
+            let changes = counter::settle(column, &held.borrow(), &reset).unwrap();
+            changes.into_iter().for_each(|change| draft.push(change));
+        }
+        let ops = replica.mint(&draft);
+        self.minted.extend(ops.into_iter().map(|op| Minted { op, seen: Clock::new() }));
+    }
+
     /// Runs a command that only reads.
     pub(crate) fn query<T>(
         &self,
@@ -350,6 +377,7 @@ impl Cluster {
             }
             let at = rng.usize(0..self.replicas.len());
             self.replicas[at].apply(&self.minted[rng.usize(0..self.minted.len())].op);
+            self.settle_counters(at);
         }
     }
 
@@ -359,6 +387,7 @@ impl Cluster {
         for minted in self.minted.iter().filter(|minted| applied.contains(minted.op.dot)) {
             self.replicas[to].apply(&minted.op);
         }
+        self.settle_counters(to);
     }
 
     /// Delivers everything to all replicas, and checks that they hold the same bytes.
@@ -368,6 +397,8 @@ impl Cluster {
             rng.shuffle(&mut order);
             order.iter().for_each(|index| replica.apply(&self.minted[*index].op));
         }
+        self.settle_counters(0);
+        (1..self.replicas.len()).for_each(|to| self.send(0, to));
         for replica in &self.replicas[1..] {
             assert_eq!(replica.cells, self.replicas[0].cells, "replicas hold the same bytes");
         }

@@ -2,7 +2,6 @@
 
 use causality::Millis;
 use cells::Family;
-use cells::types::counter::{Fate, sweep};
 use cells::types::key::ReapLimits;
 use cells::types::{Draft, key, list, map, set, string};
 
@@ -169,10 +168,6 @@ fn reaping_removes_all_expired_cells_and_no_visible_ones() {
         reap(&mut cluster, 1, 7);
         settle(&mut cluster);
         assert_eq!(cluster.query(0, |view| set::members(view)), [b"new"]);
-    }
-    for _ in 0..2 {
-        cluster.run(0, |v, d| sweep(v, &[], usize::MAX, |_| Fate::Settled, d)).unwrap();
-        settle(&mut cluster);
     }
     let columns: Vec<_> = cluster.replicas[0].cells.keys().cloned().collect();
     assert_eq!(columns, [Family::SetMember.column(b"new")]);

@@ -15,8 +15,13 @@ fn check(cluster: &Cluster, column: &[u8], payload: &[u8]) {
     assert_eq!(held.live[0].3, payload);
 }
 
-/// The first dot of the first replica, as encoded in columns.
+/// The first dot of the first replica, as encoded in touches.
 const BIRTH: [u8; 16] = [0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1];
+
+/// A version of the counter entry that begins with that dot.
+fn entry(tag: u8, amounts: &[u8]) -> Vec<u8> {
+    [&[tag], &BIRTH[..8], &[1], amounts].concat()
+}
 
 #[test]
 fn registers() {
@@ -44,14 +49,16 @@ fn a_touch_whose_origin_is_no_dot_is_malformed() {
 
 #[test]
 fn counters_and_their_floors() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Cluster::new(2);
     cluster.run(0, |v, d| string::increment(v, -3, d)).unwrap();
-    check(&cluster, &[&[4][..], &BIRTH].concat(), &[0, 0, 0, 3]);
+    check(&cluster, &[3], &entry(4, &[0, 0, 0, 3, 64, 3]));
+    cluster.send(0, 1);
     cluster.run(0, |v, d| string::increment_decimal(v, b"12.5", d)).unwrap();
-    check(&cluster, &[&[4][..], &BIRTH].concat(), &[1, 125, 0, 3]);
-    cluster.run(0, |v, d| key::delete(v, d)).unwrap();
-    let floor = &cluster.replicas[0].cells[&[&[5][..], &BIRTH].concat()];
-    assert_eq!(floor.live[0].3, [1, 125, 0, 3]);
+    check(&cluster, &[3], &entry(4, &[1, 125, 0, 3, 1, 125]));
+    cluster.run(1, |v, d| key::delete(v, d)).unwrap();
+    assert_eq!(*cluster.minted[2].op.totals, entry(0, &[0, 0, 0, 3])[1..]);
+    cluster.send(1, 0);
+    assert_eq!(cluster.replicas[0].cells[&vec![3]].live[1].3, entry(5, &[0, 0, 0, 3]));
 }
 
 #[test]
@@ -61,17 +68,17 @@ fn fields_and_members() {
     check(&cluster, &[7, 2, b'a', b'b'], &[0, b'v']);
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| map::increment(v, b"ab", 1, d)).unwrap();
-    check(&cluster, &[&[8, 2, b'a', b'b'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
+    check(&cluster, &[7, 2, b'a', b'b'], &entry(4, &[0, 1, 0, 0, 0, 1]));
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
     check(&cluster, &[6, b'm'], &[]);
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| zset::add(v, b"m", 1.0, d)).unwrap();
-    check(&cluster, &[10, b'm'], &[0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
+    check(&cluster, &[10, b'm'], &[0, 0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(zset::score_key(-1.0), [0x40, 0x0f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]);
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| zset::increment(v, b"m", 1.0, d)).unwrap();
-    check(&cluster, &[&[11, 1, b'm'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
+    check(&cluster, &[10, b'm'], &entry(4, &[0, 1, 0, 0, 0, 1]));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cells::types::counter::{self, Increment};
 use cells::types::map;
 use cells::types::{set, string, zset};
 use cells::{Family, OwnedBody};
@@ -22,14 +23,17 @@ impl History<'_> {
     fn live(&self) -> BTreeSet<usize> {
         let minted = &self.cluster.minted;
         let inserts = (0..minted.len()).filter(|index| {
-            is_element(&minted[*index].op.cell.column)
-                && matches!(minted[*index].op.body, OwnedBody::Insert { .. })
+            let op = &minted[*index].op;
+            let OwnedBody::Insert { payload, .. } = &op.body else { return false };
+            is_element(&op.cell.column, payload)
         });
         let is_superseded = |index: usize| {
             let one = &minted[index].op;
             minted.iter().any(|by| {
                 let is_clear = by.op.cell.column[0] == Family::Clear as u8;
-                by.seen.contains(one.dot) && (is_clear || by.op.cell.column == one.cell.column)
+                let is_write = Increment::of(&by.op.borrow()).is_none();
+                by.seen.contains(one.dot)
+                    && (is_clear || is_write && by.op.cell.column == one.cell.column)
             })
         };
         inserts.filter(|index| !is_superseded(*index)).collect()
@@ -120,9 +124,10 @@ impl History<'_> {
     }
 }
 
-fn is_element(column: &[u8]) -> bool {
-    let is_clearable = Family::from_byte(column[0]).unwrap().is_clearable();
-    is_clearable && column[0] > Family::KeyExpiry as u8
+/// Whether a version is an element's written value.
+fn is_element(column: &[u8], payload: &[u8]) -> bool {
+    let family = Family::from_byte(column[0]).unwrap();
+    family > Family::KeyExpiry && (!family.has_counters() || counter::is_written(payload))
 }
 
 #[test]
@@ -138,8 +143,9 @@ fn live_versions_match_the_reference() {
                 .collect();
             let cells = cluster.replicas[0].cells.iter();
             let live: BTreeSet<_> = cells
-                .filter(|(column, _)| is_element(column))
-                .flat_map(|(_, held)| held.live.iter().map(|(dot, ..)| *dot))
+                .flat_map(|(column, held)| held.live.iter().map(move |version| (column, version)))
+                .filter(|(column, (.., payload))| is_element(column, payload))
+                .map(|(_, (dot, ..))| *dot)
                 .collect();
             assert_eq!(live, expected, "{of:?}, seed {seed}");
         }

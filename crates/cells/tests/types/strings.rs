@@ -138,7 +138,7 @@ fn an_increment_is_one_small_operation_that_reuses_its_entry() {
     assert_eq!(cluster.replicas[0].cells.len(), 1);
     let held = cluster.replicas[0].cells.values().next().unwrap();
     assert_eq!(held.live.len(), 1);
-    assert!(held.live[0].3.len() <= 4);
+    assert!(held.live[0].3.len() <= 16);
 }
 
 #[test]
@@ -163,10 +163,7 @@ fn a_context_supersedes_only_its_own_dots() {
 }
 
 fn read_context(cluster: &Cluster) -> string::Seen {
-    string::Seen {
-        dots: cluster.query(0, |v| string::siblings(v)).iter().map(|one| one.dot).collect(),
-        added: cluster.query(0, |v| string::added(v)),
-    }
+    cluster.query(0, |view| string::seen(view))
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Sorted sets without races: order, sums, infinities.
 
 use cells::Family;
-use cells::types::counter::{Part, tally};
 use cells::types::{TypeError, zset};
 
 use crate::cluster::Cluster;
@@ -51,15 +50,11 @@ fn every_cell_maps_to_its_member_and_the_member_to_its_score() {
     cluster.run(1, |view, draft| zset::add(view, b"m", 1.0, draft)).unwrap();
     increment(&mut cluster, b"m", 0.25).unwrap();
     cluster.settle(&mut fastrand::Rng::with_seed(0));
-    assert_eq!(cluster.replicas[0].cells.len(), 3, "member, entry, floor");
-    for column in cluster.replicas[0].cells.keys() {
-        assert_eq!(zset::member_of(column), Ok(Some(b"m".as_slice())));
-    }
-    assert_eq!(zset::member_of(&Family::SetMember.column(b"m")), Ok(None));
-    let score = cluster.query(0, |view| {
-        let tally = tally(view, Part::Zset, &[1, b'm'])?;
-        let column = Family::ZsetMember.column(b"m");
-        cells::ReadCells::read(view, &column, |cell| zset::visible_score(cell, &tally))?
-    });
+    let column = Family::ZsetMember.column(b"m");
+    assert_eq!(cluster.replicas[0].cells[&column].live.len(), 3, "score, entry, floor");
+    assert_eq!(zset::member_of(&column), Some(b"m".as_slice()));
+    assert_eq!(zset::member_of(&Family::SetMember.column(b"m")), None);
+    let score =
+        cluster.query(0, |view| cells::ReadCells::read(view, &column, zset::visible_score)?);
     assert_eq!(score, Some(1.25));
 }

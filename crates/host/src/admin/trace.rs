@@ -133,13 +133,9 @@ pub(crate) fn place(column: &[u8]) -> String {
         column.split_first().map_or((0, &[][..]), |(first, rest)| (*first, rest));
     let name = match Family::from_byte(family) {
         Some(Family::Register) => "string",
-        Some(Family::RegisterCount) => "increments",
-        Some(Family::RegisterFloor | Family::MapFloor | Family::ZsetFloor) => "reset",
         Some(Family::KeyExpiry) => "expiry",
         Some(Family::SetMember | Family::ZsetMember) => "member",
         Some(Family::MapField) => "field",
-        Some(Family::MapCount) => "increments of field",
-        Some(Family::ZsetCount) => "increments of member",
         Some(Family::ListItem) => "item",
         Some(Family::Text) => "character",
         Some(Family::Sketch) => "sketch",
@@ -165,7 +161,7 @@ pub(crate) fn place(column: &[u8]) -> String {
 
 /// The field of a map, or the member of a sorted set, that a cell belongs to.
 pub(crate) fn element(column: &[u8]) -> Option<&[u8]> {
-    map::field_of(column).or_else(|| zset::member_of(column).ok()?)
+    map::field_of(column).or_else(|| zset::member_of(column))
 }
 
 fn ids(value: &Value) -> Vec<NodeId> {
@@ -206,8 +202,6 @@ mod tests {
     fn columns_have_readable_names() {
         assert_eq!(place(&Family::Register.column(b"")), "string");
         assert_eq!(place(&Family::MapField.column(b"\x04item")), "field item");
-        let increments = Family::MapCount.column(&[&b"\x01n"[..], &[0; 15], &[1]].concat());
-        assert_eq!(place(&increments), "increments of field n");
         assert_eq!(place(&Family::SetMember.column(b"\x01")), "member 01");
     }
 

@@ -130,8 +130,8 @@ fn sum(parts: impl Iterator<Item = OwnTraffic>) -> Traffic {
 fn large_key(size: KeySize) -> LargeKey {
     let kind = match size.family {
         Some(Family::SetMember) => KeyType::Set,
-        Some(Family::MapField | Family::MapCount) => KeyType::Hash,
-        Some(Family::ZsetMember | Family::ZsetCount) => KeyType::Zset,
+        Some(Family::MapField) => KeyType::Hash,
+        Some(Family::ZsetMember) => KeyType::Zset,
         Some(Family::ListItem) => KeyType::List,
         Some(Family::StreamEntry | Family::StreamState) => KeyType::Stream,
         Some(Family::Text) => KeyType::Text,

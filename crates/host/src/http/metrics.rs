@@ -241,6 +241,9 @@ families! { |it|
     Counter "starling_overwritten"
         "Values that lost to a concurrent one and were removed by a later write."
         => count(it.seen.losers_removed);
+    Counter "starling_unchecked_counter_races"
+        "Counters that may show a deleted amount again: the logs no longer had their race."
+        => count(it.seen.unchecked_races);
     Counter "starling_reads_compared" "Sampled reads that were compared with the other owners."
         => count(it.seen.ledger.reads.compared);
     Counter "starling_stale_reads" "Compared reads that missed a write made before them."

@@ -155,12 +155,13 @@ impl Exchange {
         let is_smaller = missing_count > cx.config.coordination.ops_given_max
             && missing_count > replica.summary().element_count;
         let keeps_order = query.budget == OpsRequest::DOTS_ONLY && cx.topology.is_one_scope();
-        // After a long partition only the side that lacks more syncs.
+        // After a long partition this node first fetches what the peer has. A peer that took the
+        // snapshot could not tell which increments in it had raced its own clears.
         is_smaller
             && (!keeps_order || is_far_behind(cx, peer))
             && cx.is_writable(shard)
             && !replica.has_losses()
-            && missing_count > query.applied.count_beyond(replica.clock())
+            && query.applied.count_beyond(replica.clock()) <= cx.config.coordination.ops_given_max
             && self.offers.begin(cx.now, peer, shard)
     }
 }

@@ -5,10 +5,9 @@
 //! example, so a rename never removes a source that it could not copy.
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
-use causality::Dot;
-use cells::types::counter::{self, Part, Tally};
+use cells::types::counter::{self, Tally};
 use cells::types::key;
-use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
+use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::execute;
@@ -156,23 +155,27 @@ pub(super) fn version(
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut reader = replica.reader(&mut *rows, key, time)?;
-    // Cells may outlive their key: reset counters and expired data.
+    // Cells may outlive their key: expired data, and its record.
     if !key::exists(&mut reader)? {
         return Ok(0);
     }
-    let (mut sum, mut count, mut counters) = (0_u64, 0, [false; Part::ALL.len()]);
-    let mut add = |dot: &Dot| {
-        let name = u128::from(dot.actor.bits()) << u64::BITS | u128::from(dot.counter);
-        sum = sum.wrapping_add(xxh3_64(&name.to_le_bytes()));
-    };
+    let (mut sum, mut count) = (0_u64, 0);
+    let mut add = |bytes: &[u8]| sum = sum.wrapping_add(xxh3_64(bytes));
     reader.scan_prefix(&[], |column, cell| {
-        let family = column.first().copied().and_then(Family::from_byte);
-        let is_of = |part: &Part| family == Some(part.count()) || family == Some(part.floor());
-        match Part::ALL.iter().position(is_of) {
-            // Stream reads write these marks, which must not change the version.
-            _ if family == Some(Family::StreamMark) => return Ok(ReadControl::Continue),
-            Some(part) => counters[part] = true,
-            None => cell.live.iter().for_each(|version| add(&version.dot)),
+        let family = Family::of_column(column);
+        // Stream reads write these marks, which must not change the version.
+        if family == Some(Family::StreamMark) {
+            return Ok(ReadControl::Continue);
+        }
+        // Nor must a floor that another owner has minted too; the first one changes the sum.
+        let has_counter = family.is_some_and(Family::has_counters);
+        let is_floor = |version: &&Version<'_>| has_counter && counter::is_floor(version.payload);
+        for Version { dot, .. } in cell.live.iter().filter(|version| !is_floor(version)) {
+            add([dot.counter, dot.actor.bits()].map(u64::to_le_bytes).as_flattened());
+        }
+        if cell.live.iter().any(|version| is_floor(&version)) {
+            let total = Tally::of(cell)?.total().unwrap_or_default();
+            add(&[column, total.to_string().as_bytes()].concat());
         }
         count += 1;
         Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
@@ -183,11 +186,6 @@ pub(super) fn version(
     }
     if count >= CELLS_MAX {
         return Ok((replica::clock_hash(&replica.whole_clock()) >> 1).max(1).cast_signed());
-    }
-    // Nor must the removal of what a reset has left of a counter, which happens in the background.
-    for (part, _) in Part::ALL.into_iter().zip(counters).filter(|(_, is_there)| *is_there) {
-        let tallies = counter::tallies(&mut reader, part)?;
-        tallies.values().flat_map(Tally::effective_dots).for_each(&mut add);
     }
     Ok((sum >> 1).max(1).cast_signed())
 }

@@ -4,7 +4,7 @@
 //! future dots would supersede writes before they are made.
 
 use api::{CallError, SealedContext};
-use causality::{Context, ContextKey, ContextScope, Dot};
+use causality::{Context, ContextKey, ContextScope};
 use cells::KeyAddress;
 use cells::types::counter::Observed;
 use cells::types::string::Seen;
@@ -21,12 +21,8 @@ pub(crate) struct Contexts<'a> {
 
 impl Contexts<'_> {
     /// Builds the context for the versions and increments that a client reads.
-    pub(crate) fn seal(
-        self,
-        dots: impl IntoIterator<Item = Dot>,
-        added: &Observed,
-    ) -> SealedContext {
-        let context = Context { additions: added.encode(), ..Context::new(dots) };
+    pub(crate) fn seal(self, Seen { dots, added }: &Seen) -> SealedContext {
+        let context = Context { additions: added.encode(), ..Context::new(dots.iter().copied()) };
         SealedContext(context.seal(self.secret, self.scope()))
     }
 

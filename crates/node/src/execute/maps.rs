@@ -1,10 +1,10 @@
 //! Map operations: write, read, remove, increment and randomly pick fields.
 
-use api::{Amount, ChangeKind, Operation, Outcome, Pick};
+use api::{ChangeKind, Operation, Outcome, Pick};
+use cells::Family;
 use cells::types::key::{self, Kind};
 use cells::types::map;
 use cells::types::{AnswerSize, Draft, Elements, TypeError};
-use cells::{Family, ReadCells};
 use replica::Reader;
 use smallvec::SmallVec;
 
@@ -99,13 +99,8 @@ pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError>
 }
 
 fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
-    let written = cells.count(Family::MapField)?;
-    if map::count(cells)? != written {
-        // Fields that were only ever incremented are found by reading everything.
-        let all = map::fields(cells)?.into_iter().map(|field| (field.name, field.value));
-        return choose_among(&all.collect(), pick);
-    }
-    let subkeys = sample(&mut Elements { cells, family: Family::MapField }, written, pick)?;
+    let count = map::count(cells)?;
+    let subkeys = sample(&mut Elements { cells, family: Family::MapField }, count, pick)?;
     let mut pairs = Vec::with_capacity(subkeys.len());
     let mut size = AnswerSize::default();
     for subkey in subkeys {
@@ -116,23 +111,4 @@ fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
         }
     }
     Ok(pairs)
-}
-
-fn choose_among(all: &Pairs, pick: Pick) -> Result<Pairs, TypeError> {
-    let mut rng = fastrand::Rng::with_seed(pick.seed);
-    match pick.amount {
-        Amount::Distinct(wanted) => {
-            let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
-            let mut shuffled: Vec<usize> = (0..all.len()).collect();
-            rng.shuffle(&mut shuffled);
-            Ok(shuffled.into_iter().take(wanted).filter_map(|at| all.get(at).cloned()).collect())
-        }
-        Amount::Repeated(wanted) => {
-            let mut size = AnswerSize::default();
-            let chosen = (0..wanted).filter_map(|_| rng.choice(all));
-            chosen
-                .map(|pair| size.add(pair.0.len() + pair.1.len()).map(|()| pair.clone()))
-                .collect()
-        }
-    }
 }

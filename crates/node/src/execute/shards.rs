@@ -2,11 +2,9 @@
 //!
 //! Bound: one call looks at [`KEYS_MAX`] keys at most, whatever it asks for.
 
-use std::collections::BTreeMap;
-
 use api::{CallError, ChangeKind, KeyType, Outcome, Position, ShardOperation};
 use causality::Millis;
-use cells::types::{Draft, History, KeyExpiry, key};
+use cells::types::{Draft, History, KeyExpiry};
 use cells::{KeyAddress, Keyspace, OwnedOp};
 use replica::Replica;
 use storage::Store;
@@ -59,9 +57,8 @@ pub(super) fn execute_on_shard(
     Ok((outcome, Vec::new()))
 }
 
-/// Clears a keyspace, and deletes the keys that survive that. Increments are reset one by one,
-/// because those of other nodes that are still in flight would otherwise count again. Their keys
-/// get their expiries back, so that increments which are made elsewhere meanwhile end.
+/// Clears a keyspace. Its counters get their expiries back, so that increments which are made
+/// elsewhere meanwhile end.
 fn clear(
     replica: &mut Replica,
     store: &mut dyn Store,
@@ -73,27 +70,12 @@ fn clear(
     if !replica.has_keyspace(store, keyspace).map_err(failed)? {
         return Ok(Vec::new());
     }
-    let mut expiries = match history {
+    let expiries = match history {
         History::Shared => replica.expiring_counters(store, keyspace, now).map_err(failed)?,
-        History::Own => BTreeMap::new(),
+        History::Own => Vec::new(),
     };
     let whole = KeyAddress { keyspace, key: &[] };
     let mut ops = vec![replica.mint_clear(store, now, whole).map_err(failed)?];
-    let mut from = Some(Position::START);
-    while let Some(position) = from {
-        let (keys, next) = walk(replica, store, now, keyspace, position, KEYS_MAX)?;
-        for (key, _) in keys {
-            let expiry = expiries.remove(&key);
-            let key = KeyAddress { keyspace, key: &key };
-            let mut draft = Draft::new(replica.next_dot());
-            let mut cells = replica.reader(store, key, now)?;
-            key::delete(&mut cells, &mut draft)?;
-            KeyExpiry::set(&mut cells, expiry, &mut draft)?;
-            ops.extend(mint(replica, store, now, key, draft).map_err(failed)?);
-        }
-        from = next;
-    }
-    // These had been reset before, so the walk has not found them.
     for (key, expiry) in &expiries {
         let (key, mut draft) = (KeyAddress { keyspace, key }, Draft::new(replica.next_dot()));
         KeyExpiry::set(&mut replica.reader(store, key, now)?, Some(*expiry), &mut draft)?;

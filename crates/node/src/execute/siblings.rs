@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use api::{Outcome, SealedContext, Sibling, Siblings};
 use cells::types::key::{self, Kind};
-use cells::types::{Item, map, register, zset};
+use cells::types::{Item, counter, map, register, zset};
 use cells::{Cell, Family, ReadCells, TypeError};
 use replica::Reader;
 
@@ -38,7 +38,7 @@ fn values(cell: &Cell<'_>) -> Result<Vec<Sibling>, TypeError> {
 
 fn scores(cell: &Cell<'_>) -> Result<Vec<Sibling>, TypeError> {
     let mut all = Vec::new();
-    for version in &cell.live {
+    for version in cell.live.iter().filter(|version| counter::is_written(version.payload)) {
         let value = zset::read_score(version.payload)?.to_string().into_bytes();
         all.push(Sibling { dot: version.dot, time: version.time, value });
     }

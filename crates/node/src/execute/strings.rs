@@ -5,7 +5,7 @@ use api::{
     StringOperation,
 };
 use causality::Millis;
-use cells::types::counter::Observed;
+use cells::types::counter;
 use cells::types::key::Kind;
 use cells::types::{Draft, bitmap, key, string};
 use cells::{Family, OwnedBody, OwnedOp, ReadCells};
@@ -66,7 +66,7 @@ pub(super) fn siblings(cells: &mut Reader<'_>, contexts: Contexts<'_>) -> Evalua
         _ => string::shown(cells)?.map_or((None, None), |it| (Some(it.value), it.expiry)),
     };
     let versions = string::siblings(cells)?;
-    let context = contexts.seal(versions.iter().map(|version| version.dot), &string::added(cells)?);
+    let context = contexts.seal(&string::seen(cells)?);
     let own =
         |held: string::OwnedSibling| Sibling { dot: held.dot, time: held.time, value: held.value };
     let versions = versions.into_iter().map(own).collect();
@@ -108,9 +108,11 @@ pub(super) fn next_context(
 ) -> Option<Outcome> {
     let Operation::String(StringOperation::Resolve { .. }) = operation else { return None };
     let is_value = |op: &&OwnedOp| {
-        *op.cell.column == [Family::Register as u8] && matches!(op.body, OwnedBody::Insert { .. })
+        *op.cell.column == [Family::Register as u8]
+            && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_written(payload))
     };
-    Some(Outcome::Value(contexts.seal([minted.iter().find(is_value)?.dot], &Observed::default()).0))
+    let dots = vec![minted.iter().find(is_value)?.dot];
+    Some(Outcome::Value(contexts.seal(&string::Seen { dots, ..Default::default() }).0))
 }
 
 fn expiry_after(cells: &mut Reader<'_>, lifetime: Lifetime) -> Result<Option<Millis>, CallError> {

@@ -4,8 +4,9 @@
 //! dot. That dot is derived from the original, so that it remains one operation: several owners may
 //! receive it, and one may receive it twice, before and after a client deletes what it wrote.
 
-use causality::{Actor, Dot, Incarnation, Millis};
+use causality::{Actor, Dot, Dots, Incarnation, Millis};
 use cells::Op;
+use cells::types::counter::Increment;
 use replica::{Applied, Replica, ReplicaError};
 use storage::Store;
 
@@ -31,6 +32,14 @@ pub(crate) fn apply_late(
     now: Millis,
     op: &Op<'_>,
 ) -> Result<Applied, ReplicaError> {
+    let mut removed = Dots::from_slice(op.removed);
+    if !op.totals.is_empty() || Increment::of(op).is_some() {
+        // The increments that it supersedes have come late too. Unless it names their new dots, no
+        // owner can tell that it has raced a reset of them.
+        let is_late = |dot: &&Dot| dot.actor == op.dot.actor && !replica.is_applied(**dot);
+        removed.extend(op.removed.iter().filter(is_late).filter_map(|dot| late_dot(*dot)));
+    }
+    let op = &Op { removed: &removed, ..op.clone() };
     let applied = late_dot(op.dot).map(|dot| replica.apply(store, now, &Op { dot, ..op.clone() }));
     match applied {
         None | Some(Err(ReplicaError::Sealed { .. })) => {
@@ -51,8 +60,26 @@ pub(crate) fn late_dot(dot: Dot) -> Option<Dot> {
 #[cfg(test)]
 mod tests {
     use causality::NodeId;
+    use cells::{KeyAddress, Keyspace};
+    use replica::Settings;
+    use storage::MemoryStore;
 
     use super::*;
+
+    #[test]
+    fn a_late_increment_supersedes_its_late_predecessor() {
+        let [(mut minter, mut minter_store), (mut owner, mut store)] = [1, 2].map(|node| {
+            let (me, mut store) = (Actor::new(NodeId(node), Incarnation(1)), MemoryStore::new());
+            (Replica::open(0, me, Settings::default(), &mut store).unwrap(), store)
+        });
+        let key = KeyAddress { keyspace: Keyspace(1), key: b"hits" };
+        for by in [5, 2] {
+            let (dot, _) = minter.add(&mut minter_store, Millis(1), key, by).unwrap().unwrap();
+            let op = minter.logged(&mut minter_store, dot).unwrap().unwrap();
+            apply_late(&mut owner, &mut store, Millis(1), &op.borrow()).unwrap();
+        }
+        assert_eq!(owner.summary().element_count, 1);
+    }
 
     #[test]
     fn only_regular_dots_have_a_late_dot() {

@@ -11,7 +11,7 @@
 
 use causality::{Instant, SKEW_BOUND_MS};
 
-use super::leftovers::{Walk, settled_until};
+use super::leftovers::{purge_key, settled_until};
 use crate::context::Context;
 
 /// Keys that are removed in one turn, and the pause before the next ones.
@@ -38,7 +38,7 @@ impl Expiry {
     }
 
     /// Removes the next few keys that have expired.
-    pub(crate) fn remove_expired(&mut self, cx: &mut Context, walk: &mut Walk) {
+    pub(crate) fn remove_expired(&mut self, cx: &mut Context) {
         if cx.now < self.due {
             return;
         }
@@ -62,7 +62,7 @@ impl Expiry {
                 return;
             };
             let from = if shard == at { from } else { Vec::new() };
-            let (count, next) = self.remove_expired_in(cx, walk, shard, &from, left);
+            let (count, next) = self.remove_expired_in(cx, shard, &from, left);
             left -= count.min(left);
             self.shard = if next.is_some() { shard } else { shard + 1 };
             self.column = next.unwrap_or_default();
@@ -76,7 +76,6 @@ impl Expiry {
     fn remove_expired_in(
         &mut self,
         cx: &mut Context,
-        walk: &mut Walk,
         shard: u16,
         from: &[u8],
         count_max: usize,
@@ -93,7 +92,7 @@ impl Expiry {
             return (0, None);
         };
         for leftover in &found {
-            let (count, _) = walk.purge_key(cx, shard, leftover, None);
+            let (count, _) = purge_key(cx, shard, leftover, None);
             self.has_removed |= count > 0;
         }
         (found.len(), next)

@@ -1,28 +1,24 @@
 //! Removes what deleted and expired keys leave behind, once no operation in flight needs it.
 //!
-//! An expired key of many cells is hidden by a record; a counter that was reset is hidden by
-//! floors. Both must stay for as long as something that they hide may still arrive:
+//! An expired key of many cells is hidden by a record, which must stay for as long as something
+//! that it hides may still arrive.
 //!
 //! - The cells that a record hides are removed when this replica has all that any owner minted
 //!   until the expiry, plus a margin for clock skew: then no unknown write can have extended the
 //!   key. The record itself stays until no member keeps anything older for owners, or for a day
 //!   longer while some member cannot confirm that.
-//! - The entry of a counter is removed when its floor hides all of it: by its owner, which alone
-//!   writes to it, or by any owner once its owner is retired.
-//! - The floor of one of this node's births (the dots that identify entries) is removed when every
-//!   owner has everything that was minted until the entry was seen gone: no copy of the entry can
-//!   arrive then, under any dot. Floors of retired actors stay: decision 0015.
+//! - The spent entries of counters are removed in the turn that finds them. The walk finds those
+//!   that have come with a snapshot, or that a crash has left.
 //! - The accounts of deleted bounded counters: [`super::accounts`].
 //!
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
 //! over all keys repeats for ever, a few keys per round. It also notes the largest keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use causality::{Actor, Dot, Instant, Millis, SKEW_BOUND_MS};
-use cells::types::counter::{Fate, sweep};
+use causality::{Instant, Millis, SKEW_BOUND_MS};
 use cells::types::key::{ReapLimits, exists, reap};
-use cells::{Change, Draft, Family, KeyAddress, Keyspace};
+use cells::{Change, Draft, Family, KeyAddress, Keyspace, OwnedOp};
 use replica::{LargestKeys, Leftover};
 use wire::ShardId;
 
@@ -62,9 +58,6 @@ const RECORD_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 /// than this is not waited for.
 const SOON_MS: u64 = 60_000;
 
-/// The most births per shard that wait for their floors to be removed.
-const ORPHANS_MAX: usize = 1_024;
-
 /// The position of the scan over all keys.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
@@ -73,7 +66,6 @@ pub(crate) struct Walk {
     at: Cursor,
     /// For how many rounds it has waited for the disk.
     waited_count: u8,
-    orphans: BTreeMap<u16, Orphans>,
     dead: BTreeMap<u16, DeadGenerations>,
     /// The largest keys of each shard at its last walk, and those of the current shard so far.
     largest: BTreeMap<u16, LargestKeys>,
@@ -85,54 +77,6 @@ pub(crate) struct Walk {
 struct Cursor {
     key: Option<Vec<u8>>,
     column: Option<Vec<u8>>,
-}
-
-/// This node's births in one shard of which only floors were left at the last walk.
-#[derive(Debug, Default)]
-struct Orphans {
-    births: BTreeSet<u64>,
-    /// This node's highest counter at that time.
-    minted: u64,
-    /// The births found by the current walk, and the highest counter when the last was found.
-    next: BTreeSet<u64>,
-    minted_next: u64,
-}
-
-/// The inputs that decide whether a counter's entry or floor may be removed.
-struct BirthRules {
-    me: Actor,
-    settled: BTreeSet<u64>,
-    is_leader: bool,
-    is_careless: bool,
-}
-
-impl BirthRules {
-    fn fate(&self, birth: Dot, is_retired: bool) -> Fate {
-        if self.is_careless && (birth.actor == self.me || is_retired) {
-            Fate::Settled
-        } else if birth.actor == self.me {
-            if self.settled.contains(&birth.counter) { Fate::Settled } else { Fate::Owned }
-        } else if is_retired && self.is_leader {
-            Fate::Owned
-        } else {
-            Fate::Kept
-        }
-    }
-}
-
-impl Orphans {
-    fn note(&mut self, births: impl Iterator<Item = u64>, minted: u64) {
-        self.minted_next = minted;
-        let room = ORPHANS_MAX.saturating_sub(self.next.len());
-        self.next.extend(births.take(room));
-    }
-
-    /// Finishes a scan; returns whether no orphans remain.
-    fn end(&mut self) -> bool {
-        self.births = std::mem::take(&mut self.next);
-        self.minted = self.minted_next;
-        self.births.is_empty()
-    }
 }
 
 /// Begins to read the next keys of a large shard from disk; returns whether there are such reads.
@@ -199,7 +143,6 @@ impl Walk {
         remove_orphans(cx, shard);
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
         if at.key.is_none() {
-            self.orphans.entry(shard).or_default().next.clear();
             self.largest_next.0.clear();
         }
         // Unreadable rows are left to verification.
@@ -210,7 +153,7 @@ impl Walk {
         let (mut column, mut minted) = (at.column, 0);
         for leftover in &found.keys {
             let from = column.take().filter(|_| at.key.as_ref() == Some(&leftover.place));
-            let (more, next) = self.purge_key(cx, shard, leftover, from.as_deref());
+            let (more, next) = purge_key(cx, shard, leftover, from.as_deref());
             minted += more;
             if leftover.has_accounts && cx.maintains(shard) {
                 let key = KeyAddress { keyspace: leftover.keyspace, key: &leftover.key };
@@ -223,98 +166,52 @@ impl Walk {
             }
         }
         if found.next.is_none() {
-            self.end_walk_of(shard);
+            self.largest.insert(shard, std::mem::take(&mut self.largest_next));
             if self.dead.get_mut(&shard).is_some_and(|dead| dead.end_walk(cx, shard)) {
                 self.dead.remove(&shard);
             }
         }
         (found.passed, found.next.map(|key| Cursor { key: Some(key), column: None }))
     }
+}
 
-    /// Forgets the orphaned births, whose counters belong to the previous actor.
-    pub(crate) fn forget_orphans(&mut self) {
-        self.orphans.clear();
+/// Removes what is left of one key, as far as that is safe. Returns how many operations that took,
+/// and the column to resume at, if any.
+pub(super) fn purge_key(
+    cx: &mut Context,
+    shard: u16,
+    found: &Leftover,
+    from: Option<&[u8]>,
+) -> (usize, Option<Vec<u8>>) {
+    let key = KeyAddress { keyspace: found.keyspace, key: &found.key };
+    if found.has_marks {
+        cx.emit(Effect::StreamTrimmed((key.keyspace, key.key.to_vec())));
     }
-
-    fn end_walk_of(&mut self, shard: u16) {
-        self.largest.insert(shard, std::mem::take(&mut self.largest_next));
-        let orphans = &mut self.orphans;
-        if orphans.get_mut(&shard).is_some_and(Orphans::end) {
-            orphans.remove(&shard);
-        }
+    let limits = reap_limits(cx, shard);
+    let is_reaped = found.has_expiry && cx.maintains(shard);
+    let Some(replica) = cx.replicas.get_mut(shard) else { return (0, None) };
+    if found.has_spent {
+        // Unreadable rows are left to verification.
+        let _ = replica.find_spent(&mut cx.store, key);
     }
-
-    /// Removes what is left of one key, as far as that is safe. Returns how many operations that
-    /// took, and the column to resume at, if any.
-    pub(super) fn purge_key(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        found: &Leftover,
-        from: Option<&[u8]>,
-    ) -> (usize, Option<Vec<u8>>) {
-        let key = KeyAddress { keyspace: found.keyspace, key: &found.key };
-        if found.has_marks {
-            cx.emit(Effect::StreamTrimmed((key.keyspace, key.key.to_vec())));
-        }
-        let limits = reap_limits(cx, shard);
-        let known = BirthRules {
-            me: cx.config.actor(),
-            settled: match found.has_floors {
-                false => BTreeSet::new(),
-                true => self.settled_births(cx, shard),
-            },
-            is_leader: cx.maintains(shard),
-            is_careless: cx.is_mutated(Mutation::FloorsForgotten),
-        };
-        let Some(replica) = cx.replicas.get_mut(shard) else { return (0, None) };
-        let mut draft = Draft::new(replica.next_dot());
-        let Ok(mut stored) = replica.stored_reader(&mut cx.store, key) else { return (0, None) };
-        let mut next = None;
-        // Malformed cells are left to an operator.
-        if found.has_expiry && known.is_leader {
-            match reap(&mut stored, from, limits, &mut draft) {
-                Ok(more) => next = more,
-                Err(_) => return (0, None),
-            }
-        }
-        let is_data = |change: &Change| change.column != [Family::KeyExpiry as u8];
-        // A counter that was deleted before its expiry has rows too, but did not exist.
-        let has_expired = next.is_none()
-            && (draft.clears_key() || draft.changes().iter().any(is_data))
-            && key.keyspace != Keyspace::OWN
-            && exists(&mut stored) == Ok(true);
-        if found.has_floors && draft.is_empty() {
-            let sealed = replica.sealed();
-            let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
-            let from = from.unwrap_or_default();
-            let Ok(swept) = sweep(&mut stored, from, LOOKED_AT_MAX, fate, &mut draft) else {
-                return (0, None);
-            };
-            next = next.into_iter().chain(swept.next).min();
-            let mine = swept.orphans.into_iter().filter(|birth| birth.actor == known.me);
-            if let Some(orphans) = self.orphans.get_mut(&shard) {
-                orphans.note(mine.map(|birth| birth.counter), replica.next_dot().counter - 1);
-            }
-        }
-        if draft.is_empty() {
-            return (0, next);
-        }
-        let count = mint_unawaited(cx, shard, key, draft);
-        cx.counts.leftovers.expired += u64::from(has_expired && count > 0);
-        (count, next.filter(|_| count > 0))
+    if !is_reaped {
+        return (0, None);
     }
-
-    /// This node's births of which only floors are left, and of which no copy can arrive any more.
-    fn settled_births(&self, cx: &Context, shard: u16) -> BTreeSet<u64> {
-        let (Some(orphans), Some(replica)) = (self.orphans.get(&shard), cx.replicas.get(shard))
-        else {
-            return BTreeSet::new();
-        };
-        let everyone = cx.topology.everyone(shard);
-        let everywhere = replica.stable_base(replica.actor(), everyone);
-        if everywhere >= orphans.minted { orphans.births.clone() } else { BTreeSet::new() }
+    let mut draft = Draft::new(replica.next_dot());
+    let Ok(mut stored) = replica.stored_reader(&mut cx.store, key) else { return (0, None) };
+    // Malformed cells are left to an operator.
+    let Ok(next) = reap(&mut stored, from, limits, &mut draft) else { return (0, None) };
+    if draft.is_empty() {
+        return (0, next);
     }
+    let is_data = |change: &Change| change.column != [Family::KeyExpiry as u8];
+    let has_expired = next.is_none()
+        && (draft.clears_key() || draft.changes().iter().any(is_data))
+        && key.keyspace != Keyspace::OWN
+        && exists(&mut stored) == Ok(true);
+    let count = mint_unawaited(cx, shard, key, draft);
+    cx.counts.leftovers.expired += u64::from(has_expired && count > 0);
+    (count, next.filter(|_| count > 0))
 }
 
 /// Mints a background write and broadcasts it; returns the number of operations.
@@ -334,14 +231,19 @@ pub(super) fn mint_unawaited(
     let Ok(ops) = mint(replica, &mut cx.store, time, key, draft) else { return 0 };
     let count = ops.len();
     cx.counts.leftovers.removed += count as u64;
+    broadcast(cx, shard, ops);
+    count
+}
+
+/// Sends what this node has minted in the background to the other owners.
+pub(super) fn broadcast(cx: &mut Context, shard: u16, ops: Vec<OwnedOp>) {
     cx.unstable.insert(shard);
     let request = cx.new_request();
     track(cx, shard, request, &ops);
-    let Some(last) = ops.last() else { return 0 };
+    let Some(last) = ops.last() else { return };
     let after = cx.take_causes(shard, last.dot);
     let batch = wire::Batch { shard: ShardId(shard), request };
     cx.emit(Effect::Broadcast(wire::ShardOps::new(batch, after, ops.into())));
-    count
 }
 
 fn reap_limits(cx: &Context, shard: u16) -> ReapLimits {

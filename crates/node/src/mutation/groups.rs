@@ -48,7 +48,7 @@ impl Mutation {
 
     /// The wrong rules of the cleanup after deleted and expired keys.
     pub const OF_LEFTOVERS: [Self; 3] =
-        [Self::ReapedByClock, Self::FloorsForgotten, Self::RetiredDespiteHints];
+        [Self::ReapedByClock, Self::NoFloors, Self::RetiredDespiteHints];
 
     /// The wrong rules of time that the simulator catches.
     pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];

@@ -61,9 +61,7 @@ impl Node<dyn Store> {
         }
         for (keyspace, key, family) in changed {
             let kind = match family {
-                Some(Family::ListItem | Family::ZsetMember | Family::ZsetCount) => {
-                    ChangeKind::Elements
-                }
+                Some(Family::ListItem | Family::ZsetMember) => ChangeKind::Elements,
                 Some(Family::StreamEntry | Family::Clear) => ChangeKind::Entries,
                 _ => ChangeKind::Other,
             };

@@ -4,6 +4,7 @@ use storage::Store;
 
 use super::Node;
 use crate::effect::Effect;
+use crate::maintenance::counters::settle_counters;
 use crate::maintenance::orphans::remove_orphans;
 use crate::replication::apply::acknowledge;
 use crate::replication::pass_on;
@@ -33,6 +34,7 @@ impl Node<dyn Store> {
                 replication.waiting.apply_ready(cx, &mut coordinator.primaries);
                 revive(cx, shard);
                 anti_entropy.log_fetches.on_applied(cx, shard);
+                settle_counters(cx, shard);
                 remove_orphans(cx, shard);
                 self.say_applied(shard);
                 self.coordinator.on_applied(&mut self.cx, shard);
@@ -63,7 +65,6 @@ impl Node<dyn Store> {
             Effect::IncarnationBegan => {
                 cx.renew_causes();
                 coordinator.primaries.resync_followers(cx);
-                maintenance.walk.forget_orphans();
             }
             Effect::OwnersChanged => {
                 coordinator.settle_all(cx);

@@ -47,7 +47,7 @@ const EACH_ROUND: &[Task] = &[
 const BY_DEADLINE: &[Task] = &[
     Node::advance_cold_messages,
     Node::say_expired,
-    |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx, &mut maintenance.walk),
+    |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx),
     |Node { maintenance, coordinator, cx, .. }| {
         maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
     },

@@ -24,6 +24,8 @@ pub struct Introspection {
     pub conflicts: u64,
     /// Of those, the losers that a later write has removed.
     pub losers_removed: u64,
+    /// Counters that may count again what was deleted: the logs no longer showed their race.
+    pub unchecked_races: u64,
 }
 
 impl Node<dyn Store> {
@@ -71,12 +73,14 @@ impl Node<dyn Store> {
         let conflicts = self.cx.replicas.values().map(replica::Replica::conflicts);
         let (conflicts, losers_removed) =
             conflicts.fold((0, 0), |sum, one| (sum.0 + one.met, sum.1 + one.losers_removed));
+        let unchecked = self.cx.replicas.values().map(replica::Replica::unchecked_races_count);
         Introspection {
             status: self.status(),
             lag_ms: self.cx.ledger.lag.lag_ms(),
             ledger: self.cx.ledger.report(self.cx.steady_time_at(now), datacenter_of),
             conflicts,
             losers_removed,
+            unchecked_races: unchecked.sum(),
         }
     }
 }

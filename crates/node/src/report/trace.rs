@@ -5,7 +5,7 @@
 
 use causality::{Dot, HybridTime, Instant, Millis, NodeId};
 use cells::types::bounded::Account;
-use cells::types::{register, zset};
+use cells::types::{counter, register, zset};
 use cells::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 use codec::Coded as _;
 use storage::Store;
@@ -91,6 +91,9 @@ fn traced_versions(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
         let as_text = match family {
             Some(Family::Account) => {
                 Account::from_bytes(version.payload).ok().map(|one| one.to_string().into_bytes())
+            }
+            Some(family) if family.has_counters() && !counter::is_written(version.payload) => {
+                counter::show_version(version.payload).map(String::into_bytes)
             }
             Some(Family::ZsetMember) => {
                 zset::read_score(version.payload).ok().map(|score| score.to_string().into_bytes())

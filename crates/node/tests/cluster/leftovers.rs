@@ -113,9 +113,9 @@ fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResu
         check(large == 0, || format!("node {node}: {large} members came back"))?;
     }
     check(net.is_converged(), || "not converged".into())?;
-    // A set member and a counter entry, each with its key metadata row.
+    // A set member with its key's metadata row, and a counter.
     let left = rows(&mut net);
-    check(left == 3 * 4, || format!("{left} rows are left"))?;
+    check(left == 3 * 3, || format!("{left} rows are left"))?;
     net.ask(id(1), call("k0", Operation::Delete));
     net.ask(id(1), call("k9", Operation::Delete));
     net.run(HOUR_MS);
@@ -124,15 +124,26 @@ fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResu
 }
 
 #[test]
-fn the_removal_of_leftovers_is_no_write_for_watch() {
+fn the_floors_of_other_owners_are_no_writes_for_watch() {
     let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
     net.run(2 * SECOND_MS);
-    let watch = |net: &mut Net| net.ask(id(1), call("k", Operation::Watch));
-    net.ask(id(1), call("k", Operation::Increment { by: 1 }));
-    net.ask(id(1), call("k", set("5")));
-    let (before, rows_before) = (watch(&mut net), rows(&mut net));
-    net.run(120 * SECOND_MS);
-    assert!(rows(&mut net) < rows_before, "the reset increment is gone");
+    let watch = |net: &mut Net| net.ask(id(1), at(Level::One, "k", Operation::Watch));
+    net.ask(id(1), at(Level::All, "k", Operation::Increment { by: 5 }));
+    // Both find the race, and mint a floor.
+    for (node, operation) in [(1, Operation::Increment { by: 2 }), (2, Operation::Delete)] {
+        let near = api::Call { order: api::CallOrder::Near, ..at(Level::One, "k", operation) };
+        net.ask_later(id(node), near);
+    }
+    let versions_count = |net: &Net| net.nodes[&id(1)].status().element_count;
+    while versions_count(&net) < 2 {
+        net.run(1);
+    }
+    net.isolate(id(1));
+    let (before, count_before) = (watch(&mut net), versions_count(&net));
+    net.heal();
+    net.run(10 * SECOND_MS);
+    assert!(versions_count(&net) > count_before, "another floor has come");
+    assert_eq!(number(&mut net, id(1), "k"), Some(2));
     assert_eq!(watch(&mut net), before);
     for by in [1, -1] {
         net.ask(id(1), call("k", Operation::Increment { by }));
@@ -302,7 +313,7 @@ fn a_deleted_hash_of_many_counters_leaves_no_rows() {
         net.ask(id(1), at(Level::One, "h", increment));
     }
     assert_eq!(net.ask(id(1), call("h", Operation::Delete)), Outcome::Integer(1));
-    net.run(HOUR_MS);
+    net.run(SECOND_MS);
     assert_eq!(rows(&mut net), 0);
 }
 

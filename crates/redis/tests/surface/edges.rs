@@ -232,18 +232,14 @@ fn a_key_stays_when_it_is_too_large_to_rename() {
 }
 
 #[test]
-fn a_key_stays_when_it_has_too_many_counters_to_reset() {
-    let limits = node::CoordinationConfig { command_elements_max: 4_000, ..Default::default() };
+fn deleting_counters_counts_against_no_limit() {
+    let limits = node::CoordinationConfig { command_elements_max: 1_000, ..Default::default() };
     let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
-    for (key, count) in [("many", 4_001), ("fewer", 2_900)] {
-        for number in 0..count {
-            client.reply_to(&format!("HINCRBY {key} {number} 1"), &mut node);
-        }
+    for number in 0..2_000 {
+        client.reply_to(&format!("HINCRBY many {number} 1"), &mut node);
     }
-    assert!(client.execute("DEL many", &mut node).contains("command_elements_max"));
-    assert_eq!(client.reply_to("HLEN many", &mut node), b":4001\r\n");
-    assert_eq!(client.reply_to("DEL fewer", &mut node), b":1\r\n");
-    assert_eq!(client.reply_to("EXISTS fewer", &mut node), b":0\r\n");
+    assert_eq!(client.reply_to("DEL many", &mut node), b":1\r\n");
+    assert_eq!(client.reply_to("EXISTS many", &mut node), b":0\r\n");
 }
 
 /// Builds the argument of `RESTORE` for a body, with the version and checksum of `DUMP`.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Dot, Dots, Millis, Sealed};
+use cells::types::counter::{Increment, is_entry};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
 use codec::Coded;
 use storage::{Row, Store};
@@ -185,7 +186,15 @@ impl Replica {
         outcome: &mut AppliedGroups,
         unproven: &mut Vec<Dot>,
     ) -> Result<(), ReplicaError> {
-        for member in in_order_of_evidence(&group.members) {
+        // Increments need no evidence, and only the earliest of them can show a race with a reset.
+        let has_counter = group.cell.borrow().family().is_some_and(Family::has_counters);
+        let is_increment = |member: &&Member| {
+            has_counter
+                && matches!(&member.body, OwnedBody::Insert { payload, .. } if is_entry(payload))
+        };
+        let others =
+            in_order_of_evidence(&group.members).into_iter().filter(|it| !is_increment(it));
+        for member in group.members.iter().filter(is_increment).chain(others) {
             if self.state.is_applied(member.dot) {
                 outcome.known_count += 1;
                 continue;
@@ -206,6 +215,7 @@ impl Replica {
                     time: member.time,
                     cell: group.cell.clone(),
                     removed: member.removed.clone(),
+                    totals: member.totals.clone(),
                     body: member.body.clone(),
                 };
                 self.check_form(&op.borrow())?;
@@ -319,7 +329,8 @@ impl Replica {
             let member = self.read_logged(store, dot, |op| {
                 let body =
                     if is_trusted { body_to_send(op, &stored) } else { OwnedOp::from(op).body };
-                Member { dot, time: op.time, removed: op.removed.into(), body }
+                let (removed, totals) = (op.removed.into(), op.totals.into());
+                Member { dot, time: op.time, removed, totals, body }
             })?;
             members.push(member.expect("the entry was read when the missing dots were sorted"));
         }
@@ -358,6 +369,8 @@ pub(super) fn first_dots(clock: &Clock) -> impl Iterator<Item = Dot> {
 
 fn body_to_send(op: &cells::Op<'_>, stored: &Cell<'_>) -> OwnedBody {
     match &op.body {
+        // The receiver may have reset its predecessor, and then needs the totals before it.
+        cells::Body::Insert(_) if Increment::of(op).is_some() => OwnedOp::from(op).body,
         // A version that arrived dead may have been reinstated since.
         cells::Body::Insert(_) | cells::Body::Dead { .. } => match stored.version(op.dot) {
             Some(version) => {
@@ -405,7 +418,7 @@ fn size_of_group(group: &Group) -> usize {
             OwnedBody::Clear(covered) => clock_size(covered),
             OwnedBody::Remove | OwnedBody::Dead { .. } => 0,
         };
-        20 + payload + 4 * member.removed.len()
+        20 + payload + member.totals.len() + 4 * member.removed.len()
     };
     let cell = group.cell.key.len() + group.cell.column.len() + 8;
     cell + group.members.iter().map(member_size).sum::<usize>()

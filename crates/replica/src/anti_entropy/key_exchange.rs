@@ -175,15 +175,17 @@ impl Replica {
         keys: &[KeyAddress<'_>],
     ) -> Result<Option<Missing>, ReplicaError> {
         let is_clearless = self.is_mutated(Mutation::KeysWithoutClears);
-        let is_wanted = move |cell: CellAddress<'_>| {
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        keys.dedup();
+        let is_wanted = |cell: CellAddress<'_>| {
             if is_clearless && cell.family() == Some(Family::Clear) {
                 return false;
             }
-            let is_hit = |key: &KeyAddress<'_>| {
-                key.keyspace == cell.key.keyspace
-                    && (key.key == cell.key.key || cell.key.key.is_empty())
-            };
-            keys.iter().any(is_hit)
+            match cell.key.key {
+                [] => keys.iter().any(|key| key.keyspace == cell.key.keyspace),
+                _ => keys.binary_search(&cell.key).is_ok(),
+            }
         };
         if missing.dot_count() <= self.settings.unlisted_max {
             return self.group_by_cell(store, missing, is_wanted);
@@ -224,6 +226,11 @@ impl Replica {
             }
         }
         self.by_key.listed = applied;
+        // Races may keep the index in use for ever.
+        let LogKeyIndex { actors, entries, clears, .. } = &mut self.by_key;
+        let floors: Vec<u64> = actors.iter().map(|actor| self.state.floor(*actor)).collect();
+        entries.retain(|entry| entry.counter > floors[entry.actor as usize]);
+        clears.retain(|dot| dot.counter > self.state.floor(dot.actor));
         self.by_key.entries.sort();
         Ok(true)
     }

@@ -3,12 +3,24 @@
 //! An operation that every owner has applied need not stay in the log. Reports are always stale,
 //! and that is safe: clocks only grow. An owner that was not taken into account may fall behind the
 //! truncation point, and then uses snapshot sync.
+//!
+//! A report counts only once all its operations are applied here. So an operation stays in the log
+//! until all that is concurrent with it has arrived, and [races](crate::tracking::races) are found.
 
 use causality::{Actor, Clock, Counters, Dot, NodeId};
 use storage::Store;
 
 use crate::error::ReplicaError;
+use crate::mutation::Mutation;
 use crate::replica::Replica;
+
+/// What another owner had when it had nothing that is missing here.
+#[derive(Debug, Default)]
+pub(crate) struct CoveredReport {
+    clock: Clock,
+    /// The report that takes its place once it is covered. Under load the latest one never is.
+    next: Option<Clock>,
+}
 
 impl Replica {
     /// Records the clock that another owner has durably applied.
@@ -72,10 +84,17 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let actors: Vec<Actor> = self.state.applied.iter().map(|(actor, _)| actor).collect();
         self.state.unconfirmed.retain(|actor, _| actors.contains(actor));
+        self.advance_covered_reports();
+        // A replica that is short of disk may be unable to take what it would wait for.
+        let waits = store.has_room_for_copies()
+            && !store.is_log_too_large()
+            && !self.is_mutated(Mutation::PrunedWhenAllHaveIt);
         for actor in actors {
             let confirmed = self.stable_base(actor, owners).max(self.confirmed_through(actor));
-            let through = self.stable_base(actor, awaited);
-            if confirmed < through.max(self.state.floor(actor)) {
+            let others = awaited.iter().filter(|node| waits && **node != self.me.node());
+            let covered = others.map(|node| self.covered_base(*node, actor));
+            let through = covered.fold(self.stable_base(actor, awaited), u64::min);
+            if confirmed != through.max(self.state.floor(actor)) {
                 self.state.unconfirmed.insert(actor, confirmed);
             } else {
                 self.state.unconfirmed.remove(&actor);
@@ -86,11 +105,58 @@ impl Replica {
         Ok(())
     }
 
+    fn advance_covered_reports(&mut self) {
+        let mut all = std::mem::take(&mut self.covered_reports);
+        for (node, latest) in &self.reported {
+            let covered = all.entry(*node).or_default();
+            if self.covers_except_retired(latest) {
+                covered.clock.clone_from(latest);
+                covered.next = None;
+                continue;
+            }
+            if let Some(next) = covered.next.take_if(|next| self.covers_except_retired(next)) {
+                covered.clock = next;
+            }
+            // An owner that has lost operations may have been the only one with them.
+            if covered.next.as_ref().is_none_or(|next| !latest.covers(next)) {
+                covered.next = Some(latest.clone());
+            }
+        }
+        self.covered_reports = all;
+    }
+
+    fn covered_base(&self, node: NodeId, actor: Actor) -> u64 {
+        let covered = self.covered_reports.get(&node);
+        covered.and_then(|covered| covered.clock.get(actor)).map_or(0, Counters::base)
+    }
+
+    /// Whether the log has every applied operation that may be concurrent with a new one of
+    /// `minter`: its node had all others before it minted what is still missing here.
+    pub(crate) fn logs_all_concurrent_with(&self, minter: Actor) -> bool {
+        let Some(covered) = self.covered_reports.get(&minter.node()) else { return false };
+        // An earlier incarnation, or a fallback replica, did not make the report.
+        let actors = covered.clock.iter().map(|(actor, _)| actor);
+        let is_reporter = actors.filter(|actor| actor.node() == minter.node()).eq([minter]);
+        let had_truncated = |(actor, _): (Actor, _)| {
+            self.state.floor(actor) <= self.covered_base(minter.node(), actor)
+        };
+        is_reporter && self.state.applied.iter().all(had_truncated)
+    }
+
+    /// The applied dots that are in the log.
+    pub(crate) fn logged_dots(&self) -> Clock {
+        let mut logged = Clock::new();
+        for (actor, counters) in self.state.applied.iter() {
+            logged.insert_all(actor, &counters.difference(&Counters::up_to(self.floor(actor))));
+        }
+        logged
+    }
+
     /// Returns whether every owner has every applied operation, and the log holds none of them.
     #[must_use]
     pub fn is_log_pruned(&self) -> bool {
         let is_pruned = |(actor, counters): (Actor, &Counters)| {
-            counters.highest() <= self.confirmed_through(actor)
+            counters.highest() <= self.confirmed_through(actor).min(self.state.floor(actor))
         };
         self.state.applied.iter().all(is_pruned)
     }

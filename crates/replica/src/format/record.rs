@@ -1,9 +1,9 @@
 //! The record of one operation in the log; its dot is the entry's id and is not repeated.
 //!
 //! ```text
-//! kind 1 B (0 remove, 1 insert, 2 dead, 3 clear; + 16 has expiry) | time 8 B
+//! kind 1 B (0 remove, 1 insert, 2 dead, 3 clear; + 16 has expiry; + 32 has totals) | time 8 B
 //!   | keyspace varint | key (length, bytes) | column (length, bytes)
-//!   | removed count varint, count x dot | [expiry varint]
+//!   | removed count varint, count x dot | [totals (length, bytes)] | [expiry varint]
 //!   | insert: payload to the end; clear: clock
 //! ```
 
@@ -20,6 +20,7 @@ const INSERT: u8 = 1;
 const DEAD: u8 = 2;
 const CLEAR: u8 = 3;
 const HAS_EXPIRY: u8 = 16;
+const HAS_TOTALS: u8 = 32;
 
 /// Writes an operation's record into `out`, which is cleared first.
 pub(crate) fn encode_record(op: &Op<'_>, out: &mut Vec<u8>) {
@@ -31,7 +32,8 @@ pub(crate) fn encode_record(op: &Op<'_>, out: &mut Vec<u8>) {
         Body::Clear(_) => CLEAR,
     };
     let expiry = op.body.expiry();
-    out.push(kind | if expiry.is_some() { HAS_EXPIRY } else { 0 });
+    let totals_bit = if op.totals.is_empty() { 0 } else { HAS_TOTALS };
+    out.push(kind | totals_bit | if expiry.is_some() { HAS_EXPIRY } else { 0 });
     out.extend_from_slice(&op.time.bits().to_le_bytes());
     put_varint(out, u64::from(op.cell.key.keyspace.0));
     put_slice(out, op.cell.key.key);
@@ -39,6 +41,9 @@ pub(crate) fn encode_record(op: &Op<'_>, out: &mut Vec<u8>) {
     put_varint(out, op.removed.len() as u64);
     for dot in op.removed {
         put_dot(out, *dot);
+    }
+    if !op.totals.is_empty() {
+        put_slice(out, op.totals);
     }
     if let Some(Millis(expiry)) = expiry {
         put_varint(out, expiry);
@@ -67,8 +72,9 @@ pub(crate) fn decode_record<'a>(
     if dot.counter == 0 || dot.counter > COUNTER_MAX || removed.contains(&dot) {
         return Err(DecodeError::Inconsistent("dot of a record"));
     }
+    let totals = if kind & HAS_TOTALS == 0 { &[] } else { reader.slice("totals", usize::MAX)? };
     let expiry = (kind & HAS_EXPIRY != 0).then(|| reader.varint()).transpose()?.map(Millis);
-    let body = match kind & !HAS_EXPIRY {
+    let body = match kind & !(HAS_EXPIRY | HAS_TOTALS) {
         REMOVE => Body::Remove,
         INSERT => Body::Insert(Insert { payload: reader.take(reader.rest().len())?, expiry }),
         DEAD => Body::Dead { expiry },
@@ -76,7 +82,7 @@ pub(crate) fn decode_record<'a>(
         _ => return Err(DecodeError::Unknown("kind of record")),
     };
     reader.finish()?;
-    Ok(Op { dot, time, cell, removed, body })
+    Ok(Op { dot, time, cell, removed, totals, body })
 }
 
 /// Reads only the cell that a record touches.

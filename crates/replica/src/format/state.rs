@@ -21,7 +21,7 @@ use crate::sealing::{Ballot, Freeze};
 use crate::state::DurableState;
 use crate::write::pending_clears::Clear;
 
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 const HAS_LOSSES: u8 = 1;
 const HAS_UNCONFIRMED: u8 = 2;
 const IS_IN_SPARE: u8 = 4;

@@ -4,16 +4,17 @@
 //! many cells has an expiry record; `Index::KeyExpiry` lists the times at which the record starts
 //! to hide data, as long as the key has any. Both find expired keys without a full scan.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use causality::Millis;
-use cells::types::{KeyExpiry, key};
+use cells::types::{KeyExpiry, counter};
 use cells::{Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
+use crate::format::decode_cell;
 use crate::format::layout::{
-    Index, group_of, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
+    Index, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
 };
 use crate::replica::Replica;
 use crate::write::clear::scan_keyspace;
@@ -26,6 +27,14 @@ pub(crate) struct Expiration {
     pub(crate) keyspace: Keyspace,
     pub(crate) key: Vec<u8>,
     is_field: bool,
+}
+
+/// A key with an expiry record.
+struct ExpiringKey {
+    key: Vec<u8>,
+    at: Millis,
+    /// Whether it has increments; `None` if it has no data.
+    is_counted: Option<bool>,
 }
 
 /// What an expiry has ended.
@@ -78,49 +87,43 @@ impl Replica {
         Ok((ended, expirations.len() >= count_max))
     }
 
-    /// Returns the keys of a keyspace that have increments, also reset ones, and will expire, with
-    /// their expiries.
+    /// Returns the keys of a keyspace that will expire and have increments, or were deleted and may
+    /// have had some, with their expiries.
     ///
     /// # Errors
-    /// The store failed, or an index is malformed.
+    /// The store failed.
     pub fn expiring_counters(
         &self,
         store: &mut dyn Store,
         keyspace: Keyspace,
         now: Millis,
-    ) -> Result<BTreeMap<Vec<u8>, Millis>, ReplicaError> {
-        let mut keys = BTreeMap::new();
-        if !self.totals.has_counters() {
-            return Ok(keys);
+    ) -> Result<Vec<(Vec<u8>, Millis)>, ReplicaError> {
+        let mut keys: Vec<ExpiringKey> = Vec::new();
+        if !self.totals.has_expiry_records() {
+            return Ok(Vec::new());
         }
-        self.scan_index(store, Index::KeyExpiry, &now.0.to_be_bytes(), |column| {
-            let (at, key) = read_key_expiry_column(column)?;
-            if key.keyspace == keyspace {
-                keys.insert(key.key.to_vec(), at);
-            }
-            Ok(ScanControl::Continue)
-        })?;
-        keys.retain(|key, at| {
-            let cells = self.reader(store, KeyAddress { keyspace, key }, now);
+        scan_keyspace(store, self.rows, keyspace, &mut |key, column, bytes| {
             // Malformed cells are left to verification.
-            *at > now && cells.and_then(|mut cells| key::counts(&mut cells)) == Ok(true)
-        });
-        // A key that has been reset has no data, and so is not in the index.
-        let mut reset = BTreeSet::new();
-        if self.totals.has_floors() {
-            scan_keyspace(store, self.rows, keyspace, &mut |key, column, _| {
-                if Family::of_column(column).is_some_and(Family::is_floor) {
-                    reset.insert(key.key.to_vec());
+            let cell = || decode_cell(bytes).unwrap_or_default();
+            match (Family::of_column(column), keys.last_mut()) {
+                (Some(Family::KeyExpiry), _) => {
+                    let at = KeyExpiry::of(&cell()).ok().and_then(|record| record.expiry(now));
+                    let key = key.key.to_vec();
+                    keys.extend(at.map(|at| ExpiringKey { key, at, is_counted: None }));
                 }
-                ScanControl::Continue
-            })?;
-        }
-        for key in reset {
-            let record =
-                self.read_key_expiry(store, &group_of(KeyAddress { keyspace, key: &key }))?;
-            keys.extend(record.and_then(|record| record.expiry(now)).map(|at| (key, at)));
-        }
-        Ok(keys)
+                (Some(family), Some(last))
+                    if last.key == key.key && last.is_counted != Some(true) =>
+                {
+                    // A string has a record only because it was incremented.
+                    let has_entry = || family.has_counters() && counter::has_entry(&cell());
+                    last.is_counted = Some(family == Family::Register || has_entry());
+                }
+                _ => {}
+            }
+            ScanControl::Continue
+        })?;
+        let counted = keys.into_iter().filter(|one| one.is_counted != Some(false));
+        Ok(counted.map(|one| (one.key, one.at)).collect())
     }
 
     /// Returns the expirations in a time span (start excluded), in order.

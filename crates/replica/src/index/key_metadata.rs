@@ -1,30 +1,28 @@
-//! The metadata of a key: how many cells of each family have live versions, and how many members a
-//! sorted set has.
+//! The metadata of a key: how many cells of each family have live versions.
 //!
 //! Derived and local: it gives a key's types and cardinalities without a scan. A key that is only a
 //! plain string has no metadata row, so that the commonest write touches one row.
 //!
 //! ```text
 //! count x (family 1 B, live cells varint), families ascending, no zero counts;
-//! first byte of the index's columns instead of a family: members with a score;
-//! 0xf1: versions of fields that have an expiry;
-//! 0xf2: one more than the fields that have only increments; absent if they were not counted
+//! 0xf1 instead of a family: versions of fields that have an expiry;
+//! 0xf2: cells with a spent entry of a counter;
 //! in a large key, last: 0xf3 | versions varint | bytes varint | digest 16 B, of its elements
 //! ```
 
 use cells::Family;
-use cells::types::counter::Part;
 use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
 use crate::format::COUNTER_MAX;
-use crate::index::scores::SCORE_COLUMN;
 use crate::write::edit::Listed;
 
 /// The tag under which field versions with an expiry are counted.
 pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
 
-const COUNTER_FIELDS: u8 = 0xf2;
+/// The tag under which cells with [spent](cells::types::counter::has_spent) entries are counted.
+pub(crate) const SPENT: u8 = 0xf2;
+
 const SUMS: u8 = 0xf3;
 
 /// Counts of cells with live versions, by family.
@@ -58,15 +56,15 @@ pub(crate) const fn is_summed(family: Family) -> bool {
 }
 
 /// Whether a key exists according to its metadata row, ignoring expiry and the string's register.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Existence {
     Absent,
-    /// There are increments, and floors that may hide them.
+    /// Some live cells may have no value.
     Unsure,
     Present,
 }
 
-/// Whether a live version of this family is enough to make its key exist.
+/// Whether a live version of this family makes its key exist, unless it is a spent entry's.
 pub(crate) const fn is_element(family: Family) -> bool {
     family.is_clearable()
         && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
@@ -136,13 +134,13 @@ impl KeyMetadata {
     }
 
     pub(crate) fn existence(&self) -> Existence {
-        let of = |family: Family| match Part::of_count(family) {
-            Some(part) if self.count(part.floor()) > 0 => Existence::Unsure,
-            Some(_) => Existence::Present,
-            None if is_element(family) => Existence::Present,
-            None => Existence::Absent,
-        };
-        self.families().map(of).max().unwrap_or(Existence::Absent)
+        if self.has_spent() {
+            Existence::Unsure
+        } else if self.families().any(is_element) {
+            Existence::Present
+        } else {
+            Existence::Absent
+        }
     }
 
     fn count_of(&self, kind: u8) -> u64 {
@@ -154,20 +152,10 @@ impl KeyMetadata {
         self.count_of(EXPIRING_FIELDS) > 0
     }
 
-    /// Returns how many rows the index by score has.
-    pub(crate) fn count_scores(&self) -> u64 {
-        self.count_of(SCORE_COLUMN)
-    }
-
-    /// The number of fields that have increments and no register, if they were counted.
-    pub(crate) fn counter_fields(&self) -> Option<u64> {
-        self.count_of(COUNTER_FIELDS).checked_sub(1)
-    }
-
-    pub(crate) fn set_counter_fields(&mut self, count: Option<u64>) {
-        // It sorts after all other kinds.
-        self.counts.retain(|(kind, _)| *kind != COUNTER_FIELDS);
-        self.counts.extend(count.map(|count| (COUNTER_FIELDS, count + 1)));
+    /// Whether any cell has a spent entry, so that the counts may include cells without a value.
+    /// That seldom outlasts the turn in which a race is found.
+    pub(crate) fn has_spent(&self) -> bool {
+        self.count_of(SPENT) > 0
     }
 
     /// Notes that one more cell of a family has live versions.

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use cells::types::zset;
+use cells::types::{counter, zset};
 use cells::{Family, KeyAddress};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, is_cell_column, scan_keys, split_group};
-use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata, is_summed};
+use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata, SPENT, is_summed};
 use crate::index::scores::{SCORE_COLUMN, score_column};
 use crate::replica::Replica;
 
@@ -19,16 +19,18 @@ impl Replica {
     pub(crate) fn reindex(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let mut by_key: BTreeMap<Vec<u8>, KeyMetadata> = BTreeMap::new();
         scan_keys(store, self.rows, &[], &mut |row, _, bytes| {
+            let cell = decode_cell(bytes).ok().filter(|_| is_cell_column(row.column));
+            let family = Family::of_column(row.column);
+            if cell.as_ref().is_some_and(|cell| counter::has_spent(family, cell)) {
+                by_key.entry(row.group.to_vec()).or_default().raise(SPENT);
+            }
             if row.column == REGISTER {
                 return ScanControl::Continue;
             }
             let metadata = by_key.entry(row.group.to_vec()).or_default();
-            if is_cell_column(row.column)
-                && let Ok(cell) = decode_cell(bytes)
-                && !cell.live.is_empty()
-            {
+            if let Some(cell) = cell.filter(|cell| !cell.live.is_empty()) {
                 metadata.raise(row.column[0]);
-                if Family::of_column(row.column).is_some_and(is_summed) {
+                if family.is_some_and(is_summed) {
                     let expiring = cell.live.iter().filter(|version| version.expiry.is_some());
                     expiring.for_each(|_| metadata.raise(EXPIRING_FIELDS));
                 }
@@ -62,7 +64,6 @@ impl Replica {
             self.stored_reader(store, key).and_then(|mut cells| zset::members(&mut cells));
         for (member, score) in members.unwrap_or_default() {
             store.put(Row { shard, group, column: &score_column(score, &member) }, &[])?;
-            metadata.raise(SCORE_COLUMN);
         }
         if metadata.summed_count() >= self.settings.bulk_clear_min {
             metadata.sums = self.sum_elements(store, key, group).ok();

@@ -1,12 +1,10 @@
 //! The order of a sorted set by (score, member): derived rows beside the members.
 //!
-//! A score is what the last writer wrote plus increments, so it changes with three families of
-//! cells. Whenever one of them changes, the member's row in the index is updated, and the key's
-//! metadata counts the rows; nothing of it is replicated or part of the digest.
+//! Whenever the score of a member's cell changes, its row in the index is moved. Nothing of that is
+//! replicated or part of the digest.
 
-use cells::types::counter::Tally;
 use cells::types::zset::{self, Toward};
-use cells::{Cell, CellAddress, Family, KeyAddress, ReadControl};
+use cells::{Cell, CellAddress, Family, ReadControl};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
@@ -17,95 +15,26 @@ use crate::write::edit::{Edit, Listed, Target};
 /// First byte of the index's columns; they sort after all cells of the key.
 pub(crate) const SCORE_COLUMN: u8 = 0xf0;
 
-/// A member whose score may change, with its score before.
-pub(crate) struct Scored<'a> {
-    member: &'a [u8],
-    before: Option<f64>,
-    after: After,
-}
-
-/// The member's score after the change.
-enum After {
-    Known(Option<f64>),
-    /// A cell is malformed, perhaps the one that is replaced. So it is read after the write.
-    Unread,
-}
-
 impl Replica {
-    /// Records a member's score before one of its cells changes.
-    pub(crate) fn score_before<'a>(
-        &self,
-        store: &mut dyn Store,
-        &Target { address, group, row, .. }: &Target<'a>,
-        edit: &Edit,
-    ) -> Option<Scored<'a>> {
-        let family = address.family()?;
-        if !matches!(family, Family::ZsetMember | Family::ZsetCount | Family::ZsetFloor) {
-            return None;
-        }
-        // A malformed column is not indexed.
-        let member = zset::member_of(address.column).ok()??;
-        if family == Family::ZsetMember && self.has_written_scores(store, group) {
-            let after = After::Known(edit.after.score);
-            return Some(Scored { member, before: edit.before.score, after });
-        }
-        let mut read = || {
-            let (cells, cell) =
-                (&mut self.stored_reader(store, address.key)?, self.decode_row(row)?);
-            zset::scores_around(cells, member, (address.column, &cell))
-        };
-        Some(match read() {
-            Ok([before, after]) => Scored { member, before, after: After::Known(after) },
-            Err(_) => {
-                let before = self.score_of(store, address.key, member);
-                Scored { member, before, after: After::Unread }
-            }
-        })
-    }
-
-    /// Whether the key has no increments and no expiry record, so that written scores are final.
-    fn has_written_scores(&self, store: &mut dyn Store, group: &[u8]) -> bool {
-        self.read_metadata(store, group).is_ok_and(|metadata| {
-            metadata.count(Family::ZsetCount) == 0 && metadata.count(Family::KeyExpiry) == 0
-        })
-    }
-
-    /// Moves the member's index row to its new score.
-    pub(crate) fn score_after(
+    /// Moves a member's index row to its new score.
+    pub(crate) fn index_score(
         &mut self,
         store: &mut dyn Store,
-        key: KeyAddress<'_>,
-        group: &[u8],
-        scored: &Scored<'_>,
+        &Target { address, group, .. }: &Target<'_>,
+        edit: &Edit,
     ) -> Result<(), ReplicaError> {
-        let after = match scored.after {
-            After::Known(score) => score,
-            After::Unread => self.score_of(store, key, scored.member),
-        };
-        if after.map(f64::to_bits) == scored.before.map(f64::to_bits) {
-            return Ok(());
-        }
-        if after.is_some() != scored.before.is_some() {
-            let listed = if after.is_some() { Listed::Yes } else { Listed::No };
-            self.count_in_metadata(store, group, SCORE_COLUMN, listed)?;
-        }
         let column = &mut self.scratch.index;
-        if let Some(before) = scored.before {
-            put_score_column(before, scored.member, column);
+        if let Some(before) = edit.before.score {
+            put_score_column(before, address.subkey(), column);
             store.delete(Row { shard: self.rows, group, column })?;
             self.ranks.follow(group, column, Listed::No);
         }
-        if let Some(after) = after {
-            put_score_column(after, scored.member, column);
+        if let Some(after) = edit.after.score {
+            put_score_column(after, address.subkey(), column);
             store.put(Row { shard: self.rows, group, column }, &[])?;
             self.ranks.follow(group, column, Listed::Yes);
         }
         Ok(())
-    }
-
-    /// The score from all live versions, ignoring the key's expiry.
-    fn score_of(&self, store: &mut dyn Store, key: KeyAddress<'_>, member: &[u8]) -> Option<f64> {
-        zset::score(&mut self.stored_reader(store, key).ok()?, member).ok()?
     }
 }
 
@@ -140,10 +69,10 @@ impl Reader<'_> {
     }
 }
 
-/// The score in a member's own cell, without increments.
-pub(crate) fn written_score(address: CellAddress<'_>, cell: &Cell<'_>) -> Option<f64> {
+/// The score of a member's cell. A malformed one has none, and so is not indexed.
+pub(crate) fn score_of(address: CellAddress<'_>, cell: &Cell<'_>) -> Option<f64> {
     let is_member = address.family() == Some(Family::ZsetMember);
-    is_member.then(|| zset::visible_score(cell, &Tally::default()).ok().flatten()).flatten()
+    is_member.then(|| zset::visible_score(cell).ok().flatten()).flatten()
 }
 
 pub(crate) fn score_column(score: f64, member: &[u8]) -> Vec<u8> {

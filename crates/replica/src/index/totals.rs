@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Millis, SKEW_BOUND_MS};
+use cells::types::counter;
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use codec::{Coded, DecodeError, Reader};
 use storage::{Row, Store};
@@ -14,7 +15,7 @@ use storage::{Row, Store};
 use crate::error::ReplicaError;
 use crate::format::COUNTER_MAX;
 use crate::format::layout::{METADATA_COLUMN, REGISTER};
-use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
+use crate::index::key_metadata::{Existence, KeyMetadata, SPENT, is_element};
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Edit, Listed};
 
@@ -33,9 +34,9 @@ pub(crate) struct Totals {
     bytes: u64,
     /// The part of `bytes` that is in the cluster's own keyspace, by the stem of the key.
     own_bytes: BTreeMap<Vec<u8>, u64>,
-    /// Cells that hold floors of counters.
-    floors: u64,
-    /// Cells that clears do not cover: counters and their floors.
+    /// Expiry records of keys.
+    records: u64,
+    /// Cells that clears do not cover.
     unclearable: u64,
 }
 
@@ -63,15 +64,15 @@ impl Coded for Totals {
     fn put(&self, out: &mut Vec<u8>) {
         self.keys.put(out);
         self.own_bytes.put(out);
-        [self.bytes, self.floors, self.unclearable].iter().for_each(|count| count.put(out));
+        [self.bytes, self.records, self.unclearable].iter().for_each(|count| count.put(out));
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (keys, own_bytes) = (BTreeMap::read(reader)?, BTreeMap::read(reader)?);
-        let (bytes, floors, unclearable) = (reader.varint()?, reader.varint()?, reader.varint()?);
-        let totals = Self { keys, bytes, own_bytes, floors, unclearable };
+        let (bytes, records, unclearable) = (reader.varint()?, reader.varint()?, reader.varint()?);
+        let totals = Self { keys, bytes, own_bytes, records, unclearable };
         let counts = totals.keys.values().chain(totals.own_bytes.values());
-        let sum = counts.chain(&[bytes, floors, unclearable]).map(|it| u128::from(*it)).sum();
+        let sum = counts.chain(&[bytes, records, unclearable]).map(|it| u128::from(*it)).sum();
         if u128::from(COUNTER_MAX) < sum { Err(DecodeError::Limit("totals")) } else { Ok(totals) }
     }
 }
@@ -105,12 +106,12 @@ impl Totals {
             // Such a cell may be there without a key that exists.
             self.keys.entry(address.key.keyspace).or_default();
         }
-        let (floor, unclearable) =
-            (u64::from(family.is_floor()), u64::from(!family.is_clearable()));
-        (self.floors, self.unclearable) = match listed {
-            Listed::Yes => (self.floors + floor, self.unclearable + unclearable),
+        let (record, unclearable) =
+            (u64::from(family == Family::KeyExpiry), u64::from(!family.is_clearable()));
+        (self.records, self.unclearable) = match listed {
+            Listed::Yes => (self.records + record, self.unclearable + unclearable),
             Listed::No => {
-                (self.floors.saturating_sub(floor), self.unclearable.saturating_sub(unclearable))
+                (self.records.saturating_sub(record), self.unclearable.saturating_sub(unclearable))
             }
         };
     }
@@ -126,12 +127,11 @@ impl Totals {
         count >= count_min && count * DELETION_COST >= self.keys.values().sum()
     }
 
-    /// Whether any cell holds the floor of a counter.
-    pub(crate) const fn has_floors(&self) -> bool {
-        self.floors > 0
+    pub(crate) const fn has_expiry_records(&self) -> bool {
+        self.records > 0
     }
 
-    pub(crate) const fn has_counters(&self) -> bool {
+    pub(crate) const fn has_unclearable(&self) -> bool {
         self.unclearable > 0
     }
 
@@ -180,6 +180,9 @@ impl TotalsBuilder {
             Some(Family::Register) => self.has_register = true,
             _ => self.metadata.raise(column[0]),
         }
+        if counter::has_spent(address.family(), cell) {
+            self.metadata.raise(SPENT);
+        }
         self.totals.note_cell(address, Listed::Yes);
     }
 
@@ -188,7 +191,7 @@ impl TotalsBuilder {
             (std::mem::take(&mut self.metadata), std::mem::take(&mut self.has_register));
         let Some(key) = self.key.take() else { return };
         match metadata.existence() {
-            Existence::Unsure if !has_register => self.unsure.push(key),
+            Existence::Unsure => self.unsure.push(key),
             Existence::Absent if !has_register => {}
             _ => self.totals.note_key(key.0, Listed::Yes),
         }
@@ -278,11 +281,7 @@ impl Replica {
         let is_same = edit.before.live == edit.after.live;
         let may_matter = match address.family() {
             None | Some(Family::Clear | Family::KeyExpiry) => false,
-            // An increment may outgrow its floor, and a floor may hide it.
-            Some(family) if !family.is_clearable() => {
-                !is_same || self.may_have_floors(store, group)?
-            }
-            Some(_) => !is_same,
+            Some(_) => !is_same || edit.before.has_spent || edit.after.has_spent,
         };
         let key_status = || self.key_status(store, address, group, edit.before);
         may_matter.then(key_status).transpose()
@@ -318,7 +317,7 @@ impl Replica {
         presence: CellSummary,
     ) -> Result<KeyStatus, ReplicaError> {
         let family = address.family();
-        if presence.live && family.is_some_and(is_element) {
+        if presence.live && !presence.has_spent && family.is_some_and(is_element) {
             return Ok(KeyStatus { exists: true, may_expire: false });
         }
         let metadata = self.read_metadata(store, group)?;
@@ -326,26 +325,9 @@ impl Replica {
             Existence::Present => true,
             Existence::Absent if family == Some(Family::Register) => false,
             Existence::Absent => self.has_register(store, group)?,
-            Existence::Unsure => {
-                metadata.count_scores() > 0
-                    || metadata.counter_fields().is_some_and(|count| count > 0)
-                    || self.is_stored(store, address.key)
-            }
+            Existence::Unsure => self.is_stored(store, address.key),
         };
         Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
-    }
-
-    /// Whether a key has increments that a floor may hide.
-    fn may_have_floors(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
-        if !self.totals.has_floors() {
-            return Ok(false);
-        }
-        // Most counter keys have a single family.
-        let is_alone = match store.opening(self.rows, group) {
-            Some([Some((METADATA_COLUMN, metadata)), _]) => KeyMetadata::only(metadata).is_some(),
-            _ => false,
-        };
-        Ok(!is_alone && self.read_metadata(store, group)?.existence() == Existence::Unsure)
     }
 
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {

@@ -24,7 +24,7 @@ const ROWS_MAX: u32 = 16;
 /// A search for leftovers stops after this many bytes of a shard that is on disk.
 const STEP_SIZE: usize = 128 << 10;
 
-/// A key with metadata that may need cleanup: an expiry record, marks, floors or accounts.
+/// A key with metadata that may need cleanup: an expiry record, marks, spent entries or accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leftover {
     /// The keyspace.
@@ -35,8 +35,8 @@ pub struct Leftover {
     pub has_expiry: bool,
     /// It has marks of a stream.
     pub has_marks: bool,
-    /// It has floors of counters.
-    pub has_floors: bool,
+    /// It has spent entries of counters.
+    pub has_spent: bool,
     /// It has accounts of a bounded counter.
     pub has_accounts: bool,
     /// The key's group: its position in a scan.
@@ -259,12 +259,12 @@ fn evident_kind(column: &[u8], bytes: &[u8], now: Millis) -> Option<Kind> {
 }
 
 fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option<Leftover> {
-    let has_floors = metadata.families().any(Family::is_floor);
+    let has_spent = metadata.has_spent();
     let has_expiry = metadata.count(Family::KeyExpiry) > 0;
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
     let has_marks = metadata.count(Family::StreamMark) > 0;
     let has_accounts = metadata.count(Family::Account) > 0;
     let leftover =
-        Leftover { keyspace, key, has_expiry, has_marks, has_floors, has_accounts, place };
-    (has_expiry || has_marks || has_floors || has_accounts).then_some(leftover)
+        Leftover { keyspace, key, has_expiry, has_marks, has_spent, has_accounts, place };
+    (has_expiry || has_marks || has_spent || has_accounts).then_some(leftover)
 }

@@ -4,9 +4,8 @@
 //! expired and the version is older than that: a write after the expiry starts the key afresh.
 
 use causality::{Clock, Dot, Millis};
-use cells::types::counter::Part;
 use cells::types::zset::{self, Toward};
-use cells::types::{KeyExpiry, key};
+use cells::types::{KeyExpiry, counter, key};
 use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError, Version};
 use storage::{Row, ScanControl, Store};
 
@@ -27,8 +26,6 @@ pub struct Reader<'a> {
     metadata: KeyMetadata,
     families: Families,
     expiries: Expiries,
-    /// Expired versions are visible too.
-    shows_all: bool,
     budget: Budget,
 }
 
@@ -43,6 +40,8 @@ struct Expiries {
     now: Millis,
     /// The key's expiry record, if it has one that can hide anything by now.
     record: Option<Box<KeyExpiry>>,
+    /// The key has spent entries of counters, which are hidden too.
+    has_spent: bool,
 }
 
 type Visit<'v> = dyn FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
@@ -52,7 +51,8 @@ impl Expiries {
     /// Removes the expired versions from a cell.
     #[inline]
     fn hide(&self, column: &[u8], cell: &mut Cell<'_>) {
-        if self.record.is_some() || cell.live.iter().any(|version| version.is_expired(self.now)) {
+        let is_expired = |version: &Version<'_>| version.is_expired(self.now);
+        if self.record.is_some() || self.has_spent || cell.live.iter().any(is_expired) {
             self.remove_expired(column, cell);
         }
     }
@@ -64,6 +64,9 @@ impl Expiries {
                 _ => false,
             };
         cell.live.retain(|version| !version.is_expired(self.now) && !expired_with_key(version));
+        // A floor also goes with an entry that has expired. A delete that removed only the floor
+        // would undo its reset, if a renewal from elsewhere brought the entry back.
+        counter::hide_spent(Family::of_column(column), cell);
     }
 }
 
@@ -144,7 +147,8 @@ impl<'a> Reader<'a> {
     ) -> Result<Self, ReplicaError> {
         put_group(key, &mut group);
         let (metadata, may_be_string) = replica.read_first_rows(store, &group)?;
-        let mut expiries = Expiries { now: now.unwrap_or_default(), record: None };
+        let has_spent = metadata.has_spent();
+        let mut expiries = Expiries { now: now.unwrap_or_default(), record: None, has_spent };
         if metadata.count(Family::KeyExpiry) > 0
             && let Some(now) = now
         {
@@ -154,6 +158,7 @@ impl<'a> Reader<'a> {
         for family in metadata.families() {
             // A family is certainly visible unless its versions expire, with the key or alone.
             let may_expire = expiries.record.is_some()
+                || has_spent
                 || matches!(
                     family,
                     Family::Register | Family::MapField | Family::Generation | Family::Account
@@ -164,8 +169,8 @@ impl<'a> Reader<'a> {
                 families.with_certain(family)
             };
         }
-        let (shows_all, budget) = (now.is_none(), Budget::of(u64::MAX));
-        Ok(Self { replica, store, group, metadata, families, expiries, shows_all, budget })
+        let budget = Budget::of(u64::MAX);
+        Ok(Self { replica, store, group, metadata, families, expiries, budget })
     }
 
     /// Limits the total number of elements that this reader's scans may visit.
@@ -263,7 +268,7 @@ impl<'a> Reader<'a> {
 
     /// Whether the key's expiry hides stored cells, which its counts and its index include.
     fn has_hidden_cells(&mut self) -> Result<bool, ReplicaError> {
-        let Expiries { now, record: Some(record) } = &self.expiries else { return Ok(false) };
+        let Expiries { now, record: Some(record), .. } = &self.expiries else { return Ok(false) };
         let (expired, mut is_found) = (record.expired_at(*now), false);
         if self.replica.reused_keys.holds_none(&self.group, &expired) {
             return Ok(false);
@@ -373,7 +378,7 @@ impl ReadCells for Reader<'_> {
 
     fn count(&mut self, family: Family) -> Result<u64, TypeError> {
         let may_expire = family == Family::MapField && self.metadata.has_expiring_fields();
-        if !may_expire && !self.has_hidden_cells()? {
+        if !may_expire && !self.expiries.has_spent && !self.has_hidden_cells()? {
             return Ok(self.metadata.count(family));
         }
         // Some of the cells may have expired: look at each.
@@ -390,20 +395,6 @@ impl ReadCells for Reader<'_> {
             return Ok(None);
         }
         Ok(self.column_with_rank(Family::ListItem as u8, index)?)
-    }
-
-    fn cardinality(&mut self, part: Part) -> Result<Option<u64>, TypeError> {
-        if part == Part::String || self.has_hidden_cells()? {
-            return Ok(None);
-        }
-        let metadata = &self.metadata;
-        Ok(match part {
-            Part::Zset => Some(metadata.count_scores()),
-            Part::Map if self.shows_all || !metadata.has_expiring_fields() => {
-                metadata.counter_fields().map(|count| count + metadata.count(Family::MapField))
-            }
-            Part::Map | Part::String => None,
-        })
     }
 
     fn families(&self) -> Families {

@@ -298,7 +298,7 @@ impl Replica {
 }
 
 /// Returns whether an operation on one cell clears the key, or the keyspace, of another.
-fn is_clear_of(clear: CellAddress<'_>, cell: CellAddress<'_>) -> bool {
+pub(crate) fn is_clear_of(clear: CellAddress<'_>, cell: CellAddress<'_>) -> bool {
     clear.family() == Some(Family::Clear)
         && clear.key.keyspace == cell.key.keyspace
         && (clear.key.key.is_empty() || clear.key.key == cell.key.key)

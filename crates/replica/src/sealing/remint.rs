@@ -6,12 +6,16 @@
 //! are repeated. Where possible the new dot is derived from the old one, so that several replicas
 //! produce the same operation. The old dots are then removed from the clock.
 //!
+//! The increments of a live entry are all repeated, in order: a peer may have reset the entry
+//! meanwhile, and the first of them says how much that has seen.
+//!
 //! The log has no record of an operation that came by snapshot sync. Its inserts are in the rows;
 //! its removals are known only to its minter, which also mints them again if it comes back.
 
 use std::collections::BTreeMap;
 
 use causality::{Clock, Dot, Dots, Millis, Sealed};
+use cells::types::counter::{Increment, Observed};
 use cells::{Body, Insert, Op, OwnedBody, OwnedOp, Version};
 use storage::Store;
 
@@ -60,19 +64,29 @@ impl Replica {
         self.abort_snapshot_sync();
         let mut live = self.unlogged_versions(store, uncounted)?;
         let (mut reminted, orphan_count) = (Reminted::default(), self.orphans.len());
+        // The new dots of the increments that no later one has superseded yet.
+        let mut renamed = BTreeMap::new();
         for (actor, counters) in uncounted.iter() {
             for dot in counters.iter().map(|counter| Dot::new(actor, counter)) {
                 let old = match live.remove(&dot) {
                     Some(old) => Some(old),
                     None => self.repeat_logged(store, dot)?,
                 };
-                let Some(old) = old else { continue };
+                let Some(mut old) = old else { continue };
                 reminted.count += 1;
-                match derive_dot(dot) {
+                let copies: Dots = old.removed.iter().filter_map(|it| renamed.remove(it)).collect();
+                old.removed.extend(copies);
+                let derived = derive_dot(dot);
+                let derived =
+                    derived.filter(|it| self.state.is_applied(*it) || self.may_arrive(*it));
+                if Increment::of(&old.borrow()).is_some() {
+                    renamed.insert(dot, derived.unwrap_or_else(|| self.next_dot()));
+                }
+                match derived {
                     Some(known) if self.state.is_applied(known) => {
                         self.update_cell(store, old.cell.borrow(), |_, cell| _ = cell.take(dot))?;
                     }
-                    Some(dot) if self.may_arrive(dot) => {
+                    Some(dot) => {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
                         if old.body == OwnedBody::Remove {
                             // A peer may have the original insert under this dot, from a hint.
@@ -82,7 +96,7 @@ impl Replica {
                             reminted.minted.push(removal);
                         }
                     }
-                    _ => {
+                    None => {
                         let op = Op { dot: self.next_dot(), ..old.borrow() };
                         self.apply_new(store, now, &op)?;
                         reminted.minted.push(OwnedOp::from(&op));
@@ -124,7 +138,7 @@ impl Replica {
             for version in stored.live.iter().filter(|version| beyond.contains(version.dot)) {
                 let Version { dot, time, expiry, payload } = *version;
                 let body = Body::Insert(Insert { payload, expiry });
-                let op = Op { dot, time, cell, removed: &Dots::from_slice(&[dot]), body };
+                let op = Op { dot, time, cell, removed: &[dot], totals: &[], body };
                 live.insert(dot, OwnedOp::from(&op));
             }
         })?;
@@ -142,11 +156,19 @@ impl Replica {
         };
         let row = self.read_row(store, op.cell.borrow())?;
         let cell = self.decode_row(&row)?;
+        let increment = Increment::of(&op.borrow());
         match (&op.body, cell.version(dot)) {
             (OwnedBody::Clear(_), _) => {}
             (_, Some(live)) => {
                 op.removed.push(dot);
                 op.body = OwnedBody::Insert { payload: live.payload.into(), expiry: live.expiry };
+            }
+            (_, None) if increment.is_some_and(|it| it.has_entry_in(&cell)) => {}
+            // Its entry was reset here, after this increment.
+            (OwnedBody::Insert { payload, .. }, None) if increment.is_some() => {
+                let mut seen = Observed::default();
+                seen.include(payload);
+                (op.totals, op.body) = (seen.encode().into(), OwnedBody::Remove);
             }
             // Naming its first dot tells peers that this is no deletion of what is live here.
             (OwnedBody::Insert { .. } | OwnedBody::Dead { .. }, None) if !cell.live.is_empty() => {

@@ -93,10 +93,11 @@ impl Replica {
         self.undo.settle_all();
         store.drop_rows(self.rows);
         self.time.note(staged.time.newest());
-        let Self { rows, state, tree, totals, ranks, reused_keys, orphans, .. } = staged;
+        let Self { rows, state, tree, totals, ranks, reused_keys, races, orphans, .. } = staged;
         (self.rows, self.state, self.tree, self.totals) = (rows, state, tree, totals);
         (self.ranks, self.reused_keys) = (ranks, reused_keys);
         (self.resize, self.is_unverified, self.cached_hash) = (None, false, None);
+        self.races.extend(races);
         self.orphans.extend(orphans);
         self.drop_index();
         self.changes.note_any();

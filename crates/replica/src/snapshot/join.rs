@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use causality::Dot;
+use cells::types::counter::Increment;
 use cells::{Cell, CellAddress, Family};
 use storage::{Row, RowKey, ScanControl, Store};
 
@@ -73,6 +74,8 @@ impl Replica {
             let (old, local) = (self.decode_row(old)?, self.decode_row(local)?);
             joining.digests.add(&joining.local, address, key_hash, &local);
             let new = staged.join(address, &old, &local, &joining.local);
+            staged.races.unchecked_count += count_reset(address, &new, (&old, &staged.state))
+                + count_reset(address, &new, (&local, &joining.local));
             staged.replace_cell(store, address, &old, &new)?;
         }
         if let Some(end) = end {
@@ -141,6 +144,17 @@ impl Replica {
         }
         Ok(())
     }
+}
+
+/// Counts the entries of a joined cell that one side had reset. Only a log says how far.
+fn count_reset(
+    address: CellAddress<'_>,
+    joined: &Cell<'_>,
+    (side, state): (&Cell<'_>, &DurableState),
+) -> u64 {
+    let entries = joined.live.iter().filter_map(|one| Increment::of_payload(one.payload));
+    let reset = entries.filter(|entry| state.is_applied(entry.birth) && !entry.has_entry_in(side));
+    if address.family().is_some_and(Family::has_counters) { reset.count() as u64 } else { 0 }
 }
 
 /// Adds the staged cells before `end`, or about `size` bytes of them. Returns the end of what both

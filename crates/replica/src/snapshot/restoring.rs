@@ -63,6 +63,7 @@ impl Replica {
     /// Forgets what only a replica in a cluster has a use for. A long replay calls it now and then.
     pub fn forget_side_effects(&mut self) {
         self.mint_times = Default::default();
+        self.races = Default::default();
         self.orphans.clear();
         self.undecided_orphans.clear();
         self.retire_clears();

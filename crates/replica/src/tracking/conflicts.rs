@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use causality::{Dot, HybridTime};
-use cells::{Cell, CellAddress, Effect, Family, Keyspace};
+use cells::types::counter::is_written;
+use cells::{Cell, CellAddress, Effect, Family, Keyspace, Version};
 
 /// How many recent conflicts a replica keeps.
 const CONFLICTS_COUNT_MAX: usize = 4;
@@ -51,12 +52,12 @@ pub(crate) struct ConflictLog {
 impl NewConflicts {
     /// Detects conflicts in a last-writer-wins cell.
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>, effect: &Effect<'_>) -> Self {
-        let family = address.family();
-        if !matches!(family, Some(Family::Register | Family::MapField | Family::ZsetMember)) {
+        if !address.family().is_some_and(Family::has_counters) {
             return Self::default();
         }
-        let losers = effect.dropped.len().saturating_sub(1);
-        let inserted = effect.inserted.as_ref().filter(|_| cell.live.len() > 1);
+        let losers = written(&effect.dropped).count().saturating_sub(1);
+        let inserted = effect.inserted.as_ref().filter(|inserted| is_written(inserted.payload));
+        let inserted = inserted.filter(|_| written(&cell.live).count() > 1);
         let counts =
             Conflicts { met: u64::from(inserted.is_some()), losers_removed: losers as u64 };
         let conflict =
@@ -76,11 +77,16 @@ impl Conflict {
             return None;
         }
         let mut versions: Vec<(Dot, HybridTime)> =
-            cell.live.iter().map(|version| (version.dot, version.time)).collect();
+            written(&cell.live).map(|version| (version.dot, version.time)).collect();
         versions.sort_by_key(|(dot, _)| *dot != inserted);
         let (keyspace, key) = (key.keyspace, key.key.to_vec());
         Some(Self { keyspace, key, column: column.to_vec(), versions })
     }
+}
+
+/// The versions of a counter are in no conflict.
+fn written<'s, 'a>(versions: &'s [Version<'a>]) -> impl Iterator<Item = &'s Version<'a>> {
+    versions.iter().filter(|version| is_written(version.payload))
 }
 
 impl ConflictLog {

@@ -2,7 +2,7 @@
 //!
 //! The replica only finds them. Its node removes them, because it alone can send the removal on.
 
-use causality::{Clock, Counters, Dot, Dots};
+use causality::{Dot, Dots};
 use cells::types::register::{self, Held};
 use cells::{Body, Cell, CellAddress, Change, Family, Keyspace, Op, OwnedCellAddress, Version};
 use storage::Store;
@@ -86,10 +86,7 @@ impl Replica {
         store: &mut dyn Store,
         address: CellAddress<'_>,
     ) -> Result<Absence, ReplicaError> {
-        let mut logged = Clock::new();
-        for (actor, counters) in self.state.applied.iter() {
-            logged.insert_all(actor, &counters.difference(&Counters::up_to(self.floor(actor))));
-        }
+        let logged = self.logged_dots();
         let (mut expired, mut superseded, mut is_removed) = (Dots::new(), Dots::new(), false);
         let by_cell = self.group_by_key(store, &logged, &[address.key])?.unwrap_or_default();
         for ((_, cell), dots) in by_cell {

@@ -221,6 +221,7 @@ impl Replica {
         if register::involves_touch(&cell, &op.body) {
             self.note_orphans(&cell, op);
         }
+        self.note_race(&cell, op);
         self.edit_row(cell.into_owned(), op, row).map_or(Change::Nothing, Change::Edit)
     }
 
@@ -328,6 +329,7 @@ impl Replica {
         let same = logged.cell == op.cell
             && logged.time == op.time
             && logged.removed == op.removed
+            && logged.totals == op.totals
             && same_body;
         if same { Ok(()) } else { Err(ReplicaError::Equivocation { dot: op.dot }) }
     }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::Clock;
+use causality::{Clock, Dot};
 use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, version_digest};
 use merkle::Digest;
 use storage::{Row, ScanControl, Store};
@@ -21,6 +21,7 @@ use crate::index::key_metadata::{ElementSums, KeyMetadata, is_summed};
 use crate::index::totals::bytes_of;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
+use crate::tracking::races;
 use crate::write::edit::Listed;
 
 /// The rows, by column, of the cells that the range tombstone alone must not drop.
@@ -31,12 +32,13 @@ const OTHERS_PART_MAX: u64 = 3;
 
 impl Replica {
     /// Drops the covered versions of a key, if it is large and most of it is covered; returns
-    /// whether it did.
+    /// whether it did. Adds the [surviving entries](races::survivors) to `births`.
     pub(crate) fn clear_in_bulk(
         &mut self,
         store: &mut dyn Store,
         key: KeyAddress<'_>,
         covered: &Clock,
+        births: &mut Vec<Dot>,
     ) -> Result<bool, ReplicaError> {
         let mut group = Vec::new();
         let key_hash = put_group(key, &mut group);
@@ -44,7 +46,10 @@ impl Replica {
         let count = metadata.summed_count();
         let all_count: u64 = metadata.families().map(|family| metadata.count(family)).sum();
         let others_max = all_count / OTHERS_PART_MAX;
-        if count < self.settings.bulk_clear_min || all_count - count > others_max {
+        if count < self.settings.bulk_clear_min
+            || all_count - count > others_max
+            || metadata.has_spent()
+        {
             return Ok(false);
         }
         let others = match self.look_up_others(store, (key, &group), &metadata, covered)? {
@@ -59,6 +64,7 @@ impl Replica {
             let address = CellAddress { key, column };
             let mut cell = self.decode_row(bytes)?;
             self.replace_cell(store, address, &cell, &Cell::default())?;
+            births.extend(races::survivors(address, &cell, covered));
             if address.family().is_none_or(Family::is_clearable) {
                 cell.live.retain(|version| !covered.contains(version.dot));
             }

@@ -1,6 +1,6 @@
 //! Whole-key clears: hiding every covered version of a key or keyspace, now and later.
 
-use causality::{Actor, Clock, Counters};
+use causality::{Actor, Clock, Counters, Dot};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace, Op, OwnedCellAddress};
 use storage::{Row, ScanControl, Store};
 
@@ -12,6 +12,7 @@ use crate::format::layout::{
 };
 use crate::mutation::Mutation;
 use crate::replica::Replica;
+use crate::tracking::races::survivors;
 use crate::write::pending_clears::Clear;
 
 /// A row picked for change, with its bytes.
@@ -34,7 +35,8 @@ impl Replica {
             dot: op.dot,
             covered: covered.clone(),
         };
-        self.drop_covered(store, &clear, op.cell.subkey())?;
+        let survivors = self.drop_covered(store, &clear, op.cell.subkey())?;
+        self.note_races_of_clear(store, (op.cell.key, covered), &survivors)?;
         if !self.state.covers(covered) && !self.is_mutated(Mutation::ClearForgotten) {
             self.state.clears.add(clear);
         }
@@ -53,31 +55,36 @@ impl Replica {
     }
 
     /// Drops the live versions that a clear covers. `range` is the first and the last column that
-    /// can hold them, concatenated; it is empty if they can be anywhere in the key.
+    /// can hold them, concatenated; it is empty if they can be anywhere in the key. Returns the
+    /// [`survivors`].
     pub(crate) fn drop_covered(
         &mut self,
         store: &mut dyn Store,
         clear: &Clear,
         range: &[u8],
-    ) -> Result<(), ReplicaError> {
+    ) -> Result<Vec<Dot>, ReplicaError> {
         let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
+        let mut births = Vec::new();
         let is_done = match clear.key.is_empty() {
             true => self.drop_keyspace(store, clear)?,
-            false => range.is_empty() && self.clear_in_bulk(store, key, &clear.covered)?,
+            false if range.is_empty() => {
+                self.clear_in_bulk(store, key, &clear.covered, &mut births)?
+            }
+            false => false,
         };
         if is_done {
-            return Ok(());
+            return Ok(births);
         }
-        for (cell, bytes) in self.pick_covered(store, clear, range)? {
+        for (cell, bytes) in self.pick_covered(store, clear, range, &mut births)? {
             let old = self.decode_row(&bytes)?;
             let mut new = old.clone();
             new.live.retain(|version| !clear.covered.contains(version.dot));
             self.replace_cell(store, cell.borrow(), &old, &new)?;
         }
-        Ok(())
+        Ok(births)
     }
 
-    /// Drops a large keyspace with one range deletion, if the clear covers every dot. Its counters
+    /// Drops a large keyspace with one range deletion, if the clear covers every dot. Its accounts
     /// are written back, and the digests are recomputed from the rows that remain. Returns whether
     /// it did.
     fn drop_keyspace(
@@ -91,11 +98,11 @@ impl Replica {
         if !is_simple {
             return Ok(false);
         }
-        let mut counters: Vec<Picked> = Vec::new();
-        if self.totals.has_counters() {
+        let mut accounts: Vec<Picked> = Vec::new();
+        if self.totals.has_unclearable() {
             scan_keyspace(store, self.rows, keyspace, &mut |key, column, bytes| {
                 if Family::of_column(column).is_some_and(|family| !family.is_clearable()) {
-                    counters.push((CellAddress { key, column }.into(), bytes.to_vec()));
+                    accounts.push((CellAddress { key, column }.into(), bytes.to_vec()));
                 }
                 ScanControl::Continue
             })?;
@@ -109,7 +116,7 @@ impl Replica {
             self.unlist_expiries(store, keyspace)?;
         }
         self.recompute_digests(store)?;
-        for (address, bytes) in &counters {
+        for (address, bytes) in &accounts {
             let cell = self.decode_row(bytes)?;
             self.replace_cell(store, address.borrow(), &Cell::default(), &cell)?;
         }
@@ -148,6 +155,7 @@ impl Replica {
         store: &mut dyn Store,
         clear: &Clear,
         range: &[u8],
+        births: &mut Vec<Dot>,
     ) -> Result<Vec<Picked>, ReplicaError> {
         let mut picked = Vec::new();
         let mut failed = Ok(());
@@ -158,10 +166,12 @@ impl Replica {
                 return ScanControl::Continue;
             }
             match decode_cell(bytes) {
-                Ok(stored) if is_covered(&stored, &clear.covered) => {
-                    picked.push((cell.into(), bytes.to_vec()));
+                Ok(stored) => {
+                    births.extend(survivors(cell, &stored, &clear.covered));
+                    if is_covered(&stored, &clear.covered) {
+                        picked.push((cell.into(), bytes.to_vec()));
+                    }
                 }
-                Ok(_) => {}
                 Err(source) => {
                     failed = Err(self.damaged("row", source));
                     return ScanControl::Stop;
@@ -265,7 +275,7 @@ mod tests {
         assert!(replica.totals.is_large_part(Keyspace(2), 1_000));
         let clear = replica.mint_clear(&mut store, NOW, whole).unwrap();
         // A dot that the clear does not cover forces the per-row path.
-        other.state.applied.insert(causality::Dot::new(other.actor(), 1));
+        other.state.applied.insert(Dot::new(other.actor(), 1));
         other.apply(&mut other_store, NOW, &clear.borrow()).unwrap();
         other.state.applied.remove(other.actor());
         assert_eq!(replica.summary(), other.summary());

@@ -7,6 +7,7 @@
 //! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
 
 use causality::{Dot, Dots, Millis};
+use cells::types::counter;
 use cells::{Cell, CellAddress, CellHash, Effect, Family, Version, content_digest, element_digest};
 use merkle::Digest;
 use smallvec::SmallVec;
@@ -17,8 +18,8 @@ use crate::format::encode_cell;
 use crate::format::layout::{
     Index, METADATA_COLUMN, put_expiry_column, put_gone_column, put_group,
 };
-use crate::index::key_metadata::{EXPIRING_FIELDS, ElementSums, KeyMetadata, is_summed};
-use crate::index::scores::written_score;
+use crate::index::key_metadata::{EXPIRING_FIELDS, ElementSums, KeyMetadata, SPENT, is_summed};
+use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
 use crate::repair::scrub::Digests;
 use crate::replica::Replica;
@@ -64,9 +65,11 @@ pub(crate) struct Target<'a> {
 pub(crate) struct CellSummary {
     pub(crate) live: bool,
     gone: bool,
+    /// It has a spent entry of a counter, so it may be live and yet have no value.
+    pub(crate) has_spent: bool,
     /// The digest of the gone dots; usually 0.
     gone_digest: u128,
-    /// A sorted-set member's written score, without increments.
+    /// The score of a sorted set's member.
     pub(crate) score: Option<f64>,
     /// The size of key, column and values; 0 without a live version.
     bytes: u64,
@@ -76,8 +79,9 @@ impl CellSummary {
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>) -> Self {
         let gone_digest = gone_digest(address, &cell.gone);
         let (live, gone) = (!cell.live.is_empty(), !cell.gone.is_empty());
-        let (score, bytes) = (written_score(address, cell), bytes_of(address, cell));
-        Self { live, gone, gone_digest, score, bytes }
+        let (score, bytes) = (score_of(address, cell), bytes_of(address, cell));
+        let has_spent = counter::has_spent(address.family(), cell);
+        Self { live, gone, has_spent, gone_digest, score, bytes }
     }
 }
 
@@ -192,8 +196,6 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let Target { address, key_hash, group, row } = *target;
         let at = Row { shard: self.rows, group, column: address.column };
-        let scored = self.score_before(store, target, edit);
-        let field = self.field_before(store, address, group, edit)?;
         let key_status = self.key_status_before(store, address, group, edit)?;
         let is_record = address.family() == Some(Family::KeyExpiry);
         if is_record {
@@ -212,11 +214,15 @@ impl Replica {
         } else {
             self.add_to_sums(store, target, added)?;
         }
-        if let Some(scored) = &scored {
-            self.score_after(store, address.key, group, scored)?;
+        if edit.before.score.map(f64::to_bits) != edit.after.score.map(f64::to_bits) {
+            self.index_score(store, target, edit)?;
         }
-        if let Some(field) = &field {
-            self.field_after(store, address.key, group, field)?;
+        if edit.before.has_spent != edit.after.has_spent {
+            let listed = if edit.after.has_spent { Listed::Yes } else { Listed::No };
+            self.count_in_metadata(store, group, SPENT, listed)?;
+        }
+        if edit.after.has_spent {
+            self.races.note(address);
         }
         if let Some(before) = key_status {
             self.update_key_count(store, address, group, before, edit.after)?;

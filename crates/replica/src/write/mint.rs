@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, HybridTime, Millis};
+use cells::types::counter::{self, Observed};
 use cells::types::{RangeClear, register};
 use cells::{
     Body, Cell, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress,
@@ -16,6 +17,13 @@ use storage::{Row, Store};
 use crate::error::ReplicaError;
 use crate::format::layout::put_group;
 use crate::replica::Replica;
+
+/// What minting adds to a change.
+pub(crate) struct Minted {
+    pub(crate) dot: Dot,
+    pub(crate) time: HybridTime,
+    pub(crate) totals: Vec<u8>,
+}
 
 impl Replica {
     /// Returns the dot of the next minted operation.
@@ -52,14 +60,14 @@ impl Replica {
             Some((payload, expiry)) => Body::Insert(Insert { payload, expiry: *expiry }),
             None => Body::Remove,
         };
-        let (dot, time) = self.mint_op(store, now, cell, &mut removed, body)?;
+        let Minted { dot, time, totals } = self.mint_op(store, now, cell, &mut removed, body)?;
         let body = match insert {
             Some((payload, expiry)) => OwnedBody::Insert { payload: payload.into(), expiry },
             None => OwnedBody::Remove,
         };
         let (keyspace, key) = (key.keyspace, key.key.into());
         let cell = OwnedCellAddress { keyspace, key, column: column.into() };
-        Ok(OwnedOp { dot, time, cell, removed, body })
+        Ok(OwnedOp { dot, time, cell, removed, totals: totals.into(), body })
     }
 
     /// Mints a clear of a key, or of a keyspace when the key is empty: it hides every version
@@ -90,9 +98,9 @@ impl Replica {
     ) -> Result<OwnedOp, ReplicaError> {
         let cell = CellAddress { key, column: &column };
         let body = Body::Clear(Cow::Borrowed(&covered));
-        let (dot, time) = self.mint_op(store, now, cell, &mut Dots::new(), body)?;
+        let Minted { dot, time, .. } = self.mint_op(store, now, cell, &mut Dots::new(), body)?;
         let body = OwnedBody::Clear(covered);
-        Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), body })
+        Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), totals: [].into(), body })
     }
 
     /// Gives a new dot to a late operation of a retired actor that no replica has; timestamp and
@@ -126,11 +134,13 @@ impl Replica {
         cell: CellAddress<'_>,
         removed: &mut Dots,
         body: Body<'_>,
-    ) -> Result<(Dot, HybridTime), ReplicaError> {
+    ) -> Result<Minted, ReplicaError> {
         self.check_serving()?;
         let mut row = std::mem::take(&mut self.scratch.before);
         let done = self.cell_before(store, cell, &mut row).and_then(|before| {
-            supersede_expired(&before, now, removed);
+            if before.has_expiry() {
+                supersede_expired((cell, &before), &body, now, removed);
+            }
             if !removed.is_empty() && register::is_register(cell.family()) {
                 register::name_origins(&before, &body, removed);
             }
@@ -148,7 +158,7 @@ impl Replica {
         cell: CellAddress<'a>,
         (removed, body): (&'a [Dot], Body<'a>),
         before: &Cell<'a>,
-    ) -> Result<(Dot, HybridTime), ReplicaError> {
+    ) -> Result<Minted, ReplicaError> {
         let dot = self.next_dot();
         self.check_actor(dot)?;
         // A new version must be newer than every version in the cell.
@@ -157,10 +167,18 @@ impl Replica {
             Some(unit) => self.time.mint_in_unit(now, unit, before.newest()),
             None => self.time.mint(now, before.newest()),
         };
-        let op = Op { dot, time, cell, removed, body };
+        let totals = Observed::totals_for(cell.family(), before, removed, &body);
+        let op = Op { dot, time, cell, removed, totals: &[], body };
         self.check_form(&op)?;
-        self.apply_over(store, now, &op, Some(before))?;
-        Ok((op.dot, time))
+        if totals.is_empty() {
+            self.apply_over(store, now, &op, Some(before))?;
+        } else {
+            // A cell is invariant in its lifetime, which the totals do not have.
+            let live = before.live.iter().copied().collect();
+            let before = Cell { live, gone: before.gone.clone() };
+            self.apply_over(store, now, &Op { totals: &totals, ..op }, Some(&before))?;
+        }
+        Ok(Minted { dot, time, totals })
     }
 
     /// Reads a cell into `row`, so that one read serves both to choose the timestamp and to apply.
@@ -181,11 +199,22 @@ impl Replica {
 
 /// A write that supersedes all visible versions of a cell also supersedes the expired ones: by
 /// another node's clock they may not have expired, and would reappear.
-fn supersede_expired(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
-    let mut live = before.live.iter();
-    let has_expired = live.clone().any(|version| version.is_expired(now));
-    if has_expired && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {
-        removed.extend(before.live.iter().map(|version| version.dot));
+fn supersede_expired(
+    (address, before): (CellAddress<'_>, &Cell<'_>),
+    body: &Body<'_>,
+    now: Millis,
+    removed: &mut Dots,
+) {
+    // A counter is beside the written values, and has no part in this.
+    let has_counter = address.family().is_some_and(Family::has_counters);
+    let is_written = |payload: &[u8]| !has_counter || counter::is_written(payload);
+    let is_write = !matches!(body, Body::Insert(insert) if !is_written(insert.payload));
+    let written = || before.live.iter().filter(|version| is_written(version.payload));
+    if is_write
+        && written().any(|one| one.is_expired(now))
+        && written().all(|one| one.is_expired(now) || removed.contains(&one.dot))
+    {
+        removed.extend(written().map(|version| version.dot));
         removed.sort_unstable();
         removed.dedup();
     }

@@ -8,6 +8,7 @@
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
 
+use cells::types::counter::is_floor;
 use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};
 use storage::{Row, Store};
 
@@ -37,13 +38,9 @@ impl Replica {
         let Body::Insert(Insert { payload, expiry }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
         let is_independent = match op.cell.family()? {
-            Family::Register
-            | Family::MapField
-            | Family::SetMember
-            | Family::Account
-            | Family::Chunk => true,
-            // An increment may outgrow a floor that hides it.
-            Family::RegisterCount | Family::MapCount => !self.totals.has_floors(),
+            // A floor alone is no value.
+            Family::Register | Family::MapField => !is_floor(payload) && !is_floor(old.payload),
+            Family::SetMember | Family::Account | Family::Chunk => true,
             _ => false,
         };
         let is_superseded = old.dot == *removed && cell.gone.is_empty();

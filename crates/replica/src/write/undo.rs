@@ -183,7 +183,7 @@ impl Replica {
             let key = KeyAddress { keyspace: Keyspace::OWN, key: b"withdrawn" };
             let cell = CellAddress { key, column: &column };
             let time = self.time.last().max(HybridTime::at(now));
-            let op = Op { dot: next, time, cell, removed: &[], body: Body::Remove };
+            let op = Op { dot: next, time, cell, removed: &[], totals: &[], body: Body::Remove };
             if let Err(error) = self.apply_over(store, now, &op, None) {
                 self.stop_serving(&error);
             }

@@ -30,7 +30,7 @@ fn cell() -> OwnedCellAddress {
 fn write(dot: Dot, payload: &[u8]) -> OwnedOp {
     let body = OwnedBody::Insert { payload: payload.into(), expiry: None };
     let time = HybridTime::at(NOW);
-    OwnedOp { dot, time, cell: cell(), removed: Dots::new(), body }
+    OwnedOp { dot, time, cell: cell(), removed: Dots::new(), totals: [].into(), body }
 }
 
 impl Side {
@@ -85,7 +85,8 @@ fn a_dead_version_without_evidence_stays_missing() {
     let mut side = Side::new();
     let dot = Dot::new(actor(2), 1);
     let body = OwnedBody::Dead { expiry: None };
-    let member = Member { dot, time: HybridTime::at(NOW), removed: Dots::new(), body };
+    let member =
+        Member { dot, time: HybridTime::at(NOW), removed: Dots::new(), totals: [].into(), body };
     let group = Group { cell: cell(), members: vec![member.clone()] };
     let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
     assert!(matches!(error, ReplicaError::NoEvidence { dots } if dots == [dot]));
@@ -95,6 +96,7 @@ fn a_dead_version_without_evidence_stays_missing() {
         dot: Dot::new(actor(2), 2),
         time: HybridTime::at(NOW).next(),
         removed: Dots::from_slice(&[dot]),
+        totals: [].into(),
         body: OwnedBody::Remove,
     };
     let group = Group { cell: cell(), members: vec![member, remover] };
@@ -118,6 +120,7 @@ fn group_members_in_a_supersession_cycle_are_skipped() {
         dot,
         time: HybridTime::at(NOW),
         removed: Dots::from_slice(&[removed]),
+        totals: [].into(),
         body: OwnedBody::Dead { expiry: None },
     };
     let members = vec![member(left, right), member(right, left)];
@@ -220,7 +223,10 @@ fn oversized_input_is_refused_on_every_path() {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
         assert!(matches!(error, ReplicaError::TooLarge { .. }));
         let (time, removed, body) = (op.time, op.removed, op.body);
-        let group = Group { cell: op.cell, members: vec![Member { dot, time, removed, body }] };
+        let group = Group {
+            cell: op.cell,
+            members: vec![Member { dot, time, removed, totals: [].into(), body }],
+        };
         let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
         assert!(matches!(error, ReplicaError::TooLarge { .. }));
     }
@@ -245,9 +251,9 @@ fn malformed_operations_are_refused_on_every_path() {
     for op in [supersedes_itself, supersedes_nothing, write(Dot::new(actor(2), 0), b"v")] {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
         assert!(matches!(error, ReplicaError::Unexpected(_)));
-        let OwnedOp { dot, time, cell, removed, body } = op;
+        let OwnedOp { dot, time, cell, removed, body, .. } = op;
         // It is not applied as part of a group either.
-        let members = vec![Member { dot, time, removed, body }];
+        let members = vec![Member { dot, time, removed, totals: [].into(), body }];
         let _ = side.groups(&[Group { cell, members }]);
         assert!(side.replica.clock().is_empty());
     }

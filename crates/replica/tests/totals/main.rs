@@ -4,6 +4,7 @@
 
 mod large;
 mod orphans;
+mod races;
 
 use std::collections::BTreeSet;
 
@@ -43,6 +44,10 @@ impl Side {
 
     fn act_on(&mut self, key: KeyAddress<'_>, now: Millis, rng: &mut Rng) {
         self.run(key, now, |cells, draft| write(cells, rng, draft));
+        // Seldom, so that the counts are also checked while there are spent entries.
+        if rng.u8(..4) == 0 {
+            self.replica.settle_counters(&mut self.store, now);
+        }
     }
 
     fn run(

@@ -81,9 +81,10 @@ fn churn_of_strings_leaves_nothing_while_others_are_away() {
     assert_eq!(grown(&[3, 3], &[3, 4, 5], &set), [""; 0]);
 }
 
-/// An expected failure: the floor of a deleted counter stays until every owner has it.
 #[test]
 #[ignore = "runs in CI"]
-fn churn_of_counters_still_leaves_rows_while_a_node_is_away() {
-    assert_eq!(grown(&[3], &[2], &Operation::Increment { by: 1 }), ["elements"]);
+fn churn_of_counters_leaves_nothing_while_others_are_away() {
+    let of_field = Operation::MapIncrement { field: "f".into(), by: 1 };
+    assert_eq!(grown(&[3], &[2], &Operation::Increment { by: 1 }), [""; 0]);
+    assert_eq!(grown(&[3, 3], &[3, 4, 5], &of_field), [""; 0]);
 }

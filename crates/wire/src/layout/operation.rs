@@ -3,9 +3,11 @@
 //! ```text
 //! operation = cell (extra 0) | member
 //! group     = cell (extra: the count of members) | members, ascending by dot
-//! member    = head 1 B | stamp | [removed count] | removed dots | [expiry] | [payload or clock]
+//! member    = head 1 B | stamp | [removed count] | removed dots | [totals] | [expiry]
+//!           | [payload or clock]
 //! head      = body (bits 0-1: 0 remove, 1 insert, 2 dead, 3 clear) | has expiry (bit 2)
 //!           | removed count (bits 3-4: 0, 1, 2; 3: it is written out) | stamp flags (bits 5-7)
+//! removed count = twice the count, plus 1 if totals follow
 //! ```
 //!
 //! Invariants: an operation never supersedes itself; an operation is a clear exactly if its column
@@ -35,12 +37,12 @@ const REMOVED_COUNTED: u8 = 3;
 const MEMBER_SIZE_MIN: usize = 2;
 
 impl BodyWriter<'_> {
-    fn member(&mut self, cell: CellAddress<'_>, stamp: Stamp, removed: &[Dot], body: &Body<'_>) {
+    fn member(&mut self, &Op { dot, time, cell, removed, totals, ref body }: &Op<'_>) {
         assert!(is_fitting(cell, body), "clears, and only they, are in the clear family");
-        assert!(!removed.contains(&stamp.dot), "an operation does not supersede itself");
+        assert!(!removed.contains(&dot), "an operation does not supersede itself");
         let expiry = body.expiry();
-        let removed_form =
-            u8::try_from(removed.len()).map_or(REMOVED_COUNTED, |n| n.min(REMOVED_COUNTED));
+        let short_count = u8::try_from(removed.len()).ok().filter(|_| totals.is_empty());
+        let removed_form = short_count.map_or(REMOVED_COUNTED, |count| count.min(REMOVED_COUNTED));
         let body_bits = match body {
             Body::Remove => REMOVE,
             Body::Insert(_) => INSERT,
@@ -48,11 +50,14 @@ impl BodyWriter<'_> {
             Body::Clear(_) => CLEAR,
         };
         let expiry_bit = if expiry.is_some() { HAS_EXPIRY } else { 0 };
-        self.stamp(body_bits | expiry_bit | removed_form << REMOVED_SHIFT, stamp);
+        self.stamp(body_bits | expiry_bit | removed_form << REMOVED_SHIFT, Stamp { dot, time });
         if removed_form == REMOVED_COUNTED {
-            self.varint(removed.len() as u64);
+            self.varint(2 * removed.len() as u64 + u64::from(!totals.is_empty()));
         }
         self.items(removed);
+        if !totals.is_empty() {
+            self.slice(totals);
+        }
         if let Some(expiry) = expiry {
             self.expiry(expiry);
         }
@@ -65,37 +70,41 @@ impl BodyWriter<'_> {
 }
 
 impl<'a> BodyReader<'a, '_> {
-    fn member(
-        &mut self,
-        cell: CellAddress<'_>,
-        removed: &mut Dots,
-    ) -> Result<(Stamp, Body<'a>), DecodeError> {
+    fn member(&mut self, cell: CellAddress<'_>) -> Result<Member, DecodeError> {
         let head = self.bytes.byte()?;
-        let stamp = self.stamp(head)?;
-        self.removed(head >> REMOVED_SHIFT & REMOVED_COUNTED, stamp.dot, removed)?;
+        let Stamp { dot, time } = self.stamp(head)?;
+        let (count, has_totals) = self.removed_count(head >> REMOVED_SHIFT & REMOVED_COUNTED)?;
+        let mut removed = Dots::new();
+        removed.reserve(self.checked_count(count, Dot::SIZE_MIN)?);
+        for _ in 0..count {
+            removed.push(self.dot()?);
+        }
+        if removed.contains(&dot) {
+            return Err(DecodeError::Inconsistent("operation that supersedes itself"));
+        }
+        let totals = if has_totals { self.slice("totals")? } else { &[] };
+        if has_totals && totals.is_empty() {
+            return Err(DecodeError::Inconsistent("totals"));
+        }
         let expiry = (head & HAS_EXPIRY != 0).then(|| self.expiry()).transpose()?;
         let body = self.member_body(head & BODY_MASK, expiry)?;
         if !is_fitting(cell, &body) {
             return Err(DecodeError::Inconsistent("clear"));
         }
-        Ok((stamp, body))
+        Ok(Member { dot, time, removed, totals: totals.into(), body: owned(body) })
     }
 
-    fn removed(&mut self, form: u8, own: Dot, removed: &mut Dots) -> Result<(), DecodeError> {
-        removed.clear();
-        let count = if form == REMOVED_COUNTED { self.bytes.varint()? } else { u64::from(form) };
-        if count < u64::from(form) {
+    /// Returns the count of removed dots, and whether totals follow them.
+    fn removed_count(&mut self, form: u8) -> Result<(usize, bool), DecodeError> {
+        if form < REMOVED_COUNTED {
+            return Ok((form.into(), false));
+        }
+        let written = self.bytes.varint()?;
+        let (count, has_totals) = (written / 2, written % 2 == 1);
+        if count < u64::from(form) && !has_totals {
             return Err(DecodeError::Inconsistent("count of removed dots"));
         }
-        let count = usize::try_from(count).map_err(|_| DecodeError::Truncated)?;
-        removed.reserve(self.checked_count(count, Dot::SIZE_MIN)?);
-        for _ in 0..count {
-            removed.push(self.dot()?);
-        }
-        if removed.contains(&own) {
-            return Err(DecodeError::Inconsistent("operation that supersedes itself"));
-        }
-        Ok(())
+        Ok((usize::try_from(count).map_err(|_| DecodeError::Truncated)?, has_totals))
     }
 
     fn member_body(&mut self, body: u8, expiry: Option<Millis>) -> Result<Body<'a>, DecodeError> {
@@ -113,16 +122,15 @@ impl Layout for OwnedOp {
     const SIZE_MIN: usize = OwnedCellAddress::SIZE_MIN + MEMBER_SIZE_MIN;
 
     fn write(&self, writer: &mut BodyWriter<'_>) {
-        let Op { dot, time, cell, removed, body } = self.borrow();
-        writer.cell(0, cell);
-        writer.member(cell, Stamp { dot, time }, removed, &body);
+        let op = self.borrow();
+        writer.cell(0, op.cell);
+        writer.member(&op);
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         let cell = reader.unmarked_cell()?;
-        let mut removed = Dots::new();
-        let (Stamp { dot, time }, body) = reader.member(cell, &mut removed)?;
-        Ok(Self { dot, time, cell: cell.into(), removed, body: owned(body) })
+        let Member { dot, time, removed, totals, body } = reader.member(cell)?;
+        Ok(Self { dot, time, cell: cell.into(), removed, totals, body })
     }
 }
 
@@ -134,9 +142,9 @@ impl Layout for Group {
         assert!(!members.is_empty(), "a group has members");
         assert!(members.is_sorted_by(|one, next| one.dot < next.dot), "members ascend by dot");
         writer.cell(members.len(), cell.borrow());
-        for Member { dot, time, removed, body } in members {
-            let stamp = Stamp { dot: *dot, time: *time };
-            writer.member(cell.borrow(), stamp, removed, &body.borrow());
+        for &Member { dot, time, ref removed, ref totals, ref body } in members {
+            let (cell, body) = (cell.borrow(), body.borrow());
+            writer.member(&Op { dot, time, cell, removed, totals, body });
         }
     }
 
@@ -145,9 +153,7 @@ impl Layout for Group {
         let mut members: Vec<Member> =
             Vec::with_capacity(reader.checked_count(count, MEMBER_SIZE_MIN)?);
         for _ in 0..count {
-            let mut removed = Dots::new();
-            let (Stamp { dot, time }, body) = reader.member(cell, &mut removed)?;
-            members.push(Member { dot, time, removed, body: owned(body) });
+            members.push(reader.member(cell)?);
         }
         if members.is_empty() || !members.is_sorted_by(|one, next| one.dot < next.dot) {
             return Err(DecodeError::Inconsistent("group"));

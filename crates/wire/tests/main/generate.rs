@@ -174,7 +174,11 @@ impl Generator {
     pub(crate) fn op(&mut self) -> OwnedOp {
         let dot = self.dot();
         let (cell, removed, body) = self.cell_change(dot);
-        OwnedOp { dot, time: self.time(), cell, removed, body }
+        OwnedOp { dot, time: self.time(), cell, removed, totals: self.totals(), body }
+    }
+
+    fn totals(&mut self) -> Box<[u8]> {
+        if self.rng.u8(..4) == 0 { self.bytes(30) } else { [].into() }
     }
 
     pub(crate) fn clock(&mut self) -> Clock {
@@ -262,7 +266,7 @@ impl Generator {
         let members = first.iter().map(|dot| {
             let removed = self.removed(*dot);
             let body = if is_clear { OwnedBody::Clear(self.clock()) } else { self.body() };
-            Member { dot: *dot, time: self.time(), removed, body }
+            Member { dot: *dot, time: self.time(), removed, totals: self.totals(), body }
         });
         Group { cell, members: members.collect() }
     }

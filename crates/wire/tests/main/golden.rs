@@ -71,7 +71,7 @@ fn insert(payload: &[u8], expiry: Option<Millis>) -> OwnedBody {
 fn ops() -> Vec<OwnedOp> {
     let op = |dot, time, cell, removed: &[Dot], body| {
         let removed = Dots::from_slice(removed);
-        OwnedOp { dot, time, cell, removed, body }
+        OwnedOp { dot, time, cell, removed, totals: [].into(), body }
     };
     let (one, two) = (actor(1), actor(2));
     let now = HybridTime::at(NOW);
@@ -92,8 +92,13 @@ fn part() -> wire::ShardOps {
 }
 
 fn groups() -> Vec<Group> {
-    let member =
-        |op: OwnedOp| Member { dot: op.dot, time: op.time, removed: op.removed, body: op.body };
+    let member = |op: OwnedOp| Member {
+        dot: op.dot,
+        time: op.time,
+        removed: op.removed,
+        totals: op.totals,
+        body: op.body,
+    };
     let members = ops().into_iter().take(2).map(member).collect();
     vec![Group { cell: register(b"key"), members }]
 }

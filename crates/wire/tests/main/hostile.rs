@@ -163,8 +163,9 @@ fn invalid_operations_are_refused() {
     let itself = Inconsistent("operation that supersedes itself");
     check(&op(3, 1 | 1 << 3, &[10], &[0, 1, 0, 1, b'v']), itself);
     check(&op(3, 4, &[10], &[0, 5]), Inconsistent("expiry"));
-    let counted = op(3, 1 | 3 << 3, &[10], &[0, 1, 1, 2, 1, b'v']);
+    let counted = op(3, 1 | 3 << 3, &[10], &[0, 2, 1, 2, 1, b'v']);
     check(&counted, Inconsistent("count of removed dots"));
+    check(&op(3, 1 | 3 << 3, &[10], &[0, 1, 0, 1, b'v']), Inconsistent("totals"));
     let no_column =
         join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_column, Inconsistent("column"));

@@ -175,6 +175,7 @@ fn writes(rng: &mut fastrand::Rng, count: u64, removed_count: usize) -> Vec<Owne
             OwnedOp {
                 dot: Dot::new(actor(1), counter),
                 removed: (0..removed_count).map(|_| older()).collect(),
+                totals: [].into(),
                 time: random_time(rng),
                 cell: CellAddress::new(Keyspace(1), &key, &column).into(),
                 body: OwnedBody::Insert { payload: [9; 100].into(), expiry: None },
@@ -222,6 +223,7 @@ fn missing_groups(rng: &mut fastrand::Rng, count: usize, budget: usize) -> Vec<V
             let payload = (0..100).map(|_| rng.u8(..)).collect();
             let member = Member {
                 dot: Dot::new(actor(writer), next[writer]),
+                totals: [].into(),
                 time: random_time(rng),
                 removed: Dots::new(),
                 body: OwnedBody::Insert { payload, expiry: None },

@@ -142,7 +142,8 @@ fn change_everything(replica: &mut Replica, store: &mut MemoryStore) -> Result<(
             let removed = [Dot::new(actor, counter + 1), Dot::new(me(), counter)];
             let insert = Insert { payload: b"\0value", expiry: Some(NOW.plus(counter)) };
             let (dot, time, body) = (Dot::new(actor, counter), HybridTime::at(NOW), insert);
-            let op = Op { dot, time, cell, removed: &removed, body: Body::Insert(body) };
+            let op =
+                Op { dot, time, cell, removed: &removed, totals: &[], body: Body::Insert(body) };
             ignore_refusal(replica.apply(store, NOW, &op))?;
             let change = Change { column, removed: removed.into(), insert: None };
             ignore_refusal(replica.mint(store, NOW, KEY, change))?;

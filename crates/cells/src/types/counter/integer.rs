@@ -1,68 +1,46 @@
-//! The fast path of `INCR`: adding an integer to a string counter with a single entry.
+//! The fast path of `INCR`: adding an integer to a string that is one entry of integers.
 
 use causality::{Actor, Dot};
 use codec::{Reader, put_varint};
 
-use super::{Amounts, Fixed, column, read_birth};
-use crate::{Family, Version};
+use super::amounts::SUBTRACTED;
+use super::{ENTRY, put_birth, read_birth};
 
-/// Returns the column and payload of a new counter's first entry; `None` if `by` is zero. `birth`
-/// is the dot that the change will get.
+/// Writes the payload of a new counter's first entry into `out`, which is cleared first. `birth` is
+/// the dot that the change will get. Returns `None` if the general path is needed.
 #[must_use]
-pub fn begin(birth: Dot, by: i64) -> Option<(Vec<u8>, Vec<u8>)> {
-    let begun = Amounts::default().add(Fixed::from_integer(by)).filter(|_| by != 0)?;
-    Some((column(Family::RegisterCount, &[], birth), begun.encode()))
+pub fn begin(birth: Dot, by: i64, out: &mut Vec<u8>) -> Option<()> {
+    put_entry(birth, [0, 0], by, out)
 }
 
-/// Adds an integer to a counter that has one entry, of which one version is known, and no floor.
-/// Writes the entry's new payload into `out`, which is cleared first, and returns the sum; `None`
-/// if the entry is another actor's, the sum is not an integer, or nothing is added.
+/// Adds an integer to a counter whose only version has the payload `only`. Writes the new payload
+/// into `out`, which is cleared first, and returns the sum; `None` if the general path is needed.
 #[must_use]
-pub fn grow(
-    column: &[u8],
-    only: &Version<'_>,
-    (me, by): (Actor, i64),
-    out: &mut Vec<u8>,
-) -> Option<i64> {
-    let birth = column.get(1..).and_then(|rest| read_birth(rest, Family::RegisterCount).ok())?;
-    if birth.actor != me || by == 0 {
-        return None;
-    }
-    out.clear();
-    if let Some(sum) = whole_amounts(only.payload).and_then(|held| grow_whole(held, by, out)) {
-        return Some(sum);
-    }
-    let counted = Amounts::decode(only.payload).ok()?;
-    let grown = counted.add(Fixed::from_integer(by)).filter(|_| counted != Amounts::default())?;
-    let before = Fixed::of_sum(std::iter::once(counted.difference())).to_integer()?;
-    out.extend_from_slice(&grown.encode());
-    before.checked_add(by)
-}
-
-/// Decodes both totals if they are 63-bit integers. This common case avoids 128-bit arithmetic.
-fn whole_amounts(payload: &[u8]) -> Option<[i64; 2]> {
-    let mut reader = Reader::new(payload);
+pub fn grow(only: &[u8], me: Actor, by: i64, out: &mut Vec<u8>) -> Option<i64> {
+    let reader = &mut Reader::new(only.strip_prefix(&[ENTRY])?);
+    let birth = read_birth(reader).ok().filter(|birth| birth.actor == me)?;
+    // 63-bit integers avoid the arithmetic of 128 bits.
     let mut whole = || {
         let has_places = reader.byte().ok()? != 0;
         i64::try_from(reader.varint().ok()?).ok().filter(|_| !has_places)
     };
-    let amounts = [whole()?, whole()?];
-    reader.is_empty().then_some(amounts)
+    let [plus, minus] = [whole()?, whole()?];
+    put_entry(birth, [plus, minus], by, out)?;
+    (plus - minus).checked_add(by)
 }
 
-fn grow_whole([plus, minus]: [i64; 2], by: i64, out: &mut Vec<u8>) -> Option<i64> {
-    if plus == 0 && minus == 0 {
-        return None;
-    }
-    let sum = (plus - minus).checked_add(by)?;
-    let grown = if by > 0 {
-        [plus.checked_add(by)?, minus]
-    } else {
-        [plus, minus.checked_add(by.checked_neg()?)?]
+fn put_entry(birth: Dot, [plus, minus]: [i64; 2], by: i64, out: &mut Vec<u8>) -> Option<()> {
+    let (grown, sign) = match by {
+        0 => return None,
+        1.. => ([plus.checked_add(by)?, minus], 0),
+        _ => ([plus, minus.checked_sub(by)?], SUBTRACTED),
     };
-    for amount in grown {
-        out.push(0);
+    out.clear();
+    out.push(ENTRY);
+    put_birth(out, birth);
+    for (tag, amount) in [(0, grown[0]), (0, grown[1]), (sign, by)] {
+        out.push(tag);
         put_varint(out, amount.unsigned_abs());
     }
-    Some(sum)
+    Some(())
 }

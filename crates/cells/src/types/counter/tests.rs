@@ -1,31 +1,42 @@
-//! The encoding of amounts, and entry overflow.
+//! The encoding of entries, and their overflow.
 
-use causality::HybridTime;
-
+use super::amounts::{AMOUNT_MAX, ONE};
 use super::*;
-use crate::Version;
 
-#[test]
-fn amounts_round_trip_and_whole_ones_are_small() {
-    let mut rng = fastrand::Rng::with_seed(4);
-    for _ in 0..20_000 {
-        let amounts = Amounts {
-            plus: rng.u128(..) >> rng.u32(2..128),
-            minus: rng.u128(..) >> rng.u32(2..128),
-        };
-        assert_eq!(Amounts::decode(&amounts.encode()), Ok(amounts));
-    }
-    let one = Amounts::default().add(Fixed::from_integer(1)).unwrap();
-    assert_eq!(one.encode(), [0, 1, 0, 0]);
+const BIRTH: Dot = Dot::new(Actor::from_bits(7), 1);
+
+fn entry(before: Amounts, by: Fixed) -> Option<Part> {
+    Some(Part { birth: BIRTH, totals: before.add(by)?, before: Some(before) })
 }
 
 #[test]
-fn random_bytes_decode_to_amounts_or_fail() {
+fn entries_and_floors_round_trip_and_whole_ones_are_small() {
+    let mut rng = fastrand::Rng::with_seed(4);
+    for _ in 0..20_000 {
+        let [plus, minus, step] = [(); 3].map(|()| 1 + (rng.u128(..) >> rng.u32(4..128)));
+        let before = Amounts { plus, minus };
+        let totals = match rng.bool() {
+            true => Amounts { plus: plus + step, minus },
+            false => Amounts { plus, minus: minus + step },
+        };
+        for before in [Some(before), None] {
+            let part = Part { birth: BIRTH, totals, before };
+            assert_eq!(Part::decode(&part.encode()), Ok(Some(part)));
+        }
+    }
+    let one = entry(Amounts::default(), Fixed::from_integer(1)).unwrap();
+    assert_eq!(one.encode(), [4, 0, 0, 0, 0, 0, 0, 0, 7, 1, 0, 1, 0, 0, 0, 1]);
+}
+
+#[test]
+fn random_bytes_decode_to_a_part_or_fail() {
     let mut rng = fastrand::Rng::with_seed(5);
     for _ in 0..50_000 {
-        let bytes: Vec<u8> = (0..rng.usize(0..12)).map(|_| rng.u8(..) >> rng.u32(0..8)).collect();
-        if let Ok(amounts) = Amounts::decode(&bytes) {
-            assert_eq!(Amounts::decode(&amounts.encode()), Ok(amounts));
+        let mut bytes = vec![rng.u8(ENTRY..=FLOOR)];
+        put_birth(&mut bytes, BIRTH);
+        bytes.extend((0..rng.usize(0..12)).map(|_| rng.u8(..) >> rng.u32(0..8)));
+        if let Ok(Some(part)) = Part::decode(&bytes) {
+            assert_eq!(Part::decode(&part.encode()), Ok(Some(part)));
         }
     }
 }
@@ -40,30 +51,26 @@ fn adding_to_a_full_entry_fails() {
 #[test]
 fn the_integer_fast_path_matches_exact_arithmetic() {
     let mut rng = fastrand::Rng::with_seed(6);
-    let me = Actor::from_bits(7);
-    let column = column(Family::RegisterCount, &[], Dot::new(me, 1));
     let mut edge = |edges: &[i64]| match rng.u32(..4) {
         0 => edges[rng.usize(..edges.len())],
         bits => rng.i64(..) >> (rng.u32(..40) + bits),
     };
+    let mut fast_count = 0;
     for _ in 0..20_000 {
         let [plus, minus] = [(); 2].map(|()| edge(&[0, 1, i64::MAX]).unsigned_abs());
         let by = edge(&[0, 1, -1, i64::MIN, i64::MAX]);
-        let counted = Amounts { plus: u128::from(plus) * ONE, minus: u128::from(minus) * ONE };
-        let payload = counted.encode();
-        let time = HybridTime::default();
-        let only = Version { dot: Dot::new(me, 2), time, expiry: None, payload: &payload };
-        let mut grown = Vec::new();
-        let sum = grow(&column, &only, (me, by), &mut grown);
-        let is_begun = by != 0 && counted != Amounts::default();
-        let exact = i128::from(plus) - i128::from(minus);
-        let shown = exact.clamp(i64::MIN.into(), i64::MAX.into());
-        let expected = i64::try_from(shown + i128::from(by)).ok();
-        assert_eq!(sum, expected.filter(|_| is_begun), "{plus} - {minus} and {by}");
-        if sum.is_some() {
-            let amounts = counted.add(Fixed::from_integer(by)).unwrap();
-            assert_eq!(Amounts::decode(&grown), Ok(amounts));
-            assert_eq!(grown, amounts.encode());
+        let totals = Amounts { plus: u128::from(plus) * ONE, minus: u128::from(minus) * ONE };
+        let only = Part { birth: BIRTH, totals, before: Some(totals) }.encode();
+        let mut out = Vec::new();
+        if let Some(sum) = grow(&only, BIRTH.actor, by, &mut out) {
+            assert_eq!(i128::from(sum), i128::from(plus) - i128::from(minus) + i128::from(by));
+            assert_eq!(out, entry(totals, Fixed::from_integer(by)).unwrap().encode());
+            fast_count += 1;
+        }
+        assert_eq!(grow(&only, Actor::from_bits(8), by, &mut out), None);
+        if begin(BIRTH, by, &mut out).is_some() {
+            assert_eq!(out, entry(Amounts::default(), Fixed::from_integer(by)).unwrap().encode());
         }
     }
+    assert!(fast_count > 15_000, "{fast_count}");
 }

@@ -144,7 +144,8 @@ fn open() -> (Replica, PlainStore) {
 fn write(replica: &mut Replica, store: &mut PlainStore, step: u64, at: u64, removed: &[Dot]) {
     let (key, column) = (key(at), [Family::Register as u8]);
     let cell = CellAddress::new(KEYSPACE, &key, &column);
-    let op = Op { dot: dot(step), time: time(step), cell, removed, body: insert(&PAYLOAD) };
+    let op =
+        Op { dot: dot(step), time: time(step), cell, removed, totals: &[], body: insert(&PAYLOAD) };
     let applied = replica.apply(store, NOW, black_box(&op)).expect("the operation is sound");
     assert_eq!(applied, Applied::Now);
     if step < WARM_UP_COUNT {
@@ -205,7 +206,14 @@ fn apply_duplicate() -> Box<dyn FnMut(u64)> {
         let at = step % KEY_COUNT;
         let (key, column) = (key(at), [Family::Register as u8]);
         let cell = CellAddress::new(KEYSPACE, &key, &column);
-        let op = Op { dot: dot(at), time: time(at), cell, removed: &[], body: insert(&PAYLOAD) };
+        let op = Op {
+            dot: dot(at),
+            time: time(at),
+            cell,
+            removed: &[],
+            totals: &[],
+            body: insert(&PAYLOAD),
+        };
         let applied = replica.apply(&mut store, NOW, black_box(&op)).expect("it is the same");
         assert_eq!(applied, Applied::Before);
     })
@@ -223,6 +231,7 @@ fn apply_siblings() -> Box<dyn FnMut(u64)> {
             time: time(step),
             cell: CellAddress::new(KEYSPACE, &key, &column),
             removed: older.as_slice(),
+            totals: &[],
             body: insert(&SIBLING_PAYLOAD),
         };
         let applied = replica.apply(&mut store, NOW, black_box(&op)).expect("it is sound");
@@ -298,7 +307,7 @@ fn replicate(step: u64) -> Message {
     let cell = CellAddress::new(KEYSPACE, &key, &column);
     let removed = [dot(step)];
     let (dot, time) = (dot(step + KEY_COUNT), time(step));
-    let op = Op { dot, time, cell, removed: &removed, body: insert(&PAYLOAD) };
+    let op = Op { dot, time, cell, removed: &removed, totals: &[], body: insert(&PAYLOAD) };
     let ops = std::iter::once(cells::OwnedOp::from(&op)).collect();
     let batch = wire::Batch { shard: ShardId(SHARD), request: RequestId(200_000_000) };
     let after = [wire::ShardDot { shard: batch.shard, dot: removed[0] }].into();

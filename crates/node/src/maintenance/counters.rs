@@ -1,0 +1,33 @@
+//! Mints the floors of counters whose increments have raced a reset, and removes spent entries.
+//!
+//! It runs in the turn that applies the operation which reveals the race, so no client reads the
+//! amount that was reset. Every owner does so: none waits for another.
+
+use super::leftovers::broadcast;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// Settles the races that a shard's replica has found.
+#[inline]
+pub(crate) fn settle_counters(cx: &mut Context, shard: u16) {
+    if cx.replicas.get(shard).is_some_and(replica::Replica::has_races) {
+        settle(cx, shard);
+    }
+}
+
+#[cold]
+fn settle(cx: &mut Context, shard: u16) {
+    // What a bootstrap has found is mostly settled by the time it ends.
+    if !cx.is_complete(shard) || cx.is_mutated(Mutation::NoFloors) {
+        return;
+    }
+    loop {
+        let time = cx.time();
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        let minted = replica.settle_counters(&mut cx.store, time);
+        if minted.is_empty() {
+            return;
+        }
+        broadcast(cx, shard, minted);
+    }
+}

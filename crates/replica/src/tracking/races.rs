@@ -1,0 +1,281 @@
+//! Finds the races between increments and resets; see [`cells::types::counter`].
+//!
+//! | what is applied | the race | what was reset |
+//! |---|---|---|
+//! | a removal or an overwrite | an entry that it saw is still live | the totals that it carries |
+//! | a clear | it covers a logged increment's predecessor | the totals before that increment |
+//! | an increment | a logged reset names or covers its predecessor | the totals before it |
+//!
+//! Every owner that finds a race mints a floor, so nobody waits for an absent one. The log has what
+//! is needed, because an operation stays in it until all that is concurrent has arrived. Only where
+//! that does not hold is the absence of an entry evidence of its reset: otherwise one lost row
+//! would reset the counter everywhere.
+
+use std::collections::BTreeMap;
+
+use causality::{Actor, Clock, Dot, Dots, Millis};
+use cells::types::counter::{self, Increment, Observed};
+use cells::{Body, Cell, CellAddress, Family, KeyAddress, Op, OwnedCellAddress, OwnedOp};
+use storage::{Row, ScanControl, Store};
+
+use crate::error::ReplicaError;
+use crate::format::decode_cell;
+use crate::format::layout::{REGISTER, group_of};
+use crate::mutation::Mutation;
+use crate::repair::scrub::is_clear_of;
+use crate::replica::Replica;
+
+/// The most cells that one call settles.
+const SETTLED_COUNT_MAX: usize = 1_024;
+
+/// The races that have been found and not settled yet.
+#[derive(Debug, Default)]
+pub(crate) struct Races {
+    /// What resets have seen of each counter. Empty for one that only has a spent entry.
+    reset: BTreeMap<OwnedCellAddress, Observed>,
+    /// The log is searched for all of these at once.
+    unexplained: Vec<Unexplained>,
+    /// How many counters have survived a reset of which the log no longer had the other side.
+    pub(crate) unchecked_count: u64,
+}
+
+/// An increment whose predecessor was not live when it arrived.
+#[derive(Debug)]
+struct Unexplained {
+    address: OwnedCellAddress,
+    actor: Actor,
+    removed: Dots,
+    increment: Increment,
+}
+
+impl Races {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.reset.is_empty() && self.unexplained.is_empty()
+    }
+
+    /// Notes a cell that needs to be settled.
+    pub(crate) fn note(&mut self, address: CellAddress<'_>) -> &mut Observed {
+        self.reset.entry(address.into()).or_default()
+    }
+
+    /// Takes over the races of a staged replica.
+    pub(crate) fn extend(&mut self, other: Self) {
+        for (address, reset) in other.reset {
+            self.reset.entry(address).or_default().join(&reset);
+        }
+        self.unexplained.extend(other.unexplained);
+        self.unchecked_count += other.unchecked_count;
+    }
+}
+
+/// The births of the entries in a cell that a clear does not cover, but may have seen a part of.
+pub(crate) fn survivors<'c>(
+    address: CellAddress<'_>,
+    cell: &'c Cell<'_>,
+    covered: &'c Clock,
+) -> impl Iterator<Item = Dot> + 'c {
+    let versions =
+        if address.family().is_some_and(Family::has_counters) { &cell.live[..] } else { &[] };
+    let left = versions.iter().filter(|version| !covered.contains(version.dot));
+    let entries = left.filter_map(|version| Increment::of_payload(version.payload));
+    entries.filter(|entry| !entry.is_first()).map(|entry| entry.birth)
+}
+
+impl Replica {
+    /// Whether [`Self::settle_counters`] has something to look at.
+    #[must_use]
+    #[inline]
+    pub fn has_races(&self) -> bool {
+        !self.races.is_empty()
+    }
+
+    /// Returns how many counters may show increments again that were reset, since the replica was
+    /// opened: it has learnt of their race only after the logs were truncated.
+    #[must_use]
+    pub const fn unchecked_races_count(&self) -> u64 {
+        self.races.unchecked_count
+    }
+
+    /// Mints the floors for some races that were found, and removes spent entries. Call it in the
+    /// turn that has applied operations, until it returns nothing. What fails is tried again then.
+    pub fn settle_counters(&mut self, store: &mut dyn Store, now: Millis) -> Vec<OwnedOp> {
+        let mut minted = Vec::new();
+        // Unreadable rows and records are left to verification.
+        if self.check_serving().is_err() || self.explain_increments(store).is_err() {
+            return minted;
+        }
+        let mut postponed = Races::default();
+        while minted.len() < SETTLED_COUNT_MAX
+            && let Some((address, reset)) = self.races.reset.pop_first()
+        {
+            // A write would make the key's tentative ones final.
+            if self.has_tentative(address.borrow().key)
+                || self.settle_cell(store, now, (address.borrow(), &reset), &mut minted).is_err()
+            {
+                postponed.reset.insert(address, reset);
+            }
+        }
+        self.races.extend(postponed);
+        minted
+    }
+
+    fn settle_cell(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        (address, reset): (CellAddress<'_>, &Observed),
+        minted: &mut Vec<OwnedOp>,
+    ) -> Result<(), ReplicaError> {
+        let row = self.read_row(store, address)?;
+        let changes = counter::settle(address.column, &self.decode_row(&row)?, reset);
+        // A malformed counter is left to an operator.
+        for change in changes.unwrap_or_default() {
+            if change.insert.is_some() || !self.is_mutated(Mutation::SpentKept) {
+                minted.push(self.mint(store, now, address.key, change)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the cells of a key that have spent entries: those of a snapshot, or from before a
+    /// crash.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn find_spent(
+        &mut self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+    ) -> Result<(), ReplicaError> {
+        let from = Row { shard: self.rows, group: &group_of(key), column: REGISTER };
+        Ok(store.scan_group(from, &mut |column, bytes| {
+            let Some(family) = Family::of_column(column) else { return ScanControl::Stop };
+            if decode_cell(bytes).is_ok_and(|cell| counter::has_spent(Some(family), &cell)) {
+                self.races.note(CellAddress { key, column });
+            }
+            ScanControl::Continue
+        })?)
+    }
+
+    /// Notes the race that an operation reveals in the cell that it is about to change.
+    #[inline]
+    pub(crate) fn note_race(&mut self, cell: &Cell<'_>, op: &Op<'_>) {
+        if !op.totals.is_empty() {
+            self.note_reset(cell, op);
+        } else if let Body::Insert(insert) = &op.body
+            && counter::is_entry(insert.payload)
+            && op.removed.iter().all(|dot| cell.version(*dot).is_none())
+        {
+            self.note_increment(cell, op);
+        }
+    }
+
+    fn note_reset(&mut self, cell: &Cell<'_>, op: &Op<'_>) {
+        let mut left = cell.live.iter().filter(|version| !op.removed.contains(&version.dot));
+        if left.any(|version| counter::is_entry(version.payload))
+            && op.cell.family().is_some_and(Family::has_counters)
+            && !self.is_mutated(Mutation::TotalsIgnored)
+            && let Ok(seen) = Observed::decode(op.totals)
+        {
+            self.races.note(op.cell).join(&seen);
+        }
+    }
+
+    fn note_increment(&mut self, cell: &Cell<'_>, op: &Op<'_>) {
+        let Some(increment) = Increment::of(op).filter(|it| !it.is_first()) else { return };
+        if self.is_mutated(Mutation::IncrementUnchecked) {
+            return;
+        }
+        let any = |holds: &dyn Fn(Dot) -> bool| op.removed.iter().copied().any(holds);
+        let was_here = any(&|dot| self.state.is_applied(dot));
+        let is_absent = was_here && !increment.has_entry_in(cell) && !self.has_losses();
+        // One that has a new dot was minted long before that.
+        let is_log_whole = || {
+            op.dot.actor == increment.birth.actor
+                && self.logs_all_concurrent_with(op.dot.actor)
+                && !self.is_mutated(Mutation::AbsenceIsEvidence)
+                || self.is_mutated(Mutation::AbsenceIsNoEvidence)
+        };
+        if any(&|dot| self.state.clears.cover(op.cell.key, dot)) || is_absent && !is_log_whole() {
+            self.races.note(op.cell).include_predecessor(increment);
+        } else if was_here || any(&|dot| cell.gone.contains(&dot)) {
+            let (address, removed) = (op.cell.into(), op.removed.into());
+            let actor = op.dot.actor;
+            self.races.unexplained.push(Unexplained { address, actor, removed, increment });
+        }
+    }
+
+    /// Looks in the log for resets of the predecessors of the unexplained increments.
+    fn explain_increments(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        let mut all = std::mem::take(&mut self.races.unexplained);
+        all.sort_unstable_by_key(|one| one.actor);
+        for same in all.chunk_by(|one, other| one.actor == other.actor) {
+            // An actor does not continue an entry that it has reset, and a hot counter has many of
+            // its increments in the log.
+            let mut others = self.logged_dots();
+            others.remove(same[0].actor);
+            let keys: Vec<_> = same.iter().map(|one| one.address.borrow().key).collect();
+            let by_cell = self.group_by_key(store, &others, &keys)?.unwrap_or_default();
+            let (mut named, mut clears) = (Vec::new(), Vec::new());
+            for dot in by_cell.into_values().flatten() {
+                self.read_logged(store, dot, |op| match &op.body {
+                    Body::Clear(covered) => {
+                        clears.push((OwnedCellAddress::from(op.cell), covered.as_ref().clone()));
+                    }
+                    _ if Increment::of(op).is_some() => {}
+                    _ => named.extend_from_slice(op.removed),
+                })?;
+            }
+            named.sort_unstable();
+            for Unexplained { address, removed, increment, .. } in same {
+                let is_reset = |dot: &Dot| {
+                    let is_cover = |(clear, covered): &(OwnedCellAddress, Clock)| {
+                        is_clear_of(clear.borrow(), address.borrow()) && covered.contains(*dot)
+                    };
+                    named.binary_search(dot).is_ok() || clears.iter().any(is_cover)
+                };
+                if removed.iter().any(is_reset) {
+                    self.races.note(address.borrow()).include_predecessor(*increment);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks in the log for the increments that a clear has not seen, if entries have survived it.
+    pub(crate) fn note_races_of_clear(
+        &mut self,
+        store: &mut dyn Store,
+        (key, covered): (KeyAddress<'_>, &Clock),
+        survivors: &[Dot],
+    ) -> Result<(), ReplicaError> {
+        if survivors.is_empty() || self.is_mutated(Mutation::ClearUnchecked) {
+            return Ok(());
+        }
+        let unseen = self.logged_dots().difference(covered);
+        let by_cell = if key.key.is_empty() {
+            self.group_by_cell(store, &unseen, |cell| cell.key.keyspace == key.keyspace)?
+        } else {
+            self.group_by_key(store, &unseen, &[key])?
+        };
+        let mut explained = Vec::new();
+        for ((_, address), dots) in by_cell.unwrap_or_default() {
+            for dot in dots {
+                let raced = self.read_logged(store, dot, |op| {
+                    let is_cut = op.removed.iter().any(|dot| covered.contains(*dot));
+                    Increment::of(op).filter(|_| is_cut)
+                })?;
+                if let Some(increment) = raced.flatten() {
+                    self.races.note(address.borrow()).include_predecessor(increment);
+                    explained.push(increment.birth);
+                }
+            }
+        }
+        explained.sort_unstable();
+        let raced = survivors.iter().filter(|birth| covered.contains(**birth));
+        let unchecked = raced.filter(|birth| explained.binary_search(birth).is_err());
+        self.races.unchecked_count += unchecked.count() as u64;
+        Ok(())
+    }
+}
