@@ -142,7 +142,6 @@ fn expired_elements_and_large_values_make_no_command_quadratic() {
     assert!(ask(client, "HTTL large FIELDS 5 f f f f f").contains("command_elements_max"));
 }
 
-/// With a cost that is quadratic in the counters, these deletions take minutes.
 #[test]
 #[ignore = "runs in CI"]
 fn large_keys_are_deleted_and_stay_deleted() {
