@@ -57,7 +57,7 @@ impl NewConflicts {
         }
         let losers = written(&effect.dropped).count().saturating_sub(1);
         let inserted = effect.inserted.as_ref().filter(|inserted| is_written(inserted.payload));
-        let inserted = inserted.filter(|_| written(&cell.live).count() > 1);
+        let inserted = inserted.filter(|_| written(&cell.live).nth(1).is_some());
         let counts =
             Conflicts { met: u64::from(inserted.is_some()), losers_removed: losers as u64 };
         let conflict =
@@ -76,8 +76,8 @@ impl Conflict {
         if key.key.len() + column.len() > ADDRESS_SIZE_MAX {
             return None;
         }
-        let mut versions: Vec<(Dot, HybridTime)> =
-            written(&cell.live).map(|version| (version.dot, version.time)).collect();
+        let mut versions = Vec::with_capacity(cell.live.len());
+        versions.extend(written(&cell.live).map(|version| (version.dot, version.time)));
         versions.sort_by_key(|(dot, _)| *dot != inserted);
         let (keyspace, key) = (key.keyspace, key.key.to_vec());
         Some(Self { keyspace, key, column: column.to_vec(), versions })
