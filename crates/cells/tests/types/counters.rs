@@ -134,7 +134,7 @@ fn run<C: Counter>(seed: u64) -> (Cluster, Truth) {
 
 #[test]
 fn the_value_is_the_sum_of_the_increments_that_no_reset_has_seen() {
-    for seed in 0..seed_count(2_000) {
+    for seed in 0..seed_count(3_000) {
         let (mut cluster, truth) = run::<Floors>(seed);
         assert_eq!(cluster.query(0, Floors::value), truth.value(), "seed {seed}");
         cluster.run(1, |view, draft| key::delete(view, draft)).unwrap();
@@ -148,7 +148,9 @@ fn an_observed_remove_counter_fails_the_check() {
         let (cluster, truth) = run::<ObservedRemove>(*seed);
         cluster.query(0, ObservedRemove::value) != truth.value()
     };
-    assert!((0..100).filter(is_wrong).count() > 25);
+    let wrong: Vec<u64> = (0..1_000).filter(is_wrong).collect();
+    assert_eq!(wrong[..3], [0, 1, 3]);
+    assert_eq!(wrong.len(), 415);
 }
 
 /// The first replica has added 10, and 1 more while the second deleted the 10.
