@@ -447,8 +447,12 @@ impl Log {
             .and_then(|()| disk.sync_names());
         if let Err(source) = written {
             let is_full = source.kind() == io::ErrorKind::StorageFull;
-            if is_full && self.segments.contains_key(&self.active) && disk.remove(&name).is_ok() {
-                // The active segment keeps growing until there is room for another.
+            // The active segment keeps growing until there is room for another. If a power loss
+            // brought this one back, recovery would take the active one to have ended here.
+            if is_full
+                && self.segments.contains_key(&self.active)
+                && disk.remove(&name).and_then(|()| disk.sync_names()).is_ok()
+            {
                 return Ok(());
             }
             self.is_failed = true;

@@ -197,3 +197,32 @@ fn the_active_segment_is_freed_too() {
         assert_eq!(open().1.damage, []);
     }
 }
+
+#[test]
+fn a_segment_that_found_no_room_does_not_return_after_a_power_loss() {
+    let options =
+        Options { flush: FlushPolicy::Always, segment_bytes: 200, free_bytes_min: 0, ..Options::default() };
+    let append = |store: &mut DurableStore, counter| {
+        store.append(1, EntryId { actor: 1, counter }, &[7; 100])?;
+        store.commit_turn(Millis(0))
+    };
+    for seed in 0..2_000 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let disk = SimDisk::new(seed);
+        let open = || DurableStore::open(disk.process(), disk.process(), options.clone()).unwrap();
+        let (mut store, _) = open();
+        disk.set_capacity(disk.used() + rng.u64(..600));
+        let mut acked = (1..).take_while(|counter| append(&mut store, *counter).is_ok()).count();
+        disk.set_capacity(u64::MAX);
+        disk.die_at(disk.change_count() + rng.u64(1..6));
+        acked += usize::from(store.commit_turn(Millis(0)).is_ok());
+        drop(store);
+        disk.crash(Crash::Power);
+
+        let (mut store, report) = open();
+        assert!(report.damage.is_empty(), "seed {seed}: {report:?}");
+        let mut entries = Vec::new();
+        while store.replay(&mut entries).unwrap() {}
+        assert!(entries.len() >= acked, "seed {seed}: {} of {acked} are left", entries.len());
+    }
+}
