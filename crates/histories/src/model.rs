@@ -10,6 +10,9 @@ use std::time::Duration;
 /// The element that a move with an unknown end has pushed; it equals every other.
 pub(crate) const ANY: &str = "?";
 
+/// Stands for each element that was pushed with an unknown end and never seen; it equals no other.
+pub(crate) const UNSEEN: &str = "(never seen)";
+
 /// A condition on a key, or a change. A result is `None` if no reply tells it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step<'a> {
@@ -52,7 +55,16 @@ pub(crate) struct Key<'a> {
     last_id: (u64, u64),
 }
 
-impl Step<'_> {
+impl<'a> Step<'a> {
+    /// The elements that it has found in a queue.
+    pub(crate) fn seen(&self) -> &[&'a str] {
+        match self {
+            Self::Holds(all) => all,
+            Self::Pop(element) => std::slice::from_ref(element),
+            _ => &[],
+        }
+    }
+
     pub(crate) const fn is_write(&self) -> bool {
         !matches!(
             self,

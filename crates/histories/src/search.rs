@@ -6,7 +6,8 @@
 //! - A call that changes nothing is taken as soon as it fits, without trying others first.
 //! - An open write is tried only when an answered call needs it. One that merges can always wait
 //!   that long, because it does the same later.
-//! - Of open writes that are alike, only the earliest is tried.
+//! - Of open writes that are alike, only the earliest is tried. Pushes are alike if no call has
+//!   seen their elements.
 //! - An open write that the next call overwrites unseen is left out: it may as well be lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,7 +15,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::history::OpenCalls;
-use crate::model::{Key, Step};
+use crate::model::{ANY, Key, Step, UNSEEN};
 use crate::steps::{Operation, Steps};
 
 /// How many states the search of one group may make before it gives up.
@@ -74,7 +75,7 @@ pub(crate) fn search<'a>(
     open: &[Operation<'a>],
     open_calls: OpenCalls,
 ) -> Outcome {
-    let mut search = Search { answered, open: open_writes(open, open_calls), work: 0 };
+    let mut search = Search { answered, open: open_writes(answered, open, open_calls), work: 0 };
     let mut seen = BTreeSet::new();
     let mut stack = vec![(Position::default(), 0, Attempt::Plain)];
     // Each call that was ever taken, with the one before it in that order; counted from 1.
@@ -276,16 +277,29 @@ fn overwritten_key<'a>(steps: &Steps<'a>) -> Option<&'a str> {
     if let [(key, Step::Write(..))] = steps[..] { Some(key) } else { None }
 }
 
-fn open_writes<'a>(open: &[Operation<'a>], open_calls: OpenCalls) -> Vec<OpenWrite<'a>> {
+fn open_writes<'a>(
+    answered: &[Operation<'a>],
+    open: &[Operation<'a>],
+    open_calls: OpenCalls,
+) -> Vec<OpenWrite<'a>> {
+    let all_steps = answered.iter().chain(open).flat_map(|operation| &operation.steps);
+    let seen: BTreeSet<&str> = all_steps.flat_map(|(_, step)| step.seen()).copied().collect();
     let mut writes: Vec<OpenWrite<'a>> = Vec::new();
     for operation in open {
         let merges = open_calls == OpenCalls::Merge || operation.may_merge();
-        let parts = match merges {
-            false => vec![operation.steps.clone()],
-            true => {
-                let steps = operation.steps.iter().filter(|(_, step)| step.is_write());
-                steps.map(|step| vec![step.clone()]).collect()
+        let mut steps = operation.steps.clone();
+        for (_, step) in &mut steps {
+            if let Step::Push(element, _) = step
+                && *element != ANY
+                && !seen.contains(element)
+            {
+                *element = UNSEEN;
             }
+        }
+        let parts = if merges {
+            steps.into_iter().filter(|(_, step)| step.is_write()).map(|step| vec![step]).collect()
+        } else {
+            vec![steps]
         };
         for steps in parts {
             let twin =

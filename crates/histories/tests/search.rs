@@ -153,8 +153,9 @@ no order has 0.0040..0.0050 n1 | INCR n -> 3
 #[test]
 fn giving_up_is_not_a_pass() {
     let pushes: Vec<String> = (0..40).map(|at| format!("0 - RPUSH q {at} -> ?")).collect();
-    let verdict =
-        history(&format!("{}\n1 2 RPUSH q x -> :99", pushes.join("\n"))).judge(OpenCalls::Merge);
+    let pops: String = (0..40).map(|at| format!("\n3 4 LPOP q -> {at}")).collect();
+    let text = format!("{}\n1 2 RPUSH q x -> :99{pops}", pushes.join("\n"));
+    let verdict = history(&text).judge(OpenCalls::Merge);
     assert_eq!((verdict.violations.len(), verdict.undecided.len()), (0, 1));
     assert!(verdict.failure().is_some_and(|text| text.starts_with("the search gave up")));
 }
@@ -211,4 +212,14 @@ fn many_failed_overwrites_do_not_exhaust_the_search() {
         history(&text).judge(OpenCalls::RunWhole).failure().map(|text| text.starts_with("no order"))
     };
     assert_eq!([judged("a"), judged("lost7"), judged("never")], [None, None, Some(true)]);
+}
+
+#[test]
+fn many_failed_pushes_that_nobody_has_seen_do_not_exhaust_the_search() {
+    let failed: String = (0..40).map(|at| format!("{at} - RPUSH q e{at} -> ?\n")).collect();
+    let judged = |length: u32| {
+        let text = format!("{failed}50 51 RPUSH q x -> :{length}\n60 61 LPOP q -> e7");
+        history(&text).judge(OpenCalls::RunWhole).failure().map(|text| text.starts_with("no order"))
+    };
+    assert_eq!([judged(30), judged(1), judged(42)], [None, Some(true), Some(true)]);
 }
