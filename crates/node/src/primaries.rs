@@ -163,8 +163,8 @@ pub(crate) struct Primaries {
     reported_by: BTreeSet<NodeId>,
     /// The highest term number seen.
     highest: u64,
-    /// How often votes arrived after their election timed out, since the last win.
-    late_votes_count: u32,
+    /// How often an election has timed out before its votes or its catching up, since the last win.
+    slow_elections_count: u32,
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
     /// By node, when the latest claim that it has confirmed was made.

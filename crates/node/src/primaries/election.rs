@@ -31,7 +31,7 @@ const FIRST_TURN_MS: u64 = 200;
 /// How long an owner that is behind leaves the election to those that are not.
 const BEHIND_MS: u64 = 1_000;
 
-/// How long a primary that has handed over, or an owner whose disk is low, lets others go first.
+/// How long a primary that has handed over, or an owner that is less fit, lets others go first.
 const UNFIT_MS: u64 = 500;
 
 /// After how long without enough votes, or without enough answers, an owner asks again.
@@ -79,11 +79,11 @@ impl Primaries {
         let Some(state) = self.state(shard) else { return false };
         let (me, is_behind) = (cx.config.me, |node| self.is_behind(cx, state, node));
         let all = cx.topology.candidates(shard).iter().copied();
-        let mut in_reach = all.filter(|node| cx.is_reachable(*node));
+        let in_reach = all.filter(|node| cx.is_reachable(*node));
         let earlier = in_reach.clone().take_while(|node| *node != me);
         let before = earlier.filter(|node| is_behind(me) || !is_behind(*node)).count() as u64;
-        let defers =
-            is_behind(me) && in_reach.any(|node| node != state.term.node && !is_behind(node));
+        let mut rivals = in_reach.filter(|node| *node != state.term.node && !is_behind(*node));
+        let defers = is_behind(me) && rivals.clone().next().is_some();
         let turn_ms = if state.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
         let wait_ms = before * turn_ms + if defers { BEHIND_MS } else { 0 };
         let free = state.free_from(cx).max(self.sure_from);
@@ -93,7 +93,8 @@ impl Primaries {
             Vacancy::Released(_, Some(_)) => (free, wait_ms + 2 * turn_ms),
             _ => {
                 let free = if state.term.node == me { state.heard } else { free };
-                (free, if cx.fitness.has_room { wait_ms } else { wait_ms + UNFIT_MS })
+                let is_unfit = rivals.any(|node| cx.fitness_of(node) > cx.fitness);
+                (free, if is_unfit { wait_ms + UNFIT_MS } else { wait_ms })
             }
         };
         free.plus(wait_ms) <= cx.now
@@ -117,7 +118,8 @@ impl Primaries {
         let gives_way = self.lag.is_fetching_much(now) && !cx.is_mutated(Mutation::LaggardStands);
         let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
         // Back off, or no election would finish on a slow network or slow disks.
-        let timeout_ms = VOTES_TIMEOUT_MS << self.late_votes_count.min(3);
+        let timeout_ms = VOTES_TIMEOUT_MS << self.slow_elections_count.min(3);
+        let mut is_slow = false;
         for (shard, state) in (0..).zip(&mut self.shards) {
             let is_over = match &state.role {
                 Role::Candidate { since, .. } => since.plus(timeout_ms) <= now,
@@ -126,7 +128,9 @@ impl Primaries {
                 }
                 Role::Owner | Role::Primary { .. } => false,
             };
-            if is_over && gives_way && matches!(state.role, Role::CatchingUp { .. }) {
+            let was_elected = is_over && matches!(state.role, Role::CatchingUp { .. });
+            is_slow |= was_elected && !gives_way;
+            if was_elected && gives_way {
                 (state.heard, state.vacancy) = (now, Vacancy::Released(now, None));
                 given_up.entry(state.term.count).or_default().insert(shard);
             }
@@ -134,6 +138,7 @@ impl Primaries {
                 state.role = Role::Owner;
             }
         }
+        self.slow_elections_count = self.slow_elections_count.saturating_add(is_slow.into());
         given_up.into_iter().for_each(|(count, shards)| announce_release(cx, count, None, shards));
         let (shards, follow_timeout_ms) = (&self.shards, self.follow_timeout_ms(now));
         let is_open = |shard: u16| {
@@ -201,7 +206,7 @@ impl Primaries {
         let role =
             shards.iter().next().and_then(|shard| self.state(shard)).map(|state| &state.role);
         if matches!(role, Some(Role::Candidate { count: asked, .. }) if *asked > count) {
-            self.late_votes_count = self.late_votes_count.saturating_add(1);
+            self.slow_elections_count = self.slow_elections_count.saturating_add(1);
         }
         for shard in shards.iter() {
             if let Some(Role::Candidate { count: asked, votes, .. }) =
@@ -234,6 +239,9 @@ impl Primaries {
             }
             let (answered, former) = (smallvec![cx.config.me], state.term.node);
             RoleChange::of_election(state, cx.config.me).report(cx);
+            if !matches!(state.vacancy, Vacancy::Released(_, Some(_))) {
+                self.rivals.note_failover();
+            }
             self.follow(cx, shard, term);
             if let Some(state) = self.state_mut(shard) {
                 state.role = Role::CatchingUp { since, answered, former };
@@ -316,7 +324,10 @@ impl Primaries {
         self.next_claim = cx.now;
         self.version += 1;
         self.counts.won += 1;
-        self.late_votes_count = 0;
+        // The shards that are still catching up need the longer timeout as much as this one did.
+        if !self.shards.iter().any(|state| matches!(state.role, Role::CatchingUp { .. })) {
+            self.slow_elections_count = 0;
+        }
         self.schedule_now();
         self.update_lease(cx, shard);
         self.update_tenure_end(cx);

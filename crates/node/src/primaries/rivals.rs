@@ -47,6 +47,12 @@ impl Rivals {
         self.fitter.clear();
     }
 
+    /// Notes that this node replaces a primary that has failed. That is no flapping, so a fitter
+    /// owner need not wait longer than the first time.
+    pub(super) const fn note_failover(&mut self) {
+        self.gave_way = None;
+    }
+
     /// Whether a follower has been fitter for long enough to take over.
     pub(super) fn is_fitter(&self, now: Instant, node: NodeId) -> bool {
         let since = self.fitter.get(&node);

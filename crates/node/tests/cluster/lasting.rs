@@ -43,6 +43,50 @@ fn links_that_come_and_go_move_each_primary_only_once() {
 }
 
 #[test]
+fn an_owner_that_has_lost_the_other_datacenter_leaves_elections_to_the_others() {
+    let mut net = Net::start(&[3, 1], 1);
+    net.run(3_000);
+    let unfit = primary(&net);
+    net.cut(unfit, id(4));
+    net.run(4_000);
+    for _ in 0..4 {
+        let lost = primary(&net);
+        assert_ne!(lost, unfit);
+        net.freeze(lost);
+        net.run(1_500);
+        net.thaw(lost);
+        net.run(500);
+        assert_ne!(primary(&net), unfit);
+        net.run(3_000);
+    }
+}
+
+#[test]
+fn an_unfit_owner_that_had_to_step_in_gives_way_as_soon_as_the_first_time() {
+    let mut net = Net::start(&[3, 1], 1);
+    let fit = id(3);
+    net.cut(id(1), id(4));
+    net.cut(id(2), id(4));
+    for round in 0..8 {
+        net.run(4_000);
+        assert_eq!(primary(&net), fit, "round {round}");
+        net.freeze(fit);
+        net.run(2_000);
+        net.thaw(fit);
+    }
+}
+
+#[test]
+fn an_election_ends_although_catching_up_takes_much_longer_than_the_votes() {
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    net.fetch_delay_ms = 600;
+    net.kill(primary(&net));
+    net.run(5_000);
+    assert!(net.nodes.values().any(|node| node.has_lease(0)));
+}
+
+#[test]
 fn a_datacenter_that_reboots_alone_agrees_on_the_time_when_its_doubt_is_over() {
     let mut net = Net::start(&[2, 2], 1);
     net.ask(id(1), call("k", api::Operation::Increment { by: 1 }));

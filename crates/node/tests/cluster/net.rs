@@ -27,6 +27,8 @@ pub struct Net {
     frozen: BTreeSet<NodeId>,
     /// Extra delay, by sender.
     slow: BTreeMap<NodeId, u64>,
+    /// How much longer than other messages the answer to a fetch takes.
+    pub fetch_delay_ms: u64,
     forwards_sent_to: BTreeMap<NodeId, u64>,
     /// Pairs whose messages are dropped while their link stays up.
     silent: BTreeSet<(NodeId, NodeId)>,
@@ -180,6 +182,7 @@ impl Net {
             cuts: BTreeSet::new(),
             frozen: BTreeSet::new(),
             slow: BTreeMap::new(),
+            fetch_delay_ms: 0,
             forwards_sent_to: BTreeMap::new(),
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
@@ -687,7 +690,8 @@ impl Net {
     fn enqueue(&mut self, from: NodeId, to: NodeId, message: Message) {
         self.sent += 1;
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
-        let mut arrives = self.now.plus(delay);
+        let is_fetched = matches!(message, Message::OpsResponse { .. });
+        let mut arrives = self.now.plus(delay + if is_fetched { self.fetch_delay_ms } else { 0 });
         if matches!(message, Message::Forward { .. }) || self.keeps_order && is_batch(&message) {
             // Pipelines rely on link order; other messages may be reordered.
             let last = self.last_forward.entry((from, to)).or_default();
