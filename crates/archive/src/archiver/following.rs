@@ -6,7 +6,7 @@ use causality::{Clock, Millis, NodeId};
 use wire::archive::{Cluster, Head, Response};
 
 use super::choice::Role;
-use super::pass::{Pass, Status};
+use super::pass::{Pass, SKEW_MS_MAX, Status};
 use super::source::{Seen, SeenShard, Task};
 use super::{Archiver, Notice, SPARE_POLL_MS};
 use crate::catalog::STEP_BACK_MS_MAX;
@@ -124,7 +124,8 @@ impl Archiver {
         let mut floor = self.floor(&pass.shards);
         let open = self.through(&pass.shards).plus(1);
         for unit in pass.take_units(status) {
-            let made = head.date_of(unit.time).min(head.date);
+            // A neighbour whose clock is ahead may have made it after what this node calls now.
+            let made = head.date_of(unit.time).min(head.date.plus(SKEW_MS_MAX));
             floor =
                 if archive.is_mutated(Mutation::TimeNotClamped) { made } else { floor.max(made) };
             if unit.is_unordered && !archive.is_mutated(Mutation::DisorderIgnored) {

@@ -17,9 +17,9 @@ use crate::catalog::Catalog;
 use crate::mutation::Mutation;
 use crate::objects::Archive;
 
-/// How far a neighbour's cluster time is believed to be ahead of the node's own. Beyond that, an
-/// operation's time has followed a wrong clock, and must not delay the writes after it.
-const SKEW_MS_MAX: u64 = 20;
+/// How far a write of this datacenter is believed to be ahead of the clock that logged it. Beyond
+/// that it has followed a wrong clock, and must not delay the writes after it.
+pub(super) const SKEW_MS_MAX: u64 = 20;
 
 #[derive(Debug)]
 pub(super) struct Pass {
@@ -36,8 +36,8 @@ pub(super) struct Pass {
     /// The segments that were read for the proof.
     segments: VecDeque<u64>,
     open: Unit,
-    /// The time of its latest operation from another node of the archiver's datacenter.
-    neighbours_time: Millis,
+    /// The time of its latest operation from the archiver's datacenter.
+    near_time: Millis,
     /// The units that are held, the last of which may yet turn out to be unordered.
     units: Vec<Unit>,
     size: usize,
@@ -99,7 +99,7 @@ impl Pass {
             stage: Stage::Holding,
             segments: VecDeque::new(),
             open: Unit::default(),
-            neighbours_time: Millis(0),
+            near_time: Millis(0),
             units: Vec::new(),
             size: 0,
             is_after_unit: false,
@@ -193,9 +193,7 @@ impl Pass {
                 if self.head.near.contains(&dot.actor.node()) {
                     let earliest = self.open.earliest.get_or_insert(time.millis());
                     *earliest = time.millis().min(*earliest);
-                    if dot.actor.node() != self.head.actor.node() {
-                        self.neighbours_time = self.neighbours_time.max(time.millis());
-                    }
+                    self.near_time = self.near_time.max(time.millis());
                 }
                 logged.put(&mut self.open.entries);
                 if archive.is_mutated(Mutation::CutByOperationTime) {
@@ -216,8 +214,9 @@ impl Pass {
         self.is_after_unit = !self.open.entries.is_empty();
         let Unit { entries, time, earliest, .. } = std::mem::take(&mut self.open);
         self.size += entries.len();
-        // A follower whose clock is behind logs a write before the time at which it was made.
-        let made = std::mem::take(&mut self.neighbours_time).min(mark.plus(SKEW_MS_MAX));
+        // A mark may be older than a write before it: the node's clock was behind the writer's, or
+        // was slewed forward in that turn.
+        let made = std::mem::take(&mut self.near_time).min(mark.plus(SKEW_MS_MAX));
         let time = time.min(mark).max(made);
         if self.is_after_unit && self.stage != Stage::Counting {
             self.units.push(Unit { entries, time, earliest, is_unordered });

@@ -200,8 +200,12 @@ fn the_active_segment_is_freed_too() {
 
 #[test]
 fn a_segment_that_found_no_room_does_not_return_after_a_power_loss() {
-    let options =
-        Options { flush: FlushPolicy::Always, segment_bytes: 200, free_bytes_min: 0, ..Options::default() };
+    let options = Options {
+        flush: FlushPolicy::Always,
+        segment_bytes: 200,
+        free_bytes_min: 0,
+        ..Options::default()
+    };
     let append = |store: &mut DurableStore, counter| {
         store.append(1, EntryId { actor: 1, counter }, &[7; 100])?;
         store.commit_turn(Millis(0))
