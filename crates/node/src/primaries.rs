@@ -165,6 +165,8 @@ pub(crate) struct Primaries {
     highest: u64,
     /// How often an election has timed out before its votes or its catching up, since the last win.
     slow_elections_count: u32,
+    /// When a winner that is catching up next asks for its votes again.
+    next_reminder: Instant,
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
     /// By node, when the latest claim that it has confirmed was made.

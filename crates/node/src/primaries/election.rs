@@ -46,6 +46,7 @@ impl Primaries {
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
         self.lead_without_stragglers(cx);
         self.time_out_elections(cx);
+        self.remind_voters(cx);
         if self.is_leaving || cx.is_starting() || !self.has_vote(cx.now) {
             return;
         }
@@ -64,13 +65,8 @@ impl Primaries {
             state.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
             state.assert_consistent(me);
         }
-        for peer in near_peers(cx) {
-            let owned = shards.iter().filter(|shard| cx.topology.is_owner(*shard, peer));
-            let shards: ShardSet = owned.collect();
-            if !shards.is_empty() {
-                send_message(cx, peer, &PrimaryMessage::VoteRequest { count, shards });
-            }
-        }
+        request_votes(cx, count, &shards);
+        self.next_reminder = cx.now.plus(ANSWERS_TIMEOUT_MS);
         self.count_votes(cx, &shards);
     }
 
@@ -110,6 +106,22 @@ impl Primaries {
                 self.lead(cx, shard, since);
             }
         }
+    }
+
+    /// Repeats the requests of a winner that is still catching up. Its voters would take its
+    /// silence for a failure, and the writes that they have forwarded for lost.
+    fn remind_voters(&mut self, cx: &mut Context) {
+        if cx.now < self.next_reminder {
+            return;
+        }
+        self.next_reminder = cx.now.plus(ANSWERS_TIMEOUT_MS);
+        let mut won: BTreeMap<u64, ShardSet> = BTreeMap::new();
+        for (shard, state) in self.numbered() {
+            if matches!(state.role, Role::CatchingUp { .. }) {
+                won.entry(state.term.count).or_default().insert(shard);
+            }
+        }
+        won.iter().for_each(|(count, shards)| request_votes(cx, *count, shards));
     }
 
     /// Ends the elections that have timed out. A winner that has too much to fetch gives way.
@@ -331,5 +343,15 @@ impl Primaries {
         self.schedule_now();
         self.update_lease(cx, shard);
         self.update_tenure_end(cx);
+    }
+}
+
+fn request_votes(cx: &mut Context, count: u64, shards: &ShardSet) {
+    for peer in near_peers(cx) {
+        let owned = shards.iter().filter(|shard| cx.topology.is_owner(*shard, peer));
+        let shards: ShardSet = owned.collect();
+        if !shards.is_empty() {
+            send_message(cx, peer, &PrimaryMessage::VoteRequest { count, shards });
+        }
     }
 }

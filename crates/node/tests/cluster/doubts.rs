@@ -85,3 +85,22 @@ fn a_receipt_without_its_write_is_not_believed() {
         assert_eq!(fail_over(&mut net), [expected]);
     }
 }
+
+#[test]
+fn a_write_that_waits_for_a_winner_to_catch_up_is_not_in_doubt() {
+    let mut net = start();
+    let lost = net.nodes[&id(2)].primary_of(net.instant(), 0).unwrap();
+    net.fetch_delay_ms = 5_000;
+    net.kill(lost);
+    net.run(1_000);
+    for _ in 0..40 {
+        for node in (1..=3).map(id).filter(|node| *node != lost) {
+            net.ask_later(node, increment());
+        }
+        net.run(250);
+    }
+    net.run(4_000);
+    let outcomes = Vec::from_iter(net.take_replies().into_iter().map(|(_, outcome, _)| outcome));
+    let is_refused = |it: &Outcome| matches!(it, Outcome::Failed(error) if !error.is_in_doubt());
+    assert!(outcomes.len() == 80 && outcomes.iter().all(is_refused), "{outcomes:?}");
+}
