@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit::{Client, now, until};
+use kit::{Client, now, sleep, until};
 use resp::Reply;
 
 use crate::spreading::number;
-use crate::start;
 use crate::web::ask;
+use crate::{races, start};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -106,4 +106,30 @@ fn scripts_and_receipts_evict_no_key() {
         Some(number(&mut client, &["DBSIZE"])).filter(|count| *count <= 51)
     });
     assert!(left > 30, "too many evicted: {left} are left");
+}
+
+#[test]
+fn expired_keys_make_room_before_a_live_key_is_evicted_while_a_node_is_down() {
+    let up = start::up(&["--nodes", "3"]);
+    let mut client = up.client(1);
+    configure(&mut client, &[("maxmemory", "600kb"), ("maxmemory-policy", "allkeys-random")]);
+    up.order(&["kill", "3"]);
+    let value = "v".repeat(1_000);
+    until("a primary is elected", TIMEOUT, || {
+        (races::ask(&mut client, "SET first v") == "OK").then_some(())
+    });
+    for at in 0..50 {
+        assert_eq!(races::ask(&mut client, &format!("SET live{at} {value}")), "OK");
+    }
+    // Three times the limit, within less time than the reaper waits for when there is room.
+    for round in 0..6 {
+        for at in 0..300 {
+            let key = format!("short{round}:{at}");
+            assert_eq!(races::ask(&mut client, &format!("HSET {key} f {value}")), "1");
+            assert_eq!(races::ask(&mut client, &format!("PEXPIRE {key} 1")), "1");
+        }
+        sleep(Duration::from_secs(2));
+    }
+    assert_eq!(number(&mut client, &["DBSIZE"]), 51);
+    up.stop();
 }

@@ -137,7 +137,7 @@ fn expired_elements_and_large_values_make_no_command_quadratic() {
     let pairs: Vec<String> = (1..=500).map(|field| format!("{field} v")).collect();
     assert_eq!(ask(client, &format!("HSET h {}", pairs.join(" "))), "500");
     fill(client, 1_500, "'SADD', 's', 'new' .. i");
-    assert!(ask(client, "SRANDMEMBER s -100").contains("command_elements_max"));
+    assert_eq!(ask(client, "SRANDMEMBER s -100").matches("new").count(), 100);
     assert_eq!(ask(client, &format!("HSET large f {}", "v".repeat(1 << 20))), "1");
     assert!(ask(client, "HTTL large FIELDS 5 f f f f f").contains("command_elements_max"));
 }

@@ -47,6 +47,10 @@ fn concurrent_writes_converge_as_documented() {
     let mut clients: Vec<Client> = (1..=4).map(|node| up.client(node)).collect();
     let play = |client: &mut Client, lines: &[String]| {
         for line in lines {
+            if line == table::PAUSE {
+                sleep(Duration::from_millis(table::PAUSE_MS));
+                continue;
+            }
             let reply = ask(client, line);
             assert!(!reply.starts_with('-'), "{line}: {reply}");
         }

@@ -262,7 +262,9 @@ fn concurrent_fields_and_scores_are_shown_until_they_are_written() {
         assert_eq!(values(key), ["3"]);
     }
     let traced = get(up.http(1), "/v1/keyspaces/db0/keys/cart/trace").json();
-    assert_eq!(traced["versions"][0]["place"], "field item");
+    let versions = traced["versions"].as_array().unwrap();
+    let places: Vec<_> = versions.iter().map(|version| &version["place"]).collect();
+    assert_eq!(places, ["expiry", "expiry", "field item"], "each side has created it");
     call(1, "SADD set item");
     assert_eq!(get(up.http(1), &path("set")).json()["type"], "/problems/wrong-type");
     up.stop();

@@ -37,6 +37,20 @@ impl Operation {
         class(self).0 != Read
     }
 
+    /// Returns whether the operation may change more than an expiry.
+    #[must_use]
+    #[inline]
+    pub fn adds_or_removes(&self) -> bool {
+        match self {
+            Self::ExpireAt { .. }
+            | Self::ExpireIf { .. }
+            | Self::Persist
+            | Self::String(StringOperation::Touch { .. }) => false,
+            Self::Fields(operation) => matches!(operation.action, FieldAction::Set { .. }),
+            _ => self.is_write(),
+        }
+    }
+
     /// Returns whether the operation may add data. A node that is short of memory or disk refuses
     /// such writes, but still accepts removals.
     #[must_use]

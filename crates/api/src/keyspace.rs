@@ -7,7 +7,7 @@ use cells::Keyspace;
 use thiserror::Error;
 
 use crate::streams::StreamReads;
-use crate::{CallOrder, Level, LevelError, Staleness};
+use crate::{CallOrder, Keyspaces, Level, LevelError, Staleness};
 
 /// The number of keyspaces available to clients.
 pub const KEYSPACE_COUNT: u32 = 16;
@@ -52,6 +52,17 @@ pub struct Consistency {
     pub streams: StreamReads,
     /// What becomes of a transaction whose keys have several primaries. Only keyspaces set it.
     pub atomicity: Atomicity,
+    /// What a delete of a string removes. Only keyspaces set it.
+    pub deletes: Deletes,
+}
+
+/// What a delete of a string removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletes {
+    /// What it has seen: a concurrent `SET` survives.
+    Observed,
+    /// Also concurrent overwrites of what it has seen, as a logout must.
+    Win,
 }
 
 /// What becomes of a transaction or an atomic command on several shards of a sharded cluster.
@@ -67,7 +78,9 @@ pub enum Atomicity {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsistencyError {
     /// No such option.
-    #[error("expected READ, WRITE, STALENESS, ORDER, STREAMS or ATOMICITY, and a value after each")]
+    #[error(
+        "expected READ, WRITE, STALENESS, ORDER, STREAMS, ATOMICITY or DELETES, each with a value"
+    )]
     Unknown,
     /// No such level.
     #[error("{0}")]
@@ -87,6 +100,9 @@ pub enum ConsistencyError {
     /// No such atomicity.
     #[error("'{0}' is not an atomicity: expected whole or shard")]
     Atomicity(String),
+    /// No such kind of deletes.
+    #[error("'{0}' is not a kind of deletes: expected observed or win")]
+    Deletes(String),
 }
 
 impl Default for Consistency {
@@ -99,6 +115,7 @@ impl Default for Consistency {
             order: CallOrder::Primary,
             streams: StreamReads::Complete,
             atomicity: Atomicity::Whole,
+            deletes: Deletes::Observed,
         }
     }
 }
@@ -133,6 +150,9 @@ impl Consistency {
             "atomicity" if value.eq_ignore_ascii_case("whole") => self.atomicity = Atomicity::Whole,
             "atomicity" if value.eq_ignore_ascii_case("shard") => self.atomicity = Atomicity::Shard,
             "atomicity" => return Err(ConsistencyError::Atomicity(value.to_owned())),
+            "deletes" if value.eq_ignore_ascii_case("observed") => self.deletes = Deletes::Observed,
+            "deletes" if value.eq_ignore_ascii_case("win") => self.deletes = Deletes::Win,
+            "deletes" => return Err(ConsistencyError::Deletes(value.to_owned())),
             _ => return Err(ConsistencyError::Unknown),
         }
         Ok(())
@@ -140,7 +160,7 @@ impl Consistency {
 
     /// Returns every option with its value, in the form that [`Self::set`] accepts.
     #[must_use]
-    pub fn describe(&self) -> [(&'static str, String); 6] {
+    pub fn describe(&self) -> [(&'static str, String); 7] {
         let staleness = self.staleness.map_or("off".to_owned(), |Staleness(ms)| ms.to_string());
         [
             ("read", self.read.name().to_owned()),
@@ -152,6 +172,7 @@ impl Consistency {
                 "atomicity",
                 if self.atomicity == Atomicity::Whole { "whole" } else { "shard" }.into(),
             ),
+            ("deletes", if self.deletes == Deletes::Win { "win" } else { "observed" }.into()),
         ]
     }
 }
@@ -161,7 +182,8 @@ impl Consistency {
 pub struct KeyspaceConsistency {
     options: [Cell<Consistency>; KEYSPACE_COUNT as usize],
     /// The keyspaces that are linearizable.
-    pub linearizable: Cell<crate::Keyspaces>,
+    pub linearizable: Cell<Keyspaces>,
+    winning_deletes: Cell<Keyspaces>,
 }
 
 impl fmt::Debug for KeyspaceConsistency {
@@ -181,7 +203,18 @@ impl KeyspaceConsistency {
     pub fn set(&self, keyspace: Keyspace, consistency: Consistency) {
         if let Some(cell) = self.cell(keyspace) {
             cell.set(consistency);
+            let mut winning = self.winning_deletes.get().difference(Keyspaces::of(keyspace));
+            if consistency.deletes == Deletes::Win {
+                winning.insert(keyspace);
+            }
+            self.winning_deletes.set(winning);
         }
+    }
+
+    /// Returns the keyspaces whose deletes [win](Deletes::Win).
+    #[must_use]
+    pub const fn winning_deletes(&self) -> Keyspaces {
+        self.winning_deletes.get()
     }
 
     fn cell(&self, keyspace: Keyspace) -> Option<&Cell<Consistency>> {
@@ -213,6 +246,7 @@ mod tests {
             ("order", "NEAR"),
             ("streams", "complete"),
             ("atomicity", "Shard"),
+            ("deletes", "WIN"),
         ] {
             consistency.set(what, value).unwrap();
         }
@@ -223,6 +257,7 @@ mod tests {
             ("order", "near"),
             ("streams", "complete"),
             ("atomicity", "shard"),
+            ("deletes", "win"),
         ];
         let shown = consistency.describe();
         assert_eq!(shown.each_ref().map(|(what, value)| (*what, value.as_str())), expected);
@@ -237,6 +272,7 @@ mod tests {
             ("staleness", ""),
             ("order", "far"),
             ("atomicity", "some"),
+            ("deletes", "lose"),
             ("ttl", "5"),
         ] {
             assert!(other.set(what, value).is_err(), "{what} {value}");

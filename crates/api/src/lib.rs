@@ -38,8 +38,8 @@ pub use eviction::EvictionPolicy;
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use home::{Away, Home, Keyspaces};
 pub use keyspace::{
-    Atomicity, Consistency, ConsistencyError, KEYSPACE_COUNT, KeyspaceConsistency, PARAMETERS_KEY,
-    keyspace_name, keyspaces, parse_keyspace,
+    Atomicity, Consistency, ConsistencyError, Deletes, KEYSPACE_COUNT, KeyspaceConsistency,
+    PARAMETERS_KEY, keyspace_name, keyspaces, parse_keyspace,
 };
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};

@@ -15,6 +15,7 @@ pub(crate) mod reader;
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Millis, NodeId};
+use cells::types::deadline::NEVER;
 use cells::{CellAddress, KeyAddress, Keyspace};
 use replica::describe_record;
 use storage::{DurableStore, ScanControl};
@@ -122,8 +123,9 @@ impl Feed {
         let mut dates = Vec::new();
         for shard in 0..self.archive.shard_count() {
             let (shard, store) = self.behind.shard(shard);
-            let next = shard.replica.next_expiry(store, shard.time.cluster)?;
-            dates.extend(next.map(|at| shard.time.date_of(at)));
+            let next =
+                shard.replica.expirations(store, None, (shard.time.cluster.plus(1), NEVER), 1)?;
+            dates.extend(next.first().map(|next| shard.time.date_of(next.at)));
         }
         Ok(dates.into_iter().min())
     }
@@ -204,8 +206,9 @@ impl Feed {
         let until = self.ahead.shard(number).0.time.cluster;
         let ((shard, store), mut keys) = (self.behind.shard(number), Keys::new());
         if shard.time.cluster < until && !self.archive.is_mutated(Mutation::ExpiryUnsaid) {
-            for cell in shard.replica.expiring_cells(store, (shard.time.cluster, until))? {
-                touch(&mut keys, number, cell.borrow(), None);
+            let span = (shard.time.cluster.plus(1), until);
+            for expiration in shard.replica.expirations(store, None, span, usize::MAX)? {
+                touch(&mut keys, number, expiration.cell.borrow(), None);
             }
         }
         self.compare(&keys, Cause::Expiry, emit)?;

@@ -3,6 +3,7 @@
 //! A column is one byte that names the family (which data type, or which part of one), then the
 //! subkey. Columns sort bytewise, so the elements of one family of a key are contiguous and sorted.
 
+use causality::Millis;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::concat::with_concatenated;
@@ -25,7 +26,7 @@ pub enum Family {
     /// Clear operations; their cell holds no versions. For a range clear, the subkey is the first
     /// and the last column of the range, both of the same length.
     Clear = 1,
-    /// The key's own expiry, for the types made of many cells.
+    /// The settings of a collection's [deadline](crate::types::deadline).
     KeyExpiry = 2,
     /// The string: a register with siblings, and its increments.
     Register = 3,
@@ -120,6 +121,29 @@ impl Family {
         matches!(self, Self::Register | Self::MapField | Self::ZsetMember)
     }
 
+    /// Returns whether the family holds the elements of a type that is made of many cells.
+    #[must_use]
+    #[inline]
+    pub const fn is_collection(self) -> bool {
+        match self {
+            Self::Clear
+            | Self::KeyExpiry
+            | Self::Register
+            | Self::StreamMark
+            | Self::Generation
+            | Self::Account => false,
+            Self::SetMember
+            | Self::MapField
+            | Self::ZsetMember
+            | Self::ListItem
+            | Self::Sketch
+            | Self::StreamEntry
+            | Self::StreamState
+            | Self::Text
+            | Self::Chunk => true,
+        }
+    }
+
     /// Builds a column of this family.
     #[must_use]
     pub fn column(self, subkey: &[u8]) -> Vec<u8> {
@@ -156,6 +180,22 @@ impl<'a> CellAddress<'a> {
     #[inline]
     pub fn family(self) -> Option<Family> {
         Family::of_column(self.column)
+    }
+
+    /// Whether nobody can change the expiry of the cell's versions, so that each replica drops them
+    /// by itself, at its expiry horizon. Everything else is removed by an operation.
+    #[must_use]
+    #[inline]
+    pub fn has_fixed_expiry(self) -> bool {
+        self.key.keyspace == Keyspace::OWN
+            || matches!(self.family(), Some(Family::Generation | Family::Account))
+    }
+
+    /// Whether a replica with this horizon has dropped the cell's versions with this expiry.
+    #[must_use]
+    #[inline]
+    pub fn is_dropped(self, expiry: Option<Millis>, horizon: Millis) -> bool {
+        expiry.is_some_and(|expiry| expiry <= horizon && self.has_fixed_expiry())
     }
 
     /// Returns the subkey after the family byte.

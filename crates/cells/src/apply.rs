@@ -16,7 +16,7 @@ pub trait Facts {
     fn is_applied(&self, dot: Dot) -> bool;
     /// Does a clear of the cell's key or keyspace cover the dot?
     fn is_cleared(&self, dot: Dot) -> bool;
-    /// Up to when have expired versions been dropped here?
+    /// Up to when have versions with a fixed expiry been dropped here?
     fn horizon(&self) -> Millis;
 }
 
@@ -47,7 +47,7 @@ pub fn apply<'a>(cell: &mut Cell<'a>, op: &Op<'a>, facts: &impl Facts) -> Effect
     // Superseded before it arrived: not inserted, but its removals above still happened.
     let superseded = cell.unmark_gone(op.dot);
     if let Body::Insert(insert) = &op.body {
-        let expired = insert.expiry.is_some_and(|expiry| expiry <= facts.horizon());
+        let expired = op.cell.is_dropped(insert.expiry, facts.horizon());
         if !superseded && !expired && !facts.is_cleared(op.dot) {
             let version = Version {
                 dot: op.dot,

@@ -12,7 +12,7 @@ pub struct Version<'a> {
     pub dot: Dot,
     /// The timestamp of the write, for last-writer-wins and for ages.
     pub time: HybridTime,
-    /// When it expires.
+    /// Its part in the key's [deadline](crate::types::deadline).
     pub expiry: Option<Millis>,
     /// The value.
     pub payload: &'a [u8],
@@ -22,8 +22,8 @@ pub struct Version<'a> {
 /// every live dot is applied here, no gone dot is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell<'a> {
-    /// The live versions, by dot.
-    pub live: SmallVec<[Version<'a>; 1]>,
+    /// The live versions, by dot. A string that has had `EXPIRE` has two.
+    pub live: SmallVec<[Version<'a>; 2]>,
     /// Dots that some operation superseded and that have not been applied here yet.
     pub gone: Dots,
 }
@@ -32,7 +32,7 @@ impl<'a> From<Version<'a>> for Cell<'a> {
     /// A cell with one live version and no gone dots.
     #[inline]
     fn from(only: Version<'a>) -> Self {
-        Self { live: SmallVec::from_buf([only]), gone: Dots::new() }
+        Self { live: SmallVec::from_buf_and_len([only; 2], 1), gone: Dots::new() }
     }
 }
 
@@ -41,13 +41,6 @@ impl<'a> Cell<'a> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.live.is_empty() && self.gone.is_empty()
-    }
-
-    /// Returns whether a live version has an expiry.
-    #[must_use]
-    #[inline]
-    pub fn has_expiry(&self) -> bool {
-        self.live.iter().any(|version| version.expiry.is_some())
     }
 
     /// Returns the live version of a dot.
@@ -113,7 +106,7 @@ impl Version<'_> {
         (self.time, self.dot)
     }
 
-    /// Returns whether the version has expired at `at`.
+    /// Returns whether its expiry has passed at `at`.
     #[must_use]
     #[inline]
     pub fn is_expired(&self, at: Millis) -> bool {

@@ -5,6 +5,7 @@
 
 use causality::{Clock, Dot, Dots, Millis};
 
+use crate::types::deadline::ExpiryHints;
 use crate::{Cell, Families, Family, TypeError};
 
 /// One change to one cell, before it has a dot.
@@ -27,8 +28,8 @@ pub enum ReadControl {
     Stop,
 }
 
-/// The cells of one key at one replica. Expired and cleared versions are never shown, nor are
-/// the [spent](crate::types::counter::has_spent) entries of counters.
+/// The cells of one key at one replica. An expired key or field is not shown, nor are the
+/// [spent](crate::types::counter::has_spent) entries of counters.
 pub trait ReadCells {
     /// Reads one cell and hands it to `see`; an absent cell is an empty one.
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError>;
@@ -86,6 +87,12 @@ pub trait ReadCells {
     /// Returns what is known about the key's families without reading its cells. Callers use it to
     /// skip lookups of families that most keys do not have.
     fn families(&self) -> Families;
+
+    /// Returns what is known about the key's expiry without reading its cells.
+    fn expiry_hints(&self) -> ExpiryHints;
+
+    /// Shows `see` what has expired too.
+    fn stored<T>(&mut self, see: impl FnOnce(&mut Self) -> T) -> T;
 
     /// The time against which expiries are checked.
     fn now(&self) -> Millis;

@@ -74,6 +74,7 @@ enum Cause {
 pub(crate) struct Turns<'a> {
     shared: &'a Shared,
     clients: &'a Clients,
+    consistency: Rc<api::KeyspaceConsistency>,
     /// The versions of the members and primaries last applied to clients and links.
     followed_versions: (u64, u64),
     /// A link or a member's liveness has changed since the clients' view was built.
@@ -101,6 +102,7 @@ impl<'a> Turns<'a> {
         Self {
             shared,
             clients,
+            consistency: shared.metadata.default_consistency(),
             followed_versions: (0, 0),
             is_view_stale: false,
             upkeep: Upkeep::new(Rc::clone(&shared.platform), shared.config.work_divisor),
@@ -209,6 +211,7 @@ impl<'a> Turns<'a> {
             node.store_mut().end_flush(ended)?;
         }
         self.clients.listen_to(&mut node, now);
+        node.set_winning_deletes(self.consistency.winning_deletes());
         let served = self.clients.held_replies.begin_turn();
         let ((mut arrivals, mut out), mut for_driver) = (take(&mut self.spare), Vec::new());
         if self.may_take() {

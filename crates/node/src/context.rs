@@ -68,6 +68,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) diverged: BTreeSet<(u16, NodeId)>,
     /// This node's, as of the last round.
     pub(crate) fitness: Fitness,
+    pub(crate) deletes: Deletes,
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,
     /// By shard, the first dot of a suspended transaction: a crash would take it back.
@@ -117,6 +118,15 @@ pub struct Delivered {
     pub snapshot_syncs: u64,
 }
 
+/// When a delete beats the concurrent overwrites of a string.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Deletes {
+    /// The keyspaces whose new strings get logins.
+    pub(crate) win_in: api::Keyspaces,
+    /// The batch that runs is an eviction. That is no logout: the session may be in use elsewhere.
+    pub(crate) is_evicting: bool,
+}
+
 /// Statistics of the cleanup after deleted and expired keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeftoverCounts {
@@ -124,8 +134,10 @@ pub struct LeftoverCounts {
     pub passed: u64,
     /// Operations minted to remove the leftovers of deleted and expired keys.
     pub removed: u64,
-    /// Expired keys whose rows were removed, in the shards that this node maintains.
+    /// Expired keys that this node has deleted.
     pub expired: u64,
+    /// Expired keys and fields that it has deleted for room before it had heard every datacenter.
+    pub unconfirmed: u64,
 }
 
 impl Context {
@@ -223,6 +235,11 @@ impl Context {
         self.clock.is_certain()
             || self.is_mutated(Mutation::TimeTrusted)
             || self.is_mutated(Mutation::WallClockFollowed)
+    }
+
+    /// The size of the clients' data in this node's shards.
+    pub(crate) fn client_bytes(&self) -> u64 {
+        self.replicas.values().map(Replica::client_bytes).sum()
     }
 
     pub(crate) fn steady_time(&self) -> Micros {

@@ -5,7 +5,7 @@
 //! and [`acknowledgements`] answers once enough owners have what it wrote.
 
 mod acknowledgements;
-mod agreement;
+pub(crate) mod agreement;
 mod arrivals;
 mod call;
 pub(crate) mod calls;

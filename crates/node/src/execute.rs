@@ -25,6 +25,7 @@ mod zsets;
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
+use causality::Millis;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
 use cells::{KeyAddress, OwnedOp};
@@ -105,6 +106,7 @@ fn read_version(
 /// What an operation needs to know of the cluster, besides the cells of its key.
 enum Inputs<'a> {
     None,
+    Eviction,
     Stream(&'a StreamOperation, StreamReplication),
     Bounded(&'a BoundedOperation, Accounting),
 }
@@ -127,8 +129,35 @@ impl<'a> Inputs<'a> {
             Operation::Bounded(one) => {
                 Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?)
             }
+            Operation::Delete if cx.deletes.is_evicting => Self::Eviction,
             _ => Self::None,
         })
+    }
+
+    /// Runs the operation on the cells of its key. `is_uneven`: a bounded counter's rights should
+    /// be moved.
+    #[inline]
+    fn run(
+        self,
+        is_uneven: &mut bool,
+        cells: &mut Reader<'_>,
+        (operation, contexts): (&Operation, Contexts<'_>),
+        draft: &mut Draft,
+        said: &mut ChangeKinds,
+    ) -> Evaluated {
+        if operation.adds_or_removes() {
+            key::delete_expired(cells, draft)?;
+        }
+        match self {
+            Self::None => run(cells, operation, draft, said, contexts),
+            Self::Eviction => Ok(outcomes::integer(keys::remove(cells, draft, said)?)),
+            Self::Stream(one, replication) => streams::run(cells, one, replication, draft, said),
+            Self::Bounded(one, mut accounting) => {
+                let outcome = bounded::run(cells, one, &mut accounting, draft, said);
+                *is_uneven = accounting.is_uneven;
+                outcome
+            }
+        }
     }
 }
 
@@ -146,12 +175,15 @@ fn execute_on_key(
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
     let contexts = Contexts { secret, cluster, shard, key };
+    let history = cx.history_of(call.keyspace, kind);
+    let deletes_win = cx.deletes.win_in.contains(call.keyspace);
     let replica = match kind {
         ReplicaKind::Owned => cx.replicas.get_mut(shard),
         ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
-    let mut draft = Draft::new(replica.next_dot()).with_history(cx.topology.history());
+    let mut draft =
+        Draft::new(replica.next_dot()).with_history(history).with_deletes_winning(deletes_win);
     let elements_max = cx.config.coordination.command_elements_max;
     let gathered_min = cx.config.coordination.bulk_clear_min.saturating_mul(GATHERED_FACTOR);
     if stored_count(&call.operation) > elements_max {
@@ -163,20 +195,11 @@ fn execute_on_key(
     reader.set_budget(elements_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
-    let outcome = match inputs {
-        Inputs::None => run(&mut reader, &call.operation, &mut draft, &mut said, contexts),
-        Inputs::Stream(one, replication) => {
-            streams::run(&mut reader, one, replication, &mut draft, &mut said)
-        }
-        Inputs::Bounded(one, mut accounting) => {
-            let outcome = bounded::run(&mut reader, one, &mut accounting, &mut draft, &mut said);
-            is_uneven = accounting.is_uneven;
-            outcome
-        }
-    };
+    let asked = (&call.operation, contexts);
+    let outcome = inputs.run(&mut is_uneven, &mut reader, asked, &mut draft, &mut said);
     let written = draft.changes().len();
-    let begun = key::begin(&mut reader, &mut draft)
-        .and_then(|()| draft.gather_removals(&mut reader, gathered_min));
+    let ended = key::finish(&mut reader, &mut draft);
+    let gathered = draft.gather_removals(&mut reader, gathered_min);
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
@@ -184,7 +207,7 @@ fn execute_on_key(
         return Err(CallError::TooManyElements);
     }
     let outcome = outcome?;
-    begun?;
+    let may_be_emptied = gathered.and(ended)?;
     let group = reader.into_group();
     replica.keep_group(group);
     cx.store.commit_attempt().then_some(()).ok_or(CallError::Busy)?;
@@ -198,7 +221,11 @@ fn execute_on_key(
     if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
-    let ops = commit(cx, primaries, (shard, kind), key, draft, said)?;
+    let mut ops = commit(cx, primaries, (shard, kind), key, draft, said)?;
+    if may_be_emptied {
+        // If that fails, the reaper finds them.
+        ops.extend(remove_settings(cx, (shard, kind), key, read_time).into_iter().flatten());
+    }
     note_handouts(cx, shard, &call.operation, &ops);
     let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
     Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
@@ -233,6 +260,24 @@ fn commit(
     let ops = ops.map_err(|error| replica_error(&error))?;
     before.inspect(|before| say(cx, (shard, key), *before, &said));
     Ok(ops)
+}
+
+/// Removes the settings of a collection that has just lost its last element.
+fn remove_settings(
+    cx: &mut Context,
+    (shard, kind): (u16, ReplicaKind),
+    key: KeyAddress<'_>,
+    now: Millis,
+) -> Option<Vec<OwnedOp>> {
+    let time = cx.time();
+    let replica = match kind {
+        ReplicaKind::Owned => cx.replicas.get_mut(shard)?,
+        ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard)?,
+    };
+    let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
+    let mut draft = Draft::new(replica.next_dot());
+    key::delete_expired(&mut replica.reader(&mut *rows, key, now).ok()?, &mut draft).ok()?;
+    mint(replica, &mut *rows, time, key, draft).ok()
 }
 
 fn run(

@@ -1,11 +1,10 @@
 //! Maintenance: incrementally removes expired and obsolete data.
 
 mod accounts;
-pub(crate) mod counters;
 mod expiry;
 mod leftovers;
-pub(crate) mod orphans;
 mod pruning;
+pub(crate) mod races;
 mod retiring;
 pub(crate) mod sealing;
 pub(crate) mod tasks;
@@ -16,7 +15,7 @@ use causality::Instant;
 
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
-use expiry::Expiry;
+use expiry::Reaper;
 use leftovers::Walk;
 use pruning::Pruning;
 use retiring::Retiring;
@@ -32,7 +31,7 @@ pub(crate) struct Maintenance {
     pub(crate) pruning: Pruning,
     pub(crate) sealing: SealingRounds,
     pub(crate) walk: Walk,
-    pub(crate) expiry: Expiry,
+    pub(crate) reaper: Reaper,
     pub(crate) trees: Trees,
     pub(crate) trimmed: TrimmedStreams,
     pub(crate) tasks: BackgroundTasks,
@@ -40,7 +39,7 @@ pub(crate) struct Maintenance {
 
 impl Maintenance {
     pub(crate) fn next_deadline(&self) -> Instant {
-        let next = self.expiry.next_deadline().min(self.trees.next_deadline());
+        let next = self.reaper.next_deadline().min(self.trees.next_deadline());
         let others = self.trimmed.next_deadline().into_iter().chain(self.sealing.next_deadline());
         others.fold(next, Instant::min)
     }
@@ -53,7 +52,7 @@ impl Maintenance {
         // What was put off, and what the walk or the replay of the log has found.
         let raced = cx.replicas.iter().filter(|(_, replica)| replica.has_races());
         for shard in raced.map(|(shard, _)| shard).collect::<Vec<_>>() {
-            counters::settle_counters(cx, shard);
+            races::settle_races(cx, shard);
         }
     }
 }

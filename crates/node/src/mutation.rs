@@ -235,8 +235,8 @@ pub enum Mutation {
     ReapedByClock,
     /// An increment that has raced a reset brings its entry's whole totals back.
     NoFloors,
-    /// A value whose expiry was changed survives its concurrent removal.
-    OrphansKept,
+    /// While a datacenter is down, even the expired keys that it has are deleted.
+    ReapedInOutage,
     /// The link on which a write is stuck stays when the write is given up.
     SilentLinkKept,
     /// A tentative write settles with age although its primary has no lease.

@@ -166,6 +166,11 @@ impl Node<dyn Store> {
         self.coordinator.disk_reads.list_keys = Some(list_keys);
     }
 
+    /// Sets the keyspaces in which a delete also beats concurrent overwrites of a string.
+    pub const fn set_winning_deletes(&mut self, keyspaces: api::Keyspaces) {
+        self.cx.deletes.win_in = keyspaces;
+    }
+
     /// Sets the wall clock reading.
     pub fn set_wall_clock(&mut self, now: Instant, wall: Millis) {
         self.cx.clock.set_wall(now, wall);

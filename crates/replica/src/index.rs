@@ -4,6 +4,5 @@ pub(crate) mod expiry;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;
 mod rebuild;
-pub(crate) mod reused_keys;
 pub(crate) mod scores;
 pub(crate) mod totals;

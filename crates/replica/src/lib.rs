@@ -26,7 +26,7 @@ mod write;
 pub use anti_entropy::clock_cutoff::{CUT_GRID_MS, clock_hash};
 pub use anti_entropy::exchange::{AppliedGroups, SealedDetail};
 pub use error::ReplicaError;
-pub use index::expiry::{Ended, Ending};
+pub use index::expiry::{Ended, Ending, Expiration};
 #[cfg(feature = "mutation")]
 pub use mutation::{Mutation, garble, lose_version};
 pub use point_operations::Overwritten;

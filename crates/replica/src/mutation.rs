@@ -79,6 +79,10 @@ pub enum Mutation {
     TotalsIgnored,
     /// An increment of an entry that was reset gets no floor.
     IncrementUnchecked,
+    /// A delete that wins leaves the overwrites that have come before it.
+    LogoutUnchecked,
+    /// An overwrite is not compared with the deletes that have come before it.
+    OverwriteUnchecked,
     /// An entry that survives a clear gets no floor from the log.
     ClearUnchecked,
     /// An entry that is absent was reset, although the log would have that reset.

@@ -4,14 +4,14 @@
 //! Other keys need a [`crate::Reader`] and a draft, which would give the same result for a plain
 //! key. Every function here returns `None` for a key that is not plain.
 
-use causality::{Dot, Dots, Millis};
-use cells::types::{History, Item, counter, register};
-use cells::{Body, Cell, CellAddress, Insert, KeyAddress, Op};
+use causality::{Dot, Millis};
+use cells::types::{History, Item, counter, deadline, logins};
+use cells::{Body, Cell, CellAddress, Family, Insert, KeyAddress, Op, Version};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
-use crate::format::only_version;
+use crate::format::{decode_cell, only_version};
 use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
 use crate::write::mint::Minted;
@@ -47,13 +47,17 @@ impl Replica {
     ) -> Result<Option<T>, ReplicaError> {
         let seen = self.with_row(store, key, item, |row| {
             let Some(row) = row else { return Some(see(None)) };
-            let shown = only_version(row).filter(|version| !version.is_expired(now))?;
+            let shown = match only_version(row) {
+                Some(only) => Some(only).filter(|only| !only.is_expired(now))?,
+                None => value_with_setting(row, item, now)?,
+            };
             Some(see(Some(item.value_of(&shown)?)))
         })?;
         Ok(seen.flatten())
     }
 
-    /// Writes a value without expiry to a plain key; also `None` if the old value had an expiry.
+    /// Writes a value without expiry to a plain key; also `None` if the old value had an expiry or
+    /// logins.
     /// `on_minted` is called with the operation, if there is one.
     ///
     /// # Errors
@@ -73,7 +77,12 @@ impl Replica {
             written.before.extend_from_slice(row.unwrap_or_default());
         });
         let done = looked.and_then(|looked| {
-            if looked.is_none() {
+            // A new collection needs a setting if it may have a namesake.
+            let may_be_new =
+                history == History::Remote && item != Item::String && written.before.is_empty();
+            if looked.is_none()
+                || may_be_new && self.read_metadata(store, &self.scratch.group)?.is_empty()
+            {
                 return Ok(None);
             }
             item.put_column(&mut written.column);
@@ -93,30 +102,31 @@ impl Replica {
         WriteBuffers { column, payload, before }: &WriteBuffers,
         on_minted: impl FnOnce(&Op<'_>),
     ) -> Result<Option<Overwritten>, ReplicaError> {
-        let mut removed = Dots::new();
+        let removed;
         let before = match before.as_slice() {
             [] => Cell::default(),
             row => self.decode_row(row)?,
         };
-        if before.live.iter().any(|version| version.expiry.is_some()) {
+        let is_plain = |Version { expiry, payload, .. }: &Version<'_>| {
+            expiry.is_none() && !deadline::is_setting(payload) && !logins::has_logins(payload)
+        };
+        if before.live.iter().any(|version| !is_plain(version)) {
             return Ok(None);
         }
         if may_stay && !before.live.is_empty() {
             return Ok(Some(Overwritten { dot: None, is_new: false }));
         }
-        removed.extend(before.live.iter().map(|version| version.dot));
+        removed = before.dots();
         let body = Body::Insert(Insert { payload, expiry: None });
         let cell = CellAddress { key, column };
-        // The payload of a member is empty, so it is never taken for a touch.
-        register::name_origins(&before, &body, &mut removed);
         let Minted { dot, time, totals } =
             self.mint_over(store, now, cell, (&removed, body.clone()), &before)?;
         on_minted(&Op { dot, time, cell, removed: &removed, totals: &totals, body });
         Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))
     }
 
-    /// Increments a string that does not exist, or that was never set and that only this actor has
-    /// incremented. Returns the operation's dot and the new value.
+    /// Increments a string that does not exist, or that was never set, does not expire and that
+    /// only this actor has incremented. Returns the operation's dot and the new value.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -150,7 +160,7 @@ impl Replica {
         by: i64,
         WriteBuffers { payload, before, .. }: &mut WriteBuffers,
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
-        let only = only_version(before);
+        let only = only_version(before).filter(|only| only.expiry.is_none());
         let sum = match only {
             Some(only) => counter::grow(only.payload, self.me, by, payload),
             None if before.is_empty() => counter::begin(self.next_dot(), by, payload).map(|()| by),
@@ -201,4 +211,13 @@ impl Replica {
         let at = Row { shard: self.rows, group: &self.scratch.group, column };
         Ok(Some(see(store.get(at)?)))
     }
+}
+
+/// The value of a string that has a setting beside it, as after `EXPIRE`, unless it has expired.
+#[inline(never)]
+fn value_with_setting<'a>(row: &'a [u8], item: Item<'_>, now: Millis) -> Option<Version<'a>> {
+    let cell = decode_cell(row).ok().filter(|_| item == Item::String)?;
+    let mut others = cell.live.iter().filter(|version| !deadline::is_setting(version.payload));
+    let value = others.next().filter(|_| others.next().is_none())?;
+    (deadline::of_cell(Family::Register, &cell)?.at > now).then_some(*value)
 }

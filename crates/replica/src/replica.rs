@@ -24,7 +24,6 @@ use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
 use crate::format::{Saved, Sums, decode_cell, decode_record};
 use crate::index::ranks::Ranks;
-use crate::index::reused_keys::ReusedKeys;
 use crate::index::totals::Totals;
 use crate::point_operations::WriteBuffers;
 use crate::sealing::Freeze;
@@ -32,7 +31,6 @@ use crate::snapshot::SnapshotSync;
 use crate::state::DurableState;
 use crate::tracking::changed_keys::ChangedKeys;
 use crate::tracking::conflicts::ConflictLog;
-use crate::tracking::orphans::Orphan;
 use crate::tracking::races::Races;
 use crate::tracking::watches::Watches;
 use crate::write::undo::UndoLog;
@@ -114,15 +112,9 @@ pub struct Replica {
     pub(crate) totals: Totals,
     /// Cached ranks in large sorted sets and lists.
     pub(crate) ranks: Ranks,
-    pub(crate) reused_keys: ReusedKeys,
     pub(crate) cached_hash: Option<CachedHash>,
     pub(crate) conflict_log: ConflictLog,
     pub(crate) races: Races,
-    pub(crate) orphans: Vec<Orphan>,
-    /// What are orphans only if some dots arrive, with those dots.
-    pub(crate) undecided_orphans: Vec<(Dots, Orphan)>,
-    /// How many clients' strings the horizon has dropped since that was last asked.
-    pub(crate) expired_count: u64,
     pub(crate) changes: ChangedKeys,
     pub(crate) watches: Watches,
     pub(crate) undo: UndoLog,
@@ -212,7 +204,6 @@ impl Replica {
             condition: Condition::Serving,
             tree: Tree::new(),
             resize: None,
-            expired_count: 0,
             is_unverified: false,
             sync: None,
             reported: BTreeMap::new(),
@@ -221,12 +212,9 @@ impl Replica {
             by_key: LogKeyIndex::default(),
             totals: Totals::default(),
             ranks: Ranks::default(),
-            reused_keys: ReusedKeys::default(),
             cached_hash: None,
             conflict_log: ConflictLog::default(),
             races: Races::default(),
-            orphans: Vec::new(),
-            undecided_orphans: Vec::new(),
             changes: ChangedKeys::default(),
             watches: Watches::default(),
             undo: UndoLog::default(),
@@ -406,7 +394,7 @@ impl Replica {
         self.state.is_applied(dot)
     }
 
-    /// Returns the expiry horizon: versions that expire up to this time have been dropped.
+    /// Returns the expiry horizon: fixed expiries up to this time have been dropped.
     #[must_use]
     pub const fn horizon(&self) -> Millis {
         self.state.horizon

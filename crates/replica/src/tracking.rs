@@ -1,7 +1,7 @@
-//! In-memory records of writes, for client-side caching, `WATCH`, conflicts, races and orphans.
+//! In-memory records of writes, for client-side caching, `WATCH`, conflicts and races.
 
 pub(crate) mod changed_keys;
 pub(crate) mod conflicts;
-pub(crate) mod orphans;
+pub(crate) mod logouts;
 pub(crate) mod races;
 pub(crate) mod watches;

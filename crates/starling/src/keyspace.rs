@@ -40,6 +40,10 @@ pub(crate) struct Keyspace {
     /// `shard` runs it, atomically only within each shard
     #[arg(long, value_name = "KIND", requires = "name")]
     atomicity: Option<String>,
+    /// What deleting a string removes: what it has `observed`, or with `win` also concurrent
+    /// overwrites of that, as a logout must
+    #[arg(long, value_name = "KIND", requires = "name")]
+    deletes: Option<String>,
     /// The datacenter that runs its calls for all, so that they have one order; or `none`
     #[arg(long, value_name = "DATACENTER", requires = "name", group = "order")]
     home: Option<String>,
@@ -91,7 +95,8 @@ impl Keyspace {
         let write = self.write.map(|level| ("write", level.name().to_owned()));
         let staleness = self.staleness.clone().map(|bound| ("staleness", bound));
         let atomicity = self.atomicity.clone().map(|kind| ("atomicity", kind));
-        [read, write, staleness, atomicity].into_iter().flatten().collect()
+        let deletes = self.deletes.clone().map(|kind| ("deletes", kind));
+        [read, write, staleness, atomicity, deletes].into_iter().flatten().collect()
     }
 }
 
@@ -114,6 +119,7 @@ fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
 fn table(all: &Map<String, Value>) -> Table {
     let mut columns = vec!["keyspace", "read", "write", "staleness", "atomicity"];
     let is_set = |column: &&str| all.values().any(|settings| settings[column].is_string());
+    columns.extend(all.values().any(|settings| settings["deletes"] == "win").then_some("deletes"));
     columns.extend(["home", "away", "linearizable"].into_iter().filter(is_set));
     let mut table = Table::new(&columns);
     let number = |name: &str| name.trim_start_matches("db").parse::<u32>().unwrap_or_default();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use causality::NodeId;
-use cells::types::KeyExpiry;
 use cells::types::key::{self, Kind};
 use cells::types::stream::{IdRange, Stream};
 use cells::types::zset::Toward;
@@ -60,9 +59,10 @@ pub(super) fn of_key(
     (touched, cause): (&Touched, Cause),
     emit: &mut Emit<'_>,
 ) -> Result<(), Error> {
-    let mut before =
-        before.map(|(it, store)| it.replica.reader(store, key, it.time.cluster)).transpose()?;
-    let after = &mut shard.replica.reader(store, key, shard.time.cluster)?;
+    let mut before = before
+        .map(|(it, store)| it.replica.listed_reader(store, key, it.time.cluster))
+        .transpose()?;
+    let after = &mut shard.replica.listed_reader(store, key, shard.time.cluster)?;
     let kind_of = |cells: &mut Reader<'_>| key::kinds(cells).map(|it| it.map(|kinds| kinds.shown));
     let old = before.as_mut().map(kind_of).transpose()?.flatten();
     let is_lost = touched.has(Family::Clear) && touched.node.is_some();
@@ -163,12 +163,8 @@ fn changed_names(
     kind: Kind,
     touched: &Touched,
 ) -> Result<Names, TypeError> {
-    let hides = |cells: &mut Reader<'_>| {
-        Ok::<_, TypeError>(KeyExpiry::read(cells)?.has_expired(cells.now()))
-    };
     let mut names = touched_names(before, kind, touched)?;
     let is_whole = touched.has(Family::Clear)
-        || touched.has(Family::KeyExpiry) && (hides(before)? || hides(after)?)
         || kind == Kind::Stream && !add_trimmed((before, after), &mut names)?;
     if is_whole {
         names.append(&mut all_names(before, kind)?);

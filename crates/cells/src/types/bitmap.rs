@@ -13,7 +13,7 @@ use std::ops::Range;
 use causality::Dots;
 
 use super::key::{self, Kind};
-use super::{Draft, KeyExpiry, TypeError, string};
+use super::{Draft, TypeError, string};
 use crate::{Family, ReadCells, ReadControl};
 pub use chunk::CHUNK_SIZE;
 use chunk::Chunk;
@@ -182,9 +182,7 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         } else if key::exists(cells)? {
             let expiry = key::expiry(cells)?;
             key::delete(cells, draft)?;
-            if expiry.is_some() {
-                KeyExpiry::read(cells)?.change(cells, expiry, draft);
-            }
+            draft.keep_deadline(expiry);
         }
         for (number, Edited { chunk, dots, is_changed }) in chunks {
             if is_changed || is_new && chunk.size > 0 {

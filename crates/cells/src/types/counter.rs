@@ -22,10 +22,11 @@ mod amounts;
 mod integer;
 mod races;
 
-use causality::{Actor, Dot, Dots};
+use causality::{Actor, Dot, Dots, Millis};
 use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
+use super::deadline::{self, SETTING, STAMPED};
 use super::{Draft, Fixed, TypeError};
 use crate::{Cell, Family, Version};
 use amounts::Amounts;
@@ -33,9 +34,10 @@ use amounts::Amounts;
 pub use integer::{begin, grow};
 pub use races::{Increment, Observed, has_spent, hide_spent, settle};
 
-/// The first bytes of payloads. Lower ones belong to written values.
+/// The first bytes of payloads.
 const ENTRY: u8 = 4;
 const FLOOR: u8 = 5;
+const STAMPED_ENTRY: u8 = ENTRY + STAMPED;
 
 /// The encoded size of an entry with small integer amounts.
 const ENTRY_SIZE_USUAL: usize = 24;
@@ -70,7 +72,7 @@ pub struct Tally {
 #[must_use]
 #[inline]
 pub const fn is_entry(payload: &[u8]) -> bool {
-    matches!(payload, [ENTRY, ..])
+    matches!(payload, [ENTRY | STAMPED_ENTRY, ..])
 }
 
 /// Whether a payload is a floor's.
@@ -80,11 +82,16 @@ pub const fn is_floor(payload: &[u8]) -> bool {
     matches!(payload, [FLOOR, ..])
 }
 
-/// Whether a payload is a value that was written, and so no part of the counter.
+/// Whether a payload is a value that was written, and so neither a part of the counter nor a
+/// setting.
 #[must_use]
 #[inline]
 pub const fn is_written(payload: &[u8]) -> bool {
-    !matches!(payload, [ENTRY | FLOOR, ..])
+    !matches!(payload, [ENTRY | STAMPED_ENTRY | FLOOR | SETTING, ..])
+}
+
+const fn is_counted(payload: &[u8]) -> bool {
+    is_entry(payload) || is_floor(payload)
 }
 
 /// Whether a cell has an entry.
@@ -104,13 +111,13 @@ pub fn show_version(payload: &[u8]) -> Option<String> {
 }
 
 impl Part {
-    /// Decodes a payload; `None` if it is a written value.
+    /// Decodes a payload; `None` if it is neither an entry nor a floor.
     #[inline]
     fn decode(payload: &[u8]) -> Result<Option<Self>, DecodeError> {
-        if is_written(payload) {
+        if !is_counted(payload) {
             return Ok(None);
         }
-        let reader = &mut Reader::new(&payload[1..]);
+        let reader = &mut Reader::new(deadline::without_stamp(payload)?.1);
         let birth = read_birth(reader)?;
         let totals = Amounts::read(reader)?;
         let before = is_entry(payload).then(|| totals.read_before(reader)).transpose()?;
@@ -120,7 +127,7 @@ impl Part {
         Ok(Some(Self { birth, totals, before }))
     }
 
-    /// Decodes a version, unless it is a written value or malformed.
+    /// Decodes a version, unless it is no counter's, or malformed.
     fn of(version: &Version<'_>) -> Option<Self> {
         Self::decode(version.payload).ok()?
     }
@@ -155,7 +162,7 @@ impl Tally {
     #[inline]
     pub fn of(cell: &Cell<'_>) -> Result<Self, TypeError> {
         let mut tally = Self::default();
-        for version in cell.live.iter().filter(|version| !is_written(version.payload)) {
+        for version in cell.live.iter().filter(|version| is_counted(version.payload)) {
             let part = Part::of(version).ok_or(TypeError::Malformed(Family::Register))?;
             tally.include(version.dot, part);
         }
@@ -194,8 +201,15 @@ impl Tally {
         Some(Fixed::of_sum(counting.map(|entry| entry.excess().difference())))
     }
 
-    /// Adds to the counter through the minter's own entry, or a new one.
-    pub(crate) fn add(&self, column: Vec<u8>, amount: Fixed, draft: &mut Draft) {
+    /// Adds to the counter through the minter's own entry, or a new one. `stamp` is the deadline
+    /// of a field.
+    pub(crate) fn add(
+        &self,
+        column: Vec<u8>,
+        amount: Fixed,
+        stamp: Option<Millis>,
+        draft: &mut Draft,
+    ) {
         let zero = Amounts::default();
         // An entry with a floor is not continued. If it were, a later race whose logs are lost
         // would bring back what this floor hides, too.
@@ -209,7 +223,9 @@ impl Tally {
             let totals = zero.add(amount).expect("one increment fits a new entry");
             (Dots::new(), Part { birth: draft.next_dot(), totals, before: Some(zero) })
         });
-        draft.insert(column, removed, part.encode(), None);
+        let mut payload = part.encode();
+        deadline::stamp_field(&mut payload, stamp);
+        draft.insert(column, removed, payload, None);
     }
 }
 

@@ -17,9 +17,10 @@ pub struct Draft {
     next: Dot,
     scope: Scope,
     history: History,
+    deletes_win: bool,
     changes: Vec<Change>,
-    /// The changes must get timestamps later than this.
-    after: Millis,
+    /// The deadline that the key keeps, although it is deleted and written anew.
+    kept_deadline: Option<Millis>,
     /// The changes begin by deleting the key.
     is_deleted: bool,
 }
@@ -27,6 +28,8 @@ pub struct Draft {
 /// Whether another node may have changed or removed the visible data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
+    /// As `Shared`, and another datacenter may create the same key without knowing of this one.
+    Remote,
     /// Others may have, and their changes may still arrive.
     Shared,
     /// No other node ever had the key.
@@ -38,8 +41,7 @@ pub enum History {
 enum Scope {
     Cells,
     Range(Box<RangeClear>),
-    /// Everything but these versions.
-    WholeKey(Vec<Dot>),
+    WholeKey,
 }
 
 /// A clear of specific versions in a contiguous range of cells.
@@ -59,8 +61,9 @@ impl Draft {
             next,
             scope: Scope::Cells,
             history: History::Shared,
+            deletes_win: false,
             changes: Vec::new(),
-            after: Millis(0),
+            kept_deadline: None,
             is_deleted: false,
         }
     }
@@ -72,20 +75,25 @@ impl Draft {
         self
     }
 
+    /// Sets whether a new string gets a [login](super::logins), by which its delete beats
+    /// concurrent overwrites.
+    #[must_use]
+    pub const fn with_deletes_winning(mut self, deletes_win: bool) -> Self {
+        self.deletes_win = deletes_win;
+        self
+    }
+
+    pub(crate) const fn deletes_win(&self) -> bool {
+        self.deletes_win
+    }
+
     pub(crate) const fn history(&self) -> History {
         self.history
     }
 
     /// Asks for a clear of the whole key, minted before every change.
     pub fn clear_key(&mut self) {
-        self.clear_key_except(&[]);
-    }
-
-    /// As [`Self::clear_key`], but leaves some versions.
-    pub(crate) fn clear_key_except(&mut self, spared: &[Dot]) {
-        if !self.clears_key() {
-            self.clear(Scope::WholeKey(spared.to_vec()));
-        }
+        self.clear(Scope::WholeKey);
     }
 
     /// Records that the key is deleted, so that what the draft writes next makes a new key.
@@ -97,11 +105,13 @@ impl Draft {
         self.is_deleted
     }
 
-    /// Whether a change or the clear already deals with the key's expiry record.
-    pub(crate) fn decides_expiry(&self) -> bool {
-        let is_record = |change: &Change| change.column[..] == [Family::KeyExpiry as u8];
-        matches!(&self.scope, Scope::WholeKey(spared) if spared.is_empty())
-            || self.changes.iter().any(is_record)
+    /// Gives the key that the draft writes anew the deadline of the one that it has deleted.
+    pub(crate) const fn keep_deadline(&mut self, deadline: Option<Millis>) {
+        self.kept_deadline = deadline;
+    }
+
+    pub(crate) const fn kept_deadline(&self) -> Option<Millis> {
+        self.kept_deadline
     }
 
     /// Asks for one operation that removes versions between two columns of the same size.
@@ -169,6 +179,25 @@ impl Draft {
         self.push(Change { column, removed, insert: Some((payload, expiry)) });
     }
 
+    /// Adds a change that writes a value. It takes the place of a removal in the same cell just
+    /// before it, which is how an expired value is deleted.
+    pub(crate) fn write(
+        &mut self,
+        column: Vec<u8>,
+        mut removed: Dots,
+        payload: Vec<u8>,
+        expiry: Option<Millis>,
+    ) {
+        let is_removal = |last: &mut Change| last.insert.is_none() && last.column == column;
+        if let Some(removal) = self.changes.pop_if(is_removal) {
+            self.next.counter -= 1;
+            removed.extend(removal.removed);
+            removed.sort_unstable();
+            removed.dedup();
+        }
+        self.insert(column, removed, payload, expiry);
+    }
+
     /// Adds a change that only removes, unless `removed` is empty.
     pub(crate) fn remove(&mut self, column: Vec<u8>, removed: Dots) {
         if !removed.is_empty() {
@@ -202,17 +231,6 @@ impl Draft {
         Ok(was_there)
     }
 
-    /// Requires the changes to get timestamps later than `moment`.
-    pub(crate) fn write_after(&mut self, moment: Millis) {
-        self.after = self.after.max(moment);
-    }
-
-    /// Returns the time that the timestamps of all changes must exceed.
-    #[must_use]
-    pub const fn after(&self) -> Millis {
-        self.after
-    }
-
     /// Returns the dot of the next change.
     #[must_use]
     pub const fn next_dot(&self) -> Dot {
@@ -228,7 +246,7 @@ impl Draft {
     /// Returns whether the key must be cleared before the changes are made.
     #[must_use]
     pub const fn clears_key(&self) -> bool {
-        matches!(self.scope, Scope::WholeKey(_))
+        matches!(self.scope, Scope::WholeKey)
     }
 
     /// Returns the clear that must be minted before the changes, given the replica's clock.
@@ -236,12 +254,8 @@ impl Draft {
         match &self.scope {
             Scope::Cells => None,
             Scope::Range(range) => Some(RangeClear::clone(range)),
-            Scope::WholeKey(spared) => {
-                let mut covered = applied();
-                if !spared.is_empty() {
-                    covered = covered.difference(&spared.iter().copied().collect());
-                }
-                Some(RangeClear { column: Family::Clear.column(&[]), covered })
+            Scope::WholeKey => {
+                Some(RangeClear { column: Family::Clear.column(&[]), covered: applied() })
             }
         }
     }
@@ -252,10 +266,19 @@ impl Draft {
         &self.changes
     }
 
+    pub(crate) fn changes_mut(&mut self) -> &mut [Change] {
+        &mut self.changes
+    }
+
     /// Hands the changes over to be minted.
     #[must_use]
     pub fn into_changes(self) -> Vec<Change> {
         self.changes
+    }
+
+    /// Returns whether it removes a part of the key, and writes nothing.
+    pub(crate) fn only_removes(&self) -> bool {
+        !self.is_deleted && !self.is_empty() && self.changes.iter().all(|it| it.insert.is_none())
     }
 
     /// Returns whether there is no change and no clear.

@@ -4,10 +4,12 @@
 //! lose nothing: the newest type is visible, the others are reported, and deleting removes all of
 //! them.
 
-use causality::{Dots, HybridTime, Millis};
+use causality::{HybridTime, Millis};
 use smallvec::SmallVec;
 
-use super::{Draft, History, KeyExpiry, TypeError, bounded, counter, key_expiry, register, string};
+use super::counter::Increment;
+use super::deadline::{self, NEVER};
+use super::{Draft, History, TypeError, bounded, register};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 pub use super::kind::Kind;
@@ -18,8 +20,10 @@ const CELL_COUNT_MAX: usize = 4;
 /// How many cells are sampled to estimate a key's last write.
 const SAMPLED_COUNT_MAX: usize = 8;
 
-/// The lowest column of any data type; clears and the expiry record sort before it.
+/// The lowest column of any data type; clears and a collection's settings sort before it.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
+
+const SETTINGS: [u8; 1] = [Family::KeyExpiry as u8];
 
 /// A key's visible type, and other types written concurrently.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,31 +113,15 @@ pub fn approximate_write_time(cells: &mut impl ReadCells) -> Result<HybridTime, 
     Ok(newest)
 }
 
-/// Deletes the observed data of all the key's types: with a clear, or with removals if there are
-/// few cells. Returns whether the key existed.
+/// Deletes all that is stored of the key, expired or not. Returns whether the key existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
     let was_there = exists(cells)?;
-    let now = cells.now();
-    let record = KeyExpiry::read(cells)?;
-    // Expired increments must stay hidden, and those that another datacenter is making under the
-    // expiry must end with it. The record is not written again: that could end a key that has been
-    // made anew elsewhere. The next write replaces it, see `begin`; a second deletion leaves it.
-    let is_pending = record.expiry(now).is_some() && draft.history() == History::Shared;
-    let is_kept =
-        record.has_expired(now) || is_pending && (!was_there || may_be_incremented(cells)?);
-    match few_cells(cells)? {
-        Some(removals) => {
-            removals.into_iter().for_each(|removal| draft.push(removal));
-            if !is_kept {
-                record.forget(draft);
-            }
-        }
-        None => draft.clear_key_except(if is_kept { record.dots() } else { &[] }),
+    if !draft.is_deleted() {
+        cells.stored(|stored| remove_all(stored, draft))?;
     }
-    draft.note_deleted();
     Ok(was_there)
 }
 
@@ -145,15 +133,7 @@ pub fn expiry(cells: &mut impl ReadCells) -> Result<Option<Millis>, TypeError> {
     if cells.families().may_have(Family::Generation) && is_shown(cells, Kind::Bounded)? {
         return bounded::expiry(cells);
     }
-    if let Some(shown) = string::shown(cells)?
-        && (is_absent_or_kind(cells, Kind::String) || is_shown(cells, Kind::String)?)
-    {
-        return Ok(shown.expiry);
-    }
-    let now = cells.now();
-    let expiry = KeyExpiry::read(cells)?.expiry(now);
-    // The record outlives the last element.
-    Ok(if expiry.is_some() && exists(cells)? { expiry } else { None })
+    Ok(if exists(cells)? { deadline::of_key(cells)?.finite() } else { None })
 }
 
 /// Sets the key's expiry; returns whether the key exists. Of two concurrent expiries the later one
@@ -167,7 +147,11 @@ pub fn expire(
     end: Millis,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    change_expiry(cells, Some(end), draft)
+    if !exists(cells)? {
+        return Ok(false);
+    }
+    let is_collection = cells.stored(has_collection)?;
+    deadline::state(cells, end, is_collection, draft).map(|()| true)
 }
 
 /// Removes the key's expiry; returns whether the key exists and had one.
@@ -175,123 +159,177 @@ pub fn expire(
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn persist(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
-    if expiry(cells)?.is_none() {
-        return Ok(false);
-    }
-    change_expiry(cells, None, draft)
+    Ok(expiry(cells)?.is_some() && expire(cells, NEVER, draft)?)
 }
 
-/// Prepares a draft that writes elements, so that an expired key starts afresh. The writes get
-/// timestamps after the expired data, and an expiry left on a now empty key is removed.
+/// Deletes what is stored of a key that does not exist. A command that adds or removes begins with
+/// this, so that an expired key starts afresh; one that may have emptied the key also ends with it.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn begin(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
-    if draft.changes().is_empty() || !cells.families().may_have(Family::KeyExpiry) {
-        return Ok(());
-    }
-    let family = |change: &Change| Family::of_column(&change.column);
-    let is_written = |change: &Change| {
-        let written = family(change).zip(change.insert.as_ref());
-        written.is_some_and(|(family, (payload, _))| key_expiry::expires_with_key(family, payload))
-    };
-    if !draft.changes().iter().any(is_written) {
-        return Ok(());
-    }
-    let now = cells.now();
-    let record = KeyExpiry::read(cells)?;
-    draft.write_after(record.expired_before(now));
-    let is_inherited = record.expiry(now).is_some() && !draft.decides_expiry();
-    if is_inherited && (draft.is_deleted() || !exists(cells)?) {
-        record.change(cells, None, draft);
+#[inline]
+pub fn delete_expired(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    if cells.expiry_hints().hides && !exists(cells)? {
+        delete(cells, draft)?;
     }
     Ok(())
 }
 
-/// How far the leftovers of expired keys may be removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReapLimits {
-    /// The replica has every operation minted up to this time, so no missing write can extend a key
-    /// that had expired by then.
-    pub complete_until: Millis,
-    /// The expiry records of keys that expired before this time are removed too: no write that they
-    /// would have to hide can still arrive.
-    pub forget_before: Millis,
-    /// The most cells removed per call.
-    pub count_max: usize,
-    /// The most cells visited per call.
-    pub visit_max: usize,
+/// Ends a command's draft: stamps its elements and increments with the key's deadline, and states
+/// that deadline if the key is new, or a race has left it to stamps.
+///
+/// Returns whether the draft may take the last element of a collection that has settings. Then
+/// [`delete_expired`] must follow once it is minted.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+#[inline]
+pub fn finish(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
+    if let Some(family) = draft.changes().iter().find_map(part_of) {
+        return stamp(cells, family, draft).map(|()| false);
+    }
+    let may_expire =
+        cells.families().may_have(Family::KeyExpiry) || cells.expiry_hints().has_stamps;
+    if !may_expire || !draft.only_removes() || !cells.stored(has_collection)? {
+        return Ok(false);
+    }
+    // The element that is removed may be the one that keeps the others alive.
+    let found = deadline::of_key(cells)?;
+    if !found.is_stated {
+        deadline::state(cells, found.at, true, draft)?;
+    }
+    Ok(!found.is_stated || cells.families().may_have(Family::KeyExpiry))
 }
 
-/// Garbage-collects an expired key: removes the versions that its expiry record hides.
-/// `stored` must include hidden versions. Returns the column to resume from, if any.
-/// The record itself is removed only by a call that visits all cells.
+fn stamp(cells: &mut impl ReadCells, family: Family, draft: &mut Draft) -> Result<(), TypeError> {
+    let has_namesakes = draft.history() == History::Remote;
+    let (at, must_state) = if draft.is_deleted() || has_namesakes && !exists(cells)? {
+        // Without a setting, the expiry of a namesake in another datacenter would end it.
+        let kept = draft.kept_deadline();
+        (kept.unwrap_or(NEVER), has_namesakes || kept.is_some())
+    } else {
+        let found = deadline::of_key(cells)?;
+        (found.at, !found.is_stated)
+    };
+    if at != NEVER {
+        let parts = draft.changes_mut().iter_mut().filter(|change| part_of(change).is_some());
+        parts.filter_map(|change| change.insert.as_mut()).for_each(|(_, stamp)| *stamp = Some(at));
+    }
+    if must_state {
+        let is_collection =
+            family != Family::Register || !draft.is_deleted() && cells.stored(has_collection)?;
+        deadline::state(cells, at, is_collection, draft)?;
+    }
+    Ok(())
+}
+
+/// What may be done to keys in the background.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReapLimits {
+    /// What had expired by this time may be deleted.
+    pub until: Millis,
+    /// If there is one: only what was written entirely after this time.
+    pub written_after: Option<Millis>,
+    /// No datacenter is missed, so a deadline that a race has left to stamps can be stated.
+    pub may_state: bool,
+}
+
+/// What [`reap`] has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reaped {
+    /// It has deleted the key, which had this deadline.
+    Key(deadline::Deadline),
+    /// Anything less.
+    Less,
+}
+
+/// Deletes a key that has expired, or else the field in `column` if that has. `stored` must show
+/// what has expired.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn reap(
     stored: &mut impl ReadCells,
-    from: Option<&[u8]>,
+    column: &[u8],
     limits: ReapLimits,
     draft: &mut Draft,
-) -> Result<Option<Vec<u8>>, TypeError> {
-    let now = limits.complete_until;
-    let record = KeyExpiry::read(stored)?;
-    if !record.has_expired(now) {
-        if record.is_idle_before(limits.forget_before) {
-            record.forget(draft);
+) -> Result<Reaped, TypeError> {
+    let ReapLimits { until, written_after, may_state } = limits;
+    let found = deadline::of_stored(stored, until, NEVER)?;
+    let is_due = match found {
+        Some(found) => found.at <= until,
+        // A setting may have overtaken its key.
+        None => stored.read(column, |cell| cell.newest().millis() <= until)?,
+    };
+    if is_due {
+        if !is_written_after(stored, &[], written_after)? {
+            return Ok(Reaped::Less);
         }
-        return Ok(None);
+        remove_all(stored, draft)?;
+        return Ok(found.map_or(Reaped::Less, Reaped::Key));
     }
-    let mut removals = Vec::new();
-    let (mut visited, mut next, mut shows) = (0, None, false);
-    let first = from.unwrap_or(&FIRST_TYPE);
-    scan_types(stored, first, |family, column, cell| {
-        if visited == limits.visit_max || removals.len() == limits.count_max {
-            next = Some(column.to_vec());
-            return ReadControl::Stop;
+    let family = Family::of_column(column);
+    if family == Some(Family::MapField) {
+        let listed = stored.read(column, |cell| deadline::listed(family, cell))?;
+        if listed.is_some_and(|at| at <= until) && is_written_after(stored, column, written_after)?
+        {
+            if is_absent_or_kind(stored, Kind::Map) && stored.count(Family::MapField)? == 1 {
+                return remove_all(stored, draft).map(|()| Reaped::Less);
+            }
+            draft.delete(stored, column.to_vec())?;
         }
-        visited += 1;
-        let hidden = cell.live.iter().filter(|version| record.hides(family, version, now));
-        let removed: Dots = hidden.map(|version| version.dot).collect();
-        let is_floor = |payload| family.has_counters() && counter::is_floor(payload);
-        shows |= removed.len() < cell.live.iter().filter(|one| !is_floor(one.payload)).count();
-        if !removed.is_empty() {
-            removals.push(Change { column: column.to_vec(), removed, insert: None });
-        }
-        ReadControl::Continue
-    })?;
-    let has_seen_all = from.is_none() && next.is_none();
-    let is_over = record.expiry(now).is_none() && record.expired_before(now) < limits.forget_before;
-    if has_seen_all && is_over && !shows && !removals.is_empty() {
-        // No write that the record must hide can still arrive, so one clear removes it and all
-        // cells.
-        draft.clear_key();
-        return Ok(None);
     }
-    removals.into_iter().for_each(|removal| draft.push(removal));
-    if has_seen_all && is_over {
-        record.forget(draft);
+    if let Some(found) = found.filter(|found| !found.is_listed && (may_state || !draft.is_empty()))
+    {
+        let is_collection = has_collection(stored)?;
+        deadline::state(stored, found.at, is_collection, draft)?;
     }
-    Ok(next)
+    Ok(Reaped::Less)
 }
 
-fn change_expiry(
-    cells: &mut impl ReadCells,
-    end: Option<Millis>,
-    draft: &mut Draft,
+/// Whether the cells with a prefix hold nothing from before a time.
+fn is_written_after(
+    stored: &mut impl ReadCells,
+    prefix: &[u8],
+    time: Option<Millis>,
 ) -> Result<bool, TypeError> {
-    if !exists(cells)? {
-        return Ok(false);
+    let Some(time) = time else { return Ok(true) };
+    let mut is_new = true;
+    let mut births = Vec::new();
+    stored.scan_prefix(prefix, |rest, cell| {
+        is_new = cell.live.iter().all(|version| version.time.millis() > time);
+        let family = Family::of_column(if prefix.is_empty() { rest } else { prefix });
+        let counted = cell.live.iter().filter(|_| family.is_some_and(Family::has_counters));
+        births.extend(counted.filter_map(|it| Some(Increment::of_payload(it.payload)?.birth)));
+        Ok(if is_new { ReadControl::Continue } else { ReadControl::Stop })
+    })?;
+    // An entry is as old as its first increment.
+    Ok(is_new && !births.into_iter().any(|birth| stored.is_stable(birth)))
+}
+
+/// The family of the element or increment that a change writes.
+fn part_of(change: &Change) -> Option<Family> {
+    let (payload, _) = change.insert.as_ref()?;
+    Family::of_column(&change.column).filter(|family| deadline::is_part(*family, payload))
+}
+
+/// Removes all of a key: with a clear, or with removals if there are few cells.
+fn remove_all(stored: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    let families = stored.families();
+    draft.note_deleted();
+    if families.is_plain() {
+        return draft.delete(stored, FIRST_TYPE.to_vec()).map(drop);
     }
-    let is_counted = cells.families().may_have(Family::Register)
-        && register::touch(cells, &[Family::Register as u8], end, draft)?;
-    let now = cells.now();
-    let record = KeyExpiry::read(cells)?;
-    if record.expiry(now) != end && (end.is_none() || is_counted || has_collection(cells)?) {
-        record.change(cells, end, draft);
+    let Some(removals) = few_cells(stored)? else {
+        draft.clear_key();
+        return Ok(());
+    };
+    removals.into_iter().for_each(|removal| draft.push(removal));
+    // The settings go last, or a replica that has only some of this would show expired elements.
+    if families.may_have(Family::KeyExpiry) {
+        draft.delete(stored, SETTINGS.to_vec())?;
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Returns whether a type has an element.
@@ -306,17 +344,12 @@ fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<b
     Ok(has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?)
 }
 
-/// Whether increments elsewhere may rely on the key's expiry record. A string has one only because
-/// it was incremented.
-fn may_be_incremented(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
-    let families = cells.families();
-    Ok(shows(cells, Kind::Map, families)?
-        || shows(cells, Kind::Zset, families)?
-        || shows(cells, Kind::String, families)?)
-}
-
 fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {
     if family == Family::Register {
+        let families = cells.families();
+        if families.surely_has(family) || !families.may_have(family) {
+            return Ok(families.surely_has(family));
+        }
         return cells.read(&[family as u8], |cell| !cell.live.is_empty());
     }
     let mut is_found = false;
@@ -339,17 +372,26 @@ fn newest(cells: &mut impl ReadCells, kind: Kind) -> Result<HybridTime, TypeErro
     Ok(newest)
 }
 
-/// Whether the key has cells besides its string that expire with its record.
-fn has_collection(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
-    if cells.families().is_plain() {
+/// Whether the key has elements, besides its string.
+pub(super) fn has_collection(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+    let families = cells.families();
+    if families.is_plain() {
         return Ok(false);
     }
-    let mut found = false;
-    scan_types(cells, &FIRST_TYPE, |family, _, cell| {
-        found = cell.live.iter().any(|one| key_expiry::expires_with_key(family, one.payload));
-        if found { ReadControl::Stop } else { ReadControl::Continue }
-    })?;
-    Ok(found)
+    for kind in Kind::ALL.into_iter().filter(|kind| kind.first_family().is_collection()) {
+        if shows(cells, kind, families)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Visits the cells of the key's collections.
+pub(super) fn scan_elements(
+    cells: &mut impl ReadCells,
+    visit: impl FnMut(Family, &[u8], &Cell<'_>) -> ReadControl,
+) -> Result<(), TypeError> {
+    scan_types(cells, &[Family::Register as u8 + 1], visit)
 }
 
 /// Returns one removal for each clearable cell; `None` if the key has too many cells.

@@ -1,13 +1,13 @@
 //! The map: fields that are registers, counters, or both; writing wins over a concurrent removal.
 //!
-//! A field's subkey is its length-prefixed name.
+//! A field's subkey is its length-prefixed name. It expires like a small key: see [`deadline`].
 
 use causality::{Dot, HybridTime, Millis};
 use codec::{Reader, put_slice};
 
 use super::counter::Tally;
 use super::number::{self, Number, ValueAddress};
-use super::{Draft, Elements, TypeError, register};
+use super::{Draft, Elements, TypeError, deadline, register};
 use crate::{Family, ReadCells, ReadControl};
 
 /// Room for this many fields is made before a map is read.
@@ -42,8 +42,7 @@ pub fn set(
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let column = address(&name_subkey(field)).column();
-    draft.overwrite(cells, column, register::write_payload(value), None)
+    write(cells, field, value, None, draft)
 }
 
 /// Writes a field with an expiry, or removes the field if the expiry is in the past.
@@ -60,14 +59,40 @@ pub fn set_until(
     if expiry.is_some_and(|at| at <= cells.now()) {
         return remove(cells, field, draft).map(|_| ());
     }
+    write(cells, field, value, expiry, draft).map(drop)
+}
+
+fn write(
+    cells: &mut impl ReadCells,
+    field: &[u8],
+    value: &[u8],
+    expiry: Option<Millis>,
+    draft: &mut Draft,
+) -> Result<bool, TypeError> {
     let subkey = name_subkey(field);
-    let number = Number { expiry, ..address(&subkey).read(cells)? };
-    address(&subkey).replace(&number, value, draft);
+    delete_expired(cells, &subkey, draft)?;
+    let old = cells.read_in(Family::MapField, &subkey, |cell| Number::replaced(cell, expiry))?;
+    address(&subkey).replace(&old, value, draft);
+    Ok(old.dots.is_empty())
+}
+
+/// Deletes what is stored of a field that has expired, so that a renewal cannot bring it back.
+fn delete_expired(
+    cells: &mut impl ReadCells,
+    subkey: &[u8],
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    if cells.expiry_hints().hides
+        && !draft.is_deleted()
+        && cells.read_in(Family::MapField, subkey, |cell| cell.live.is_empty())?
+    {
+        cells.stored(|stored| draft.delete(stored, address(subkey).column()))?;
+    }
     Ok(())
 }
 
 /// Sets or removes a field's expiry. Of two concurrent ones the later wins, and a concurrent write
-/// wins over both. Increments become a part of the value, so that they expire with it.
+/// keeps its own.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -77,13 +102,15 @@ pub fn expire(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let subkey = name_subkey(field);
-    let number = address(&subkey).read(cells)?;
-    let Some(value) = number.show() else { return Ok(()) };
-    if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
-        return set_until(cells, field, &value, expiry, draft);
+    if self::expiry(cells, field)?.is_none() {
+        return Ok(());
     }
-    register::touch(cells, &address(&subkey).column(), expiry, draft).map(drop)
+    if expiry.is_some_and(|at| at <= cells.now()) {
+        return remove(cells, field, draft).map(drop);
+    }
+    let column = address(&name_subkey(field)).column();
+    draft.push(deadline::field_setting(cells, &column, expiry.unwrap_or(deadline::NEVER))?);
+    Ok(())
 }
 
 /// Returns the expiry of a field, if there is such a field.
@@ -94,8 +121,9 @@ pub fn expiry(
     cells: &mut impl ReadCells,
     field: &[u8],
 ) -> Result<Option<Option<Millis>>, TypeError> {
-    let Number { written, expiry, tally, .. } = address(&name_subkey(field)).read(cells)?;
-    Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
+    cells.read_in(Family::MapField, &name_subkey(field), |cell| {
+        deadline::of_cell(Family::MapField, cell).map(deadline::Deadline::finite)
+    })
 }
 
 /// Returns whether any field has an expiry.
@@ -105,7 +133,7 @@ pub fn expiry(
 pub fn has_expiries(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     let mut found = false;
     cells.scan_prefix(&[Family::MapField as u8], |_, cell| {
-        found = cell.has_expiry();
+        found = deadline::listed(Some(Family::MapField), cell).is_some();
         Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
     })?;
     Ok(found)
@@ -120,7 +148,9 @@ pub fn remove(
     field: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    draft.delete(cells, address(&name_subkey(field)).column())
+    let subkey = name_subkey(field);
+    delete_expired(cells, &subkey, draft)?;
+    draft.delete(cells, address(&subkey).column())
 }
 
 /// Adds an integer to a field; returns the sum. An absent field counts as zero.
@@ -134,6 +164,7 @@ pub fn increment(
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
     let subkey = name_subkey(field);
+    delete_expired(cells, &subkey, draft)?;
     let number = address(&subkey).read(cells)?;
     address(&subkey).add_integer(&number, by, draft)
 }
@@ -149,6 +180,7 @@ pub fn increment_decimal(
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
     let subkey = name_subkey(field);
+    delete_expired(cells, &subkey, draft)?;
     let number = address(&subkey).read(cells)?;
     address(&subkey).add_decimal(&number, by, draft)
 }

@@ -7,8 +7,8 @@
 use causality::{Dots, Millis};
 
 use super::counter::Tally;
-use super::{Draft, Fixed, TypeError, float, register};
-use crate::{Cell, Family, ReadCells};
+use super::{Draft, Fixed, TypeError, deadline, float, logins, register};
+use crate::{Cell, Change, Family, ReadCells};
 
 /// The address of a register and its counter within a key.
 #[derive(Clone, Copy, Debug)]
@@ -23,8 +23,13 @@ pub(crate) struct Number {
     /// All versions of the cell.
     pub(crate) dots: Dots,
     pub(crate) written: Option<Vec<u8>>,
+    /// The deadline of the string or the field.
     pub(crate) expiry: Option<Millis>,
     pub(crate) tally: Tally,
+    /// Those of a string's values.
+    pub(crate) logins: Dots,
+    /// States a field's deadline, if a race has left it to stamps.
+    setting: Option<Box<Change>>,
 }
 
 impl ValueAddress<'_> {
@@ -33,12 +38,29 @@ impl ValueAddress<'_> {
         if !cells.families().may_have(self.family) {
             return Ok(Number::default());
         }
-        cells.read_in(self.family, self.subkey, |cell| {
-            let winner = register::winner(cell)?;
-            let written = winner.map(|winner| winner.value.to_vec());
-            let expiry = winner.and_then(|winner| winner.expiry);
-            Ok(Number { dots: cell.dots(), written, expiry, tally: Tally::of(cell)? })
-        })?
+        let mut own = None;
+        let mut number = cells.read_in(self.family, self.subkey, |cell| {
+            let written = register::winner(cell)?.map(|winner| winner.value.to_vec());
+            own = self.is_field().then(|| deadline::of_cell(self.family, cell)).flatten();
+            let (dots, tally) = (cell.dots(), Tally::of(cell)?);
+            Ok::<_, TypeError>(Number {
+                dots,
+                written,
+                tally,
+                logins: logins::of_cell(cell),
+                ..Number::default()
+            })
+        })??;
+        if let Some(own) = own {
+            number.expiry = own.finite();
+            if !own.is_stated {
+                let setting = deadline::field_setting(cells, &self.column(), own.at)?;
+                number.setting = Some(Box::new(setting));
+            }
+        } else if !self.is_field() && !number.dots.is_empty() {
+            number.expiry = deadline::of_key(cells)?.finite();
+        }
+        Ok(number)
     }
 
     /// Reads the value alone; `None` if there is none.
@@ -90,20 +112,27 @@ impl ValueAddress<'_> {
     }
 
     /// Records an increment. The sum is written as a value instead if the counter's total would
-    /// overflow, or if the field has an expiry, which increments would outlive.
+    /// overflow.
     fn count(self, number: &Number, by: Fixed, sum: Fixed, draft: &mut Draft) {
-        let total = number.tally.total().unwrap_or_default();
-        let is_expiring_field = self.family == Family::MapField && number.expiry.is_some();
-        if total.checked_add(by).is_some() && !is_expiring_field {
-            number.tally.add(self.column(), by, draft);
-        } else {
-            self.replace(number, sum.to_string().as_bytes(), draft);
+        if number.tally.total().unwrap_or_default().checked_add(by).is_none() {
+            return self.replace(number, sum.to_string().as_bytes(), draft);
         }
+        number.tally.add(self.column(), by, number.expiry.filter(|_| self.is_field()), draft);
+        number.setting.iter().for_each(|setting| draft.push(Change::clone(setting)));
     }
 
+    /// Writes a value in place of all that was read, with the deadline of `number`.
     pub(crate) fn replace(self, number: &Number, value: &[u8], draft: &mut Draft) {
-        let payload = register::write_payload(value);
-        draft.insert(self.column(), number.dots.clone(), payload, number.expiry);
+        if !self.is_field() && (draft.deletes_win() || !number.logins.is_empty()) {
+            let payload = logins::payload(number.logins.clone(), value, draft);
+            return draft.insert(self.column(), number.dots.clone(), payload, number.expiry);
+        }
+        let mut payload = register::write_payload(value);
+        if self.is_field() {
+            deadline::stamp_field(&mut payload, number.expiry);
+        }
+        let expiry = number.expiry.filter(|_| !self.is_field());
+        draft.write(self.column(), number.dots.clone(), payload, expiry);
     }
 
     fn add_float(
@@ -123,8 +152,11 @@ impl ValueAddress<'_> {
 
     /// Incrementing by zero must create the value, but leaves no counter entry: write "0".
     fn begin_at_zero(self, number: &Number, draft: &mut Draft) {
-        let payload = register::write_payload(b"0");
-        draft.insert(self.column(), number.dots.clone(), payload, None);
+        self.replace(number, b"0", draft);
+    }
+
+    fn is_field(self) -> bool {
+        self.family == Family::MapField
     }
 
     pub(crate) fn column(self) -> Vec<u8> {
@@ -136,6 +168,11 @@ impl Number {
     /// A value that is in no cell.
     pub(crate) fn of(value: Vec<u8>) -> Self {
         Self { written: Some(value), ..Self::default() }
+    }
+
+    /// What a write with this deadline needs of the cell that it replaces.
+    pub(crate) fn replaced(cell: &Cell<'_>, expiry: Option<Millis>) -> Self {
+        Self { dots: cell.dots(), logins: logins::of_cell(cell), expiry, ..Self::default() }
     }
 
     /// Returns the value as an integer: 0 if it is absent, `None` if it is not an integer.

@@ -1,15 +1,14 @@
 //! The string: a register, and counters that add to it.
 //!
 //! Byte-level changes (APPEND, SETRANGE) write the register and reset the observed
-//! increments. The expiry is stored in the register's version. Increments expire through the key's
-//! expiry record, so they expire even if their replica did not know of the expiry.
+//! increments. All that its [`deadline`](super::deadline) depends on is in the one cell.
 
 use causality::{Dot, Dots, HybridTime, Millis};
 
 use super::counter::{Observed, Tally};
 use super::number::{self, Number, ValueAddress};
 use super::register::SIBLING_COUNT_MAX;
-use super::{Draft, KeyExpiry, TypeError, counter, register};
+use super::{Draft, TypeError, counter, register};
 use crate::{Family, ReadCells};
 
 /// The maximum string size: it must fit in one operation.
@@ -33,8 +32,6 @@ pub struct OwnedSibling {
     pub dot: Dot,
     /// When it was written.
     pub time: HybridTime,
-    /// When it expires.
-    pub expiry: Option<Millis>,
     /// The value as it was written, without increments.
     pub value: Vec<u8>,
 }
@@ -94,8 +91,7 @@ pub fn decimal_sum(value: Vec<u8>, by: &[u8], draft: &Draft) -> Result<Vec<u8>, 
 /// Reading failed, or `Malformed` cells.
 pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Shown>, TypeError> {
     let number = ADDRESS.read(cells)?;
-    let Some(value) = number.show() else { return Ok(None) };
-    Ok(Some(Shown { value, expiry: expiry_of(cells, &number)? }))
+    Ok(number.show().map(|value| Shown { value, expiry: number.expiry }))
 }
 
 /// Returns the concurrent values, the winner first; their dots are the client's context.
@@ -107,7 +103,6 @@ pub fn siblings(cells: &mut impl ReadCells) -> Result<Vec<OwnedSibling>, TypeErr
         let own = |sibling: &register::Sibling<'_>| OwnedSibling {
             dot: sibling.dot,
             time: sibling.time,
-            expiry: sibling.expiry,
             value: sibling.value.to_vec(),
         };
         Ok(register::siblings(cell)?.iter().map(own).collect())
@@ -125,17 +120,15 @@ pub fn set(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    let column = ADDRESS.column();
-    let (removed, was_counted) = cells.read(&column, |it| (it.dots(), counter::has_entry(it)))?;
-    draft.insert(column, removed, register::write_payload(value), expiry);
-    // Concurrent increments are added to the new value, so they must end when it does.
-    if was_counted { KeyExpiry::set(cells, expiry, draft) } else { Ok(()) }
+    let old = cells.read(&[Family::Register as u8], |cell| Number::replaced(cell, expiry))?;
+    ADDRESS.replace(&old, value, draft);
+    Ok(())
 }
 
 /// The client's context for a string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// The dots of the siblings and counter entries that the client has read.
+    /// The dots of the siblings, counter entries and settings that the client has read.
     pub dots: Vec<Dot>,
     /// The increments that the client has read.
     pub added: Observed,
@@ -151,15 +144,14 @@ impl Seen {
     }
 
     /// Resets the entries that have grown since the client read them, or that are behind here.
-    /// Returns whether the string has increments.
-    fn reset(&self, cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
+    fn reset(&self, cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
         let column = ADDRESS.column();
         cells.read(&column, |cell| {
             let mut left = cell.clone();
             left.live.retain(|version| !self.dots.contains(&version.dot));
             let changes = counter::settle(&column, &left, &self.added)?;
             changes.into_iter().for_each(|change| draft.push(change));
-            Ok(counter::has_entry(cell))
+            Ok(())
         })?
     }
 }
@@ -197,11 +189,10 @@ pub fn resolve(
     if count > SIBLING_COUNT_MAX {
         return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
     }
-    draft.insert(ADDRESS.column(), seen.sorted_dots(), register::write_payload(value), expiry);
-    if seen.reset(cells, draft)? {
-        KeyExpiry::set(cells, expiry, draft)?;
-    }
-    Ok(())
+    let mut old = cells.read(&ADDRESS.column(), |cell| Number::replaced(cell, expiry))?;
+    old.dots = seen.sorted_dots();
+    ADDRESS.replace(&old, value, draft);
+    seen.reset(cells, draft)
 }
 
 /// Removes exactly the versions that the client has read. Later increments are kept, and so is
@@ -215,7 +206,7 @@ pub fn remove_observed(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     draft.remove(ADDRESS.column(), seen.sorted_dots());
-    seen.reset(cells, draft).map(drop)
+    seen.reset(cells, draft)
 }
 
 /// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
@@ -225,11 +216,10 @@ fn edit(
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
     let number = ADDRESS.read(cells)?;
-    let expiry = expiry_of(cells, &number)?;
     let mut value = number.show().unwrap_or_default();
     change(&mut value)?;
     check_size(value.len())?;
-    ADDRESS.replace(&Number { expiry, ..number }, &value, draft);
+    ADDRESS.replace(&number, &value, draft);
     Ok(value.len())
 }
 
@@ -277,10 +267,7 @@ pub fn set_range(
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
 pub fn increment(cells: &mut impl ReadCells, by: i64, draft: &mut Draft) -> Result<i64, TypeError> {
-    let number = ADDRESS.read(cells)?;
-    let sum = ADDRESS.add_integer(&number, by, draft)?;
-    expire_with_string(cells, &number, draft)?;
-    Ok(sum)
+    ADDRESS.add_integer(&ADDRESS.read(cells)?, by, draft)
 }
 
 /// Adds a decimal number; returns the sum. An absent string counts as zero.
@@ -292,33 +279,7 @@ pub fn increment_decimal(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let mut number = ADDRESS.read(cells)?;
-    // A sum that does not fit a counter is written as a value, which takes the counter's expiry.
-    number.expiry = expiry_of(cells, &number)?;
-    let sum = ADDRESS.add_decimal(&number, by, draft)?;
-    expire_with_string(cells, &number, draft)?;
-    Ok(sum)
-}
-
-/// The register's expiry; or the key's, if the string has only increments.
-fn expiry_of(cells: &mut impl ReadCells, number: &Number) -> Result<Option<Millis>, TypeError> {
-    if number.written.is_some() || number.tally.total().is_none() {
-        return Ok(number.expiry);
-    }
-    let now = cells.now();
-    Ok(KeyExpiry::read(cells)?.expiry(now))
-}
-
-/// Makes the increments of a written string expire together with it.
-fn expire_with_string(
-    cells: &mut impl ReadCells,
-    number: &Number,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    if number.written.is_none() || draft.is_empty() {
-        return Ok(());
-    }
-    KeyExpiry::set(cells, number.expiry, draft)
+    ADDRESS.add_decimal(&ADDRESS.read(cells)?, by, draft)
 }
 
 fn check_size(size: usize) -> Result<(), TypeError> {

@@ -169,7 +169,7 @@ pub fn increment_found(
     let amount = Fixed::from_float(by).filter(|_| by.abs() >= INCREMENT_MIN);
     match amount.filter(|amount| total.checked_add(*amount).is_some()) {
         Some(amount) => {
-            tally.add(Family::ZsetMember.column(member), amount, draft);
+            tally.add(Family::ZsetMember.column(member), amount, None, draft);
             Ok(sum(before, amount))
         }
         None => {

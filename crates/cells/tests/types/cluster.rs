@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Incarnation, Millis, NodeId};
 use cells::types::counter::{self, Increment, Observed};
-use cells::types::{Draft, KeyExpiry, TypeError, key};
+use cells::types::deadline::{self, ExpiryHints, NEVER};
+use cells::types::{Draft, TypeError, key};
 use cells::{
     Cell, Facts, Families, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp,
     ReadCells, ReadControl, Version, apply,
@@ -62,7 +63,7 @@ pub(crate) enum Visibility {
 /// The read interface that the data types use on a replica.
 pub(crate) struct View<'a> {
     replica: &'a Replica,
-    key_expiry: KeyExpiry,
+    is_expired: bool,
     visibility: Visibility,
 }
 
@@ -107,9 +108,9 @@ impl Replica {
     }
 
     pub(crate) fn view_with(&self, visibility: Visibility) -> View<'_> {
-        let record = self.cells.get(&Family::KeyExpiry.column(&[])).cloned().unwrap_or_default();
-        let key_expiry = KeyExpiry::of(&record.borrow()).unwrap();
-        View { replica: self, key_expiry, visibility }
+        let mut stored = View { replica: self, is_expired: false, visibility: Visibility::Stored };
+        let found = deadline::of_stored(&mut stored, self.now, NEVER).unwrap();
+        View { is_expired: found.is_none_or(|it| it.at <= self.now), visibility, ..stored }
     }
 
     pub(crate) fn apply(&mut self, op: &OwnedOp) {
@@ -147,7 +148,6 @@ impl Replica {
     /// Mints a draft: its clear first, then its changes in order.
     fn mint(&mut self, draft: &Draft) -> Vec<OwnedOp> {
         let mut minted = Vec::new();
-        self.time.resume(HybridTime::at(draft.after()));
         if let Some(clear) = draft.first_clear(|| self.applied.clone()) {
             minted.push(self.mint_op(&clear.column, &[], OwnedBody::Clear(clear.covered)));
         }
@@ -189,10 +189,16 @@ impl View<'_> {
         let mut cell = held.borrow();
         let family = Family::from_byte(column[0]).unwrap();
         let now = self.replica.now;
-        if self.visibility == Visibility::Visible {
-            cell.live.retain(|v| !v.is_expired(now) && !self.key_expiry.hides(family, v, now));
-        }
         counter::hide_spent(Some(family), &mut cell);
+        let own = deadline::of_cell(family, &cell);
+        cell.live.retain(|version| match family {
+            _ if self.visibility == Visibility::Stored => true,
+            Family::Generation | Family::Account => !version.is_expired(now),
+            _ if self.is_expired => false,
+            Family::MapField => own.is_some_and(|own| own.at > now),
+            Family::Register => own.is_some(),
+            _ => true,
+        });
         cell
     }
 }
@@ -262,6 +268,17 @@ impl ReadCells for View<'_> {
         known
     }
 
+    fn expiry_hints(&self) -> ExpiryHints {
+        let mut cells = self.replica.cells.iter();
+        let has_stamps = cells
+            .any(|(column, held)| deadline::has_stamp(Family::of_column(column), &held.borrow()));
+        ExpiryHints { has_stamps, ..ExpiryHints::UNKNOWN }
+    }
+
+    fn stored<T>(&mut self, see: impl FnOnce(&mut Self) -> T) -> T {
+        see(&mut Self { visibility: Visibility::Stored, ..*self })
+    }
+
     fn is_stable(&self, _: Dot) -> bool {
         false
     }
@@ -312,9 +329,15 @@ impl Cluster {
         let replica = &mut self.replicas[at];
         let mut draft = Draft::new(replica.next_dot());
         let mut view = replica.view();
+        key::delete_expired(&mut view, &mut draft)?;
         let answer = command(&mut view, &mut draft)?;
-        key::begin(&mut view, &mut draft)?;
+        let may_be_emptied = key::finish(&mut view, &mut draft)?;
         self.mint(at, &draft);
+        if may_be_emptied {
+            let mut draft = Draft::new(self.replicas[at].next_dot());
+            key::delete_expired(&mut self.replicas[at].view(), &mut draft)?;
+            self.mint(at, &draft);
+        }
         Ok(answer)
     }
 

@@ -1,4 +1,4 @@
-//! Key expiry: a string's is stored in its versions, any other type's in the key's expiry record.
+//! Key expiry: examples. The crate `replica` holds these rules to their specification.
 
 use causality::Millis;
 use cells::Family;
@@ -11,18 +11,13 @@ fn settle(cluster: &mut Cluster) {
     cluster.settle(&mut fastrand::Rng::with_seed(3));
 }
 
-/// Garbage-collects the expired key at a replica, as background maintenance does.
-fn reap(cluster: &mut Cluster, at: usize, limit: usize) {
+/// Deletes the key at a replica if it has expired, as the reaper does.
+fn reap(cluster: &mut Cluster, at: usize) {
     let replica = &cluster.replicas[at];
     let mut draft = Draft::new(replica.next_dot());
+    let limits = ReapLimits { until: replica.now, written_after: None, may_state: true };
     let mut stored = replica.view_with(Visibility::Stored);
-    let limits = ReapLimits {
-        complete_until: replica.now,
-        forget_before: replica.now,
-        count_max: limit,
-        visit_max: usize::MAX,
-    };
-    key::reap(&mut stored, None, limits, &mut draft).unwrap();
+    key::reap(&mut stored, &[Family::KeyExpiry as u8], limits, &mut draft).unwrap();
     cluster.mint(at, &draft);
 }
 
@@ -97,7 +92,6 @@ fn increments_do_not_expire_after_set_clears_the_ttl() {
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
     cluster.run(0, |v, d| string::set(v, b"3", None, d)).unwrap();
-    // The counter that was reset still has a cell, so the key gets a record as well.
     cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
     cluster.run(0, |v, d| string::set(v, b"5", None, d)).unwrap();
     cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
@@ -149,7 +143,7 @@ fn a_delete_does_not_resurrect_expired_fields() {
 }
 
 #[test]
-fn reaping_removes_all_expired_cells_and_no_visible_ones() {
+fn reaping_removes_all_types_of_an_expired_key_and_no_write_that_it_has_not_seen() {
     let mut cluster = Cluster::new(2);
     for member in 0..10 {
         cluster.run(0, |v, d| set::add(v, &[member], d)).unwrap();
@@ -158,17 +152,12 @@ fn reaping_removes_all_expired_cells_and_no_visible_ones() {
     cluster.run(0, |v, d| string::increment(v, 4, d)).unwrap();
     settle(&mut cluster);
     cluster.run(0, |v, d| key::expire(v, Millis(5_000), d)).unwrap();
-    reap(&mut cluster, 0, 100);
+    reap(&mut cluster, 0);
     assert!(cluster.query(0, |view| key::exists(view)), "not expired yet");
     cluster.set_time(6_000);
+    reap(&mut cluster, 0);
     cluster.run(1, |v, d| set::add(v, b"new", d)).unwrap();
     settle(&mut cluster);
-    for _ in 0..4 {
-        // A few cells at a time.
-        reap(&mut cluster, 1, 7);
-        settle(&mut cluster);
-        assert_eq!(cluster.query(0, |view| set::members(view)), [b"new"]);
-    }
     let columns: Vec<_> = cluster.replicas[0].cells.keys().cloned().collect();
     assert_eq!(columns, [Family::SetMember.column(b"new")]);
 }
@@ -197,26 +186,20 @@ fn a_write_from_a_clock_that_is_ahead_still_expires() {
     }
 }
 
-/// One replica has expired and recreated the key; the other has not expired it yet. The second
-/// one's timestamps are later than the first one's.
+/// One replica has expired and recreated the key; the other has not expired it yet.
 #[test]
-fn a_write_just_before_expiry_expires_with_the_key() {
-    for ahead_ms in [2, 100, 400] {
-        let mut cluster = Cluster::new(2);
-        assert_eq!(cluster.run(0, |v, d| string::increment(v, 1, d)), Ok(1));
-        cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
-        settle(&mut cluster);
-        cluster.replicas[0].now = Millis(1_999);
-        cluster.replicas[1].now = Millis(1_999 + ahead_ms);
-        cluster.run(1, |v, d| set::add(v, b"new", d)).unwrap();
-        settle(&mut cluster);
-        cluster.run(0, |v, d| set::add(v, b"old", d)).unwrap();
-        assert!(cluster.run(0, |v, d| string::increment(v, 1, d)).is_ok());
-        settle(&mut cluster);
-        cluster.set_time(2_400);
-        assert_eq!(text(&cluster, 1), None, "{ahead_ms} ms ahead");
-        assert_eq!(cluster.query(1, |view| set::members(view)), [b"new"], "{ahead_ms} ms ahead");
-    }
+fn a_write_just_before_expiry_keeps_its_deadline_when_the_key_is_deleted() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(0, |v, d| set::add(v, b"first", d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
+    settle(&mut cluster);
+    cluster.replicas[0].now = Millis(1_999);
+    cluster.replicas[1].now = Millis(2_001);
+    cluster.run(0, |v, d| set::add(v, b"last", d)).unwrap();
+    cluster.run(1, |v, d| key::delete(v, d)).unwrap();
+    settle(&mut cluster);
+    assert_eq!(cluster.query(0, |view| set::members(view)), [b"last"]);
+    assert!(!cluster.query(1, |view| key::exists(view)));
 }
 
 /// One replica shortens the expiry; the other goes on counting under the longer one.
@@ -229,8 +212,7 @@ fn what_is_written_under_a_shortened_expiry_ends_with_the_longer_one() {
     cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
     cluster.set_time(30_000);
     assert_eq!(cluster.run(1, |v, d| string::increment(v, 1, d)), Ok(2));
-    // Reaping must not forget the longer expiry.
-    reap(&mut cluster, 0, 100);
+    reap(&mut cluster, 0);
     settle(&mut cluster);
     assert_eq!(cluster.query(0, |view| key::expiry(view)), Some(Millis(60_000)));
     cluster.set_time(60_000);
@@ -271,15 +253,14 @@ fn a_collection_that_replaces_a_counter_has_no_expiry() {
 }
 
 #[test]
-fn the_record_that_persist_writes_is_reaped() {
+fn settings_go_with_the_last_element() {
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
     cluster.run(0, |v, d| key::expire(v, Millis(60_000), d)).unwrap();
     cluster.run(0, |v, d| key::persist(v, d)).unwrap();
     assert_eq!(cluster.replicas[0].cells.len(), 2);
-    cluster.set_time(2_000);
-    reap(&mut cluster, 0, 100);
-    assert_eq!(cluster.replicas[0].cells.len(), 1);
+    cluster.run(0, |v, d| set::remove(v, b"m", d)).unwrap();
+    assert_eq!(cluster.replicas[0].cells.len(), 0);
 }
 
 #[test]
@@ -292,5 +273,6 @@ fn concurrent_renewals_do_not_multiply() {
         cluster.run(1, |v, d| key::expire(v, Millis(60_001 + 2 * round), d)).unwrap();
     }
     settle(&mut cluster);
-    assert_eq!(cluster.query(0, |view| string::siblings(view)).len(), 2);
+    let [cell] = Vec::from_iter(cluster.replicas[0].cells.values())[..] else { panic!("one cell") };
+    assert_eq!(cell.live.len(), 3, "the value, and a setting of each side");
 }

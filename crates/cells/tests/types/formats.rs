@@ -30,21 +30,24 @@ fn registers() {
     check(&cluster, &[3], &[0, b'v']);
     assert_eq!(register::write_payload(b"v"), [0, b'v']);
     cluster.run(0, |v, d| key::expire(v, Millis(9_000), d)).unwrap();
-    // Written at 1000 ms (0x03e8), by dot 1.
-    let time = [0, 0, 0, 0, 3, 0xe8, 0, 0];
-    // Its one ancestor is that write, which had no expiry.
-    check(&cluster, &[3], &[&[2][..], &time, &BIRTH, &BIRTH, &[0xff; 8], b"v"].concat());
+    let setting = &cluster.replicas[0].cells[&vec![3]].live[1];
+    // It has seen one value, written at 1000 ms (0x03e8), with this checksum.
+    let time = [0, 0, 0xe8, 3, 0, 0, 0, 0];
+    assert_eq!(
+        (setting.2, &setting.3),
+        (Some(Millis(9_000)), &[&[6, 1][..], &time, &[32, 89, 9, 60]].concat())
+    );
 }
 
 #[test]
-fn a_touch_whose_origin_is_no_dot_is_malformed() {
+fn fields_with_a_deadline() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| string::set(v, b"v", None, d)).unwrap();
-    for byte in [0, 0xff] {
-        let stored = cluster.replicas[0].cells.get_mut(&vec![3]).unwrap();
-        stored.live[0].3 = [&[1][..], &[byte; 24]].concat();
-        assert!(string::get(&mut cluster.replicas[0].view()).is_err());
-    }
+    cluster.run(0, |v, d| map::set_until(v, b"f", b"7", Some(Millis(66_051)), d)).unwrap();
+    let stamp = [0, 0, 0, 0, 0, 1, 2, 3];
+    check(&cluster, &[7, 1, b'f'], &[&[8][..], &stamp, b"7"].concat());
+    cluster.run(0, |v, d| map::increment(v, b"f", 1, d)).unwrap();
+    let entry = &cluster.replicas[0].cells[&vec![7, 1, b'f']].live[1].3;
+    assert_eq!(entry[..9], [&[12][..], &stamp].concat());
 }
 
 #[test]
@@ -82,19 +85,15 @@ fn fields_and_members() {
 }
 
 #[test]
-fn key_expiry_records() {
+fn settings_of_collections() {
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
     cluster.run(0, |v, d| key::expire(v, Millis(66_051), d)).unwrap();
-    let record = |cluster: &Cluster| cluster.replicas[0].cells[&vec![2]].live[0].3.clone();
-    let ends = [0, 0, 0, 0, 0, 1, 2, 3, 0, 0, 0, 0, 0, 0, 0, 0];
-    assert_eq!(record(&cluster), [&ends[..], &[1]].concat());
-    // The member was written at 1000 ms, after the expiry time.
+    let setting = |cluster: &Cluster| cluster.replicas[0].cells[&vec![2]].live[0].3.clone();
+    assert_eq!(setting(&cluster), [6, 0]);
+    // The member was written at 1000 ms, after the deadline.
     cluster.run(0, |v, d| key::expire(v, Millis(258), d)).unwrap();
-    let ends = [0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0];
-    let seen = [1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0];
-    let former = [0, 0, 0, 0, 0, 1, 2, 3];
-    assert_eq!(record(&cluster), [&ends[..], &[2], &seen, &[0], &former].concat());
+    assert_eq!(setting(&cluster), [6, 0, 1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0]);
 }
 
 #[test]

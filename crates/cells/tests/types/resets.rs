@@ -1,8 +1,8 @@
 //! The reference model of decision 0077: counters that leave nothing, expiry as a delete, and
 //! deletes that win. It runs the three together, on one key.
 //!
-//! [`history`] says what a site must show, and [`site`] how it is stored. The production types do
-//! not follow these rules yet.
+//! [`history`] says what a site must show, and [`site`] how it is stored. The tests `totals` of
+//! `replica` hold the production types to the same rules.
 
 mod commands;
 mod history;

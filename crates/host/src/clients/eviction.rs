@@ -1,23 +1,26 @@
 //! Evicts keys when a limit is set, and does the clients' other periodic work.
 //!
 //! The node that maintains a shard evicts from it, so that owners do not evict different keys. An
-//! eviction is an ordinary delete under another name.
+//! eviction is an ordinary delete under another name. Under every policy, expired keys go first.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Batch, Call, CallOrder, ChangeKind, Level, Operation, Outcome, Part, UserTag};
-use node::KeyOf;
+use node::{Event, KeyOf};
 use redis::{ClientHub, Eviction};
 
 use crate::clients::Clients;
+use crate::shared::Shared;
 use crate::turns::caller::Caller;
 
 /// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that are removed at once.
 const BATCH_MAX: u128 = 256;
+/// Expired keys are deleted until this part of the limit is free.
+const ROOM_PART: u64 = 64;
 
 /// Polls for memory pressure and lapsed leases, for ever.
 pub(crate) async fn run(clients: Rc<Clients>) {
@@ -27,8 +30,9 @@ pub(crate) async fn run(clients: Rc<Clients>) {
         let now = clients.shared.platform.now();
         clients.maintain_subscriptions(now);
         hub.recheck_changed(clients.view().me, now);
+        let is_reaped = make_room(&clients).await;
         clients.record_usage();
-        while let Some(eviction) = hub.eviction() {
+        while let Some(eviction) = hub.eviction().filter(|_| is_reaped) {
             let leaving = choose(&clients, eviction);
             if leaving.is_empty() || remove(hub, caller, leaving).await == 0 {
                 break;
@@ -36,6 +40,22 @@ pub(crate) async fn run(clients: Rc<Clients>) {
         }
         clients.deliver();
     }
+}
+
+/// Has expired keys deleted if the data is above the limit. Returns whether that is finished.
+async fn make_room(clients: &Clients) -> bool {
+    let Shared { node, inbox, platform, .. } = &*clients.shared;
+    let is_above = |bytes_max: &u64| node.borrow().data_size().bytes > *bytes_max;
+    let Some(bytes_max) = clients.hub.bytes_max().filter(is_above) else { return true };
+    node.borrow_mut().make_room(bytes_max - bytes_max / ROOM_PART);
+    inbox.push(Event::Woken);
+    for _ in 0..INTERVAL.as_millis() {
+        platform.sleep(Duration::from_millis(1)).await;
+        if !node.borrow().is_making_room() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Chooses about enough keys to get below the memory limit.

@@ -159,6 +159,9 @@ families! { |it|
     Counter "starling_leftovers_removed"
         "Cells of deleted or expired keys and parts of reset counters that were removed."
         => count(it.status.leftovers.removed);
+    Counter "starling_unconfirmed_expiries"
+        "Expired keys and fields that were deleted for room, and may have been renewed elsewhere."
+        => count(it.status.leftovers.unconfirmed);
     Counter "starling_hedged_reads"
         "Reads sent to a second owner because the first was slow, and those it answered first."
         => by("step", [("sent", it.status.hedges.asked), ("won", it.status.hedges.won)]);
@@ -241,8 +244,8 @@ families! { |it|
     Counter "starling_overwritten"
         "Values that lost to a concurrent one and were removed by a later write."
         => count(it.seen.losers_removed);
-    Counter "starling_unchecked_counter_races"
-        "Counters that may show a deleted amount again: the logs no longer had their race."
+    Counter "starling_unchecked_deletes"
+        "Deletes of counters and sessions that may be undone: the logs no longer had their race."
         => count(it.seen.unchecked_races);
     Counter "starling_reads_compared" "Sampled reads that were compared with the other owners."
         => count(it.seen.ledger.reads.compared);

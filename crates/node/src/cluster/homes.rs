@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use api::{Away, Call, CallOrder, Home, Keyspaces, Level};
 use causality::NodeId;
 use cells::Keyspace;
+use cells::types::History;
 use placement::Change;
 use thiserror::Error;
 use wire::{HomeChoice, HomeRecord, MoveStep, Roster};
@@ -26,6 +27,7 @@ use super::levels::meet_level;
 use super::views::adopt_roster;
 use crate::config::Config;
 use crate::context::Context;
+use crate::fallbacks::ReplicaKind;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
@@ -160,6 +162,23 @@ impl Context {
     pub(crate) fn is_only_writer(&self, keyspace: Keyspace) -> bool {
         !self.membership.homes.foreign.contains(keyspace)
             && self.home_of(keyspace).is_some_and(|home| home.away == Away::Refuse)
+    }
+
+    /// Who else may write the keys of a keyspace.
+    #[inline]
+    pub(crate) fn history_of(&self, keyspace: Keyspace, kind: ReplicaKind) -> History {
+        match self.topology.history() {
+            // A fallback replica would take every key for a new one.
+            History::Remote
+                if kind == ReplicaKind::Fallback
+                    || keyspace == Keyspace::OWN
+                    || self.overlay.is_some()
+                    || self.is_only_writer(keyspace) =>
+            {
+                History::Shared
+            }
+            history => history,
+        }
     }
 
     /// Whether a member may still run a keyspace that this node has stopped for a change of home.

@@ -334,9 +334,13 @@ impl Topology {
         let datacenters = view.members().map(|one| (one.id, one.datacenter.clone()));
         self.datacenters = datacenters.collect();
         // A view also lists former members.
-        self.history = if view.members().count() == 1 { History::Own } else { History::Shared };
         let names: BTreeSet<&str> =
             view.members().map(|member| member.datacenter.as_str()).collect();
+        self.history = match (view.members().count(), names.len()) {
+            (1, _) => History::Own,
+            (_, 1) => History::Shared,
+            _ => History::Remote,
+        };
         let datacenter = |node: NodeId| {
             let member = view.get(node)?;
             names.iter().position(|name| *name == member.datacenter)

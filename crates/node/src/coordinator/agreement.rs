@@ -20,9 +20,12 @@ mod record;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, Home, Level, Outcome};
-use causality::{Actor, HybridTime, Incarnation, Instant, NodeId, Tag};
-use cells::{Keyspace, OwnedOp};
+use causality::{Actor, Counters, HybridTime, Incarnation, Instant, Millis, NodeId, Tag};
+use cells::types::deadline::NEVER;
+use cells::types::string;
+use cells::{KeyAddress, Keyspace, OwnedOp};
 use codec::Coded;
+use replica::describe_record;
 use wire::HomeChoice;
 
 use super::Coordinator;
@@ -33,7 +36,7 @@ use crate::event::{ReplyTo, Requester};
 use crate::primaries::route::Route;
 use crate::trial::RECORD_PREFIX;
 use batches::Batch;
-use record::Ballot;
+use record::{Ballot, Proposal, Record};
 
 /// How often a group with waiting calls looks at their deadlines.
 const LOOK_EVERY_MS: u64 = 50;
@@ -92,6 +95,31 @@ enum Stage {
     Running,
     Proposing,
     Checking,
+}
+
+/// Returns the time up to which this replica has applied all that its record of a linearizable
+/// keyspace proposes. A renewal may have been answered, and yet be in no replica but its leader's.
+pub(crate) fn agreed_until(cx: &mut Context, keyspace: Keyspace, shard: u16) -> Millis {
+    if !cx.home_of(keyspace).is_some_and(|home| home.is_linearizable) {
+        return NEVER;
+    }
+    let Group { choice, actor, key, .. } = Group::new(cx, (keyspace, shard));
+    let Some(replica) = cx.replicas.get(shard) else { return Millis(0) };
+    let applied = replica.clock().get(actor).map_or(0, Counters::base);
+    let key = KeyAddress { keyspace: Keyspace::OWN, key: &key };
+    let reader = replica.stored_reader(&mut cx.store, key);
+    let Ok(versions) = reader.and_then(|mut cells| string::siblings(&mut cells)) else {
+        return Millis(0);
+    };
+    let record = Record::of_values(cx, &choice, versions.iter().map(|it| &it.value[..]));
+    let Some(Proposal { start, ops, .. }) = record.map(|record| record.accepted) else {
+        return Millis(0);
+    };
+    let Some(known) = applied.checked_sub(start).and_then(|it| usize::try_from(it).ok()) else {
+        return Millis(0);
+    };
+    let time_of = |op: &Vec<u8>| describe_record(op).map_or(Millis(0), |(time, _)| time.millis());
+    ops.get(known).map_or(NEVER, time_of)
 }
 
 impl Group {

@@ -47,6 +47,9 @@ impl Coordinator {
                 let see = |found: Option<&[u8]>| answer(PointResult::Read(found));
                 return replica.point_read(store, (key, item), time, see).ok()?;
             }
+            PointOperation::Write(Item::String, _) if cx.deletes.win_in.contains(key.keyspace) => {
+                return None;
+            }
             PointOperation::Write(item, value) => {
                 let value = (value, cx.topology.history());
                 let done = replica.overwrite(store, time, (key, item), value, |_| ()).ok()??;
@@ -152,15 +155,18 @@ pub(super) fn execute_point(
 ) -> Option<Executed> {
     let operation = PointOperation::of(&call.operation)?;
     let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, operation.item());
-    let (time, read_time, history) = (cx.time(), call_time(cx), cx.topology.history());
+    let (time, read_time) = (cx.time(), call_time(cx));
     match operation {
         PointOperation::Read(_) => {
             let replica = cx.replicas.get_mut(shard)?;
             let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
             Some((replica.point_read(&mut cx.store, at, read_time, see).ok()??, Vec::new()))
         }
+        // The value needs its logins.
+        PointOperation::Write(Item::String, _) if cx.deletes.win_in.contains(call.keyspace) => None,
         PointOperation::Write(_, value) => {
             let before = Before::of(cx, primaries, shard, at.0);
+            let history = cx.history_of(call.keyspace, ReplicaKind::Owned);
             let (replica, mut ops) = (cx.replicas.get_mut(shard)?, Vec::with_capacity(1));
             let keep = |op: &Op<'_>| ops.push(OwnedOp::from(op));
             let done =

@@ -4,7 +4,7 @@
 //! and does not undo the others. No write runs after one that the node has refused, at a limit for
 //! example, so a rename never removes a source that it could not copy.
 
-use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
+use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, ChangeKind, Operation, Outcome, TextError};
 use cells::types::counter::{self, Tally};
 use cells::types::key;
 use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl, Version};
@@ -43,6 +43,8 @@ pub(super) fn execute_batch(
     let elements_before = cx.counts.elements;
     let said_before = cx.changes.said_count();
     let mut failure = check_writes(cx, batch).err();
+    cx.deletes.is_evicting =
+        batch.parts.iter().any(|it| it.operation == Operation::Name(ChangeKind::Evicted));
     for part in &batch.parts {
         let outcome = match &part.operation {
             Operation::Name(name) => {
@@ -89,6 +91,7 @@ pub(super) fn execute_batch(
             }
         });
     }
+    cx.deletes.is_evicting = false;
     Ok((Outcome::Batch(outcomes), ops))
 }
 
@@ -155,7 +158,7 @@ pub(super) fn version(
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut reader = replica.reader(&mut *rows, key, time)?;
-    // Cells may outlive their key: expired data, and its record.
+    // Cells may outlive their key: expired data, and settings.
     if !key::exists(&mut reader)? {
         return Ok(0);
     }

@@ -4,7 +4,7 @@ use api::{ChangeKind, Comparison, KeyType, Operation, Outcome, Presence};
 use causality::Millis;
 use cells::ReadCells;
 use cells::types::key::Kind;
-use cells::types::{Draft, TypeError, key};
+use cells::types::{Draft, TypeError, key, logins};
 use replica::Reader;
 
 use super::bounded::refuse_bounded;
@@ -44,8 +44,8 @@ pub(super) fn run(
     }
 }
 
-/// Deletes a key; returns whether it existed.
-pub(super) fn delete(
+/// Deletes what this node has seen of a key, and no concurrent write; returns whether it existed.
+pub(super) fn remove(
     cells: &mut Reader<'_>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
@@ -53,6 +53,16 @@ pub(super) fn delete(
     let is_done = key::delete(cells, draft)?;
     said.extend(is_done.then_some(ChangeKind::Deleted));
     Ok(is_done)
+}
+
+/// Deletes a key; returns whether it existed.
+pub(super) fn delete(
+    cells: &mut Reader<'_>,
+    draft: &mut Draft,
+    said: &mut ChangeKinds,
+) -> Result<bool, TypeError> {
+    let is_done = remove(cells, draft, said)?;
+    logins::log_out(cells, draft).map(|()| is_done)
 }
 
 /// Sets a key's expiry, or deletes the key if that has passed; returns whether it existed.

@@ -31,7 +31,6 @@ pub(crate) fn mint(
     check_key_copies(key, &draft)?;
     let count = draft.changes().len() + usize::from(draft.clears_key());
     let mut ops = Vec::with_capacity(count);
-    replica.write_after(draft.after());
     if let Some(clear) = draft.first_clear(|| replica.whole_clock()) {
         ops.push(replica.mint_range_clear(store, time, key, clear)?);
     }

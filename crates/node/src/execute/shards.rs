@@ -4,13 +4,12 @@
 
 use api::{CallError, ChangeKind, KeyType, Outcome, Position, ShardOperation};
 use causality::Millis;
-use cells::types::{Draft, History, KeyExpiry};
 use cells::{KeyAddress, Keyspace, OwnedOp};
-use replica::Replica;
+use replica::{Replica, ReplicaError};
 use storage::Store;
 
 use super::keys::type_of;
-use super::outcomes::{Executed, mint, replica_error};
+use super::outcomes::{Executed, replica_error};
 use crate::context::Context;
 use crate::trial::Rows;
 
@@ -43,10 +42,11 @@ pub(super) fn execute_on_shard(
             Outcome::Integer(i64::try_from(count).unwrap_or(i64::MAX))
         }
         ShardOperation::Clear { keyspaces } => {
-            let (mut ops, history) = (Vec::new(), cx.topology.history());
+            let mut ops = Vec::new();
             for keyspace in keyspaces {
-                let cleared = clear(replica, &mut *rows, now, *keyspace, history)?;
-                if !cleared.is_empty() {
+                let cleared = clear(replica, &mut *rows, now, *keyspace);
+                let cleared = cleared.map_err(|error| replica_error(&error))?;
+                if cleared.is_some() {
                     cx.changes.say(KeyAddress { keyspace: *keyspace, key: &[] }, ChangeKind::Other);
                 }
                 ops.extend(cleared);
@@ -57,31 +57,16 @@ pub(super) fn execute_on_shard(
     Ok((outcome, Vec::new()))
 }
 
-/// Clears a keyspace. Its counters get their expiries back, so that increments which are made
-/// elsewhere meanwhile end.
+/// Clears a keyspace, unless it is empty.
 fn clear(
     replica: &mut Replica,
     store: &mut dyn Store,
     now: Millis,
     keyspace: Keyspace,
-    history: History,
-) -> Result<Vec<OwnedOp>, CallError> {
-    let failed = |error| replica_error(&error);
-    if !replica.has_keyspace(store, keyspace).map_err(failed)? {
-        return Ok(Vec::new());
-    }
-    let expiries = match history {
-        History::Shared => replica.expiring_counters(store, keyspace, now).map_err(failed)?,
-        History::Own => Vec::new(),
-    };
+) -> Result<Option<OwnedOp>, ReplicaError> {
     let whole = KeyAddress { keyspace, key: &[] };
-    let mut ops = vec![replica.mint_clear(store, now, whole).map_err(failed)?];
-    for (key, expiry) in &expiries {
-        let (key, mut draft) = (KeyAddress { keyspace, key }, Draft::new(replica.next_dot()));
-        KeyExpiry::set(&mut replica.reader(store, key, now)?, Some(*expiry), &mut draft)?;
-        ops.extend(mint(replica, store, now, key, draft).map_err(failed)?);
-    }
-    Ok(ops)
+    let has_keys = replica.has_keyspace(store, keyspace)?;
+    has_keys.then(|| replica.mint_clear(store, now, whole)).transpose()
 }
 
 /// Scans the keys from a position on, and returns those that have a visible value.

@@ -1,100 +1,294 @@
-//! Removes expired keys of many cells promptly, in order of expiry.
+//! The reaper: deletes expired keys and fields by ordinary operations, in order of expiry.
 //!
-//! Sessions and rate limiters expire thousands of them each second, so they are found by an index,
-//! not by a walk over all keys. Each costs one operation: a clear that also removes the key's
-//! record. That is safe once nothing older than the expiry can arrive: every owner has what all
-//! owners had minted until then, and no other member holds anything that old for owners. While some
-//! member cannot confirm that, the slower walk ([`super::leftovers`]) removes the cells that the
-//! records hide.
+//! A replica cannot tell an abandoned key from one that was renewed elsewhere, so the clock alone
+//! is no reason to delete. These are:
 //!
-//! Bound: a few keys per turn, then a pause.
+//! - **Everyone has been heard.** This replica has the writes, up to the deadline, of every owner
+//!   in reach and of a majority of each datacenter.
+//! - **Those who are not heard never had it.** It was written after they went down. So what is kept
+//!   for them is what was live then, however long they stay away.
+//! - **There is no room**: the node is above `maxmemory`, or low on disk. It then waits only for
+//!   the owners in reach, and may end a key that has been renewed elsewhere.
 
-use causality::{Instant, SKEW_BOUND_MS};
+use std::collections::BTreeMap;
 
-use super::leftovers::{purge_key, settled_until};
+use api::ChangeKind;
+use causality::{Instant, Millis, NodeId, SKEW_BOUND_MS};
+use cells::types::key::{ReapLimits, Reaped, reap};
+use cells::{CellAddress, Draft, Keyspace, OwnedOp};
+use smallvec::SmallVec;
+
+use super::leftovers::broadcast;
+use crate::cluster::liveness::Liveness;
 use crate::context::Context;
+use crate::execute::outcomes::mint;
+use crate::mutation::Mutation;
+use crate::mutation::calls::expiry_time;
 
-/// Keys that are removed in one turn, and the pause before the next ones.
-const KEYS_PER_TURN: usize = 48;
-const PAUSE_MS: u64 = 4;
+/// How many keys a turn takes. That doubles with each second that a pass over the shards lasts, so
+/// the reaper keeps pace with any rate of writes, and pauses clients no longer than it must.
+const KEYS_PER_TURN: usize = 256;
+const DOUBLINGS_MAX: u64 = 6;
 
 /// The most shards that are looked at in one turn.
 const SHARDS_PER_TURN: usize = 32;
 
-/// The position of the scan for expired keys.
+/// The operations that are sent together have about this size at most.
+const BATCH_SIZE: usize = 256 << 10;
+
+/// A generous bound on clock skew.
+const MARGIN_MS: u64 = 10_000;
+
+/// Deadlines are stated only if everyone has been heard within this time.
+const IN_TOUCH_MS: u64 = 3 * MARGIN_MS;
+
+/// Tells up to when a replica has all that was agreed in a keyspace, if that is linearizable.
+type AgreedUntil = fn(&mut Context, Keyspace, u16) -> Millis;
+
+/// Positions in the indexes of deadlines.
+type Positions = BTreeMap<Keyspace, Vec<u8>>;
+
+/// The state of the reaper.
 #[derive(Debug, Default)]
-pub(crate) struct Expiry {
+pub(crate) struct Reaper {
     due: Instant,
+    /// When the current pass over the shards began, and how far it has come.
+    begun: Option<Instant>,
     shard: u16,
-    /// The position in the shard's expiry index.
-    column: Vec<u8>,
-    /// Whether the current pass over the shards has removed anything.
-    has_removed: bool,
+    positions: Positions,
+    room: Option<Room>,
+    /// Since when this node has seen others down.
+    down_since: BTreeMap<NodeId, Millis>,
+    outages: BTreeMap<u16, Outage>,
 }
 
-impl Expiry {
+/// A request to free memory.
+#[derive(Clone, Copy, Debug)]
+struct Room {
+    bytes_max: u64,
+    /// When these have been passed too, nothing that has expired is left.
+    shards_left: usize,
+}
+
+/// The absence of a datacenter's majority. The keys from before it are passed only once.
+#[derive(Debug, Default)]
+struct Outage {
+    since: Millis,
+    positions: Positions,
+}
+
+/// Up to when a replica has the writes of the other owners.
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    /// Those in reach.
+    in_reach: Millis,
+    /// Those in reach, and a majority of each datacenter.
+    everyone: Millis,
+}
+
+impl Heard {
+    fn of(cx: &Context, shard: u16) -> Self {
+        let now = expiry_time(cx);
+        if cx.is_mutated(Mutation::ReapedByClock) || cx.is_mutated(Mutation::ExpiredEarly) {
+            return Self { in_reach: now, everyone: now };
+        }
+        let others = cx.topology.other_owners(shard).into_iter();
+        let in_reach = others.filter(|owner| cx.is_reachable(*owner));
+        let in_reach = in_reach.map(|owner| cx.complete_from(owner, shard)).fold(now, Millis::min);
+        Self { in_reach, everyone: in_reach.min(cx.majorities_complete_until(shard)) }
+    }
+
+    /// What may be done for having heard everyone.
+    fn limits(self, cx: &Context) -> ReapLimits {
+        let may_state = cx.time() < self.everyone.plus(IN_TOUCH_MS);
+        ReapLimits { until: self.everyone.minus(MARGIN_MS), written_after: None, may_state }
+    }
+}
+
+impl Reaper {
     pub(crate) const fn next_deadline(&self) -> Instant {
         self.due
     }
 
-    /// Removes the next few keys that have expired.
-    pub(crate) fn remove_expired(&mut self, cx: &mut Context) {
+    /// Asks for expired keys to be deleted until the data has at most this size.
+    pub(crate) fn make_room(&mut self, cx: &Context, bytes_max: u64) {
+        // The pass may be in the middle of a shard.
+        let shards_left =
+            self.room.map_or(cx.replicas.shards().count() + 1, |room| room.shards_left);
+        self.room = Some(Room { bytes_max, shards_left });
+        self.due = cx.now;
+    }
+
+    pub(crate) const fn is_making_room(&self) -> bool {
+        self.room.is_some()
+    }
+
+    /// Deletes the next few keys that have expired.
+    pub(crate) fn reap_expired(&mut self, cx: &mut Context, agreed_until: AgreedUntil) {
         if cx.now < self.due {
             return;
         }
         if !cx.may_remove_by_time() {
             self.due = cx.next_round;
+            self.room = None;
             return;
         }
-        self.due = cx.now.plus(PAUSE_MS);
-        let mut left = KEYS_PER_TURN;
+        self.due = cx.now.plus(1);
+        if self.begun.is_none() {
+            self.note_outages(cx);
+        }
+        let seconds = cx.now.since(*self.begun.get_or_insert(cx.now)) / 1_000;
+        let mut left = KEYS_PER_TURN << seconds.min(DOUBLINGS_MAX);
         for _ in 0..SHARDS_PER_TURN {
-            let Expiry { shard, column, .. } = self;
-            let (at, from) = (*shard, std::mem::take(column));
-            let Some(shard) = cx.replicas.first_from(at) else {
-                // The pass is complete. The next begins with the next round, or sooner if this one
-                // removed keys.
-                let next_round = cx.next_round;
+            self.room.take_if(|room| room.shards_left == 0 || cx.client_bytes() <= room.bytes_max);
+            let Some(shard) = cx.replicas.first_from(self.shard) else {
                 self.shard = 0;
-                if !std::mem::take(&mut self.has_removed) {
-                    self.due = next_round;
-                }
+                self.begun = None;
+                self.due = if self.room.is_some() { self.due } else { cx.next_round };
                 return;
             };
-            let from = if shard == at { from } else { Vec::new() };
-            let (count, next) = self.remove_expired_in(cx, shard, &from, left);
-            left -= count.min(left);
-            self.shard = if next.is_some() { shard } else { shard + 1 };
-            self.column = next.unwrap_or_default();
+            if std::mem::replace(&mut self.shard, shard) != shard {
+                self.positions.clear();
+            }
+            self.reap_shard(cx, shard, agreed_until, &mut left);
             if left == 0 {
                 return;
             }
+            self.shard += 1;
+            self.positions.clear();
+            self.room.iter_mut().for_each(|room| room.shards_left -= 1);
         }
     }
 
-    /// Returns the number of keys scanned in a shard, and where to resume.
-    fn remove_expired_in(
+    fn note_outages(&mut self, cx: &Context) {
+        let is_down =
+            |node: &NodeId| cx.liveness(*node) == Liveness::Down && !cx.is_reachable(*node);
+        self.down_since.retain(|node, _| is_down(node));
+        for node in cx.other_members().filter(is_down) {
+            self.down_since.entry(node).or_insert_with(|| cx.time());
+        }
+    }
+
+    fn reap_shard(
         &mut self,
         cx: &mut Context,
         shard: u16,
-        from: &[u8],
-        count_max: usize,
-    ) -> (usize, Option<Vec<u8>>) {
-        if !cx.serves(shard) || !cx.maintains(shard) {
-            return (0, None);
+        agreed_until: AgreedUntil,
+        left: &mut usize,
+    ) {
+        // The node that is short of memory does not wait for another to free it.
+        if !cx.serves(shard) || self.room.is_none() && !cx.maintains(shard) {
+            return;
         }
-        // Wait out the skew bound too: the record also hides writes from clocks that are ahead.
-        let until = settled_until(cx, shard).minus(SKEW_BOUND_MS);
-        let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
-        // Unreadable rows are left to verification.
-        let Ok((found, next)) = replica.find_expired(&mut cx.store, (from, until), count_max)
-        else {
-            return (0, None);
+        let Some(replica) = cx.replicas.get(shard) else { return };
+        let keyspaces = replica.key_counts().map(|(keyspace, _)| keyspace);
+        let keyspaces: SmallVec<[_; 4]> = keyspaces.filter(|it| *it != Keyspace::OWN).collect();
+        let heard = Heard::of(cx, shard);
+        let lacks_room = self.room.is_some() || cx.store.admit().is_err();
+        let mut outage = self.take_outage(cx, shard);
+        for keyspace in keyspaces {
+            let mut limits = heard.limits(cx);
+            // Where a home or an agreement orders the writes, a renewal is a promise.
+            if lacks_room && !cx.membership.homes.foreign.contains(keyspace) {
+                limits.until = heard.in_reach.minus(SKEW_BOUND_MS);
+            }
+            let agreed = agreed_until(cx, keyspace, shard);
+            limits.until = limits.until.min(agreed);
+            let position = self.positions.entry(keyspace).or_default();
+            reap_keyspace(cx, (shard, keyspace), (heard, limits), position, left);
+            if let Some(Outage { since, positions }) = &mut outage {
+                let limits = ReapLimits {
+                    until: heard.in_reach.minus(MARGIN_MS).min(agreed),
+                    written_after: Some(since.plus(SKEW_BOUND_MS)),
+                    may_state: false,
+                };
+                let position = positions.entry(keyspace).or_default();
+                reap_keyspace(cx, (shard, keyspace), (heard, limits), position, left);
+            }
+        }
+        self.outages.extend(outage.map(|outage| (shard, outage)));
+    }
+
+    /// Returns the outage that keeps a shard from hearing everyone, if all who are missed are down.
+    fn take_outage(&mut self, cx: &Context, shard: u16) -> Option<Outage> {
+        let known = self.outages.remove(&shard);
+        let owners = cx.topology.all_owners(shard);
+        let lacks_majority = |datacenter| {
+            let there = owners.iter().filter(|owner| owner.datacenter == datacenter);
+            2 * there.clone().filter(|owner| cx.is_reachable(owner.node)).count() <= there.count()
         };
-        for leftover in &found {
-            let (count, _) = purge_key(cx, shard, leftover, None);
-            self.has_removed |= count > 0;
+        let missed =
+            owners.iter().filter(|it| !cx.is_reachable(it.node) && lacks_majority(it.datacenter));
+        let mut since = None;
+        for owner in missed {
+            since = since.max(Some(*self.down_since.get(&owner.node)?));
         }
-        (found.len(), next)
+        let since =
+            if cx.is_mutated(Mutation::ReapedInOutage) { since.map(|_| Millis(0)) } else { since }?;
+        Some(known.filter(|it| it.since == since).unwrap_or(Outage { since, ..Outage::default() }))
+    }
+}
+
+/// Deletes up to `left` of a keyspace's expired keys and fields, from a position in its index on.
+fn reap_keyspace(
+    cx: &mut Context,
+    (shard, keyspace): (u16, Keyspace),
+    (heard, limits): (Heard, ReapLimits),
+    position: &mut Vec<u8>,
+    left: &mut usize,
+) {
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    // Unreadable rows are left to verification.
+    let found = replica.find_expired(&mut cx.store, keyspace, (position, limits.until), *left);
+    let Ok((found, next)) = found else { return };
+    *position = next;
+    *left -= found.len();
+    let (mut ops, mut size) = (Vec::with_capacity(found.len()), 0);
+    for expiration in &found {
+        let known_count = ops.len();
+        reap_cell(cx, shard, expiration.cell.borrow(), limits, &mut ops);
+        let is_unconfirmed = limits.written_after.is_none() && expiration.at > heard.everyone;
+        cx.counts.leftovers.unconfirmed += u64::from(is_unconfirmed && ops.len() > known_count);
+        size += ops[known_count..].iter().map(OwnedOp::size).sum::<usize>();
+        if size >= BATCH_SIZE {
+            broadcast(cx, shard, std::mem::take(&mut ops));
+            size = 0;
+        }
+    }
+    if !ops.is_empty() {
+        broadcast(cx, shard, ops);
+    }
+}
+
+/// Deletes a cell's key, or only its field, if that has expired. Adds the operations to `ops`.
+fn reap_cell(
+    cx: &mut Context,
+    shard: u16,
+    CellAddress { key, column }: CellAddress<'_>,
+    limits: ReapLimits,
+    ops: &mut Vec<OwnedOp>,
+) {
+    let time = cx.time();
+    // A write would settle the key's tentative ones.
+    let Some(replica) = cx.replicas.get_mut(shard).filter(|it| !it.has_tentative(key)) else {
+        return;
+    };
+    let mut draft = Draft::new(replica.next_dot());
+    let group = replica.lend_group();
+    // Malformed cells are left to an operator.
+    let Ok(mut stored) = replica.stored_reader_over(&mut cx.store, key, group) else { return };
+    let Ok(reaped) = reap(&mut stored, column, limits, &mut draft) else { return };
+    let group = stored.into_group();
+    replica.keep_group(group);
+    // On failure, a later pass tries again.
+    let Ok(minted) = mint(replica, &mut cx.store, time, key, draft) else { return };
+    cx.counts.leftovers.removed += minted.len() as u64;
+    ops.extend(minted);
+    if let Reaped::Key(deadline) = reaped {
+        cx.counts.leftovers.expired += 1;
+        // No index has told of its expiry.
+        if !deadline.is_listed && cx.changes.listeners.is_any() {
+            cx.changes.add(key.keyspace, key.key.to_vec(), ChangeKind::Expired);
+        }
     }
 }

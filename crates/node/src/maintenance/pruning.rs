@@ -1,4 +1,5 @@
-//! Drops expired versions, log entries that no owner needs, and obsolete clears.
+//! Drops versions whose fixed expiry has passed, log entries that no owner needs, and obsolete
+//! clears.
 //!
 //! The log keeps an operation until every owner has it. An owner that stays down would so fill the
 //! disks of the others. When the log is too large it is therefore no longer kept for owners that
@@ -35,15 +36,9 @@ impl Pruning {
             if may_expire {
                 let _ = replica.expire(&mut cx.store, expired_by);
             }
-            // Every owner drops them, and one counts.
-            let expired_count = replica.take_expired_count();
-            if expired_count > 0 && cx.maintains(shard) {
-                cx.counts.leftovers.expired += expired_count;
-            }
             if !is_unstable {
                 continue;
             }
-            let Some(replica) = cx.replicas.get_mut(shard) else { continue };
             replica.forget_recent(time);
             let owners = cx.topology.everyone(shard);
             let awaited = awaited.as_deref().unwrap_or(owners);

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use causality::Instant;
+use cells::types::key::finish;
 use cells::types::stream::{Stream, leaves_trimmed};
 use cells::{Draft, KeyAddress};
 
@@ -55,7 +56,8 @@ impl TrimmedStreams {
         let mut draft = Draft::new(replica.next_dot());
         // Unreadable rows are left to verification.
         let Ok(mut reader) = replica.reader(&mut cx.store, key, time) else { return };
-        if Stream::open(&mut reader).and_then(|mut one| one.reclaim(&mut draft)).is_ok() {
+        let reclaimed = Stream::open(&mut reader).and_then(|mut one| one.reclaim(&mut draft));
+        if reclaimed.and_then(|()| finish(&mut reader, &mut draft)).is_ok() {
             let is_more = leaves_trimmed(&draft);
             if mint_unawaited(cx, shard, key, draft) > 0 && is_more {
                 self.insert((keyspace, key.key.to_vec()));

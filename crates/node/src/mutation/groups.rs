@@ -47,8 +47,8 @@ impl Mutation {
     pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
 
     /// The wrong rules of the cleanup after deleted and expired keys.
-    pub const OF_LEFTOVERS: [Self; 3] =
-        [Self::ReapedByClock, Self::NoFloors, Self::RetiredDespiteHints];
+    pub const OF_LEFTOVERS: [Self; 4] =
+        [Self::ReapedByClock, Self::ReapedInOutage, Self::NoFloors, Self::RetiredDespiteHints];
 
     /// The wrong rules of time that the simulator catches.
     pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];

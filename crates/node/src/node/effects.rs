@@ -4,8 +4,7 @@ use storage::Store;
 
 use super::Node;
 use crate::effect::Effect;
-use crate::maintenance::counters::settle_counters;
-use crate::maintenance::orphans::remove_orphans;
+use crate::maintenance::races::settle_races;
 use crate::replication::apply::acknowledge;
 use crate::replication::pass_on;
 use crate::withdrawn::revive;
@@ -34,8 +33,7 @@ impl Node<dyn Store> {
                 replication.waiting.apply_ready(cx, &mut coordinator.primaries);
                 revive(cx, shard);
                 anti_entropy.log_fetches.on_applied(cx, shard);
-                settle_counters(cx, shard);
-                remove_orphans(cx, shard);
+                settle_races(cx, shard);
                 self.say_applied(shard);
                 self.coordinator.on_applied(&mut self.cx, shard);
             }

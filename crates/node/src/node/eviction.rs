@@ -40,7 +40,7 @@ impl Node<dyn Store> {
         self.cx.replicas.values().flat_map(replica::Replica::key_counts)
     }
 
-    /// Returns how many expired keys this node has removed from the shards that it maintains.
+    /// Returns how many expired keys this node has deleted.
     #[must_use]
     pub const fn expired_count(&self) -> u64 {
         self.cx.counts.leftovers.expired
@@ -57,6 +57,18 @@ impl Node<dyn Store> {
                 return;
             }
         }
+    }
+
+    /// Has expired keys deleted, also without having heard every datacenter, until the data has at
+    /// most this size.
+    pub fn make_room(&mut self, bytes_max: u64) {
+        self.maintenance.reaper.make_room(&self.cx, bytes_max);
+    }
+
+    /// Whether expired keys may be left that [`Self::make_room`] will delete.
+    #[must_use]
+    pub const fn is_making_room(&self) -> bool {
+        self.maintenance.reaper.is_making_room()
     }
 
     /// Chooses up to `count` keys to evict from the shards that this node maintains.

@@ -23,7 +23,7 @@ use crate::cluster::topology::Topology;
 use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::freshness::Settling;
-use crate::context::{Context, Counts};
+use crate::context::{Context, Counts, Deletes};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
@@ -93,6 +93,7 @@ impl<S: Store + 'static> Node<S> {
             settling: Settling::resumed(saved.as_ref().map_or(Millis(0), |it| it.settled_until)),
             diverged: BTreeSet::new(),
             fitness: Fitness::default(),
+            deletes: Deletes::default(),
             unstable,
             unfinished: BTreeMap::new(),
             order: Order::default(),

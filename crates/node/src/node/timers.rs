@@ -5,6 +5,7 @@ use storage::Store;
 
 use super::Node;
 use crate::cluster::{clock_sync, fitness, gossiping, shard_reports, views};
+use crate::coordinator::agreement::agreed_until;
 use crate::handouts::review_handouts;
 use crate::ledger::tracking;
 use crate::maintenance::tasks::TaskKind;
@@ -47,7 +48,7 @@ const EACH_ROUND: &[Task] = &[
 const BY_DEADLINE: &[Task] = &[
     Node::advance_cold_messages,
     Node::say_expired,
-    |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx),
+    |Node { maintenance, cx, .. }| maintenance.reaper.reap_expired(cx, agreed_until),
     |Node { maintenance, coordinator, cx, .. }| {
         maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
     },

@@ -24,7 +24,7 @@ pub struct Introspection {
     pub conflicts: u64,
     /// Of those, the losers that a later write has removed.
     pub losers_removed: u64,
-    /// Counters that may count again what was deleted: the logs no longer showed their race.
+    /// Deletes of counters and sessions that may be undone: the logs no longer showed their race.
     pub unchecked_races: u64,
 }
 

@@ -5,7 +5,7 @@
 
 use causality::{Dot, HybridTime, Instant, Millis, NodeId};
 use cells::types::bounded::Account;
-use cells::types::{counter, register, zset};
+use cells::types::{counter, deadline, register, zset};
 use cells::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 use codec::Coded as _;
 use storage::Store;
@@ -92,6 +92,11 @@ fn traced_versions(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
             Some(Family::Account) => {
                 Account::from_bytes(version.payload).ok().map(|one| one.to_string().into_bytes())
             }
+            Some(Family::KeyExpiry | Family::Register | Family::MapField)
+                if deadline::is_setting(version.payload) =>
+            {
+                Some(if version.expiry.is_some() { "set" } else { "none" }.into())
+            }
             Some(family) if family.has_counters() && !counter::is_written(version.payload) => {
                 counter::show_version(version.payload).map(String::into_bytes)
             }
@@ -105,7 +110,7 @@ fn traced_versions(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
             column: column.to_vec(),
             dot: version.dot,
             time: version.time,
-            expiry: version.expiry,
+            expiry: deadline::shown_expiry(family, version),
             value: value[..value.len().min(VALUE_SIZE_MAX)].to_vec(),
         }
     };

@@ -49,7 +49,11 @@ fn rows(net: &mut Net) -> usize {
 
 /// Starts a cluster with long exchange and gossip intervals, so that days are cheap to simulate.
 fn slow(seed: u64, mutation: Option<Mutation>) -> Net {
-    let mut net = Net::start_with(&[3], seed, |config| {
+    slow_in(&[3], seed, mutation)
+}
+
+fn slow_in(datacenters: &[u32], seed: u64, mutation: Option<Mutation>) -> Net {
+    let mut net = Net::start_with(datacenters, seed, |config| {
         config.exchange_interval_ms = 30 * SECOND_MS;
         config.gossip.interval_ms = 30 * SECOND_MS;
         config.verification.period_ms = 0;
@@ -172,9 +176,9 @@ fn rows_of_short_lived_keys_are_removed_promptly() {
     assert!(net.is_converged());
 }
 
-/// A key expires on one side of a partition, after its expiry was extended on the other.
+/// A key expires in one datacenter, after its expiry was extended in another that is cut off.
 fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = slow(seed, mutation);
+    let mut net = slow_in(&[2, 1], seed, mutation);
     let owners = [1, 2, 3].map(id);
     let end = net.now.plus(120 * SECOND_MS);
     for key in ["a", "b"] {
@@ -197,6 +201,57 @@ fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> Chec
         check(members(&mut net, node, "b") == 0, || format!("{node:?}: b came back"))?;
     }
     check(net.is_converged(), || "not converged".into())
+}
+
+/// Two datacenters with a session, which the second renews after they are cut apart. The first
+/// writes another key then. Both keys have expired there when this returns.
+fn renewed_beyond_a_cut(mutation: Option<Mutation>) -> Net {
+    let mut net = Net::start_with(&[2, 2], 1, |config| config.verification.period_ms = 0);
+    net.mutate(mutation);
+    let write = |net: &mut Net, key| {
+        net.ask(id(1), call(key, set("x")));
+        net.ask(id(1), call(key, Operation::ExpireAt { at: net.now.plus(60 * SECOND_MS) }));
+    };
+    write(&mut net, "session");
+    net.run(5 * SECOND_MS);
+    for (left, right) in [(1, 3), (1, 4), (2, 3), (2, 4)] {
+        net.cut(id(left), id(right));
+    }
+    assert_eq!(net.ask(id(3), call("session", Operation::Persist)), Outcome::Integer(1));
+    net.run(30 * SECOND_MS);
+    write(&mut net, "new");
+    net.run(120 * SECOND_MS);
+    net
+}
+
+fn has_session_after_healing(mut net: Net) -> bool {
+    net.heal();
+    net.run(30 * SECOND_MS);
+    assert!(net.is_converged());
+    net.ask(id(1), call("session", Operation::Exists)) == Outcome::Integer(1)
+}
+
+fn only_new_keys_are_reaped_in_a_cut(_: u64, mutation: Option<Mutation>) -> CheckResult {
+    let net = renewed_beyond_a_cut(mutation);
+    let count = net.nodes[&id(1)].data_size().key_count;
+    check(has_session_after_healing(net), || "the renewed session is lost".into())?;
+    check(count == 1, || format!("{count} keys were stored in the cut"))
+}
+
+#[test]
+fn a_cut_keeps_the_expired_keys_that_the_other_side_has() {
+    assert_eq!(only_new_keys_are_reaped_in_a_cut(1, None), Ok(()));
+}
+
+#[test]
+fn a_node_without_room_gives_up_a_renewal_and_counts_that() {
+    let mut net = renewed_beyond_a_cut(None);
+    net.nodes.get_mut(&id(1)).unwrap().make_room(0);
+    net.run(SECOND_MS);
+    let node = &net.nodes[&id(1)];
+    assert_eq!((node.is_making_room(), node.data_size().key_count), (false, 0));
+    assert_eq!(node.status().leftovers.unconfirmed, 1);
+    assert!(!has_session_after_healing(net));
 }
 
 /// Only a fallback node has an increment when its owner dies and is removed. Meanwhile the counter
@@ -277,8 +332,12 @@ fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> Check
     Err("no placement fits".into())
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 3] =
-    [extend_expiry_during_partition, any_increment_outlives_its_owner, all_leftovers_are_removed];
+const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 4] = [
+    extend_expiry_during_partition,
+    only_new_keys_are_reaped_in_a_cut,
+    any_increment_outlives_its_owner,
+    all_leftovers_are_removed,
+];
 
 #[test]
 fn expired_and_reset_keys_leave_no_rows() {

@@ -7,11 +7,17 @@ use super::ClientHub;
 use super::usage::{Eviction, ExpirySample, ProcessUsage};
 
 impl ClientHub {
+    /// Returns `maxmemory`, if it is set.
+    #[must_use]
+    pub fn bytes_max(&self) -> Option<u64> {
+        let bytes_max = self.settings.borrow().number("maxmemory");
+        Some(u64::try_from(bytes_max).unwrap_or(u64::MAX)).filter(|bytes| *bytes > 0)
+    }
+
     /// Returns the eviction settings; `None` if eviction is off.
     #[must_use]
     pub fn eviction(&self) -> Option<Eviction> {
         let settings = self.settings.borrow();
-        let bytes_max = u64::try_from(settings.number("maxmemory")).unwrap_or(u64::MAX);
         let samples = usize::try_from(settings.number("maxmemory-samples")).unwrap_or(usize::MAX);
         let leaving = match settings.get("maxmemory-policy")? {
             "allkeys-random" => EvictionPolicy::Any,
@@ -19,7 +25,7 @@ impl ClientHub {
             "noeviction" => return None,
             _ => EvictionPolicy::Ending,
         };
-        (bytes_max > 0).then_some(Eviction { bytes_max, leaving })
+        Some(Eviction { bytes_max: self.bytes_max()?, leaving })
     }
 
     /// Records the node's key counts, which are added up by keyspace, and its data size.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use crate::table::{Race, races};
+use crate::table::{PAUSE, Race, races};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/redis/races.md");
 
@@ -11,7 +11,10 @@ const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/redis/races.
 const MARK: &str = "<!-- Written from crates/redis/tests/races/races.txt by its test. -->\n";
 
 fn cell(race: &Race, lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let code = |line: &str| format!("`{}`", line.replace(&race.key, "k"));
+    let code = |line: &str| match line {
+        PAUSE => "a pause".to_owned(),
+        _ => format!("`{}`", line.replace(&race.key, "k")),
+    };
     lines.into_iter().map(|line| code(line.as_ref())).collect::<Vec<_>>().join("<br>")
 }
 

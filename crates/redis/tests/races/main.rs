@@ -15,6 +15,10 @@ fn concurrent_writes_converge_as_documented() {
         for race in table::races() {
             let play = |world: &mut World, node: usize, lines: &[String]| {
                 for line in lines {
+                    if line == table::PAUSE {
+                        world.run(table::PAUSE_MS);
+                        continue;
+                    }
                     let reply = world.ask(node, line);
                     assert!(!reply.starts_with('-'), "{}: {line}: {reply}", race.name);
                 }
@@ -85,7 +89,6 @@ fn a_limiter_keeps_its_window_through_flushes_and_resets_in_any_order() {
     }
 }
 
-/// Expired versions leave no row, so only the log tells such an expiry from a removal.
 #[test]
 fn after_a_long_partition_a_shortened_expiry_is_not_taken_for_a_removal() {
     let mut world = World::start(0);

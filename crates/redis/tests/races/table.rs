@@ -4,6 +4,10 @@ use resp::Reply;
 
 const TEXT: &str = include_str!("races.txt");
 
+/// The line that lets time pass, and for how long.
+pub(crate) const PAUSE: &str = "pause";
+pub(crate) const PAUSE_MS: u64 = 100;
+
 /// One thing that both sides do.
 #[derive(Debug, Default)]
 pub(crate) struct Race {

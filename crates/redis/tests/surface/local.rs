@@ -266,10 +266,11 @@ fn levels_default_to_those_of_the_keyspace() {
 #[test]
 fn keyspaces_are_listed_and_invalid_changes_are_rejected() {
     let mut client = Client::new();
-    let one = "*12\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
+    let one = "*14\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
                $12\\r\\nlocal_quorum\\r\\n$9\\r\\nstaleness\\r\\n$3\\r\\noff\\r\\n\
                $5\\r\\norder\\r\\n$7\\r\\nprimary\\r\\n$7\\r\\nstreams\\r\\n$8\\r\\ncomplete\\r\\n\
-               $9\\r\\natomicity\\r\\n$5\\r\\nshard\\r\\n";
+               $9\\r\\natomicity\\r\\n$5\\r\\nshard\\r\\n\
+               $7\\r\\ndeletes\\r\\n$8\\r\\nobserved\\r\\n";
     assert_eq!(client.local("STARLING KEYSPACE db15"), one);
     let all = client.local("STARLING KEYSPACE");
     assert!(all.starts_with(&format!("*32\\r\\n$3\\r\\ndb0\\r\\n{one}$3\\r\\ndb1\\r\\n")), "{all}");

@@ -240,7 +240,7 @@ impl Replica {
         if self.is_mutated(Mutation::DeadNeedsNoEvidence) {
             return Ok(true);
         }
-        if expiry.is_some_and(|expiry| expiry <= self.state.horizon) {
+        if cell.borrow().is_dropped(expiry, self.state.horizon) {
             return Ok(true);
         }
         self.is_superseded(store, cell.borrow(), dot)

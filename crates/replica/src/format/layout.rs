@@ -18,12 +18,12 @@ pub(crate) const REGISTER: &[u8] = &[Family::Register as u8];
 /// Groups that index the whole shard. They are shorter than the group of any key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Index {
-    /// By expiry: column = expiry 8 B, dot 16 B, cell.
+    /// The versions with a fixed expiry: column = expiry 8 B, dot 16 B, cell.
     Expiry,
     /// Cells with gone dots: column = cell.
     Gone,
-    /// By the time at which an expiry record hides a key's data: column = time 8 B, key.
-    KeyExpiry,
+    /// What expires in a keyspace, among whose keys it sorts: column = deadline 8 B, key, column.
+    Deadlines(Keyspace),
 }
 
 const LOCAL_KEYSPACE_SIZE: usize = 4;
@@ -33,12 +33,14 @@ const HASH_SIZE: usize = 8;
 const GROUP_PREFIX_SIZE: usize = LOCAL_KEYSPACE_SIZE + HASH_SIZE;
 
 impl Index {
-    pub(crate) const fn group(self) -> &'static [u8] {
-        match self {
-            Self::Expiry => &[0, 0, 0, 0, 1],
-            Self::Gone => &[0, 0, 0, 0, 2],
-            Self::KeyExpiry => &[0, 0, 0, 0, 3],
-        }
+    pub(crate) const fn group(self) -> [u8; LOCAL_KEYSPACE_SIZE + 1] {
+        let (keyspace, number) = match self {
+            Self::Expiry => (Keyspace::OWN, 1),
+            Self::Gone => (Keyspace::OWN, 2),
+            Self::Deadlines(keyspace) => (keyspace, 3),
+        };
+        let [a, b, c, d] = keyspace.0.to_be_bytes();
+        [a, b, c, d, number]
     }
 }
 
@@ -75,15 +77,16 @@ pub(crate) fn first_group(keyspace: Keyspace, hash: u64) -> Vec<u8> {
     group
 }
 
-/// Drops the keys of a keyspace, and not the indexes, which sort among those of keyspace 0.
+/// Drops the keys of a keyspace with their deadlines, and not the indexes of the whole shard,
+/// which sort among the keys of keyspace 0.
 pub(crate) fn drop_keys(
     store: &mut dyn Store,
     shard: u16,
     keyspace: Keyspace,
 ) -> Result<(), StoreError> {
     let (mut from, end) = (first_group(keyspace, 0), first_group(Keyspace(keyspace.0 + 1), 0));
-    for index in [Index::Expiry, Index::Gone, Index::KeyExpiry].map(Index::group) {
-        if *from < *index {
+    for index in &[Index::Expiry, Index::Gone].map(Index::group) {
+        if from[..] < index[..] {
             store.drop_groups(shard, &from, index)?;
             from = successor(index);
         }
@@ -99,7 +102,7 @@ pub(crate) fn successor(group: &[u8]) -> Vec<u8> {
 /// A row visitor; it gets the row's address, its key with the key's hash, and its bytes.
 pub(crate) type VisitRow<'v> = dyn FnMut(Row<'_>, (KeyAddress<'_>, u64), &[u8]) -> ScanControl + 'v;
 
-/// Scans the rows of all keys from a group on. Index groups sort within keyspace 0 and are skipped
+/// Scans the rows of all keys from a group on. Index groups sort among them and are skipped
 /// with one seek each.
 pub(crate) fn scan_keys(
     store: &mut dyn Store,
@@ -178,20 +181,23 @@ pub(crate) fn put_expiry_column(
     put_index_cell(cell, out);
 }
 
-/// Writes a column of the key expiry index.
-pub(crate) fn put_key_expiry_column(moment: Millis, key: KeyAddress<'_>, out: &mut Vec<u8>) {
+/// Writes a column of the index of deadlines.
+pub(crate) fn put_deadline_column(at: Millis, cell: CellAddress<'_>, out: &mut Vec<u8>) {
     out.clear();
-    out.extend_from_slice(&moment.0.to_be_bytes());
-    put_index_cell(CellAddress { key, column: &[] }, out);
+    out.extend_from_slice(&at.0.to_be_bytes());
+    codec::put_slice(out, cell.key.key);
+    out.extend_from_slice(cell.column);
 }
 
-/// Reads a column of the key expiry index.
-pub(crate) fn read_key_expiry_column(
+/// Reads a column of a keyspace's index of deadlines.
+pub(crate) fn read_deadline_column(
+    keyspace: Keyspace,
     column: &[u8],
-) -> Result<(Millis, KeyAddress<'_>), DecodeError> {
+) -> Result<(Millis, CellAddress<'_>), DecodeError> {
     let mut reader = Reader::new(column);
-    let moment = Millis(u64::from_be_bytes(reader.array()?));
-    Ok((moment, read_index_cell(reader.rest())?.key))
+    let at = Millis(u64::from_be_bytes(reader.array()?));
+    let key = reader.slice("key", usize::MAX)?;
+    Ok((at, CellAddress::new(keyspace, key, reader.rest())))
 }
 
 fn put_index_cell(cell: CellAddress<'_>, out: &mut Vec<u8>) {

@@ -5,54 +5,98 @@
 //!
 //! ```text
 //! count x (family 1 B, live cells varint), families ascending, no zero counts;
-//! 0xf1 instead of a family: versions of fields that have an expiry;
-//! 0xf2: cells with a spent entry of a counter;
-//! in a large key, last: 0xf3 | versions varint | bytes varint | digest 16 B, of its elements
+//! 0xf0 to 0xf3 instead of a family: the cells with a trait;
+//! in a large key, last: 0xff | versions varint | bytes varint | latest write varint
+//!                            | digest 16 B, of its elements
 //! ```
 
-use cells::Family;
+use causality::Millis;
+use cells::types::counter;
+use cells::types::deadline::{self, ExpiryHints, NEVER};
+use cells::{Cell, Family};
 use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
 use crate::format::COUNTER_MAX;
 use crate::write::edit::Listed;
 
-/// The tag under which field versions with an expiry are counted.
-pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
+const SUMS: u8 = 0xff;
 
-/// The tag under which cells with [spent](cells::types::counter::has_spent) entries are counted.
-pub(crate) const SPENT: u8 = 0xf2;
+/// What is counted of a key's cells besides their families. The numbers are part of the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+enum Trait {
+    /// A collection's settings, if they have a deadline.
+    Expires = 0xf0,
+    /// A field that has a deadline, or only settings.
+    ExpiringField = 0xf1,
+    /// It has a [spent](counter::has_spent) entry.
+    Spent = 0xf2,
+    /// An element that was written under a deadline.
+    Stamped = 0xf3,
+}
 
-const SUMS: u8 = 0xf3;
+/// The traits of one cell, a bit for each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Traits(u8);
+
+impl Trait {
+    const ALL: [Self; 4] = [Self::Expires, Self::ExpiringField, Self::Spent, Self::Stamped];
+
+    const fn bit(self) -> u8 {
+        1 << (self as u8 - Self::Expires as u8)
+    }
+}
+
+impl Traits {
+    /// `listed` is what [`deadline::listed`] gives for the cell.
+    #[inline]
+    pub(crate) fn of(family: Option<Family>, cell: &Cell<'_>, listed: Option<Millis>) -> Self {
+        let bit = |one: Trait, has: bool| if has { one.bit() } else { 0 };
+        Self(
+            bit(Trait::Expires, listed.is_some() && family == Some(Family::KeyExpiry))
+                | bit(Trait::ExpiringField, listed.is_some() && family == Some(Family::MapField))
+                | bit(Trait::Spent, counter::has_spent(family, cell))
+                | bit(Trait::Stamped, deadline::has_stamp(family, cell)),
+        )
+    }
+
+    /// Whether the cell has a spent entry of a counter, so that it may be live and have no value.
+    pub(crate) const fn has_spent(self) -> bool {
+        self.has(Trait::Spent)
+    }
+
+    const fn has(self, one: Trait) -> bool {
+        self.0 & one.bit() != 0
+    }
+}
 
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyMetadata {
-    counts: SmallVec<[(u8, u64); 3]>,
+    counts: SmallVec<[(u8, u64); 4]>,
     /// Only large keys have them.
     pub(crate) sums: Option<ElementSums>,
 }
 
-/// What the [summed](is_summed) cells of a key add to the shard's digest and totals.
+/// What the [elements](Family::is_collection) of a key add to the shard's digest and totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ElementSums {
     pub(crate) digest: u128,
     pub(crate) version_count: u64,
     pub(crate) bytes: u64,
+    /// None of them was written later.
+    pub(crate) written_until: Millis,
 }
 
 impl ElementSums {
     /// Adds a difference, which wraps around where it is negative.
-    pub(crate) const fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         self.digest = self.digest.wrapping_add(other.digest);
         self.version_count = self.version_count.wrapping_add(other.version_count);
         self.bytes = self.bytes.wrapping_add(other.bytes);
+        self.written_until = self.written_until.max(other.written_until);
     }
-}
-
-/// Whether a family holds the elements of a collection.
-pub(crate) const fn is_summed(family: Family) -> bool {
-    is_element(family) && !matches!(family, Family::Register | Family::Generation)
 }
 
 /// Whether a key exists according to its metadata row, ignoring expiry and the string's register.
@@ -77,8 +121,10 @@ impl KeyMetadata {
         while !reader.is_empty() {
             let (family, count) = (reader.byte()?, reader.varint()?);
             if family == SUMS {
-                let (bytes, digest) = (reader.varint()?, u128::from_le_bytes(reader.array()?));
-                metadata.sums = Some(ElementSums { digest, version_count: count, bytes });
+                let (bytes, written_until) = (reader.varint()?, Millis(reader.varint()?));
+                let digest = u128::from_le_bytes(reader.array()?);
+                metadata.sums =
+                    Some(ElementSums { digest, version_count: count, bytes, written_until });
                 return reader.finish().map(|()| metadata);
             }
             if count == 0
@@ -98,8 +144,10 @@ impl KeyMetadata {
     }
 
     /// Returns the only (kind, count) pair of a metadata row; `None` unless there is exactly one.
+    /// Settings without a deadline do not count.
     pub(crate) fn only(bytes: &[u8]) -> Option<(u8, u64)> {
-        let mut reader = Reader::new(bytes);
+        let mut reader =
+            Reader::new(bytes.strip_prefix(&[Family::KeyExpiry as u8, 1]).unwrap_or(bytes));
         let only = (reader.byte().ok()?, reader.varint().ok()?);
         matches!(reader.rest(), [] | [SUMS, ..]).then_some(only)
     }
@@ -110,17 +158,18 @@ impl KeyMetadata {
             out.push(*family);
             put_varint(out, *count);
         }
-        if let Some(ElementSums { digest, version_count, bytes }) = self.sums {
+        if let Some(ElementSums { digest, version_count, bytes, written_until }) = self.sums {
             out.push(SUMS);
             put_varint(out, version_count);
             put_varint(out, bytes);
+            put_varint(out, written_until.0);
             out.extend_from_slice(&digest.to_le_bytes());
         }
     }
 
-    /// Counts the cells of the [summed](is_summed) families.
+    /// Counts the cells of the [collections](Family::is_collection).
     pub(crate) fn summed_count(&self) -> u64 {
-        let is_wanted = |kind: u8| Family::from_byte(kind).is_some_and(is_summed);
+        let is_wanted = |kind: u8| Family::from_byte(kind).is_some_and(Family::is_collection);
         self.counts.iter().filter(|(kind, _)| is_wanted(*kind)).map(|(_, count)| count).sum()
     }
 
@@ -149,17 +198,67 @@ impl KeyMetadata {
 
     /// Whether any field has an expiry, so that the field count may include expired ones.
     pub(crate) fn has_expiring_fields(&self) -> bool {
-        self.count_of(EXPIRING_FIELDS) > 0
+        self.count_of(Trait::ExpiringField as u8) > 0
     }
 
     /// Whether any cell has a spent entry, so that the counts may include cells without a value.
     /// That seldom outlasts the turn in which a race is found.
     pub(crate) fn has_spent(&self) -> bool {
-        self.count_of(SPENT) > 0
+        self.count_of(Trait::Spent as u8) > 0
+    }
+
+    /// Whether the key may expire by something other than its string.
+    pub(crate) fn may_expire(&self) -> bool {
+        self.has_deadline() || self.has_only_stamps()
+    }
+
+    /// Under which the key's settings are in the index of deadlines, besides their own. A race can
+    /// leave stamps without settings, or settings without a key. That is due at once, so that the
+    /// reaper looks at it.
+    pub(crate) fn raced_deadline(&self) -> Option<Millis> {
+        (self.has_only_stamps() || self.has_only_settings()).then_some(Millis(0))
+    }
+
+    fn has_deadline(&self) -> bool {
+        self.count_of(Trait::Expires as u8) > 0
+    }
+
+    fn has_only_stamps(&self) -> bool {
+        self.count_of(Trait::Stamped as u8) > 0 && self.count(Family::KeyExpiry) == 0
+    }
+
+    fn has_only_settings(&self) -> bool {
+        self.count(Family::KeyExpiry) > 0 && self.summed_count() == 0
+    }
+
+    /// Returns what the counts say about the key's expiry.
+    pub(crate) fn expiry_hints(&self) -> ExpiryHints {
+        ExpiryHints {
+            deadline: None,
+            hides: self.has_expiring_fields() || self.has_spent() || self.has_only_settings(),
+            has_stamps: self.count_of(Trait::Stamped as u8) > 0,
+            written_until: self.sums.map_or(NEVER, |sums| sums.written_until),
+        }
+    }
+
+    /// Counts a cell that is found in a scan.
+    pub(crate) fn include(&mut self, column: &[u8], cell: &Cell<'_>) {
+        let family = Family::of_column(column);
+        if family != Some(Family::Register) && !cell.live.is_empty() {
+            self.raise(column[0]);
+        }
+        let traits = Traits::of(family, cell, deadline::listed(family, cell));
+        Trait::ALL.into_iter().filter(|one| traits.has(*one)).for_each(|one| self.raise(one as u8));
+    }
+
+    /// Follows a change of a cell's traits; an error if a count would be negative.
+    pub(crate) fn note_traits(&mut self, before: Traits, after: Traits) -> Result<(), DecodeError> {
+        let mut changed = Trait::ALL.into_iter().filter(|one| before.has(*one) != after.has(*one));
+        changed.try_for_each(|one| self.note(one as u8, Listed::when(after.has(one))))
     }
 
     /// Notes that one more cell of a family has live versions.
-    pub(crate) fn raise(&mut self, family: u8) {
+    fn raise(&mut self, family: u8) {
         match self.counts.binary_search_by_key(&family, |(counted, _)| *counted) {
             Ok(at) => self.counts[at].1 += 1,
             Err(at) => self.counts.insert(at, (family, 1)),

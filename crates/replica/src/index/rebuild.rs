@@ -10,7 +10,8 @@ use storage::{Row, ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, is_cell_column, scan_keys, split_group};
-use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata, SPENT, is_summed};
+use crate::index::expiry::settings_of;
+use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::{SCORE_COLUMN, score_column};
 use crate::replica::Replica;
 
@@ -21,19 +22,11 @@ impl Replica {
         scan_keys(store, self.rows, &[], &mut |row, _, bytes| {
             let cell = decode_cell(bytes).ok().filter(|_| is_cell_column(row.column));
             let family = Family::of_column(row.column);
-            if cell.as_ref().is_some_and(|cell| counter::has_spent(family, cell)) {
-                by_key.entry(row.group.to_vec()).or_default().raise(SPENT);
-            }
-            if row.column == REGISTER {
-                return ScanControl::Continue;
-            }
-            let metadata = by_key.entry(row.group.to_vec()).or_default();
-            if let Some(cell) = cell.filter(|cell| !cell.live.is_empty()) {
-                metadata.raise(row.column[0]);
-                if family.is_some_and(is_summed) {
-                    let expiring = cell.live.iter().filter(|version| version.expiry.is_some());
-                    expiring.for_each(|_| metadata.raise(EXPIRING_FIELDS));
-                }
+            if row.column != REGISTER
+                || cell.as_ref().is_some_and(|it| counter::has_spent(family, it))
+            {
+                let metadata = by_key.entry(row.group.to_vec()).or_default();
+                cell.inspect(|cell| metadata.include(row.column, cell));
             }
             ScanControl::Continue
         })?;
@@ -58,6 +51,8 @@ impl Replica {
             ScanControl::Continue
         })?;
         stale.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
+        let was_raced = self.read_metadata(store, group).ok().and_then(|old| old.raced_deadline());
+        self.index_deadline(store, settings_of(key), was_raced, metadata.raced_deadline())?;
         // A reader looks only for the families that the metadata counts.
         self.write_metadata(store, group, &metadata)?;
         let members =

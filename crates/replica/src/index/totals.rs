@@ -7,15 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Millis, SKEW_BOUND_MS};
-use cells::types::counter;
+use cells::types::deadline::{self, Deadline};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use codec::{Coded, DecodeError, Reader};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::COUNTER_MAX;
 use crate::format::layout::{METADATA_COLUMN, REGISTER};
-use crate::index::key_metadata::{Existence, KeyMetadata, SPENT, is_element};
+use crate::format::{COUNTER_MAX, decode_cell};
+use crate::index::expiry::Expiration;
+use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Edit, Listed};
 
@@ -34,18 +35,17 @@ pub(crate) struct Totals {
     bytes: u64,
     /// The part of `bytes` that is in the cluster's own keyspace, by the stem of the key.
     own_bytes: BTreeMap<Vec<u8>, u64>,
-    /// Expiry records of keys.
-    records: u64,
     /// Cells that clears do not cover.
     unclearable: u64,
 }
 
-/// Whether a key exists, ignoring expiry.
+/// What the first rows of a key tell of its string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KeyStatus {
-    pub(crate) exists: bool,
-    /// It may have an expiry record.
-    may_expire: bool,
+pub(crate) enum StringRow {
+    Absent,
+    Unread,
+    /// The key has nothing else. `None`: the cell has no value either.
+    Alone(Option<Deadline>),
 }
 
 /// Computes [`Totals`] from a scan of all rows.
@@ -64,15 +64,15 @@ impl Coded for Totals {
     fn put(&self, out: &mut Vec<u8>) {
         self.keys.put(out);
         self.own_bytes.put(out);
-        [self.bytes, self.records, self.unclearable].iter().for_each(|count| count.put(out));
+        [self.bytes, self.unclearable].iter().for_each(|count| count.put(out));
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (keys, own_bytes) = (BTreeMap::read(reader)?, BTreeMap::read(reader)?);
-        let (bytes, records, unclearable) = (reader.varint()?, reader.varint()?, reader.varint()?);
-        let totals = Self { keys, bytes, own_bytes, records, unclearable };
+        let (bytes, unclearable) = (reader.varint()?, reader.varint()?);
+        let totals = Self { keys, bytes, own_bytes, unclearable };
         let counts = totals.keys.values().chain(totals.own_bytes.values());
-        let sum = counts.chain(&[bytes, records, unclearable]).map(|it| u128::from(*it)).sum();
+        let sum = counts.chain(&[bytes, unclearable]).map(|it| u128::from(*it)).sum();
         if u128::from(COUNTER_MAX) < sum { Err(DecodeError::Limit("totals")) } else { Ok(totals) }
     }
 }
@@ -106,13 +106,10 @@ impl Totals {
             // Such a cell may be there without a key that exists.
             self.keys.entry(address.key.keyspace).or_default();
         }
-        let (record, unclearable) =
-            (u64::from(family == Family::KeyExpiry), u64::from(!family.is_clearable()));
-        (self.records, self.unclearable) = match listed {
-            Listed::Yes => (self.records + record, self.unclearable + unclearable),
-            Listed::No => {
-                (self.records.saturating_sub(record), self.unclearable.saturating_sub(unclearable))
-            }
+        let unclearable = u64::from(!family.is_clearable());
+        self.unclearable = match listed {
+            Listed::Yes => self.unclearable + unclearable,
+            Listed::No => self.unclearable.saturating_sub(unclearable),
         };
     }
 
@@ -125,10 +122,6 @@ impl Totals {
     pub(crate) fn is_large_part(&self, keyspace: Keyspace, count_min: u64) -> bool {
         let count = self.keys.get(&keyspace).copied().unwrap_or(0);
         count >= count_min && count * DELETION_COST >= self.keys.values().sum()
-    }
-
-    pub(crate) const fn has_expiry_records(&self) -> bool {
-        self.records > 0
     }
 
     pub(crate) const fn has_unclearable(&self) -> bool {
@@ -176,13 +169,8 @@ impl TotalsBuilder {
             return;
         }
         self.totals.note_bytes(key, 0, bytes_of(address, cell));
-        match address.family() {
-            Some(Family::Register) => self.has_register = true,
-            _ => self.metadata.raise(column[0]),
-        }
-        if counter::has_spent(address.family(), cell) {
-            self.metadata.raise(SPENT);
-        }
+        self.has_register |= column == REGISTER;
+        self.metadata.include(column, cell);
         self.totals.note_cell(address, Listed::Yes);
     }
 
@@ -221,15 +209,14 @@ impl Replica {
         now: Millis,
     ) -> Result<u64, ReplicaError> {
         let stored = self.key_count_of(keyspace);
-        // A key that expired and then got a new expiry is indexed up to this much later.
-        let until = now.plus(SKEW_BOUND_MS);
-        let expiration = self.expirations(store, None, until, EXPIRED_MAX)?.into_iter();
-        let expiration: BTreeSet<_> =
-            expiration.map(|expiration| (expiration.keyspace, expiration.key)).collect();
+        // Settings without a value are listed by their timestamps, which may be ahead.
+        let span = (Millis(0), now.plus(SKEW_BOUND_MS));
+        let expirations = self.expirations(store, Some(keyspace), span, EXPIRED_MAX)?;
         let mut expired_count = 0;
-        for (_, key) in expiration.iter().filter(|(of, _)| *of == keyspace) {
-            expired_count +=
-                u64::from(self.exists(store, KeyAddress { keyspace, key }, now) == Ok(false));
+        for key in expirations.iter().map(Expiration::key).collect::<BTreeSet<_>>() {
+            let is_expired =
+                self.exists(store, key, now) == Ok(false) && self.is_stored(store, key);
+            expired_count += u64::from(is_expired);
         }
         Ok(stored.saturating_sub(expired_count))
     }
@@ -271,63 +258,55 @@ impl Replica {
     }
 
     /// Returns whether a key exists before an edit; `None` if the edit cannot change that.
-    pub(crate) fn key_status_before(
+    pub(crate) fn existence_before(
         &self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
         group: &[u8],
         edit: &Edit,
-    ) -> Result<Option<KeyStatus>, ReplicaError> {
+    ) -> Result<Option<bool>, ReplicaError> {
         let is_same = edit.before.live == edit.after.live;
         let may_matter = match address.family() {
             None | Some(Family::Clear | Family::KeyExpiry) => false,
-            Some(_) => !is_same || edit.before.has_spent || edit.after.has_spent,
+            Some(_) => !is_same || edit.before.traits.has_spent() || edit.after.traits.has_spent(),
         };
-        let key_status = || self.key_status(store, address, group, edit.before);
-        may_matter.then(key_status).transpose()
+        may_matter.then(|| self.is_counted(store, address, group, edit.before)).transpose()
     }
 
-    /// Updates the key count and the key expiry index if an edit created or deleted the key.
+    /// Updates the key count if an edit created or deleted the key.
     pub(crate) fn update_key_count(
         &mut self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
         group: &[u8],
-        before: KeyStatus,
+        did_exist: bool,
         after: CellSummary,
     ) -> Result<(), ReplicaError> {
-        let after = self.key_status(store, address, group, after)?;
-        if before.exists == after.exists {
-            return Ok(());
-        }
-        let listed = if after.exists { Listed::Yes } else { Listed::No };
-        self.totals.note_key(address.key.keyspace, listed);
-        if before.may_expire || after.may_expire {
-            self.index_key_expiry(store, address.key, group, listed)?;
+        let exists = self.is_counted(store, address, group, after)?;
+        if exists != did_exist {
+            self.totals.note_key(address.key.keyspace, Listed::when(exists));
         }
         Ok(())
     }
 
     /// Returns whether a key exists, ignoring expiry, given the state of one of its cells.
-    pub(crate) fn key_status(
+    fn is_counted(
         &self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
         group: &[u8],
         presence: CellSummary,
-    ) -> Result<KeyStatus, ReplicaError> {
+    ) -> Result<bool, ReplicaError> {
         let family = address.family();
-        if presence.live && !presence.has_spent && family.is_some_and(is_element) {
-            return Ok(KeyStatus { exists: true, may_expire: false });
+        if presence.live && !presence.traits.has_spent() && family.is_some_and(is_element) {
+            return Ok(true);
         }
-        let metadata = self.read_metadata(store, group)?;
-        let exists = match metadata.existence() {
+        Ok(match self.read_metadata(store, group)?.existence() {
             Existence::Present => true,
             Existence::Absent if family == Some(Family::Register) => false,
             Existence::Absent => self.has_register(store, group)?,
             Existence::Unsure => self.is_stored(store, address.key),
-        };
-        Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
+        })
     }
 
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
@@ -338,26 +317,37 @@ impl Replica {
         Ok(!cell.live.is_empty())
     }
 
-    /// Returns a key's metadata, and whether it may have a string's register, which that does not
-    /// count.
+    /// Returns a key's metadata, and what is known of its string, which that does not count.
     #[inline]
     pub(crate) fn read_first_rows(
         &self,
         store: &mut dyn Store,
         group: &[u8],
-    ) -> Result<(KeyMetadata, bool), ReplicaError> {
+    ) -> Result<(KeyMetadata, StringRow), ReplicaError> {
+        let alone = |row: &[u8]| {
+            // Whoever reads a malformed row finds the damage.
+            let cell = decode_cell(row).ok().filter(|cell| !cell.live.is_empty());
+            let alone = |cell| StringRow::Alone(deadline::of_cell(Family::Register, &cell));
+            cell.map_or(StringRow::Unread, alone)
+        };
         let (metadata, lacks_register) = match store.opening(self.rows, group) {
-            Some([None | Some((REGISTER, _)), _]) => return Ok((KeyMetadata::default(), true)),
+            Some([None, _]) => return Ok((KeyMetadata::default(), StringRow::Absent)),
+            Some([Some((REGISTER, row)), _]) => return Ok((KeyMetadata::default(), alone(row))),
             Some([Some((METADATA_COLUMN, bytes)), second]) => {
                 let is_behind = second.is_none_or(|(column, _)| column.first() > REGISTER.first());
                 (self.decode_metadata(bytes)?, is_behind)
             }
             _ => (self.read_metadata(store, group)?, false),
         };
-        let register = Row { shard: self.rows, group, column: REGISTER };
-        let may_be_string =
-            metadata.is_empty() || !lacks_register && store.get(register)?.is_some();
-        Ok((metadata, may_be_string))
+        if lacks_register {
+            return Ok((metadata, StringRow::Absent));
+        }
+        let string = match store.get(Row { shard: self.rows, group, column: REGISTER })? {
+            None => StringRow::Absent,
+            Some(row) if metadata.is_empty() => alone(row),
+            Some(_) => StringRow::Unread,
+        };
+        Ok((metadata, string))
     }
 
     pub(crate) fn read_metadata(

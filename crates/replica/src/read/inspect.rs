@@ -130,7 +130,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let mut last = Ok(ScanControl::Stop);
         store.scan_group(
-            Row { shard: self.rows, group: index.group(), column: from },
+            Row { shard: self.rows, group: &index.group(), column: from },
             &mut |column, _| {
                 last = visit(column);
                 last.unwrap_or(ScanControl::Stop)

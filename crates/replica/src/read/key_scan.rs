@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 
 use causality::Millis;
+use cells::types::deadline;
 use cells::types::key::{self, Kind};
 use cells::{Family, KeyAddress, Keyspace, TypeError};
 use storage::{Row, ScanControl, Store};
@@ -11,8 +12,7 @@ use storage::{Row, ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{
-    Index, METADATA_COLUMN, REGISTER, VisitRow, first_group, group_of, read_key_expiry_column,
-    scan_keys, split_group, successor,
+    METADATA_COLUMN, REGISTER, VisitRow, first_group, scan_keys, successor,
 };
 use crate::index::key_metadata::{Existence, KeyMetadata};
 use crate::read::sizes::{LargestKeys, Measuring};
@@ -24,15 +24,13 @@ const ROWS_MAX: u32 = 16;
 /// A search for leftovers stops after this many bytes of a shard that is on disk.
 const STEP_SIZE: usize = 128 << 10;
 
-/// A key with metadata that may need cleanup: an expiry record, marks, spent entries or accounts.
+/// A key with metadata that may need cleanup: marks, spent entries or accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leftover {
     /// The keyspace.
     pub keyspace: Keyspace,
     /// The key.
     pub key: Vec<u8>,
-    /// It has an expiry record.
-    pub has_expiry: bool,
     /// It has marks of a stream.
     pub has_marks: bool,
     /// It has spent entries of counters.
@@ -100,38 +98,6 @@ impl Replica {
         self.scan_first_rows(store, from.unwrap_or(&first), further, visit)?;
         found.largest = sizes.into_inner().finish();
         failed.map(|()| found)
-    }
-
-    /// Returns keys whose expiry record has expired by `until`, in order of expiry, and the
-    /// position to resume at if there may be more.
-    ///
-    /// # Errors
-    /// The store failed, or an index or key metadata is malformed.
-    pub fn find_expired(
-        &self,
-        store: &mut dyn Store,
-        (from, until): (&[u8], Millis),
-        count_max: usize,
-    ) -> Result<(Vec<Leftover>, Option<Vec<u8>>), ReplicaError> {
-        let (mut groups, mut next) = (Vec::new(), None);
-        self.scan_index(store, Index::KeyExpiry, from, |column| {
-            if groups.len() == count_max {
-                next = Some(column.to_vec());
-                return Ok(ScanControl::Stop);
-            }
-            let (expiry, key) = read_key_expiry_column(column)?;
-            if expiry > until {
-                return Ok(ScanControl::Stop);
-            }
-            groups.push(group_of(key));
-            Ok(ScanControl::Continue)
-        })?;
-        let mut found = Vec::with_capacity(groups.len());
-        for group in &groups {
-            let (key, _) = split_group(group).expect("it is the group of a key");
-            found.extend(leftover(group, key, &self.read_metadata(store, group)?));
-        }
-        Ok((found, next))
     }
 
     /// Visits the keys that have rows, in hash order from `from_hash`. This includes expired keys.
@@ -246,13 +212,14 @@ impl Replica {
 fn evident_kind(column: &[u8], bytes: &[u8], now: Millis) -> Option<Kind> {
     if column == REGISTER {
         let cell = decode_cell(bytes).ok()?;
-        return cell.live.iter().any(|version| !version.is_expired(now)).then_some(Kind::String);
+        return (deadline::of_cell(Family::Register, &cell)?.at > now).then_some(Kind::String);
     }
     let metadata = KeyMetadata::decode(bytes).ok().filter(|_| column == METADATA_COLUMN)?;
-    let kind = Kind::of(metadata.families().next()?)?;
-    // An expiry record is of no type.
-    let is_evident = metadata.families().all(|family| Kind::of(family) == Some(kind))
+    let typed = || metadata.families().filter(|family| *family != Family::KeyExpiry);
+    let kind = Kind::of(typed().next()?)?;
+    let is_evident = typed().all(|family| Kind::of(family) == Some(kind))
         && metadata.existence() == Existence::Present
+        && !metadata.may_expire()
         && !metadata.has_expiring_fields()
         && kind != Kind::Bounded;
     is_evident.then_some(kind)
@@ -260,11 +227,9 @@ fn evident_kind(column: &[u8], bytes: &[u8], now: Millis) -> Option<Kind> {
 
 fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option<Leftover> {
     let has_spent = metadata.has_spent();
-    let has_expiry = metadata.count(Family::KeyExpiry) > 0;
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
     let has_marks = metadata.count(Family::StreamMark) > 0;
     let has_accounts = metadata.count(Family::Account) > 0;
-    let leftover =
-        Leftover { keyspace, key, has_expiry, has_marks, has_spent, has_accounts, place };
-    (has_expiry || has_marks || has_spent || has_accounts).then_some(leftover)
+    let leftover = Leftover { keyspace, key, has_marks, has_spent, has_accounts, place };
+    (has_marks || has_spent || has_accounts).then_some(leftover)
 }

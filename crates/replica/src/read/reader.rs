@@ -1,20 +1,21 @@
-//! What a data type sees of one key: live versions that have not expired at a given time.
+//! What a data type sees of one key: its live versions, unless they have expired at a given time.
 //!
-//! Reading changes nothing. A version is hidden when its own expiry has passed, or when its key has
-//! expired and the version is older than that: a write after the expiry starts the key afresh.
+//! Reading changes nothing. After its [deadline] all of a key is hidden, and so is a field after
+//! its own.
 
 use causality::{Clock, Dot, Millis};
-use cells::types::zset::{self, Toward};
-use cells::types::{KeyExpiry, counter, key};
-use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError, Version};
+use cells::types::deadline::{self, Deadline, ExpiryHints};
+use cells::types::zset::Toward;
+use cells::types::{counter, key};
+use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError};
 use storage::{Row, ScanControl, Store};
 
 use super::budget::{BYTES_PER_ROW, Budget, ROW, cost_of_element};
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, is_cell_column, put_group};
 use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::SCORE_COLUMN;
+use crate::index::totals::StringRow;
 use crate::replica::Replica;
 
 /// A view of one key of a replica at a point in time.
@@ -24,7 +25,9 @@ pub struct Reader<'a> {
     pub(crate) store: &'a mut dyn Store,
     pub(crate) group: Vec<u8>,
     metadata: KeyMetadata,
+    /// The families of all that is stored.
     families: Families,
+    hints: ExpiryHints,
     expiries: Expiries,
     budget: Budget,
 }
@@ -34,39 +37,51 @@ pub struct Reader<'a> {
 #[derive(Debug)]
 pub struct LastGroup(Vec<u8>);
 
-/// The time and the expiry record that decide which versions are hidden.
+/// Decides which versions are hidden.
 #[derive(Debug)]
 struct Expiries {
     now: Millis,
-    /// The key's expiry record, if it has one that can hide anything by now.
-    record: Option<Box<KeyExpiry>>,
-    /// The key has spent entries of counters, which are hidden too.
-    has_spent: bool,
+    /// What has expired is shown too.
+    shows_all: bool,
+    /// The key has expired.
+    is_expired: bool,
+    /// Single cells may be hidden, wholly or in part.
+    is_mixed: bool,
 }
 
 type Visit<'v> = dyn FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 type VisitScore<'v> = dyn FnMut(&[u8]) -> ReadControl + 'v;
 
 impl Expiries {
-    /// Removes the expired versions from a cell.
+    /// Removes the hidden versions from a cell.
     #[inline]
     fn hide(&self, column: &[u8], cell: &mut Cell<'_>) {
-        let is_expired = |version: &Version<'_>| version.is_expired(self.now);
-        if self.record.is_some() || self.has_spent || cell.live.iter().any(is_expired) {
-            self.remove_expired(column, cell);
+        if self.is_expired || self.is_mixed {
+            self.remove_hidden(Family::of_column(column), cell);
         }
     }
 
-    fn remove_expired(&self, column: &[u8], cell: &mut Cell<'_>) {
-        let expired_with_key =
-            |version: &Version<'_>| match (&self.record, Family::of_column(column)) {
-                (Some(record), Some(family)) => record.hides(family, version, self.now),
-                _ => false,
-            };
-        cell.live.retain(|version| !version.is_expired(self.now) && !expired_with_key(version));
-        // A floor also goes with an entry that has expired. A delete that removed only the floor
-        // would undo its reset, if a renewal from elsewhere brought the entry back.
-        counter::hide_spent(Family::of_column(column), cell);
+    fn remove_hidden(&self, family: Option<Family>, cell: &mut Cell<'_>) {
+        counter::hide_spent(family, cell);
+        let is_hidden = match family {
+            _ if self.shows_all => false,
+            Some(Family::Generation | Family::Account) => {
+                return cell.live.retain(|version| !version.is_expired(self.now));
+            }
+            _ if self.is_expired => true,
+            Some(Family::MapField) => {
+                deadline::of_cell(Family::MapField, cell).is_none_or(|own| own.at <= self.now)
+            }
+            Some(Family::Register) => cell.live.iter().all(|it| deadline::is_setting(it.payload)),
+            _ => false,
+        };
+        if is_hidden {
+            cell.live.clear();
+        }
+    }
+
+    const fn hides_key(&self) -> bool {
+        self.is_expired && !self.shows_all
     }
 }
 
@@ -81,7 +96,7 @@ impl Replica {
         key: KeyAddress<'_>,
         now: Millis,
     ) -> Result<Reader<'a>, TypeError> {
-        Ok(Reader::open(self, store, key, Some(now), Vec::new())?)
+        Reader::open(self, store, key, Vec::new())?.at(now)
     }
 
     /// As [`Self::reader`], with the group of [`Self::lend_group`], which saves hashing if the key
@@ -94,7 +109,7 @@ impl Replica {
         now: Millis,
         group: LastGroup,
     ) -> Result<Reader<'a>, TypeError> {
-        Ok(Reader::open(self, store, key, Some(now), group.0)?)
+        Reader::open(self, store, key, group.0)?.at(now)
     }
 
     /// As [`Self::reader`], but shows all stored data, expired or not: for housekeeping.
@@ -103,7 +118,32 @@ impl Replica {
         store: &'a mut dyn Store,
         key: KeyAddress<'_>,
     ) -> Result<Reader<'a>, TypeError> {
-        Ok(Reader::open(self, store, key, None, Vec::new())?)
+        Ok(Reader::open(self, store, key, Vec::new())?)
+    }
+
+    /// As [`Self::stored_reader`], with the group of [`Self::lend_group`].
+    pub fn stored_reader_over<'a>(
+        &'a self,
+        store: &'a mut dyn Store,
+        key: KeyAddress<'_>,
+        group: LastGroup,
+    ) -> Result<Reader<'a>, TypeError> {
+        Ok(Reader::open(self, store, key, group.0)?)
+    }
+
+    /// As [`Self::reader`], for those who learn of expiries from [`Self::expirations`]: a key whose
+    /// deadline is not listed there is shown until it is deleted.
+    pub fn listed_reader<'a>(
+        &'a self,
+        store: &'a mut dyn Store,
+        key: KeyAddress<'_>,
+        now: Millis,
+    ) -> Result<Reader<'a>, TypeError> {
+        let mut reader = self.reader(store, key, now)?;
+        if reader.expiries.is_expired && reader.hints.deadline.is_none() {
+            reader.expiries.is_expired = false;
+        }
+        Ok(reader)
     }
 
     /// Lends the group of the key that was written last to a reader.
@@ -136,41 +176,56 @@ impl Replica {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads the key's metadata row and expiry record; rows cannot change while a reader exists.
-    /// Without a time nothing is hidden.
+    /// Reads the key's first rows, and shows all that is stored. Rows cannot change while a reader
+    /// exists.
+    #[inline]
     fn open(
         replica: &'a Replica,
         store: &'a mut dyn Store,
         key: KeyAddress<'_>,
-        now: Option<Millis>,
         mut group: Vec<u8>,
     ) -> Result<Self, ReplicaError> {
         put_group(key, &mut group);
-        let (metadata, may_be_string) = replica.read_first_rows(store, &group)?;
-        let has_spent = metadata.has_spent();
-        let mut expiries = Expiries { now: now.unwrap_or_default(), record: None, has_spent };
-        if metadata.count(Family::KeyExpiry) > 0
-            && let Some(now) = now
-        {
-            expiries.record = replica.read_passed_expiry(store, &group, now)?;
-        }
-        let mut families = if may_be_string { Families::PLAIN } else { Families::NONE };
+        let (metadata, string) = replica.read_first_rows(store, &group)?;
+        let mut families = match string {
+            StringRow::Absent => Families::NONE,
+            StringRow::Alone(Some(_)) => Families::NONE.with_certain(Family::Register),
+            StringRow::Alone(None) | StringRow::Unread => Families::PLAIN,
+        };
+        let mut hints = metadata.expiry_hints();
+        let mut is_mixed = hints.hides || string == StringRow::Unread;
         for family in metadata.families() {
-            // A family is certainly visible unless its versions expire, with the key or alone.
-            let may_expire = expiries.record.is_some()
-                || has_spent
-                || matches!(
-                    family,
-                    Family::Register | Family::MapField | Family::Generation | Family::Account
-                );
-            families = if may_expire {
+            let has_fixed_expiry = matches!(family, Family::Generation | Family::Account);
+            is_mixed |= has_fixed_expiry;
+            families = if hints.hides || has_fixed_expiry {
                 families.with_possible(family)
             } else {
                 families.with_certain(family)
             };
         }
+        hints.deadline = match string {
+            StringRow::Alone(deadline) => Some(deadline.unwrap_or(Deadline::PAST)),
+            StringRow::Absent if !metadata.may_expire() => Some(Deadline::NONE),
+            StringRow::Absent | StringRow::Unread => None,
+        };
+        let expiries = Expiries { now: Millis(0), shows_all: true, is_expired: false, is_mixed };
         let budget = Budget::of(u64::MAX);
-        Ok(Self { replica, store, group, metadata, families, expiries, budget })
+        Ok(Self { replica, store, group, metadata, families, hints, expiries, budget })
+    }
+
+    /// Hides what has expired at a time.
+    #[inline]
+    fn at(mut self, now: Millis) -> Result<Self, TypeError> {
+        let deadline = match self.hints.deadline {
+            Some(known) => known,
+            None => deadline::of_stored(&mut self, now, now)?.unwrap_or(Deadline::PAST),
+        };
+        // The search for any other has ended with the first stamp that keeps the key alive.
+        self.hints.deadline = deadline.is_listed.then_some(deadline);
+        let is_expired = deadline.at <= now;
+        self.hints.hides |= is_expired;
+        self.expiries = Expiries { now, shows_all: false, is_expired, ..self.expiries };
+        Ok(self)
     }
 
     /// Limits the total number of elements that this reader's scans may visit.
@@ -190,8 +245,8 @@ impl<'a> Reader<'a> {
         LastGroup(self.group)
     }
 
-    /// Visits the members of a sorted set by their [index keys](zset::index_key) in either
-    /// direction, starting at `from` (inclusive), or at the first or last member for `None`.
+    /// Visits the members of a sorted set by their [index keys](cells::types::zset::index_key) in
+    /// either direction, starting at `from` (inclusive), or at the first or last member for `None`.
     ///
     /// # Errors
     /// Reading failed, or `Malformed` cells.
@@ -199,35 +254,18 @@ impl<'a> Reader<'a> {
         &mut self,
         from: Option<&[u8]>,
         toward: Toward,
-        mut visit: impl FnMut(&[u8]) -> ReadControl,
+        visit: impl FnMut(&[u8]) -> ReadControl,
     ) -> Result<(), TypeError> {
-        let Some(keys) = self.unexpired_index()? else {
-            return self
-                .within_budget(visit, |reader, visit| reader.visit_scores(from, toward, visit));
-        };
-        let keys = keys.iter().map(Vec::as_slice);
-        let goes_on = |key| visit(key) == ReadControl::Continue;
-        match toward {
-            Toward::Up => keys.filter(|key| from.is_none_or(|from| *key >= from)).all(goes_on),
-            Toward::Down => {
-                keys.rev().filter(|key| from.is_none_or(|from| *key <= from)).all(goes_on)
-            }
-        };
-        Ok(())
+        self.within_budget(visit, |reader, visit| reader.visit_scores(from, toward, visit))
     }
 
     /// Like [`Self::scan_scores`], but ascending from a rank.
     pub fn scan_ranks(
         &mut self,
         from: u64,
-        mut visit: impl FnMut(&[u8]) -> ReadControl,
+        visit: impl FnMut(&[u8]) -> ReadControl,
     ) -> Result<(), TypeError> {
-        let Some(keys) = self.unexpired_index()? else {
-            return self.within_budget(visit, |reader, visit| reader.visit_ranks(from, visit));
-        };
-        let from = usize::try_from(from).unwrap_or(usize::MAX);
-        keys.iter().skip(from).all(|key| visit(key) == ReadControl::Continue);
-        Ok(())
+        self.within_budget(visit, |reader, visit| reader.visit_ranks(from, visit))
     }
 
     /// Counts the members of a sorted set before an index key.
@@ -235,20 +273,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// Reading failed, or `Malformed` cells.
     pub fn count_before(&mut self, index_key: &[u8]) -> Result<u64, TypeError> {
-        match self.unexpired_index()? {
-            Some(keys) => Ok(keys.partition_point(|key| key.as_slice() < index_key) as u64),
-            None => Ok(self.rank_of(index_key)?),
-        }
-    }
-
-    /// The stored index by score ignores expiry. If some members have expired, this returns the
-    /// index keys of the others, in order.
-    fn unexpired_index(&mut self) -> Result<Option<Vec<Vec<u8>>>, TypeError> {
-        if !self.has_hidden_cells()? {
-            return Ok(None);
-        }
-        let members = zset::members(self)?;
-        Ok(Some(members.iter().map(|(member, score)| zset::index_key(*score, member)).collect()))
+        Ok(if self.expiries.hides_key() { 0 } else { self.rank_of(index_key)? })
     }
 
     /// Runs a scan of the score index, and charges the budget for each member visited.
@@ -257,6 +282,9 @@ impl<'a> Reader<'a> {
         mut visit: impl FnMut(&[u8]) -> ReadControl,
         scan: impl FnOnce(&mut Self, &mut VisitScore<'_>) -> Result<(), ReplicaError>,
     ) -> Result<(), TypeError> {
+        if self.expiries.hides_key() {
+            return Ok(());
+        }
         let mut budget = self.budget;
         scan(self, &mut |key| match budget.spend(cost_of_element(key.len())) {
             true => visit(key),
@@ -264,28 +292,6 @@ impl<'a> Reader<'a> {
         })?;
         self.budget = budget;
         budget.check()
-    }
-
-    /// Whether the key's expiry hides stored cells, which its counts and its index include.
-    fn has_hidden_cells(&mut self) -> Result<bool, ReplicaError> {
-        let Expiries { now, record: Some(record), .. } = &self.expiries else { return Ok(false) };
-        let (expired, mut is_found) = (record.expired_at(*now), false);
-        if self.replica.reused_keys.holds_none(&self.group, &expired) {
-            return Ok(false);
-        }
-        let from = Row { shard: self.replica.rows, group: &self.group, column: REGISTER };
-        self.store.scan_group(from, &mut |column, bytes| {
-            let Some(family) = Family::of_column(column) else { return ScanControl::Stop };
-            let is_hidden = |cell: Cell<'_>| {
-                cell.live.iter().any(|version| record.hides(family, version, *now))
-            };
-            is_found = decode_cell(bytes).map_or(true, is_hidden);
-            if is_found { ScanControl::Stop } else { ScanControl::Continue }
-        })?;
-        if !is_found {
-            self.replica.reused_keys.insert(&self.group, expired);
-        }
-        Ok(is_found)
     }
 
     /// Visits the visible cells whose columns have a prefix, each at the `cost` of its size.
@@ -297,6 +303,10 @@ impl<'a> Reader<'a> {
         cost: fn(usize) -> u64,
         visit: &mut Visit<'_>,
     ) -> Result<(), TypeError> {
+        // The accounts of a bounded counter are of no use without a live generation.
+        if self.expiries.hides_key() {
+            return Ok(());
+        }
         let mut visit_row = |column: &[u8], bytes: &[u8]| {
             // A prefix is mostly a family, or empty.
             let subkey = match (prefix, column) {
@@ -377,8 +387,10 @@ impl ReadCells for Reader<'_> {
     }
 
     fn count(&mut self, family: Family) -> Result<u64, TypeError> {
-        let may_expire = family == Family::MapField && self.metadata.has_expiring_fields();
-        if !may_expire && !self.expiries.has_spent && !self.has_hidden_cells()? {
+        let may_expire = family == Family::MapField
+            && self.metadata.has_expiring_fields()
+            && !self.expiries.shows_all;
+        if !may_expire && !self.metadata.has_spent() && !self.expiries.hides_key() {
             return Ok(self.metadata.count(family));
         }
         // Some of the cells may have expired: look at each.
@@ -391,14 +403,25 @@ impl ReadCells for Reader<'_> {
     }
 
     fn list_column(&mut self, index: u64) -> Result<Option<Vec<u8>>, TypeError> {
-        if self.has_hidden_cells()? {
+        if self.expiries.hides_key() {
             return Ok(None);
         }
         Ok(self.column_with_rank(Family::ListItem as u8, index)?)
     }
 
     fn families(&self) -> Families {
-        self.families
+        if self.expiries.hides_key() { Families::NONE } else { self.families }
+    }
+
+    fn expiry_hints(&self) -> ExpiryHints {
+        self.hints
+    }
+
+    fn stored<T>(&mut self, see: impl FnOnce(&mut Self) -> T) -> T {
+        let showed_all = std::mem::replace(&mut self.expiries.shows_all, true);
+        let seen = see(self);
+        self.expiries.shows_all = showed_all;
+        seen
     }
 
     fn is_stable(&self, dot: Dot) -> bool {

@@ -1,6 +1,7 @@
 //! Samples keys for eviction: at random, or the next to expire.
 
 use causality::Millis;
+use cells::types::deadline::NEVER;
 use cells::types::key;
 use cells::{KeyAddress, Keyspace};
 use storage::{ScanControl, Store};
@@ -77,15 +78,12 @@ impl Replica {
         now: Millis,
         count_max: usize,
     ) -> Result<Vec<(Millis, Keyspace, Vec<u8>)>, ReplicaError> {
-        let of_clients = |keyspace| keyspace != Keyspace::OWN;
-        let expirations =
-            self.expirations_in(store, of_clients, Some(now), Millis(u64::MAX), count_max)?;
+        let expirations = self.expirations(store, None, (now.plus(1), NEVER), count_max)?;
         let shown = expirations.into_iter().take(count_max).filter(|expiration| {
-            let key = KeyAddress { keyspace: expiration.keyspace, key: &expiration.key };
-            let Ok(mut cells) = self.reader(store, key, now) else { return false };
+            let Ok(mut cells) = self.reader(store, expiration.key(), now) else { return false };
             // A field's expiry is not an expiry of its key.
-            key::exists(&mut cells) == Ok(true) && matches!(key::expiry(&mut cells), Ok(Some(_)))
+            matches!(key::expiry(&mut cells), Ok(Some(_)))
         });
-        Ok(shown.map(|expiration| (expiration.at, expiration.keyspace, expiration.key)).collect())
+        Ok(shown.map(|it| (it.at, it.cell.keyspace, it.cell.key.into_vec())).collect())
     }
 }

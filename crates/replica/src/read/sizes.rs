@@ -2,7 +2,7 @@
 
 use cells::{Family, KeyAddress, Keyspace};
 
-use crate::index::key_metadata::{KeyMetadata, is_summed};
+use crate::index::key_metadata::KeyMetadata;
 
 /// How many keys a list holds, and how many bytes of each name.
 const COUNT_MAX: usize = 10;
@@ -62,7 +62,7 @@ impl Measuring {
         let this = &mut self.key;
         this.keyspace = key.keyspace;
         key.key[..key.key.len().min(NAME_SIZE_MAX)].clone_into(&mut this.key);
-        let summed = |it: &KeyMetadata| it.families().find(|family| is_summed(*family));
+        let summed = |it: &KeyMetadata| it.families().find(|family| family.is_collection());
         this.family = first.ok().and_then(summed);
         let count = first.ok().zip(this.family).map(|(it, family)| it.count(family));
         this.element_count = count.unwrap_or(1);

@@ -97,7 +97,7 @@ impl Replica {
     }
 }
 
-/// The versions in `one` but not in `other`, except those expired by `horizon`.
+/// The versions in `one` but not in `other`, except those dropped at `horizon`.
 fn only_in<'a>(
     one: &Live<'a>,
     other: &Live<'_>,
@@ -107,7 +107,7 @@ fn only_in<'a>(
     for (&cell, versions) in one {
         let others = other.get(cell).copied().unwrap_or_default();
         let unexpired =
-            versions.iter().filter(|version| version.expiry.is_none_or(|at| at > horizon));
+            versions.iter().filter(|version| !cell.borrow().is_dropped(version.expiry, horizon));
         let alone = unexpired.filter(|version| others.iter().all(|other| other.dot != version.dot));
         found.extend(alone.map(|version| (cell, version.dot)));
     }

@@ -5,7 +5,7 @@
 //! that is still live on one side. The clocks need only agree on that version's cell: the log shows
 //! which cells are touched by the operations that the source lacks.
 
-use causality::{Clock, HybridTime, Millis};
+use causality::{Clock, HybridTime};
 use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, version_digest};
 use merkle::{Digest, Tree};
 use storage::Store;
@@ -207,7 +207,7 @@ impl Replica {
         {
             return refuse("the sender has not seen all operations on its cell");
         }
-        if offered.version.expiry.is_some_and(|expiry: Millis| expiry <= self.state.horizon) {
+        if offered.cell.borrow().is_dropped(offered.version.expiry, self.state.horizon) {
             return refuse("it has expired");
         }
         let bytes = self.read_row(store, offered.cell.borrow())?;

@@ -63,7 +63,7 @@ impl Replica {
         self.undo.settle_all();
         self.abort_snapshot_sync();
         let mut live = self.unlogged_versions(store, uncounted)?;
-        let (mut reminted, orphan_count) = (Reminted::default(), self.orphans.len());
+        let mut reminted = Reminted::default();
         // The new dots of the increments that no later one has superseded yet.
         let mut renamed = BTreeMap::new();
         for (actor, counters) in uncounted.iter() {
@@ -109,8 +109,6 @@ impl Replica {
             store.forget(self.shard, actor.bits(), counters.highest())?;
             self.state.raise_floor(actor, counters.highest());
         }
-        // A superseded touch is repeated as a removal, which is no deletion of its value.
-        self.orphans.truncate(orphan_count);
         // The clock has shrunk, so caches derived from it are invalid.
         self.cached_hash = None;
         self.drop_index();
@@ -169,11 +167,6 @@ impl Replica {
                 let mut seen = Observed::default();
                 seen.include(payload);
                 (op.totals, op.body) = (seen.encode().into(), OwnedBody::Remove);
-            }
-            // Naming its first dot tells peers that this is no deletion of what is live here.
-            (OwnedBody::Insert { .. } | OwnedBody::Dead { .. }, None) if !cell.live.is_empty() => {
-                op.removed.push(dot);
-                op.body = OwnedBody::Remove;
             }
             // The version that it inserted, if any, has been superseded, cleared or has expired.
             (_, None) => op.body = OwnedBody::Remove,

@@ -93,12 +93,11 @@ impl Replica {
         self.undo.settle_all();
         store.drop_rows(self.rows);
         self.time.note(staged.time.newest());
-        let Self { rows, state, tree, totals, ranks, reused_keys, races, orphans, .. } = staged;
+        let Self { rows, state, tree, totals, ranks, races, .. } = staged;
         (self.rows, self.state, self.tree, self.totals) = (rows, state, tree, totals);
-        (self.ranks, self.reused_keys) = (ranks, reused_keys);
+        self.ranks = ranks;
         (self.resize, self.is_unverified, self.cached_hash) = (None, false, None);
         self.races.extend(races);
-        self.orphans.extend(orphans);
         self.drop_index();
         self.changes.note_any();
         if let Err(error) = self.forget_sealed(store) {
@@ -143,14 +142,7 @@ impl Replica {
                 None if self.is_mutated(Mutation::ReplacesAlways) => {
                     staged.state.applied.insert(dot);
                 }
-                Some(op) => {
-                    let known_count = staged.orphans.len();
-                    staged.apply_logged(store, now, &op, None)?;
-                    // Out of order a value can seem to be gone, and this replica has already judged
-                    // its own touches. Only a removal that names a value is news.
-                    let found = staged.orphans.split_off(known_count);
-                    staged.orphans.extend(found.into_iter().filter(|orphan| orphan.is_named));
-                }
+                Some(op) => staged.apply_logged(store, now, &op, None)?,
                 None => return Ok(Replayed::Unlogged),
             }
             match count.checked_sub(1) {

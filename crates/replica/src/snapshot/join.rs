@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use causality::Dot;
 use cells::types::counter::Increment;
+use cells::types::logins;
 use cells::{Cell, CellAddress, Family};
 use storage::{Row, RowKey, ScanControl, Store};
 
@@ -15,7 +16,7 @@ use super::receiver::check_counted;
 use super::{SnapshotSync, Stage};
 use crate::error::ReplicaError;
 use crate::format::Saved;
-use crate::format::layout::{is_cell_column, scan_cells, split_group};
+use crate::format::layout::{REGISTER, is_cell_column, scan_cells, split_group};
 use crate::mutation::Mutation;
 use crate::repair::scrub::{Digests, Scrubbed};
 use crate::replica::Replica;
@@ -74,8 +75,10 @@ impl Replica {
             let (old, local) = (self.decode_row(old)?, self.decode_row(local)?);
             joining.digests.add(&joining.local, address, key_hash, &local);
             let new = staged.join(address, &old, &local, &joining.local);
-            staged.races.unchecked_count += count_reset(address, &new, (&old, &staged.state))
-                + count_reset(address, &new, (&local, &joining.local));
+            for side in [(&old, &staged.state), (&local, &joining.local)] {
+                staged.races.unchecked_count +=
+                    count_reset(address, &new, side) + count_logged_out(address, &new, side);
+            }
             staged.replace_cell(store, address, &old, &new)?;
         }
         if let Some(end) = end {
@@ -110,7 +113,7 @@ impl Replica {
                 || (is_clearable
                     && !self.is_mutated(Mutation::JoinIgnoresClears)
                     && self.state.clears.cover(address.key, version.dot));
-            if !is_known_here && !version.is_expired(self.state.horizon) {
+            if !is_known_here && !address.is_dropped(version.expiry, self.state.horizon) {
                 joined.put(*version);
             }
         }
@@ -155,6 +158,18 @@ fn count_reset(
     let entries = joined.live.iter().filter_map(|one| Increment::of_payload(one.payload));
     let reset = entries.filter(|entry| state.is_applied(entry.birth) && !entry.has_entry_in(side));
     if address.family().is_some_and(Family::has_counters) { reset.count() as u64 } else { 0 }
+}
+
+/// Counts a joined string with a login that one side had removed. Only a log says whether that was
+/// a logout.
+fn count_logged_out(
+    address: CellAddress<'_>,
+    joined: &Cell<'_>,
+    (side, state): (&Cell<'_>, &DurableState),
+) -> u64 {
+    let is_removed =
+        |login: &Dot| state.is_applied(*login) && !logins::of_cell(side).contains(login);
+    u64::from(address.column == REGISTER && logins::of_cell(joined).iter().any(is_removed))
 }
 
 /// Adds the staged cells before `end`, or about `size` bytes of them. Returns the end of what both

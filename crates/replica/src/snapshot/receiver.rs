@@ -38,13 +38,12 @@ impl Copying {
         Self { reader: PageReader::default(), digests: staged.empty_digests() }
     }
 
-    /// Loads a page of rows, which may be about to replace those of another replica.
+    /// Loads a page of rows.
     pub(super) fn copy(
         &mut self,
         staged: &mut Replica,
         store: &mut dyn Store,
         page: &Page,
-        replaced: Option<&Replica>,
     ) -> Result<(), ReplicaError> {
         let (Self { reader, digests }, mut rows) = (self, Reader::new(&page.rows));
         while !rows.is_empty() {
@@ -53,13 +52,6 @@ impl Copying {
             if let Some((key, key_hash)) = split_group(group).filter(|_| is_cell_column(column)) {
                 let cell = decode_cell(value).map_err(|_| ReplicaError::SnapshotDamaged)?;
                 digests.add(&staged.state, CellAddress { key, column }, key_hash, &cell);
-                if let Some(old) = replaced {
-                    staged.orphans.extend(old.orphans_in(
-                        store,
-                        CellAddress { key, column },
-                        &cell,
-                    )?);
-                }
             }
             store.load(Row { shard: staged.rows, group, column }, value)?;
         }
@@ -131,7 +123,7 @@ impl Replica {
         let (Stage::Copying(copying), Some(staged)) = (&mut sync.stage, &mut sync.staged) else {
             return Err(ReplicaError::SnapshotGone);
         };
-        copying.copy(staged, store, page, Some(self))?;
+        copying.copy(staged, store, page)?;
         if page.is_last {
             sync.await_checkpoint(store, Stage::Loading);
         }

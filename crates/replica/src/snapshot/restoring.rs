@@ -1,15 +1,14 @@
 //! Replicas outside a cluster, made of a snapshot and a log that an archive has kept.
 
-use causality::{Actor, Dot, HybridTime, Millis};
-use cells::{CellAddress, Family, OwnedCellAddress};
-use storage::{ScanControl, Store};
+use causality::{Actor, Dot, HybridTime};
+use cells::CellAddress;
+use storage::Store;
 use wire::archive::Sum;
 
 use super::SnapshotState;
 use super::receiver::Copying;
 use super::source::Page;
 use crate::error::ReplicaError;
-use crate::format::layout::{Index, read_expiry_column, read_key_expiry_column};
 use crate::format::record_cell;
 use crate::replica::{Condition, Replica, Settings};
 
@@ -36,7 +35,7 @@ impl Restoring {
     /// # Errors
     /// `SnapshotDamaged`: the rows are not those that the state has summed.
     pub fn add(&mut self, store: &mut dyn Store, page: &Page) -> Result<(), ReplicaError> {
-        self.copying.copy(&mut self.replica, store, page, None)
+        self.copying.copy(&mut self.replica, store, page)
     }
 
     /// Returns the replica, after the last page. It may be used after the store's next checkpoint.
@@ -64,8 +63,6 @@ impl Replica {
     pub fn forget_side_effects(&mut self) {
         self.mint_times = Default::default();
         self.races = Default::default();
-        self.orphans.clear();
-        self.undecided_orphans.clear();
         self.retire_clears();
     }
 
@@ -92,54 +89,4 @@ impl Replica {
         self.state.unconfirmed.clear();
         Ok(())
     }
-
-    /// Returns the cells that have a version which expires after `from` and up to `until`.
-    ///
-    /// # Errors
-    /// The store failed, or an index is malformed.
-    pub fn expiring_cells(
-        &self,
-        store: &mut dyn Store,
-        (from, until): (Millis, Millis),
-    ) -> Result<Vec<OwnedCellAddress>, ReplicaError> {
-        let (first, mut cells) = (from.plus(1).0.to_be_bytes(), Vec::new());
-        for index in [Index::Expiry, Index::KeyExpiry] {
-            self.scan_index(store, index, &first, |column| {
-                let (at, cell) = read_expiring(index, column)?;
-                cells.extend((at <= until).then(|| cell.into()));
-                Ok(if at <= until { ScanControl::Continue } else { ScanControl::Stop })
-            })?;
-        }
-        Ok(cells)
-    }
-
-    /// Returns the first expiry after a time.
-    ///
-    /// # Errors
-    /// As [`Self::expiring_cells`].
-    pub fn next_expiry(
-        &self,
-        store: &mut dyn Store,
-        after: Millis,
-    ) -> Result<Option<Millis>, ReplicaError> {
-        let mut next = Vec::new();
-        for index in [Index::Expiry, Index::KeyExpiry] {
-            self.scan_index(store, index, &after.plus(1).0.to_be_bytes(), |column| {
-                next.push(read_expiring(index, column)?.0);
-                Ok(ScanControl::Stop)
-            })?;
-        }
-        Ok(next.into_iter().min())
-    }
-}
-
-fn read_expiring(
-    index: Index,
-    column: &[u8],
-) -> Result<(Millis, CellAddress<'_>), codec::DecodeError> {
-    if index == Index::Expiry {
-        return read_expiry_column(column);
-    }
-    let (at, key) = read_key_expiry_column(column)?;
-    Ok((at, CellAddress { key, column: &[Family::KeyExpiry as u8] }))
 }

@@ -18,6 +18,7 @@ use cells::types::counter::{self, Increment, Observed};
 use cells::{Body, Cell, CellAddress, Family, KeyAddress, Op, OwnedCellAddress, OwnedOp};
 use storage::{Row, ScanControl, Store};
 
+use super::logouts::Logouts;
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, group_of};
@@ -35,7 +36,8 @@ pub(crate) struct Races {
     reset: BTreeMap<OwnedCellAddress, Observed>,
     /// The log is searched for all of these at once.
     unexplained: Vec<Unexplained>,
-    /// How many counters have survived a reset of which the log no longer had the other side.
+    pub(crate) logouts: Logouts,
+    /// How many counters and sessions have survived a delete of which the log had lost one side.
     pub(crate) unchecked_count: u64,
 }
 
@@ -51,7 +53,7 @@ struct Unexplained {
 impl Races {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.reset.is_empty() && self.unexplained.is_empty()
+        self.reset.is_empty() && self.unexplained.is_empty() && self.logouts.is_empty()
     }
 
     /// Notes a cell that needs to be settled.
@@ -65,6 +67,7 @@ impl Races {
             self.reset.entry(address).or_default().join(&reset);
         }
         self.unexplained.extend(other.unexplained);
+        self.logouts.extend(other.logouts);
         self.unchecked_count += other.unchecked_count;
     }
 }
@@ -83,23 +86,24 @@ pub(crate) fn survivors<'c>(
 }
 
 impl Replica {
-    /// Whether [`Self::settle_counters`] has something to look at.
+    /// Whether [`Self::settle_races`] has something to look at.
     #[must_use]
     #[inline]
     pub fn has_races(&self) -> bool {
         !self.races.is_empty()
     }
 
-    /// Returns how many counters may show increments again that were reset, since the replica was
+    /// Returns how many resets of counters, and logouts, may have been undone since the replica was
     /// opened: it has learnt of their race only after the logs were truncated.
     #[must_use]
     pub const fn unchecked_races_count(&self) -> u64 {
         self.races.unchecked_count
     }
 
-    /// Mints the floors for some races that were found, and removes spent entries. Call it in the
-    /// turn that has applied operations, until it returns nothing. What fails is tried again then.
-    pub fn settle_counters(&mut self, store: &mut dyn Store, now: Millis) -> Vec<OwnedOp> {
+    /// Mints the floors for some races that were found, and removes spent entries and values that
+    /// were logged out. Call it in the turn that has applied operations, until it returns nothing.
+    /// What fails is tried again then.
+    pub fn settle_races(&mut self, store: &mut dyn Store, now: Millis) -> Vec<OwnedOp> {
         let mut minted = Vec::new();
         // Unreadable rows and records are left to verification.
         if self.check_serving().is_err() || self.explain_increments(store).is_err() {
@@ -117,6 +121,7 @@ impl Replica {
             }
         }
         self.races.extend(postponed);
+        self.settle_logouts(store, now, SETTLED_COUNT_MAX, &mut minted);
         minted
     }
 

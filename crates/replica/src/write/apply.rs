@@ -6,7 +6,6 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, Millis};
-use cells::types::register;
 use cells::{Body, Cell, CellAddress, Facts, KeyAddress, Op, apply};
 use storage::{Row, Store};
 
@@ -166,7 +165,6 @@ impl Replica {
         let mut group = std::mem::take(&mut self.scratch.group);
         let mut row = std::mem::take(&mut self.scratch.row);
         let key_hash = put_group(op.cell.key, &mut group);
-        self.reused_keys.forget_if(&group, |expired| expired.contains(op.dot, op.time));
         let done = self.change_cell(store, op, before, (&group, key_hash), &mut row);
         self.scratch.group = group;
         self.scratch.row = row;
@@ -218,10 +216,8 @@ impl Replica {
         if let Some(overwrite) = self.try_overwrite_row(&cell, op, row) {
             return Change::Overwrite(overwrite);
         }
-        if register::involves_touch(&cell, &op.body) {
-            self.note_orphans(&cell, op);
-        }
         self.note_race(&cell, op);
+        self.note_logout(&cell, op);
         self.edit_row(cell.into_owned(), op, row).map_or(Change::Nothing, Change::Edit)
     }
 

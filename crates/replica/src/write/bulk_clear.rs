@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Dot};
-use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, version_digest};
+use cells::types::deadline::{self, NEVER};
+use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, Keyspace, version_digest};
 use merkle::Digest;
 use storage::{Row, ScanControl, Store};
 
@@ -17,7 +18,8 @@ use crate::format::decode_cell;
 use crate::format::layout::{
     Index, REGISTER, is_cell_column, put_gone_column, put_group, read_index_cell, successor,
 };
-use crate::index::key_metadata::{ElementSums, KeyMetadata, is_summed};
+use crate::index::expiry::settings_of;
+use crate::index::key_metadata::{ElementSums, KeyMetadata};
 use crate::index::totals::bytes_of;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
@@ -84,7 +86,9 @@ impl Replica {
         (key, group): (KeyAddress<'_>, &[u8]),
         key_hash: u64,
     ) -> Result<(), ReplicaError> {
-        let ElementSums { digest, version_count, bytes } = match self.read_metadata(store, group)? {
+        let metadata = self.read_metadata(store, group)?;
+        self.index_deadline(store, settings_of(key), metadata.raced_deadline(), None)?;
+        let ElementSums { digest, version_count, bytes, .. } = match metadata {
             metadata if metadata.is_empty() => return Ok(()),
             KeyMetadata { sums: Some(sums), .. } => sums,
             _ => self.sum_elements(store, key, group)?,
@@ -119,13 +123,15 @@ impl Replica {
         self.scan_key(store, group, REGISTER, |column, bytes| {
             let address = CellAddress { key, column };
             match decode_cell(bytes) {
-                _ if !address.family().is_some_and(is_summed) => {}
+                _ if !address.family().is_some_and(Family::is_collection) => {}
                 Ok(cell) => {
                     let hash = CellHash::new(address);
                     let digests = cell.live.iter().map(|one| version_digest(hash, one));
                     let (digest, bytes) =
                         (digests.fold(0, u128::wrapping_add), bytes_of(address, &cell));
-                    sums.add(ElementSums { digest, version_count: cell.live.len() as u64, bytes });
+                    let (version_count, written_until) =
+                        (cell.live.len() as u64, cell.newest().millis());
+                    sums.add(ElementSums { digest, version_count, bytes, written_until });
                 }
                 Err(source) => failed = Err(self.damaged("row", source)),
             }
@@ -143,22 +149,17 @@ impl Replica {
         metadata: &KeyMetadata,
         covered: &Clock,
     ) -> Result<Option<Others>, ReplicaError> {
-        if metadata.has_expiring_fields() {
+        if metadata.has_expiring_fields() || key.keyspace == Keyspace::OWN {
             return Ok(None);
         }
         let mut others = Others::new();
-        let families = metadata.families().filter(|family| !is_summed(*family));
+        let families = metadata.families().filter(|family| !family.is_collection());
         for family in families.chain([Family::Register]) {
             self.scan_key(store, group, &[family as u8], |column, bytes| {
                 column[0] == family as u8 && others.insert(column.into(), bytes.into()).is_none()
             })?;
         }
-        // An expiry record that the clear spares may have left the log long ago.
-        let cells = others.values().filter_map(|bytes| decode_cell(bytes).ok());
-        let mut known: Vec<_> = cells.flat_map(|cell| cell.dots()).collect();
-        known.sort_unstable();
-        let unseen =
-            self.whole_clock().difference(covered).difference(&known.into_iter().collect());
+        let unseen = self.whole_clock().difference(covered);
         if unseen.dot_count() > metadata.summed_count() / OTHERS_PART_MAX {
             return Ok(None);
         }
@@ -228,8 +229,9 @@ impl Replica {
 }
 
 fn is_dropped_whole(address: CellAddress<'_>, cell: &Cell<'_>, covered: &Clock) -> bool {
-    address.family().is_some_and(is_summed)
+    address.family().is_some_and(Family::is_collection)
         && cell.gone.is_empty()
-        && !cell.has_expiry()
+        && deadline::listed(address.family(), cell).is_none()
+        && !cell.live.iter().any(|version| address.is_dropped(version.expiry, NEVER))
         && cell.live.iter().all(|version| covered.contains(version.dot))
 }

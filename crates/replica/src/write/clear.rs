@@ -7,8 +7,8 @@ use storage::{Row, ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{
-    Index, drop_keys, first_group, group_of, is_cell_column, read_expiry_column,
-    read_key_expiry_column, scan_keys, successor,
+    Index, drop_keys, first_group, group_of, is_cell_column, read_expiry_column, scan_keys,
+    successor,
 };
 use crate::mutation::Mutation;
 use crate::replica::Replica;
@@ -123,29 +123,24 @@ impl Replica {
         Ok(true)
     }
 
-    /// Removes the keys of a keyspace from the expiry indexes.
+    /// Removes the keys of a keyspace from the index of fixed expiries.
     fn unlist_expiries(
         &self,
         store: &mut dyn Store,
         keyspace: Keyspace,
     ) -> Result<(), ReplicaError> {
-        for index in [Index::Expiry, Index::KeyExpiry] {
-            let (mut listed, mut has_others) = (Vec::new(), false);
-            self.scan_index(store, index, &[], |column| {
-                let key = match index {
-                    Index::KeyExpiry => read_key_expiry_column(column)?.1,
-                    _ => read_expiry_column(column)?.1.key,
-                };
-                has_others |= key.keyspace != keyspace;
-                listed.extend((key.keyspace == keyspace).then(|| column.to_vec()));
-                Ok(ScanControl::Continue)
-            })?;
-            let (shard, group) = (self.rows, index.group());
-            if has_others {
-                listed.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
-            } else if !listed.is_empty() {
-                store.drop_groups(shard, group, &successor(group))?;
-            }
+        let (mut listed, mut has_others) = (Vec::new(), false);
+        self.scan_index(store, Index::Expiry, &[], |column| {
+            let is_listed = read_expiry_column(column)?.1.key.keyspace == keyspace;
+            has_others |= !is_listed;
+            listed.extend(is_listed.then(|| column.to_vec()));
+            Ok(ScanControl::Continue)
+        })?;
+        let (shard, group) = (self.rows, &Index::Expiry.group());
+        if has_others {
+            listed.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
+        } else if !listed.is_empty() {
+            store.drop_groups(shard, group, &successor(group))?;
         }
         Ok(())
     }
@@ -210,7 +205,7 @@ fn is_covered(cell: &Cell<'_>, covered: &Clock) -> bool {
     cell.live.iter().any(|version| covered.contains(version.dot))
 }
 
-pub(crate) fn scan_keyspace(
+fn scan_keyspace(
     store: &mut dyn Store,
     shard: u16,
     keyspace: Keyspace,

@@ -7,7 +7,7 @@
 //! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
 
 use causality::{Dot, Dots, Millis};
-use cells::types::counter;
+use cells::types::deadline;
 use cells::{Cell, CellAddress, CellHash, Effect, Family, Version, content_digest, element_digest};
 use merkle::Digest;
 use smallvec::SmallVec;
@@ -16,9 +16,10 @@ use storage::{Row, Store};
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
 use crate::format::layout::{
-    Index, METADATA_COLUMN, put_expiry_column, put_gone_column, put_group,
+    Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column, put_group,
 };
-use crate::index::key_metadata::{EXPIRING_FIELDS, ElementSums, KeyMetadata, SPENT, is_summed};
+use crate::index::expiry::settings_of;
+use crate::index::key_metadata::{ElementSums, KeyMetadata, Traits};
 use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
 use crate::repair::scrub::Digests;
@@ -65,8 +66,10 @@ pub(crate) struct Target<'a> {
 pub(crate) struct CellSummary {
     pub(crate) live: bool,
     gone: bool,
-    /// It has a spent entry of a counter, so it may be live and yet have no value.
-    pub(crate) has_spent: bool,
+    pub(crate) traits: Traits,
+    /// Under which it is in the index of deadlines.
+    deadline: Option<Millis>,
+    written_until: Millis,
     /// The digest of the gone dots; usually 0.
     gone_digest: u128,
     /// The score of a sorted set's member.
@@ -80,8 +83,17 @@ impl CellSummary {
         let gone_digest = gone_digest(address, &cell.gone);
         let (live, gone) = (!cell.live.is_empty(), !cell.gone.is_empty());
         let (score, bytes) = (score_of(address, cell), bytes_of(address, cell));
-        let has_spent = counter::has_spent(address.family(), cell);
-        Self { live, gone, has_spent, gone_digest, score, bytes }
+        let mut summary = Self { live, gone, gone_digest, score, bytes, ..Self::default() };
+        let mut is_ordinary = true;
+        for version in &cell.live {
+            summary.written_until = summary.written_until.max(version.time.millis());
+            is_ordinary &= deadline::is_ordinary(version);
+        }
+        if !is_ordinary {
+            summary.deadline = deadline::listed(address.family(), cell);
+            summary.traits = Traits::of(address.family(), cell, summary.deadline);
+        }
+        summary
     }
 }
 
@@ -136,6 +148,7 @@ impl Edit {
             && self.after.live
             && !self.before.gone
             && !self.after.gone
+            && self.before.traits == self.after.traits
             && self.conflicts.is_nothing()
     }
 
@@ -177,9 +190,6 @@ impl Replica {
         let mut group = std::mem::take(&mut self.scratch.group);
         encode_cell(new, &mut row);
         let key_hash = put_group(address.key, &mut group);
-        self.reused_keys.forget_if(&group, |expired| {
-            new.live.iter().any(|version| expired.contains(version.dot, version.time))
-        });
         let target = Target { address, key_hash, group: &group, row: &row };
         let done = self.commit_edit(store, &target, &edit);
         self.scratch.row = row;
@@ -196,11 +206,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let Target { address, key_hash, group, row } = *target;
         let at = Row { shard: self.rows, group, column: address.column };
-        let key_status = self.key_status_before(store, address, group, edit)?;
-        let is_record = address.family() == Some(Family::KeyExpiry);
-        if is_record {
-            self.index_key_expiry(store, address.key, group, Listed::No)?;
-        }
+        let did_exist = self.existence_before(store, address, group, edit)?;
         if edit.after.live || edit.after.gone {
             store.put(at, row)?;
         } else {
@@ -209,28 +215,22 @@ impl Replica {
         let added = self.sum_edit(address, key_hash, edit);
         self.totals.note_bytes(address.key, edit.before.bytes, edit.after.bytes);
         self.conflict_log.note(&edit.conflicts);
-        if edit.before.live != edit.after.live {
-            self.count_cell(store, target, edit.after, added)?;
+        let is_counted = address.column != REGISTER && edit.before.live != edit.after.live;
+        if is_counted || edit.before.traits != edit.after.traits {
+            self.count_cell(store, target, (edit, is_counted), added)?;
         } else {
             self.add_to_sums(store, target, added)?;
         }
         if edit.before.score.map(f64::to_bits) != edit.after.score.map(f64::to_bits) {
             self.index_score(store, target, edit)?;
         }
-        if edit.before.has_spent != edit.after.has_spent {
-            let listed = if edit.after.has_spent { Listed::Yes } else { Listed::No };
-            self.count_in_metadata(store, group, SPENT, listed)?;
-        }
-        if edit.after.has_spent {
+        if edit.after.traits.has_spent() {
             self.races.note(address);
         }
-        if let Some(before) = key_status {
-            self.update_key_count(store, address, group, before, edit.after)?;
+        if let Some(did_exist) = did_exist {
+            self.update_key_count(store, address, group, did_exist, edit.after)?;
         }
-        if is_record && self.key_status(store, address, group, edit.after)?.exists {
-            self.index_key_expiry(store, address.key, group, Listed::Yes)?;
-        }
-        self.index_edit(store, address, group, edit)
+        self.index_edit(store, address, edit)
     }
 
     /// Returns what the edit has added.
@@ -249,6 +249,7 @@ impl Replica {
             digest: self.state.digest.wrapping_sub(before),
             version_count: (edit.inserted.len() as u64).wrapping_sub(edit.dropped.len() as u64),
             bytes: edit.after.bytes.wrapping_sub(edit.before.bytes),
+            written_until: edit.after.written_until,
         }
     }
 
@@ -289,26 +290,30 @@ impl Replica {
         self.state.element_count += 1;
     }
 
-    /// Updates the key's metadata row: plain strings have none, so they cost one row.
+    /// Updates the key's metadata row: plain strings have none, so they cost one row. `is_counted`:
+    /// the cell has come or gone, and is no string's.
     fn count_cell(
         &mut self,
         store: &mut dyn Store,
         &Target { address, group, .. }: &Target<'_>,
-        after: CellSummary,
+        (edit, is_counted): (&Edit, bool),
         added: ElementSums,
     ) -> Result<(), ReplicaError> {
-        let family = address.column.first().copied().unwrap_or_default();
-        if family == Family::Register as u8 {
-            return Ok(());
-        }
-        let listed = if after.live { Listed::Yes } else { Listed::No };
-        self.totals.note_cell(address, listed);
-        if family == Family::ListItem as u8 {
-            self.ranks.follow(group, address.column, listed);
-        }
         let mut metadata = self.read_metadata(store, group)?;
-        metadata.note(family, listed).map_err(|source| self.damaged("head", source))?;
-        if address.family().is_some_and(is_summed) {
+        let was_raced = metadata.raced_deadline();
+        let mut noted = metadata.note_traits(edit.before.traits, edit.after.traits);
+        if is_counted {
+            let family = address.column.first().copied().unwrap_or_default();
+            let listed = Listed::when(edit.after.live);
+            self.totals.note_cell(address, listed);
+            if family == Family::ListItem as u8 {
+                self.ranks.follow(group, address.column, listed);
+            }
+            noted = noted.and(metadata.note(family, listed));
+        }
+        noted.map_err(|source| self.damaged("head", source))?;
+        self.index_deadline(store, settings_of(address.key), was_raced, metadata.raced_deadline())?;
+        if address.family().is_some_and(Family::is_collection) {
             let (count, count_min) = (metadata.summed_count(), self.settings.bulk_clear_min);
             match &mut metadata.sums {
                 Some(_) if count <= count_min / 2 => metadata.sums = None,
@@ -329,7 +334,7 @@ impl Replica {
         &Target { address, group, .. }: &Target<'_>,
         added: ElementSums,
     ) -> Result<(), ReplicaError> {
-        if !address.family().is_some_and(is_summed) {
+        if !address.family().is_some_and(Family::is_collection) {
             return Ok(());
         }
         let row = store.get(Row { shard: self.rows, group, column: METADATA_COLUMN })?;
@@ -337,19 +342,6 @@ impl Replica {
         let mut metadata = self.decode_metadata(row)?;
         let Some(sums) = &mut metadata.sums else { return Ok(()) };
         sums.add(added);
-        self.write_metadata(store, group, &metadata)
-    }
-
-    /// Increments or decrements one count in the key's metadata row.
-    pub(crate) fn count_in_metadata(
-        &mut self,
-        store: &mut dyn Store,
-        group: &[u8],
-        kind: u8,
-        listed: Listed,
-    ) -> Result<(), ReplicaError> {
-        let mut metadata = self.read_metadata(store, group)?;
-        metadata.note(kind, listed).map_err(|source| self.damaged("head", source))?;
         self.write_metadata(store, group, &metadata)
     }
 
@@ -371,38 +363,33 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
-        group: &[u8],
         edit: &Edit,
     ) -> Result<(), ReplicaError> {
+        self.index_deadline(store, address, edit.before.deadline, edit.after.deadline)?;
         for (versions, listed) in [(&edit.dropped, Listed::No), (&edit.inserted, Listed::Yes)] {
             for version in versions {
-                self.index_expiry(store, (address, group), *version, listed)?;
+                self.index_expiry(store, address, *version, listed)?;
             }
         }
         if edit.before.gone != edit.after.gone {
-            let listed = if edit.after.gone { Listed::Yes } else { Listed::No };
             put_gone_column(address, &mut self.scratch.index);
-            self.list(store, Index::Gone, listed)?;
+            self.list(store, Index::Gone, Listed::when(edit.after.gone))?;
         }
         Ok(())
     }
 
-    /// Adds a version to the index by expiry or removes it, if it has an expiry.
+    /// Adds a version to the index by expiry or removes it, if it has a fixed one.
     #[inline]
     pub(crate) fn index_expiry(
         &mut self,
         store: &mut dyn Store,
-        (address, group): (CellAddress<'_>, &[u8]),
+        address: CellAddress<'_>,
         VersionSummary { dot, expiry, .. }: VersionSummary,
         listed: Listed,
     ) -> Result<(), ReplicaError> {
-        let Some(expiry) = expiry else { return Ok(()) };
+        let Some(expiry) = expiry.filter(|_| address.has_fixed_expiry()) else { return Ok(()) };
         put_expiry_column(expiry, dot, address, &mut self.scratch.index);
-        self.list(store, Index::Expiry, listed)?;
-        if address.family().is_some_and(is_summed) {
-            self.count_in_metadata(store, group, EXPIRING_FIELDS, listed)?;
-        }
-        Ok(())
+        self.list(store, Index::Expiry, listed)
     }
 
     pub(crate) fn list(
@@ -412,7 +399,7 @@ impl Replica {
         listed: Listed,
     ) -> Result<(), ReplicaError> {
         let column = &self.scratch.index;
-        let at = Row { shard: self.rows, group: index.group(), column };
+        let at = Row { shard: self.rows, group: &index.group(), column };
         match listed {
             Listed::Yes => store.put(at, &[])?,
             Listed::No => store.delete(at)?,
@@ -426,4 +413,10 @@ impl Replica {
 pub(crate) enum Listed {
     Yes,
     No,
+}
+
+impl Listed {
+    pub(crate) const fn when(is_listed: bool) -> Self {
+        if is_listed { Self::Yes } else { Self::No }
+    }
 }

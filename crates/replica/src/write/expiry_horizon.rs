@@ -1,17 +1,19 @@
-//! The expiry horizon: it drops expired versions without tombstones, and keeps replicas comparable.
+//! The expiry horizon: it drops versions with a [fixed
+//! expiry](cells::CellAddress::has_fixed_expiry) without an operation, and keeps replicas
+//! comparable.
 //!
-//! A version whose expiry has passed is hidden on read. It is dropped when the replica moves its
-//! horizon past it; then no version that expires up to the horizon is live here, and none is ever
-//! inserted. So the rows are a function of the applied clock and the horizon. Two replicas compare
-//! digests only at equal horizons: the one behind advances first. A horizon is rounded to a coarse
-//! grid, and is in the past for every node within the skew bound.
+//! Such a version is hidden on read once its expiry has passed. It is dropped when the replica
+//! moves its horizon past it; then none that expires up to the horizon is live here, and none is
+//! ever inserted. So the rows are a function of the applied clock and the horizon. Two replicas
+//! compare digests only at equal horizons: the one behind advances first. A horizon is rounded to a
+//! coarse grid, and is in the past for every node within the skew bound.
 
 use causality::Millis;
-use cells::{Body, Keyspace, Op, OwnedCellAddress};
+use cells::{Body, Op, OwnedCellAddress};
 use storage::{ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::{Index, REGISTER, read_expiry_column};
+use crate::format::layout::{Index, read_expiry_column};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 
@@ -30,11 +32,6 @@ impl Replica {
     pub fn expire(&mut self, store: &mut dyn Store, now: Millis) -> Result<(), ReplicaError> {
         self.check_serving()?;
         self.advance_horizon(store, self.horizon_limit(now))
-    }
-
-    /// Returns how many strings have been dropped for their expiry since the last call.
-    pub fn take_expired_count(&mut self) -> u64 {
-        std::mem::take(&mut self.expired_count)
     }
 
     /// Advances to a peer's horizon, so that both can be compared. Clock skew may put it past the
@@ -85,14 +82,9 @@ impl Replica {
             Ok(ScanControl::Continue)
         })?;
         for address in expired {
-            let mut is_emptied = false;
             self.update_cell(store, address.borrow(), |_, cell| {
-                let had_versions = !cell.live.is_empty();
                 cell.live.retain(|version| !version.is_expired(horizon));
-                is_emptied = had_versions && cell.live.is_empty();
             })?;
-            let is_string = *address.column == *REGISTER && address.keyspace != Keyspace::OWN;
-            self.expired_count += u64::from(is_emptied && is_string);
         }
         if !self.is_mutated(Mutation::ExpiredDroppedEarly) {
             self.state.horizon = horizon;
@@ -108,7 +100,7 @@ impl Replica {
         op: &Op<'_>,
     ) -> Result<(), ReplicaError> {
         let Body::Dead { expiry: Some(expiry) } = op.body else { return Ok(()) };
-        if self.is_superseded(store, op.cell, op.dot)? {
+        if !op.cell.has_fixed_expiry() || self.is_superseded(store, op.cell, op.dot)? {
             return Ok(());
         }
         self.advance_horizon(store, expiry)

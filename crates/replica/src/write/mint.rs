@@ -6,8 +6,8 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, HybridTime, Millis};
-use cells::types::counter::{self, Observed};
-use cells::types::{RangeClear, register};
+use cells::types::RangeClear;
+use cells::types::counter::Observed;
 use cells::{
     Body, Cell, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress,
     OwnedOp,
@@ -33,11 +33,6 @@ impl Replica {
         Dot::new(self.me, minted + 1)
     }
 
-    /// Makes all future operations get a time after `moment`.
-    pub fn write_after(&mut self, moment: Millis) {
-        self.time.resume(HybridTime::at(moment));
-    }
-
     /// Gives the operations that are minted from now on one time, or with `None` each its own.
     pub const fn set_unit_time(&mut self, time: Option<HybridTime>) {
         self.unit_time = time;
@@ -54,13 +49,13 @@ impl Replica {
         key: KeyAddress<'_>,
         change: Change,
     ) -> Result<OwnedOp, ReplicaError> {
-        let Change { column, mut removed, insert } = change;
+        let Change { column, removed, insert } = change;
         let cell = CellAddress { key, column: &column };
         let body = match &insert {
             Some((payload, expiry)) => Body::Insert(Insert { payload, expiry: *expiry }),
             None => Body::Remove,
         };
-        let Minted { dot, time, totals } = self.mint_op(store, now, cell, &mut removed, body)?;
+        let Minted { dot, time, totals } = self.mint_op(store, now, cell, &removed, body)?;
         let body = match insert {
             Some((payload, expiry)) => OwnedBody::Insert { payload: payload.into(), expiry },
             None => OwnedBody::Remove,
@@ -98,7 +93,7 @@ impl Replica {
     ) -> Result<OwnedOp, ReplicaError> {
         let cell = CellAddress { key, column: &column };
         let body = Body::Clear(Cow::Borrowed(&covered));
-        let Minted { dot, time, .. } = self.mint_op(store, now, cell, &mut Dots::new(), body)?;
+        let Minted { dot, time, .. } = self.mint_op(store, now, cell, &[], body)?;
         let body = OwnedBody::Clear(covered);
         Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), totals: [].into(), body })
     }
@@ -132,20 +127,14 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         cell: CellAddress<'_>,
-        removed: &mut Dots,
+        removed: &[Dot],
         body: Body<'_>,
     ) -> Result<Minted, ReplicaError> {
         self.check_serving()?;
         let mut row = std::mem::take(&mut self.scratch.before);
-        let done = self.cell_before(store, cell, &mut row).and_then(|before| {
-            if before.has_expiry() {
-                supersede_expired((cell, &before), &body, now, removed);
-            }
-            if !removed.is_empty() && register::is_register(cell.family()) {
-                register::name_origins(&before, &body, removed);
-            }
-            self.mint_over(store, now, cell, (removed, body), &before)
-        });
+        let before = self.cell_before(store, cell, &mut row);
+        let done =
+            before.and_then(|before| self.mint_over(store, now, cell, (removed, body), &before));
         self.scratch.before = row;
         done
     }
@@ -194,28 +183,5 @@ impl Replica {
         row.clear();
         row.extend_from_slice(bytes);
         self.decode_row(row)
-    }
-}
-
-/// A write that supersedes all visible versions of a cell also supersedes the expired ones: by
-/// another node's clock they may not have expired, and would reappear.
-fn supersede_expired(
-    (address, before): (CellAddress<'_>, &Cell<'_>),
-    body: &Body<'_>,
-    now: Millis,
-    removed: &mut Dots,
-) {
-    // A counter is beside the written values, and has no part in this.
-    let has_counter = address.family().is_some_and(Family::has_counters);
-    let is_written = |payload: &[u8]| !has_counter || counter::is_written(payload);
-    let is_write = !matches!(body, Body::Insert(insert) if !is_written(insert.payload));
-    let written = || before.live.iter().filter(|version| is_written(version.payload));
-    if is_write
-        && written().any(|one| one.is_expired(now))
-        && written().all(|one| one.is_expired(now) || removed.contains(&one.dot))
-    {
-        removed.extend(written().map(|version| version.dot));
-        removed.sort_unstable();
-        removed.dedup();
     }
 }

@@ -8,7 +8,9 @@
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
 
+use causality::Millis;
 use cells::types::counter::is_floor;
+use cells::types::deadline::{self, is_setting};
 use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};
 use storage::{Row, Store};
 
@@ -25,6 +27,9 @@ pub(crate) struct Overwrite {
     inserted: VersionSummary,
     size_before: u64,
     size_after: u64,
+    /// Under which a string is in the index of deadlines, before and after.
+    deadlines: [Option<Millis>; 2],
+    time: Millis,
 }
 
 impl Replica {
@@ -37,22 +42,29 @@ impl Replica {
     ) -> Option<Overwrite> {
         let Body::Insert(Insert { payload, expiry }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
-        let is_independent = match op.cell.family()? {
-            // A floor alone is no value.
-            Family::Register | Family::MapField => !is_floor(payload) && !is_floor(old.payload),
-            Family::SetMember | Family::Account | Family::Chunk => true,
+        let new = Version { dot: op.dot, time: op.time, expiry, payload };
+        // A floor or a setting alone is no value.
+        let is_value =
+            |version: &Version<'_>| !is_floor(version.payload) && !is_setting(version.payload);
+        let is_lasting = |field| is_value(field) && !deadline::has_own_stamp(field.payload);
+        let is_stamped_alike = old.expiry.is_some() == expiry.is_some();
+        let family = op.cell.family()?;
+        let is_independent = match family {
+            Family::Register => is_value(old) && is_value(&new),
+            Family::MapField => is_stamped_alike && is_lasting(old) && is_lasting(&new),
+            Family::SetMember | Family::Chunk => is_stamped_alike,
+            Family::Account => true,
             _ => false,
         };
         let is_superseded = old.dot == *removed && cell.gone.is_empty();
         let is_refused = || {
             self.state.clears.cover(op.cell.key, op.dot)
                 || self.state.sealed.is_retired(op.dot.actor)
-                || expiry.is_some_and(|expiry| expiry <= self.state.horizon)
+                || op.cell.is_dropped(expiry, self.state.horizon)
         };
         if !is_independent || !is_superseded || is_refused() {
             return None;
         }
-        let new = Version { dot: op.dot, time: op.time, expiry, payload };
         encode_only(&new, row);
         debug_assert!(self.matches_general_path(cell, op, row), "{op:?} over {cell:?}");
         Some(Overwrite {
@@ -60,6 +72,8 @@ impl Replica {
             inserted: VersionSummary::of(&new),
             size_before: old.payload.len() as u64,
             size_after: payload.len() as u64,
+            deadlines: if family == Family::Register { [old.expiry, expiry] } else { [None; 2] },
+            time: op.time.millis(),
         })
     }
 
@@ -80,9 +94,12 @@ impl Replica {
         }
         let digest = self.state.digest.wrapping_sub(before);
         let bytes = overwrite.size_after.wrapping_sub(overwrite.size_before);
-        self.add_to_sums(store, target, ElementSums { digest, version_count: 0, bytes })?;
-        self.index_expiry(store, (address, group), overwrite.removed, Listed::No)?;
-        self.index_expiry(store, (address, group), overwrite.inserted, Listed::Yes)
+        let added = ElementSums { digest, version_count: 0, bytes, written_until: overwrite.time };
+        self.add_to_sums(store, target, added)?;
+        let [before, after] = overwrite.deadlines;
+        self.index_deadline(store, address, before, after)?;
+        self.index_expiry(store, address, overwrite.removed, Listed::No)?;
+        self.index_expiry(store, address, overwrite.inserted, Listed::Yes)
     }
 
     fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {

@@ -231,7 +231,9 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let mut old = self.decode_row(row)?;
         let is_restored = !self.is_mutated(Mutation::OldRowsNotRestored);
-        old.live.retain(|version| is_restored && !version.is_expired(self.state.horizon));
+        old.live.retain(|version| {
+            is_restored && !address.is_dropped(version.expiry, self.state.horizon)
+        });
         old.gone.retain(|dot| !self.state.sealed.is_retired(dot.actor));
         let current = self.read_row(store, address)?;
         self.replace_cell(store, address, &self.decode_row(&current)?, &old)

@@ -83,7 +83,7 @@ pub fn live_by_history(ops: &BTreeMap<Dot, OwnedOp>, clock: &Clock, horizon: Mil
     let mut live = Live::new();
     for op in &known {
         let OwnedBody::Insert { payload, expiry } = &op.body else { continue };
-        let is_over = expiry.is_some_and(|expiry| expiry <= horizon);
+        let is_over = op.cell.borrow().is_dropped(*expiry, horizon);
         if !removed.contains(&op.dot) && !is_over && !is_cleared(&clears, op) {
             live.entry(op.cell.clone()).or_default().insert(op.dot, payload.to_vec());
         }

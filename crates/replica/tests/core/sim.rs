@@ -101,7 +101,8 @@ impl Sim {
     }
 
     pub fn random_cell(&mut self) -> OwnedCellAddress {
-        let keyspace = Keyspace(self.rng.u32(0..self.profile.keyspaces));
+        let keyspace =
+            Keyspace(self.profile.first_keyspace + self.rng.u32(0..self.profile.keyspaces));
         let key: Box<[u8]> = vec![b'a' + self.rng.u8(0..self.profile.keys)].into();
         let family = if self.rng.bool() { Family::SetMember } else { Family::Register };
         let subkey = [b'x' + self.rng.u8(0..self.profile.members)];

@@ -2,26 +2,31 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod expiry;
 mod large;
-mod orphans;
+mod logouts;
 mod races;
 
 use std::collections::BTreeSet;
 
 use causality::{Actor, Incarnation, Millis, NodeId};
-use cells::types::{Draft, TypeError, key, map, set, string, zset};
-use cells::{KeyAddress, Keyspace, ReadCells};
+use cells::types::key::ReapLimits;
+use cells::types::{Draft, History, TypeError, key, map, set, string, zset};
+use cells::{CellAddress, KeyAddress, Keyspace, ReadCells};
 use fastrand::Rng;
 use replica::{Ended, Ending, Replica, SealedDetail, Settings};
 use storage::{MemoryStore, Row, ScanControl, Store as _};
 use wire::shard::OpsResponse;
 
-const KEYSPACES: [Keyspace; 3] = [Keyspace::OWN, Keyspace(1), Keyspace(2)];
+const KEYSPACES: [Keyspace; 2] = [Keyspace(1), Keyspace(2)];
+const OWNERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];
 
 struct Side {
     replica: Replica,
     store: MemoryStore,
+    writers: History,
+    deletes_win: bool,
 }
 
 impl Side {
@@ -29,10 +34,13 @@ impl Side {
         let me = Actor::new(NodeId(node), Incarnation(1));
         let mut store = MemoryStore::new();
         // One side clears in bulk, the other cell by cell.
-        let settings =
-            Settings { bulk_clear_min: if node == 1 { 1 } else { 99 }, ..Settings::default() };
+        let settings = Settings {
+            bulk_clear_min: if node == 1 { 1 } else { 99 },
+            spare_shard: Some(1),
+            ..Settings::default()
+        };
         let replica = Replica::open(0, me, settings, &mut store).unwrap();
-        Self { replica, store }
+        Self { replica, store, writers: History::Shared, deletes_win: false }
     }
 
     /// One random command on a random key.
@@ -46,18 +54,56 @@ impl Side {
         self.run(key, now, |cells, draft| write(cells, rng, draft));
         // Seldom, so that the counts are also checked while there are spent entries.
         if rng.u8(..4) == 0 {
-            self.replica.settle_counters(&mut self.store, now);
+            self.replica.settle_races(&mut self.store, now);
         }
     }
 
+    /// Runs a command that adds or removes.
     fn run(
         &mut self,
         key: KeyAddress<'_>,
         now: Millis,
         command: impl FnOnce(&mut replica::Reader<'_>, &mut Draft) -> Result<(), TypeError>,
     ) {
-        let mut draft = Draft::new(self.replica.next_dot());
+        let mut may_be_emptied = false;
+        self.draft(key, now, |cells, draft| {
+            key::delete_expired(cells, draft)?;
+            command(cells, draft)?;
+            key::finish(cells, draft).map(|may| may_be_emptied = may)
+        });
+        if may_be_emptied {
+            self.draft(key, now, |cells, draft| key::delete_expired(cells, draft));
+        }
+    }
+
+    fn draft(
+        &mut self,
+        key: KeyAddress<'_>,
+        now: Millis,
+        command: impl FnOnce(&mut replica::Reader<'_>, &mut Draft) -> Result<(), TypeError>,
+    ) {
+        let draft = Draft::new(self.replica.next_dot()).with_history(self.writers);
+        let mut draft = draft.with_deletes_winning(self.deletes_win);
         command(&mut self.replica.reader(&mut self.store, key, now).unwrap(), &mut draft).unwrap();
+        self.mint(key, now, &draft);
+    }
+
+    fn reap(&mut self, CellAddress { key, column }: CellAddress<'_>, limits: ReapLimits) -> Draft {
+        let mut draft = Draft::new(self.replica.next_dot());
+        let mut stored = self.replica.stored_reader(&mut self.store, key).unwrap();
+        key::reap(&mut stored, column, limits, &mut draft).unwrap();
+        self.mint(key, limits.until, &draft);
+        draft
+    }
+
+    /// Deletes what had expired by a time, and states the deadlines that races have left to stamps.
+    fn reap_all(&mut self, until: Millis) {
+        let limits = ReapLimits { until, written_after: None, may_state: true };
+        let listed = self.replica.expirations(&mut self.store, None, (Millis(0), until), 999);
+        listed.unwrap().iter().for_each(|one| _ = self.reap(one.cell.borrow(), limits));
+    }
+
+    fn mint(&mut self, key: KeyAddress<'_>, now: Millis, draft: &Draft) {
         if let Some(clear) = draft.first_clear(|| self.replica.whole_clock()) {
             self.replica.mint_range_clear(&mut self.store, now, key, clear).unwrap();
         }
@@ -119,9 +165,6 @@ impl Side {
                 assert!(key::is_shown(&mut cells, kind).unwrap(), "{context}: {key:?}, {kind:?}");
             }
         }
-        // Eviction candidates never include system keys.
-        let some = self.replica.random_keys(&mut self.store, now, now.0, 4).unwrap();
-        assert!(some.iter().all(|(keyspace, _)| *keyspace != Keyspace::OWN), "{context}: {some:?}");
     }
 }
 
@@ -163,7 +206,7 @@ fn key_counts_match_a_scan() {
                 3..=4 => right.act(now, &mut rng),
                 5 => left.pull(now, &mut right),
                 6 => right.pull(now, &mut left),
-                _ => left.replica.expire(&mut left.store, now).unwrap(),
+                _ => left.reap_all(now),
             }
             left.check(now, &format!("seed {seed}, step {step}, left"));
             right.check(now, &format!("seed {seed}, step {step}, right"));
@@ -194,7 +237,7 @@ fn every_key_expiry_is_reported_once() {
             let expected: BTreeSet<_> = before.difference(&after).cloned().collect();
             assert_eq!(ended, expected, "seed {seed}, step {step}");
             side.act(now, &mut rng);
-            side.replica.expire(&mut side.store, now).unwrap();
+            side.reap_all(now.minus(1_000));
             before = side.shown(now);
         }
     }
@@ -245,24 +288,16 @@ fn lengths_do_not_count_rows_that_were_lost() {
 }
 
 #[test]
-fn a_key_that_is_reused_after_its_expiry_uses_its_index_until_an_old_write_arrives() {
-    let ([mut side, mut late], start) = ([1, 2].map(Side::new), Millis(1_000_000));
-    let now = start.plus(60_000);
-    let add = |side: &mut Side, now, member: u8| {
-        side.run(BUSY_KEY, now, |cells, draft| zset::add(cells, &[member], 1.0, draft).map(drop));
-    };
-    add(&mut side, start, 0);
-    add(&mut late, start, 200);
-    side.run(BUSY_KEY, start, |cells, draft| key::expire(cells, start.plus(1), draft).map(drop));
-    (1..=100).for_each(|member| add(&mut side, now, member));
-    let count = |side: &mut Side, budget| {
-        let mut cells = side.replica.reader(&mut side.store, BUSY_KEY, now).unwrap();
-        cells.set_budget(budget);
-        zset::count(&mut cells).ok()
-    };
-    assert_eq!(count(&mut side, 10), None, "the expired member is still stored");
-    side.run(BUSY_KEY, start, |cells, draft| zset::remove(cells, &[0], draft).map(drop));
-    assert_eq!(count(&mut side, 10), Some(100));
-    side.pull(now, &mut late);
-    assert_eq!(count(&mut side, 1_000), Some(100));
+fn no_key_of_the_system_is_offered_for_eviction() {
+    let (mut side, now) = (Side::new(1), Millis(1_000_000));
+    for keyspace in [Keyspace::OWN, Keyspace(1)] {
+        let key = KeyAddress { keyspace, key: b"a" };
+        side.run(key, now, |cells, draft| string::set(cells, b"text", Some(now.plus(9)), draft));
+    }
+    for chance in 0..20 {
+        let some = side.replica.random_keys(&mut side.store, now, chance, 4).unwrap();
+        assert_eq!(some, [(Keyspace(1), b"a".to_vec())]);
+    }
+    let next = side.replica.next_to_expire(&mut side.store, now, 4).unwrap();
+    assert_eq!(next, [(now.plus(9), Keyspace(1), b"a".to_vec())]);
 }

@@ -1,16 +1,15 @@
 //! Increments that race a reset: the counter shows exactly those that the reset had not seen.
 
-use causality::{Clock, Dot, Incarnation, Millis, NodeId};
+use causality::{Clock, Dot, Incarnation, Millis};
 use cells::types::{key, map, string, zset};
 use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use fastrand::Rng;
 use replica::Mutation;
 
-use crate::Side;
+use crate::{OWNERS, Side};
 
 const KEY: KeyAddress<'_> = KeyAddress { keyspace: Keyspace(1), key: b"hits" };
 const NOW: Millis = Millis(1_000);
-const OWNERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// The ways to reset a string's counter.
 #[derive(Clone, Copy, Debug)]
@@ -46,17 +45,17 @@ impl Side {
     }
 
     /// Fetches what another side has, as a node does in one turn.
-    fn follow(&mut self, from: &mut Self) {
+    pub(crate) fn follow(&mut self, from: &mut Self) {
         self.pull(NOW, from);
         self.settle();
     }
 
     fn settle(&mut self) {
-        while !self.replica.settle_counters(&mut self.store, NOW).is_empty() {}
+        while !self.replica.settle_races(&mut self.store, NOW).is_empty() {}
     }
 
     /// Prunes the log, as if all other owners had reported the clock of `other`.
-    fn prune_by(&mut self, other: &Self) {
+    pub(crate) fn prune_by(&mut self, other: &Self) {
         let me = self.replica.actor().node();
         for owner in OWNERS.into_iter().filter(|owner| *owner != me) {
             self.replica.report(owner, other.replica.clock().clone());
@@ -64,7 +63,7 @@ impl Side {
         self.replica.prune_log(&mut self.store, &OWNERS, &OWNERS).unwrap();
     }
 
-    fn truncate(&mut self) {
+    pub(crate) fn truncate(&mut self) {
         for (actor, counters) in self.replica.clock().clone().iter() {
             self.replica.truncate_log(&mut self.store, actor, counters.highest()).unwrap();
         }

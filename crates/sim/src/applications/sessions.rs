@@ -1,10 +1,14 @@
-//! Sessions that are renewed and logged out, and rate limiters, in several datacenters.
+//! Sessions that are renewed, saved and logged out, carts, and rate limiters, in several
+//! datacenters. Carts and limiters expire within a cut.
 //!
-//! - A session whose logout was answered is gone in the end, however it was renewed meanwhile.
+//! - A session whose logout was answered is gone in the end, however it was renewed or saved
+//!   meanwhile.
 //! - Any other session is still there.
+//! - A cart has every item that was added together with a long expiry, although it has expired and
+//!   begun again elsewhere. A cart without such an item ends.
 //! - No limiter is left without an expiry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 
@@ -15,16 +19,29 @@ const JOBS_PER_SESSION: usize = 24;
 const LIMITER_COUNT: usize = 4;
 
 const HIT: &str = "if(redis.call('INCR',KEYS[1])==1)then(redis.call)('PEXPIRE',KEYS[1],900)end";
+const BROWSE: &str = "redis.call('HSET',KEYS[1],'seen',1);\
+    if(redis.call('HLEN',KEYS[1])==1)then(redis.call)('PEXPIRE',KEYS[1],300)end";
+const FILL: &str = "redis.call('HSET',KEYS[1],ARGV[1],1);redis.call('EXPIRE',KEYS[1],10000)";
 
-/// One job on the session or limiter with a number.
+/// One job on the session, cart or limiter with a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SessionJob {
     Login(usize),
     /// Sets a lifetime in seconds, or none.
     Renew(usize, Option<u32>),
+    /// Writes a session that is a string again.
+    Save(usize),
     Logout(usize),
     /// Looks for the session at the end.
     Look(usize),
+    /// Touches a cart, which expires soon if it has no item.
+    Browse(usize),
+    /// Adds an item to a cart.
+    Fill(usize, usize),
+    /// Looks for the cart's items at the end.
+    LookAtCart(usize),
+    /// Looks for the expiry of a cart that has no items.
+    LookAtEmptyCart(usize),
     Hit(usize),
     Reset(usize),
     Shorten(usize),
@@ -38,6 +55,8 @@ pub(super) struct Sessions {
     logged_in: BTreeSet<usize>,
     logged_out: BTreeSet<usize>,
     looked_at: BTreeSet<usize>,
+    /// The items of the carts that have not been looked at.
+    carts: BTreeMap<usize, Vec<usize>>,
     limiters: BTreeSet<usize>,
 }
 
@@ -59,9 +78,18 @@ impl SessionJob {
         }
         let session = (number / JOBS_PER_SESSION).saturating_sub(rng.usize(0..6));
         let limiter = rng.usize(..LIMITER_COUNT);
+        if rng.u8(..4) == 0 {
+            // Carts that are never filled would be left without an expiry by half a script.
+            let cart = if has_whole_scripts(setup) { session } else { session / 2 * 2 };
+            let is_filled = is_kept(cart) && rng.u8(..4) == 0;
+            return if is_filled { Self::Fill(cart, number) } else { Self::Browse(cart) };
+        }
+        // The node that has changed the keyspace runs the login, if it is an owner.
+        let has_login = session.is_multiple_of(3) && setup.datacenters.iter().all(|it| *it <= 3);
         match rng.u8(..if has_whole_scripts(setup) { 32 } else { 16 }) {
             0 if !is_kept(session) => Self::Logout(session),
             1 => Self::Renew(session, None),
+            2..8 if has_login => Self::Save(session),
             0..16 => Self::Renew(session, Some(rng.u32(10_000..20_000))),
             16 => Self::Reset(limiter),
             17 => Self::Shorten(limiter),
@@ -73,7 +101,10 @@ impl SessionJob {
     pub(super) fn command(self) -> String {
         match self {
             Self::Login(at) => match at % 3 {
-                0 => format!("SET session{at} user EX 10000"),
+                0 => format!(
+                    "STARLING KEYSPACE db0 DELETES win\nSTARLING ORDER near\n\
+                     SET session{at} user EX 10000"
+                ),
                 _ => format!("HSETEX session{at} EX 10000 FIELDS 5 f 1 g 1 h 1 i 1 j 1"),
             },
             Self::Renew(at, seconds) => match (at % 3, seconds) {
@@ -82,10 +113,15 @@ impl SessionJob {
                 (_, Some(seconds)) => format!("HEXPIRE session{at} {seconds} FIELDS 1 f"),
                 (_, None) => format!("HPERSIST session{at} FIELDS 1 f"),
             },
+            Self::Save(at) => format!("SET session{at} saved XX EX 10000"),
             Self::Logout(at) if at % 3 == 1 => format!("HDEL session{at} f"),
             Self::Logout(at) => format!("UNLINK session{at}"),
             Self::Look(at) if at % 3 == 0 => format!("EXISTS session{at}"),
             Self::Look(at) => format!("HEXISTS session{at} f"),
+            Self::Browse(at) => format!("EVAL {BROWSE} 1 cart{at}"),
+            Self::Fill(at, item) => format!("EVAL {FILL} 1 cart{at} {item}"),
+            Self::LookAtCart(at) => format!("HKEYS cart{at}"),
+            Self::LookAtEmptyCart(at) => format!("PTTL cart{at}"),
             Self::Hit(at) => format!("EVAL {HIT} 1 hits{at}"),
             Self::Reset(at) => format!("DEL hits{at}"),
             Self::Shorten(at) => format!("PEXPIRE hits{at} 20"),
@@ -104,6 +140,18 @@ impl Sessions {
             SessionJob::Look(at) if is("1") == is_kept(at) => _ = self.looked_at.insert(at),
             SessionJob::Look(at) if is("1") => return Err(format!("logout {at} was undone")),
             SessionJob::Look(at) => return Err(format!("session {at} was lost")),
+            SessionJob::Browse(at) => _ = self.carts.entry(at).or_default(),
+            SessionJob::Fill(at, item) => self.carts.entry(at).or_default().push(item),
+            SessionJob::LookAtCart(at) => {
+                let items = self.carts.remove(&at).unwrap_or_default();
+                if let Some(lost) = items.iter().find(|item| !reply.contains(&item.to_string())) {
+                    return Err(format!("item {lost} of cart {at} was lost"));
+                }
+            }
+            SessionJob::LookAtEmptyCart(at) if is("-1") => {
+                return Err(format!("cart {at} never ends"));
+            }
+            SessionJob::LookAtEmptyCart(at) => _ = self.carts.remove(&at),
             SessionJob::Hit(at) => _ = self.limiters.insert(at),
             SessionJob::LookAtLimiter(at) if is("-1") => {
                 return Err(format!("limiter {at} never ends"));
@@ -120,6 +168,13 @@ impl Sessions {
             self.logged_in.iter().filter(|at| is_kept(**at) || self.logged_out.contains(at));
         let sessions = known.filter(|at| !self.looked_at.contains(at)).copied();
         let limiters = self.limiters.iter().copied().map(SessionJob::LookAtLimiter);
-        sessions.map(SessionJob::Look).chain(limiters)
+        let look = |at: &usize| {
+            if is_kept(*at) {
+                SessionJob::LookAtCart(*at)
+            } else {
+                SessionJob::LookAtEmptyCart(*at)
+            }
+        };
+        sessions.map(SessionJob::Look).chain(self.carts.keys().map(look)).chain(limiters)
     }
 }

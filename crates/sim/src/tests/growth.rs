@@ -1,8 +1,16 @@
-//! What grows while a node or a datacenter stays away, under churn of a live set of constant size.
+//! What grows under churn of a live set of constant size, with keys of every type: through
+//! restarts, and while a node or a datacenter stays away.
 //!
-//! Only the log may: it is kept for the absent, and a problem says how large it is.
+//! The log may grow: it is kept for the absent, and a problem says how large it is. So do the
+//! accounts of deleted bounded counters, which go only when every owner has the deletion.
 
-use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
+use api::bounded::BoundedOperation;
+use api::streams::{NewId, StreamOperation};
+use api::{
+    Bit, Call, CallOrder, FieldAction, Level, Lifetime, ListEnd, ListOperation, Operation, Outcome,
+    PushRule, Score, ScoreRule, SetCondition, StringOperation, TextOperation, ZsetOperation,
+};
+use causality::Millis;
 use cells::Keyspace;
 use storage::Crash;
 
@@ -13,7 +21,10 @@ use crate::world::World;
 
 const PERIOD_MS: u64 = 120_000;
 const PAUSE_MS: u64 = 200;
-const LIVE_COUNT: u64 = 50;
+const LIVE_COUNT: u64 = 48;
+
+/// From this type on, a key gets its expiry when it is made.
+const FIELD: u64 = 10;
 
 /// What the first node has at the end of a period, and how many events the period took.
 #[derive(Clone, Copy, Debug)]
@@ -36,9 +47,45 @@ fn call(number: u64, operation: Operation) -> Call {
     }
 }
 
-/// Makes keys with an operation, and deletes each a while later. Returns what has grown by over a
-/// tenth from the second period to the third.
-fn grown(datacenters: &[u32], away: &[usize], operation: &Operation) -> Vec<&'static str> {
+/// How the keys end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    Deleted,
+    Expired,
+}
+
+/// The write that makes a key, of one type after the other.
+fn creation(number: u64, expiry: Option<Millis>) -> Operation {
+    let (name, condition) = (|| b"f".to_vec(), SetCondition::Always);
+    let lifetime = expiry.map_or(Lifetime::Forever, Lifetime::Until);
+    match number % 12 {
+        0 => Operation::Set { value: name(), lifetime: Lifetime::Forever, condition },
+        1 => Operation::Increment { by: 1 },
+        2 => Operation::MapIncrement { field: name(), by: 1 },
+        3 => Operation::SetAdd { members: (0..9).map(|member| vec![member]).collect() },
+        4 => {
+            let (by, rule) = (Score::new(1.0).unwrap(), ScoreRule::default());
+            Operation::Zset(ZsetOperation::Increment { member: name(), by, rule })
+        }
+        5 => {
+            let (end, rule) = (ListEnd::Back, PushRule::Always);
+            Operation::List(ListOperation::Push { end, values: vec![name()], rule })
+        }
+        6 => {
+            let fields = vec![name(), name()];
+            StreamOperation::Add { id: NewId::Any, fields, trim: None, creates: true }.into()
+        }
+        7 => Operation::SketchAdd { elements: vec![name()] },
+        8 => Operation::Text(TextOperation::Replace { text: "text".into() }),
+        9 => Operation::String(StringOperation::SetBit { offset: 9, bit: Bit::Set }),
+        FIELD => FieldAction::Set { values: vec![name()], lifetime, condition }.on(vec![name()]),
+        _ => BoundedOperation::Add { amount: 1, expiry }.into(),
+    }
+}
+
+/// Makes keys, each of which ends a while later. Returns what has grown by over a tenth from the
+/// second period to the third. If no node is away, one is restarted in each period.
+fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
     let setup = Setup { datacenters: datacenters.into(), fault_every_ms: None, ..Setup::default() };
     let mut world = World::start(1, &setup, Trace::new(None));
     world.run_for(5_000);
@@ -46,12 +93,27 @@ fn grown(datacenters: &[u32], away: &[usize], operation: &Operation) -> Vec<&'st
     world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 4 * PERIOD_MS }.into());
     world.run_for(5_000);
     let mut numbers = LIVE_COUNT..;
-    let [_, second, third] = [(); 3].map(|()| {
+    let [_, second, third] = [0, 1, 2].map(|restarted| {
+        if away.is_empty() {
+            let nodes = vec![restarted];
+            world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 2_000 }.into());
+            world.run_for(10_000);
+        }
         let events_before = world.event_count;
         for number in numbers.by_ref().take(usize::try_from(PERIOD_MS / PAUSE_MS).unwrap()) {
-            world.begin_look(0, call(number, operation.clone()));
-            world.begin_look(0, call(number - LIVE_COUNT, Operation::Delete));
-            world.run_for(PAUSE_MS);
+            if end == End::Deleted && !away.is_empty() && number % 12 > FIELD {
+                continue;
+            }
+            let at = world.now.plus(LIVE_COUNT * PAUSE_MS);
+            world
+                .begin_look(0, call(number, creation(number, (end == End::Expired).then_some(at))));
+            world.run_for(PAUSE_MS / 2);
+            if end == End::Deleted {
+                world.begin_look(0, call(number - LIVE_COUNT, Operation::Delete));
+            } else if number % 12 < FIELD {
+                world.begin_look(0, call(number, Operation::ExpireAt { at }));
+            }
+            world.run_for(PAUSE_MS / 2);
         }
         assert!(!world.checked.values().any(|outcome| matches!(outcome, Outcome::Failed(_))));
         let node = world.machines[0].node().unwrap();
@@ -62,7 +124,7 @@ fn grown(datacenters: &[u32], away: &[usize], operation: &Operation) -> Vec<&'st
             events: world.event_count - events_before,
         }
     });
-    println!("{datacenters:?} without {away:?}: {second:?}, then {third:?}");
+    println!("{datacenters:?} without {away:?}, {end:?}: {second:?}, then {third:?}");
     let measures = [
         ("elements", second.elements, third.elements),
         ("clocks", second.clocks, third.clocks),
@@ -72,19 +134,20 @@ fn grown(datacenters: &[u32], away: &[usize], operation: &Operation) -> Vec<&'st
     grown.map(|(name, ..)| name).collect()
 }
 
-#[test]
-#[ignore = "runs in CI"]
-fn churn_of_strings_leaves_nothing_while_others_are_away() {
-    let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
-    let set = Operation::Set { value: "v".into(), lifetime, condition };
-    assert_eq!(grown(&[3], &[2], &set), [""; 0]);
-    assert_eq!(grown(&[3, 3], &[3, 4, 5], &set), [""; 0]);
+fn check_level(end: End) {
+    assert_eq!(grown(&[3], &[], end), [""; 0]);
+    assert_eq!(grown(&[3], &[2], end), [""; 0]);
+    assert_eq!(grown(&[3, 3], &[3, 4, 5], end), [""; 0]);
 }
 
 #[test]
 #[ignore = "runs in CI"]
-fn churn_of_counters_leaves_nothing_while_others_are_away() {
-    let of_field = Operation::MapIncrement { field: "f".into(), by: 1 };
-    assert_eq!(grown(&[3], &[2], &Operation::Increment { by: 1 }), [""; 0]);
-    assert_eq!(grown(&[3, 3], &[3, 4, 5], &of_field), [""; 0]);
+fn deleted_keys_leave_nothing() {
+    check_level(End::Deleted);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn expired_keys_leave_nothing() {
+    check_level(End::Expired);
 }

@@ -40,7 +40,6 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("homes", ANY, &M::OF_HOMES);
     add("linearizable", ANY, &M::OF_AGREEMENT);
     add("sellout", ANY, &M::OF_BOUNDED);
-    add("sessions", ANY, &[M::OrphansKept]);
     add("backups", ANY, &[M::TentativeArchived]);
     add("applications", ANY, &[M::PrimaryBypassed, M::WatermarkIgnored, M::FencedLocally]);
     add("failover", ANY, &[M::OldRowsNotRestored, M::WithdrawnDotsReused, M::UnfinishedReplayed]);

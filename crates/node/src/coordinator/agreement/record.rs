@@ -53,9 +53,17 @@ impl Record {
     /// Merges the versions that a read has found, as they count under a choice.
     pub(super) fn of(cx: &Context, choice: &HomeChoice, read: &Outcome) -> Option<Self> {
         let Outcome::Siblings(siblings) = read else { return None };
+        Self::of_values(cx, choice, siblings.versions.iter().map(|version| &version.value[..]))
+    }
+
+    pub(super) fn of_values<'v>(
+        cx: &Context,
+        choice: &HomeChoice,
+        values: impl Iterator<Item = &'v [u8]>,
+    ) -> Option<Self> {
         let mut merged = Self { choice: choice.clone(), ..Self::default() };
-        for version in &siblings.versions {
-            merged.merge(cx, Self::from_bytes(&version.value).ok()?);
+        for value in values {
+            merged.merge(cx, Self::from_bytes(value).ok()?);
         }
         Some(merged)
     }

@@ -29,6 +29,8 @@ pub struct Profile {
     pub steps: usize,
     pub weights: &'static [(Step, u32)],
     pub keyspaces: u32,
+    /// 0 is the cluster's own, which has the horizon and no bulk clears.
+    pub first_keyspace: u32,
     pub keys: u8,
     pub members: u8,
     pub nodes_max: usize,
@@ -43,6 +45,7 @@ const SMALL: Profile = Profile {
     steps: 90,
     weights: &[],
     keyspaces: 1,
+    first_keyspace: 0,
     keys: 1,
     members: 2,
     nodes_max: 3,
@@ -83,7 +86,8 @@ impl Profile {
     };
 
     /// The same with one key that is large enough for a clear to look up its newer elements.
-    pub const LARGE: Self = Self { steps: 160, keyspaces: 1, keys: 1, members: 24, ..Self::CLEAR };
+    pub const LARGE: Self =
+        Self { steps: 160, keyspaces: 1, first_keyspace: 1, keys: 1, members: 24, ..Self::CLEAR };
 
     /// Log exchange and snapshot sync, with truncation, node loss, empty joiners and aborts.
     pub const MIX: Self = Self {

@@ -243,7 +243,9 @@ impl Sim {
         // The evidence may be an operation of a frozen actor, which cannot be applied yet.
         let is_frozen = self.nodes[receiver].replica.frozen_actors().next().is_some();
         let expires = |dot: &Dot| match &self.ops[dot].body {
-            OwnedBody::Insert { expiry, .. } => expiry.is_some(),
+            OwnedBody::Insert { expiry, .. } => {
+                expiry.is_some() && self.ops[dot].cell.borrow().has_fixed_expiry()
+            }
             _ => false,
         };
         if self.profile.lossy || is_frozen || dots.iter().all(expires) {

@@ -1,7 +1,8 @@
-//! Mints the floors of counters whose increments have raced a reset, and removes spent entries.
+//! Mints what races call for: the floors of counters whose increments have raced a reset, the
+//! removal of spent entries, and that of strings which were overwritten beside a delete that wins.
 //!
-//! It runs in the turn that applies the operation which reveals the race, so no client reads the
-//! amount that was reset. Every owner does so: none waits for another.
+//! It runs in the turn that applies the operation which reveals the race, so no client reads what
+//! was deleted. Every owner does so: none waits for another.
 
 use super::leftovers::broadcast;
 use crate::context::Context;
@@ -9,7 +10,7 @@ use crate::mutation::Mutation;
 
 /// Settles the races that a shard's replica has found.
 #[inline]
-pub(crate) fn settle_counters(cx: &mut Context, shard: u16) {
+pub(crate) fn settle_races(cx: &mut Context, shard: u16) {
     if cx.replicas.get(shard).is_some_and(replica::Replica::has_races) {
         settle(cx, shard);
     }
@@ -24,7 +25,7 @@ fn settle(cx: &mut Context, shard: u16) {
     loop {
         let time = cx.time();
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        let minted = replica.settle_counters(&mut cx.store, time);
+        let minted = replica.settle_races(&mut cx.store, time);
         if minted.is_empty() {
             return;
         }

@@ -1,0 +1,127 @@
+//! Where deletes win, a logout beats the saves of its session on whichever side still has its log.
+
+use causality::Millis;
+use cells::types::{key, logins, string};
+use replica::{Mutation, SnapshotState, SyncProgress};
+
+use crate::{BUSY_KEY, Side};
+
+const NOW: Millis = Millis(1_000);
+
+impl Side {
+    fn save(&mut self) {
+        self.run(BUSY_KEY, NOW, |cells, draft| string::set(cells, b"ann", None, draft));
+    }
+
+    fn log_out(&mut self) {
+        self.run(BUSY_KEY, NOW, |cells, draft| {
+            key::delete(cells, draft).and_then(|_| logins::log_out(cells, draft))
+        });
+    }
+
+    fn sync_from(&mut self, source: &mut Self) {
+        self.replica.expect_snapshot().unwrap();
+        let pin = source.replica.pin_snapshot(&mut source.store).unwrap();
+        let mut snapshot =
+            source.replica.open_snapshot(&source.store, pin, 1 << 20).unwrap().unwrap();
+        let state = SnapshotState::decode(snapshot.state()).unwrap();
+        self.replica.begin_copying(&mut self.store, NOW, state).unwrap();
+        let page = snapshot.page(&mut source.store, 0).unwrap().unwrap();
+        self.replica.copy_page(&mut self.store, &page).unwrap();
+        let is_installed = (0..100).any(|_| {
+            self.replica.save_state(&mut self.store).unwrap();
+            let progress = self.replica.advance_snapshot_sync(&mut self.store, NOW).unwrap();
+            progress == SyncProgress::Installed
+        });
+        assert!(is_installed);
+    }
+
+    fn is_logged_in(&mut self) -> bool {
+        self.replica.exists(&mut self.store, BUSY_KEY, NOW).unwrap()
+    }
+}
+
+/// Both sides have a session, and the first then saves it twice.
+fn sides(mutation: Option<Mutation>) -> [Side; 2] {
+    let [mut saver, mut other] = [1, 2].map(|node| Side { deletes_win: true, ..Side::new(node) });
+    saver.replica.mutate(mutation);
+    other.replica.mutate(mutation);
+    saver.save();
+    other.follow(&mut saver);
+    saver.prune_by(&other);
+    other.prune_by(&saver);
+    saver.save();
+    saver.save();
+    [saver, other]
+}
+
+#[test]
+fn the_side_that_has_saved_needs_no_log() {
+    let is_logged_in = |mutation| {
+        let [mut saver, mut other] = sides(mutation);
+        other.log_out();
+        saver.truncate();
+        saver.follow(&mut other);
+        saver.is_logged_in()
+    };
+    assert_eq!([None, Some(Mutation::LogoutUnchecked)].map(is_logged_in), [false, true]);
+}
+
+#[test]
+fn the_side_that_has_logged_out_finds_that_in_its_log() {
+    let is_logged_in = |mutation| {
+        let [mut saver, mut other] = sides(mutation);
+        other.log_out();
+        other.follow(&mut saver);
+        other.is_logged_in()
+    };
+    assert_eq!([None, Some(Mutation::OverwriteUnchecked)].map(is_logged_in), [false, true]);
+}
+
+#[test]
+fn an_eviction_is_no_logout_unless_the_log_is_lost() {
+    let is_logged_in = |is_truncated| {
+        let [mut saver, mut other] = sides(None);
+        other.run(BUSY_KEY, NOW, |cells, draft| key::delete(cells, draft).map(drop));
+        if is_truncated {
+            other.truncate();
+        }
+        let missing = saver.replica.clock().difference(other.replica.clock());
+        for dot in missing.dots() {
+            let op = saver.replica.logged(&mut saver.store, dot).unwrap().unwrap();
+            other.replica.apply(&mut other.store, NOW, &op.borrow()).unwrap();
+        }
+        other.replica.settle_races(&mut other.store, NOW);
+        other.is_logged_in()
+    };
+    assert_eq!([false, true].map(is_logged_in), [true, false]);
+}
+
+#[test]
+fn a_logout_that_no_log_has_is_counted() {
+    let counted = |is_logged_out| {
+        let [mut saver, mut other] = sides(None);
+        if is_logged_out {
+            other.log_out();
+        } else {
+            other.save();
+        }
+        saver.truncate();
+        other.truncate();
+        other.sync_from(&mut saver);
+        other.replica.unchecked_races_count()
+    };
+    assert_eq!([false, true].map(counted), [0, 1]);
+}
+
+#[test]
+fn a_new_login_survives_the_logout_of_the_old_one() {
+    let [mut saver, mut other] = sides(None);
+    other.log_out();
+    saver.log_out();
+    saver.save();
+    saver.save();
+    other.follow(&mut saver);
+    saver.follow(&mut other);
+    assert!(saver.is_logged_in() && other.is_logged_in());
+}
