@@ -165,6 +165,8 @@ class Client:
         line = self.reader.readline()
         if line[:1] in (b"+", b":"):
             return line[1:-2]
+        if line in (b"$-1\r\n", b"*-1\r\n"):
+            return None
         if line[:1] == b"$":
             return self.reader.read(int(line[1:]) + 2)[:-2]
         if line[:1] == b"*":
