@@ -390,6 +390,8 @@ pub enum Mutation {
     FoundedUnasked,
     /// A datacenter that has lost a majority of its disks spends what its account still shows.
     AccountKeptAfterLoss,
+    /// A founder has forgotten if the roster tells of its first rank before it does so itself.
+    OldStandingTakenForLoss,
     /// A stream is read up to any entry that every owner has.
     SettledWhenStable,
     /// Writes for the nearest owner run there, although their keyspace has a home.

@@ -153,6 +153,7 @@ impl Checkers {
         }
         if is_due(8) {
             world.judge("quotas", quotas::check(world, at))?;
+            world.judge("a crash is not forgetting", ranks::check_no_false_loss(world, at))?;
         }
         Ok(())
     }

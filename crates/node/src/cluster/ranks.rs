@@ -127,8 +127,15 @@ impl Context {
 
     /// Whether a member has had a rank, and has none in a shard now.
     pub(super) fn has_forgotten(&self, node: NodeId, shard: u16) -> bool {
+        let Some(first) = self.membership.roster.past.ranked.get(&node) else { return false };
+        // The roster may come through a third node, ahead of the announcement of that first rank.
+        // A node that forgets begins a new incarnation.
+        let has_said_so_since = |peer: &Peer| {
+            peer.standing.forgetful.get(&node) > Some(first)
+                || self.is_mutated(Mutation::OldStandingTakenForLoss)
+        };
         !self.is_witness(node, shard, Level::One)
-            && self.membership.roster.past.ranked.contains(&node)
+            && self.peers.get(&node).is_none_or(has_said_so_since)
     }
 
     fn rank_for(&self, level: Level) -> Rank {
@@ -212,7 +219,11 @@ pub(super) fn note_ranked(cx: &mut Context, lost: &[u16]) {
     let past = &mut cx.membership.roster.past;
     lost.iter().for_each(|shard| past.note_loss(&cx.config.datacenter, *shard, time));
     // A founder that is stopped before it has saved all its ranks has forgotten nothing.
-    let is_first_time = cx.transfers.bootstrapping.is_empty() && past.ranked.insert(cx.config.me);
+    let is_first_time =
+        cx.transfers.bootstrapping.is_empty() && !past.ranked.contains_key(&cx.config.me);
+    if is_first_time {
+        past.ranked.insert(cx.config.me, cx.config.incarnation);
+    }
     let was_founded = std::mem::replace(&mut past.is_founded, true);
     if is_first_time || !was_founded || !lost.is_empty() {
         cx.membership.note_roster_changed();
@@ -259,7 +270,7 @@ pub(super) fn announce_ranks(cx: &mut Context) {
 }
 
 /// Takes what a peer says of itself, and of others.
-pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing) {
+pub(super) fn on_standing(cx: &mut Context, from: NodeId, standing: Standing) {
     let is_later = |peer: &Peer| peer.view.is_some() && peer.standing.version > standing.version;
     if cx.peers.get(&from).is_none_or(is_later) {
         return;
@@ -269,7 +280,7 @@ pub(super) fn on_standing(cx: &mut Context, from: NodeId, mut standing: Standing
         peer.standing.version > 0 && !peer.standing.ranks.values().any(|rank| *rank == Rank::None)
     };
     let is_founding = cx.membership.is_new && !cx.peers.get(&from).is_some_and(was_ranked);
-    for (node, incarnation) in std::mem::take(&mut standing.forgetful) {
+    for (&node, &incarnation) in &standing.forgetful {
         let is_known = cx.ranks.forgetful.get(&node).is_some_and(|known| known.0 >= incarnation);
         if is_known || !cx.peers.contains_key(&node) || node == from && is_founding {
             continue;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::Millis;
+use causality::{Incarnation, Millis};
 use cells::Keyspace;
 use storage::{Store, StoreError};
 use wire::{HomeChoice, HomeRecord};
@@ -41,7 +41,7 @@ pub fn save_restored_founder(
         roster.homes.insert(*keyspace, HomeRecord { choice, ..HomeRecord::default() });
     }
     roster.past.is_founded = true;
-    roster.past.ranked.extend(config.members.iter().map(|member| member.id));
+    roster.past.ranked.extend(config.members.iter().map(|member| (member.id, Incarnation(0))));
     let saved = SavedMembership {
         base: roster.view.clone(),
         roster,

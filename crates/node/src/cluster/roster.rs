@@ -199,7 +199,7 @@ mod tests {
             let record = HomeRecord { choice, steps, may_skip_absent: rng.bool(), fenced };
             let _ = homes::merge(known, &record);
             roster.past.is_founded = rng.bool();
-            roster.past.ranked.insert(NodeId(rng.u32(1..9)));
+            roster.past.ranked.insert(NodeId(rng.u32(1..9)), Incarnation(rng.u32(1..4)));
             roster.past.note_loss("a", rng.u16(..3), Millis(rng.u64(..9)));
         }
         roster

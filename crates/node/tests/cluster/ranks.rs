@@ -7,7 +7,7 @@ use std::rc::Rc;
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Incarnation;
 use node::{Event, Mutation, Notice, Wait};
-use wire::{ControlMessage, Message};
+use wire::{ControlMessage, Message, Standing};
 
 use crate::net::{Net, call, id};
 
@@ -297,6 +297,36 @@ fn founders_that_are_interrupted_have_lost_nothing() {
     net.run(3_000);
     assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
     assert!(net.nodes.values().all(|node| node.lost_quorums().count() == 0));
+}
+
+/// Node 3 is the last to earn its rank. The roster has told it of the others' ranks by then, but
+/// their own announcements are late.
+#[test]
+fn founders_whose_first_ranks_are_announced_late_have_lost_nothing() {
+    check(Mutation::OldStandingTakenForLoss, |mutation| {
+        let mut net = Net::found(&[3], 1, |_| {});
+        net.mutate(mutation);
+        for lacks_reports in [true, false] {
+            net.tap = Some(Box::new(move |_, to, message| {
+                let Message::Gossip(bytes) = message else { return false };
+                match ControlMessage::decode(bytes).ok().filter(|_| to == id(3)) {
+                    Some(ControlMessage::Views { view, roster, standing })
+                        if standing.ranks.is_empty() =>
+                    {
+                        // It is ignored as outdated, but still leads to an exchange of rosters.
+                        let standing = Standing::default();
+                        *message = ControlMessage::Views { view, roster, standing }.into();
+                        false
+                    }
+                    Some(ControlMessage::ReportsResponse { .. }) => lacks_reports,
+                    _ => false,
+                }
+            }));
+            net.run(3_000);
+        }
+        assert!(!net.nodes[&id(3)].has_forgotten());
+        net.nodes[&id(3)].lost_quorums().count() == 0
+    });
 }
 
 /// Node 3 has restarted since the copy was made, and never had the write: it cannot tell.

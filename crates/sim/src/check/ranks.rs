@@ -10,3 +10,12 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
     }
     Ok(())
 }
+
+/// A loss strands the datacenter's stock in every bounded counter.
+pub(super) fn check_no_false_loss(world: &World<'_>, at: usize) -> Result<(), String> {
+    let Some(node) = world.machines[at].node() else { return Ok(()) };
+    if world.data_loss_count == 0 && node.lost_quorums().next().is_some() {
+        return Err(format!("n{} says that a majority has lost its data", at + 1));
+    }
+    Ok(())
+}

@@ -1,6 +1,6 @@
 //! Membership views, and the reports that owners exchange while shards move.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use causality::{Clock, Incarnation, Millis, NodeId};
 use cells::Keyspace;
@@ -44,8 +44,9 @@ pub struct Roster {
 pub struct Past {
     /// Whether any replica has ever had a [`Rank`].
     pub is_founded: bool,
-    /// The members that have once had a rank in all their shards, and had saved that.
-    pub ranked: BTreeSet<NodeId>,
+    /// The members that have once had a rank in all their shards, and had saved that, each with the
+    /// incarnation that did so first.
+    pub ranked: BTreeMap<NodeId, Incarnation>,
     /// By datacenter and shard, when a majority of the owners there had last lost its data.
     pub losses: BTreeMap<String, BTreeMap<u16, Millis>>,
 }
@@ -58,7 +59,10 @@ impl Past {
         }
         let before = self.clone();
         self.is_founded |= other.is_founded;
-        self.ranked.extend(&other.ranked);
+        for (node, incarnation) in &other.ranked {
+            let known = self.ranked.entry(*node).or_insert(*incarnation);
+            *known = (*known).min(*incarnation);
+        }
         for (datacenter, shards) in &other.losses {
             let known = self.losses.entry(datacenter.clone()).or_default();
             for (shard, time) in shards {
@@ -214,7 +218,8 @@ mod tests {
         let steps = [(NodeId(1), crate::MoveStep::Stopped)].into();
         let fenced = [(NodeId(7), [0, 3].into())].into();
         let record = HomeRecord { choice, steps, may_skip_absent: true, fenced };
-        let mut past = Past { is_founded: true, ranked: [NodeId(1)].into(), ..Past::default() };
+        let ranked = [(NodeId(1), Incarnation(4))].into();
+        let mut past = Past { is_founded: true, ranked, ..Past::default() };
         past.note_loss("a", 3, Millis(5));
         let homes = [(Keyspace(2), record)].into();
         Roster { view, contacts: [(NodeId(1), contact)].into(), homes, past }

@@ -243,7 +243,8 @@ fn roster(rng: &mut Rng) -> Roster {
         },
     )]
     .into();
-    let mut past = wire::Past { ranked: [NodeId(1)].into(), ..wire::Past::default() };
+    let mut past =
+        wire::Past { ranked: [(NodeId(1), Incarnation(4))].into(), ..wire::Past::default() };
     past.note_loss("a", 5, causality::Millis(7));
     Roster { view: View::restore(members, PlacementVersion::V1, Epoch(2)), contacts, homes, past }
 }
