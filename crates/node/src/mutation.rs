@@ -392,6 +392,8 @@ pub enum Mutation {
     AccountKeptAfterLoss,
     /// A founder has forgotten if the roster tells of its first rank before it does so itself.
     OldStandingTakenForLoss,
+    /// A node that was away while another joined takes its disk for lost.
+    MissedJoinTakenForLoss,
     /// A stream is read up to any entry that every owner has.
     SettledWhenStable,
     /// Writes for the nearest owner run there, although their keyspace has a home.

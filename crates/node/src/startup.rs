@@ -117,10 +117,7 @@ impl Startup {
         let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
         let incarnations: BTreeSet<Incarnation> = incarnations.chain([incarnation]).collect();
         let last_incarnation = incarnations.last().copied().unwrap_or_default();
-        // A run between the one that this disk remembers and this one has written elsewhere.
-        let is_skipped = cx.config.previous_incarnation.is_some_and(|previous| {
-            incarnations.iter().any(|one| previous < *one && *one < cx.config.incarnation)
-        });
+        let is_skipped = incarnations.iter().any(|one| cx.membership.skipped.contains(one));
         let forgotten = if last_incarnation > cx.config.incarnation || is_skipped {
             Some(Notice::IncarnationOutdated { reported: last_incarnation })
         } else {

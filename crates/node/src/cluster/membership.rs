@@ -1,6 +1,8 @@
 //! The members as this node knows them, and its gossip state.
 
-use causality::{Instant, Millis, NodeId};
+use std::ops::Range;
+
+use causality::{Incarnation, Instant, Millis, NodeId};
 use gossip::{Generation, Gossip, Identity};
 use placement::{View, ViewHash};
 use wire::{Roster, RosterHash};
@@ -28,6 +30,9 @@ pub(crate) struct Membership {
     pub(super) rosters_sent: u32,
     /// Whether the store had no saved membership, so that this may be the first start.
     pub(crate) is_new: bool,
+    /// The incarnations between the last one that the disk remembers and this start. If a peer
+    /// knows one of them, the disk is an old copy.
+    pub(crate) skipped: Range<Incarnation>,
     /// Whether this node may earn the first rank of the cluster. It is never saved.
     pub(crate) may_found: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.
@@ -60,6 +65,7 @@ impl Membership {
             return Err(format!("node {} is not among the members", config.me.0));
         }
         roster::put_configured(&mut roster, started, config);
+        let previous = config.previous_incarnation.unwrap_or(config.incarnation);
         Ok(Self {
             gossip: start_gossip(now, config, Generation(started.0), &roster)?,
             view_hash: roster.view.hash(),
@@ -70,6 +76,7 @@ impl Membership {
             since: now,
             rosters_sent: 0,
             is_new,
+            skipped: Incarnation(previous.0.saturating_add(1))..config.incarnation,
             may_found: config.gossip.origin == Origin::Founder && !config.gossip.awaits_init,
             is_unsaved: is_new || config.is_old_copy,
             ordered: None,

@@ -9,7 +9,7 @@
 //! have moved on (`topology/earlier.rs`). Joining nodes become active, and leaving ones are
 //! removed, when every new owner has bootstrapped. A node that seems down stays a member.
 
-use causality::{Actor, Incarnation, NodeId};
+use causality::NodeId;
 use placement::{Change, Member, MemberState, SettingsRecord, View, ViewHash};
 use wire::{ControlMessage, Roster, RosterHash, Standing};
 
@@ -120,19 +120,19 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     }
 }
 
-/// Whether this node has lost its disk and founded a separate cluster: the peer's roster has an
-/// incarnation of it that it does not remember, and members that it does not know.
+/// Whether this node's membership is lost, so that it may have founded a separate cluster: the
+/// peer's roster has members that it does not know, and an incarnation of it that this disk has
+/// not seen. Unknown members alone only show that it was away.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
-    let incarnation = roster::incarnation_of(theirs, cx.config.me);
-    let is_it = |actor: Actor| (actor.node(), actor.incarnation()) == (cx.config.me, incarnation);
-    let knows_it = |replica: &replica::Replica| replica.whole_clock().iter().any(|it| is_it(it.0));
-    let is_remembered = || cx.replicas.values().any(knows_it);
+    let me = cx.config.me;
+    let first_ranked = theirs.past.ranked.get(&me);
+    let is_other_disk =
+        first_ranked.is_some() && first_ranked != cx.membership.roster.past.ranked.get(&me);
+    let is_old_copy = cx.membership.skipped.contains(&roster::incarnation_of(theirs, me));
     let is_unknown =
         |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
-    incarnation > Incarnation(0)
-        && incarnation < cx.config.incarnation
+    (is_other_disk || is_old_copy || cx.is_mutated(Mutation::MissedJoinTakenForLoss))
         && theirs.view.members().any(is_unknown)
-        && !is_remembered()
 }
 
 /// Rejoins the cluster, as if this node had started with the peers' roster.

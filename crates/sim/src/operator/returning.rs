@@ -70,6 +70,27 @@ fn a_node_that_missed_a_member_catches_up_before_serving() {
     assert!(serves_immediately(Some(node::Mutation::RejoinSkipsBootstrap)), "it was not caught");
 }
 
+/// Whether a follower that was down during a join ever lacks its rank when it is back.
+fn forgets_after_a_join(mutation: Option<node::Mutation>) -> bool {
+    let setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+    let world = &mut World::start(1, &setup, Trace::new(None));
+    run(world, 5_000);
+    world.crash(2, Crash::Process);
+    world.admit(0, 0, None, 0);
+    run(world, 60_000);
+    world.boot(2);
+    (0..2_000).any(|_| {
+        run(world, 1);
+        node(world, 2).has_forgotten()
+    })
+}
+
+#[test]
+fn a_node_that_missed_a_join_keeps_its_rank() {
+    assert!(!forgets_after_a_join(None));
+    assert!(forgets_after_a_join(Some(node::Mutation::MissedJoinTakenForLoss)));
+}
+
 /// Whether a write succeeds after one founder was replaced, and the next was lost and removed right
 /// after that. The two were a majority of the first owners.
 fn writes_after_two_losses(seed: u64, mutation: Option<node::Mutation>) -> bool {
