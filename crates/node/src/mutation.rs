@@ -49,6 +49,8 @@ pub enum Mutation {
     OwnOperationsOnly,
     /// A page that lacks truncated operations counts as whole.
     SkippedTakenForWhole,
+    /// A node that orders each shard alone serves a page of several as ordered.
+    PageWiderThanScope,
     /// A primary passes a page on without its own causes.
     PassedOnWithoutCauses,
     /// The owners of a datacenter take turns as its relay.

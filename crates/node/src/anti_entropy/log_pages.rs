@@ -94,12 +94,25 @@ pub(super) fn next_page(cx: &mut Context, queries: &[ShardQuery]) -> LogPage {
     }
     let budget = queries.iter().map(|one| one.query.budget as usize).max().unwrap_or(0);
     let (by_shard, end) = read_page(cx, &mut merge, budget.clamp(1, BUDGET_MAX));
-    let unordered_at = cx.log_unordered_at(merge.ended_at.unwrap_or(u64::MAX)).unwrap_or_default();
+    let unordered_at = if is_one_scope(cx, queries) {
+        cx.log_unordered_at(merge.ended_at.unwrap_or(u64::MAX)).unwrap_or_default()
+    } else {
+        cx.time()
+    };
     let part = |(shard, ops): (u16, Vec<OwnedOp>)| {
         ShardOps::new(Batch { shard: ShardId(shard), request: UNAWAITED }, After::new(), ops.into())
     };
     let parts = by_shard.into_iter().map(part).collect();
     LogPage { end, incarnation, unordered_at, skipped: merge.skipped, parts }
+}
+
+/// Whether this log orders all the shards of a request together. While members change, the peer may
+/// already do so, and this node not yet, or no longer.
+fn is_one_scope(cx: &Context, queries: &[ShardQuery]) -> bool {
+    let is_ordered = |one: &ShardQuery| {
+        cx.replicas.contains(one.shard.0) && cx.scope(queries[0].shard.0).contains(&one.shard.0)
+    };
+    queries.iter().all(is_ordered) || cx.is_mutated(Mutation::PageWiderThanScope)
 }
 
 /// Reads operations up to the first mark after the budget. A page is applied in one turn, so the

@@ -339,3 +339,36 @@ fn having_equalled_an_ordered_owner_does_not_vouch_for_a_later_page() {
     assert_eq!(["cause", "effect"].map(|key| has(&mut net, id(4), key)), [false, true]);
     assert_eq!(net.nodes[&id(4)].causal_order(), CausalOrder::Suspended);
 }
+
+/// While members change, a peer may take all shards for one scope before this node does.
+#[test]
+fn a_page_of_more_than_its_sources_scope_is_unordered() {
+    let mut unsharded = Net::start(&[3], 1);
+    unsharded.run(2_000);
+    let seen = Rc::new(RefCell::new(None));
+    let kept = Rc::clone(&seen);
+    unsharded.tap = Some(Box::new(move |_, to, message| {
+        if message.kind() == Kind::LogRequest {
+            kept.replace(Some(message.clone()));
+        }
+        to == id(3) && writes(message, "a")
+    }));
+    unsharded.ask(id(1), set("a", "v"));
+    unsharded.run(3_000);
+    let request = seen.take().unwrap();
+
+    let is_unordered = |is_sharded, mutation| {
+        let mut net =
+            Net::start_with(&[3], 1, |config| config.coordination.spreads_primaries = is_sharded);
+        net.mutate(mutation);
+        net.run(5_000);
+        net.event(id(1), Event::Received { from: id(3), message: request.clone() });
+        net.in_flight().find_map(|(.., message)| match message {
+            Message::LogResponse { page, .. } => Some(page.unordered_at.0 > 0),
+            _ => None,
+        })
+    };
+    assert_eq!(is_unordered(false, None), Some(false));
+    assert_eq!(is_unordered(true, None), Some(true));
+    assert_eq!(is_unordered(true, Some(Mutation::PageWiderThanScope)), Some(false));
+}
