@@ -83,6 +83,10 @@ pub enum Mutation {
     LogoutUnchecked,
     /// An overwrite is not compared with the deletes that have come before it.
     OverwriteUnchecked,
+    /// A session is logged out if a dead version has taken its value.
+    DeadTakenForLogout,
+    /// A session is logged out if its value is gone, although the log shows an eviction.
+    EvictionTakenForLogout,
     /// An entry that survives a clear gets no floor from the log.
     ClearUnchecked,
     /// An entry that is absent was reset, although the log would have that reset.

@@ -2,12 +2,12 @@
 //!
 //! Either the delete arrives and names the login of a live value, or the value arrives and the log
 //! has the delete. As for [counters](super::races), the absence of the old value is evidence only
-//! where the log may be incomplete. It may then have expired, and the session is ended all the
-//! same.
+//! where the log may be incomplete, and does not show what else has removed it. It may then have
+//! expired, and the session is ended all the same.
 
 use std::collections::BTreeMap;
 
-use causality::{Dot, Dots, Millis};
+use causality::{Clock, Dot, Dots, Millis};
 use cells::types::logins;
 use cells::{Body, Cell, CellAddress, Op, OwnedCellAddress, OwnedOp};
 use storage::Store;
@@ -27,6 +27,61 @@ struct Logins {
     ended: Dots,
     /// These are ended if the log has their delete.
     doubted: Dots,
+    /// Overwrites of a value that was gone, while the log may be incomplete.
+    orphans: Vec<Orphan>,
+    /// Their value was overwritten by one that came without its payload, since it is overwritten
+    /// too. They are absent until the end of that chain is applied.
+    overwritten: Dots,
+}
+
+/// A value that found nothing of its session.
+#[derive(Debug)]
+struct Orphan {
+    dot: Dot,
+    predecessors: Dots,
+    logins: Dots,
+}
+
+impl Orphan {
+    /// Whether the logged operations of its key lead from its predecessors to a removal.
+    fn is_explained_by(&self, log: &[Logged]) -> bool {
+        let mut successors: BTreeMap<Dot, Vec<&Logged>> = BTreeMap::new();
+        for op in log.iter().filter(|op| op.dot != self.dot) {
+            for dot in &op.removed {
+                successors.entry(*dot).or_default().push(op);
+            }
+        }
+        let clears: Vec<&Clock> = log.iter().filter_map(|op| op.cleared.as_ref()).collect();
+        let mut open = self.predecessors.to_vec();
+        while let Some(dot) = open.pop() {
+            let next = successors.remove(&dot).unwrap_or_default();
+            if next.iter().any(|op| op.is_removal) || clears.iter().any(|it| it.contains(dot)) {
+                return true;
+            }
+            open.extend(next.iter().map(|op| op.dot));
+        }
+        false
+    }
+}
+
+/// What a logged operation has removed.
+struct Logged {
+    dot: Dot,
+    removed: Dots,
+    /// It has written nothing in their place.
+    is_removal: bool,
+    cleared: Option<Clock>,
+}
+
+impl Logged {
+    fn of(op: &Op<'_>) -> Self {
+        let cleared = match &op.body {
+            Body::Clear(covered) => Some(covered.as_ref().clone()),
+            _ => None,
+        };
+        let is_removal = matches!(op.body, Body::Remove);
+        Self { dot: op.dot, removed: op.removed.into(), is_removal, cleared }
+    }
 }
 
 impl Logouts {
@@ -36,10 +91,11 @@ impl Logouts {
     }
 
     pub(crate) fn extend(&mut self, other: Self) {
-        for (address, Logins { ended, doubted }) in other.0 {
+        for (address, Logins { ended, doubted, orphans, .. }) in other.0 {
             let known = self.0.entry(address).or_default();
             known.ended.extend(ended);
             known.doubted.extend(doubted);
+            known.orphans.extend(orphans);
         }
     }
 
@@ -60,7 +116,16 @@ impl Replica {
             Body::Remove if cell.live.iter().any(|version| logins::has_logins(version.payload)) => {
                 self.note_delete(cell, op);
             }
+            Body::Dead { .. } => self.note_dead(cell, op),
             _ => {}
+        }
+    }
+
+    fn note_dead(&mut self, cell: &Cell<'_>, op: &Op<'_>) {
+        let removed = cell.live.iter().filter(|version| op.removed.contains(&version.dot));
+        let named: Dots = removed.flat_map(|version| logins::of_payload(version.payload)).collect();
+        if !named.is_empty() && !self.is_mutated(Mutation::DeadTakenForLogout) {
+            self.races.logouts.of(op.cell).overwritten.extend(named);
         }
     }
 
@@ -88,8 +153,13 @@ impl Replica {
         let is_new =
             |login: &Dot| login.actor == op.dot.actor && login.counter + 1 == op.dot.counter;
         let noted = self.races.logouts.of(op.cell);
-        let noted = if is_evident { &mut noted.ended } else { &mut noted.doubted };
-        noted.extend(doubted.into_iter().filter(|login| !is_new(login)));
+        doubted.retain(|login| !is_new(login));
+        noted.doubted.extend_from_slice(&doubted);
+        doubted.retain(|login| !noted.overwritten.contains(login));
+        if is_evident && !doubted.is_empty() {
+            let predecessors = op.removed.into();
+            noted.orphans.push(Orphan { dot: op.dot, predecessors, logins: doubted });
+        }
     }
 
     /// Removes the values whose logins have ended, until `minted` has `count_max` operations.
@@ -119,15 +189,21 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         address: CellAddress<'_>,
-        Logins { ended, doubted }: &Logins,
+        Logins { ended, doubted, orphans, .. }: &Logins,
     ) -> Result<Option<OwnedOp>, ReplicaError> {
-        let mut ended = ended.clone();
+        let mut log = Vec::new();
         if !doubted.is_empty() {
             let by_cell = self.group_by_key(store, &self.logged_dots(), &[address.key])?;
             for dot in by_cell.unwrap_or_default().into_values().flatten() {
-                self.read_logged(store, dot, |op| {
-                    ended.extend(op.removed.iter().copied().filter(|dot| doubted.contains(dot)));
-                })?;
+                log.extend(self.read_logged(store, dot, Logged::of)?);
+            }
+        }
+        let mut ended = ended.clone();
+        let named = log.iter().flat_map(|op| op.removed.iter().copied());
+        ended.extend(named.filter(|dot| doubted.contains(dot)));
+        for orphan in orphans {
+            if !orphan.is_explained_by(&log) || self.is_mutated(Mutation::EvictionTakenForLogout) {
+                ended.extend_from_slice(&orphan.logins);
             }
         }
         let row = self.read_row(store, address)?;

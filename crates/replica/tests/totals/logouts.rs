@@ -19,6 +19,18 @@ impl Side {
         });
     }
 
+    fn evict(&mut self) {
+        self.run(BUSY_KEY, NOW, |cells, draft| key::delete(cells, draft).map(drop));
+    }
+
+    fn follow_log(&mut self, source: &mut Self) {
+        for dot in source.replica.clock().difference(self.replica.clock()).dots() {
+            let op = source.replica.logged(&mut source.store, dot).unwrap().unwrap();
+            self.replica.apply(&mut self.store, NOW, &op.borrow()).unwrap();
+        }
+        self.replica.settle_races(&mut self.store, NOW);
+    }
+
     fn sync_from(&mut self, source: &mut Self) {
         self.replica.expect_snapshot().unwrap();
         let pin = source.replica.pin_snapshot(&mut source.store).unwrap();
@@ -82,16 +94,11 @@ fn the_side_that_has_logged_out_finds_that_in_its_log() {
 fn an_eviction_is_no_logout_unless_the_log_is_lost() {
     let is_logged_in = |is_truncated| {
         let [mut saver, mut other] = sides(None);
-        other.run(BUSY_KEY, NOW, |cells, draft| key::delete(cells, draft).map(drop));
+        other.evict();
         if is_truncated {
             other.truncate();
         }
-        let missing = saver.replica.clock().difference(other.replica.clock());
-        for dot in missing.dots() {
-            let op = saver.replica.logged(&mut saver.store, dot).unwrap().unwrap();
-            other.replica.apply(&mut other.store, NOW, &op.borrow()).unwrap();
-        }
-        other.replica.settle_races(&mut other.store, NOW);
+        other.follow_log(&mut saver);
         other.is_logged_in()
     };
     assert_eq!([false, true].map(is_logged_in), [true, false]);
@@ -124,4 +131,40 @@ fn a_new_login_survives_the_logout_of_the_old_one() {
     other.follow(&mut saver);
     saver.follow(&mut other);
     assert!(saver.is_logged_in() && other.is_logged_in());
+}
+
+/// As after a restart, the side that has evicted knows no report of the saver.
+#[test]
+fn an_eviction_that_is_in_the_log_is_no_logout() {
+    let is_logged_in = |mutation| {
+        let [mut saver, mut first] = sides(None);
+        let mut other = Side::new(3);
+        other.replica.mutate(mutation);
+        other.sync_from(&mut first);
+        other.save();
+        other.evict();
+        other.follow_log(&mut saver);
+        other.is_logged_in()
+    };
+    assert_eq!([None, Some(Mutation::EvictionTakenForLogout)].map(is_logged_in), [true, false]);
+}
+
+/// A replay goes actor by actor. The saver's dead versions take the snapshot's value, and what has
+/// superseded them comes last.
+#[test]
+fn replaying_dead_versions_into_a_snapshot_is_no_logout() {
+    let is_logged_in = |mutation| {
+        let [mut saver, mut source] = sides(None);
+        let [mut second, mut receiver] = [3, 4].map(Side::new);
+        receiver.replica.mutate(mutation);
+        second.sync_from(&mut source);
+        receiver.sync_from(&mut source);
+        second.follow(&mut saver);
+        second.save();
+        receiver.follow(&mut second);
+        receiver.sync_from(&mut source);
+        receiver.replica.settle_races(&mut receiver.store, NOW);
+        receiver.is_logged_in()
+    };
+    assert_eq!([None, Some(Mutation::DeadTakenForLogout)].map(is_logged_in), [true, false]);
 }
