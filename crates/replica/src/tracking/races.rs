@@ -105,10 +105,11 @@ impl Replica {
     /// What fails is tried again then.
     pub fn settle_races(&mut self, store: &mut dyn Store, now: Millis) -> Vec<OwnedOp> {
         let mut minted = Vec::new();
-        // Unreadable rows and records are left to verification.
-        if self.check_serving().is_err() || self.explain_increments(store).is_err() {
+        if self.check_serving().is_err() {
             return minted;
         }
+        // An unreadable record is left to verification, and holds up no other race.
+        let _ = self.explain_increments(store);
         let mut postponed = Races::default();
         while minted.len() < SETTLED_COUNT_MAX
             && let Some((address, reset)) = self.races.reset.pop_first()
@@ -215,6 +216,15 @@ impl Replica {
     fn explain_increments(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let mut all = std::mem::take(&mut self.races.unexplained);
         all.sort_unstable_by_key(|one| one.actor);
+        // Noting a reset twice changes nothing.
+        self.note_logged_resets(store, &all).inspect_err(|_| self.races.unexplained = all)
+    }
+
+    fn note_logged_resets(
+        &mut self,
+        store: &mut dyn Store,
+        all: &[Unexplained],
+    ) -> Result<(), ReplicaError> {
         for same in all.chunk_by(|one, other| one.actor == other.actor) {
             // An actor does not continue an entry that it has reset, and a hot counter has many of
             // its increments in the log.
