@@ -2,6 +2,7 @@
 //!
 //! All components read this state, so it is kept in the [`Context`](crate::context::Context).
 
+pub(crate) mod absences;
 pub(crate) mod bootstrap;
 pub(crate) mod changes;
 pub(crate) mod clock_sync;

@@ -239,6 +239,8 @@ pub enum Mutation {
     NoFloors,
     /// While a datacenter is down, even the expired keys that it has are deleted.
     ReapedInOutage,
+    /// A datacenter counts as cut off since the reaping node has lost its own links to it.
+    CutOffByOwnLinks,
     /// The link on which a write is stuck stays when the write is given up.
     SilentLinkKept,
     /// A tentative write settles with age although its primary has no lease.

@@ -51,6 +51,7 @@ pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
         base: cx.membership.base.clone(),
         bootstrapping: cx.transfers.lacking(),
         settled_until: cx.settling.until,
+        unlinked: cx.membership.unlinked.clone(),
     }
 }
 

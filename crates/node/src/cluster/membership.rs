@@ -1,5 +1,6 @@
 //! The members as this node knows them, and its gossip state.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use causality::{Incarnation, Instant, Millis, NodeId};
@@ -33,6 +34,8 @@ pub(crate) struct Membership {
     /// The incarnations between the last one that the disk remembers and this start. If a peer
     /// knows one of them, the disk is an old copy.
     pub(crate) skipped: Range<Incarnation>,
+    /// Since when this node has had no link to some members; see [`super::absences`].
+    pub(super) unlinked: BTreeMap<NodeId, Millis>,
     /// Whether this node may earn the first rank of the cluster. It is never saved.
     pub(crate) may_found: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.
@@ -66,6 +69,7 @@ impl Membership {
         }
         roster::put_configured(&mut roster, started, config);
         let previous = config.previous_incarnation.unwrap_or(config.incarnation);
+        let trusted = saved.filter(|_| !config.is_old_copy);
         Ok(Self {
             gossip: start_gossip(now, config, Generation(started.0), &roster)?,
             view_hash: roster.view.hash(),
@@ -76,6 +80,7 @@ impl Membership {
             since: now,
             rosters_sent: 0,
             is_new,
+            unlinked: trusted.map(|saved| saved.unlinked.clone()).unwrap_or_default(),
             skipped: Incarnation(previous.0.saturating_add(1))..config.incarnation,
             may_found: config.gossip.origin == Origin::Founder && !config.gossip.awaits_init,
             is_unsaved: is_new || config.is_old_copy,

@@ -24,6 +24,8 @@ pub(crate) struct Peer {
     pub(crate) is_incompatible: bool,
     /// When the link last came up.
     pub(crate) linked_since: Instant,
+    /// The first round without a link.
+    pub(crate) unlinked_since: Option<Instant>,
     pub(crate) last_heard: Instant,
     /// When it last said that it is busy.
     pub(crate) busy_at: Option<Instant>,

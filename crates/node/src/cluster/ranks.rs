@@ -256,6 +256,7 @@ pub(super) fn standing_for(cx: &mut Context, peer: NodeId) -> Standing {
         fitness: cx.fitness,
         ranks: cx.ranks.own.clone(),
         forgetful: recent.chain(own).collect(),
+        unlinked: cx.membership.unlinked.clone(),
     }
 }
 

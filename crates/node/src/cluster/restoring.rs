@@ -48,6 +48,7 @@ pub fn save_restored_founder(
         bootstrapping: Vec::new(),
         ranks: BTreeMap::new(),
         settled_until: Millis(0),
+        unlinked: BTreeMap::new(),
     };
     saved.write(store, config.shard_count).map(|()| homeless)
 }

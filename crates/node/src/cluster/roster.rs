@@ -33,9 +33,11 @@ pub(crate) struct SavedMembership {
     pub(crate) ranks: BTreeMap<ShardId, Rank>,
     /// See [`crate::context::freshness::Settling`].
     pub(crate) settled_until: Millis,
+    /// See [`super::absences`].
+    pub(crate) unlinked: BTreeMap<NodeId, Millis>,
 }
 
-coded_struct!(SavedMembership { roster, base, bootstrapping, ranks, settled_until });
+coded_struct!(SavedMembership { roster, base, bootstrapping, ranks, settled_until, unlinked });
 
 impl SavedMembership {
     /// Reads the saved state, if any. Its place tells the number of shards: no later one is used.
@@ -230,7 +232,14 @@ mod tests {
         let (roster, base) = (random_roster(&mut rng), random_roster(&mut rng).view);
         let ranks = [(ShardId(7), Rank::None), (ShardId(8), Rank::Local)].into();
         let bootstrapping = vec![0, 7, 1023];
-        let kept = SavedMembership { roster, base, bootstrapping, ranks, settled_until: Millis(9) };
+        let kept = SavedMembership {
+            roster,
+            base,
+            bootstrapping,
+            ranks,
+            settled_until: Millis(9),
+            unlinked: [(NodeId(2), Millis(7))].into(),
+        };
         let mut store = MemoryStore::new();
         assert_eq!(SavedMembership::read(&mut store), Ok(None));
         kept.write(&mut store, 1024).unwrap();

@@ -5,21 +5,21 @@
 //!
 //! - **Everyone has been heard.** This replica has the writes, up to the deadline, of every owner
 //!   in reach and of a majority of each datacenter.
-//! - **Those who are not heard never had it.** It was written after they went down. So what is kept
-//!   for them is what was live then, however long they stay away.
+//! - **Those who are not heard never had it.** It was written after they were cut off. So what is
+//!   kept for them is what was live then, however long they stay away.
 //! - **There is no room**: the node is above `maxmemory`, or low on disk. It then waits only for
 //!   the owners in reach, and may end a key that has been renewed elsewhere.
 
 use std::collections::BTreeMap;
 
 use api::ChangeKind;
-use causality::{Instant, Millis, NodeId, SKEW_BOUND_MS};
+use causality::{Instant, Millis, SKEW_BOUND_MS};
 use cells::types::key::{ReapLimits, Reaped, reap};
 use cells::{CellAddress, Draft, Keyspace, OwnedOp};
 use smallvec::SmallVec;
 
 use super::leftovers::broadcast;
-use crate::cluster::liveness::Liveness;
+use crate::cluster::absences::cut_off_since;
 use crate::context::Context;
 use crate::execute::outcomes::mint;
 use crate::mutation::Mutation;
@@ -57,8 +57,6 @@ pub(crate) struct Reaper {
     shard: u16,
     positions: Positions,
     room: Option<Room>,
-    /// Since when this node has seen others down.
-    down_since: BTreeMap<NodeId, Millis>,
     outages: BTreeMap<u16, Outage>,
 }
 
@@ -134,9 +132,6 @@ impl Reaper {
             return;
         }
         self.due = cx.now.plus(1);
-        if self.begun.is_none() {
-            self.note_outages(cx);
-        }
         let seconds = cx.now.since(*self.begun.get_or_insert(cx.now)) / 1_000;
         let mut left = KEYS_PER_TURN << seconds.min(DOUBLINGS_MAX);
         for _ in 0..SHARDS_PER_TURN {
@@ -157,15 +152,6 @@ impl Reaper {
             self.shard += 1;
             self.positions.clear();
             self.room.iter_mut().for_each(|room| room.shards_left -= 1);
-        }
-    }
-
-    fn note_outages(&mut self, cx: &Context) {
-        let is_down =
-            |node: &NodeId| cx.liveness(*node) == Liveness::Down && !cx.is_reachable(*node);
-        self.down_since.retain(|node, _| is_down(node));
-        for node in cx.other_members().filter(is_down) {
-            self.down_since.entry(node).or_insert_with(|| cx.time());
         }
     }
 
@@ -209,7 +195,7 @@ impl Reaper {
         self.outages.extend(outage.map(|outage| (shard, outage)));
     }
 
-    /// Returns the outage that keeps a shard from hearing everyone, if all who are missed are down.
+    /// Returns the outage that keeps a shard from hearing everyone, if its beginning is known.
     fn take_outage(&mut self, cx: &Context, shard: u16) -> Option<Outage> {
         let known = self.outages.remove(&shard);
         let owners = cx.topology.all_owners(shard);
@@ -217,14 +203,11 @@ impl Reaper {
             let there = owners.iter().filter(|owner| owner.datacenter == datacenter);
             2 * there.clone().filter(|owner| cx.is_reachable(owner.node)).count() <= there.count()
         };
-        let missed =
-            owners.iter().filter(|it| !cx.is_reachable(it.node) && lacks_majority(it.datacenter));
-        let mut since = None;
-        for owner in missed {
-            since = since.max(Some(*self.down_since.get(&owner.node)?));
+        if !owners.iter().any(|owner| lacks_majority(owner.datacenter)) {
+            return None;
         }
-        let since =
-            if cx.is_mutated(Mutation::ReapedInOutage) { since.map(|_| Millis(0)) } else { since }?;
+        let since = cut_off_since(cx, shard)?;
+        let since = if cx.is_mutated(Mutation::ReapedInOutage) { Millis(0) } else { since };
         Some(known.filter(|it| it.since == since).unwrap_or(Outage { since, ..Outage::default() }))
     }
 }

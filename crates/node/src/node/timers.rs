@@ -4,7 +4,7 @@ use causality::Instant;
 use storage::Store;
 
 use super::Node;
-use crate::cluster::{clock_sync, fitness, gossiping, shard_reports, views};
+use crate::cluster::{absences, clock_sync, fitness, gossiping, shard_reports, views};
 use crate::coordinator::agreement::agreed_until;
 use crate::handouts::review_handouts;
 use crate::ledger::tracking;
@@ -40,6 +40,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { maintenance, cx, .. }| maintenance.pruning.expire_and_prune(cx),
     Node::update_task_progress,
+    |Node { cx, .. }| absences::note_unlinked(cx),
     |Node { cx, .. }| views::advance_view(cx),
     |Node { cx, .. }| shard_reports::move_shards(cx),
 ];

@@ -243,6 +243,50 @@ fn a_cut_keeps_the_expired_keys_that_the_other_side_has() {
     assert_eq!(only_new_keys_are_reaped_in_a_cut(1, None), Ok(()));
 }
 
+/// Writes keys in all shards, which expire in a minute.
+fn write_sessions(net: &mut Net) -> Vec<String> {
+    let keys: Vec<String> = (0..40).map(|number| format!("{}-{number}", net.now.0)).collect();
+    for key in &keys {
+        assert_eq!(net.ask(id(1), call(key, set("x"))), Outcome::Done);
+        net.ask(id(1), call(key, Operation::ExpireAt { at: net.now.plus(60 * SECOND_MS) }));
+    }
+    keys
+}
+
+#[test]
+fn restarts_in_a_cut_keep_no_further_keys() {
+    let mut net = renewed_beyond_a_cut(None);
+    write_sessions(&mut net);
+    net.restart_as(id(1), 9);
+    net.restart_as(id(2), 9);
+    net.run(700 * SECOND_MS);
+    assert_eq!(net.nodes[&id(1)].data_size().key_count, 1);
+    assert!(has_session_after_healing(net));
+}
+
+#[test]
+fn a_datacenter_is_cut_off_only_when_its_last_link_breaks() {
+    let are_kept = |mutation| {
+        let mut net = Net::start_with(&[2, 1], 1, |config| config.verification.period_ms = 0);
+        net.mutate(mutation);
+        net.run(2 * SECOND_MS);
+        net.cut(id(1), id(3));
+        net.run(20 * SECOND_MS);
+        let keys = write_sessions(&mut net);
+        net.run(20 * SECOND_MS);
+        net.cut(id(2), id(3));
+        for key in &keys {
+            assert_eq!(net.ask(id(3), call(key, Operation::Persist)), Outcome::Integer(1));
+        }
+        net.run(120 * SECOND_MS);
+        net.heal();
+        net.run(30 * SECOND_MS);
+        keys.iter().all(|key| net.ask(id(1), call(key, Operation::Exists)) == Outcome::Integer(1))
+    };
+    assert!(are_kept(None));
+    assert!(!are_kept(Some(Mutation::CutOffByOwnLinks)));
+}
+
 #[test]
 fn a_node_without_room_gives_up_a_renewal_and_counts_that() {
     let mut net = renewed_beyond_a_cut(None);

@@ -84,7 +84,7 @@ fn creation(number: u64, expiry: Option<Millis>) -> Operation {
 }
 
 /// Makes keys, each of which ends a while later. Returns what has grown by over a tenth from the
-/// second period to the third. If no node is away, one is restarted in each period.
+/// second period to the third. A node is restarted in each period.
 fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
     let setup = Setup { datacenters: datacenters.into(), fault_every_ms: None, ..Setup::default() };
     let mut world = World::start(1, &setup, Trace::new(None));
@@ -94,11 +94,9 @@ fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
     world.run_for(5_000);
     let mut numbers = LIVE_COUNT..;
     let [_, second, third] = [0, 1, 2].map(|restarted| {
-        if away.is_empty() {
-            let nodes = vec![restarted];
-            world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 2_000 }.into());
-            world.run_for(10_000);
-        }
+        let nodes = vec![if away.contains(&restarted) { 0 } else { restarted }];
+        world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 2_000 }.into());
+        world.run_for(10_000);
         let events_before = world.event_count;
         for number in numbers.by_ref().take(usize::try_from(PERIOD_MS / PAUSE_MS).unwrap()) {
             if end == End::Deleted && !away.is_empty() && number % 12 > FIELD {

@@ -155,12 +155,14 @@ pub struct Standing {
     pub ranks: BTreeMap<ShardId, Rank>,
     /// The nodes that have lately lost data, each with the incarnation that found out.
     pub forgetful: BTreeMap<NodeId, Incarnation>,
+    /// The members to which it has had no link for a while, and since when.
+    pub unlinked: BTreeMap<NodeId, Millis>,
 }
 
 coded_fixed!(RosterHash);
 coded_struct!(Past { is_founded, ranked, losses });
 coded_struct!(Fitness { has_room, datacenter_count, node_count });
-coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful });
+coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful, unlinked });
 coded_struct!(Contact { stamp, incarnation, redis, peers });
 coded_struct!(ShardReport { shard, status, rank, clock, element_count });
 coded_struct!(MintedIn { shard, clock });
@@ -247,6 +249,7 @@ mod tests {
             fitness: Fitness { has_room: true, datacenter_count: 2, node_count: 4 },
             ranks: [(shard, Rank::None)].into(),
             forgetful: [(NodeId(2), Incarnation(5))].into(),
+            unlinked: [(NodeId(3), Millis(8))].into(),
         };
         check(&ControlMessage::Views { view, roster: RosterHash(1), standing });
         check(&ControlMessage::Roster(roster()));
