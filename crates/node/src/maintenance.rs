@@ -15,6 +15,7 @@ use causality::Instant;
 
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
+use crate::primaries::Primaries;
 use expiry::Reaper;
 use leftovers::Walk;
 use pruning::Pruning;
@@ -45,10 +46,15 @@ impl Maintenance {
     }
 
     /// Runs the tasks that are due once per exchange round.
-    pub(crate) fn begin_round(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+    pub(crate) fn begin_round(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        snapshot_syncs: &SnapshotSyncs,
+    ) {
         self.sealing.close_fallbacks(cx);
         self.retiring.retire_actors(cx, snapshot_syncs, &mut self.sealing);
-        self.walk.remove_leftovers(cx, snapshot_syncs);
+        self.walk.remove_leftovers(cx, primaries, snapshot_syncs);
         // What was put off, and what the walk or the replay of the log has found.
         let raced = cx.replicas.iter().filter(|(_, replica)| replica.has_races());
         for shard in raced.map(|(shard, _)| shard).collect::<Vec<_>>() {

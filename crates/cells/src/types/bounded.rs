@@ -291,23 +291,24 @@ pub(super) fn expiry(cells: &mut impl ReadCells) -> Result<Option<Millis>, TypeE
     Ok(generation_ids(cells)?.last().and_then(|id| id.expiry))
 }
 
-/// Finds the generations that have accounts here but are not live, and removes the accounts of
-/// those for which `is_settled` holds. Returns the others.
+/// Finds the generations that have accounts here but are not live, and removes the accounts for
+/// whose generation and datacenter `is_settled` holds. Returns the generations of the others.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn sweep(
     stored: &mut impl ReadCells,
-    is_settled: impl Fn(Dot) -> bool,
+    is_settled: impl Fn(Dot, &[u8]) -> bool,
     draft: &mut Draft,
 ) -> Result<Vec<Dot>, TypeError> {
     let (live, mut kept) = (generation_ids(stored)?, Vec::new());
     stored.scan_prefix(&[Family::Account as u8], |subkey, cell| {
         let birth = read_birth(subkey.get(..BIRTH_SIZE).unwrap_or_default(), Family::Account)?;
-        match live.iter().any(|id| id.birth == birth) {
-            true => {}
-            false if is_settled(birth) => draft.remove(Family::Account.column(subkey), cell.dots()),
-            false => kept.push(birth),
+        let is_dead = live.iter().all(|id| id.birth != birth);
+        if is_dead && is_settled(birth, datacenter_of(subkey)) {
+            draft.remove(Family::Account.column(subkey), cell.dots());
+        } else if is_dead {
+            kept.push(birth);
         }
         Ok(ReadControl::Continue)
     })?;

@@ -205,7 +205,7 @@ fn only_the_settled_accounts_of_dead_generations_are_swept() {
     for (is_settled, kept, left) in [(false, vec![dead], 2), (true, Vec::new(), 1)] {
         let mut draft = Draft::new(cluster.replicas[0].next_dot());
         let mut stored = cluster.replicas[0].view_with(Visibility::Stored);
-        assert_eq!(sweep(&mut stored, |_| is_settled, &mut draft), Ok(kept));
+        assert_eq!(sweep(&mut stored, |_, _| is_settled, &mut draft), Ok(kept));
         cluster.mint(0, &draft);
         assert_eq!((account_count(&cluster, 0), value(&cluster, 0)), (left, 3));
     }

@@ -1,18 +1,27 @@
-//! Removes the accounts of deleted bounded counters, once every owner has the deletion.
+//! Removes the accounts of deleted bounded counters.
 //!
-//! An owner that had the removal of an account, but not that of its generation, would forget the
+//! A primary that had the removal of its account, but not that of the generation, would forget the
 //! takes in it and sell those units again. So one walk notes the dead generations together with
-//! the replica's clock, and a later one removes their accounts if every owner has reached it.
+//! the replica's clock, and a later one removes
+//!
+//! - all their accounts, if every owner has reached that clock;
+//! - at a primary, its own, if a majority of its datacenter has: every later primary has it then.
+//!
+//! So only the accounts of a datacenter that is away wait for it, and it opens no new ones here.
 
 use std::collections::BTreeSet;
 
+use api::Level;
 use causality::{Clock, Dot};
 use cells::types::bounded::sweep;
 use cells::{Draft, KeyAddress};
 
 use super::leftovers::mint_unawaited;
+use crate::cluster::datacenters::Datacenters;
+use crate::cluster::levels::meet_level;
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::primaries::Primaries;
 
 /// The most generations per shard that one walk notes.
 const NOTED_MAX: usize = 4_096;
@@ -29,11 +38,27 @@ pub(super) struct DeadGenerations {
 
 impl DeadGenerations {
     /// Removes a key's accounts as far as that is safe; returns how many operations that took.
-    pub(super) fn purge(&mut self, cx: &mut Context, shard: u16, key: KeyAddress<'_>) -> usize {
+    pub(super) fn purge(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        shard: u16,
+        key: KeyAddress<'_>,
+    ) -> usize {
         let is_careless = cx.is_mutated(Mutation::AccountsSweptEarly);
         let Some(replica) = cx.replicas.get(shard) else { return 0 };
         let is_everywhere = replica.is_stable(&self.clock, cx.topology.everyone(shard));
-        let is_settled = |birth| is_careless || is_everywhere && self.known.contains(&birth);
+        let has_deletions = |node| {
+            cx.counts_for(node, shard, Level::LocalQuorum)
+                && replica.is_stable(&self.clock, &[node])
+        };
+        let is_inherited = primaries.leads(cx.now, shard)
+            && meet_level(Level::LocalQuorum, cx.write_sets(shard), has_deletions);
+        let own = is_inherited.then(|| Datacenters::of(cx, shard).own.into_bytes());
+        let is_settled = |birth, account: &[u8]| {
+            let is_safe = is_everywhere || own.as_deref() == Some(account);
+            is_careless || is_safe && self.known.contains(&birth)
+        };
         let mut draft = Draft::new(replica.next_dot());
         let Ok(mut stored) = replica.stored_reader(&mut cx.store, key) else { return 0 };
         let Ok(kept) = sweep(&mut stored, is_settled, &mut draft) else { return 0 };

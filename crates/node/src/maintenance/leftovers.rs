@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::execute::outcomes::mint;
 use crate::ledger::tracking::track;
+use crate::primaries::Primaries;
 
 /// The most keys scanned per round.
 const KEYS_PER_ROUND: usize = 256;
@@ -72,7 +73,12 @@ impl Walk {
     }
 
     /// Scans the next few keys, and removes leftovers that are no longer needed.
-    pub(crate) fn remove_leftovers(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+    pub(crate) fn remove_leftovers(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        snapshot_syncs: &SnapshotSyncs,
+    ) {
         if cx.now < self.due || !cx.may_remove_by_time() {
             return;
         }
@@ -90,7 +96,11 @@ impl Walk {
                 return;
             }
             self.waited_count = 0;
-            let (passed, next) = self.walk_shard(cx, snapshot_syncs, shard, at.as_deref(), left);
+            let (passed, next) = if snapshot_syncs.is_comparable(cx, shard) {
+                self.walk_shard(cx, primaries, shard, at.as_deref(), left)
+            } else {
+                (0, None)
+            };
             left -= passed.min(left);
             cx.counts.leftovers.passed += passed as u64;
             self.shard = if next.is_some() { shard } else { shard + 1 };
@@ -106,12 +116,12 @@ impl Walk {
     fn walk_shard(
         &mut self,
         cx: &mut Context,
-        snapshot_syncs: &SnapshotSyncs,
+        primaries: &Primaries,
         shard: u16,
         at: Option<&[u8]>,
         count_max: usize,
     ) -> (usize, Cursor) {
-        if !cx.serves(shard) || !snapshot_syncs.is_comparable(cx, shard) {
+        if !cx.serves(shard) {
             return (0, None);
         }
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
@@ -126,9 +136,9 @@ impl Walk {
         let mut minted = 0;
         for leftover in &found.keys {
             note_leftovers(cx, shard, leftover);
-            if leftover.has_accounts && cx.maintains(shard) {
+            if leftover.has_accounts && (cx.maintains(shard) || primaries.leads(cx.now, shard)) {
                 let key = KeyAddress { keyspace: leftover.keyspace, key: &leftover.key };
-                minted += self.dead.entry(shard).or_default().purge(cx, shard, key);
+                minted += self.dead.entry(shard).or_default().purge(cx, primaries, shard, key);
             }
             if minted >= EMPTIED_MAX {
                 // Enough for this round; the walk comes back to this key.

@@ -335,8 +335,8 @@ fn a_gift_that_the_next_primary_has_sold_is_not_told() {
     assert_eq!(told(Some(Mutation::DebtIgnored)), Outcome::Integer(10));
 }
 
-/// Deletes a counter while the other datacenter is cut off; returns whether its accounts were kept
-/// until that one knew.
+/// Deletes a counter while the other datacenter is cut off; returns whether that one's account,
+/// and only that, was kept until it knew.
 fn keeps_accounts(mutation: Option<Mutation>) -> bool {
     let mut net = start(&[3, 3], 8);
     net.mutate(mutation);
@@ -347,7 +347,7 @@ fn keeps_accounts(mutation: Option<Mutation>) -> bool {
     net.run(100);
     let before = rows(&mut net);
     net.run(200_000);
-    let is_kept = rows(&mut net) == before;
+    let is_kept = rows(&mut net) == before - 3;
     net.heal();
     net.run(250_000);
     assert_eq!(rows(&mut net), 0);
@@ -355,9 +355,20 @@ fn keeps_accounts(mutation: Option<Mutation>) -> bool {
 }
 
 #[test]
-fn accounts_are_removed_once_every_owner_has_the_deletion() {
+fn an_account_is_removed_once_its_datacenter_has_the_deletion() {
     assert!(keeps_accounts(None));
     assert!(!keeps_accounts(Some(Mutation::AccountsSweptEarly)));
+}
+
+#[test]
+fn a_node_that_is_down_keeps_no_account() {
+    let mut net = start(&[3, 3], 8);
+    net.ask(id(1), add(10));
+    assert_eq!(rights(&mut net), [5, 5]);
+    net.kill(id(6));
+    assert_eq!(net.ask(id(1), ordered(Operation::Delete)), Outcome::Integer(1));
+    net.run(200_000);
+    assert_eq!(rows(&mut net), 0);
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! What grows under churn of a live set of constant size, with keys of every type: through
 //! restarts, and while a node or a datacenter stays away.
 //!
-//! The log may grow: it is kept for the absent, and a problem says how large it is. So do the
-//! accounts of deleted bounded counters, which go only when every owner has the deletion.
+//! The log may grow: it is kept for the absent, and a problem says how large it is.
 
 use api::bounded::BoundedOperation;
 use api::streams::{NewId, StreamOperation};
@@ -99,9 +98,6 @@ fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
         world.run_for(10_000);
         let events_before = world.event_count;
         for number in numbers.by_ref().take(usize::try_from(PERIOD_MS / PAUSE_MS).unwrap()) {
-            if end == End::Deleted && !away.is_empty() && number % 12 > FIELD {
-                continue;
-            }
             let at = world.now.plus(LIVE_COUNT * PAUSE_MS);
             world
                 .begin_look(0, call(number, creation(number, (end == End::Expired).then_some(at))));
