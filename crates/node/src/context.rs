@@ -138,6 +138,8 @@ pub struct LeftoverCounts {
     pub expired: u64,
     /// Expired keys and fields that it has deleted for room before it had heard every datacenter.
     pub unconfirmed: u64,
+    /// Renewals that it has discarded, because their key or field was deleted before they arrived.
+    pub late_renewals: u64,
 }
 
 impl Context {

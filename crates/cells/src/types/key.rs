@@ -239,6 +239,8 @@ pub struct ReapLimits {
 pub enum Reaped {
     /// It has deleted the key, which had this deadline.
     Key(deadline::Deadline),
+    /// It has deleted a setting whose key or field was deleted concurrently.
+    LateRenewal,
     /// Anything less.
     Less,
 }
@@ -266,14 +268,17 @@ pub fn reap(
             return Ok(Reaped::Less);
         }
         remove_all(stored, draft)?;
-        return Ok(found.map_or(Reaped::Less, Reaped::Key));
+        return Ok(found.map_or(Reaped::LateRenewal, Reaped::Key));
     }
     let family = Family::of_column(column);
+    let mut reaped = Reaped::Less;
     if family == Some(Family::MapField) {
         let listed = stored.read(column, |cell| deadline::listed(family, cell))?;
         if listed.is_some_and(|at| at <= until) && is_written_after(stored, column, written_after)?
         {
-            if is_absent_or_kind(stored, Kind::Map) && stored.count(Family::MapField)? == 1 {
+            if stored.read(column, |cell| deadline::of_cell(Family::MapField, cell).is_none())? {
+                reaped = Reaped::LateRenewal;
+            } else if is_absent_or_kind(stored, Kind::Map) && stored.count(Family::MapField)? == 1 {
                 return remove_all(stored, draft).map(|()| Reaped::Less);
             }
             draft.delete(stored, column.to_vec())?;
@@ -284,7 +289,7 @@ pub fn reap(
         let is_collection = has_collection(stored)?;
         deadline::state(stored, found.at, is_collection, draft)?;
     }
-    Ok(Reaped::Less)
+    Ok(reaped)
 }
 
 /// Whether the cells with a prefix hold nothing from before a time.

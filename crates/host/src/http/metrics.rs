@@ -162,6 +162,9 @@ families! { |it|
     Counter "starling_unconfirmed_expiries"
         "Expired keys and fields that were deleted for room, and may have been renewed elsewhere."
         => count(it.status.leftovers.unconfirmed);
+    Counter "starling_late_renewals"
+        "Changes of a TTL that arrived after their key or field had been deleted or had expired."
+        => count(it.status.leftovers.late_renewals);
     Counter "starling_hedged_reads"
         "Reads sent to a second owner because the first was slow, and those it answered first."
         => by("step", [("sent", it.status.hedges.asked), ("won", it.status.hedges.won)]);

@@ -266,6 +266,8 @@ fn reap_cell(
     // On failure, a later pass tries again.
     let Ok(minted) = mint(replica, &mut cx.store, time, key, draft) else { return };
     cx.counts.leftovers.removed += minted.len() as u64;
+    cx.counts.leftovers.late_renewals +=
+        u64::from(reaped == Reaped::LateRenewal && !minted.is_empty());
     ops.extend(minted);
     if let Reaped::Key(deadline) = reaped {
         cx.counts.leftovers.expired += 1;

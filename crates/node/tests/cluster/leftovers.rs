@@ -1,6 +1,6 @@
 //! Leftover rows of deleted and expired keys are removed without changing visible data.
 
-use api::{Level, Lifetime, Operation, Outcome, SetCondition};
+use api::{FieldAction, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Instant, NodeId};
 use node::{Loss, MemberChange, Mutation, QuorumMode};
 use storage::{MemoryStore, ScanControl, Store as _};
@@ -296,6 +296,34 @@ fn a_node_without_room_gives_up_a_renewal_and_counts_that() {
     assert_eq!((node.is_making_room(), node.data_size().key_count), (false, 0));
     assert_eq!(node.status().leftovers.unconfirmed, 1);
     assert!(!has_session_after_healing(net));
+}
+
+#[test]
+fn a_renewal_that_a_minority_has_kept_for_too_long_is_counted() {
+    let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
+    net.run(2 * SECOND_MS);
+    let end = net.now.plus(10 * SECOND_MS);
+    let keys = [("string", set("x")), ("set", add(&["a"])), ("abandoned", set("x"))];
+    for (key, operation) in keys {
+        net.ask(id(1), at(Level::All, key, operation));
+        net.ask(id(1), at(Level::All, key, Operation::ExpireAt { at: end }));
+    }
+    let on_field = |action: FieldAction, name: &str| action.on(vec![name.into()]);
+    for (name, lifetime) in [("kept", Lifetime::Forever), ("renewed", Lifetime::Until(end))] {
+        let values = vec!["x".into()];
+        let write = FieldAction::Set { values, lifetime, condition: SetCondition::Always };
+        net.ask(id(1), at(Level::All, "hash", on_field(write, name)));
+    }
+    net.isolate(id(3));
+    net.ask(id(3), at(Level::One, "string", Operation::ExpireAt { at: end.plus(HOUR_MS) }));
+    net.ask(id(3), at(Level::One, "set", Operation::Persist));
+    net.ask(id(3), at(Level::One, "hash", on_field(FieldAction::Persist, "renewed")));
+    net.run(60 * SECOND_MS);
+    net.heal();
+    net.run(60 * SECOND_MS);
+    let counts = net.nodes.values().map(|node| node.status().leftovers.late_renewals);
+    assert_eq!(counts.sum::<u64>(), 3);
+    assert_eq!(net.ask(id(1), call("hash", Operation::MapCount)), Outcome::Integer(1));
 }
 
 /// Only a fallback node has an increment when its owner dies and is removed. Meanwhile the counter
