@@ -8,7 +8,7 @@ use causality::{Dot, Dots, HybridTime, Millis};
 use super::counter::{Observed, Tally};
 use super::number::{self, Number, ValueAddress};
 use super::register::SIBLING_COUNT_MAX;
-use super::{Draft, TypeError, counter, register};
+use super::{Draft, TypeError, counter, logins, register};
 use crate::{Family, ReadCells};
 
 /// The maximum string size: it must fit in one operation.
@@ -196,7 +196,7 @@ pub fn resolve(
 }
 
 /// Removes exactly the versions that the client has read. Later increments are kept, and so is
-/// their expiry.
+/// their expiry. Where deletes win, the other saves of the same session go too.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -205,7 +205,15 @@ pub fn remove_observed(
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    draft.remove(ADDRESS.column(), seen.sorted_dots());
+    let mut removed = seen.sorted_dots();
+    cells.read(&ADDRESS.column(), |cell| {
+        let named = cell.live.iter().filter(|version| seen.dots.contains(&version.dot));
+        let ended: Dots = named.flat_map(|version| logins::of_payload(version.payload)).collect();
+        removed.extend(logins::end(cell, &ended).into_iter().flat_map(|logout| logout.removed));
+    })?;
+    removed.sort_unstable();
+    removed.dedup();
+    draft.remove(ADDRESS.column(), removed);
     seen.reset(cells, draft)
 }
 

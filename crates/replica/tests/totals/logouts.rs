@@ -168,3 +168,14 @@ fn replaying_dead_versions_into_a_snapshot_is_no_logout() {
     };
     assert_eq!([None, Some(Mutation::DeadTakenForLogout)].map(is_logged_in), [true, false]);
 }
+
+#[test]
+fn a_delete_with_a_context_is_a_logout() {
+    let [mut saver, mut other] = sides(None);
+    other.run(BUSY_KEY, NOW, |cells, draft| {
+        let seen = string::seen(cells)?;
+        string::remove_observed(cells, &seen, draft)
+    });
+    saver.follow(&mut other);
+    assert!(!saver.is_logged_in());
+}
