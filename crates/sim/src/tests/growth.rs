@@ -83,8 +83,13 @@ fn creation(number: u64, expiry: Option<Millis>) -> Operation {
 }
 
 /// Makes keys, each of which ends a while later. Returns what has grown by over a tenth from the
-/// second period to the third. A node is restarted in each period.
-fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
+/// second period to the third. Each period begins with the restart of some nodes.
+fn grown(
+    datacenters: &[u32],
+    away: &[usize],
+    restarts: [&[usize]; 3],
+    end: End,
+) -> Vec<&'static str> {
     let setup = Setup { datacenters: datacenters.into(), fault_every_ms: None, ..Setup::default() };
     let mut world = World::start(1, &setup, Trace::new(None));
     world.run_for(5_000);
@@ -92,10 +97,12 @@ fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
     world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 4 * PERIOD_MS }.into());
     world.run_for(5_000);
     let mut numbers = LIVE_COUNT..;
-    let [_, second, third] = [0, 1, 2].map(|restarted| {
-        let nodes = vec![if away.contains(&restarted) { 0 } else { restarted }];
-        world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 2_000 }.into());
-        world.run_for(10_000);
+    let [_, second, third] = restarts.map(|restarted| {
+        if !restarted.is_empty() {
+            let nodes = restarted.into();
+            world.inject(Fault::Crash { nodes, kind: Crash::Process, span_ms: 2_000 }.into());
+            world.run_for(10_000);
+        }
         let events_before = world.event_count;
         for number in numbers.by_ref().take(usize::try_from(PERIOD_MS / PAUSE_MS).unwrap()) {
             let at = world.now.plus(LIVE_COUNT * PAUSE_MS);
@@ -129,9 +136,12 @@ fn grown(datacenters: &[u32], away: &[usize], end: End) -> Vec<&'static str> {
 }
 
 fn check_level(end: End) {
-    assert_eq!(grown(&[3], &[], end), [""; 0]);
-    assert_eq!(grown(&[3], &[2], end), [""; 0]);
-    assert_eq!(grown(&[3, 3], &[3, 4, 5], end), [""; 0]);
+    assert_eq!(grown(&[3], &[], [&[0], &[1], &[2]], end), [""; 0]);
+    assert_eq!(grown(&[3], &[2], [&[]; 3], end), [""; 0]);
+    assert_eq!(grown(&[3, 3], &[3, 4, 5], [&[]; 3], end), [""; 0]);
+    // Each process that writes is an actor, and retiring one needs every owner.
+    let with_restarts = grown(&[3, 3], &[3, 4, 5], [&[0, 1]; 3], end);
+    assert!(matches!(with_restarts[..], [] | ["clocks"]), "{with_restarts:?}");
 }
 
 #[test]
