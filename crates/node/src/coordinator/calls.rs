@@ -36,8 +36,11 @@ impl Calls {
         self.waiting.len()
     }
 
+    /// One request of each call. A transaction has one for each shard that it reads or writes.
     pub(crate) fn requests(&self) -> impl Iterator<Item = wire::RequestId> {
-        self.waiting.iter().map(|(request, _)| request)
+        let mut seen = BTreeSet::new();
+        let firsts = self.waiting.iter().filter(move |(_, it)| seen.insert(it.reply_to.requester));
+        firsts.map(|(request, _)| request)
     }
 
     /// Returns a call if it is in its read phase.

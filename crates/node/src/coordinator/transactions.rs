@@ -126,6 +126,11 @@ impl Transactions {
         tentative.filter(is_hit).for_each(|one| one.finality = Finality::Deposed);
     }
 
+    /// How many the driver has yet to finish.
+    pub(super) fn admitted_count(&self) -> usize {
+        self.admitted.len()
+    }
+
     /// Whether one that is admitted may write to a keyspace.
     pub(super) fn may_write(&self, keyspace: Keyspace) -> bool {
         self.admitted.iter().any(|one| !one.foreign.contains(keyspace))

@@ -257,3 +257,24 @@ fn an_owner_applies_no_piece_of_a_large_transaction_before_it_has_all() {
     assert_eq!(net.ask(id(2), near_get("a")), Outcome::Nothing);
     assert_eq!(net.ask(id(3), near_get("a")), Outcome::Value(b"1".into()));
 }
+
+#[test]
+fn a_transaction_is_one_call_of_the_quota_from_its_admission_on() {
+    let mut net = Net::start_with(&[3], 1, |config| config.coordination.calls_max = 3);
+    net.run(2_000);
+    for _ in 0..5 {
+        let unit = unit("a", CallOrder::Primary, Level::LocalQuorum, Reads::All);
+        net.ask_later(id(1), Call { read: Level::LocalOne, ..unit });
+    }
+    assert_eq!(net.commands.len(), 3);
+    assert_ne!(net.shard_of("a"), net.shard_of("b"));
+    let now = net.instant();
+    let node = net.nodes.get_mut(&id(1)).unwrap();
+    for (_, command) in net.commands.drain(..) {
+        for key in ["a", "b"] {
+            node.run_in_transaction(now, &call(key, INCREMENT));
+        }
+        node.finish_transaction(now, command, Vec::new(), &mut Outbox::default());
+    }
+    assert_eq!(node.pending_calls().count(), 3);
+}
