@@ -87,6 +87,8 @@ pub enum Mutation {
     DeadTakenForLogout,
     /// A session is logged out if its value is gone, although the log shows an eviction.
     EvictionTakenForLogout,
+    /// After a start, the log is taken to have what was truncated since the last checkpoint.
+    FloorsStaleAfterStart,
     /// An entry that survives a clear gets no floor from the log.
     ClearUnchecked,
     /// An entry that is absent was reset, although the log would have that reset.

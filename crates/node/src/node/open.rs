@@ -206,7 +206,9 @@ fn replay(
         }
         part.clear();
     }
-    replicas.values().for_each(|replica| replica.discard_withdrawn(store));
+    for (_, replica) in replicas.iter_mut() {
+        replica.end_replay(store);
+    }
     Ok(fallback)
 }
 

@@ -143,6 +143,24 @@ impl Replica {
         is_reporter && self.state.applied.iter().all(had_truncated)
     }
 
+    /// Ends the replay of the log. A truncation is durable at once, but its floor only with the
+    /// next checkpoint; and a search for a race gives up at an entry that it misses.
+    pub fn end_replay(&mut self, store: &mut dyn Store) {
+        self.discard_withdrawn(store);
+        if self.is_mutated(Mutation::FloorsStaleAfterStart) {
+            return;
+        }
+        for (actor, counters) in self.logged_dots().iter() {
+            let is_gone =
+                |counter: &u64| self.log_position(store, Dot::new(actor, *counter)).is_none();
+            if let Some(through) = counters.iter().take_while(is_gone).last() {
+                // They may have been truncated without an owner that is down.
+                self.state.unconfirmed.insert(actor, self.confirmed_through(actor));
+                self.state.raise_floor(actor, through);
+            }
+        }
+    }
+
     /// The applied dots that are in the log.
     pub(crate) fn logged_dots(&self) -> Clock {
         let mut logged = Clock::new();

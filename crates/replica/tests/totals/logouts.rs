@@ -2,7 +2,7 @@
 
 use causality::Millis;
 use cells::types::{key, logins, string};
-use replica::{Mutation, SnapshotState, SyncProgress};
+use replica::{Mutation, Replica, Settings, SnapshotState, SyncProgress};
 
 use crate::{BUSY_KEY, Side};
 
@@ -178,4 +178,25 @@ fn a_delete_with_a_context_is_a_logout() {
     });
     saver.follow(&mut other);
     assert!(!saver.is_logged_in());
+}
+
+#[test]
+fn a_log_that_was_truncated_after_the_last_checkpoint_is_searched() {
+    let is_logged_in = |mutation| {
+        let [mut saver, mut other] =
+            [1, 2].map(|node| Side { deletes_win: true, ..Side::new(node) });
+        saver.save();
+        other.follow(&mut saver);
+        other.replica.save_state(&mut other.store).unwrap();
+        other.truncate();
+        let me = other.replica.actor();
+        other.replica = Replica::open(0, me, Settings::default(), &mut other.store).unwrap();
+        other.replica.mutate(mutation);
+        other.replica.end_replay(&mut other.store);
+        saver.save();
+        other.evict();
+        other.follow_log(&mut saver);
+        other.is_logged_in()
+    };
+    assert_eq!([None, Some(Mutation::FloorsStaleAfterStart)].map(is_logged_in), [true, false]);
 }
