@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kit::{Client, TIMEOUT, now, sleep, text, until};
 use resp::Reply;
+use rustix::process::Signal;
 
 use crate::races::{ask, show, sides};
 use crate::{start, web};
@@ -58,6 +59,29 @@ fn a_lone_node_publishes_the_events_of_redis() {
 fn a_cluster_publishes_the_events_of_redis() {
     let cluster = start::cluster();
     check_events(cluster.client(2), cluster.client(3));
+}
+
+#[test]
+fn a_ttl_that_runs_out_on_the_way_to_the_primary_is_an_expiry() {
+    let cluster = start::cluster();
+    let mut writer = cluster.client(2);
+    let mut subscriber = Subscriber::new(cluster.client(3));
+    for line in ["SADD set m", "HSET hash f v g v", "CONFIG SET notify-keyspace-events EA"] {
+        ask(&mut writer, line);
+    }
+    for (line, reply, events) in [
+        ("SET string v PX 20", "OK", &["set string", "expire string", "expired string"][..]),
+        ("PEXPIRE set 20", "1", &["expire set", "expired set"]),
+        ("HPEXPIRE hash 20 FIELDS 1 f", "1", &["hexpire hash", "hexpired hash"]),
+    ] {
+        cluster.signal(1, Signal::STOP);
+        writer.send(&Vec::from_iter(line.split(' '))).unwrap();
+        sleep(Duration::from_millis(100));
+        cluster.signal(1, Signal::CONT);
+        assert_eq!(show(&writer.receive().unwrap()), reply);
+        events.iter().for_each(|event| assert_eq!(subscriber.next(), *event));
+    }
+    assert_eq!(subscriber.until_mark(&mut writer), "");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, map};
 use replica::Reader;
 
-use super::keys::may_become;
+use super::keys::{has_run_out, may_become};
 use super::maps;
 use super::outcomes::{Evaluated, expect_kind, integer};
 use super::said::ChangeKinds;
@@ -56,8 +56,9 @@ pub(super) fn run(
     }
     for (field, expiry) in changed {
         map::expire(cells, field, expiry, draft)?;
-        let kind = kind_of(expiry, now);
-        said.extend((!said.contains(&kind)).then_some(kind));
+        for kind in kinds_of(expiry, now) {
+            said.extend((!said.contains(kind)).then_some(*kind));
+        }
     }
     Ok(if values.is_empty() { Outcome::Integers(numbers) } else { Outcome::Optionals(values) })
 }
@@ -67,7 +68,7 @@ fn step(action: &FieldAction, before: Option<Millis>, now: Millis) -> (i64, Opti
     match *action {
         FieldAction::Expire { at, presence, comparison } => {
             match may_become(before, at, presence, comparison) {
-                true => (if at > now { 1 } else { 2 }, Some(at)),
+                true => (if at > now || has_run_out(at, now) { 1 } else { 2 }, Some(at)),
                 false => (0, before),
             }
         }
@@ -102,17 +103,18 @@ fn set(
     }
     said.push(ChangeKind::MapSet);
     if let Lifetime::Until(at) = lifetime {
-        said.push(kind_of(Some(at), cells.now()));
+        said.extend_from_slice(kinds_of(Some(at), cells.now()));
     }
     Ok(integer(true))
 }
 
 /// What a new expiry does to a field.
-fn kind_of(expiry: Option<Millis>, now: Millis) -> ChangeKind {
+fn kinds_of(expiry: Option<Millis>, now: Millis) -> &'static [ChangeKind] {
     match expiry {
-        Some(at) if at <= now => ChangeKind::MapRemove,
-        Some(_) => ChangeKind::FieldsExpire,
-        None => ChangeKind::FieldsPersist,
+        Some(at) if has_run_out(at, now) => &[ChangeKind::FieldsExpire, ChangeKind::FieldsExpired],
+        Some(at) if at <= now => &[ChangeKind::MapRemove],
+        Some(_) => &[ChangeKind::FieldsExpire],
+        None => &[ChangeKind::FieldsPersist],
     }
 }
 

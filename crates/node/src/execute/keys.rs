@@ -65,6 +65,12 @@ pub(super) fn delete(
     logins::log_out(cells, draft).map(|()| is_done)
 }
 
+/// Whether a TTL has run out while its call was on the way here. That is an expiry, with its event,
+/// and no logout. A client that asks for a time in the past sends 0, and that is a delete.
+pub(super) fn has_run_out(at: Millis, now: Millis) -> bool {
+    Millis(0) < at && at <= now
+}
+
 /// Sets a key's expiry, or deletes the key if that has passed; returns whether it existed.
 pub(super) fn expire(
     cells: &mut Reader<'_>,
@@ -72,6 +78,13 @@ pub(super) fn expire(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Result<bool, TypeError> {
+    if has_run_out(at, cells.now()) {
+        let is_done = key::delete(cells, draft)?;
+        if is_done {
+            said.extend([ChangeKind::Expire, ChangeKind::Expired]);
+        }
+        return Ok(is_done);
+    }
     if at <= cells.now() {
         return delete(cells, draft, said);
     }

@@ -141,7 +141,11 @@ fn write(
     if kinds.is_some_and(|kinds| kinds.shown != Kind::String || !kinds.hidden.is_empty()) {
         key::delete(cells, draft)?;
     }
-    if expiry.is_some_and(|expiry| expiry <= cells.now()) {
+    if expiry.is_some_and(|expiry| keys::has_run_out(expiry, cells.now())) {
+        key::delete(cells, draft)?;
+        say_set(lifetime, said);
+        said.push(ChangeKind::Expired);
+    } else if expiry.is_some_and(|expiry| expiry <= cells.now()) {
         keys::delete(cells, draft, said)?;
     } else {
         string::set(cells, value, expiry, draft)?;
