@@ -89,6 +89,8 @@ pub enum Mutation {
     EvictionTakenForLogout,
     /// After a start, the log is taken to have what was truncated since the last checkpoint.
     FloorsStaleAfterStart,
+    /// A search for a race finds nothing in a log that has lost an entry.
+    GapEndsSearch,
     /// An entry that survives a clear gets no floor from the log.
     ClearUnchecked,
     /// An entry that is absent was reset, although the log would have that reset.

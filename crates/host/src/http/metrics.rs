@@ -250,6 +250,9 @@ families! { |it|
     Counter "starling_unchecked_deletes"
         "Deletes of counters and sessions that may be undone: the logs no longer had their race."
         => count(it.seen.unchecked_races);
+    Counter "starling_presumed_logouts"
+        "Sessions that were ended because their value was gone, and the log did not show why."
+        => count(it.seen.presumed_logouts);
     Counter "starling_reads_compared" "Sampled reads that were compared with the other owners."
         => count(it.seen.ledger.reads.compared);
     Counter "starling_stale_reads" "Compared reads that missed a write made before them."

@@ -26,6 +26,8 @@ pub struct Introspection {
     pub losers_removed: u64,
     /// Deletes of counters and sessions that may be undone: the logs no longer showed their race.
     pub unchecked_races: u64,
+    /// Sessions that were ended because their value was gone, and the log did not show why.
+    pub presumed_logouts: u64,
 }
 
 impl Node<dyn Store> {
@@ -74,6 +76,7 @@ impl Node<dyn Store> {
         let (conflicts, losers_removed) =
             conflicts.fold((0, 0), |sum, one| (sum.0 + one.met, sum.1 + one.losers_removed));
         let unchecked = self.cx.replicas.values().map(replica::Replica::unchecked_races_count);
+        let presumed = self.cx.replicas.values().map(replica::Replica::presumed_logouts_count);
         Introspection {
             status: self.status(),
             lag_ms: self.cx.ledger.lag.lag_ms(),
@@ -81,6 +84,7 @@ impl Node<dyn Store> {
             conflicts,
             losers_removed,
             unchecked_races: unchecked.sum(),
+            presumed_logouts: presumed.sum(),
         }
     }
 }

@@ -144,7 +144,7 @@ impl Replica {
     }
 
     /// Ends the replay of the log. A truncation is durable at once, but its floor only with the
-    /// next checkpoint; and a search for a race gives up at an entry that it misses.
+    /// next checkpoint; and a search for a race must know whether the log is whole.
     pub fn end_replay(&mut self, store: &mut dyn Store) {
         self.discard_withdrawn(store);
         if self.is_mutated(Mutation::FloorsStaleAfterStart) {

@@ -3,9 +3,9 @@
 //! Either the delete arrives and names the login of a live value, or the value arrives and the log
 //! has the delete. As for [counters](super::races), the absence of the old value is evidence only
 //! where the log may be incomplete, and does not show what else has removed it. It may then have
-//! expired, and the session is ended all the same.
+//! expired, and the session is ended all the same; such cases are counted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Clock, Dot, Dots, Millis};
 use cells::types::logins;
@@ -42,45 +42,43 @@ struct Orphan {
     logins: Dots,
 }
 
-impl Orphan {
-    /// Whether the logged operations of its key lead from its predecessors to a removal.
-    fn is_explained_by(&self, log: &[Logged]) -> bool {
-        let mut successors: BTreeMap<Dot, Vec<&Logged>> = BTreeMap::new();
-        for op in log.iter().filter(|op| op.dot != self.dot) {
-            for dot in &op.removed {
-                successors.entry(*dot).or_default().push(op);
-            }
+/// What the logged operations of a key have removed.
+#[derive(Default)]
+struct Removals {
+    /// For each dot, the operations that name it.
+    successors: BTreeMap<Dot, Vec<Successor>>,
+    clears: Vec<Clock>,
+}
+
+#[derive(Clone, Copy)]
+struct Successor {
+    dot: Dot,
+    /// It has written nothing in the place of what it names.
+    is_removal: bool,
+}
+
+impl Removals {
+    fn add(&mut self, op: &Op<'_>) {
+        if let Body::Clear(covered) = &op.body {
+            self.clears.push(covered.as_ref().clone());
         }
-        let clears: Vec<&Clock> = log.iter().filter_map(|op| op.cleared.as_ref()).collect();
-        let mut open = self.predecessors.to_vec();
+        let successor = Successor { dot: op.dot, is_removal: matches!(op.body, Body::Remove) };
+        op.removed.iter().for_each(|dot| self.successors.entry(*dot).or_default().push(successor));
+    }
+
+    /// Whether they lead from an orphan's predecessors to a removal, other than through the orphan.
+    fn explain(&self, orphan: &Orphan) -> bool {
+        let mut visited = BTreeSet::from([orphan.dot]);
+        let mut open = orphan.predecessors.to_vec();
         while let Some(dot) = open.pop() {
-            let next = successors.remove(&dot).unwrap_or_default();
-            if next.iter().any(|op| op.is_removal) || clears.iter().any(|it| it.contains(dot)) {
+            let next = self.successors.get(&dot).map_or(&[][..], Vec::as_slice);
+            if next.iter().any(|op| op.is_removal) || self.clears.iter().any(|it| it.contains(dot))
+            {
                 return true;
             }
-            open.extend(next.iter().map(|op| op.dot));
+            open.extend(next.iter().map(|op| op.dot).filter(|dot| visited.insert(*dot)));
         }
         false
-    }
-}
-
-/// What a logged operation has removed.
-struct Logged {
-    dot: Dot,
-    removed: Dots,
-    /// It has written nothing in their place.
-    is_removal: bool,
-    cleared: Option<Clock>,
-}
-
-impl Logged {
-    fn of(op: &Op<'_>) -> Self {
-        let cleared = match &op.body {
-            Body::Clear(covered) => Some(covered.as_ref().clone()),
-            _ => None,
-        };
-        let is_removal = matches!(op.body, Body::Remove);
-        Self { dot: op.dot, removed: op.removed.into(), is_removal, cleared }
     }
 }
 
@@ -191,23 +189,26 @@ impl Replica {
         address: CellAddress<'_>,
         Logins { ended, doubted, orphans, .. }: &Logins,
     ) -> Result<Option<OwnedOp>, ReplicaError> {
-        let mut log = Vec::new();
+        let mut log = Removals::default();
         if !doubted.is_empty() {
-            let by_cell = self.group_by_key(store, &self.logged_dots(), &[address.key])?;
-            for dot in by_cell.unwrap_or_default().into_values().flatten() {
-                log.extend(self.read_logged(store, dot, Logged::of)?);
+            for dot in self.search_log(store, &self.logged_dots(), &[address.key])? {
+                self.read_logged(store, dot, |op| log.add(op))?;
             }
         }
         let mut ended = ended.clone();
-        let named = log.iter().flat_map(|op| op.removed.iter().copied());
-        ended.extend(named.filter(|dot| doubted.contains(dot)));
+        ended.extend(doubted.iter().copied().filter(|login| log.successors.contains_key(login)));
+        let known_count = ended.len();
         for orphan in orphans {
-            if !orphan.is_explained_by(&log) || self.is_mutated(Mutation::EvictionTakenForLogout) {
+            if !log.explain(orphan) || self.is_mutated(Mutation::EvictionTakenForLogout) {
                 ended.extend_from_slice(&orphan.logins);
             }
         }
         let row = self.read_row(store, address)?;
-        let removal = logins::end(&self.decode_row(&row)?, &ended);
-        removal.map(|removal| self.mint(store, now, address.key, removal)).transpose()
+        let cell = self.decode_row(&row)?;
+        let Some(removal) = logins::end(&cell, &ended) else { return Ok(None) };
+        let is_presumed = logins::end(&cell, &ended[..known_count]).is_none();
+        let minted = self.mint(store, now, address.key, removal)?;
+        self.races.presumed_count += u64::from(is_presumed);
+        Ok(Some(minted))
     }
 }

@@ -11,7 +11,7 @@
 //! that does not hold is the absence of an entry evidence of its reset: otherwise one lost row
 //! would reset the counter everywhere.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
 use cells::types::counter::{self, Increment, Observed};
@@ -39,6 +39,8 @@ pub(crate) struct Races {
     pub(crate) logouts: Logouts,
     /// How many counters and sessions have survived a delete of which the log had lost one side.
     pub(crate) unchecked_count: u64,
+    /// How many sessions were ended although the log did not show a logout.
+    pub(crate) presumed_count: u64,
 }
 
 /// An increment whose predecessor was not live when it arrived.
@@ -69,6 +71,7 @@ impl Races {
         self.unexplained.extend(other.unexplained);
         self.logouts.extend(other.logouts);
         self.unchecked_count += other.unchecked_count;
+        self.presumed_count += other.presumed_count;
     }
 }
 
@@ -98,6 +101,13 @@ impl Replica {
     #[must_use]
     pub const fn unchecked_races_count(&self) -> u64 {
         self.races.unchecked_count
+    }
+
+    /// Returns how many sessions were ended since the replica was opened because their value was
+    /// gone, and the log no longer showed why. It may only have expired, or have been evicted.
+    #[must_use]
+    pub const fn presumed_logouts_count(&self) -> u64 {
+        self.races.presumed_count
     }
 
     /// Mints the floors for some races that were found, and removes spent entries and values that
@@ -212,6 +222,34 @@ impl Replica {
         }
     }
 
+    /// Returns those of some dots whose logged operations touch the keys; the empty key stands for
+    /// its keyspace. Unlike the exchange, it passes over an entry that the log has lost.
+    pub(super) fn search_log(
+        &mut self,
+        store: &mut dyn Store,
+        dots: &Clock,
+        keys: &[KeyAddress<'_>],
+    ) -> Result<Vec<Dot>, ReplicaError> {
+        if keys.iter().all(|key| !key.key.is_empty()) {
+            let indexed = self.group_by_key(store, dots, keys)?;
+            if indexed.is_some() || self.is_mutated(Mutation::GapEndsSearch) {
+                return Ok(indexed.into_iter().flatten().flat_map(|(_, dots)| dots).collect());
+            }
+        }
+        let keys = BTreeSet::from_iter(keys.iter().copied());
+        let mut found = Vec::new();
+        let mut record = Vec::new();
+        for dot in dots.dots() {
+            let Some(cell) = self.logged_cell(store, dot, &mut record)? else { continue };
+            let whole = KeyAddress { key: &[], ..cell.key };
+            let is_flush = cell.key == whole && keys.iter().any(|it| it.keyspace == whole.keyspace);
+            if is_flush || keys.contains(&cell.key) || keys.contains(&whole) {
+                found.push(dot);
+            }
+        }
+        Ok(found)
+    }
+
     /// Looks in the log for resets of the predecessors of the unexplained increments.
     fn explain_increments(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let mut all = std::mem::take(&mut self.races.unexplained);
@@ -231,9 +269,8 @@ impl Replica {
             let mut others = self.logged_dots();
             others.remove(same[0].actor);
             let keys: Vec<_> = same.iter().map(|one| one.address.borrow().key).collect();
-            let by_cell = self.group_by_key(store, &others, &keys)?.unwrap_or_default();
             let (mut named, mut clears) = (Vec::new(), Vec::new());
-            for dot in by_cell.into_values().flatten() {
+            for dot in self.search_log(store, &others, &keys)? {
                 self.read_logged(store, dot, |op| match &op.body {
                     Body::Clear(covered) => {
                         clears.push((OwnedCellAddress::from(op.cell), covered.as_ref().clone()));
@@ -269,22 +306,16 @@ impl Replica {
             return Ok(());
         }
         let unseen = self.logged_dots().difference(covered);
-        let by_cell = if key.key.is_empty() {
-            self.group_by_cell(store, &unseen, |cell| cell.key.keyspace == key.keyspace)?
-        } else {
-            self.group_by_key(store, &unseen, &[key])?
-        };
         let mut explained = Vec::new();
-        for ((_, address), dots) in by_cell.unwrap_or_default() {
-            for dot in dots {
-                let raced = self.read_logged(store, dot, |op| {
-                    let is_cut = op.removed.iter().any(|dot| covered.contains(*dot));
-                    Increment::of(op).filter(|_| is_cut)
-                })?;
-                if let Some(increment) = raced.flatten() {
-                    self.races.note(address.borrow()).include_predecessor(increment);
-                    explained.push(increment.birth);
-                }
+        for dot in self.search_log(store, &unseen, &[key])? {
+            let raced = self.read_logged(store, dot, |op| {
+                let is_cut = op.removed.iter().any(|dot| covered.contains(*dot));
+                let increment = Increment::of(op).filter(|_| is_cut)?;
+                Some((OwnedCellAddress::from(op.cell), increment))
+            })?;
+            if let Some((address, increment)) = raced.flatten() {
+                self.races.note(address.borrow()).include_predecessor(increment);
+                explained.push(increment.birth);
             }
         }
         explained.sort_unstable();

@@ -3,6 +3,7 @@
 use causality::Millis;
 use cells::types::{key, logins, string};
 use replica::{Mutation, Replica, Settings, SnapshotState, SyncProgress};
+use storage::Store;
 
 use crate::{BUSY_KEY, Side};
 
@@ -99,9 +100,25 @@ fn an_eviction_is_no_logout_unless_the_log_is_lost() {
             other.truncate();
         }
         other.follow_log(&mut saver);
+        assert_eq!(other.replica.presumed_logouts_count(), u64::from(is_truncated));
         other.is_logged_in()
     };
     assert_eq!([false, true].map(is_logged_in), [true, false]);
+}
+
+#[test]
+fn a_logout_is_found_beside_an_entry_that_the_log_has_lost() {
+    let is_logged_in = |mutation| {
+        let [mut saver, mut other] = sides(mutation);
+        let lost = other.replica.next_dot();
+        other.save();
+        other.log_out();
+        other.store.discard(0, &|id| (id.actor, id.counter) == (lost.actor.bits(), lost.counter));
+        other.follow_log(&mut saver);
+        assert_eq!(other.replica.presumed_logouts_count(), 0);
+        other.is_logged_in()
+    };
+    assert_eq!([None, Some(Mutation::GapEndsSearch)].map(is_logged_in), [false, true]);
 }
 
 #[test]
@@ -182,7 +199,7 @@ fn a_delete_with_a_context_is_a_logout() {
 
 #[test]
 fn a_log_that_was_truncated_after_the_last_checkpoint_is_searched() {
-    let is_logged_in = |mutation| {
+    let knows_truncation = |mutation| {
         let [mut saver, mut other] =
             [1, 2].map(|node| Side { deletes_win: true, ..Side::new(node) });
         saver.save();
@@ -196,7 +213,8 @@ fn a_log_that_was_truncated_after_the_last_checkpoint_is_searched() {
         saver.save();
         other.evict();
         other.follow_log(&mut saver);
-        other.is_logged_in()
+        assert!(other.is_logged_in());
+        other.replica.floor(saver.replica.actor()) > 0
     };
-    assert_eq!([None, Some(Mutation::FloorsStaleAfterStart)].map(is_logged_in), [true, false]);
+    assert_eq!([None, Some(Mutation::FloorsStaleAfterStart)].map(knows_truncation), [true, false]);
 }
