@@ -67,10 +67,11 @@ pub(crate) enum Effect {
     FollowerInSync { owner: NodeId, shard: u16, claim: RequestId, acknowledged: Vec<RequestId> },
 }
 
-/// The operations of one call, on their way to the other owners.
+/// The operations of one request, on their way to the other owners.
 #[derive(Debug)]
 pub(crate) struct Write {
-    pub(crate) part: ShardOps,
+    /// Their shards have the same owners.
+    pub(crate) parts: Parts,
     pub(crate) kind: ReplicaKind,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
     /// Operations that are unacknowledged by then become hints.

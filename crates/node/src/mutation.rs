@@ -426,4 +426,8 @@ pub enum Mutation {
     BatchForgottenEarly,
     /// A new leader answers reads before the proposal that it has found is decided.
     ReadBeforeTakeover,
+    /// A unit is acknowledged with the outcome of its last part.
+    LastPartAcknowledged,
+    /// An owner counts for a unit once it has caught up in one of its shards.
+    OneShardInSync,
 }

@@ -33,7 +33,7 @@ pub(crate) struct Replication {
     pub(crate) relays: Relays,
     pub(crate) waiting: WaitingUnits,
     /// The parts of the transaction that is being committed, each with the owners in reach.
-    unit: Option<Vec<(ShardOps, Reachable)>>,
+    unit: Option<Vec<(Parts, Reachable)>>,
 }
 
 type Reachable = SmallVec<[Owner; 6]>;
@@ -47,9 +47,13 @@ impl Replication {
 
     /// Sends a write to the reachable owners and its fallback nodes; keeps hints for other owners.
     pub(crate) fn send_write(&mut self, cx: &mut Context, write: Write) {
-        let Write { part, kind, fallback_nodes, deadline } = write;
-        let (shard, request) = (part.shard, part.request);
-        let op_refs: OpRefs = part.ops.iter().map(|op| OpRef::of(op, shard.0, kind)).collect();
+        let Write { parts, kind, fallback_nodes, deadline } = write;
+        assert!(parts.len() == 1 || fallback_nodes.is_empty(), "they differ from shard to shard");
+        let ShardOps { shard, request, .. } = parts[0];
+        let mut op_refs = OpRefs::with_capacity(parts.iter().map(|part| part.ops.len()).sum());
+        for part in &parts {
+            op_refs.extend(part.ops.iter().map(|op| OpRef::of(op, part.shard.0, kind)));
+        }
         let mut sent = Reachable::new();
         for owner in cx.topology.others(shard.0).iter() {
             if cx.is_reachable(owner.node) {
@@ -60,12 +64,12 @@ impl Replication {
         }
         for FallbackNode { node, owner } in fallback_nodes {
             if node != cx.config.me {
-                let (target, ops) = (owner, part.ops.clone());
+                let (target, ops) = (owner, parts[0].ops.clone());
                 cx.send(node, Message::Hints { shard, request, target, ops });
             }
         }
         let nodes = sent.iter().map(|owner| owner.node).collect();
-        self.send_part(cx, part, sent);
+        self.send_parts(cx, parts, sent);
         self.hints.sent(request, op_refs, nodes, deadline);
     }
 
@@ -73,17 +77,22 @@ impl Replication {
     pub(crate) fn broadcast(&mut self, cx: &mut Context, part: ShardOps) {
         let owners = cx.topology.others(part.shard.0);
         let owners = owners.iter().copied().filter(|owner| cx.is_reachable(owner.node)).collect();
-        self.send_part(cx, part, owners);
+        self.send_parts(cx, smallvec![part], owners);
     }
 
     #[inline]
-    fn send_part(&mut self, cx: &mut Context, mut part: ShardOps, owners: Reachable) {
+    fn send_parts(&mut self, cx: &mut Context, mut parts: Parts, owners: Reachable) {
         if cx.is_mutated(Mutation::RemovalNotSent) {
-            part.ops = sent_ops(cx, &part.ops);
+            parts.iter_mut().for_each(|part| part.ops = sent_ops(cx, &part.ops));
         }
-        match self.unit.as_mut().filter(|_| !cx.is_mutated(Mutation::PartsSentAlone)) {
-            Some(unit) => unit.push((part, owners)),
-            None => self.relays.send_to_owners(cx, &self.hints, &owners, smallvec![part]),
+        match &mut self.unit {
+            _ if cx.is_mutated(Mutation::PartsSentAlone) => {
+                for part in parts {
+                    self.relays.send_to_owners(cx, &self.hints, &owners, smallvec![part]);
+                }
+            }
+            Some(unit) => unit.push((parts, owners)),
+            None => self.relays.send_to_owners(cx, &self.hints, &owners, parts),
         }
     }
 
@@ -98,22 +107,22 @@ impl Replication {
         if unit.windows(2).all(|two| two[0].1 == two[1].1) {
             let Some((_, owners)) = unit.first_mut() else { return };
             let owners = std::mem::take(owners);
-            let parts = unit.into_iter().map(|(part, _)| part).collect();
+            let parts = unit.into_iter().flat_map(|(parts, _)| parts).collect();
             return self.relays.send_to_owners(cx, &self.hints, &owners, parts);
         }
         for node in cx.linked_peers() {
             let its = unit.iter().filter(|(_, owners)| owners.iter().any(|it| it.node == node));
-            send_directly(cx, node, its.map(|(part, _)| part.clone()).collect());
+            send_directly(cx, node, its.flat_map(|(parts, _)| parts.clone()).collect());
         }
     }
 
-    /// Stops waiting for an owner to get a write. Returns the last operation of the write.
+    /// Stops waiting for an owner to get a write. Returns its last operation in each shard.
     pub(crate) fn settle_write(
         &mut self,
         cx: &mut Context,
         owner: NodeId,
         request: wire::RequestId,
-    ) -> Option<causality::Dot> {
+    ) -> OpRefs {
         // A replay of hints spans shards, and its receiver does not check it for gaps.
         let is_write = self.hints.is_unacknowledged(request);
         let acknowledged = self.hints.acknowledged(owner, request);
@@ -122,7 +131,8 @@ impl Replication {
             settle(cx, owner, *op_ref);
         }
         self.relays.settled(&self.hints, request);
-        acknowledged.last().filter(|_| is_write).map(|last| last.dot)
+        let parts = acknowledged.chunk_by(|one, next| one.shard == next.shard);
+        parts.filter(|_| is_write).filter_map(<[OpRef]>::last).copied().collect()
     }
 }
 

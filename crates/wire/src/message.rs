@@ -78,7 +78,7 @@ pub enum Message {
         /// The part.
         part: ShardOps,
     },
-    /// The answer to a part of a [`Message::Unit`].
+    /// The answer to one request of a [`Message::Unit`].
     Acknowledged {
         /// The shard.
         shard: ShardId,

@@ -8,18 +8,18 @@ use crate::link::Batch;
 use crate::ops::Ops;
 use crate::shard::OpsRequest;
 
-/// What one call, transaction or background step has written. It is applied whole or not at all.
+/// What a turn, a transaction or a background step has written. It is applied whole or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
     /// The node that waits for the acknowledgements, if that is not the sender.
     pub origin: Option<NodeId>,
     /// The owners to which the receiver passes it on.
     pub targets: Vec<NodeId>,
-    /// Each is acknowledged by itself.
+    /// Consecutive ones with the same request are acknowledged together, under the last one's shard.
     pub parts: Parts,
 }
 
-/// The parts of a unit; nearly always one.
+/// The parts of a unit.
 pub type Parts = SmallVec<[ShardOps; 1]>;
 
 /// The dots that must be applied first. Each stands for all that its minter had; nearly always one.

@@ -2,7 +2,8 @@
 
 use api::Outcome;
 use causality::NodeId;
-use wire::Batch;
+use smallvec::SmallVec;
+use wire::{Batch, ShardId};
 
 use super::Coordinator;
 use super::call::{PendingCall, Phase};
@@ -29,7 +30,7 @@ impl Coordinator {
     }
 
     /// Records an owner's answer, and resumes the call if its level is now met.
-    pub(crate) fn owner_answered(
+    pub(super) fn owner_answered(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -130,6 +131,7 @@ impl Coordinator {
                 && matches!(waiting.phase, Phase::Replicating(_))
             {
                 waiting.requirement.unanswered(owner);
+                waiting.partly_answered.remove(&owner);
             }
         }
     }
@@ -154,8 +156,28 @@ impl Coordinator {
             return;
         }
         let ack_policy = waiting.reply_to.ack_policy;
-        if self.primaries.is_counted(cx, owner, batch, ack_policy, is_in_order) {
-            self.owner_answered(cx, owner, batch.request);
+        let is_counted = |shard: &u16| {
+            let batch = Batch { shard: ShardId(*shard), ..batch };
+            self.primaries.is_counted(cx, owner, batch, ack_policy, is_in_order)
+        };
+        let counted: SmallVec<[u16; 64]> = waiting.shards().filter(is_counted).collect();
+        if !counted.is_empty() {
+            self.owner_has_write(cx, owner, batch.request, &counted);
+        }
+    }
+
+    /// Notes that an owner has some shards' parts of a write, and all that came before them there.
+    /// It counts once that holds for every part.
+    pub(crate) fn owner_has_write(
+        &mut self,
+        cx: &mut Context,
+        owner: NodeId,
+        request: wire::RequestId,
+        shards: &[u16],
+    ) {
+        let Some(waiting) = self.calls.waiting.get_mut(request) else { return };
+        if waiting.answered_in(owner, shards) || cx.is_mutated(Mutation::OneShardInSync) {
+            self.owner_answered(cx, owner, request);
         }
     }
 }
@@ -164,5 +186,6 @@ impl Coordinator {
 fn is_ready(cx: &Context, waiting: &PendingCall) -> bool {
     let replica = cx.replicas.get(waiting.shard);
     let level = waiting.requirement.level();
-    waiting.is_ready(replica, |node| cx.counts_for(node, waiting.shard, level))
+    let counts = |node| waiting.shards().all(|shard| cx.counts_for(node, shard, level));
+    waiting.requirement.is_met() && waiting.is_ready(replica, counts)
 }

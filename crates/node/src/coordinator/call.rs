@@ -1,5 +1,7 @@
 //! A call and what it waits for.
 
+use std::collections::BTreeMap;
+
 use api::{Call, CallError, Level, Outcome, Staleness};
 use causality::{Clock, Instant, NodeId};
 use replica::Replica;
@@ -9,6 +11,7 @@ use super::sessions::Needs;
 use crate::cluster::levels::{FallbackNode, Nodes, Owner, Requirement};
 use crate::event::{ReplyTo, Requester};
 use crate::ledger::histogram::Micros;
+use crate::shard_set::ShardSet;
 
 /// A call that has arrived and has not run yet.
 #[derive(Clone, Debug)]
@@ -49,7 +52,11 @@ impl IncomingCall {
 #[derive(Debug)]
 pub(crate) struct PendingCall {
     pub(crate) reply_to: ReplyTo,
+    /// Of a write to several shards, the last: its acknowledgements name that.
     pub(crate) shard: u16,
+    pub(crate) other_shards: Vec<u16>,
+    /// The owners that count for only some of the shards so far.
+    pub(super) partly_answered: BTreeMap<NodeId, ShardSet>,
     pub(crate) requirement: Requirement,
     pub(crate) phase: Phase,
     /// The nodes that store its operations for owners that are down.
@@ -75,6 +82,38 @@ pub(crate) enum Phase {
 }
 
 impl PendingCall {
+    pub(super) fn new(
+        reply_to: ReplyTo,
+        shard: u16,
+        requirement: Requirement,
+        phase: Phase,
+    ) -> Box<Self> {
+        Box::new(Self {
+            reply_to,
+            shard,
+            other_shards: Vec::new(),
+            partly_answered: BTreeMap::new(),
+            requirement,
+            phase,
+            fallback_nodes: Vec::new(),
+            size: 0,
+        })
+    }
+
+    pub(super) fn shards(&self) -> impl Iterator<Item = u16> {
+        self.other_shards.iter().copied().chain([self.shard])
+    }
+
+    /// Notes that an owner counts for some of the shards; returns whether it does for all now.
+    pub(super) fn answered_in(&mut self, owner: NodeId, shards: &[u16]) -> bool {
+        if shards.len() > self.other_shards.len() {
+            return true;
+        }
+        self.partly_answered.entry(owner).or_default().extend(shards.iter().copied());
+        let answered = &self.partly_answered[&owner];
+        self.shards().all(|shard| answered.contains(shard))
+    }
+
     /// Records a node's answer, for itself and for any owner whose fallback node it is.
     pub(super) fn answered(&mut self, from: NodeId) {
         let substitutes =

@@ -36,7 +36,7 @@ impl Calls {
         self.waiting.len()
     }
 
-    /// One request of each call. A transaction has one for each shard that it reads or writes.
+    /// One request of each call. A transaction may have one for each shard.
     pub(crate) fn requests(&self) -> impl Iterator<Item = wire::RequestId> {
         let mut seen = BTreeSet::new();
         let firsts = self.waiting.iter().filter(move |(_, it)| seen.insert(it.reply_to.requester));
@@ -76,7 +76,8 @@ impl Calls {
     pub(crate) fn led(&self, shard: u16) -> impl Iterator<Item = (wire::RequestId, &Phase)> {
         let waiting = self.waiting.iter();
         let led = waiting.filter(move |(_, waiting)| {
-            waiting.shard == shard && waiting.reply_to.ack_policy == AckPolicy::WithPrimary
+            waiting.reply_to.ack_policy == AckPolicy::WithPrimary
+                && waiting.shards().any(|own| own == shard)
         });
         led.map(|(request, waiting)| (request, &waiting.phase))
     }
@@ -87,7 +88,7 @@ impl Calls {
             .waiting
             .iter()
             .filter(|(_, waiting)| waiting.reply_to.ack_policy == AckPolicy::WithPrimary);
-        led.map(|(_, waiting)| waiting.shard)
+        led.flat_map(|(_, waiting)| waiting.shards())
     }
 
     /// The oldest pending call.

@@ -113,10 +113,11 @@ impl Coordinator {
             let scope = scope_of(cx, &call, is_atomic || has_forgotten || until.is_some());
             let level = asked_level(cx, level);
             let requirement = Requirement::new(level, &cx.topology.owners(shard));
-            let (fallback_nodes, size) = (Vec::new(), call.key.len());
+            let size = call.key.len();
             let phase = Phase::Reading { call, until, scope, plan: Box::default() };
-            let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
-            self.begin_read(cx, Box::new(waiting));
+            let mut waiting = PendingCall::new(reply_to, shard, requirement, phase);
+            waiting.size = size;
+            self.begin_read(cx, waiting);
             false
         }
     }

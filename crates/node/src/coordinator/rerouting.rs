@@ -21,11 +21,11 @@ impl Coordinator {
     /// reads start again.
     pub(crate) fn reroute_calls(&mut self, cx: &mut Context) {
         for request in self.calls.all() {
-            let Some(waiting) = self.calls.waiting.get(request) else { continue };
-            let sets = cx.write_sets(waiting.shard).to_vec();
             match self.calls.waiting.get_mut(request) {
                 Some(waiting) if matches!(waiting.phase, Phase::Replicating(_)) => {
-                    waiting.requirement.widen(&sets);
+                    for shard in Vec::from_iter(waiting.shards()) {
+                        waiting.requirement.widen(cx.write_sets(shard));
+                    }
                 }
                 _ => self.read_again(cx, request),
             }

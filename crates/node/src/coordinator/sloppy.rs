@@ -2,6 +2,7 @@
 
 use api::{Call, CallError, Level, Operation, SessionId};
 use causality::NodeId;
+use smallvec::smallvec;
 
 use super::call::{IncomingCall, PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
@@ -123,9 +124,10 @@ impl Coordinator {
                 fallback_nodes.iter().filter(|fallback_node| fallback_node.node == cx.config.me);
             mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
         }
-        let (phase, size) = (Phase::Replicating(outcome), 0);
-        let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
-        self.send_and_wait(cx, ReplicaKind::Fallback, ops.into(), Box::new(waiting));
+        let mut waiting =
+            PendingCall::new(reply_to, shard, requirement, Phase::Replicating(outcome));
+        waiting.fallback_nodes = fallback_nodes;
+        self.send_and_wait(cx, ReplicaKind::Fallback, smallvec![(shard, ops)], waiting);
     }
 }
 

@@ -16,7 +16,7 @@ use api::{Call, CallError, Level, Operation, Outcome};
 use causality::{Dot, Instant, NodeId};
 use cells::{KeyAddress, OwnedOp};
 use wire::shard::OpsResponse;
-use wire::{After, Batch, LogPage, Message, Ops, ShardOps, Unit};
+use wire::{Batch, LogPage, Message, Ops, Parts, ShardOps, Unit};
 
 use super::Coordinator;
 use super::fallback_nodes::fallback_nodes;
@@ -42,7 +42,7 @@ const TICK_COUNT_MAX: usize = 64;
 /// The tentative writes, and what waits for them.
 #[derive(Debug, Default)]
 pub(crate) struct Tentative {
-    pub(super) lists: Vec<VecDeque<Part>>,
+    pub(super) lists: Vec<VecDeque<TentativeWrite>>,
     /// Whether there is one list for all shards.
     pub(super) is_united: bool,
     /// The bytes of their operations.
@@ -51,12 +51,12 @@ pub(crate) struct Tentative {
     pub(super) deposed: ShardSet,
 }
 
-/// What a call or a transaction has written to one shard.
+/// What one request has written.
 #[derive(Debug)]
-pub(super) struct Part {
+pub(super) struct TentativeWrite {
+    /// What its acknowledgements name.
     pub(super) batch: Batch,
-    pub(super) ops: Ops,
-    after: After,
+    pub(super) parts: Parts,
     requester: Requester,
     since: Instant,
     size: usize,
@@ -66,7 +66,7 @@ pub(super) struct Part {
     pub(super) replies: Vec<(Instant, Queued)>,
 }
 
-impl Part {
+impl TentativeWrite {
     /// Whether both belong to one transaction.
     pub(super) fn is_with(&self, other: &Self) -> bool {
         self.requester == other.requester && matches!(self.requester, Requester::Transaction(_))
@@ -76,43 +76,42 @@ impl Part {
 impl Tentative {
     /// Lists a write that is being replicated, if it is tentative.
     #[inline]
-    pub(super) fn list(&mut self, cx: &Context, by: Requester, part: &ShardOps, size: usize) {
-        let (batch, ops, shard) = (part.batch(), &part.ops, part.shard.0);
-        if !ops.last().is_some_and(|op| is_tentative(cx, shard, op.dot)) {
-            return;
-        }
+    pub(super) fn list(&mut self, cx: &Context, by: Requester, parts: &Parts, size: usize) {
+        let is_listed = |ShardOps { shard, ops, .. }: &ShardOps| {
+            ops.last().is_some_and(|op| is_tentative(cx, shard.0, op.dot))
+        };
+        let Some(last) = parts.last().filter(|_| parts.iter().any(is_listed)) else { return };
+        let batch = last.batch();
         if self.size == 0 {
             self.is_united = has_one_primary(cx);
         }
-        let index = self.index_of(shard);
+        let index = self.index_of(batch.shard.0);
         if self.lists.len() <= index {
             self.lists.resize_with(index + 1, VecDeque::new);
         }
-        let (ops, since, size) = (ops.clone(), cx.now, size + size_of::<Part>());
-        let (after, held, replies) = (part.after.clone(), Vec::new(), Vec::new());
+        let size = size + size_of::<TentativeWrite>();
         self.size += size;
-        self.lists[index].push_back(Part {
+        self.lists[index].push_back(TentativeWrite {
             batch,
-            ops,
-            after,
+            parts: parts.clone(),
             requester: by,
-            since,
+            since: cx.now,
             size,
-            held,
-            replies,
+            held: Vec::new(),
+            replies: Vec::new(),
         });
     }
 
     /// The shards that have tentative writes, with repetitions.
     pub(super) fn shards(&self) -> impl Iterator<Item = u16> + '_ {
-        self.lists.iter().flatten().map(|part| part.batch.shard.0)
+        self.lists.iter().flatten().flat_map(|write| &write.parts).map(|part| part.shard.0)
     }
 
     fn index_of(&self, shard: u16) -> usize {
         if self.is_united { 0 } else { usize::from(shard) }
     }
 
-    fn last_of(&mut self, shard: u16) -> Option<&mut Part> {
+    fn last_of(&mut self, shard: u16) -> Option<&mut TentativeWrite> {
         let index = self.index_of(shard);
         self.lists.get_mut(index)?.back_mut()
     }
@@ -157,7 +156,7 @@ impl Coordinator {
         let at = match list.front() {
             Some(first) if first.batch.request == id => Ok(0),
             Some(first) if first.batch.request < id => {
-                list.binary_search_by_key(&id, |part| part.batch.request)
+                list.binary_search_by_key(&id, |write| write.batch.request)
             }
             _ => return,
         };
@@ -183,14 +182,15 @@ impl Coordinator {
     /// have pruned them from its log, on this node's word. It looks at the first `count_max`
     /// operations of each.
     pub(super) fn settle_irrevocable(&mut self, cx: &mut Context, count_max: usize) {
-        self.settle_where(cx, |cx, Part { batch, ops, .. }| {
-            let Some(replica) = cx.replicas.get(batch.shard.0) else { return true };
-            let owners = cx.topology.all_owners(batch.shard.0);
+        let is_irrevocable = |cx: &Context, ShardOps { shard, ops, .. }: &ShardOps| {
+            let Some(replica) = cx.replicas.get(shard.0) else { return true };
+            let owners = cx.topology.all_owners(shard.0);
             let is_reported = |op: &OwnedOp| {
                 owners.iter().any(|one| one.is_local && replica.is_reported(one.node, op.dot))
             };
             ops.iter().take(count_max).any(|op| !replica.is_tentative(op.dot) || is_reported(op))
-        });
+        };
+        self.settle_where(cx, |cx, write| write.parts.iter().any(|part| is_irrevocable(cx, part)));
     }
 
     /// The periodic work: settles what no acknowledgement will, and fails overdue replies.
@@ -206,14 +206,15 @@ impl Coordinator {
                 true => self.tentative.shards().collect(),
                 false => self.primaries.leased(cx.now),
             };
-            let is_old = |cx: &Context, part: &Part| {
-                cx.due(part.since.plus(AGE_MS_MAX)) <= cx.now && leased.contains(part.batch.shard.0)
+            let is_old = |cx: &Context, write: &TentativeWrite| {
+                cx.due(write.since.plus(AGE_MS_MAX)) <= cx.now
+                    && leased.contains(write.batch.shard.0)
             };
-            self.settle_where(cx, |cx, part| is_full || is_old(cx, part));
+            self.settle_where(cx, |cx, write| is_full || is_old(cx, write));
         }
-        let parts = self.tentative.lists.iter_mut().flatten();
+        let writes = self.tentative.lists.iter_mut().flatten();
         let is_late = |(at, _): &mut (Instant, Queued)| cx.due(*at) <= cx.now;
-        let late = parts.flat_map(|part| part.replies.extract_if(.., is_late));
+        let late = writes.flat_map(|write| write.replies.extract_if(.., is_late));
         for (_, reply) in late.collect::<Vec<_>>() {
             self.fail(reply.requester, CallError::Unanswered);
         }
@@ -225,12 +226,10 @@ impl Coordinator {
             return;
         }
         for list in &self.tentative.lists {
-            let is_its = |part: &&Part| is_local_owner(cx, part.batch.shard.0, peer);
-            let parts: Vec<&Part> = list.iter().filter(is_its).collect();
-            for write in parts.chunk_by(|one, next| one.is_with(next)) {
-                let parts = write.iter();
-                let parts =
-                    parts.map(|it| ShardOps::new(it.batch, it.after.clone(), it.ops.clone()));
+            let is_its = |write: &&TentativeWrite| is_local_owner(cx, write.batch.shard.0, peer);
+            let writes = Vec::from_iter(list.iter().filter(is_its));
+            for unit in writes.chunk_by(|one, next| one.is_with(next)) {
+                let parts = unit.iter().flat_map(|write| write.parts.iter().cloned());
                 cx.send(peer, Message::Unit(Unit::direct(parts.collect())));
             }
         }
@@ -265,32 +264,37 @@ impl Coordinator {
     }
 
     /// Settles each list up to its last write for which `holds` does.
-    fn settle_where(&mut self, cx: &mut Context, holds: impl Fn(&Context, &Part) -> bool) {
+    fn settle_where(
+        &mut self,
+        cx: &mut Context,
+        holds: impl Fn(&Context, &TentativeWrite) -> bool,
+    ) {
         for index in 0..self.tentative.lists.len() {
-            if let Some(at) = self.tentative.lists[index].iter().rposition(|part| holds(cx, part)) {
+            if let Some(at) = self.tentative.lists[index].iter().rposition(|write| holds(cx, write))
+            {
                 self.settle(cx, index, at + 1);
             }
         }
     }
 
-    /// Settles the first `count` parts of a list, and the rest of the last one's transaction.
+    /// Settles the first `count` writes of a list, and the rest of the last one's transaction.
     fn settle(&mut self, cx: &mut Context, index: usize, mut count: usize) {
         while count > 0
             && let Some(list) = self.tentative.lists.get_mut(index)
-            && let Some(part) = list.pop_front()
+            && let Some(write) = list.pop_front()
         {
-            let is_continued = list.front().is_some_and(|next| next.is_with(&part));
+            let is_continued = list.front().is_some_and(|next| next.is_with(&write));
             count = (count - 1).max(usize::from(is_continued));
-            self.tentative.size -= part.size;
-            if let Some((replica, op)) =
-                cx.replicas.get_mut(part.batch.shard.0).zip(part.ops.last())
-            {
-                replica.settle_through(op.dot);
+            self.tentative.size -= write.size;
+            for ShardOps { shard, ops, .. } in &write.parts {
+                if let Some((replica, op)) = cx.replicas.get_mut(shard.0).zip(ops.last()) {
+                    replica.settle_through(op.dot);
+                }
             }
-            for (to, message) in part.held {
+            for (to, message) in write.held {
                 cx.send(to, message);
             }
-            for (_, Queued { requester, outcome, is_sloppy }) in part.replies {
+            for (_, Queued { requester, outcome, is_sloppy }) in write.replies {
                 self.reply(requester, outcome, is_sloppy);
             }
         }

@@ -12,14 +12,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, SessionId};
 use cells::{Keyspace, OwnedOp};
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 use super::Coordinator;
+use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
 use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_under, tentatively};
-use super::writes::{admit_call, lack_of_space, writes_account};
+use super::writes::{Written, admit_call, are_shards_united, lack_of_space, writes_account};
 use crate::cluster::levels::{AckPolicy, implies_local_quorum};
 use crate::context::Context;
 use crate::effect::MESSAGE_SIZE_MAX;
@@ -86,7 +87,7 @@ enum Finality {
     Deposed,
 }
 
-/// A transaction that waits for acknowledgements.
+/// A transaction of several requests that waits for acknowledgements.
 #[derive(Debug)]
 struct Committed {
     /// How many parts (writes to one shard) have not met the level yet.
@@ -197,6 +198,16 @@ impl Admitted {
             || self.written.len() > 1 && !has_one_primary(cx)
             || written
                 .any(|((_, shard), ops)| !ops.iter().all(|op| is_tentative(cx, *shard, op.dot)))
+    }
+
+    /// Whether all its writes go to the same nodes, in one message.
+    fn is_one_request(&self, cx: &Context) -> bool {
+        let (shard, kind) = self.at;
+        kind == ReplicaKind::Owned
+            && self.group.is_none()
+            && self.written_size < MESSAGE_SIZE_MAX
+            && (self.written.len() == 1
+                || are_shards_united(cx) && fallback_nodes(cx, shard).is_empty())
     }
 
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
@@ -394,6 +405,7 @@ impl Coordinator {
         }
         running.group.inspect(|id| self.groups.keep_said(cx, *id));
         self.note_used(cx, (reply_to.requester, session), &running);
+        let is_one_request = running.is_one_request(cx);
         let Admitted { at: (own, kind), written, level, is_deposed, finality, rests_on, .. } =
             running;
         // Scripts and libraries are stored at this level.
@@ -425,25 +437,52 @@ impl Coordinator {
         } else {
             let shards = written.keys().map(|(_, shard)| *shard);
             self.issue_receipt(cx, reply_to, (own, shards), level, &outcome);
-            let reply = Queued { requester, outcome, is_sloppy: false };
-            self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
-            for ((_, shard), ops) in written {
-                self.forwards.note_written(cx, requester, shard);
-                // The transaction may have run past the caller's deadline.
-                let deadline = reply_to.deadline.max(cx.deadline());
-                let reply_to =
-                    ReplyTo { requester: Requester::Transaction(id), deadline, ..reply_to };
-                if kind == ReplicaKind::Fallback {
-                    self.sessions.wrote(session, shard);
-                    self.replicate_from_fallback(cx, reply_to, shard, level, (Outcome::Done, ops));
-                    continue;
-                }
-                self.sessions.wrote(session, shard);
-                let is_low =
-                    writes_account(&ops) && !implies_local_quorum(level, cx.write_sets(shard));
-                let level = if is_low { Level::LocalQuorum } else { level };
-                self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));
+            for (_, shard) in written.keys() {
+                self.forwards.note_written(cx, requester, *shard);
+                self.sessions.wrote(session, *shard);
+            }
+            // The transaction may have run past the caller's deadline.
+            let reply_to = ReplyTo { deadline: reply_to.deadline.max(cx.deadline()), ..reply_to };
+            let written: Written =
+                written.into_iter().map(|((_, shard), ops)| (shard, ops)).collect();
+            if is_one_request {
+                let level = level_for(cx, level, &written);
+                self.replicate_unit(cx, reply_to, level, outcome, written);
+            } else {
+                self.replicate_parts(cx, (id, kind), reply_to, level, outcome, written);
             }
         }
     }
+
+    /// Replicates a transaction with a request for each part.
+    fn replicate_parts(
+        &mut self,
+        cx: &mut Context,
+        (id, kind): (TransactionId, ReplicaKind),
+        reply_to: ReplyTo,
+        level: Level,
+        outcome: Outcome,
+        written: Written,
+    ) {
+        let reply = Queued { requester: reply_to.requester, outcome, is_sloppy: false };
+        self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
+        let reply_to = ReplyTo { requester: Requester::Transaction(id), ..reply_to };
+        for (shard, ops) in written {
+            if kind == ReplicaKind::Fallback {
+                self.replicate_from_fallback(cx, reply_to, shard, level, (Outcome::Done, ops));
+            } else {
+                let part = smallvec![(shard, ops)];
+                let level = level_for(cx, level, &part);
+                self.replicate_unit(cx, reply_to, level, Outcome::Done, part);
+            }
+        }
+    }
+}
+
+/// The level that writes must meet: for an account, at least a majority of this datacenter.
+fn level_for(cx: &Context, level: Level, written: &Written) -> Level {
+    let is_low = written.iter().any(|(shard, ops)| {
+        writes_account(ops) && !implies_local_quorum(level, cx.write_sets(*shard))
+    });
+    if is_low { Level::LocalQuorum } else { level }
 }

@@ -10,7 +10,7 @@ use causality::Clock;
 use cells::Keyspace;
 
 use super::Coordinator;
-use super::tentative::{Part, find_op};
+use super::tentative::{TentativeWrite, find_op};
 use crate::cluster::incarnations::advance_incarnation;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -67,14 +67,15 @@ impl Coordinator {
     }
 
     /// Fails the calls that wait for the writes of a list, and keeps the writes for revival.
-    fn fail_withdrawn(&mut self, cx: &mut Context, list: Vec<Part>) {
-        let write = |parts: &[Part]| -> WithdrawnWrite {
-            parts.iter().map(|part| (part.batch.shard.0, part.ops.clone())).collect()
+    fn fail_withdrawn(&mut self, cx: &mut Context, list: Vec<TentativeWrite>) {
+        let write = |unit: &[TentativeWrite]| -> WithdrawnWrite {
+            let parts = unit.iter().flat_map(|write| &write.parts);
+            parts.map(|part| (part.shard.0, part.ops.clone())).collect()
         };
         if !list.is_empty() {
-            keep_withdrawn(cx, list.chunk_by(Part::is_with).map(write).collect());
+            keep_withdrawn(cx, list.chunk_by(TentativeWrite::is_with).map(write).collect());
         }
-        for Part { batch, replies, held, .. } in list {
+        for TentativeWrite { batch, replies, held, .. } in list {
             if cx.is_mutated(Mutation::HeldSentLater) {
                 cx.out.sends.extend(held);
             }

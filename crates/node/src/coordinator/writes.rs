@@ -6,8 +6,9 @@
 use api::{Call, CallError, Level, Operation, Outcome, PARAMETERS_KEY};
 use causality::Instant;
 use cells::{Family, Keyspace, OwnedOp};
+use smallvec::{SmallVec, smallvec};
 use storage::{ReadId, StoreError};
-use wire::{After, Batch, Message, Ops, ShardId, ShardOps};
+use wire::{After, Batch, Message, Ops, Parts, ShardId, ShardOps};
 
 use super::Coordinator;
 use super::call::{PendingCall, Phase};
@@ -25,10 +26,13 @@ use crate::event::{ReplyTo, Requester};
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
 use crate::fallbacks::{OpRef, ReplicaKind};
-use crate::ledger::tracking::track;
+use crate::ledger::tracking::{track, track_unreplicated};
 use crate::mutation::Mutation;
 use crate::mutation::calls::{answered_level, promised_level};
-use crate::primaries::Primaries;
+use crate::primaries::{Primaries, has_one_primary};
+
+/// The operations of one unit, by shard in ascending order. No shard is without one.
+pub(super) type Written = SmallVec<[(u16, Vec<OwnedOp>); 1]>;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner; returns false if it waits to run again. With an
@@ -100,40 +104,53 @@ impl Coordinator {
     pub(super) fn replicate(
         &mut self,
         cx: &mut Context,
-        mut reply_to: ReplyTo,
+        reply_to: ReplyTo,
         shard: u16,
         level: Level,
         (outcome, ops): Executed,
     ) {
+        cx.changes.hold(Some(reply_to.requester));
+        if ops.is_empty() {
+            return self.reply(reply_to.requester, outcome, reply_to.is_sloppy);
+        }
+        self.replicate_unit(cx, reply_to, level, outcome, smallvec![(shard, ops)]);
+    }
+
+    /// Sends what was written to the shards of one scope as one request, which each owner
+    /// acknowledges once.
+    pub(super) fn replicate_unit(
+        &mut self,
+        cx: &mut Context,
+        mut reply_to: ReplyTo,
+        level: Level,
+        outcome: Outcome,
+        written: Written,
+    ) {
         let ReplyTo { requester, is_sloppy, .. } = reply_to;
-        let is_changed = !ops.is_empty();
-        cx.changes.hold(Some(requester));
+        let (&(shard, _), others) = written.split_last().expect("something was written");
         // The next primary must find every account that was acknowledged.
-        let is_strict = writes_account(&ops) && !cx.is_mutated(Mutation::BoundedWithoutPrimary);
+        let is_strict = written.iter().any(|(_, ops)| writes_account(ops))
+            && !cx.is_mutated(Mutation::BoundedWithoutPrimary);
         if is_strict {
             reply_to.ack_policy = AckPolicy::WithPrimary;
         }
-        let may_fall_back = is_changed && !is_strict && !matches!(requester, Requester::Group(_));
+        let may_fall_back =
+            others.is_empty() && !is_strict && !matches!(requester, Requester::Group(_));
         let fallback_nodes = if may_fall_back { fallback_nodes(cx, shard) } else { Vec::new() };
-        let is_alone = cx.topology.others(shard).is_empty() && fallback_nodes.is_empty();
-        if is_changed {
-            cx.unstable.insert(shard);
-        }
-        if is_changed && is_alone {
-            let request = cx.new_request();
-            track(cx, shard, request, &ops);
-        }
-        if !is_changed || is_alone {
+        cx.unstable.extend(written.iter().map(|(shard, _)| *shard));
+        if cx.topology.others(shard).is_empty() && fallback_nodes.is_empty() {
             // Nothing to replicate. Admission has checked that one owner can meet the level.
-            self.reply(requester, outcome, is_sloppy);
-            return;
+            track_unreplicated(cx, written.iter().map(|(_, ops)| ops.len() as u64).sum());
+            return self.reply(requester, outcome, is_sloppy);
         }
-        let level = promised_level(cx, level);
-        let mut requirement = Requirement::across(level, cx.write_sets(shard));
+        let mut requirement = Requirement::across(promised_level(cx, level), cx.write_sets(shard));
+        others.iter().for_each(|(shard, _)| requirement.widen(cx.write_sets(*shard)));
         requirement.answered(cx.config.me);
-        let (phase, size) = (Phase::Replicating(outcome), 0);
-        let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
-        self.send_and_wait(cx, ReplicaKind::Owned, ops.into(), Box::new(waiting));
+        let mut waiting =
+            PendingCall::new(reply_to, shard, requirement, Phase::Replicating(outcome));
+        waiting.other_shards = others.iter().map(|(shard, _)| *shard).collect();
+        waiting.fallback_nodes = fallback_nodes;
+        self.send_and_wait(cx, ReplicaKind::Owned, written, waiting);
     }
 
     /// Starts replicating operations; the call waits until enough owners have applied them.
@@ -141,30 +158,37 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         kind: ReplicaKind,
-        ops: Ops,
+        written: Written,
         mut waiting: Box<PendingCall>,
     ) {
         assert!(matches!(waiting.phase, Phase::Replicating(_)), "a call that has minted has run");
-        assert!(!ops.is_empty(), "owners acknowledge operations");
-        let (shard, request) = (waiting.shard, cx.new_request());
-        if kind == ReplicaKind::Owned {
-            track(cx, shard, request, &ops);
-        }
+        let request = cx.new_request();
         if cx.is_mutated(Mutation::HintCountsAsOwner) {
-            let absent = cx.topology.everyone(shard).iter().filter(|node| !cx.is_reachable(**node));
+            let owners = cx.topology.everyone(waiting.shard);
+            let absent = owners.iter().filter(|node| !cx.is_reachable(**node));
             absent.for_each(|node| waiting.requirement.answered(*node));
         }
-        waiting.size = ops.iter().map(|op| OpRef::of(op, shard, kind).size as usize).sum();
-        let batch = Batch { shard: ShardId(shard), request };
-        let after = match ops.last().filter(|_| kind == ReplicaKind::Owned) {
-            Some(last) => cx.take_causes(shard, last.dot),
-            None => After::new(),
+        let last = written.last().and_then(|(_, ops)| ops.last());
+        let last = last.expect("owners acknowledge operations").dot;
+        // A unit is applied whole, so its first part names all causes, and one dot stands for it.
+        let mut after = match kind {
+            ReplicaKind::Owned => cx.take_causes(waiting.shard, last),
+            ReplicaKind::Fallback => After::new(),
         };
-        let part = ShardOps::new(batch, after, ops);
-        self.tentative.list(cx, waiting.reply_to.requester, &part, waiting.size);
-        let (fallback_nodes, deadline) =
-            (waiting.fallback_nodes.clone(), waiting.reply_to.deadline);
-        cx.emit(Effect::Replicate(Write { part, kind, fallback_nodes, deadline }));
+        let mut parts = Parts::with_capacity(written.len());
+        for (shard, ops) in written {
+            if kind == ReplicaKind::Owned {
+                track(cx, shard, request, &ops);
+            }
+            waiting.size +=
+                ops.iter().map(|op| OpRef::of(op, shard, kind).size as usize).sum::<usize>();
+            let batch = Batch { shard: ShardId(shard), request };
+            parts.push(ShardOps::new(batch, std::mem::take(&mut after), ops.into()));
+        }
+        let ReplyTo { requester, deadline, .. } = waiting.reply_to;
+        self.tentative.list(cx, requester, &parts, waiting.size);
+        let fallback_nodes = waiting.fallback_nodes.clone();
+        cx.emit(Effect::Replicate(Write { parts, kind, fallback_nodes, deadline }));
         self.wait(cx, request, waiting);
     }
 
@@ -209,6 +233,11 @@ fn execute_call(
         let done = execute(cx, primaries, (shard, ReplicaKind::Owned), call);
         done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
     })
+}
+
+/// Whether one request may write to several shards: they have the same owners, order and primary.
+pub(super) fn are_shards_united(cx: &Context) -> bool {
+    cx.topology.is_one_scope() && has_one_primary(cx)
 }
 
 /// Whether operations change an account of a bounded counter.

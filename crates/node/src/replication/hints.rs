@@ -70,8 +70,8 @@ struct Flight {
     deadline: Instant,
 }
 
-/// The operations of one batch; nearly always just one.
-pub(super) type OpRefs = SmallVec<[OpRef; 1]>;
+/// The operations of one batch.
+pub(crate) type OpRefs = SmallVec<[OpRef; 1]>;
 
 /// A batch sent to owners that have not all acknowledged it.
 #[derive(Debug)]

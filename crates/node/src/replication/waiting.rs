@@ -158,7 +158,8 @@ fn take(cx: &mut Context, primaries: &mut Primaries, origin: NodeId, unit: &Unit
 }
 
 fn refuse(cx: &mut Context, primaries: &Primaries, origin: NodeId, unit: &Unit) {
-    for part in &unit.parts {
+    let requests = unit.parts.chunk_by(|one, next| one.request == next.request);
+    for part in requests.filter_map(<[ShardOps]>::last) {
         acknowledge(cx, primaries, origin, part.batch(), Outcome::Busy);
     }
 }
