@@ -79,7 +79,8 @@ fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
     let before = cluster.peak_memory(1);
     greedy.iter_mut().for_each(|client| client.send(&["GET", "large"]).unwrap());
     until("all were answered", TIMEOUT, || {
-        assert!(bystander.set("k", "v"));
+        let reply = bystander.call(&["SET", "k", "v"]);
+        assert!(reply.as_ref().is_ok_and(|it| !it.is_error()), "{reply:?}\n{}", cluster.log(1));
         let stats = text(&cluster.client(1).call(&["INFO", "commandstats"]).unwrap());
         stats.contains("cmdstat_get:calls=300,").then_some(())
     });

@@ -16,6 +16,10 @@ pub enum Mutation {
     CheckpointInTransaction,
     /// The reply to a write on the fast path leaves before the write is logged.
     PointReplyNotHeld,
+    /// The reply to a write in place leaves before other owners have the write.
+    UnconfirmedReplySent,
+    /// The replies of a unit that has missed its level leave as they were written.
+    FailedUnitAnswered,
     /// A reply that needs no call leaves before those of earlier commands.
     ReplyOvertakes,
     /// A client that has hung up stays blocked, and pops.

@@ -11,7 +11,7 @@
 //! Bound: the queue holds the changes of the pending calls. Of one call, changes beyond
 //! [`SAID_SIZE_MAX`] become [`KeyChange::ANY`].
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use api::{ChangeKind, KeyChange, Listeners};
 use causality::{Millis, NodeId};
@@ -34,8 +34,8 @@ pub(crate) struct Changes {
     said_size: usize,
     /// The changes in order, each with the call that made it.
     queue: VecDeque<(Option<Requester>, KeyChange)>,
-    /// The calls whose changes wait for their replies.
-    awaited: BTreeSet<Requester>,
+    /// The calls whose changes wait for their replies, each with the number of those.
+    awaited: BTreeMap<Requester, usize>,
 }
 
 impl Changes {
@@ -86,7 +86,9 @@ impl Changes {
     #[inline]
     pub(crate) fn hold(&mut self, requester: Option<Requester>) {
         if !self.said.is_empty() {
-            self.awaited.extend(requester);
+            if let Some(requester) = requester {
+                *self.awaited.entry(requester).or_default() += self.said.len();
+            }
             self.queue.extend(self.said.drain(..).map(|change| (requester, change)));
             self.said_size = 0;
         }
@@ -117,18 +119,20 @@ impl Changes {
         is_in_doubt: impl Fn(&[u8]) -> bool,
         out: &mut Vec<KeyChange>,
     ) {
-        if self.awaited.is_empty() || !self.awaited.remove(&requester) {
-            return;
-        }
-        while let Some((by, change)) = self.queue.pop_front_if(|(by, _)| *by != Some(requester)) {
-            by.inspect(|earlier| _ = self.awaited.remove(earlier));
-            out.push(change);
-        }
-        assert!(!self.queue.is_empty(), "a call is awaited only while its changes are queued");
-        for (_, change) in self.queue.iter_mut().take_while(|(by, _)| *by == Some(requester)) {
-            if is_in_doubt(&change.key) {
+        while self.awaited.contains_key(&requester) {
+            let (by, mut change) = self.queue.pop_front().expect("awaited changes are queued");
+            if let Some(by) = by
+                && let Some(count) = self.awaited.get_mut(&by)
+            {
+                *count -= 1;
+                if *count == 0 {
+                    self.awaited.remove(&by);
+                }
+            }
+            if by == Some(requester) && is_in_doubt(&change.key) {
                 change.kind = change.kind.unnamed();
             }
+            out.push(change);
         }
         self.release(out);
     }
@@ -136,8 +140,7 @@ impl Changes {
     /// Releases the changes that wait for no reply.
     #[inline]
     pub(crate) fn release(&mut self, out: &mut Vec<KeyChange>) {
-        let is_free = |by: Option<Requester>| by.is_none_or(|by| !self.awaited.contains(&by));
-        while let Some((_, change)) = self.queue.pop_front_if(|(by, _)| is_free(*by)) {
+        while let Some((_, change)) = self.queue.pop_front_if(|(by, _)| by.is_none()) {
             out.push(change);
         }
     }

@@ -1,6 +1,6 @@
 //! A node's inputs and outputs.
 
-use api::{Call, KeyChange, Outcome, SessionId, UserTag};
+use api::{Call, CallError, KeyChange, Outcome, SessionId, UserTag};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
 use storage::ReadId;
@@ -35,6 +35,19 @@ impl RequestId {
 /// Names a transaction until it is answered; chosen by the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TransactionId(pub(crate) u64);
+
+/// Names writes that are replicated together, until they have met their level or missed it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UnitId(pub u64);
+
+/// The end of a unit for which the driver holds replies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    /// The unit.
+    pub unit: UnitId,
+    /// Why its writes are in doubt, and their replies must not be sent.
+    pub error: Option<CallError>,
+}
 
 /// An input to the node.
 #[derive(Debug)]
@@ -96,6 +109,8 @@ pub struct Outbox {
     pub resets: Vec<NodeId>,
     /// Answers to clients.
     pub replies: Vec<Reply>,
+    /// The units that have ended. Like replies, they are valid only once the turn is flushed.
+    pub confirmations: Vec<Confirmation>,
     /// Updated counts of waits. Like replies, they are valid only once the turn is flushed.
     pub waits: Vec<WaitProgress>,
     /// What has happened to keys, in order. Like replies, valid only once the turn is flushed.
@@ -126,6 +141,7 @@ impl Outbox {
             sends,
             resets,
             replies,
+            confirmations,
             waits,
             changes,
             commands,
@@ -142,6 +158,7 @@ impl Outbox {
         sends.shrink_to(count_max);
         replies.clear();
         replies.shrink_to(count_max);
+        confirmations.clear();
         waits.clear();
         changes.clear();
         changes.shrink_to(count_max);
@@ -178,6 +195,8 @@ pub(crate) enum Requester {
     Client(RequestId),
     /// The peer that forwarded it, under a number that this node has given the call.
     Peer(u64),
+    /// The calls that have joined a unit of a turn.
+    Unit(UnitId),
     /// A committed transaction, for its writes to one shard.
     Transaction(TransactionId),
     /// A transaction that has not run yet, for what it reads of one shard.

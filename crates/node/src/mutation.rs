@@ -426,6 +426,18 @@ pub enum Mutation {
     BatchForgottenEarly,
     /// A new leader answers reads before the proposal that it has found is decided.
     ReadBeforeTakeover,
+    /// Writes run in place until the turn ends, also when the lease has run out.
+    LeaseOfTurn,
+    /// Messages and wake-ups are handled before the turn is sealed.
+    EventBeforeSeal,
+    /// A transaction, or another call that cannot join a turn, runs before that is sealed.
+    CallBeforeSeal,
+    /// The writes of a turn are one unit, also if their shards have different owners.
+    UnitAcrossScopes,
+    /// The changes of a turn leave before its unit has met its level.
+    ChangesAheadOfUnit,
+    /// A write that cannot be undone shares a unit with those that can.
+    IrrevocableJoinsUnit,
     /// A unit is acknowledged with the outcome of its last part.
     LastPartAcknowledged,
     /// An owner counts for a unit once it has caught up in one of its shards.

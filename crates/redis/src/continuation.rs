@@ -192,7 +192,7 @@ impl fmt::Debug for Blocked {
 
 /// What a connection gets when it is unknown whether its command has taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnDoubt {
+pub enum OnDoubt {
     /// The replies before that command, and then its end.
     Close,
     /// The error `INDOUBT`.

@@ -59,7 +59,7 @@ pub use client_info::ClientId;
 pub use clock::Now;
 pub use cluster_view::{ClusterHealth, ClusterNode, ClusterView, Liveness, SlotRange};
 pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
-pub use continuation::{AcksWanted, Blocked, Pending, finish};
+pub use continuation::{AcksWanted, Blocked, OnDoubt, Pending, finish};
 pub use dispatch::begin;
 pub use export::local::{LocalExport, Selection, SetAside};
 pub use glob::matches_exactly;
@@ -75,7 +75,7 @@ pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
 pub use point_commands::{Classified, PointCommand, prefetch_target};
-pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
+pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT, write_failure};
 pub use request_class::{Ending, RequestClass};
 pub use session::Session;
 pub use session::login::finish_login;

@@ -85,7 +85,7 @@ impl From<OverBudget> for Refusal {
 
 /// Writes the error reply of a call that failed. What Redis would have done gets no `ERR`: some
 /// libraries return that as `false`, which applications take for a result.
-pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
+pub fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
     match error {
         _ if error.is_in_doubt() => writer.error_fmt(format_args!("INDOUBT {error}")),
         CallError::Storage(_) | CallError::Elsewhere(_) => {

@@ -136,6 +136,7 @@ impl Replica {
         now: Millis,
         key: KeyAddress<'_>,
         by: i64,
+        on_minted: &mut dyn FnMut(&Op<'_>),
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         self.check_serving()?;
         put_group(key, &mut self.scratch.group);
@@ -147,7 +148,7 @@ impl Replica {
         let mut written = std::mem::take(&mut self.scratch.written);
         written.before.clear();
         written.before.extend_from_slice(row);
-        let done = self.add_to_entry(store, now, key, by, &mut written);
+        let done = self.add_to_entry(store, now, (key, by), &mut written, on_minted);
         self.scratch.written = written;
         done
     }
@@ -156,9 +157,9 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         now: Millis,
-        key: KeyAddress<'_>,
-        by: i64,
+        (key, by): (KeyAddress<'_>, i64),
         WriteBuffers { payload, before, .. }: &mut WriteBuffers,
+        on_minted: &mut dyn FnMut(&Op<'_>),
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         let only = only_version(before).filter(|only| only.expiry.is_none());
         let sum = match only {
@@ -168,10 +169,14 @@ impl Replica {
         };
         let Some(sum) = sum else { return Ok(None) };
         let removed = only.map(|only| only.dot);
-        let change = (removed.as_slice(), Body::Insert(Insert { payload, expiry: None }));
+        let removed = removed.as_slice();
+        let body = Body::Insert(Insert { payload, expiry: None });
         let cell = CellAddress { key, column: REGISTER };
         let before = only.map(Cell::from).unwrap_or_default();
-        Ok(Some((self.mint_over(store, now, cell, change, &before)?.dot, sum)))
+        let Minted { dot, time, totals } =
+            self.mint_over(store, now, cell, (removed, body.clone()), &before)?;
+        on_minted(&Op { dot, time, cell, removed, totals: &totals, body });
+        Ok(Some((dot, sum)))
     }
 
     /// Calls `see` with the cell's row, if there is one.

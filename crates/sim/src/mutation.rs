@@ -48,6 +48,12 @@ impl Mutation {
         Self::Node(node::Mutation::EventOfIdleSet),
     ];
 
+    /// The wrong rules of replies that wait for their units.
+    pub const OF_UNITS: [Self; 2] = [
+        Self::Host(host::Mutation::UnconfirmedReplySent),
+        Self::Host(host::Mutation::FailedUnitAnswered),
+    ];
+
     /// The mutation to enable in the host, if any.
     pub(crate) const fn of_host(self) -> Option<host::Mutation> {
         if let Self::Host(mutation) = self { Some(mutation) } else { None }

@@ -15,7 +15,7 @@ pub struct Unit {
     pub origin: Option<NodeId>,
     /// The owners to which the receiver passes it on.
     pub targets: Vec<NodeId>,
-    /// Consecutive ones with the same request are acknowledged together, under the last one's shard.
+    /// Consecutive ones with the same request are acknowledged once, under the last one's shard.
     pub parts: Parts,
 }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::rc::Rc;
 
 use api::{Call, Outcome, SessionId, UserTag};
+use node::{Confirmation, Micros};
 use redis::{Account, ClientHub, ClientId, Push, Session, UnblockReason};
 
 use super::input::Input;
@@ -104,6 +105,18 @@ impl Client {
     ) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
         state.replies.close(ticket, call, outcome, work);
+        state.settle(slice)
+    }
+
+    /// Like [`Self::answer`], for the writes that have joined a unit.
+    pub(super) fn confirm(
+        &self,
+        confirmation: &Confirmation,
+        now: Micros,
+        slice: Slice<'_>,
+    ) -> Option<(Ticket, Vec<Call>)> {
+        let state = &mut *self.state.borrow_mut();
+        state.replies.confirm(confirmation, now);
         state.settle(slice)
     }
 

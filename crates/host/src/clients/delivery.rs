@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use api::{KeyHash, Wakes};
 use causality::NodeId;
-use node::Reply;
+use node::{Confirmation, Reply};
 use redis::{ClientAction, ClientId, ClusterView, Liveness, Work};
 use wire::ClientMessage;
 
@@ -23,13 +23,24 @@ impl Clients {
     pub(crate) fn answer(
         &self,
         served: impl IntoIterator<Item = Served>,
+        confirmations: &[Confirmation],
         outcomes: impl IntoIterator<Item = Reply>,
     ) {
         let mut touched: Vec<Rc<Client>> = Vec::new();
-        let slice = self.slice(ANSWERS_WORK);
+        let now = self.shared.platform.steady();
+        let slice = self.slice_at(ANSWERS_WORK, now);
         for Served { turn, clients, .. } in served {
             clients.iter().for_each(|client| client.release(turn));
             touched.extend(clients);
+        }
+        for confirmation in confirmations {
+            for client in self.held_replies.end_unit(confirmation.unit) {
+                if let Some((ticket, calls)) = client.confirm(confirmation, now, slice) {
+                    self.ask(&client, ticket, calls, now);
+                }
+                client.track_blocking(self);
+                touched.push(client);
+            }
         }
         for Reply { request, outcome, is_sloppy } in outcomes {
             let open_call = self.open_calls.borrow_mut().take(request);

@@ -2,6 +2,7 @@
 //! subscribers share, and are sent from there.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 use redis::Message;
@@ -41,6 +42,21 @@ impl Output {
             self.payloads.extend(later.payloads.into_iter().map(|(at, one)| (base + at, one)));
             self.bytes.extend_from_slice(&later.bytes);
         }
+    }
+
+    /// Puts other bytes in the place of a reply that has not been sent.
+    pub(super) fn replace(&mut self, reply: Range<usize>, bytes: &[u8]) {
+        for (at, _) in self.payloads.iter_mut().filter(|(at, _)| *at > reply.start) {
+            *at = *at + bytes.len() - reply.len();
+        }
+        self.bytes.splice(reply, bytes.iter().copied());
+    }
+
+    /// Drops a reply that has not been sent, and all after it; returns the size of their payloads.
+    pub(super) fn truncate(&mut self, start: usize) -> usize {
+        self.bytes.truncate(start);
+        let kept_count = self.payloads.partition_point(|(at, _)| *at < start);
+        self.payloads.drain(kept_count..).map(|(_, one)| one.publication.payload.len()).sum()
     }
 
     /// Drops the first `count` bytes of [`Self::next`].

@@ -69,7 +69,8 @@ impl Clients {
 
     /// Runs the commands of a client that may go on, or queues it if a turn is due first.
     pub(super) fn resume(&self, client: &Rc<Client>) {
-        if self.work().has_used(self.between_turns.get()) {
+        // Only in a turn can the rest of a long pipeline write in place.
+        if self.work().has_used(self.between_turns.get()) || client.state.borrow().may_resume() {
             return self.queue(client);
         }
         client.take_commands(self);
@@ -157,7 +158,7 @@ impl Client {
             };
             let has_more = position + consumed < input.len();
             let unsent_size = state.replies.unsent_size();
-            if state.replies.is_settled() {
+            if state.replies.have_all_run() {
                 self.user.set(self.account.user_tag());
             }
             let mut incoming =

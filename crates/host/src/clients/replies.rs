@@ -8,6 +8,8 @@
 //! Invariant: a reply moves to the output when every reply before it has. All that is held here is
 //! charged to the connection; a connection that cannot pay is cut off, and its replies dropped.
 
+mod unconfirmed;
+
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -26,6 +28,9 @@ use crate::mutation::Mutation;
 use crate::platform::Platform;
 use crate::requests::Requests;
 use crate::turns::slice::Slice;
+use unconfirmed::Unconfirmed;
+
+pub(super) use unconfirmed::Awaited;
 
 /// Replies are charged in steps of this size, so that most short ones cost no bookkeeping.
 const CHARGE_STEP: usize = 4096;
@@ -62,6 +67,8 @@ pub(crate) struct Replies {
     outcomes_size: usize,
     /// For each unreleased turn, its number and the offset of its output.
     held: VecDeque<(u64, usize)>,
+    /// The writes among the output that other owners do not have yet. All open commands are later.
+    unconfirmed: VecDeque<Unconfirmed>,
     open: VecDeque<OpenCommand>,
     /// The size of the replies that are ready but queued behind open commands.
     behind_size: usize,
@@ -142,6 +149,7 @@ impl Replies {
             payloads: account.share(),
             outcomes_size: 0,
             held: VecDeque::new(),
+            unconfirmed: VecDeque::new(),
             open: VecDeque::new(),
             behind_size: 0,
             reply_size: REPLY_SIZE_FIRST,
@@ -180,20 +188,36 @@ impl Replies {
         step
     }
 
-    /// Writes and times the reply of a command that started at `at`, and advances `at` to now.
+    /// Writes and times the reply of a command that has run in place since `at`, and advances `at`
+    /// to now. If `write` gives up, its bytes are dropped and the result is false.
+    #[inline]
     pub(crate) fn answer(
         &mut self,
         (args, class): (&[&[u8]], RequestClass),
         at: &mut Micros,
-        write: impl FnOnce(&mut Writer<'_>) -> CommandRow,
-    ) {
-        let (command, start) = self.write_from(write);
+        awaited: Option<Awaited>,
+        write: impl FnOnce(&mut Writer<'_>) -> Option<CommandRow>,
+    ) -> bool {
+        assert!(self.open.is_empty(), "a command in place overtakes none");
+        let start = self.output.bytes.len();
+        let Some(command) = write(&mut Writer::new(&mut self.output.bytes, Protocol::Resp2)) else {
+            self.output.bytes.truncate(start);
+            return false;
+        };
         let begun = std::mem::replace(at, self.platform.steady());
         let took = at.0.saturating_sub(begun.0);
         let reply = &self.output.bytes[start..];
+        let ending = command.ending(reply);
         self.timer.answered(command, took, || self.platform.wall(), args, reply);
-        self.requests.record(class, took, command.ending(reply));
+        match awaited.filter(|_| !self.platform.is_mutated(Mutation::UnconfirmedReplySent)) {
+            Some(awaited) => {
+                let reply = start..self.output.bytes.len();
+                self.unconfirmed.push_back(Unconfirmed { awaited, reply, class, begun, ending });
+            }
+            None => self.requests.record(class, took, ending),
+        }
         self.charge_or_cut_off();
+        true
     }
 
     pub(crate) fn class(&self, command: CommandRow) -> RequestClass {
@@ -244,6 +268,7 @@ impl Replies {
         }
         (self.output, self.behind_size) = (Output::default(), 0);
         self.held.clear();
+        self.move_offsets(|_| 0);
         self.payloads.shrink(self.payloads.size());
         self.charge.shrink(self.charge.size().saturating_sub(self.outcomes_size));
     }
@@ -258,11 +283,11 @@ impl Replies {
     }
 
     /// Whether the bounds on output and on open calls allow another command.
-    pub(crate) const fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         let expected = self.open_calls_count * self.reply_size;
         self.unsent_size() + expected < OUTPUT_SIZE_MAX
             && !self.is_cut_off
-            && self.open_calls_count < OPEN_CALLS_COUNT_MAX
+            && self.open_calls_count + self.unconfirmed.len() < OPEN_CALLS_COUNT_MAX
     }
 
     /// Opens a command with `count` calls. A command without calls is answered by [`Self::settle`].
@@ -281,7 +306,17 @@ impl Replies {
 
     /// Whether every command so far is answered.
     pub(crate) fn is_settled(&self) -> bool {
+        self.have_all_run() && self.unconfirmed.is_empty()
+    }
+
+    /// Whether every command so far has run, so that the next one cannot overtake it.
+    pub(crate) fn have_all_run(&self) -> bool {
         self.open.is_empty() && self.blocked.is_none()
+    }
+
+    /// Whether the connection's budget has room for the reply to an outcome.
+    pub(crate) fn can_keep(&mut self, outcome: &Outcome) -> bool {
+        self.charge(outcome.size()).is_ok()
     }
 
     pub(crate) fn block(&mut self, blocked: Blocked) {
@@ -396,7 +431,7 @@ impl Replies {
     /// Drops bytes of the output that were sent.
     pub(crate) fn sent(&mut self, count: usize) {
         let freed = self.output.sent(count);
-        self.held.iter_mut().for_each(|(_, start)| *start -= freed.shift);
+        self.move_offsets(|offset| offset - freed.shift);
         if freed.payload_size > 0 {
             self.payloads.shrink(freed.payload_size);
         }
@@ -405,7 +440,8 @@ impl Replies {
 
     /// The bytes to be sent next.
     pub(crate) fn output(&self) -> &[u8] {
-        self.output.next(self.held.front().map_or(self.output.bytes.len(), |(_, start)| *start))
+        let flushed = self.held.front().map_or(self.output.bytes.len(), |(_, start)| *start);
+        self.output.next(self.unconfirmed.front().map_or(flushed, |it| flushed.min(it.reply.start)))
     }
 
     /// Whether every reply was sent.
@@ -423,6 +459,10 @@ impl Replies {
     }
 
     fn finish_complete(&mut self, slice: Slice<'_>) -> Option<(Ticket, Vec<Call>)> {
+        // What a command does after its calls, such as publishing, comes after the earlier writes.
+        if !self.unconfirmed.is_empty() {
+            return None;
+        }
         while let Some(open) = self.open.front().filter(|open| open.outcomes.missing == 0) {
             if slice.is_used() || open.outcomes.size > QUICK_SIZE_MAX && slice.is_over() {
                 return Some((Ticket(self.front), Vec::new()));

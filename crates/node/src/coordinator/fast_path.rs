@@ -1,9 +1,10 @@
-//! The fast path: reads and writes that involve no other node run directly, between two events.
+//! The fast path: calls that need not ask another node first run in place, as they are parsed.
+//! What a primary writes joins its [turn](super::turn).
 //!
 //! Invariant: the result equals that of the ordinary call. Any doubtful case is left to the call.
 
 use api::{
-    Call, CallOrder, ChangeKind, Consistency, Level, Operation, Outcome, PointCall, PointOperation,
+    Call, CallOrder, ChangeKind, Consistency, Level, Outcome, PointCall, PointOperation,
     PointResult, SessionId,
 };
 use cells::types::Item;
@@ -12,9 +13,13 @@ use replica::Prefetch;
 
 use super::Coordinator;
 use super::disk_reads::{DiskWaits, attempt};
-use super::writes::lack_of_space;
+use super::reads::is_one;
+use super::tentative::{rests_on_tentative, settle_under, tentatively};
+use super::turn::{Promise, consistency_of, is_plain};
+use super::writes::{lack_of_space, refusal};
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
+use crate::event::UnitId;
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
 use crate::execute::said::{Before, say};
@@ -23,120 +28,228 @@ use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::calls::call_time;
 use crate::primaries::Primaries;
 
+/// What becomes of a write that runs in place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Admission {
+    /// Its shard has no other owner.
+    Alone,
+    InTurn(Promise),
+}
+
+impl Admission {
+    const fn is_tentative(self) -> bool {
+        matches!(self, Self::InTurn(Promise { is_tentative: true, .. }))
+    }
+}
+
 impl Coordinator {
-    /// Runs a point operation: a read that this replica may answer, or a write to a shard that has
-    /// no other owner. Errors are left to the call, which meets them again and reports them.
+    /// Runs a point operation in place. Errors are left to the call, which meets them again and
+    /// reports them.
+    #[inline]
     pub(crate) fn run_point<T>(
         &mut self,
         cx: &mut Context,
         call: &PointCall<'_>,
-        answer: impl FnOnce(PointResult<'_>) -> T,
+        answer: impl FnOnce(PointResult<'_>, Option<UnitId>) -> T,
     ) -> Option<T> {
-        let (key, shard) = (call.key, cx.topology.shard_of(call.key.key));
-        let access = Prefetch::Item { key, item: call.operation.item(), is_write: false };
-        if !self.may_run_point(cx, shard, call) || cx.read_ahead(shard, access).is_some() {
-            return None;
+        let shard = cx.topology.shard_of(call.key.key);
+        if call.operation.is_write() {
+            let (result, unit) = self.write_point(cx, shard, call)?;
+            return Some(answer(result, unit));
         }
-        let (time, before) = match call.operation.is_write() {
-            true => (cx.time(), Before::of(cx, &self.primaries, shard, key)),
-            false => (call_time(cx), Before::Unknown),
-        };
-        let (replica, store) = (cx.replicas.get_mut(shard)?, &mut cx.store);
-        let (result, is_changed) = match call.operation {
-            PointOperation::Read(item) => {
-                let see = |found: Option<&[u8]>| answer(PointResult::Read(found));
-                return replica.point_read(store, (key, item), time, see).ok()?;
-            }
-            PointOperation::Write(Item::String, _) if cx.deletes.win_in.contains(key.keyspace) => {
-                return None;
-            }
-            PointOperation::Write(item, value) => {
-                let value = (value, cx.topology.history());
-                let done = replica.overwrite(store, time, (key, item), value, |_| ()).ok()??;
-                (PointResult::Written { is_new: done.is_new }, done.dot.is_some())
-            }
-            PointOperation::Add(by) => {
-                (PointResult::Sum(replica.add(store, time, key, by).ok()??.1), true)
-            }
-        };
-        if is_changed {
-            self.note_written(cx, shard, call.session, 1);
-            say(cx, (shard, key), before, &[kind_of(call.operation, result)]);
-            cx.changes.hold(None);
+        let done = self.read_point(cx, shard, call, |it| answer(PointResult::Read(it), None))?;
+        self.sampler.sample_key(cx, shard, call.key);
+        Some(done)
+    }
+
+    /// Reads the same item of several keys in place, as far as `see` accepts what it is shown.
+    pub(crate) fn read_points(
+        &mut self,
+        cx: &mut Context,
+        call: &PointCall<'_>,
+        keys: &[&[u8]],
+        see: &mut dyn FnMut(Option<&[u8]>) -> bool,
+    ) -> bool {
+        let is_done = keys.iter().all(|key| {
+            let call = PointCall { key: KeyAddress { key, ..call.key }, ..*call };
+            let shard = cx.topology.shard_of(key);
+            self.read_point(cx, shard, &call, &mut *see) == Some(true)
+        });
+        if is_done {
+            let shard = cx.topology.shard_of(call.key.key);
+            self.sampler.sample_key(cx, shard, call.key);
         }
-        Some(answer(result))
+        is_done
     }
 
     #[inline]
-    fn may_run_point(&mut self, cx: &mut Context, shard: u16, call: &PointCall<'_>) -> bool {
-        let Consistency { read, write, staleness, order, .. } = call.consistency;
-        let is_near_read = order == CallOrder::Near && !call.operation.is_write();
-        if cx.membership.homes.foreign.contains(call.key.keyspace) && !is_near_read {
-            return false;
-        }
-        if call.operation.is_write() {
-            return self.is_sole_owner(cx, shard, write)
-                && self.has_all(cx, shard, call.session)
-                && cx.store.admit().is_ok();
-        }
-        matches!(read, Level::One | Level::LocalOne)
-            && staleness.is_none()
-            && self.may_read_here(cx, shard, order)
-            && self.has_all(cx, shard, call.session)
-            && !self.sampler.is_sampled_next(cx, shard)
-    }
-
-    /// Runs a call that involves no other node; `None` if it might involve one. As with
-    /// [`Self::run_point`], the reply must wait until the store has written the turn.
-    pub(crate) fn run_unreplicated(&mut self, cx: &mut Context, call: &Call) -> Option<Outcome> {
-        let (operation, session) = (&call.operation, call.session?);
-        if matches!(
-            operation,
-            Operation::Atomic { .. } | Operation::OnShard { .. } | Operation::Batch(_)
-        ) || cx.membership.homes.foreign.contains(call.keyspace)
+    fn read_point<T>(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        &PointCall { key, operation, consistency, session }: &PointCall<'_>,
+        see: impl FnOnce(Option<&[u8]>) -> T,
+    ) -> Option<T> {
+        let item = operation.item();
+        let is_foreign = cx.membership.homes.foreign.contains(key.keyspace);
+        if is_foreign && consistency.order != CallOrder::Near
+            || !self.may_read_here(cx, shard, consistency)
+            || !self.has_all(cx, shard, session)
+            || cx.read_ahead(shard, Prefetch::Item { key, item, is_write: false }).is_some()
         {
             return None;
         }
-        let shard = cx.topology.shard_of(&call.key);
-        let is_mine = self.is_sole_owner(cx, shard, call.write) && self.has_all(cx, shard, session);
-        if !is_mine || lack_of_space(cx, call).is_some() {
+        let time = call_time(cx);
+        cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), time, see).ok()?
+    }
+
+    fn write_point(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        &PointCall { key, operation, consistency, session }: &PointCall<'_>,
+    ) -> Option<(PointResult<'static>, Option<UnitId>)> {
+        let admission = self.admit_write(cx, shard, consistency)?;
+        let access = Prefetch::Item { key, item: operation.item(), is_write: false };
+        if cx.membership.homes.foreign.contains(key.keyspace)
+            || !self.has_all(cx, shard, session)
+            || cx.store.admit().is_err()
+            || cx.read_ahead(shard, access).is_some()
+        {
             return None;
         }
-        if self.disk_reads.begin(cx, shard, call).is_some() {
+        let mut ops = Vec::new();
+        let mut count = 0;
+        let keep = &mut |op: &Op<'_>| {
+            count += 1;
+            if admission != Admission::Alone {
+                ops = vec![OwnedOp::from(op)];
+            }
+        };
+        let result = tentatively(cx, shard, admission.is_tentative(), |cx| {
+            mint_point(cx, &self.primaries, (shard, key), operation, keep)
+        })?;
+        Some((result, self.note_written(cx, (shard, session), admission, ops, count)))
+    }
+
+    /// Runs a call of one key in place.
+    pub(crate) fn run_in_place(
+        &mut self,
+        cx: &mut Context,
+        call: &Call,
+    ) -> Option<(Outcome, Option<UnitId>)> {
+        let session = call.session.filter(|_| is_plain(cx, call))?;
+        let shard = cx.topology.shard_of(&call.key);
+        let admission = if call.operation.is_write() {
+            Some(self.admit_write(cx, shard, consistency_of(call))?)
+        } else {
+            self.may_read_here(cx, shard, consistency_of(call)).then_some(None)?
+        };
+        if !self.has_all(cx, shard, session)
+            || lack_of_space(cx, call).is_some()
+            || self.disk_reads.begin(cx, shard, call).is_some()
+        {
             return None;
         }
         let run =
             |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
         let ahead_size = Some(DiskWaits::default().ahead_size());
-        let (outcome, ops) = match attempt(cx, (shard, call), ahead_size, run).ok()? {
-            Ok(done) => done,
-            Err(error) => (Outcome::Failed(error), Vec::new()),
+        let is_tentative = admission.is_some_and(Admission::is_tentative);
+        let done =
+            tentatively(cx, shard, is_tentative, |cx| attempt(cx, (shard, call), ahead_size, run));
+        let (outcome, ops) =
+            done.ok()?.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()));
+        let Some(admission) = admission else {
+            assert!(ops.is_empty(), "a read mints nothing");
+            self.sampler.sample_key(
+                cx,
+                shard,
+                KeyAddress { keyspace: call.keyspace, key: &call.key },
+            );
+            return Some((outcome, None));
         };
-        if !ops.is_empty() {
-            self.note_written(cx, shard, session, ops.len() as u64);
+        if let Admission::InTurn(promise) = admission
+            && ops.is_empty()
+            && rests_on_tentative(cx, shard, call, &outcome)
+        {
+            if is_tentative {
+                return Some((outcome, Some(self.turn.join(cx, shard, promise, ops, None))));
+            }
+            settle_under(cx, shard, call);
         }
-        cx.changes.hold(None);
-        Some(outcome)
+        let count = ops.len();
+        Some((outcome, self.note_written(cx, (shard, session), admission, ops, count)))
+    }
+
+    /// Decides whether a write may run in place. Only events change who is in reach, and they seal
+    /// the turn; the lease is compared with the clock each time.
+    #[inline]
+    fn admit_write(
+        &mut self,
+        cx: &Context,
+        shard: u16,
+        consistency: Consistency,
+    ) -> Option<Admission> {
+        let level = consistency.write;
+        if self.is_sole_owner(cx, shard, level) {
+            return Some(Admission::Alone);
+        }
+        if !self.may_join(cx, shard, consistency) || self.is_full(cx) {
+            return None;
+        }
+        let index = usize::from(shard);
+        let known = self.turn.admitted.get(index).copied().flatten();
+        if let Some(promise) = known.filter(|known| known.level == level) {
+            return Some(Admission::InTurn(promise));
+        }
+        if refusal(cx, shard, level, &[]).is_some() {
+            return None;
+        }
+        let is_tentative = self.is_tentative(cx, shard, level, AckPolicy::WithPrimary);
+        let promise = Promise { level, is_tentative };
+        self.turn.admitted.resize(cx.topology.shard_count().into(), None);
+        self.turn.admitted[index] = Some(promise);
+        Some(Admission::InTurn(promise))
     }
 
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
-    fn is_sole_owner(&self, cx: &Context, shard: u16, write: Level) -> bool {
-        !matches!(write, Level::Two | Level::Three)
+    fn is_sole_owner(&self, cx: &Context, shard: u16, level: Level) -> bool {
+        !matches!(level, Level::Two | Level::Three)
             && cx.topology.is_sole_owner(shard)
             && !self.is_in_transaction()
     }
 
-    /// Records `count` operations of a session that need no replication.
-    fn note_written(&mut self, cx: &mut Context, shard: u16, session: SessionId, count: u64) {
-        self.sessions.wrote(Some(session), shard);
-        cx.unstable.insert(shard);
-        track_unreplicated(cx, count);
+    /// Records the `count` operations of a session's write, and returns the unit that they have
+    /// joined. A sole owner need not have kept them.
+    #[inline]
+    fn note_written(
+        &mut self,
+        cx: &mut Context,
+        (shard, session): (u16, SessionId),
+        admission: Admission,
+        ops: Vec<OwnedOp>,
+        count: usize,
+    ) -> Option<UnitId> {
+        if count > 0 {
+            self.sessions.wrote(Some(session), shard);
+            if let Admission::InTurn(promise) = admission {
+                return Some(self.turn.join(cx, shard, promise, ops, None));
+            }
+            cx.unstable.insert(shard);
+            track_unreplicated(cx, count as u64);
+        }
+        cx.changes.hold(None);
+        None
     }
 
-    /// Whether reads of a shard are answered here.
-    fn may_read_here(&self, cx: &Context, shard: u16, order: CallOrder) -> bool {
+    /// Whether this replica alone answers a read.
+    #[inline]
+    fn may_read_here(&self, cx: &Context, shard: u16, consistency: Consistency) -> bool {
+        let Consistency { read, staleness, order, .. } = consistency;
+        let is_near = order == CallOrder::Near && !self.is_held_up(AckPolicy::All);
         let is_first = || self.primaries.leads(cx.now, shard) && !self.is_in_transaction();
-        order == CallOrder::Near && !self.is_held_up(AckPolicy::All) || is_first()
+        is_one(read) && staleness.is_none() && (is_near || is_first())
+            || self.is_sole_owner(cx, shard, read)
     }
 
     /// Admits a session to a shard if this node serves it and has all that the session has seen.
@@ -154,31 +267,52 @@ pub(super) fn execute_point(
     call: &Call,
 ) -> Option<Executed> {
     let operation = PointOperation::of(&call.operation)?;
-    let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, operation.item());
-    let (time, read_time) = (cx.time(), call_time(cx));
-    match operation {
-        PointOperation::Read(_) => {
-            let replica = cx.replicas.get_mut(shard)?;
-            let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
-            Some((replica.point_read(&mut cx.store, at, read_time, see).ok()??, Vec::new()))
-        }
+    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    let mut ops = Vec::new();
+    let outcome = if let PointOperation::Read(item) = operation {
+        let time = call_time(cx);
+        let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
+        cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), time, see).ok()??
+    } else {
+        let keep = &mut |op: &Op<'_>| ops = vec![OwnedOp::from(op)];
+        operation.outcome(mint_point(cx, primaries, (shard, key), operation, keep)?)
+    };
+    Some((outcome, ops))
+}
+
+/// Writes one value of a plain key, and gives the operation to `keep` if there is one.
+#[inline]
+fn mint_point(
+    cx: &mut Context,
+    primaries: &Primaries,
+    (shard, key): (u16, KeyAddress<'_>),
+    operation: PointOperation<'_>,
+    keep: &mut dyn FnMut(&Op<'_>),
+) -> Option<PointResult<'static>> {
+    let time = cx.time();
+    let before = Before::of(cx, primaries, shard, key);
+    let history = cx.history_of(key.keyspace, ReplicaKind::Owned);
+    let replica = cx.replicas.get_mut(shard)?;
+    let store = &mut cx.store;
+    let (result, is_changed) = match operation {
+        PointOperation::Read(_) => return None,
         // The value needs its logins.
-        PointOperation::Write(Item::String, _) if cx.deletes.win_in.contains(call.keyspace) => None,
-        PointOperation::Write(_, value) => {
-            let before = Before::of(cx, primaries, shard, at.0);
-            let history = cx.history_of(call.keyspace, ReplicaKind::Owned);
-            let (replica, mut ops) = (cx.replicas.get_mut(shard)?, Vec::with_capacity(1));
-            let keep = |op: &Op<'_>| ops.push(OwnedOp::from(op));
-            let done =
-                replica.overwrite(&mut cx.store, time, at, (value, history), keep).ok()??;
-            let result = PointResult::Written { is_new: done.is_new };
-            if done.dot.is_some() {
-                say(cx, (shard, at.0), before, &[kind_of(operation, result)]);
-            }
-            Some((operation.outcome(result), ops))
+        PointOperation::Write(Item::String, _) if cx.deletes.win_in.contains(key.keyspace) => {
+            return None;
         }
-        PointOperation::Add(_) => None,
+        PointOperation::Write(item, value) => {
+            let done =
+                replica.overwrite(store, time, (key, item), (value, history), keep).ok()??;
+            (PointResult::Written { is_new: done.is_new }, done.dot.is_some())
+        }
+        PointOperation::Add(by) => {
+            (PointResult::Sum(replica.add(store, time, key, by, keep).ok()??.1), true)
+        }
+    };
+    if is_changed {
+        say(cx, (shard, key), before, &[kind_of(operation, result)]);
     }
+    Some(result)
 }
 
 /// What a point operation that has minted has changed.

@@ -77,6 +77,10 @@ impl Coordinator {
                 self.on_group_answer(cx, id, outcome);
             }
             Requester::Mover(id) => self.rights.answered(id, outcome),
+            Requester::Unit(id) => {
+                let replies = self.turn.end_unit(cx, id, outcome);
+                replies.into_iter().for_each(|reply| self.deliver(cx, reply));
+            }
             Requester::Transaction(id) => {
                 if let Some(reply) = self.transactions.end_part(id, outcome, is_sloppy) {
                     self.deliver(cx, reply);

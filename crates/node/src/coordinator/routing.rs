@@ -38,6 +38,14 @@ impl Coordinator {
         };
         let (needs, deadline) = (Needs::Nothing, cx.deadline());
         let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
+        self.enter_turn(cx, shard, &incoming.call);
+        self.start_or_hold(cx, incoming);
+        self.turn.is_joining = false;
+    }
+
+    /// Starts a client's call, unless it would overtake an earlier one of its session.
+    fn start_or_hold(&mut self, cx: &mut Context, incoming: IncomingCall) {
+        let IncomingCall { requester, shard, .. } = incoming;
         let route = self.route(cx, &incoming);
         let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
@@ -241,6 +249,12 @@ impl Coordinator {
             PeerCall { from, request, user, seen_of, seen: None, written, read, at_home };
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
+        // An answer to another datacenter names its causes, which unsealed writes are not yet.
+        if at_home.is_some() {
+            self.seal(cx);
+        } else {
+            self.enter_turn(cx, shard, &call);
+        }
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
         let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
         if cx.is_mutated(Mutation::ForwardedTwice) && cx.serves(shard) {
@@ -264,6 +278,7 @@ impl Coordinator {
             // Never forwarded twice: two nodes that disagree would bounce it back and forth.
             self.run_on_fallback(cx, &incoming);
         }
+        self.turn.is_joining = false;
     }
 
     /// Handles a call from a peer that believes this node is the primary, or a proxy to it.

@@ -1,6 +1,7 @@
 //! Samples single-owner reads for background read repair.
 
 use api::Call;
+use cells::KeyAddress;
 
 use super::read_plan::keys_of;
 use crate::config::ReadRepair;
@@ -27,32 +28,25 @@ impl Default for Sampler {
 }
 
 impl Sampler {
-    /// Returns whether a read is due for sampling, and counts it only if it is not.
-    fn count(&mut self, part: u32) -> bool {
-        let counted = self.credit + part.min(THOUSAND);
-        let is_next = counted >= self.price;
-        if !is_next {
-            self.credit = counted;
-        }
-        is_next
-    }
-
     /// Counts a read, and returns whether it is sampled.
+    #[inline]
     fn is_sampled(&mut self, part: u32) -> bool {
-        let is_sampled = self.count(part);
+        self.credit += part.min(THOUSAND);
+        let is_sampled = self.credit >= self.price;
         if is_sampled {
-            self.credit = self.credit + part.min(THOUSAND) - self.price;
+            self.credit -= self.price;
             let spread = THOUSAND.saturating_sub(part) / 2;
             self.price = self.rng.u32(THOUSAND - spread..=THOUSAND + spread);
         }
         is_sampled
     }
 
-    /// Counts a single-owner read, unless it is due for sampling: then it is left to
-    /// [`Self::sample`].
-    pub(super) fn is_sampled_next(&mut self, cx: &Context, shard: u16) -> bool {
-        let part = sampled_part(cx);
-        part > 0 && !cx.topology.others(shard).is_empty() && self.count(part)
+    /// Like [`Self::sample`], for a read that has run in place.
+    #[inline]
+    pub(super) fn sample_key(&mut self, cx: &mut Context, shard: u16, key: KeyAddress<'_>) {
+        if self.is_sampled(sampled_part(cx)) && !cx.topology.is_sole_owner(shard) {
+            cx.emit(Effect::ReadSampled { shard, keys: vec![(key.keyspace, key.key.into())] });
+        }
     }
 
     /// Triggers read repair for a single-owner read, if it is sampled.

@@ -86,7 +86,7 @@ impl Coordinator {
             }
             if call.write != Level::Any {
                 let fallback_nodes = fallback_nodes_with_me(cx, shard);
-                if let Some(error) = refusal(cx, shard, call, &fallback_nodes) {
+                if let Some(error) = refusal(cx, shard, call.write, &fallback_nodes) {
                     return Err(error);
                 }
             }

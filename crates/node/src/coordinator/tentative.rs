@@ -313,16 +313,21 @@ pub(super) fn may_withdraw(cx: &Context, primaries: &Primaries, shard: u16) -> b
         && fallback_nodes(cx, shard).is_empty()
 }
 
-/// Runs a write, so that what it mints is tentative.
+/// Runs a call, so that what it mints is tentative if it should be.
 #[inline]
 pub(super) fn tentatively<T>(
     cx: &mut Context,
     shard: u16,
+    is_tentative: bool,
     run: impl FnOnce(&mut Context) -> T,
 ) -> T {
-    cx.replicas.get_mut(shard).map(replica::Replica::begin_tentative);
+    if is_tentative && let Some(replica) = cx.replicas.get_mut(shard) {
+        replica.begin_tentative();
+    }
     let done = run(cx);
-    cx.replicas.get_mut(shard).map(replica::Replica::end_tentative);
+    if is_tentative && let Some(replica) = cx.replicas.get_mut(shard) {
+        replica.end_tentative();
+    }
     done
 }
 

@@ -329,8 +329,8 @@ impl Coordinator {
             let point = may_be_point.then(|| execute_point(cx, &self.primaries, shard, call));
             point.flatten().map_or_else(|| execute(cx, &self.primaries, at, call), Ok)
         };
-        let mut run = |cx: &mut Context| running.attempt(cx, (shard, call), run);
-        let executed = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
+        let run = |cx: &mut Context| running.attempt(cx, (shard, call), run);
+        let executed = tentatively(cx, shard, is_tentative, run);
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
             cx.store.end_transaction();
             cx.order.transaction_time = None;

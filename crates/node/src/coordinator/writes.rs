@@ -18,6 +18,7 @@ use super::fast_path::execute_point;
 use super::replies::Queued;
 use super::sessions::Touch;
 use super::tentative::{rests_on_tentative, settle_under, tentatively};
+use super::turn::Promise;
 use crate::cluster::homes::Place;
 use crate::cluster::levels::{AckPolicy, FallbackNode, Requirement, meet_level};
 use crate::context::Context;
@@ -74,29 +75,51 @@ impl Coordinator {
         let is_tentative =
             is_write && self.is_tentative(cx, shard, call.write, reply_to.ack_policy);
         let run = |cx: &mut Context| execute_call(cx, &self.primaries, (shard, call), ahead_size);
-        let done = if is_tentative { tentatively(cx, shard, run) } else { run(cx) }?;
+        let done = tentatively(cx, shard, is_tentative, run)?;
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
         if self.rights.hold(cx, reply_to, shard, call, &done.0) {
             return Ok(false);
         }
-        if is_write && !is_changed && rests_on_tentative(cx, shard, call, &done.0) {
-            if is_tentative {
-                let ReplyTo { requester, is_sloppy, deadline, .. } = reply_to;
-                cx.changes.hold(Some(requester));
-                let reply = Queued { requester, outcome: done.0, is_sloppy };
-                self.reply_when_settled(shard, deadline, reply);
-                return Ok(true);
-            }
+        let is_resting = is_write && !is_changed && rests_on_tentative(cx, shard, call, &done.0);
+        if is_resting && !is_tentative {
             settle_under(cx, shard, call);
         }
         let level = answered_level(cx, call);
         if is_changed {
             self.issue_receipt(cx, reply_to, (shard, [shard].into_iter()), level, &done.0);
         }
-        self.replicate(cx, reply_to, shard, level, done);
+        if is_changed || is_resting && is_tentative {
+            self.await_level(cx, reply_to, shard, Promise { level, is_tentative }, done);
+        } else {
+            self.replicate(cx, reply_to, shard, level, done);
+        }
         Ok(true)
+    }
+
+    /// Answers a write once enough owners have it, or what has kept it from changing anything.
+    fn await_level(
+        &mut self,
+        cx: &mut Context,
+        reply_to: ReplyTo,
+        shard: u16,
+        promise: Promise,
+        (outcome, ops): Executed,
+    ) {
+        let ReplyTo { requester, is_sloppy, deadline, ack_policy } = reply_to;
+        let reply = Queued { requester, outcome, is_sloppy };
+        if self.turn.is_joining && ack_policy == AckPolicy::WithPrimary {
+            self.turn.join(cx, shard, promise, ops, Some(reply));
+            return;
+        }
+        self.seal(cx);
+        if ops.is_empty() {
+            cx.changes.hold(Some(requester));
+            self.reply_when_settled(shard, deadline, reply);
+        } else {
+            self.replicate(cx, reply_to, shard, promise.level, (reply.outcome, ops));
+        }
     }
 
     /// Sends a call's operations to the other owners; replies once enough of them have
@@ -162,6 +185,7 @@ impl Coordinator {
         mut waiting: Box<PendingCall>,
     ) {
         assert!(matches!(waiting.phase, Phase::Replicating(_)), "a call that has minted has run");
+        assert!(self.turn.is_sealed(), "writes leave in the order in which they were made");
         let request = cx.new_request();
         if cx.is_mutated(Mutation::HintCountsAsOwner) {
             let owners = cx.topology.everyone(waiting.shard);
@@ -251,7 +275,7 @@ pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<()
     if !call.operation.is_write() {
         return Ok(());
     }
-    let refusal = refusal(cx, shard, call, &fallback_nodes(cx, shard));
+    let refusal = refusal(cx, shard, call.write, &fallback_nodes(cx, shard));
     refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
 }
 
@@ -274,15 +298,15 @@ pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> 
 pub(super) fn refusal(
     cx: &Context,
     shard: u16,
-    call: &Call,
+    level: Level,
     fallback_nodes: &[FallbackNode],
 ) -> Option<CallError> {
     let sets = cx.write_sets(shard);
     let participates = |node| {
-        cx.may_count_for(node, shard, call.write)
+        cx.may_count_for(node, shard, level)
             || cx.is_mutated(Mutation::HintCountsAsOwner)
             || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
     };
-    let is_met = meet_level(call.write, sets, participates);
-    (!is_met).then(|| Requirement::across(call.write, sets).missed(participates))
+    let is_met = meet_level(level, sets, participates);
+    (!is_met).then(|| Requirement::across(level, sets).missed(participates))
 }

@@ -79,7 +79,7 @@ impl Pins {
 }
 
 impl Node<dyn Store> {
-    /// Answers an archiver, between two turns. The driver must wake the node afterwards.
+    /// Answers an archiver. The driver must wake the node afterwards.
     pub fn answer_archiver(&mut self, now: Instant, request: &Request) -> Response {
         let cx = &mut self.cx;
         cx.now = now;
@@ -116,6 +116,8 @@ impl Node<dyn Store> {
     }
 
     fn present_head(&mut self, known_hash: u64) -> Response {
+        // No unit may reach across the mark.
+        self.coordinator.turn.close_units();
         let Some(position) = self.cx.store.history().map(LogHistory::mark) else {
             return Response::Failed("the store has no log".into());
         };

@@ -1,14 +1,15 @@
-//! What a driver may do for its clients besides [`Event::Called`](crate::Event::Called): the fast
-//! path, transactions and sessions.
+//! What a driver may do for its clients besides [`Event::Called`](crate::Event::Called): turns,
+//! the fast path, transactions and sessions.
 
 use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
 use causality::{Dot, Instant};
+use cells::KeyAddress;
 use storage::Store;
 use wire::Message;
 
 use super::Node;
 use crate::coordinator::transactions::RunTime;
-use crate::event::{AtomicCommand, Outbox};
+use crate::event::{AtomicCommand, Outbox, UnitId};
 
 impl Node<dyn Store> {
     /// Commits a transaction. `reply` is sent once enough owners have its writes.
@@ -80,26 +81,50 @@ impl Node<dyn Store> {
         self.with_outbox(out, |node| node.coordinator.suspend_transaction(&mut node.cx, run_time));
     }
 
-    /// Runs a point operation that needs no other node, and gives its result to `answer`; `None`
-    /// when it needs a call. The reply must wait until the store has written the turn.
+    /// Lets the writes that this node makes as primary wait for [`Self::end_turn`], and be
+    /// replicated together. Until then the driver must not write or checkpoint the store.
+    pub const fn begin_turn(&mut self) {
+        self.coordinator.turn.is_open = true;
+    }
+
+    /// Sends what the calls of a turn have written, and whatever else calls in place have caused.
+    pub fn end_turn(&mut self, out: &mut Outbox) {
+        self.coordinator.turn.is_open = false;
+        self.with_outbox(out, Self::seal);
+    }
+
+    /// Runs a point operation in place, and gives its result to `answer`; `None` when it must be
+    /// an event. The reply must wait until the store has written the turn, and for the
+    /// [`Confirmation`](crate::Confirmation) of its unit if it has one.
     pub fn run_point<T>(
         &mut self,
         now: Instant,
         call: &PointCall<'_>,
-        answer: impl FnOnce(PointResult<'_>) -> T,
+        answer: impl FnOnce(PointResult<'_>, Option<UnitId>) -> T,
     ) -> Option<T> {
         self.cx.now = now;
         self.coordinator.run_point(&mut self.cx, call, answer)
     }
 
-    /// Runs a call that involves no other node; `None` if it might involve one. As with
-    /// [`Self::run_point`], the reply must wait until the store has written the turn.
-    pub fn run_unreplicated(&mut self, now: Instant, call: &Call) -> Option<Outcome> {
+    /// Runs a point read on each of some keys, at one moment. Returns false if one cannot run in
+    /// place, or `see` has refused its value.
+    pub fn read_points(
+        &mut self,
+        now: Instant,
+        call: &PointCall<'_>,
+        keys: &[&[u8]],
+        see: &mut dyn FnMut(Option<&[u8]>) -> bool,
+    ) -> bool {
         self.cx.now = now;
-        let outcome = self.coordinator.run_unreplicated(&mut self.cx, call);
-        // Nothing is replicated, so no effect needs an outbox.
-        self.run_effects();
-        outcome
+        let item = call.operation.item();
+        self.prefetch_items(keys.iter().map(|key| (KeyAddress { key, ..call.key }, item, false)));
+        self.coordinator.read_points(&mut self.cx, call, keys, see)
+    }
+
+    /// Like [`Self::run_point`], for any call of one key.
+    pub fn run_in_place(&mut self, now: Instant, call: &Call) -> Option<(Outcome, Option<UnitId>)> {
+        self.cx.now = now;
+        self.coordinator.run_in_place(&mut self.cx, call)
     }
 
     /// Forgets a session whose client is gone.

@@ -11,7 +11,6 @@ use replica::Ending;
 use storage::Store;
 
 use super::Node;
-use crate::event::Outbox;
 
 /// How often expiries are looked for, and so how late one may be said.
 const EXPIRY_INTERVAL_MS: u64 = 100;
@@ -19,7 +18,7 @@ const EXPIRY_INTERVAL_MS: u64 = 100;
 const EXPIRIES_COUNT_MAX: usize = 16_384;
 
 impl Node<dyn Store> {
-    /// Sets who listens to [`Outbox::changes`] from now on.
+    /// Sets who listens to [`crate::Outbox::changes`] from now on.
     pub fn listen(&mut self, now: Instant, listeners: Listeners) {
         let before = std::mem::replace(&mut self.cx.changes.listeners, listeners);
         if listeners.is_any() && !before.is_any() {
@@ -39,11 +38,6 @@ impl Node<dyn Store> {
     /// Names the client whose calls run from now on, if it caches keys.
     pub const fn set_origin(&mut self, origin: Option<(NodeId, u64)>) {
         self.cx.changes.origin = origin;
-    }
-
-    /// Releases what the fast path has changed since the last event.
-    pub fn release_changes(&mut self, out: &mut Outbox) {
-        self.cx.changes.release(&mut out.changes);
     }
 
     /// Says what operations from elsewhere have changed in a shard. These changes have no events:

@@ -159,7 +159,7 @@ impl Node<dyn Store> {
     fn finish_startup(&mut self) {
         for (request, call) in self.startup.try_finish(&mut self.cx) {
             self.coordinator.on_call(&mut self.cx, request, call);
-            self.run_effects();
+            self.seal();
         }
         if !self.startup.fetches.is_empty() && !self.cx.is_starting() {
             let fetches = std::mem::take(&mut self.startup.fetches);

@@ -42,6 +42,7 @@ mod settings;
 mod shards;
 mod staleness;
 mod transactions;
+mod turns;
 mod types;
 mod verification;
 mod views;

@@ -33,6 +33,7 @@ pub struct Net {
     /// Pairs whose messages are dropped while their link stays up.
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, (Outcome, bool)>,
+    pub confirmations: Vec<node::Confirmation>,
     pub waits: Vec<node::WaitProgress>,
     /// The transactions that nodes have handed to their drivers.
     pub commands: Vec<(NodeId, node::AtomicCommand)>,
@@ -186,6 +187,7 @@ impl Net {
             forwards_sent_to: BTreeMap::new(),
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
+            confirmations: Vec::new(),
             waits: Vec::new(),
             commands: Vec::new(),
             configs,
@@ -538,6 +540,11 @@ impl Net {
         self.flights.values()
     }
 
+    /// Drops the messages of one kind that are on their way.
+    pub fn lose_in_flight(&mut self, kind: Kind) {
+        self.flights.retain(|_, (.., message)| message.kind() != kind);
+    }
+
     /// Whether all owners of every shard have equal clocks and digests.
     pub fn is_converged(&mut self) -> bool {
         let summaries: Vec<_> = self.nodes.values().map(|node| node.shard_summaries()).collect();
@@ -617,6 +624,7 @@ impl Net {
         for node::Reply { request, outcome, is_sloppy } in out.replies {
             self.replies.insert(request, (outcome, is_sloppy));
         }
+        self.confirmations.extend(out.confirmations);
         self.waits.extend(out.waits);
         self.commands.extend(out.commands.into_iter().map(|command| (to, command)));
         self.failed.extend(out.failed_shard.map(|shard| (to, shard)));

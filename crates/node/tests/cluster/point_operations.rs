@@ -100,11 +100,11 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
         let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));
         let call = PointCall { key: address(key), operation, consistency, session };
-        let seen = net.nodes.get_mut(&node).unwrap().run_point(now, &call, |result| match result {
-            PointResult::Read(found) => found.map(<[u8]>::to_vec),
-            other => panic!("{other:?} is not a read"),
-        });
-        // A declined read becomes a call, as in the server; a sampled one is declined until it has.
+        let seen =
+            net.nodes.get_mut(&node).unwrap().run_point(now, &call, |result, _| match result {
+                PointResult::Read(found) => found.map(<[u8]>::to_vec),
+                other => panic!("{other:?} is not a read"),
+            });
         let by_call = read_by_call(net, node, key, item, session);
         let Some(found) = seen else { continue };
         served += 1;
@@ -161,7 +161,7 @@ fn run_fast_path(
     let (now, operation) = (net.instant(), PointOperation::of(operation)?);
     let call =
         PointCall { key: address(key), operation, consistency: Consistency::default(), session };
-    net.nodes.get_mut(&id(1)).unwrap().run_point(now, &call, |result| operation.outcome(result))
+    net.nodes.get_mut(&id(1)).unwrap().run_point(now, &call, |result, _| operation.outcome(result))
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn fast_path_writes_match_calls_on_a_single_node() {
             };
             *done.entry(how).or_default() += 1;
             let node = plain.nodes.get_mut(&id(1)).unwrap();
-            let outcome = outcome.or_else(|| node.run_unreplicated(now, &asked));
+            let outcome = outcome.or_else(|| Some(node.run_in_place(now, &asked)?.0));
             assert_eq!(outcome, Some(expected), "seed {seed} step {step}: {asked:?}");
             let pause = rng.u64(..120);
             calls.run(pause);
@@ -228,12 +228,12 @@ fn a_cluster_gives_the_same_results_as_a_single_node() {
 }
 
 #[test]
-fn the_fast_path_declines_writes_to_replicated_shards() {
+fn the_fast_path_declines_writes_to_replicated_shards_between_turns() {
     let mut net = Net::start(&[3], 1);
     let (now, node) = (net.instant(), net.nodes.get_mut(&id(1)).unwrap());
     let mut write = call("a", Operation::Increment { by: 1 });
     write.session = Some(SessionId(1));
-    assert_eq!(node.run_unreplicated(now, &write), None);
+    assert_eq!(node.run_in_place(now, &write), None);
     let set = Operation::Set {
         value: b"value".to_vec(),
         lifetime: Lifetime::Forever,

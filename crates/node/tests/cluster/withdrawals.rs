@@ -7,21 +7,21 @@ use wire::Message;
 
 use crate::net::{Net, call, id};
 
-fn ordered(key: &str, operation: Operation) -> Call {
+pub fn ordered(key: &str, operation: Operation) -> Call {
     Call { order: CallOrder::Primary, ..call(key, operation) }
 }
 
-fn add(key: &str, by: i64) -> Call {
+pub fn add(key: &str, by: i64) -> Call {
     ordered(key, Operation::Increment { by })
 }
 
-fn set(key: &str, value: &str) -> Call {
+pub fn set(key: &str, value: &str) -> Call {
     let (value, lifetime) = (value.into(), Lifetime::Forever);
     ordered(key, Operation::Set { value, lifetime, condition: SetCondition::Always })
 }
 
 /// A cluster whose first node is primary, and has 100 in `a`.
-fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
+pub fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
     let mut net = Net::start_with(datacenters, 1, |config| {
         (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 500);
     });
@@ -34,13 +34,13 @@ fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
 }
 
 /// Loses all that the primary and its followers send each other; the links stay up.
-fn silence(net: &mut Net) {
+pub fn silence(net: &mut Net) {
     net.drop_between(id(1), id(2));
     net.drop_between(id(1), id(3));
 }
 
 /// Ends all faults, and returns the values of some keys, on which all nodes must agree.
-fn heal(net: &mut Net, keys: &[&str]) -> Vec<String> {
+pub fn heal(net: &mut Net, keys: &[&str]) -> Vec<String> {
     net.stop_dropping();
     net.heal();
     net.run(8_000);
@@ -64,7 +64,7 @@ fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
     command
 }
 
-fn transaction() -> Call {
+pub fn transaction() -> Call {
     let (command, reads) = (Vec::new(), Reads::All);
     let unit = Operation::Atomic {
         command,

@@ -97,7 +97,7 @@ impl Lone {
         call: &PointCall<'_>,
         answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
-        self.node.run_point(self.now, call, answer)
+        self.node.run_point(self.now, call, |result, _| answer(result))
     }
 
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {

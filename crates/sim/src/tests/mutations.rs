@@ -66,6 +66,7 @@ fn recorded_seeds_catch_their_mutations() {
     let mut all = mutants_of_the_node();
     all.extend(Mutation::OF_DRIVERS.map(|it| mutant(it, "small", ANY)));
     all.extend(Mutation::OF_CONNECTIONS.map(|it| mutant(it, "connections", ANY)));
+    all.extend(Mutation::OF_UNITS.map(|it| mutant(it, "failover", ANY)));
     all.extend(archive::Mutation::ALL.map(|it| mutant(Mutation::Archive(it), "backups", ANY)));
     all.extend(crate::operator::planned::mutants());
     kit::check_recorded_seeds("src/tests/mutations.txt", &all, SEEDS_MAX);

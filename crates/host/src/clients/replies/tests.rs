@@ -2,7 +2,8 @@
 
 use api::{ChannelKind as Kind, Outcome, Publication};
 use causality::{Instant, Millis, NodeId};
-use redis::{ClientId, ClusterView, MemoryBudget, Message, Now, Session, Work};
+use node::{Confirmation, UnitId};
+use redis::{ClientId, ClusterView, MemoryBudget, Message, Now, OnDoubt, Session, Work};
 
 use super::*;
 use crate::simulated::SimPlatform;
@@ -84,6 +85,50 @@ fn replies_keep_the_order_of_commands() {
     assert!(!replies.is_empty());
     replies.sent(expected.len() - 8);
     assert!(replies.is_empty());
+}
+
+/// Answers a command in place: a write if it has a unit.
+fn answer(replies: &mut Replies, text: &str, unit: Option<u64>, on_doubt: OnDoubt) {
+    let redis::Classified::Other(row) = session().classify(&[b"ping"]) else { unreachable!() };
+    let awaited = unit.map(|unit| Awaited { unit: UnitId(unit), on_doubt });
+    replies.answer((&[], RequestClass::default()), &mut Micros(0), awaited, |writer| {
+        writer.simple(text);
+        row
+    });
+}
+
+/// Sends all that may leave, and returns the first word of each reply.
+fn send(replies: &mut Replies) -> String {
+    let text = String::from_utf8_lossy(replies.output()).into_owned();
+    replies.sent(text.len());
+    text.lines().filter_map(|line| line.split(' ').next()).collect()
+}
+
+#[test]
+fn the_replies_of_a_failed_unit_become_errors_or_end_the_connection() {
+    for (on_doubt, expected) in [(OnDoubt::Error, "+b-INDOUBT+d+e-INDOUBT"), (OnDoubt::Close, "+b")]
+    {
+        let mut replies = unlimited();
+        let first = "a".repeat(100);
+        answer(&mut replies, &first, None, on_doubt);
+        for (text, unit) in
+            [("b", Some(1)), ("c", Some(2)), ("d", None), ("e", Some(1)), ("f", Some(2))]
+        {
+            answer(&mut replies, text, unit, on_doubt);
+        }
+        replies.hold(7);
+        answer(&mut replies, "g", None, on_doubt);
+        assert_eq!(send(&mut replies), format!("+{first}"));
+        let error = Some(CallError::Unanswered);
+        replies.confirm(&Confirmation { unit: UnitId(2), error }, Micros(0));
+        assert_eq!(send(&mut replies), "");
+        replies.confirm(&Confirmation { unit: UnitId(1), error: None }, Micros(0));
+        assert_eq!(send(&mut replies), expected);
+        replies.release(7);
+        assert_eq!(replies.is_lost, on_doubt == OnDoubt::Close);
+        assert_eq!(send(&mut replies), if replies.is_lost { "" } else { "+g" });
+        assert!(replies.is_empty());
+    }
 }
 
 /// Opens as many calls as there is room for.

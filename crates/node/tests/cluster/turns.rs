@@ -1,0 +1,227 @@
+//! The writes of a turn are replicated as one unit, and share its fate.
+
+use api::{Call, Level, Lifetime, Listeners, Operation, Outcome, SessionId, SetCondition};
+use node::{Event, Mutation, Node, Notice, Outbox, RequestId, UnitId};
+use storage::MemoryStore;
+use wire::{Kind, Message};
+
+use crate::net::{Net, id};
+use crate::withdrawals::{add, heal, ordered, set, silence, start, transaction};
+
+fn primary(net: &mut Net) -> &mut Node<MemoryStore> {
+    net.nodes.get_mut(&id(1)).unwrap()
+}
+
+/// Runs a call in place in the first node's turn, and returns the unit that its reply waits for.
+fn write(net: &mut Net, call: Call) -> Option<UnitId> {
+    let now = net.instant();
+    primary(net).begin_turn();
+    primary(net).run_in_place(now, &Call { session: Some(SessionId(1)), ..call })?.1
+}
+
+fn end_turn(net: &mut Net) {
+    let mut out = Outbox::default();
+    primary(net).end_turn(&mut out);
+    net.take_outbox(id(1), out);
+}
+
+fn in_flight(net: &Net, kind: Kind) -> usize {
+    net.in_flight().filter(|(.., message)| message.kind() == kind).count()
+}
+
+/// For each unit that has ended, whether it has met its level.
+fn endings(net: &Net) -> Vec<bool> {
+    net.confirmations.iter().map(|one| one.error.is_none()).collect()
+}
+
+/// Claims would let a follower catch up.
+fn is_claim(message: &Message) -> bool {
+    matches!(message.kind(), Kind::Primaries | Kind::Heartbeat)
+}
+
+#[test]
+fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
+    let mut net = start(&[3], None);
+    for number in 0..100 {
+        write(&mut net, add(&format!("key{number}"), 1)).unwrap();
+    }
+    let request = net.ask_later(id(1), add("a", 1));
+    net.ask_later(id(2), add("a", 1));
+    let forward = net.in_flight().find(|it| it.2.kind() == Kind::Forward).unwrap().2.clone();
+    net.lose_in_flight(Kind::Forward);
+    net.event(id(1), Event::Received { from: id(2), message: forward });
+    assert_eq!(in_flight(&net, Kind::Unit), 0);
+    end_turn(&mut net);
+    assert_eq!(in_flight(&net, Kind::Unit), 2);
+    [2, 3].into_iter().for_each(|node| net.slow_down(id(node), 20));
+    net.run(10);
+    assert_eq!(in_flight(&net, Kind::Acknowledged), 2);
+    assert!(endings(&net).is_empty() && net.take_replies().is_empty());
+    net.run(40);
+    assert_eq!(endings(&net), [true]);
+    let replies = [(request, 101), (RequestId(request.0 + 1), 102)];
+    assert_eq!(net.take_replies(), replies.map(|(to, sum)| (to, Outcome::Integer(sum), false)));
+    assert!(net.is_converged() && primary(&mut net).open_writes() == 0);
+}
+
+#[test]
+fn a_failed_turn_is_withdrawn_whole_and_fails_what_rests_on_it() {
+    for datacenters in [&[3][..], &[3, 3]] {
+        let mut net = start(datacenters, None);
+        silence(&mut net);
+        assert_eq!(write(&mut net, add("a", -100)), write(&mut net, add("b", 100)));
+        end_turn(&mut net);
+        let condition = SetCondition::IfAbsent;
+        let lock = Operation::Set { value: Vec::new(), lifetime: Lifetime::Forever, condition };
+        assert!(write(&mut net, ordered("b", lock)).is_some());
+        end_turn(&mut net);
+        net.run(2_500);
+        assert_eq!(endings(&net), [false, false]);
+        assert_eq!(heal(&mut net, &["a", "b"]), ["100", "-"]);
+    }
+}
+
+#[test]
+fn writes_of_another_level_or_beyond_the_size_begin_another_unit() {
+    let mut net = start(&[3], None);
+    let large = "v".repeat(2 << 20);
+    let calls =
+        [add("a", 1), set("b", &large), add("a", 1), Call { write: Level::One, ..add("c", 1) }];
+    let units = calls.map(|call| write(&mut net, call).unwrap());
+    assert!(units.is_sorted_by(|one, next| one < next));
+    end_turn(&mut net);
+    assert_eq!(endings(&net), [true]);
+    net.run(100);
+    assert_eq!(endings(&net), [true; 4]);
+}
+
+#[test]
+fn a_follower_counts_only_if_every_part_is_in_order() {
+    let is_confirmed = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.tap = Some(Box::new(|_, _, message| {
+            if let Message::Unit(unit) = message {
+                unit.parts[0].ops = unit.parts[0].ops[1..].to_vec().into();
+            }
+            is_claim(message)
+        }));
+        for key in ["{a}1", "{a}2", "{b}1", "{b}2"] {
+            write(&mut net, set(key, "v")).unwrap();
+        }
+        end_turn(&mut net);
+        net.run(50);
+        endings(&net) == [true]
+    };
+    assert_eq!([None, Some(Mutation::LastPartAcknowledged)].map(is_confirmed), [false, true]);
+}
+
+#[test]
+fn a_follower_counts_once_it_has_caught_up_in_every_shard() {
+    let is_confirmed_early = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.tap = Some(Box::new(|_, _, message| {
+            if let Message::Acknowledged { outcome, .. } = message {
+                *outcome = wire::Outcome::Unordered;
+            }
+            is_claim(message)
+        }));
+        net.ask_later(id(1), add("b", 1));
+        net.run(20);
+        net.tap = Some(Box::new(|_, _, message| is_claim(message)));
+        assert_eq!(write(&mut net, add("a", 1)), write(&mut net, add("b", 1)));
+        end_turn(&mut net);
+        net.run(20);
+        let is_early = endings(&net) == [true];
+        net.tap = None;
+        net.run(500);
+        assert_eq!(endings(&net), [true]);
+        is_early
+    };
+    assert_eq!([None, Some(Mutation::OneShardInSync)].map(is_confirmed_early), [false, true]);
+}
+
+#[test]
+fn a_write_that_cannot_be_undone_keeps_no_later_one() {
+    let value = |mutation| {
+        let mut net = Net::start_with(&[3], 1, |config| config.coordination.bulk_clear_min = 8);
+        net.mutate(mutation);
+        net.run(2_000);
+        let members = (0..=255).map(|member| vec![member]).collect();
+        net.ask(id(1), ordered("a", Operation::SetAdd { members }));
+        silence(&mut net);
+        write(&mut net, ordered("a", Operation::Delete)).unwrap();
+        write(&mut net, add("b", 1)).unwrap();
+        end_turn(&mut net);
+        net.run(2_500);
+        heal(&mut net, &["b"]).concat()
+    };
+    assert_eq!([None, Some(Mutation::IrrevocableJoinsUnit)].map(value), ["-", "1"]);
+}
+
+#[test]
+fn changes_leave_with_the_confirmation() {
+    let are_held = |mutation| {
+        let mut net = start(&[3], mutation);
+        let now = net.instant();
+        primary(&mut net).listen(now, Listeners { has_subscribers: true, has_readers: true });
+        write(&mut net, add("a", 1)).unwrap();
+        let mut out = Outbox::default();
+        primary(&mut net).end_turn(&mut out);
+        out.changes.is_empty()
+    };
+    assert_eq!([None, Some(Mutation::ChangesAheadOfUnit)].map(are_held), [true, false]);
+}
+
+#[test]
+fn each_shard_of_a_sharded_cluster_has_its_own_unit() {
+    let is_replicated = |mutation| {
+        let mut net = Net::start(&[5], 1);
+        net.mutate(mutation);
+        net.run(3_000);
+        let units = (0..100).filter_map(|number| write(&mut net, add(&format!("key{number}"), 1)));
+        let writes_count = units.count();
+        end_turn(&mut net);
+        net.run(20);
+        assert!(endings(&net).len() < writes_count);
+        net.is_converged() && primary(&mut net).pending_calls().next().is_none()
+    };
+    assert_eq!([None, Some(Mutation::UnitAcrossScopes)].map(is_replicated), [true, false]);
+}
+
+/// A script may run for seconds, and a crash takes back all that follows its mark.
+#[test]
+fn a_turn_leaves_before_a_transaction_begins() {
+    let sent_count = |mutation| {
+        let mut net = start(&[3], mutation);
+        write(&mut net, add("a", 1)).unwrap();
+        net.ask_later(id(1), transaction());
+        in_flight(&net, Kind::Unit)
+    };
+    assert_eq!([None, Some(Mutation::CallBeforeSeal)].map(sent_count), [2, 0]);
+}
+
+#[test]
+fn a_primary_that_is_paused_in_a_turn_writes_no_more_and_withdraws_the_rest() {
+    let run = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        write(&mut net, add("a", 1)).unwrap();
+        net.freeze(id(1));
+        net.run(3_000);
+        let has_written = write(&mut net, add("b", 1)).is_some();
+        net.stop_dropping();
+        net.run(500);
+        silence(&mut net);
+        net.thaw(id(1));
+        net.run(1);
+        end_turn(&mut net);
+        let is_withdrawn = net.notices.iter().any(|it| matches!(it.1, Notice::Withdrawn { .. }));
+        if is_withdrawn {
+            assert_eq!(heal(&mut net, &["a"]), ["100"]);
+        }
+        (has_written, is_withdrawn)
+    };
+    assert_eq!(run(None), (false, true));
+    assert_eq!(run(Some(Mutation::LeaseOfTurn)), (true, true));
+    assert_eq!(run(Some(Mutation::EventBeforeSeal)), (false, false));
+}
