@@ -3,7 +3,8 @@
 Every scenario of perf/lab/src/bin/hot_paths runs under callgrind with N and with 2N
 operations; the difference is the cost of N operations, without startup. A scenario such as
 `get-on-1` sends a command to that many simulated nodes, and counts all that they do for it, from
-the bytes of the request to those of the reply. Allocations and instructions (excluding libc)
+the bytes of the request to those of the reply; `get-on-follower` sends it to one of three that is
+not primary. Allocations and instructions (excluding libc)
 hardly vary between runs, so they are compared with perf/instructions.baseline: over 5 % more
 instructions, or 0.01 more allocations per operation (0.1 per command), is a failure. Wall time is
 the best of several runs without valgrind; it varies, so it only has a generous limit, and
@@ -32,7 +33,11 @@ TIMED_COUNT = 64 * 1024
 TIMED_RUNS = 7
 TOLERANCE = 0.05
 SKIPPED = 77
-COMMANDS = [*(f"{mix}-on-1" for mix in redis_comparison.COMMANDS), "set-on-3", "limit-on-3"]
+REPLICATED = ["get", "set", "setex", "hset5", "limit"]
+COMMANDS = [
+    *(f"{mix}-on-1" for mix in redis_comparison.COMMANDS),
+    *(f"{mix}-on-{shape}" for shape in ("3", "follower") for mix in REPLICATED),
+]
 COMMANDS_COUNT = 1024
 # A scenario's overhead is measured as another scenario and subtracted.
 OVERHEADS = {

@@ -15,7 +15,7 @@ const SETTLING_MS: u64 = 3_000;
 const CONNECTIONS_COUNT: usize = 16;
 const TIMEOUT_MS: u64 = 10_000;
 
-/// A cluster that flushes each second, and connections to its primary.
+/// A cluster that flushes each second, and connections to one of its nodes.
 pub struct Loaded<'a> {
     world: World<'a>,
     connections: Vec<Connection>,
@@ -38,17 +38,18 @@ impl<'a> Loaded<'a> {
         }
     }
 
-    /// Starts the nodes, and connects to the first, which the founders elect.
+    /// Starts the nodes, and connects to the one with an index. The founders elect the first.
     ///
     /// # Panics
     /// If it has not started.
     #[must_use]
-    pub fn start(setup: &'a Setup) -> Self {
+    pub fn start(setup: &'a Setup, index: usize) -> Self {
         let mut world = World::start(0, setup, Trace::new(None));
         world.checkers = None;
         world.machines[0].take_over(world.now);
         world.run_for(SETTLING_MS);
-        let connect = |_| world.connect_to(0, Host::accept_redis).expect("no fault keeps it down");
+        let connect =
+            |_| world.connect_to(index, Host::accept_redis).expect("no fault keeps it down");
         let connections = (0..CONNECTIONS_COUNT).map(connect).collect();
         Self { world, connections }
     }

@@ -1,4 +1,5 @@
-//! Sends the requests of `starling bench` to a simulated cluster: `commands MIX NODES COUNT`.
+//! Sends the requests of `starling bench` to a simulated cluster: `commands MIX SHAPE COUNT`.
+//! The shape is a number of nodes, or `follower` for the clients of one that is not primary.
 //!
 //! `perf/run instructions` runs it under callgrind, which counts from the start of `measure`.
 
@@ -8,14 +9,27 @@ use sim::Loaded;
 
 const KEYS_COUNT: u64 = 256;
 const VALUE_SIZE: usize = 100;
+/// A small store does not prefetch, so it is filled with some large values first.
+const BALLAST_COUNT: usize = 5;
+const BALLAST_SIZE: usize = 900_000;
 const PIPELINE: usize = 16;
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [mix, nodes, count] = arguments.as_array().context("usage: commands MIX NODES COUNT")?;
-    let (mix, setup): (Mix, _) = (mix.parse()?, Loaded::setup(nodes.parse()?));
-    let (mut cluster, mut encoder) =
-        (Loaded::start(&setup), Encoder::new(1, KEYS_COUNT, VALUE_SIZE));
+    let [mix, shape, count] = arguments.as_array().context("usage: commands MIX SHAPE COUNT")?;
+    let mix: Mix = mix.parse()?;
+    let is_at_follower = shape == "follower";
+    let setup = Loaded::setup(if is_at_follower { 3 } else { shape.parse()? });
+    let mut cluster = Loaded::start(&setup, usize::from(is_at_follower));
+    let mut encoder = Encoder::new(1, KEYS_COUNT, VALUE_SIZE);
+    let mut numbers = 0..BALLAST_COUNT;
+    let ballast = |out: &mut Vec<u8>| {
+        let value = "v".repeat(BALLAST_SIZE);
+        let set =
+            |number| format!("*3\r\n$3\r\nSET\r\n$1\r\n{number}\r\n${BALLAST_SIZE}\r\n{value}\r\n");
+        numbers.by_ref().map(|number| out.extend(set(number).as_bytes())).count()
+    };
+    cluster.round(ballast).map_err(Error::msg)?;
     cluster.round(|out| mix.encode_scripts(out)).map_err(Error::msg)?;
     // Each key is preloaded several times, so that there is an element for every pop.
     let count = count.parse()?;
