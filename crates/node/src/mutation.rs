@@ -426,6 +426,8 @@ pub enum Mutation {
     BatchForgottenEarly,
     /// A new leader answers reads before the proposal that it has found is decided.
     ReadBeforeTakeover,
+    /// A node that loses its majority runs the calls that it was sent for the primary.
+    ParkedRunUnordered,
     /// Writes run in place until the turn ends, also when the lease has run out.
     LeaseOfTurn,
     /// Messages and wake-ups are handled before the turn is sealed.

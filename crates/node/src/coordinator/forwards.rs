@@ -85,6 +85,8 @@ pub(super) struct PeerCall {
     pub(super) from: NodeId,
     pub(super) request: wire::RequestId,
     pub(super) user: UserTag,
+    /// The peer takes this node for the primary, or for a way to it.
+    pub(super) is_ordered: bool,
     /// The shard whose clock the answer must include, for the session at the forwarding node.
     pub(super) seen_of: Option<u16>,
     /// The primary's clock of that shard, if this node was only a proxy.
@@ -179,6 +181,11 @@ impl Forwards {
         self.peer_calls.get(&requester).is_some_and(|call| call.at_home.is_some())
     }
 
+    /// Whether a peer has sent a call here only for the primary to run it.
+    pub(super) fn is_for_primary(&self, requester: Requester) -> bool {
+        self.peer_calls.get(&requester).is_some_and(|call| call.is_ordered)
+    }
+
     /// Encodes a call for another node.
     pub(super) fn envelope(
         &self,
@@ -252,7 +259,7 @@ impl Forwards {
         is_sloppy: bool,
     ) {
         let Some(peer_call) = self.peer_calls.remove(&requester) else { return };
-        let PeerCall { from, request, user, seen_of, seen, written, read, at_home } = peer_call;
+        let PeerCall { from, request, user, seen_of, seen, written, read, at_home, .. } = peer_call;
         let seen = seen.or_else(|| seen_here(cx, seen_of?));
         let shown = at_home.filter(|_| !had_no_effect(&outcome));
         let causes = shown.map(|shard| causes_of(cx, from, &[shard])).unwrap_or_default();

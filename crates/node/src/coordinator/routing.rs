@@ -213,6 +213,12 @@ impl Coordinator {
                 self.fail(incoming.requester, incoming.timeout_error(error));
             } else if self.has_answered_enough() {
                 self.parked.push(Parked { incoming, since });
+            } else if route == Route::Near
+                && self.forwards.is_for_primary(incoming.requester)
+                && !cx.is_mutated(Mutation::ParkedRunUnordered)
+            {
+                // This node has lost its majority. The sender may still find the primary.
+                self.fail(incoming.requester, CallError::NoPrimary);
             } else if route != Route::Later {
                 self.dispatch(cx, incoming, route, None);
             } else if cx.due(since.plus(TIMEOUT_MS)) <= cx.now
@@ -245,8 +251,18 @@ impl Coordinator {
         let seen_of = shard.filter(|_| wants_seen);
         let (written, read) = (Vec::new(), Vec::new());
         let at_home = shard.filter(|_| matches!(role, Role::Home(_)));
-        let peer_call =
-            PeerCall { from, request, user, seen_of, seen: None, written, read, at_home };
+        let is_ordered = role.is_ordered();
+        let peer_call = PeerCall {
+            from,
+            request,
+            user,
+            is_ordered,
+            seen_of,
+            seen: None,
+            written,
+            read,
+            at_home,
+        };
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         // An answer to another datacenter names its causes, which unsealed writes are not yet.

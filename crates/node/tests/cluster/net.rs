@@ -540,9 +540,10 @@ impl Net {
         self.flights.values()
     }
 
-    /// Drops the messages of one kind that are on their way.
-    pub fn lose_in_flight(&mut self, kind: Kind) {
-        self.flights.retain(|_, (.., message)| message.kind() != kind);
+    /// Takes the next message of a kind out of the network.
+    pub fn take_in_flight(&mut self, kind: Kind) -> Message {
+        let mut found = self.flights.extract_if(.., |_, (.., message)| message.kind() == kind);
+        found.next().map(|(_, (.., message))| message).unwrap()
     }
 
     /// Whether all owners of every shard have equal clocks and digests.

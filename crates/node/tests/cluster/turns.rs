@@ -47,8 +47,7 @@ fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
     }
     let request = net.ask_later(id(1), add("a", 1));
     net.ask_later(id(2), add("a", 1));
-    let forward = net.in_flight().find(|it| it.2.kind() == Kind::Forward).unwrap().2.clone();
-    net.lose_in_flight(Kind::Forward);
+    let forward = net.take_in_flight(Kind::Forward);
     net.event(id(1), Event::Received { from: id(2), message: forward });
     assert_eq!(in_flight(&net, Kind::Unit), 0);
     end_turn(&mut net);

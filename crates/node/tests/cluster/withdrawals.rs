@@ -329,3 +329,22 @@ fn a_killed_script_is_not_run_again_at_the_next_primary() {
     assert!(is_run_again(false));
     assert!(!is_run_again(true));
 }
+
+/// Seed 5006 of `ordeal`: the answer was stale, although the client's node had given up no order.
+#[test]
+fn a_deposed_primary_does_not_answer_a_forwarded_read_by_itself() {
+    let unordered_count = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.ask_later(id(2), ordered("a", Operation::Get));
+        let forward = net.take_in_flight(wire::Kind::Forward);
+        silence(&mut net);
+        while net.nodes[&id(1)].has_lease(0) {
+            net.run(1);
+        }
+        net.event(id(1), Event::Received { from: id(2), message: forward });
+        net.isolate(id(1));
+        net.run(1_400);
+        net.nodes[&id(1)].primary_counts().unordered
+    };
+    assert_eq!([None, Some(Mutation::ParkedRunUnordered)].map(unordered_count), [0, 1]);
+}
