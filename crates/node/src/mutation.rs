@@ -432,7 +432,7 @@ pub enum Mutation {
     LeaseOfTurn,
     /// Messages and wake-ups are handled before the turn is sealed.
     EventBeforeSeal,
-    /// A transaction, or another call that cannot join a turn, runs before that is sealed.
+    /// A call that cannot join a turn runs before that is sealed.
     CallBeforeSeal,
     /// The writes of a turn are one unit, also if their shards have different owners.
     UnitAcrossScopes,

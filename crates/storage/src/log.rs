@@ -363,6 +363,7 @@ impl Log {
         if self.buffer.is_empty() {
             return Ok(());
         }
+        self.mark_transaction();
         if self.marks.last < self.end() {
             self.stamp();
         }

@@ -10,13 +10,14 @@ use api::{
 use cells::types::Item;
 use cells::{KeyAddress, Op, OwnedOp};
 use replica::Prefetch;
+use smallvec::smallvec;
 
 use super::Coordinator;
 use super::disk_reads::{DiskWaits, attempt};
 use super::reads::is_one;
 use super::tentative::{rests_on_tentative, settle_under, tentatively};
 use super::turn::{Promise, consistency_of, is_plain};
-use super::writes::{lack_of_space, refusal};
+use super::writes::{Written, lack_of_space, refusal};
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::UnitId;
@@ -173,7 +174,8 @@ impl Coordinator {
             && rests_on_tentative(cx, shard, call, &outcome)
         {
             if is_tentative {
-                return Some((outcome, Some(self.turn.join(cx, shard, promise, ops, None))));
+                let unit = self.turn.join(cx, shard, promise, Written::new(), None);
+                return Some((outcome, Some(unit)));
             }
             settle_under(cx, shard, call);
         }
@@ -233,7 +235,7 @@ impl Coordinator {
         if count > 0 {
             self.sessions.wrote(Some(session), shard);
             if let Admission::InTurn(promise) = admission {
-                return Some(self.turn.join(cx, shard, promise, ops, None));
+                return Some(self.turn.join(cx, shard, promise, smallvec![(shard, ops)], None));
             }
             cx.unstable.insert(shard);
             track_unreplicated(cx, count as u64);

@@ -20,6 +20,7 @@ use super::fast_path::execute_point;
 use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_under, tentatively};
+use super::turn::Promise;
 use super::writes::{Written, admit_call, are_shards_united, lack_of_space, writes_account};
 use crate::cluster::levels::{AckPolicy, implies_local_quorum};
 use crate::context::Context;
@@ -206,8 +207,13 @@ impl Admitted {
         kind == ReplicaKind::Owned
             && self.group.is_none()
             && self.written_size < MESSAGE_SIZE_MAX
-            && (self.written.len() == 1
+            && (self.written.len() <= 1
                 || are_shards_united(cx) && fallback_nodes(cx, shard).is_empty())
+    }
+
+    /// The level of its writes. Scripts and libraries are stored at `local_quorum`.
+    fn level(&self) -> Level {
+        self.level.unwrap_or(Level::LocalQuorum)
     }
 
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
@@ -332,7 +338,7 @@ impl Coordinator {
         let run = |cx: &mut Context| running.attempt(cx, (shard, call), run);
         let executed = tentatively(cx, shard, is_tentative, run);
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
-            cx.store.end_transaction();
+            cx.store.end_transaction().then(|| self.turn.close_units());
             cx.order.transaction_time = None;
         }
         match executed {
@@ -374,6 +380,10 @@ impl Coordinator {
         (requester, session): (Requester, Option<SessionId>),
         ended: &Admitted,
     ) {
+        for (_, shard) in ended.written.keys() {
+            self.forwards.note_written(cx, requester, *shard);
+            self.sessions.wrote(session, *shard);
+        }
         for shard in ended.used.iter().copied().filter(|_| ended.at.1 == ReplicaKind::Owned) {
             self.sessions.used(session, shard);
             if shard != ended.at.0 && !ended.written.keys().any(|(_, of)| *of == shard) {
@@ -382,91 +392,144 @@ impl Coordinator {
         }
     }
 
-    /// Replicates a transaction's writes.
-    pub(crate) fn commit(
-        &mut self,
-        cx: &mut Context,
-        AtomicCommand { id, reply_to, session, is_killed, .. }: AtomicCommand,
-        reply: Vec<u8>,
-    ) {
-        cx.store.end_transaction();
+    /// Whether the running transaction, which has ended, needs no more than a call of the turn.
+    pub(crate) fn may_commit_in_turn(&self, cx: &Context, command: &AtomicCommand) -> bool {
+        let running = self.transactions.admitted.front().expect("a transaction is running");
+        let is_plain =
+            |shard| self.primaries.leads(cx.now, shard) && fallback_nodes(cx, shard).is_empty();
+        self.turn.is_open
+            && !cx.topology.is_sole_owner(running.at.0)
+            && !self.is_in_transaction()
+            && !command.is_from_afar
+            && running.is_run_as_primary
+            && running.is_one_request(cx)
+            && running
+                .written
+                .iter()
+                .all(|((_, shard), ops)| is_plain(*shard) && !writes_account(ops))
+            && match running.finality {
+                Finality::Final => true,
+                Finality::Tentative => !running.is_irrevocable(cx),
+                Finality::Deposed => false,
+            }
+    }
+
+    /// Ends the running transaction, and returns it.
+    fn end_running(&mut self, cx: &mut Context, command: &AtomicCommand) -> Admitted {
+        let requester = command.reply_to.requester;
+        if cx.store.end_transaction() {
+            self.turn.close_units();
+        }
         cx.unfinished.clear();
         cx.order.transaction_time = None;
         if self.is_in_transaction() {
             self.transactions.run_time = RunTime::Short;
             self.primaries.schedule_now();
         }
-        self.pipelines.end(reply_to.requester, cx.deadline());
-        let running = self.transactions.admitted.pop_front().filter(|running| running.id == id);
+        self.pipelines.end(requester, cx.deadline());
+        let running = self.transactions.admitted.pop_front().filter(|one| one.id == command.id);
         let running =
             running.expect("the driver runs every transaction, in the order of admission");
-        if running.finality != Finality::Final && running.is_irrevocable(cx) {
-            running.written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
-        }
         running.group.inspect(|id| self.groups.keep_said(cx, *id));
-        self.note_used(cx, (reply_to.requester, session), &running);
-        let is_one_request = running.is_one_request(cx);
-        let Admitted { at: (own, kind), written, level, is_deposed, finality, rests_on, .. } =
-            running;
-        // Scripts and libraries are stored at this level.
-        let level = level.unwrap_or(Level::LocalQuorum);
-        if kind == ReplicaKind::Fallback {
+        self.note_used(cx, (requester, command.session), &running);
+        if let (shard, ReplicaKind::Fallback) = running.at {
             cx.fallbacks.transactions_count -= 1;
-            self.saw_fallback(cx, session, own);
+            self.saw_fallback(cx, command.session, shard);
+        }
+        running
+    }
+
+    /// Has a transaction's writes replicated with the rest of the turn.
+    pub(crate) fn commit_in_turn(
+        &mut self,
+        cx: &mut Context,
+        command: &AtomicCommand,
+        reply: Vec<u8>,
+    ) {
+        let ended = self.end_running(cx, command);
+        let ReplyTo { requester, is_sloppy, .. } = command.reply_to;
+        let outcome = Outcome::Value(reply);
+        let first = ended.written.keys().next().map(|(_, shard)| *shard);
+        let Some(shard) = first.or(ended.rests_on) else {
+            cx.changes.hold(Some(requester));
+            return self.reply(requester, outcome, is_sloppy);
+        };
+        let promise =
+            Promise { level: ended.level(), is_tentative: ended.finality == Finality::Tentative };
+        let written = self.take_written(cx, command, ended, &outcome);
+        self.turn.join(cx, shard, promise, written, Some(Queued { requester, outcome, is_sloppy }));
+    }
+
+    /// Replicates a transaction's writes by themselves.
+    pub(crate) fn commit(&mut self, cx: &mut Context, command: &AtomicCommand, reply: Vec<u8>) {
+        let ended = self.end_running(cx, command);
+        let AtomicCommand { id, reply_to, is_killed, .. } = *command;
+        let Admitted { at: (_, kind), ref written, finality, .. } = ended;
+        if finality != Finality::Final && ended.is_irrevocable(cx) {
+            written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
         }
         // Another primary may have spent the same rights meanwhile.
         let is_lost =
             |shard| !self.primaries.leads(cx.now, shard) && !cx.topology.is_sole_owner(shard);
-        let is_deposed = is_deposed
+        let is_deposed = ended.is_deposed
             || written.iter().any(|((_, shard), ops)| writes_account(ops) && is_lost(*shard));
         let requester = reply_to.requester;
         cx.changes.hold(Some(requester));
-        let outcome = match is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
-            true => Outcome::Failed(CallError::Unanswered),
+        let outcome = if is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
+            Outcome::Failed(CallError::Unanswered)
+        } else if finality == Finality::Deposed && written.is_empty() {
             // It may have read between the writes of the next primary.
-            false if finality == Finality::Deposed && written.is_empty() => {
-                Outcome::Failed(if is_killed { CallError::Killed } else { CallError::NoPrimary })
-            }
-            false => Outcome::Value(reply),
-        };
-        if let Some(shard) = rests_on.filter(|_| written.is_empty()) {
-            let reply = Queued { requester, outcome, is_sloppy: reply_to.is_sloppy };
-            self.reply_when_settled(shard, cx.deadline(), reply);
-        } else if written.is_empty() {
-            self.reply(requester, outcome, reply_to.is_sloppy);
+            Outcome::Failed(if is_killed { CallError::Killed } else { CallError::NoPrimary })
         } else {
-            let shards = written.keys().map(|(_, shard)| *shard);
-            self.issue_receipt(cx, reply_to, (own, shards), level, &outcome);
-            for (_, shard) in written.keys() {
-                self.forwards.note_written(cx, requester, *shard);
-                self.sessions.wrote(session, *shard);
-            }
-            // The transaction may have run past the caller's deadline.
-            let reply_to = ReplyTo { deadline: reply_to.deadline.max(cx.deadline()), ..reply_to };
-            let written: Written =
-                written.into_iter().map(|((_, shard), ops)| (shard, ops)).collect();
-            if is_one_request {
-                let level = level_for(cx, level, &written);
-                self.replicate_unit(cx, reply_to, level, outcome, written);
-            } else {
-                self.replicate_parts(cx, (id, kind), reply_to, level, outcome, written);
-            }
+            Outcome::Value(reply)
+        };
+        if let Some(shard) = ended.rests_on.filter(|_| written.is_empty()) {
+            let reply = Queued { requester, outcome, is_sloppy: reply_to.is_sloppy };
+            return self.reply_when_settled(shard, cx.deadline(), reply);
         }
+        if written.is_empty() {
+            return self.reply(requester, outcome, reply_to.is_sloppy);
+        }
+        // The transaction may have run past the caller's deadline.
+        let reply_to = ReplyTo { deadline: reply_to.deadline.max(cx.deadline()), ..reply_to };
+        let level = ended.level();
+        let is_one_request = ended.is_one_request(cx);
+        let written = self.take_written(cx, command, ended, &outcome);
+        if is_one_request {
+            let level = level_for(cx, level, &written);
+            self.replicate_unit(cx, reply_to, level, outcome, written);
+        } else {
+            let reply = Queued { requester, outcome, is_sloppy: false };
+            self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
+            let reply_to = ReplyTo { requester: Requester::Transaction(id), ..reply_to };
+            self.replicate_parts(cx, kind, reply_to, level, written);
+        }
+    }
+
+    /// Issues the receipt of a transaction that has written, and returns its writes.
+    fn take_written(
+        &mut self,
+        cx: &Context,
+        command: &AtomicCommand,
+        ended: Admitted,
+        outcome: &Outcome,
+    ) -> Written {
+        if !ended.written.is_empty() {
+            let shards = ended.written.keys().map(|(_, shard)| *shard);
+            self.issue_receipt(cx, command.reply_to, (ended.at.0, shards), ended.level(), outcome);
+        }
+        ended.written.into_iter().map(|((_, shard), ops)| (shard, ops)).collect()
     }
 
     /// Replicates a transaction with a request for each part.
     fn replicate_parts(
         &mut self,
         cx: &mut Context,
-        (id, kind): (TransactionId, ReplicaKind),
+        kind: ReplicaKind,
         reply_to: ReplyTo,
         level: Level,
-        outcome: Outcome,
         written: Written,
     ) {
-        let reply = Queued { requester: reply_to.requester, outcome, is_sloppy: false };
-        self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
-        let reply_to = ReplyTo { requester: Requester::Transaction(id), ..reply_to };
         for (shard, ops) in written {
             if kind == ReplicaKind::Fallback {
                 self.replicate_from_fallback(cx, reply_to, shard, level, (Outcome::Done, ops));

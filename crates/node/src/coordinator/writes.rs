@@ -110,7 +110,8 @@ impl Coordinator {
         let ReplyTo { requester, is_sloppy, deadline, ack_policy } = reply_to;
         let reply = Queued { requester, outcome, is_sloppy };
         if self.turn.is_joining && ack_policy == AckPolicy::WithPrimary {
-            self.turn.join(cx, shard, promise, ops, Some(reply));
+            let written = if ops.is_empty() { Written::new() } else { smallvec![(shard, ops)] };
+            self.turn.join(cx, shard, promise, written, Some(reply));
             return;
         }
         self.seal(cx);

@@ -21,9 +21,14 @@ impl Node<dyn Store> {
         out: &mut Outbox,
     ) {
         self.cx.now = now;
-        self.with_outbox(out, |node| {
+        self.with_outbox(out, move |node| {
+            if node.deferred.is_empty() && node.coordinator.may_commit_in_turn(&node.cx, &command) {
+                node.coordinator.commit_in_turn(&mut node.cx, &command, reply);
+                return node.run_effects();
+            }
+            node.seal();
             node.replication.begin_unit();
-            node.coordinator.commit(&mut node.cx, command, reply);
+            node.coordinator.commit(&mut node.cx, &command, reply);
             node.run_effects();
             node.replication.end_unit(&mut node.cx);
             node.coordinator.withdraw_if_due(&mut node.cx);
@@ -78,7 +83,10 @@ impl Node<dyn Store> {
     /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
     /// wait. Once it has written, so must everything that touches a replica.
     pub fn suspend_transaction(&mut self, run_time: RunTime, out: &mut Outbox) {
-        self.with_outbox(out, |node| node.coordinator.suspend_transaction(&mut node.cx, run_time));
+        self.with_outbox(out, |node| {
+            node.coordinator.suspend_transaction(&mut node.cx, run_time);
+            node.seal();
+        });
     }
 
     /// Lets the writes that this node makes as primary wait for [`Self::end_turn`], and be

@@ -35,6 +35,10 @@ pub(super) struct Deferred {
 }
 
 impl Deferred {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.linked.is_empty() && !self.has_tasks && !self.has_round
+    }
+
     /// Drops what came on a link that is gone.
     pub(super) fn forget(&mut self, peer: NodeId) {
         self.messages.retain(|(from, ..)| *from != peer);

@@ -1,12 +1,12 @@
 //! The writes of a turn are replicated as one unit, and share its fate.
 
 use api::{Call, Level, Lifetime, Listeners, Operation, Outcome, SessionId, SetCondition};
-use node::{Event, Mutation, Node, Notice, Outbox, RequestId, UnitId};
+use node::{Event, Mutation, Node, Notice, Outbox, RequestId, RunTime, UnitId};
 use storage::MemoryStore;
 use wire::{Kind, Message};
 
 use crate::net::{Net, id};
-use crate::withdrawals::{add, heal, ordered, set, silence, start, transaction};
+use crate::withdrawals::{add, begin, finish, heal, ordered, set, silence, start};
 
 fn primary(net: &mut Net) -> &mut Node<MemoryStore> {
     net.nodes.get_mut(&id(1)).unwrap()
@@ -187,13 +187,33 @@ fn each_shard_of_a_sharded_cluster_has_its_own_unit() {
     assert_eq!([None, Some(Mutation::UnitAcrossScopes)].map(is_replicated), [true, false]);
 }
 
-/// A script may run for seconds, and a crash takes back all that follows its mark.
 #[test]
-fn a_turn_leaves_before_a_transaction_begins() {
+fn a_transaction_joins_the_turn_and_one_that_is_suspended_holds_nothing_up() {
+    let mut net = start(&[3], None);
+    let first = write(&mut net, add("a", 1));
+    let quick = begin(&mut net, &[add("a", -50), add("b", 50)]);
+    assert!(finish(&mut net, quick).sends.is_empty());
+    assert_eq!(write(&mut net, add("b", 1)), first);
+    let slow = begin(&mut net, &[add("a", -50), add("c", 50)]);
+    let mut out = Outbox::default();
+    primary(&mut net).suspend_transaction(RunTime::Long, &mut out);
+    let sent = out.sends.iter().map(|(_, message)| message.ops().count());
+    assert_eq!(Vec::from_iter(sent), [4, 4]);
+    net.take_outbox(id(1), out);
+    end_turn(&mut net);
+    net.run(50);
+    assert_eq!((endings(&net), net.take_replies().len()), (vec![true], 1));
+    let out = finish(&mut net, slow);
+    net.take_outbox(id(1), out);
+    assert_eq!(heal(&mut net, &["a", "b", "c"]), ["1", "51", "50"]);
+}
+
+#[test]
+fn a_turn_leaves_before_a_call_that_asks_other_owners() {
     let sent_count = |mutation| {
         let mut net = start(&[3], mutation);
         write(&mut net, add("a", 1)).unwrap();
-        net.ask_later(id(1), transaction());
+        net.ask_later(id(1), Call { read: Level::Quorum, ..ordered("a", Operation::Get) });
         in_flight(&net, Kind::Unit)
     };
     assert_eq!([None, Some(Mutation::CallBeforeSeal)].map(sent_count), [2, 0]);

@@ -55,7 +55,7 @@ pub fn heal(net: &mut Net, keys: &[&str]) -> Vec<String> {
 }
 
 /// Begins a transaction at the primary, and runs its calls.
-fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
+pub fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
     net.ask_later(id(1), transaction());
     let ((_, command), now) = (net.commands.pop().unwrap(), net.instant());
     for call in calls {
@@ -64,7 +64,7 @@ fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
     command
 }
 
-pub fn transaction() -> Call {
+fn transaction() -> Call {
     let (command, reads) = (Vec::new(), Reads::All);
     let unit = Operation::Atomic {
         command,
@@ -77,7 +77,7 @@ pub fn transaction() -> Call {
     ordered("a", unit)
 }
 
-fn finish(net: &mut Net, command: node::AtomicCommand) -> Outbox {
+pub fn finish(net: &mut Net, command: node::AtomicCommand) -> Outbox {
     let (now, mut out) = (net.instant(), Outbox::default());
     net.nodes.get_mut(&id(1)).unwrap().finish_transaction(now, command, Vec::new(), &mut out);
     out

@@ -8,13 +8,16 @@
 //! Invariants: what is written outside a transaction ends with a mark; nothing is promised, no
 //! checkpoint begins and no segment is removed on the strength of what follows the last one. So
 //! recovery may cut the log there.
+//!
+//! A transaction needs a mark before it only if a part of it is written while it is open. Most end
+//! sooner, and are then one with the rest of their turn.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use super::Log;
 use super::history::UNORDERED;
-use super::record::{Body, Position};
+use super::record::{self, Body, MARK_BYTES, Position, Record};
 use super::segment::file_name;
 use crate::disk::Disk;
 use crate::options::Options;
@@ -34,7 +37,19 @@ pub(super) struct Marks {
     pub(super) is_unordered: bool,
     pub(super) was_unordered: bool,
     pub(super) is_in_transaction: bool,
+    start: Option<TransactionStart>,
     pub(super) index: MarkIndex,
+}
+
+/// What precedes the open transaction, if the log did not end with a mark when that began.
+#[derive(Clone, Copy, Debug)]
+enum TransactionStart {
+    /// A record in the buffer that is as long as a mark, and what that would hold.
+    Reserved {
+        at: Position,
+        time: u64,
+    },
+    Marked,
 }
 
 impl Marks {
@@ -97,14 +112,53 @@ impl LogOrder for Log {
 }
 
 impl Log {
-    /// Ends what came before with a mark, and writes no other until the transaction ends.
+    /// Keeps a place for a mark after what came before, and writes no other until the transaction
+    /// ends.
     pub(crate) fn begin_transaction(&mut self) {
-        self.mark();
+        if self.is_mark_due() {
+            self.stamp();
+            let reserved = TransactionStart::Reserved { at: self.end(), time: self.marks.next() };
+            self.marks.start = Some(reserved);
+            // It repeats what is known, so nothing is lost if it gives way.
+            self.push(0, Body::Synced { through: self.stamped });
+        }
         self.marks.is_in_transaction = true;
     }
 
-    pub(crate) const fn end_transaction(&mut self) {
+    /// Returns whether a mark has been put before the transaction.
+    pub(crate) fn end_transaction(&mut self) -> bool {
         self.marks.is_in_transaction = false;
+        let start = self.marks.start.take();
+        // A script may try many writes that change nothing, each as a transaction's first.
+        if let Some(TransactionStart::Reserved { at, .. }) = start
+            && at.0 + MARK_BYTES == self.end().0
+        {
+            self.buffer.truncate((at.offset() - self.written.offset()) as usize);
+        }
+        matches!(start, Some(TransactionStart::Marked))
+    }
+
+    /// Puts the mark before an open transaction, because the buffer is about to be written.
+    pub(super) fn mark_transaction(&mut self) {
+        let Some(TransactionStart::Reserved { at, time }) = self.marks.start else { return };
+        self.marks.start = Some(TransactionStart::Marked);
+        let mut mark = Vec::new();
+        record::encode(&mut mark, at, &Record { shard: 0, sequence: 0, body: Body::Mark { time } });
+        let reserved = &mut self.buffer[(at.offset() - self.written.offset()) as usize..];
+        assert_eq!(record::decode(reserved, at).map(|(_, size)| size), Some(mark.len()));
+        reserved[..mark.len()].copy_from_slice(&mark);
+        self.note_mark(Position(at.0 + mark.len() as u64), time);
+    }
+
+    fn is_mark_due(&self) -> bool {
+        let Marks { last, is_unordered, was_unordered, is_in_transaction, .. } = self.marks;
+        !is_in_transaction && (last < self.end() || is_unordered != was_unordered)
+    }
+
+    fn note_mark(&mut self, end: Position, time: u64) {
+        self.marks.last = end;
+        self.marks.was_unordered = time & UNORDERED != 0;
+        self.marks.index.note(end, time);
     }
 
     pub(crate) const fn is_in_transaction(&self) -> bool {
@@ -132,12 +186,10 @@ impl Log {
 
     /// Appends a mark if there is news since the last one, unless a transaction is open.
     pub(crate) fn mark(&mut self) {
-        let Marks { last, is_unordered, was_unordered, .. } = self.marks;
-        if !self.marks.is_in_transaction && (last < self.end() || is_unordered != was_unordered) {
+        if self.is_mark_due() {
             self.stamp();
             self.push(0, Body::Mark { time: self.marks.next() });
-            (self.marks.last, self.marks.was_unordered) = (self.end(), is_unordered);
-            self.marks.index.note(self.marks.last, self.marks.next());
+            self.note_mark(self.end(), self.marks.next());
             for (_, mark) in &mut self.obsolete {
                 mark.get_or_insert(self.marks.last);
             }

@@ -29,7 +29,7 @@ fn write(store: &mut DurableStore, answered: &mut u64) -> Result<(), StoreError>
             *answered = first;
         }
         append(store, first + 9..first + 10)?;
-        store.end_transaction();
+        assert!(store.end_transaction());
     }
     Ok(())
 }
@@ -63,6 +63,27 @@ fn a_crash_at_any_write_leaves_whole_transactions_and_all_that_were_answered() {
         let kept = count(&mut open(&disk).unwrap());
         assert!(kept.is_multiple_of(10) && kept >= answered, "seed {seed}: {kept}, {answered}");
         assert_eq!(count(&mut open(&disk).unwrap()), kept, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_transaction_that_ends_in_its_turn_is_one_with_it() {
+    for seed in 0..100 {
+        let disk = SimDisk::new(seed);
+        let mut store = open(&disk).unwrap();
+        append(&mut store, 0..10).unwrap();
+        for counters in [10..20, 20..20, 20..30] {
+            let before = store.flush_ticket();
+            store.begin_transaction();
+            append(&mut store, counters.clone()).unwrap();
+            assert!(!store.end_transaction());
+            assert_eq!(store.flush_ticket() == before, counters.is_empty());
+        }
+        disk.die_at(disk.change_count() + seed % 4);
+        _ = store.commit_turn(storage::Millis(0));
+        drop(store);
+        disk.crash(Crash::Power);
+        assert!(count(&mut open(&disk).unwrap()).is_multiple_of(30), "seed {seed}");
     }
 }
 
