@@ -76,6 +76,15 @@ pub(super) struct ForwardedAnswer {
 }
 coded_struct!(ForwardedAnswer { is_sloppy, seen, written, read, causes, outcome });
 
+/// Room for most calls, and for all of an answer but its outcome.
+const SIZE_USUAL: usize = 192;
+
+pub(super) fn encode_answer(answer: &ForwardedAnswer) -> Vec<u8> {
+    let mut out = Vec::with_capacity(SIZE_USUAL + answer.outcome.size());
+    answer.put(&mut out);
+    out
+}
+
 /// Encodes a [`ForwardedCall`] without copying the call first.
 pub(super) fn encode_call(
     call: &Call,
@@ -84,7 +93,7 @@ pub(super) fn encode_call(
     wants_seen: bool,
     timeout_ms: u64,
 ) -> Vec<u8> {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(SIZE_USUAL);
     timeout_ms.put(&mut out);
     role.put(&mut out);
     causes.put(&mut out);

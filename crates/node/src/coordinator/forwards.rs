@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Outcome, UserTag};
 use causality::{Clock, Instant, NodeId};
-use codec::Coded;
 use wire::{Causes, Message};
 
 use super::call::IncomingCall;
@@ -263,7 +262,8 @@ impl Forwards {
         let seen = seen.or_else(|| seen_here(cx, seen_of?));
         let shown = at_home.filter(|_| !had_no_effect(&outcome));
         let causes = shown.map(|shard| causes_of(cx, from, &[shard])).unwrap_or_default();
-        let bytes = ForwardedAnswer { outcome, seen, written, read, is_sloppy, causes }.to_bytes();
+        let answer = ForwardedAnswer { outcome, seen, written, read, is_sloppy, causes };
+        let bytes = envelope::encode_answer(&answer);
         self.windows.note_sent(cx, (from, user), request, bytes.len());
         cx.send(from, Message::Forwarded { request, bytes: bytes.into() });
     }

@@ -1,6 +1,6 @@
 //! Prefetching: loads the memory that the next events will read, for all of them at once.
 
-use api::{Call, PointOperation};
+use api::{Call, CallOrder, PointOperation};
 use cells::KeyAddress;
 use cells::types::Item;
 use replica::{Prefetch, prefetch};
@@ -66,7 +66,11 @@ impl Node<dyn Store> {
         event: &'a Event,
     ) -> impl Iterator<Item = (u16, Prefetch<'a>)> + use<'a> {
         let called = match event {
-            Event::Called { call, .. } => self.prefetch_of_call(call),
+            Event::Called { call, .. } => self.prefetch_of_call(call).filter(|(shard, _)| {
+                // Most other calls are forwarded.
+                call.order == CallOrder::Near
+                    || self.coordinator.primaries.leads(self.cx.now, *shard)
+            }),
             _ => None,
         };
         let first = match event {
