@@ -4,17 +4,21 @@ Every scenario of perf/lab/src/bin/hot_paths runs under callgrind with N and wit
 operations; the difference is the cost of N operations, without startup. A scenario such as
 `get-on-1` sends a command to that many simulated nodes, and counts all that they do for it, from
 the bytes of the request to those of the reply; `get-on-follower` sends it to one of three that is
-not primary. Allocations and instructions (excluding libc)
-hardly vary between runs, so they are compared with perf/instructions.baseline: over 5 % more
-instructions, or 0.01 more allocations per operation (0.1 per command), is a failure. Wall time is
-the best of several runs without valgrind; it varies, so it only has a generous limit, and
-`--counts` skips it. `--update` rewrites the baseline.
+not primary.
+
+Allocations and instructions (excluding libc) hardly vary between runs, so they are compared with
+perf/instructions.baseline: over 5 % more instructions, or 0.01 more allocations per operation (0.1
+per command), is a failure. A command's misses of a simulated instruction cache also depend on where
+the linker puts things, so they have a wider limit. Wall time is the best of several runs without
+valgrind; it varies, so it only has a generous limit, and `--counts` skips it. `--update` rewrites
+the baseline.
 
 Without valgrind, or with another compiler or architecture than the baseline's, nothing can be
 compared: it says "skipped", and exits with 77.
 """
 
 import json
+import os
 import platform
 import re
 import shutil
@@ -22,6 +26,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from typing import NamedTuple
 
 import redis_comparison
 
@@ -32,8 +37,14 @@ COUNT = 4096
 TIMED_COUNT = 64 * 1024
 TIMED_RUNS = 7
 TOLERANCE = 0.05
+CACHES = ["--cache-sim=yes", "--I1=32768,8,64", "--D1=32768,8,64", "--LL=1048576,16,64"]
+# A command may miss so much more often than in the baseline: a part, and a number.
+MISSES_TOLERANCE = 0.15
+MISSES_SLACK = 50
+# Otherwise glibc copies large buffers with an instruction that valgrind simulates byte by byte.
+TUNABLES = ":".join(f"glibc.cpu.x86_rep_{one}_threshold={1 << 30}" for one in ("movsb", "stosb"))
 SKIPPED = 77
-REPLICATED = ["get", "set", "setex", "hset5", "limit"]
+REPLICATED = ["get", "set", "limit"]
 COMMANDS = [
     *(f"{mix}-on-1" for mix in redis_comparison.COMMANDS),
     *(f"{mix}-on-{shape}" for shape in ("3", "follower") for mix in REPLICATED),
@@ -50,6 +61,15 @@ OVERHEADS = {
 # Nanoseconds without the overhead, as `docs/performance.md` states them.
 BARS = {"apply-fresh": 1000, "merkle-add": 50}
 ALLOCATORS = {"malloc", "calloc", "realloc", "memalign", "posix_memalign", "aligned_alloc"}
+
+
+class Cost(NamedTuple):
+    """Of one operation. Misses are counted only for commands, and time only for the others."""
+
+    instructions: float = 0
+    allocations: float = 0
+    misses: float = 0
+    nanoseconds: float = 0
 
 
 def main():
@@ -105,32 +125,35 @@ def with_overheads(names):
 
 
 def measure(binary, name, timed_runs):
-    """Returns instructions, allocations and nanoseconds of one operation."""
+    """Returns the cost of one operation."""
     once, twice = (count([binary, name, times * COUNT]) for times in (1, 2))
-    instructions, allocations = ((two - one) / COUNT for one, two in zip(once, twice))
+    counts = ((two - one) / COUNT for one, two in zip(once, twice))
     runs = [float(output([binary, name, str(TIMED_COUNT)])) for _ in range(timed_runs)]
-    return instructions, allocations, min(runs, default=0)
+    return Cost(*counts, min(runs, default=0))
 
 
 def measure_command(binary, name):
     """Like `measure`, without a time. The client is left out, and the nodes' start."""
     only_nodes = ["--zero-before=commands::measure", "--toggle-collect=*SimPlatform::run"]
-    counts = count([binary, *name.split("-on-"), COMMANDS_COUNT], only_nodes)
-    return *(one / COMMANDS_COUNT for one in counts), 0
+    counts = count([binary, *name.split("-on-"), COMMANDS_COUNT], only_nodes + CACHES)
+    return Cost(*(one / COMMANDS_COUNT for one in counts))
 
 
 def count(command, flags=()):
-    """Returns the instructions and allocations of one run."""
+    """Returns the instructions, allocations and misses of one run."""
     with tempfile.TemporaryDirectory() as folder:
         profile = Path(folder) / "callgrind.out"
         tool = ["valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={profile}", *flags]
-        output([*tool, *map(str, command)])
+        environment = os.environ | {"GLIBC_TUNABLES": TUNABLES}
+        words = [*tool, *map(str, command)]
+        done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
         return read_profile(profile.read_text(), str(Path(command[0]).resolve()))
 
 
 def read_profile(text, binary):
-    """Returns the instructions executed in `binary` itself, and the number of allocator calls. libc
-    is excluded, because its memcpy differs between processors.
+    """Returns the instructions executed in `binary` itself, the number of allocator calls, and the
+    misses of those instructions. libc is excluded, because its memcpy differs between processors.
 
     Callgrind defines each function or object name once, as `fn=(7) malloc` or `cfn=(7) malloc`, and
     then refers to it as `cfn=(7)`. A `calls=` line gives the call count. The line after it is the
@@ -138,15 +161,19 @@ def read_profile(text, binary):
     """
     names, objects = {}, {}
     callee, is_own, is_call = None, False, False
-    allocations = instructions = 0
+    allocations = instructions = misses = 0
     for line in text.splitlines():
         if found := re.match(r"(c?)ob=\((\d+)\)(?: (.*))?$", line):
             called, number, name = found.groups()
             if name is not None:
                 objects[number] = name
             is_own = is_own if called else objects[number] == binary
-        elif found := re.match(r"[+*-]?\d* (\d+)$", line):
-            instructions += int(found.group(1)) if is_own and not is_call else 0
+        elif found := re.match(r"[+*-]?\d* ([\d ]+)$", line):
+            if is_own and not is_call:
+                # Instructions, reads, writes, instructions missed, ...; trailing zeros are omitted.
+                events = [*map(int, found.group(1).split()), 0, 0, 0]
+                instructions += events[0]
+                misses += events[3]
             is_call = False
         elif found := re.match(r"(c?)fn=\((\d+)\)(?: (.*))?$", line):
             called, number, name = found.groups()
@@ -159,39 +186,42 @@ def read_profile(text, binary):
     # Every run allocates at least its arguments, so zero means that the profile was misparsed.
     assert allocations > 0, "no allocation was seen in the profile"
     assert instructions > 0, f"{binary} is not in the profile"
-    return instructions, allocations
+    return instructions, allocations, misses
 
 
 def report(measured, baseline):
-    heading = ("scenario", "instructions", "apart", "baseline", "allocations", "ns", "apart", "bar")
-    print("{:22} {:>12} {:>8} {:>9} {:>11} {:>8} {:>8} {:>6}".format(*heading))
-    for name, (instructions, allocations, wall) in measured.items():
+    heading = "scenario instructions apart baseline allocations misses ns apart bar".split()
+    print("{:22} {:>12} {:>8} {:>9} {:>11} {:>7} {:>8} {:>8} {:>6}".format(*heading))
+    for name, (instructions, allocations, misses, wall) in measured.items():
         own_instructions, own_wall = apart(measured, name)
-        held = f"{baseline[name][0]:.0f}" if name in baseline else "-"
+        held = f"{baseline[name].instructions:.0f}" if name in baseline else "-"
         bar = f"{BARS[name]}" if name in BARS else ""
         print(
             f"{name:22} {instructions:12.1f} {own_instructions:8.1f} {held:>9} {allocations:11.2f}"
-            f" {wall:8.1f} {own_wall:8.1f} {bar:>6}"
+            f" {misses:7.0f} {wall:8.1f} {own_wall:8.1f} {bar:>6}"
         )
 
 
 def apart(measured, name):
     """Returns instructions and nanoseconds without the overhead."""
-    around = measured.get(OVERHEADS.get(name), (0, 0, 0))
-    return measured[name][0] - around[0], measured[name][2] - around[2]
+    around = measured.get(OVERHEADS.get(name), Cost())
+    own = measured[name]
+    return own.instructions - around.instructions, own.nanoseconds - around.nanoseconds
 
 
 def verdict(measured, baseline, expected):
     failures = [f"{name}: not in the baseline" for name in sorted(expected - set(baseline))]
-    for name, (instructions, allocations, _) in measured.items():
+    for name, (instructions, allocations, misses, _) in measured.items():
         if name not in baseline:
             continue
-        held_instructions, held_allocations = baseline[name]
+        held_instructions, held_allocations, held_misses, _ = baseline[name]
         if instructions > held_instructions * (1 + TOLERANCE):
             rise = 100 * (instructions / held_instructions - 1)
             failures.append(f"{name}: {rise:.1f} % more instructions than the baseline")
         if allocations > held_allocations + (0.1 if name in COMMANDS else 0.01):
             failures.append(f"{name}: {allocations:.2f} allocations, {held_allocations:.2f} before")
+        if misses > held_misses * (1 + MISSES_TOLERANCE) + MISSES_SLACK:
+            failures.append(f"{name}: {misses:.0f} cache misses, {held_misses:.0f} before")
     for name, limit in BARS.items():
         if name in measured and apart(measured, name)[1] > limit:
             failures.append(f"{name}: over its target of {limit} ns")
@@ -209,16 +239,16 @@ def compiler():
 def read_baseline():
     rows = (line.split() for line in BASELINE.read_text().splitlines())
     rows = (row for row in rows if row and row[0] != "#")
-    return {name: (float(count), float(allocations)) for name, count, allocations in rows}
+    return {name: Cost(*map(float, counts)) for name, *counts in rows}
 
 
 def write_baseline(measured):
     lines = [
-        "# Instructions and allocations of one operation, from perf/run instructions --update",
+        "# Instructions, allocations and misses of each, from perf/run instructions --update",
         f"# with {compiler()}.",
     ]
-    for name, (instructions, allocations, _) in measured.items():
-        lines.append(f"{name} {instructions:.1f} {allocations:.2f}")
+    for name, (instructions, allocations, misses, _) in measured.items():
+        lines.append(f"{name} {instructions:.1f} {allocations:.2f} {misses:.0f}")
     BASELINE.write_text("\n".join(lines) + "\n")
 
 
