@@ -257,11 +257,14 @@ fn a_write_in_doubt_ends_its_connection_after_the_replies_before_it() {
     let up = start::up(&["--nodes", "3"]);
     let mut client = up.client(1);
     assert!(client.set("k", "before"));
+    let mut subscriber = up.client(1);
+    ask(&mut subscriber, "SUBSCRIBE news");
     up.order(&["pause", "2"]);
     up.order(&["pause", "3"]);
-    client.send_bytes(b"PING\r\nINCR n\r\nPING\r\n").unwrap();
+    client.send_bytes(b"PING\r\nINCR n\r\nPING\r\nPUBLISH news counted\r\n").unwrap();
     assert_eq!(show(&client.receive().unwrap()), "PONG");
     assert_eq!(client.receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+    assert_eq!(ask(&mut subscriber, "PING last"), "pong last", "nothing was published");
     up.order(&["resume", "2"]);
     up.order(&["resume", "3"]);
     up.stop();

@@ -475,7 +475,14 @@ impl Replies {
             let mut writer = Writer::new(&mut self.output.bytes, Protocol::Resp2);
             self.is_lost |= pending.is_lost(&outcomes.all);
             // A lost command still runs to its end: between two rounds it could hold an element.
-            match redis::finish(pending, &outcomes.all, &mut writer) {
+            // But one without calls has done nothing yet, and must not announce a write in doubt.
+            let is_dropped = self.is_lost && outcomes.all.is_empty() && pending.is_last_round();
+            let step = if is_dropped {
+                Step::Reply
+            } else {
+                redis::finish(pending, &outcomes.all, &mut writer)
+            };
+            match step {
                 Step::Calls { calls, pending } => {
                     assert!(self.open.is_empty(), "nothing began behind it");
                     let ticket = self.open_again(pending, calls.len(), timing);
