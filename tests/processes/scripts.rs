@@ -82,14 +82,24 @@ fn what_one_node_has_run_or_loaded_serves_at_the_others() {
     }
 }
 
+/// Others are told `BUSY`. The script's own client is not, whether it has sent its next command
+/// with the script or while that runs.
 #[test]
 fn a_pipeline_that_waits_for_a_script_keeps_its_order() {
     let cluster = start::cluster();
+    for node in 1..=3 {
+        assert_eq!(ask(&mut cluster.client(node), "CONFIG SET lua-time-limit 100"), "OK");
+    }
     for node in [1, 2] {
-        let (mut client, key) = (cluster.client(node), node.to_string());
-        client.send(&["EVAL", "for i = 1, 5e7 do end", "0"]).unwrap();
+        let mut client = cluster.client(node);
+        let mut other = cluster.client(node);
+        let key = node.to_string();
+        until("no script is busy", TIMEOUT, || (ask(&mut other, "PING") == "PONG").then_some(()));
+        client.send(&["EVAL", "while true do end", "0"]).unwrap();
         client.send(&["MSET", &key, "new", "other", "new"]).unwrap();
+        until("it is busy", TIMEOUT, || ask(&mut other, "PING").starts_with("-BUSY").then_some(()));
         client.send(&["GET", &key]).unwrap();
+        assert_eq!(ask(&mut other, "SCRIPT KILL"), "OK");
         let replies = [(); 3].map(|()| show(&client.receive().unwrap()));
         assert_eq!(replies[1..], ["OK", "new"], "node {node}");
     }

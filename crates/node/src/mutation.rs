@@ -153,7 +153,7 @@ pub enum Mutation {
     BusyOutlastsRestart,
     /// A follower that has been paused blames its primary for the silence.
     PauseTakenForSilence,
-    /// A forwarded transaction that was given up for a read from disk holds no later call back.
+    /// A forwarded transaction holds no later call back, though it may have to wait for the disk.
     AttemptOvertaken,
     /// Calls that were forwarded to a silent primary wait for their timeout.
     SilentPrimaryAwaited,

@@ -344,15 +344,10 @@ impl Coordinator {
             Route::Here => {
                 let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
                 let has_run = self.coordinate(cx, incoming, AckPolicy::WithPrimary);
-                // The driver runs a transaction after this event, in which held calls could start.
-                // Or it gives it up, to wait for the disk.
-                let is_attempted = self.transactions.is_last_attempted()
-                    && !cx.is_mutated(Mutation::AttemptOvertaken);
+                // The driver runs a transaction after this event, and it may wait for the disk or
+                // take long. What its client has sent behind it waits, and is not told `BUSY`.
                 if let Some(position) = position
-                    && (!has_run
-                        || is_atomic
-                            && (is_attempted
-                                || self.pipelines.held(position.sender).next().is_some()))
+                    && (!has_run || is_atomic && !cx.is_mutated(Mutation::AttemptOvertaken))
                 {
                     self.pipelines.begin(requester, position, Access::ALONE, false);
                 }

@@ -47,11 +47,6 @@ impl Admitted {
 }
 
 impl Transactions {
-    /// Whether the one that was admitted last may yet be given up.
-    pub(in crate::coordinator) fn is_last_attempted(&self) -> bool {
-        self.admitted.back().is_some_and(|last| last.attempt.is_some())
-    }
-
     /// Whether the running one has to be given up.
     pub(crate) fn has_missed(&self) -> bool {
         self.admitted.front().is_some_and(Admitted::has_missed)
