@@ -248,12 +248,12 @@ impl Coordinator {
         if cx.is_mutated(Mutation::ReceiptTrusted) {
             return Some(true);
         }
-        for (shard, clock) in &basis.written {
+        for ((shard, clock), term) in basis.written.iter().zip(&basis.terms) {
             // Only the link to the asking node has failed, and no other primary is coming.
             if self.primaries.still_follows(cx, *shard, former) {
                 return Some(false);
             }
-            if !self.primaries.has_inherited(cx, *shard, (former, basis.term), clock)? {
+            if !self.primaries.has_inherited(cx, *shard, (former, *term), clock)? {
                 return Some(false);
             }
         }

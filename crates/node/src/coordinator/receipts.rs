@@ -38,13 +38,13 @@ coded_struct!(Receipt { basis, outcome });
 /// What a receipt rests on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Basis {
-    /// The count of the term under which the write ran.
-    pub(super) term: u64,
     pub(super) level: Level,
     /// The shards that it wrote to, each with the primary's clock afterwards.
     pub(super) written: Vec<(u16, Clock)>,
+    /// For each of them, the count of the term under which the write ran.
+    pub(super) terms: Vec<u64>,
 }
-coded_struct!(Basis { term, level, written });
+coded_struct!(Basis { level, written, terms });
 
 /// The receipts that this node is about to send, and those that it has got.
 #[derive(Debug, Default)]
@@ -134,17 +134,23 @@ impl Coordinator {
         if reply_to.ack_policy != AckPolicy::WithPrimary || outcome.size() > SIZE_MAX / 4 {
             return;
         }
-        let Some(term) = self.primaries.own_term(shard) else { return };
+        if written.clone().any(|shard| self.primaries.own_term(shard).is_none()) {
+            return;
+        }
         // It is encoded as a `Receipt`, without copying its parts first.
         let Receipts { unsent, scratch, .. } = &mut self.receipts;
         scratch.clear();
-        term.put(scratch);
         level.put(scratch);
         let clocks = written.filter_map(|shard| Some((shard, cx.replicas.get(shard)?.clock())));
-        clocks.clone().count().put(scratch);
-        for (shard, clock) in clocks {
+        let count = clocks.clone().count();
+        count.put(scratch);
+        for (shard, clock) in clocks.clone() {
             shard.put(scratch);
             clock.put(scratch);
+        }
+        count.put(scratch);
+        for (shard, _) in clocks {
+            self.primaries.term_of(shard).put(scratch);
         }
         outcome.put(scratch);
         let RequestId(request) = peer_call.request;
