@@ -37,6 +37,13 @@ pub struct SlowLogArgs {
 }
 
 impl CommandRow {
+    /// Returns whether the command has the flag `write`.
+    #[must_use]
+    #[inline]
+    pub const fn is_write(self) -> bool {
+        matches!(self.0.flags, [Flag::Write, ..])
+    }
+
     /// Returns how the command has ended, by its reply.
     #[must_use]
     #[inline]

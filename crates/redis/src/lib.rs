@@ -36,7 +36,7 @@ mod memory;
 mod monitors;
 mod mutation;
 mod permissions;
-mod point_commands;
+mod plain;
 mod refusal;
 mod reply;
 mod request;
@@ -74,7 +74,7 @@ pub use hub::{
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
-pub use point_commands::{Classified, PointCommand, prefetch_target};
+pub use plain::{PlainCommand, PlainRules, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT, write_failure};
 pub use request_class::{Ending, RequestClass};
 pub use session::Session;

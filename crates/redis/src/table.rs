@@ -54,7 +54,14 @@ impl Table {
 
     /// Finds the command or subcommand for an argument list.
     pub(crate) fn find(&self, args: &[&[u8]]) -> Result<&'static Command, Refusal> {
-        resolve(args.first().and_then(|name| self.command(name)), args)
+        let (name, rest) = args.split_first().expect("a command has a name");
+        let found = self.command(name).ok_or_else(|| unknown(name, rest))?;
+        match rest.first() {
+            Some(word) if !found.subcommands.is_empty() => {
+                subcommand(found, word).ok_or_else(|| unknown_subcommand(found, word))
+            }
+            _ => Ok(found),
+        }
     }
 }
 
@@ -70,21 +77,6 @@ fn bucket_of(name: &[u8]) -> usize {
 fn subcommand(container: &Command, name: &[u8]) -> Option<&'static Command> {
     let mut all = container.subcommands.iter();
     all.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
-}
-
-/// Like [`Table::find`], with the result of [`Table::command`] for the name.
-pub(crate) fn resolve(
-    named: Option<&'static Command>,
-    args: &[&[u8]],
-) -> Result<&'static Command, Refusal> {
-    let (name, rest) = args.split_first().expect("a command has a name");
-    let found = named.ok_or_else(|| unknown(name, rest))?;
-    match rest.first() {
-        Some(word) if !found.subcommands.is_empty() => {
-            subcommand(found, word).ok_or_else(|| unknown_subcommand(found, word))
-        }
-        _ => Ok(found),
-    }
 }
 
 fn absent() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -23,5 +23,5 @@ pub use double::DoubleText;
 pub use limits::{Limits, ReplyLimits, Trust};
 pub use number::parse_integer;
 pub use reply::{ParsedReply, Replies, Reply, ReplyError, ReplyParser};
-pub use request::{Command, Parsed, Parser, ProtocolError, peek_commands};
+pub use request::{Command, Parsed, Parser, ProtocolError, split_command};
 pub use writer::{Aggregate, Deferred, Protocol, Writer, encode_command};

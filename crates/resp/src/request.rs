@@ -15,7 +15,7 @@ use std::ops::Range;
 use memchr::memchr;
 
 use crate::limits::{Limits, Trust};
-pub use ahead::peek_commands;
+pub use ahead::split_command;
 pub use error::ProtocolError;
 use header::{LINE_END_SIZE, bulk_size, multibulk_count, short_header};
 
@@ -127,6 +127,11 @@ impl Parser {
     /// Sets which bounds apply from the next header on.
     pub const fn set_trust(&mut self, trust: Trust) {
         self.trust = trust;
+    }
+
+    /// Forgets an incomplete command, because the buffer now begins with another.
+    pub fn restart(&mut self) {
+        self.progress = Progress::default();
     }
 
     /// Returns the bytes of memory that the parser holds beside the connection's buffer.

@@ -7,16 +7,17 @@
 use std::rc::Rc;
 
 use node::Micros;
-use redis::{Now, Work};
+use redis::Work;
 use resp::Parsed;
 use smallvec::{SmallVec, smallvec};
 
 use super::Clients;
 use super::client::Client;
+use super::in_place::BATCH_COUNT;
 use super::input::Input;
-use super::starting::{Incoming, PREFETCH_COUNT, Started};
+use super::starting::{Incoming, Started};
 use super::state::{State, Unparsed};
-use crate::turns::slice::{FEW_COUNT, Slice};
+use crate::turns::slice::FEW_COUNT;
 
 /// Commands that run outside of turns are queued instead once this much was done since the last.
 const BETWEEN_TURNS_WORK: u64 = 4 * Work::PHASE;
@@ -35,8 +36,8 @@ impl Clients {
         let mut queue = self.queue.take();
         let mut taken_count = 0;
         for (index, client) in queue.iter().enumerate() {
-            if index.is_multiple_of(PREFETCH_COUNT) {
-                self.prefetch(&queue[index..queue.len().min(index + PREFETCH_COUNT)]);
+            if index.is_multiple_of(BATCH_COUNT) {
+                self.prefetch(&queue[index..queue.len().min(index + BATCH_COUNT)]);
             }
             taken_count += 1;
             if self.take_queued(client).is_some_and(|now| slice.is_over_at(now)) {
@@ -83,13 +84,12 @@ impl Clients {
         if clients.len() < 2 {
             return;
         }
-        let arrived: SmallVec<[_; PREFETCH_COUNT]> = clients
+        let arrived: SmallVec<[_; BATCH_COUNT]> = clients
             .iter()
             .map(|client| (client.state.borrow().prefetched_in(), client.arrived.borrow()))
             .collect();
         let items = arrived.iter().filter_map(|(keyspace, arrived)| {
-            let command = resp::peek_commands(arrived.unread()).next();
-            Some(redis::prefetch_target((*keyspace)?, command?))
+            redis::prefetch_target((*keyspace)?, arrived.unread())
         });
         self.shared.node.borrow().prefetch_items(items);
     }
@@ -110,7 +110,8 @@ impl Client {
             clients.ask(self, ticket, calls, at);
         }
         let was_paused = state.paused_until.take().is_some();
-        let consumed = self.start_commands(clients, (state, arrived), (now, slice), &mut at);
+        let incoming = &mut Incoming { clients, client: self, now, slice, at: &mut at };
+        let consumed = self.start_commands(state, arrived, incoming);
         arrived.consume(consumed, state.unparsed == Unparsed::Nothing);
         clients.shared.inbox.note_read(consumed);
         arrived.release(&clients.inputs);
@@ -122,23 +123,29 @@ impl Client {
         at
     }
 
-    /// Returns how many bytes of the input were consumed, and advances `at` to the time then.
+    /// Returns how many bytes of the input were consumed.
     fn start_commands(
         self: &Rc<Self>,
-        clients: &Clients,
-        (state, Input { parser, input, start, .. }): (&mut State, &mut Input),
-        (now, slice): (Now, Slice<'_>),
-        at: &mut Micros,
+        state: &mut State,
+        Input { parser, input, start, .. }: &mut Input,
+        incoming: &mut Incoming<'_>,
     ) -> usize {
+        let Incoming { clients, slice, .. } = *incoming;
         let input = &input[*start..];
         parser.set_trust(state.trust());
         state.unparsed = Unparsed::NoRoom;
-        let (mut position, mut count) = (0, 0_usize);
-        while state.may_take() && (position == input.len() || !slice.is_over_at(*at)) {
-            if count.is_multiple_of(PREFETCH_COUNT) {
-                state.prefetch(clients, &input[position..]);
+        let mut position = 0;
+        let mut was_in_place = false;
+        while state.may_take() && (position == input.len() || !slice.is_over_at(*incoming.at)) {
+            let size =
+                if was_in_place { 0 } else { state.run_in_place(&input[position..], incoming) };
+            was_in_place = size > 0;
+            if was_in_place {
+                parser.restart();
+                position += size;
+                state.close_if_dismissed(&input[position..]);
+                continue;
             }
-            count += 1;
             let (args, consumed): (SmallVec<[&[u8]; 8]>, _) = match state.session.next_command() {
                 Some(name) => (smallvec![name], 0),
                 None => match parser.parse(&input[position..]) {
@@ -156,16 +163,13 @@ impl Client {
                     }
                 },
             };
-            let has_more = position + consumed < input.len();
             let unsent_size = state.replies.unsent_size();
             if state.replies.have_all_run() {
                 self.user.set(self.account.user_tag());
             }
-            let mut incoming =
-                Incoming { clients, client: self, args: &args, has_more, now, slice, at };
-            match state.take(&mut incoming) {
+            match state.begin(&args, incoming) {
                 Started::Now => {}
-                Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, *at),
+                Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, *incoming.at),
                 Started::SlowRequest(query) => {
                     if let Err(error) = self.spawn_slow_request(clients, (query, consumed)) {
                         state.has_slow_request = false;
@@ -184,8 +188,7 @@ impl Client {
             let written = state.replies.unsent_size().saturating_sub(unsent_size);
             clients.work().spend_step(consumed + written, args.len() as u64 / 2);
             position += consumed;
-            state.is_closing |=
-                state.is_dismissed && !has_more && !state.session.is_in_transaction();
+            state.close_if_dismissed(&input[position..]);
         }
         position
     }

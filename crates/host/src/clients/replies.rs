@@ -95,6 +95,14 @@ struct Timing {
     args_size: usize,
 }
 
+/// What the statistics need to know of a command in place.
+pub(crate) struct Measured<'a> {
+    pub(crate) row: CommandRow,
+    pub(crate) args: &'a [&'a [u8]],
+    pub(crate) class: RequestClass,
+    pub(crate) begun: Micros,
+}
+
 #[derive(Debug)]
 struct OpenCommand {
     pending: Pending,
@@ -188,23 +196,21 @@ impl Replies {
         step
     }
 
-    /// Writes and times the reply of a command that has run in place since `at`, and advances `at`
-    /// to now. If `write` gives up, its bytes are dropped and the result is false.
+    /// Writes and times the reply of a command that has run in place. `write` returns when that
+    /// ended; if it gives up, its bytes are dropped.
     #[inline]
     pub(crate) fn answer(
         &mut self,
-        (args, class): (&[&[u8]], RequestClass),
-        at: &mut Micros,
+        &Measured { row: command, args, class, begun }: &Measured<'_>,
         awaited: Option<Awaited>,
-        write: impl FnOnce(&mut Writer<'_>) -> Option<CommandRow>,
-    ) -> bool {
-        assert!(self.open.is_empty(), "a command in place overtakes none");
+        write: impl FnOnce(&mut Writer<'_>) -> Option<Micros>,
+    ) -> Option<Micros> {
+        assert!(self.have_all_run(), "a command in place overtakes none");
         let start = self.output.bytes.len();
-        let Some(command) = write(&mut Writer::new(&mut self.output.bytes, Protocol::Resp2)) else {
+        let Some(at) = write(&mut Writer::new(&mut self.output.bytes, Protocol::Resp2)) else {
             self.output.bytes.truncate(start);
-            return false;
+            return None;
         };
-        let begun = std::mem::replace(at, self.platform.steady());
         let took = at.0.saturating_sub(begun.0);
         let reply = &self.output.bytes[start..];
         let ending = command.ending(reply);
@@ -217,11 +223,7 @@ impl Replies {
             None => self.requests.record(class, took, ending),
         }
         self.charge_or_cut_off();
-        true
-    }
-
-    pub(crate) fn class(&self, command: CommandRow) -> RequestClass {
-        self.timer.class(command)
+        Some(at)
     }
 
     /// Writes a reply after those of all earlier commands.

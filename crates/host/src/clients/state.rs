@@ -31,7 +31,7 @@ pub(super) struct State {
     pub(super) wait: Option<u64>,
     /// A slow request, such as a login, is pending, and no later command may begin.
     pub(super) has_slow_request: bool,
-    /// The last command ran at once, without going through the inbox.
+    /// The last command on data ran in place, without going through the inbox.
     pub(super) ran_directly: bool,
     /// The connection's task waits only for the next command.
     pub(super) is_listening: bool,
@@ -88,6 +88,12 @@ impl State {
     pub(super) fn close(&mut self) {
         self.is_closing = true;
         self.replies.forget_blocked();
+    }
+
+    /// Takes no more commands if the node is about to stop, and the client is at a good point.
+    pub(super) fn close_if_dismissed(&mut self, unread: &[u8]) {
+        self.is_closing |=
+            self.is_dismissed && unread.is_empty() && !self.session.is_in_transaction();
     }
 
     /// Writes the replies that are complete; see [`Replies::settle`].

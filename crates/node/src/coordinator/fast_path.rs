@@ -44,21 +44,17 @@ impl Admission {
 }
 
 impl Coordinator {
-    /// Runs a point operation in place. Errors are left to the call, which meets them again and
+    /// Runs a point read in place. Errors are left to the call, which meets them again and
     /// reports them.
     #[inline]
-    pub(crate) fn run_point<T>(
+    pub(crate) fn read_point<T>(
         &mut self,
         cx: &mut Context,
         call: &PointCall<'_>,
-        answer: impl FnOnce(PointResult<'_>, Option<UnitId>) -> T,
+        see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
         let shard = cx.topology.shard_of(call.key.key);
-        if call.operation.is_write() {
-            let (result, unit) = self.write_point(cx, shard, call)?;
-            return Some(answer(result, unit));
-        }
-        let done = self.read_point(cx, shard, call, |it| answer(PointResult::Read(it), None))?;
+        let done = self.read_item(cx, shard, call, see)?;
         self.sampler.sample_key(cx, shard, call.key);
         Some(done)
     }
@@ -74,7 +70,7 @@ impl Coordinator {
         let is_done = keys.iter().all(|key| {
             let call = PointCall { key: KeyAddress { key, ..call.key }, ..*call };
             let shard = cx.topology.shard_of(key);
-            self.read_point(cx, shard, &call, &mut *see) == Some(true)
+            self.read_item(cx, shard, &call, &mut *see) == Some(true)
         });
         if is_done {
             let shard = cx.topology.shard_of(call.key.key);
@@ -84,7 +80,7 @@ impl Coordinator {
     }
 
     #[inline]
-    fn read_point<T>(
+    fn read_item<T>(
         &mut self,
         cx: &mut Context,
         shard: u16,
@@ -104,12 +100,12 @@ impl Coordinator {
         cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), time, see).ok()?
     }
 
-    fn write_point(
+    pub(crate) fn write_point(
         &mut self,
         cx: &mut Context,
-        shard: u16,
         &PointCall { key, operation, consistency, session }: &PointCall<'_>,
     ) -> Option<(PointResult<'static>, Option<UnitId>)> {
+        let shard = cx.topology.shard_of(key.key);
         let admission = self.admit_write(cx, shard, consistency)?;
         let access = Prefetch::Item { key, item: operation.item(), is_write: false };
         if cx.membership.homes.foreign.contains(key.keyspace)

@@ -101,17 +101,27 @@ impl Node<dyn Store> {
         self.with_outbox(out, Self::seal);
     }
 
-    /// Runs a point operation in place, and gives its result to `answer`; `None` when it must be
-    /// an event. The reply must wait until the store has written the turn, and for the
-    /// [`Confirmation`](crate::Confirmation) of its unit if it has one.
-    pub fn run_point<T>(
+    /// Runs a point write in place; `None` when it must be a call. The reply must wait until the
+    /// store has written the turn, and for the [`Confirmation`](crate::Confirmation) of its unit if
+    /// it has one.
+    pub fn write_point(
         &mut self,
         now: Instant,
         call: &PointCall<'_>,
-        answer: impl FnOnce(PointResult<'_>, Option<UnitId>) -> T,
+    ) -> Option<(PointResult<'static>, Option<UnitId>)> {
+        self.cx.now = now;
+        self.coordinator.write_point(&mut self.cx, call)
+    }
+
+    /// Runs a point read in place, and shows `see` the value; `None` when it must be a call.
+    pub fn read_point<T>(
+        &mut self,
+        now: Instant,
+        call: &PointCall<'_>,
+        see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
         self.cx.now = now;
-        self.coordinator.run_point(&mut self.cx, call, answer)
+        self.coordinator.read_point(&mut self.cx, call, see)
     }
 
     /// Runs a point read on each of some keys, at one moment. Returns false if one cannot run in
@@ -129,7 +139,7 @@ impl Node<dyn Store> {
         self.coordinator.read_points(&mut self.cx, call, keys, see)
     }
 
-    /// Like [`Self::run_point`], for any call of one key.
+    /// Like [`Self::write_point`], for any call of one key.
     pub fn run_in_place(&mut self, now: Instant, call: &Call) -> Option<(Outcome, Option<UnitId>)> {
         self.cx.now = now;
         self.coordinator.run_in_place(&mut self.cx, call)

@@ -101,10 +101,7 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
         let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));
         let call = PointCall { key: address(key), operation, consistency, session };
         let seen =
-            net.nodes.get_mut(&node).unwrap().run_point(now, &call, |result, _| match result {
-                PointResult::Read(found) => found.map(<[u8]>::to_vec),
-                other => panic!("{other:?} is not a read"),
-            });
+            net.nodes.get_mut(&node).unwrap().read_point(now, &call, |it| it.map(<[u8]>::to_vec));
         let by_call = read_by_call(net, node, key, item, session);
         let Some(found) = seen else { continue };
         served += 1;
@@ -161,7 +158,12 @@ fn run_fast_path(
     let (now, operation) = (net.instant(), PointOperation::of(operation)?);
     let call =
         PointCall { key: address(key), operation, consistency: Consistency::default(), session };
-    net.nodes.get_mut(&id(1)).unwrap().run_point(now, &call, |result, _| operation.outcome(result))
+    let node = net.nodes.get_mut(&id(1)).unwrap();
+    if operation.is_write() {
+        node.write_point(now, &call).map(|(result, _)| operation.outcome(result))
+    } else {
+        node.read_point(now, &call, |found| operation.outcome(PointResult::Read(found)))
+    }
 }
 
 #[test]

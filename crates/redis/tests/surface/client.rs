@@ -7,7 +7,7 @@ use api::{
 use causality::{Millis, NodeId};
 use cells::types::Item;
 use redis::{
-    ClientId, ClusterNode, ClusterView, Liveness, Now, PointCommand, Query, Session, SlotRange,
+    ClientId, ClusterNode, ClusterView, Liveness, Now, PlainCommand, Query, Session, SlotRange,
     Step,
 };
 use resp::{Limits, Parsed, Parser, Writer};
@@ -49,16 +49,7 @@ impl Client {
         let mut out = Vec::new();
         let protocol = self.session.protocol();
         let mut writer = Writer::new(&mut out, protocol);
-        let point = self.point_command(&args).map(|point| {
-            let (classified, now) = (redis::Classified::Point(point), Now::at(self.now));
-            let step =
-                self.session.begin_classified(&classified, &args, now, &self.view, &mut writer);
-            assert!(
-                matches!(step, Step::Calls { calls, .. } if calls == [call_of(point.call)]),
-                "{line}"
-            );
-            call_of(point.call)
-        });
+        let point = self.point_command(&args).map(|(_, call)| call_of(call));
         let step =
             redis::begin(&mut self.session, &args, Now::at(self.now), &self.view, &mut writer);
         if let Some(call) = point {
@@ -96,28 +87,29 @@ impl Client {
         }
     }
 
-    fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<PointCommand<'a>> {
-        let redis::Classified::Point(point) = self.session.classify(args) else { return None };
-        Some(point)
+    fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<(PlainCommand<'a>, PointCall<'a>)> {
+        let rules = self.session.plain_rules()?;
+        let command = rules.find(args).filter(|command| !command.is_on_each())?;
+        Some((command, rules.point_call(&command)?))
     }
 
     /// Answers a command by a point read, if possible.
     fn point_read(&self, line: &str, node: &mut Lone) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-        let point = self.point_command(&args)?;
-        if point.call.operation.is_write() {
+        let (point, call) = self.point_command(&args)?;
+        if call.operation.is_write() {
             return None;
         }
-        node.run_point(&point.call, |result| self.tell(&point, result))
+        node.read_point(&call, |result| self.tell(&point, result))
     }
 
     /// Answers a point write from the outcome of its equivalent call.
     fn answer_change(&self, line: &str, outcome: &Outcome) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-        let point = self.point_command(&args)?;
-        let done = match (point.call.operation, outcome) {
+        let (point, call) = self.point_command(&args)?;
+        let done = match (call.operation, outcome) {
             (PointOperation::Write(..), Outcome::Done) => PointResult::Written { is_new: true },
             (PointOperation::Write(..), Outcome::Integer(count)) => {
                 PointResult::Written { is_new: *count > 0 }
@@ -128,10 +120,9 @@ impl Client {
         Some(self.tell(&point, done))
     }
 
-    fn tell(&self, point: &PointCommand<'_>, done: PointResult<'_>) -> Vec<u8> {
+    fn tell(&self, point: &PlainCommand<'_>, done: PointResult<'_>) -> Vec<u8> {
         let mut out = Vec::new();
-        let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
-        self.session.answer_point_command(point, done, Now::at(self.now).instant, &mut writer);
+        point.write_point(done, &mut Writer::new(&mut out, self.session.protocol()));
         out
     }
 

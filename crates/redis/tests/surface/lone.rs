@@ -92,12 +92,12 @@ impl Lone {
     }
 
     /// Reads what a point command needs.
-    pub(crate) fn run_point<T>(
+    pub(crate) fn read_point<T>(
         &mut self,
         call: &PointCall<'_>,
         answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
-        self.node.run_point(self.now, call, |result, _| answer(result))
+        self.node.read_point(self.now, call, |found| answer(PointResult::Read(found)))
     }
 
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {

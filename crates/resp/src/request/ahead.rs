@@ -1,49 +1,47 @@
-//! Peeks at the pipelined commands in a buffer, for prefetching.
+//! Splits pipelined commands without the state of a parser, so that several can be held at once.
 
 use super::header::{LINE_END_SIZE, short_header};
 
-/// Returns the name and first two arguments of each complete command; a missing second argument is
-/// empty. `buffer` must start at a command. Stops at anything unusual, which is left to
-/// [`super::Parser`].
-pub fn peek_commands(buffer: &[u8]) -> impl Iterator<Item = [&[u8]; 3]> {
-    let mut position = 0;
-    std::iter::from_fn(move || {
-        let (count, next) = short_header(buffer, position, b'*')?;
-        position = next;
-        let mut command = [&[][..]; 3];
-        for index in 0..count {
-            let (size, start) = short_header(buffer, position, b'$')?;
-            let arg = buffer.get(start..start + size)?;
-            position = start + size + LINE_END_SIZE;
-            if let Some(place) = command.get_mut(index) {
-                *place = arg;
-            }
-        }
-        (count > 1).then_some(command)
-    })
+/// An incomplete command is split again as more of it arrives, so it must be short in words.
+const WORDS_COUNT_MAX: usize = 256;
+
+/// Shows `see` the words of the command at the start of `buffer`, and returns its size. Gives up,
+/// perhaps after some words, on what is incomplete or unusual: that is for [`super::Parser`].
+#[inline]
+pub fn split_command<'a>(buffer: &'a [u8], mut see: impl FnMut(&'a [u8])) -> Option<usize> {
+    let (count @ 1..=WORDS_COUNT_MAX, mut position) = short_header(buffer, 0, b'*')? else {
+        return None;
+    };
+    for _ in 0..count {
+        let (size, start) = short_header(buffer, position, b'$')?;
+        position = start + size + LINE_END_SIZE;
+        see(&buffer.get(start..position)?[..size]);
+    }
+    Some(position)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::peek_commands;
+    use super::split_command;
+    use crate::{Limits, Parsed, Parser};
 
     #[test]
-    fn lookahead_stops_at_unusual_input() {
-        let keys = |text: &'static str| -> Vec<&[u8]> {
-            peek_commands(text.as_bytes()).map(|[_, key, _]| key).collect()
-        };
-        let get = "*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n";
-        let set = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$2\r\nvw\r\n";
-        assert_eq!(keys(""), [b""; 0]);
-        let both = format!("{get}{set}");
-        let seen: Vec<_> = peek_commands(both.as_bytes()).collect();
-        assert_eq!(seen, [[&b"GET"[..], b"key", b""], [b"SET", b"a", b"vw"]]);
-        assert_eq!(keys(&format!("{get}{set}{get}").leak()[..]), [&b"key"[..], b"a", b"key"]);
-        for end in ["*1\r\n$4\r\nPING\r\n", "PING\r\n", "*-1\r\n", "*2\r\n$9999999\r\n", "*0\r\n"] {
-            assert_eq!(keys(&format!("{get}{end}{get}").leak()[..]), [b"key"], "{end}");
-        }
-        for cut in 0..set.len() - 2 {
-            assert!(keys(&set[..cut]).is_empty(), "{cut}");
+    fn what_is_split_is_what_the_parser_finds() {
+        let whole = b"*3\r\n$3\r\nSET\r\n$0\r\n\r\n$12\r\nhello\r\nworld\r\n";
+        assert_eq!(split_command(whole, |_| {}), Some(whole.len()));
+        for index in 0..whole.len() {
+            assert_eq!(split_command(&whole[..index], |_| {}), None);
+            for byte in *b"0129-*$\r\nx" {
+                let mut changed = *whole;
+                changed[index] = byte;
+                let mut words = Vec::new();
+                let Some(size) = split_command(&changed, |word| words.push(word)) else { continue };
+                let mut parser = Parser::new(Limits::default());
+                let Ok(Parsed::Command { command, consumed }) = parser.parse(&changed) else {
+                    panic!("{} is no command", changed.escape_ascii());
+                };
+                assert_eq!((size, words), (consumed, command.iter().collect()));
+            }
         }
     }
 }

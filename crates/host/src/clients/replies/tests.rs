@@ -89,11 +89,13 @@ fn replies_keep_the_order_of_commands() {
 
 /// Answers a command in place: a write if it has a unit.
 fn answer(replies: &mut Replies, text: &str, unit: Option<u64>, on_doubt: OnDoubt) {
-    let redis::Classified::Other(row) = session().classify(&[b"ping"]) else { unreachable!() };
+    let args: &[&[u8]] = &[b"get", b"key"];
+    let row = session().plain_rules().unwrap().find(args).unwrap().row;
     let awaited = unit.map(|unit| Awaited { unit: UnitId(unit), on_doubt });
-    replies.answer((&[], RequestClass::default()), &mut Micros(0), awaited, |writer| {
+    let measured = Measured { row, args, class: RequestClass::default(), begun: Micros(0) };
+    replies.answer(&measured, awaited, |writer| {
         writer.simple(text);
-        row
+        Some(Micros(0))
     });
 }
 
