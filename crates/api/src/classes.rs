@@ -147,6 +147,7 @@ fn class(operation: &Operation) -> Class {
         O::Atomic { is_write: false, .. } => (Read, Content),
         O::Atomic { reads: Reads::Keys(keys), .. } if keys.is_empty() => (BlindWrite, Content),
         O::Atomic { needs_room, .. } => (if *needs_room { Write } else { Removal }, Content),
+        O::Commands(commands) => (if commands.is_write { Write } else { Read }, Content),
         O::OnShard { operation, .. } => of_shard(operation),
         O::String(operation) => of_string(operation),
         O::List(operation) => of_list(operation),

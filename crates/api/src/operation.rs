@@ -31,6 +31,9 @@ pub enum Operation {
         /// The keyspaces that its commands name; their home, if any, runs it.
         keyspaces: crate::Keyspaces,
     },
+    /// Commands that the primary of all shards runs in place as they are, or not at all. `Value`
+    /// holds the replies of those that it has run. The call has no key.
+    Commands(Commands),
     /// Returns the string as `Value`, or `Nothing`.
     Get,
     /// Writes the string. Returns `Done`, or `Nothing` if the condition fails.
@@ -266,14 +269,15 @@ coded_enum!(Operation {
     202 => Version,
     203 => Atomic { is_write, spans_all, needs_room, reads, keyspaces, command },
     204 => Watch,
+    205 => Commands(commands),
     210 => Name(kind),
 });
 
 impl Operation {
-    /// Whether it is a transaction that may use any shard.
+    /// Whether it may use any shard.
     #[must_use]
     pub const fn spans_all(&self) -> bool {
-        matches!(self, Self::Atomic { spans_all: true, .. })
+        matches!(self, Self::Atomic { spans_all: true, .. } | Self::Commands(_))
     }
 
     /// The node in whose datacenter it must run, if it names one.
@@ -290,6 +294,25 @@ impl Operation {
     pub fn on_stream(&self) -> Option<&StreamOperation> {
         if let Self::Stream(operation) = self { Some(operation) } else { None }
     }
+}
+
+/// The body of [`Operation::Commands`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Commands {
+    /// As the client protocol has encoded them.
+    pub bytes: Vec<u8>,
+    /// How many they are.
+    pub count: u64,
+    /// Whether any may write.
+    pub is_write: bool,
+    /// Their size with that of their replies, estimated.
+    pub weight: usize,
+}
+codec::coded_struct!(Commands { count, is_write, weight, bytes });
+
+impl Commands {
+    /// At this weight no further command is added.
+    pub const WEIGHT_MAX: usize = 384 << 10;
 }
 
 /// The data on which an [`Operation::Atomic`] depends.

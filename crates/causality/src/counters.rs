@@ -68,7 +68,9 @@ impl Counters {
                 self.insert_run(*run);
             }
         }
-        self.absorb_first_runs();
+        if !self.runs.is_empty() {
+            self.absorb_first_runs();
+        }
     }
 
     /// Keeps only the counters that another set has too.

@@ -20,6 +20,10 @@ pub enum Mutation {
     UnconfirmedReplySent,
     /// The replies of a unit that has missed its level leave as they were written.
     FailedUnitAnswered,
+    /// A forwarded segment runs although the one before it has not run to its end.
+    SegmentOvertakes,
+    /// The writes of a segment that has got no answer are started anew.
+    SegmentInDoubtRepeated,
     /// A reply that needs no call leaves before those of earlier commands.
     ReplyOvertakes,
     /// A client that has hung up stays blocked, and pops.

@@ -1,6 +1,6 @@
 //! A node's inputs and outputs.
 
-use api::{Call, CallError, KeyChange, Outcome, SessionId, UserTag};
+use api::{Call, CallError, KeyChange, Level, Outcome, SessionId, UserTag};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
 use storage::ReadId;
@@ -117,6 +117,8 @@ pub struct Outbox {
     pub changes: Vec<KeyChange>,
     /// Transactions that the driver must run, all of them and in this order.
     pub commands: Vec<AtomicCommand>,
+    /// Commands of a peer's clients, which the driver must hand to [`crate::Node::run_bundle`].
+    pub bundles: Vec<Bundle>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
     /// Lines for the operator's list of withdrawn writes, which the driver keeps.
@@ -145,6 +147,7 @@ impl Outbox {
             waits,
             changes,
             commands,
+            bundles,
             notices,
             withdrawn,
             incarnation,
@@ -154,6 +157,7 @@ impl Outbox {
             refused,
         } = self;
         commands.clear();
+        bundles.clear();
         sends.clear();
         sends.shrink_to(count_max);
         replies.clear();
@@ -188,6 +192,20 @@ pub struct AtomicCommand {
     pub(crate) reply_to: ReplyTo,
 }
 
+/// The commands that a follower has forwarded together.
+#[derive(Debug)]
+pub struct Bundle {
+    /// The segments, each with its length.
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) level: Level,
+    pub(crate) reply_to: ReplyTo,
+}
+
+impl Bundle {
+    /// The session in which the driver runs each segment.
+    pub const SESSION: SessionId = SessionId(u64::MAX);
+}
+
 /// Who waits for the outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Requester {
@@ -195,9 +213,11 @@ pub(crate) enum Requester {
     Client(RequestId),
     /// The peer that forwarded it, under a number that this node has given the call.
     Peer(u64),
+    /// The clients whose commands were forwarded together, by the request of the first.
+    Bundle(RequestId),
     /// The calls that have joined a unit of a turn.
     Unit(UnitId),
-    /// A committed transaction, for its writes to one shard.
+    /// A committed transaction, for its writes to one shard; or a bundle, for one of its units.
     Transaction(TransactionId),
     /// A transaction that has not run yet, for what it reads of one shard.
     Gathering(TransactionId),

@@ -305,6 +305,7 @@ fn run(
         | Operation::Persist
         | Operation::ExpiryOf => keys::run(cells, operation, draft, said),
         Operation::Atomic { .. }
+        | Operation::Commands(_)
         | Operation::OnShard { .. }
         | Operation::Batch(_)
         | Operation::Stream(_)

@@ -430,6 +430,12 @@ pub enum Mutation {
     ParkedRunUnordered,
     /// Writes run in place until the turn ends, also when the lease has run out.
     LeaseOfTurn,
+    /// A bundle is answered before other owners have its writes.
+    BundleAheadOfUnit,
+    /// A session is not told what its commands in a bundle have seen and written.
+    BundleNotSeen,
+    /// A bundle does not carry what its sessions have seen at other nodes.
+    BundleWithoutNeeds,
     /// Messages and wake-ups are handled before the turn is sealed.
     EventBeforeSeal,
     /// A call that cannot join a turn runs before that is sealed.

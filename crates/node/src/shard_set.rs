@@ -1,17 +1,50 @@
 //! A bit set of shards.
 
+use codec::{Coded, DecodeError, Reader};
+use placement::SLOT_COUNT;
+use smallvec::SmallVec;
+
 /// Some shards, one bit each.
 #[derive(Clone, Debug, Default)]
 #[cfg_attr(test, derive(PartialEq))]
-pub(crate) struct ShardSet(Vec<u64>);
+pub(crate) struct ShardSet(SmallVec<[u64; 2]>);
 
 impl ShardSet {
     pub(crate) fn insert(&mut self, shard: u16) {
         let (word, bit) = (usize::from(shard) / 64, shard % 64);
-        if self.0.len() <= word {
-            self.0.resize(word + 1, 0);
+        *self.word_mut(word) |= 1 << bit;
+    }
+
+    pub(crate) fn insert_all(&mut self, other: &Self) {
+        for (word, bits) in other.0.iter().enumerate() {
+            *self.word_mut(word) |= bits;
         }
-        self.0[word] |= 1 << bit;
+    }
+
+    #[inline]
+    fn word_mut(&mut self, word: usize) -> &mut u64 {
+        while self.0.len() <= word {
+            self.0.push(0);
+        }
+        &mut self.0[word]
+    }
+
+    /// Encodes it bit by bit, which suits scattered shards better than the runs of [`Coded`].
+    pub(crate) fn put_bits(&self, out: &mut Vec<u8>) {
+        self.0.len().put(out);
+        self.0.iter().for_each(|bits| out.extend_from_slice(&bits.to_le_bytes()));
+    }
+
+    pub(crate) fn read_bits(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut set = Self::default();
+        for _ in 0..reader.count("shards", usize::from(SLOT_COUNT) / 64)? {
+            set.0.push(reader.u64()?);
+        }
+        Ok(set)
+    }
+
+    pub(crate) fn is_within(&self, other: &Self) -> bool {
+        self.0.iter().enumerate().all(|(at, bits)| bits & !other.0.get(at).unwrap_or(&0) == 0)
     }
 
     pub(crate) fn remove(&mut self, shard: u16) {

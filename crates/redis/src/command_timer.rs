@@ -95,6 +95,22 @@ impl CommandTimer {
         self.record(command, micros, now, reply, || shown(without_secrets(args)));
     }
 
+    /// The same for a plain command, which has no secrets, as its client has encoded it.
+    pub fn answered_encoded(
+        &self,
+        command: CommandRow,
+        micros: u64,
+        now: impl Fn() -> Millis,
+        encoded: &[u8],
+        reply: &[u8],
+    ) {
+        self.record(command, micros, now, reply, || {
+            let mut args = Vec::new();
+            resp::split_command(encoded, |word| args.push(word));
+            shown(&args)
+        });
+    }
+
     /// Records the duration of the oldest in-flight command, and drops its queue entry.
     pub fn answered_later(
         &self,

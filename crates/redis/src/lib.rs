@@ -74,7 +74,7 @@ pub use hub::{
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
-pub use plain::{PlainCommand, PlainRules, prefetch_target};
+pub use plain::{PlainCommand, PlainRules, PlainSettings, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT, write_failure};
 pub use request_class::{Ending, RequestClass};
 pub use session::Session;

@@ -6,20 +6,25 @@
 
 use std::rc::Rc;
 
-use api::{Call, CallOrder, Consistency, PointCall, PointOperation, PointResult, SessionId};
+use api::{
+    Call, CallOrder, Commands, Consistency, Level, Operation, PointCall, PointOperation,
+    PointResult, SessionId,
+};
 use causality::Instant;
 use cells::types::Item;
 use cells::{KeyAddress, Keyspace};
-use resp::Writer;
+use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use crate::client_info::Database;
+use crate::atomic::units::reads_elsewhere;
+use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag, Group};
 use crate::command_timer::CommandRow;
 use crate::continuation::{OnDoubt, Pending};
 use crate::families::{handler, table};
+use crate::hub::ClientHub;
 use crate::request::Request;
 use crate::request_class::RequestClass;
 use crate::row::Handler;
@@ -52,7 +57,47 @@ pub struct PlainCommand<'a> {
     pub point: Option<PointOperation<'a>>,
 }
 
+/// What the primary must know of a session to run its plain commands. Permissions are not among
+/// that: the client's node has checked them.
+#[derive(Clone, Copy, Debug)]
+pub struct PlainSettings {
+    database: u16,
+    is_resp3: bool,
+    write: Level,
+}
+codec::coded_struct!(PlainSettings { database, is_resp3, write });
+
+impl PlainSettings {
+    /// Returns the keyspace that the client has selected.
+    #[must_use]
+    pub fn keyspace(self) -> Keyspace {
+        Database(self.database.into()).keyspace()
+    }
+}
+
 impl PlainRules {
+    /// Whether a command's call must pass [`Self::prepare`] before it may run anywhere.
+    #[must_use]
+    pub const fn checks_calls(&self) -> bool {
+        self.restricted.is_some()
+    }
+
+    /// Returns the call that takes commands to the primary.
+    #[must_use]
+    pub const fn call(&self, commands: Commands) -> Call {
+        let Consistency { read, write, staleness, order, .. } = self.consistency;
+        Call {
+            keyspace: self.database.keyspace(),
+            key: Vec::new(),
+            read,
+            write,
+            session: Some(self.session),
+            staleness,
+            order,
+            operation: Operation::Commands(commands),
+        }
+    }
+
     /// Looks a command up; `None` unless it is plain and permitted.
     #[must_use]
     #[inline]
@@ -239,6 +284,44 @@ impl Session {
             && self.hub.monitors.borrow().is_empty();
         let user = self.active_user().filter(|_| is_usual)?;
         Some(self.rules_for(Some(user).filter(|user| !user.is_unrestricted())))
+    }
+
+    /// Returns what travels with its plain commands; `None` if they must be forwarded one by one.
+    /// Commands that travel together are in doubt together, which only a closed connection can say.
+    #[must_use]
+    pub fn plain_settings(&self, now: Instant) -> Option<PlainSettings> {
+        let is_usual = self.on_doubt == OnDoubt::Close
+            && !reads_elsewhere(self)
+            && self.hub.busy_ms(now).is_none();
+        is_usual.then_some(PlainSettings {
+            database: u16::try_from(self.database().0).ok()?,
+            is_resp3: self.protocol() == Protocol::Resp3,
+            write: self.consistency().write,
+        })
+    }
+
+    /// Creates the session that stands in for the clients of other nodes.
+    #[must_use]
+    pub fn stand_in(hub: Rc<ClientHub>, SessionId(id): SessionId, now: Instant) -> Self {
+        let info = ClientInfo::new(ClientId(id), String::new(), String::new(), now);
+        Self::with_hub(hub, Rc::default(), info)
+    }
+
+    /// Takes on the settings of another node's client, and returns the rules of its commands.
+    pub fn adopt(
+        &mut self,
+        PlainSettings { database, is_resp3, write }: PlainSettings,
+    ) -> PlainRules {
+        self.set_database(Database(database.into()));
+        self.set_protocol(if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
+        let consistency = Consistency {
+            read: Level::One,
+            write,
+            order: CallOrder::Primary,
+            ..Consistency::default()
+        };
+        self.info.consistency.set(Some(consistency));
+        self.rules_for(None)
     }
 
     fn rules_for(&self, restricted: Option<Rc<User>>) -> PlainRules {

@@ -75,6 +75,7 @@ impl Client {
             wait: None,
             has_slow_request: false,
             ran_directly: false,
+            unbundled_rounds: 0,
             is_listening: false,
             paused_until: None,
             unparsed: Unparsed::Nothing,
@@ -104,7 +105,16 @@ impl Client {
         (work, slice): (Span, Slice<'_>),
     ) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
-        state.replies.close(ticket, call, outcome, work);
+        if state.replies.is_forwarding() {
+            let returned = state.replies.close_segment(&state.session, ticket, outcome, work);
+            if !returned.is_empty() && !state.is_closing {
+                self.arrived.borrow_mut().put_back(&returned);
+                state.unparsed = Unparsed::NoRoom;
+                state.pause_forwarding();
+            }
+        } else {
+            state.replies.close(ticket, call, outcome, work);
+        }
         state.settle(slice)
     }
 

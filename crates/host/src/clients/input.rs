@@ -49,6 +49,16 @@ impl Input {
         }
     }
 
+    /// Puts commands that were consumed before the unread input. If the budget has no room for
+    /// them any more, the next read finds that.
+    pub(super) fn put_back(&mut self, commands: &[u8]) {
+        let start = self.start.saturating_sub(commands.len());
+        self.input.splice(start..self.start, commands.iter().copied());
+        self.start = start;
+        self.parser.restart();
+        let _ = self.charge.resize(self.input.capacity() + self.parser.memory_size());
+    }
+
     /// Makes space for one read, if the connection's budget allows it.
     pub(super) fn reserve(&mut self, pool: &InputPool, is_known: bool) -> Result<(), OverBudget> {
         if self.input.capacity() == 0 && is_known {

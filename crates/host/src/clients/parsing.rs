@@ -132,6 +132,10 @@ impl Client {
     ) -> usize {
         let Incoming { clients, slice, .. } = *incoming;
         let input = &input[*start..];
+        if let Some(size) = state.forward(input, incoming) {
+            parser.restart();
+            return size;
+        }
         parser.set_trust(state.trust());
         state.unparsed = Unparsed::NoRoom;
         let mut position = 0;

@@ -8,6 +8,7 @@
 //! Invariant: a reply moves to the output when every reply before it has. All that is held here is
 //! charged to the connection; a connection that cannot pay is cut off, and its replies dropped.
 
+mod segments;
 mod unconfirmed;
 
 use std::collections::VecDeque;
@@ -28,8 +29,10 @@ use crate::mutation::Mutation;
 use crate::platform::Platform;
 use crate::requests::Requests;
 use crate::turns::slice::Slice;
+use segments::Segments;
 use unconfirmed::Unconfirmed;
 
+pub(super) use segments::{Segment, SentCommand};
 pub(super) use unconfirmed::Awaited;
 
 /// Replies are charged in steps of this size, so that most short ones cost no bookkeeping.
@@ -70,13 +73,15 @@ pub(crate) struct Replies {
     /// The writes among the output that other owners do not have yet. All open commands are later.
     unconfirmed: VecDeque<Unconfirmed>,
     open: VecDeque<OpenCommand>,
+    /// While there are any, no command is open or unconfirmed.
+    segments: Segments,
     /// The size of the replies that are ready but queued behind open commands.
     behind_size: usize,
     /// The estimated size of the reply to one call, from recent replies.
     reply_size: usize,
     /// The blocked command. While there is one, no other command is open.
     blocked: Option<Blocked>,
-    /// Ticket of the front of `open`.
+    /// Ticket of the front of `open`, or of `segments`.
     front: u64,
     open_calls_count: usize,
     /// Measures command durations.
@@ -159,6 +164,7 @@ impl Replies {
             held: VecDeque::new(),
             unconfirmed: VecDeque::new(),
             open: VecDeque::new(),
+            segments: Segments::default(),
             behind_size: 0,
             reply_size: REPLY_SIZE_FIRST,
             blocked: None,
@@ -228,6 +234,9 @@ impl Replies {
 
     /// Writes a reply after those of all earlier commands.
     pub(crate) fn write<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> T {
+        if self.is_forwarding() {
+            return write(&mut Writer::new(&mut self.segments.behind, Protocol::Resp2));
+        }
         let (written, _) = self.write_from(write);
         self.charge_or_cut_off();
         written
@@ -250,7 +259,11 @@ impl Replies {
     /// Charges what is held now, and `more` bytes.
     #[inline]
     fn charge(&mut self, more: usize) -> Result<(), OverBudget> {
-        let size = self.output.bytes.len() + self.behind_size + self.outcomes_size + more;
+        let size = self.output.bytes.len()
+            + self.behind_size
+            + self.outcomes_size
+            + self.segments.size
+            + more;
         self.charge.resize(size - size % CHARGE_STEP)
     }
 
@@ -313,7 +326,7 @@ impl Replies {
 
     /// Whether every command so far has run, so that the next one cannot overtake it.
     pub(crate) fn have_all_run(&self) -> bool {
-        self.open.is_empty() && self.blocked.is_none()
+        self.open.is_empty() && self.blocked.is_none() && !self.is_forwarding()
     }
 
     /// Whether the connection's budget has room for the reply to an outcome.
@@ -382,15 +395,18 @@ impl Replies {
     /// Stores the outcome of one call of a command; duplicates are ignored. [`Self::settle`]
     /// follows.
     pub(crate) fn close(&mut self, ticket: Ticket, call: usize, outcome: Outcome, work: Span) {
-        let index = ticket.0.checked_sub(self.front).and_then(|index| usize::try_from(index).ok());
         let is_awaited = |at: &usize| self.open.get(*at).is_some_and(|it| it.outcomes.awaits(call));
-        let Some(index) = index.filter(is_awaited) else { return };
+        let Some(index) = self.index_of(ticket).filter(is_awaited) else { return };
         let (outcome, size) = self.admit(index, outcome);
         self.outcomes_size += size;
         let open = &mut self.open[index];
         open.outcomes.put(call, outcome, size);
         open.timing.work = open.timing.work.with(work);
         self.open_calls_count -= 1;
+    }
+
+    fn index_of(&self, ticket: Ticket) -> Option<usize> {
+        usize::try_from(ticket.0.checked_sub(self.front)?).ok()
     }
 
     /// Returns an outcome of an open command with its size, or an error in its place.

@@ -13,6 +13,9 @@ use crate::turns::slice::Slice;
 /// Before its login, a client with this many bytes of unread replies is served no further.
 const ANONYMOUS_OUTPUT_SIZE_MAX: usize = 4096;
 
+/// After a segment has cost a round trip in vain, so many rounds of commands go as calls.
+const UNBUNDLED_ROUNDS: u8 = 16;
+
 /// The state of one client, shared by its task and the node's turns.
 #[derive(Debug)]
 pub(super) struct State {
@@ -33,6 +36,8 @@ pub(super) struct State {
     pub(super) has_slow_request: bool,
     /// The last command on data ran in place, without going through the inbox.
     pub(super) ran_directly: bool,
+    /// How many more times its commands are forwarded as calls, not in segments.
+    pub(super) unbundled_rounds: u8,
     /// The connection's task waits only for the next command.
     pub(super) is_listening: bool,
     /// The next command waits until this instant, because of `CLIENT PAUSE`.
@@ -88,6 +93,10 @@ impl State {
     pub(super) fn close(&mut self) {
         self.is_closing = true;
         self.replies.forget_blocked();
+    }
+
+    pub(super) const fn pause_forwarding(&mut self) {
+        self.unbundled_rounds = UNBUNDLED_ROUNDS;
     }
 
     /// Takes no more commands if the node is about to stop, and the client is at a good point.

@@ -305,7 +305,7 @@ impl Coordinator {
                 let (seen, read, causes) = (None, Vec::new(), Vec::new());
                 let answer =
                     ForwardedAnswer { outcome, seen, written, read, is_sloppy: false, causes };
-                self.take_answer(&forwarded.incoming, answer);
+                self.take_answer(cx, &forwarded.incoming, None, answer);
             }
             None => self.give_up(cx, &forwarded),
         }

@@ -66,7 +66,7 @@ coded_struct!(ForwardedCall { timeout_ms, role, causes, needs, wants_seen, call 
 pub(super) struct ForwardedAnswer {
     pub(super) outcome: Outcome,
     pub(super) seen: Option<Clock>,
-    /// The shards that a transaction wrote to, each with a clock that covers the writes.
+    /// The shards that a transaction wrote to, or a bundle used, with clocks that cover that.
     pub(super) written: Vec<(u16, Clock)>,
     /// The other shards that it read.
     pub(super) read: Vec<(u16, Clock)>,

@@ -115,6 +115,9 @@ impl Coordinator {
     /// the primary is parked until the primary is known again.
     fn forward_to_next(&mut self, cx: &mut Context, forwarded: Box<Forwarded>, outcome: Outcome) {
         assert!(forwarded.attempts.is_empty(), "a call moves on only when nobody may still run it");
+        if let Requester::Bundle(first) = forwarded.incoming.requester {
+            return self.fail_bundle(first, outcome);
+        }
         if forwarded.role.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
@@ -197,8 +200,9 @@ impl Coordinator {
         let (incoming, is_run) =
             (&forwarded.incoming, !matches!(answer.outcome, Outcome::Failed(_)));
         let others = answer.written.iter().chain(&answer.read).map(|(shard, _)| *shard);
-        let others: SmallVec<[u16; 8]> = others.collect();
-        self.take_answer(incoming, answer);
+        let others: SmallVec<[u16; 8]> =
+            others.filter(|_| incoming.call.session.is_some()).collect();
+        self.take_answer(cx, incoming, Some(from), answer);
         if let Some(session) = incoming.call.session
             && is_run
             && matches!(forwarded.role, Role::Primary(_) | Role::Home(_))
@@ -209,7 +213,17 @@ impl Coordinator {
     }
 
     /// Replies to a call that another node has run, and notes what its session has seen there.
-    pub(super) fn take_answer(&mut self, incoming: &IncomingCall, answer: ForwardedAnswer) {
+    /// `from` is `None` if the answer is from a receipt.
+    pub(super) fn take_answer(
+        &mut self,
+        cx: &Context,
+        incoming: &IncomingCall,
+        from: Option<NodeId>,
+        answer: ForwardedAnswer,
+    ) {
+        if let Requester::Bundle(first) = incoming.requester {
+            return self.split_answer(cx, first, from, answer);
+        }
         let ForwardedAnswer { outcome, seen, written, read, is_sloppy, .. } = answer;
         let IncomingCall { requester, call, .. } = incoming;
         if let Some(session) = call.session {

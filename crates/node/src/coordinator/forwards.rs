@@ -22,6 +22,7 @@ use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 use crate::requests::{ByRequest, Deadlines};
+use crate::shard_set::ShardSet;
 
 /// How much longer than its own timeout an owner may take to answer.
 const GRACE_MS: u64 = 500;
@@ -170,7 +171,7 @@ impl Forwards {
     /// The user for whom a call is made.
     pub(super) fn user_of(&self, requester: Requester) -> UserTag {
         match requester {
-            Requester::Client(request) => request.user(),
+            Requester::Client(request) | Requester::Bundle(request) => request.user(),
             _ => self.peer_calls.get(&requester).map(|call| call.user).unwrap_or_default(),
         }
     }
@@ -220,6 +221,13 @@ impl Forwards {
     pub(super) fn note_read(&mut self, cx: &Context, requester: Requester, shard: u16) {
         if let Some(call) = self.peer_calls.get_mut(&requester).filter(|it| it.seen_of.is_some()) {
             call.read.extend(seen_here(cx, shard).map(|clock| (shard, clock)));
+        }
+    }
+
+    /// The same for all shards of a bundle, whose answer says which segment has used which.
+    pub(super) fn note_used(&mut self, cx: &Context, requester: Requester, shards: &ShardSet) {
+        if let Some(call) = self.peer_calls.get_mut(&requester) {
+            call.written.extend(shards.iter().filter_map(|it| Some((it, seen_here(cx, it)?))));
         }
     }
 

@@ -70,6 +70,7 @@ impl Coordinator {
                 }
                 self.forwards.answer_peer(cx, requester, outcome, is_sloppy);
             }
+            Requester::Bundle(first) => self.fail_bundle(first, outcome),
             Requester::Gathering(id) => self.on_gathered(cx, id, outcome),
             Requester::Group(id) => {
                 let outcome =

@@ -30,6 +30,9 @@ pub(super) const RELEASE_WORK_MAX: u64 = 512;
 impl Coordinator {
     /// Handles a client's call.
     pub(crate) fn on_call(&mut self, cx: &mut Context, request: RequestId, mut call: Call) {
+        if matches!(call.operation, Operation::Commands(_)) {
+            return self.add_to_bundle(cx, request, call);
+        }
         order_at_home(cx, &mut call);
         let requester = Requester::Client(request);
         let Some(shard) = shard_of_call(cx, &call) else {
@@ -264,6 +267,9 @@ impl Coordinator {
             at_home,
         };
         let requester = self.forwards.accept(peer_call);
+        if let Operation::Commands(commands) = call.operation {
+            return self.admit_bundle(cx, requester, call.write, &needs, commands);
+        }
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         // An answer to another datacenter names its causes, which unsealed writes are not yet.
         if at_home.is_some() {

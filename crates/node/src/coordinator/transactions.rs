@@ -88,7 +88,7 @@ enum Finality {
     Deposed,
 }
 
-/// A transaction of several requests that waits for acknowledgements.
+/// A transaction or a bundle of several requests that waits for acknowledgements.
 #[derive(Debug)]
 struct Committed {
     /// How many parts (writes to one shard) have not met the level yet.
@@ -148,6 +148,11 @@ impl Transactions {
     pub(super) fn admits_unordered(&self) -> bool {
         let running = self.admitted.front();
         running.is_none_or(|running| running.is_run_as_primary && running.written.is_empty())
+    }
+
+    /// Keeps a reply until so many parts have met their level.
+    pub(super) fn await_parts(&mut self, id: TransactionId, count: usize, reply: Queued) {
+        self.committed.insert(id, Committed { parts_left: count, reply });
     }
 
     /// Takes the outcome of a transaction's writes to one shard. Returns the transaction's reply
@@ -500,7 +505,7 @@ impl Coordinator {
             self.replicate_unit(cx, reply_to, level, outcome, written);
         } else {
             let reply = Queued { requester, outcome, is_sloppy: false };
-            self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
+            self.transactions.await_parts(id, written.len(), reply);
             let reply_to = ReplyTo { requester: Requester::Transaction(id), ..reply_to };
             self.replicate_parts(cx, kind, reply_to, level, written);
         }

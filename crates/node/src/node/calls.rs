@@ -2,14 +2,15 @@
 //! the fast path, transactions and sessions.
 
 use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
-use causality::{Dot, Instant};
+use causality::{Dot, Incarnation, Instant};
 use cells::KeyAddress;
+use codec::Reader;
 use storage::Store;
 use wire::Message;
 
 use super::Node;
 use crate::coordinator::transactions::RunTime;
-use crate::event::{AtomicCommand, Outbox, UnitId};
+use crate::event::{AtomicCommand, Bundle, Outbox, UnitId};
 
 impl Node<dyn Store> {
     /// Commits a transaction. `reply` is sent once enough owners have its writes.
@@ -143,6 +144,41 @@ impl Node<dyn Store> {
     pub fn run_in_place(&mut self, now: Instant, call: &Call) -> Option<(Outcome, Option<UnitId>)> {
         self.cx.now = now;
         self.coordinator.run_in_place(&mut self.cx, call)
+    }
+
+    /// Returns the number that tells this process from the node's earlier ones.
+    #[must_use]
+    pub const fn incarnation(&self) -> Incarnation {
+        self.cx.config.incarnation
+    }
+
+    /// Whether another node is primary, and could run the commands of such a call in place.
+    #[must_use]
+    pub fn may_bundle(&self, call: &Call) -> bool {
+        self.coordinator.primary_for_bundles(&self.cx, call).is_some()
+    }
+
+    /// Runs a follower's commands. `run` is given all segments and the index of one. It makes that
+    /// one's calls in place, as [`Bundle::SESSION`], and writes their replies.
+    pub fn run_bundle(
+        &mut self,
+        bundle: &Bundle,
+        out: &mut Outbox,
+        mut run: impl FnMut(&mut Self, &[&[u8]], usize, &mut Vec<u8>),
+    ) {
+        self.with_outbox(out, |node| {
+            let Some(mut answer) = node.coordinator.begin_bundle(&node.cx, bundle) else { return };
+            let mut reader = Reader::new(&bundle.bytes);
+            let next = || reader.slice("segment", usize::MAX).ok();
+            let segments = Vec::from_iter(std::iter::from_fn(next));
+            let mut replies = Vec::new();
+            for index in 0..segments.len() {
+                replies.clear();
+                run(node, &segments, index, &mut replies);
+                node.coordinator.end_segment(&mut answer, &replies);
+            }
+            node.coordinator.end_bundle(&node.cx, bundle, answer);
+        });
     }
 
     /// Forgets a session whose client is gone.
