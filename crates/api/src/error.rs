@@ -248,6 +248,7 @@ impl CallError {
 }
 
 impl From<TypeError> for CallError {
+    #[cold]
     fn from(error: TypeError) -> Self {
         match error {
             TypeError::NotAnInteger => Self::NotAnInteger,

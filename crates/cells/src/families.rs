@@ -17,6 +17,12 @@ impl Families {
     /// Only the string's register may be present.
     pub const PLAIN: Self = Self { possible: bit(Family::Register), certain: 0 };
 
+    /// Takes sets in which each family has the bit of its number.
+    #[must_use]
+    pub const fn from_bits(possible: u32, certain: u32) -> Self {
+        Self { possible: possible | certain, certain }
+    }
+
     /// Records that a family may have visible versions.
     #[must_use]
     pub const fn with_possible(self, family: Family) -> Self {

@@ -28,8 +28,8 @@ use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
 use causality::Millis;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, OwnedOp};
-use replica::Reader;
+use cells::{KeyAddress, OwnedOp, TypeError};
+use replica::{OpenKey, Reader};
 
 use crate::context::Context;
 use crate::effect::Effect;
@@ -42,7 +42,7 @@ use crate::trial::Rows;
 use batches::{execute_batch, version};
 use bounded::{Accounting, accounting};
 use contexts::Contexts;
-use outcomes::{Evaluated, Executed, mint, replica_error, stored_count};
+use outcomes::{Evaluated, Executed, replica_error, stored_count};
 use receipts::execute_once;
 use said::{Before, ChangeKinds, is_visible, say};
 use shards::execute_on_shard;
@@ -107,8 +107,8 @@ fn read_version(
 enum Inputs<'a> {
     None,
     Eviction,
-    Stream(&'a StreamOperation, StreamReplication),
-    Bounded(&'a BoundedOperation, Accounting),
+    Stream(&'a StreamOperation, Box<StreamReplication>),
+    Bounded(&'a BoundedOperation, Box<Accounting>),
 }
 
 impl<'a> Inputs<'a> {
@@ -120,14 +120,15 @@ impl<'a> Inputs<'a> {
         call: &'a Call,
     ) -> Result<Self, CallError> {
         Ok(match &call.operation {
-            Operation::Stream(one) => {
-                Self::Stream(one, stream_replication(cx, primaries, (shard, call.keyspace), one)?)
-            }
+            Operation::Stream(one) => Self::Stream(
+                one,
+                stream_replication(cx, primaries, (shard, call.keyspace), one)?.into(),
+            ),
             Operation::Bounded(_) if cx.overlay.is_some() => {
                 return Err(CallError::NotForBounded { what: "a linearizable keyspace".into() });
             }
             Operation::Bounded(one) => {
-                Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?)
+                Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?.into())
             }
             Operation::Delete if cx.deletes.is_evicting => Self::Eviction,
             _ => Self::None,
@@ -151,7 +152,7 @@ impl<'a> Inputs<'a> {
         match self {
             Self::None => run(cells, operation, draft, said, contexts),
             Self::Eviction => Ok(outcomes::integer(keys::remove(cells, draft, said)?)),
-            Self::Stream(one, replication) => streams::run(cells, one, replication, draft, said),
+            Self::Stream(one, replication) => streams::run(cells, one, *replication, draft, said),
             Self::Bounded(one, mut accounting) => {
                 let outcome = bounded::run(cells, one, &mut accounting, draft, said);
                 *is_uneven = accounting.is_uneven;
@@ -189,17 +190,17 @@ fn execute_on_key(
     if stored_count(&call.operation) > elements_max {
         return Err(CallError::TooManyElements);
     }
-    let group = replica.lend_group();
+    let open = replica.open_key(key);
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
-    let mut reader = replica.reader_over(&mut *rows, key, read_time, group)?;
+    let mut reader = replica.reader_over(&mut *rows, open, Some(read_time))?;
     reader.set_budget(elements_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let asked = (&call.operation, contexts);
     let outcome = inputs.run(&mut is_uneven, &mut reader, asked, &mut draft, &mut said);
     let written = draft.changes().len();
-    let ended = key::finish(&mut reader, &mut draft);
-    let gathered = draft.gather_removals(&mut reader, gathered_min);
+    let ended =
+        if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft, gathered_min) };
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
@@ -207,28 +208,40 @@ fn execute_on_key(
         return Err(CallError::TooManyElements);
     }
     let outcome = outcome?;
-    let may_be_emptied = gathered.and(ended)?;
-    let group = reader.into_group();
-    replica.keep_group(group);
-    cx.store.commit_attempt().then_some(()).ok_or(CallError::Busy)?;
+    let may_be_emptied = ended?;
+    let open = reader.into_key();
+    if !cx.store.commit_attempt() {
+        return Err(CallError::Busy);
+    }
     if is_uneven {
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
     }
     if is_pretended || draft.is_empty() && said.is_empty() {
+        replica.release_key(open);
         unearned_event(cx, &call.operation).inspect(|kind| cx.changes.say(key, *kind));
         return Ok((outcome, Vec::new()));
     }
     if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
-    let mut ops = commit(cx, primaries, (shard, kind), key, draft, said)?;
+    let mut ops = commit(cx, primaries, (shard, kind), (key, open), draft, said)?;
     if may_be_emptied {
         // If that fails, the reaper finds them.
         ops.extend(remove_settings(cx, (shard, kind), key, read_time).into_iter().flatten());
     }
     note_handouts(cx, shard, &call.operation, &ops);
-    let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
-    Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
+    if let Operation::String(StringOperation::Resolve { .. }) = call.operation {
+        let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
+        return Ok((strings::next_context(&ops, contexts).unwrap_or(outcome), ops));
+    }
+    Ok((outcome, ops))
+}
+
+/// Ends a draft; returns whether it may take the last element of a collection with settings.
+#[inline(never)]
+fn finish(cells: &mut Reader<'_>, draft: &mut Draft, gathered_min: u64) -> Result<bool, TypeError> {
+    let may_be_emptied = key::finish(cells, draft)?;
+    draft.gather_removals(cells, gathered_min).map(|()| may_be_emptied)
 }
 
 /// Mints a draft, and says what that has changed. What a fallback replica changes is said by the
@@ -237,32 +250,30 @@ fn commit(
     cx: &mut Context,
     primaries: &Primaries,
     (shard, kind): (u16, ReplicaKind),
-    key: KeyAddress<'_>,
+    (key, open): (KeyAddress<'_>, OpenKey),
     draft: Draft,
     mut said: ChangeKinds,
 ) -> Result<Vec<OwnedOp>, CallError> {
     let is_heard = cx.changes.listeners.is_any() && kind == ReplicaKind::Owned;
     // A write without an event, such as an acknowledgement in a stream, still ages what is cached.
-    said.extend((is_heard && said.is_empty() && is_visible(&draft)).then_some(ChangeKind::Other));
+    if is_heard && said.is_empty() && is_visible(&draft) {
+        said.push(ChangeKind::Other);
+    }
     let before = is_heard.then(|| Before::of(cx, primaries, shard, key));
     let time = cx.time();
     let replica = match kind {
         ReplicaKind::Owned => cx.replicas.get_mut(shard),
         ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
     };
-    let ops = mint(
-        replica.ok_or(CallError::NoOwner)?,
-        &mut *Rows::of(&mut cx.store, &mut cx.overlay),
-        time,
-        key,
-        draft,
-    );
+    let rows = &mut *Rows::of(&mut cx.store, &mut cx.overlay);
+    let ops = replica.ok_or(CallError::NoOwner)?.mint_draft(rows, time, key, open, draft);
     let ops = ops.map_err(|error| replica_error(&error))?;
     before.inspect(|before| say(cx, (shard, key), *before, &said));
     Ok(ops)
 }
 
 /// Removes the settings of a collection that has just lost its last element.
+#[inline(never)]
 fn remove_settings(
     cx: &mut Context,
     (shard, kind): (u16, ReplicaKind),
@@ -277,7 +288,8 @@ fn remove_settings(
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut draft = Draft::new(replica.next_dot());
     key::delete_expired(&mut replica.reader(&mut *rows, key, now).ok()?, &mut draft).ok()?;
-    mint(replica, &mut *rows, time, key, draft).ok()
+    let open = replica.open_key(key);
+    replica.mint_draft(&mut *rows, time, key, open, draft).ok()
 }
 
 fn run(

@@ -216,10 +216,10 @@ impl Ledger {
 
     /// Records an operation's age when it arrives from its coordinator.
     #[inline]
-    pub(crate) fn arrived(&mut self, now: Millis, from: NodeId, minted: HybridTime) {
-        self.lag.arrived(now, minted);
+    pub(crate) fn arrived(&mut self, now: Millis, from: NodeId, minted: HybridTime, count: u64) {
+        self.lag.arrived(now, minted, count);
         let age_ms = now.0.saturating_sub(minted.millis().0);
-        self.peers.entry(from).or_default().ages.record(age_ms * 1_000);
+        self.peers.entry(from).or_default().ages.record_many(age_ms * 1_000, count);
     }
 
     /// Records that writes have reached an owner; they have converged if it was the last one.

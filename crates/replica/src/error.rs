@@ -12,7 +12,7 @@ pub enum ReplicaError {
     /// The store failed. If the operation was logged but not applied to the rows, the replica is
     /// broken until it is reopened.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Store(StoreError),
     /// A row, record or blob read back is malformed.
     #[error("damaged {what} of shard {shard}")]
     Damaged {
@@ -89,6 +89,14 @@ pub enum ReplicaError {
     /// The actor cannot be retired, because this replica mints with it.
     #[error("{0} is this replica's own actor")]
     OwnActor(Actor),
+}
+
+impl From<StoreError> for ReplicaError {
+    #[cold]
+    #[inline(never)]
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
 }
 
 impl ReplicaError {

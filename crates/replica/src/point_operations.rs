@@ -6,15 +6,16 @@
 
 use causality::{Dot, Millis};
 use cells::types::{History, Item, counter, deadline, logins};
-use cells::{Body, Cell, CellAddress, Family, Insert, KeyAddress, Op, Version};
+use cells::{Body, CellAddress, Family, Insert, KeyAddress, Op, Version};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
 use crate::format::{decode_cell, only_version};
 use crate::index::key_metadata::KeyMetadata;
+use crate::open_key::Buffers;
 use crate::replica::Replica;
-use crate::write::mint::Minted;
+use crate::write::mint::{Minted, Unminted};
 
 /// The result of [`Replica::overwrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,14 +24,6 @@ pub struct Overwritten {
     pub dot: Option<Dot>,
     /// There was no previous value.
     pub is_new: bool,
-}
-
-/// Reusable buffers for the cell being written.
-#[derive(Debug, Default)]
-pub(crate) struct WriteBuffers {
-    column: Vec<u8>,
-    payload: Vec<u8>,
-    before: Vec<u8>,
 }
 
 impl Replica {
@@ -45,7 +38,9 @@ impl Replica {
         now: Millis,
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Result<Option<T>, ReplicaError> {
-        let seen = self.with_row(store, key, item, |row| {
+        put_group(key, &mut self.scratch.group);
+        let start = Row { shard: self.rows, group: &self.scratch.group, column: &[] };
+        let seen = with_row(store, start, item, &mut self.scratch.index, |row| {
             let Some(row) = row else { return Some(see(None)) };
             let shown = match only_version(row) {
                 Some(only) => Some(only).filter(|only| !only.is_expired(now))?,
@@ -56,9 +51,8 @@ impl Replica {
         Ok(seen.flatten())
     }
 
-    /// Writes a value without expiry to a plain key; also `None` if the old value had an expiry or
-    /// logins.
-    /// `on_minted` is called with the operation, if there is one.
+    /// Writes a value without expiry to a plain key; also `None` if the old value had an expiry,
+    /// logins or siblings. `on_minted` is called with the operation, if there is one.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -71,58 +65,50 @@ impl Replica {
         on_minted: impl FnOnce(&Op<'_>),
     ) -> Result<Option<Overwritten>, ReplicaError> {
         self.check_serving()?;
-        let mut written = std::mem::take(&mut self.scratch.written);
-        written.before.clear();
-        let looked = self.with_row(store, key, item, |row| {
-            written.before.extend_from_slice(row.unwrap_or_default());
-        });
-        let done = looked.and_then(|looked| {
-            // A new collection needs a setting if it may have a namesake.
-            let may_be_new =
-                history == History::Remote && item != Item::String && written.before.is_empty();
-            if looked.is_none()
-                || may_be_new && self.read_metadata(store, &self.scratch.group)?.is_empty()
-            {
+        self.with_key(store, key, |this, store, open| {
+            let Buffers { key: opened, before, column, payload } = open;
+            before.clear();
+            let start = Row { shard: this.rows, group: &opened.group, column: &[] };
+            let copy = |row: Option<&[u8]>| before.extend_from_slice(row.unwrap_or_default());
+            let Some(()) = with_row(store, start, item, column, copy)? else { return Ok(None) };
+            let old = only_version(before).filter(is_plain).map(|only| only.dot);
+            if old.is_none() && !before.is_empty() {
                 return Ok(None);
             }
-            item.put_column(&mut written.column);
-            item.put_payload(value, &mut written.payload);
-            let may_stay = history == History::Own && matches!(item, Item::Member(_));
-            self.overwrite_cell(store, now, (key, may_stay), &written, on_minted)
-        });
-        self.scratch.written = written;
-        done
+            // A new collection needs a setting if it may have a namesake.
+            if history == History::Remote && item != Item::String && old.is_none() {
+                this.load_key(store, opened)?;
+                if opened.metadata.is_empty() {
+                    return Ok(None);
+                }
+            }
+            if history == History::Own && matches!(item, Item::Member(_)) && old.is_some() {
+                return Ok(Some(Overwritten { dot: None, is_new: false }));
+            }
+            item.put_column(column);
+            item.put_payload(value, payload);
+            let dot = this.mint_point(store, now, (key, open), old, on_minted)?;
+            Ok(Some(Overwritten { dot: Some(dot), is_new: old.is_none() }))
+        })
     }
 
-    fn overwrite_cell(
+    /// Mints the column and the payload in the buffers, in place of the version `old`.
+    #[inline]
+    fn mint_point(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
-        (key, may_stay): (KeyAddress<'_>, bool),
-        WriteBuffers { column, payload, before }: &WriteBuffers,
+        (key, open): (KeyAddress<'_>, &mut Buffers),
+        old: Option<Dot>,
         on_minted: impl FnOnce(&Op<'_>),
-    ) -> Result<Option<Overwritten>, ReplicaError> {
-        let removed;
-        let before = match before.as_slice() {
-            [] => Cell::default(),
-            row => self.decode_row(row)?,
-        };
-        let is_plain = |Version { expiry, payload, .. }: &Version<'_>| {
-            expiry.is_none() && !deadline::is_setting(payload) && !logins::has_logins(payload)
-        };
-        if before.live.iter().any(|version| !is_plain(version)) {
-            return Ok(None);
-        }
-        if may_stay && !before.live.is_empty() {
-            return Ok(Some(Overwritten { dot: None, is_new: false }));
-        }
-        removed = before.dots();
-        let body = Body::Insert(Insert { payload, expiry: None });
-        let cell = CellAddress { key, column };
-        let Minted { dot, time, totals } =
-            self.mint_over(store, now, cell, (&removed, body.clone()), &before)?;
-        on_minted(&Op { dot, time, cell, removed: &removed, totals: &totals, body });
-        Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))
+    ) -> Result<Dot, ReplicaError> {
+        let removed = old.as_slice();
+        let insert = Insert { payload: &open.payload, expiry: None };
+        let cell = CellAddress { key, column: &open.column };
+        let new = Unminted { cell, removed, body: Body::Insert(insert), before: &open.before };
+        let Minted { dot, time, totals } = self.mint_over(store, now, &mut open.key, new)?;
+        on_minted(&Op { dot, time, cell, removed, totals: &totals, body: Body::Insert(insert) });
+        Ok(dot)
     }
 
     /// Increments a string that does not exist, or that was never set, does not expire and that
@@ -139,83 +125,68 @@ impl Replica {
         on_minted: &mut dyn FnMut(&Op<'_>),
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         self.check_serving()?;
-        put_group(key, &mut self.scratch.group);
-        let row = match store.opening(self.rows, &self.scratch.group) {
-            Some([Some((REGISTER, row)), _]) => row,
-            Some([None, _]) => &[],
-            _ => return Ok(None),
-        };
-        let mut written = std::mem::take(&mut self.scratch.written);
-        written.before.clear();
-        written.before.extend_from_slice(row);
-        let done = self.add_to_entry(store, now, (key, by), &mut written, on_minted);
-        self.scratch.written = written;
-        done
+        self.with_key(store, key, |this, store, open| {
+            let row = match store.opening(this.rows, &open.key.group) {
+                Some([Some((REGISTER, row)), _]) => row,
+                Some([None, _]) => &[],
+                _ => return Ok(None),
+            };
+            let only = only_version(row).filter(|only| only.expiry.is_none());
+            let payload = &mut open.payload;
+            let sum = match only {
+                Some(only) => counter::grow(only.payload, this.me, by, payload),
+                None if row.is_empty() => counter::begin(this.next_dot(), by, payload).map(|()| by),
+                None => None,
+            };
+            let Some(sum) = sum else { return Ok(None) };
+            let old = only.map(|only| only.dot);
+            open.before.clear();
+            open.before.extend_from_slice(row);
+            Item::String.put_column(&mut open.column);
+            Ok(Some((this.mint_point(store, now, (key, open), old, on_minted)?, sum)))
+        })
     }
+}
 
-    fn add_to_entry(
-        &mut self,
-        store: &mut dyn Store,
-        now: Millis,
-        (key, by): (KeyAddress<'_>, i64),
-        WriteBuffers { payload, before, .. }: &mut WriteBuffers,
-        on_minted: &mut dyn FnMut(&Op<'_>),
-    ) -> Result<Option<(Dot, i64)>, ReplicaError> {
-        let only = only_version(before).filter(|only| only.expiry.is_none());
-        let sum = match only {
-            Some(only) => counter::grow(only.payload, self.me, by, payload),
-            None if before.is_empty() => counter::begin(self.next_dot(), by, payload).map(|()| by),
-            None => None,
-        };
-        let Some(sum) = sum else { return Ok(None) };
-        let removed = only.map(|only| only.dot);
-        let removed = removed.as_slice();
-        let body = Body::Insert(Insert { payload, expiry: None });
-        let cell = CellAddress { key, column: REGISTER };
-        let before = only.map(Cell::from).unwrap_or_default();
-        let Minted { dot, time, totals } =
-            self.mint_over(store, now, cell, (removed, body.clone()), &before)?;
-        on_minted(&Op { dot, time, cell, removed, totals: &totals, body });
-        Ok(Some((dot, sum)))
-    }
+#[inline]
+fn is_plain(Version { expiry, payload, .. }: &Version<'_>) -> bool {
+    expiry.is_none() && !deadline::is_setting(payload) && !logins::has_logins(payload)
+}
 
-    /// Calls `see` with the cell's row, if there is one.
-    fn with_row<T>(
-        &mut self,
-        store: &mut dyn Store,
-        key: KeyAddress<'_>,
-        item: Item<'_>,
-        see: impl FnOnce(Option<&[u8]>) -> T,
-    ) -> Result<Option<T>, ReplicaError> {
-        put_group(key, &mut self.scratch.group);
-        let row = |column| Row { shard: self.rows, group: &self.scratch.group, column };
-        let is_only = |metadata: &[u8]| {
-            KeyMetadata::only(metadata).is_some_and(|(kind, _)| kind == item.family() as u8)
-        };
-        let is_plain = match (item, store.opening(self.rows, &self.scratch.group)) {
-            (_, Some([None, _])) => return Ok(Some(see(None))),
-            (Item::String, Some([Some((first, value)), _])) => {
-                return Ok((first == REGISTER).then(|| see(Some(value))));
-            }
-            (Item::String, None) => store.get(row(METADATA_COLUMN))?.is_none(),
-            (_, Some([Some((METADATA_COLUMN, metadata)), second]))
-                if second.is_none_or(|(column, _)| column > REGISTER) =>
-            {
-                is_only(metadata)
-            }
-            _ => {
-                store.get(row(METADATA_COLUMN))?.is_some_and(is_only)
-                    && store.get(row(REGISTER))?.is_none()
-            }
-        };
-        if !is_plain {
-            return Ok(None);
+/// Calls `see` with the row of an item in the group of `start`, if it has one.
+#[inline]
+fn with_row<T>(
+    store: &mut dyn Store,
+    start: Row<'_>,
+    item: Item<'_>,
+    column: &mut Vec<u8>,
+    see: impl FnOnce(Option<&[u8]>) -> T,
+) -> Result<Option<T>, ReplicaError> {
+    let row = |column| Row { column, ..start };
+    let is_only = |metadata: &[u8]| {
+        KeyMetadata::only(metadata).is_some_and(|(kind, _)| kind == item.family() as u8)
+    };
+    let is_plain = match (item, store.opening(start.shard, start.group)) {
+        (_, Some([None, _])) => return Ok(Some(see(None))),
+        (Item::String, Some([Some((first, value)), _])) => {
+            return Ok((first == REGISTER).then(|| see(Some(value))));
         }
-        let column = &mut self.scratch.index;
-        item.put_column(column);
-        let at = Row { shard: self.rows, group: &self.scratch.group, column };
-        Ok(Some(see(store.get(at)?)))
+        (Item::String, None) => store.get(row(METADATA_COLUMN))?.is_none(),
+        (_, Some([Some((METADATA_COLUMN, metadata)), second]))
+            if second.is_none_or(|(column, _)| column > REGISTER) =>
+        {
+            is_only(metadata)
+        }
+        _ => {
+            store.get(row(METADATA_COLUMN))?.is_some_and(is_only)
+                && store.get(row(REGISTER))?.is_none()
+        }
+    };
+    if !is_plain {
+        return Ok(None);
     }
+    item.put_column(column);
+    Ok(Some(see(store.get(Row { column, ..start })?)))
 }
 
 /// The value of a string that has a setting beside it, as after `EXPIRE`, unless it has expired.

@@ -11,6 +11,9 @@ use crate::{Change, Family, ReadCells, TypeError};
 /// A clear reads all of its key, so it takes the place of no fewer removals than this part of it.
 const GATHERED_PART_MIN: u64 = 16;
 
+/// Room for so many changes is made with the first.
+const CHANGES_COUNT_USUAL: usize = 8;
+
 /// Changes of one key that are minted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
@@ -131,9 +134,14 @@ impl Draft {
         cells: &mut impl ReadCells,
         count_min: u64,
     ) -> Result<(), TypeError> {
-        if (self.changes.len() as u64) < count_min || self.scope != Scope::Cells {
+        if (self.changes.len() as u64) < count_min || self.has_clear() {
             return Ok(());
         }
+        self.gather(cells)
+    }
+
+    #[cold]
+    fn gather(&mut self, cells: &mut impl ReadCells) -> Result<(), TypeError> {
         let family = |change: &Change| Family::of_column(&change.column);
         let is_removal = |change: &Change| {
             let is_plain = matches!(
@@ -164,6 +172,9 @@ impl Draft {
 
     /// Adds a change; it will get the dot that [`Draft::next_dot`] returned before the call.
     pub fn push(&mut self, change: Change) {
+        if self.changes.capacity() == 0 {
+            self.changes = Vec::with_capacity(CHANGES_COUNT_USUAL);
+        }
         self.changes.push(change);
         self.next.counter += 1;
     }
@@ -249,6 +260,12 @@ impl Draft {
         matches!(self.scope, Scope::WholeKey)
     }
 
+    /// Returns whether it begins with a clear, of the key or of a part.
+    #[must_use]
+    pub const fn has_clear(&self) -> bool {
+        !matches!(self.scope, Scope::Cells)
+    }
+
     /// Returns the clear that must be minted before the changes, given the replica's clock.
     pub fn first_clear(&self, applied: impl FnOnce() -> Clock) -> Option<RangeClear> {
         match &self.scope {
@@ -283,7 +300,7 @@ impl Draft {
 
     /// Returns whether there is no change and no clear.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.scope == Scope::Cells && self.changes.is_empty()
+    pub const fn is_empty(&self) -> bool {
+        !self.has_clear() && self.changes.is_empty()
     }
 }

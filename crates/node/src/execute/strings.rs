@@ -101,12 +101,8 @@ pub(super) fn resolve(
 
 /// Returns the context for a client's next write after a `Resolve`. It names only the new version:
 /// the client has not seen the remaining siblings.
-pub(super) fn next_context(
-    operation: &Operation,
-    minted: &[OwnedOp],
-    contexts: Contexts<'_>,
-) -> Option<Outcome> {
-    let Operation::String(StringOperation::Resolve { .. }) = operation else { return None };
+#[cold]
+pub(super) fn next_context(minted: &[OwnedOp], contexts: Contexts<'_>) -> Option<Outcome> {
     let is_value = |op: &&OwnedOp| {
         *op.cell.column == [Family::Register as u8]
             && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_written(payload))

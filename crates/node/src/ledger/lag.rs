@@ -29,11 +29,11 @@ pub(crate) struct Lag {
 impl Lag {
     /// Records the age of an operation that has arrived from its coordinator.
     #[inline]
-    pub(crate) fn arrived(&mut self, now: Millis, minted: HybridTime) {
+    pub(crate) fn arrived(&mut self, now: Millis, minted: HybridTime, count: u64) {
         let age_ms = now.0.saturating_sub(minted.millis().0);
         // Older ones were held back while this node was away, and do not measure transit.
         if age_ms <= LAG_MAX_MS {
-            self.ages.record(age_ms);
+            self.ages.record_many(age_ms, count);
         }
     }
 
@@ -67,7 +67,7 @@ mod tests {
         let mut lag = Lag::default();
         let start = Instant(1_000_000);
         let arrive = |lag: &mut Lag, now: Instant, age: u64| {
-            (0..100).for_each(|_| lag.arrived(Millis(now.0), HybridTime::at(Millis(now.0 - age))));
+            lag.arrived(Millis(now.0), HybridTime::at(Millis(now.0 - age)), 100);
             lag.turn(now);
             lag.lag_ms()
         };

@@ -21,7 +21,6 @@ use smallvec::SmallVec;
 use super::leftovers::broadcast;
 use crate::cluster::absences::cut_off_since;
 use crate::context::Context;
-use crate::execute::outcomes::mint;
 use crate::mutation::Mutation;
 use crate::mutation::calls::expiry_time;
 
@@ -257,14 +256,13 @@ fn reap_cell(
         return;
     };
     let mut draft = Draft::new(replica.next_dot());
-    let group = replica.lend_group();
+    let open = replica.open_key(key);
     // Malformed cells are left to an operator.
-    let Ok(mut stored) = replica.stored_reader_over(&mut cx.store, key, group) else { return };
+    let Ok(mut stored) = replica.reader_over(&mut cx.store, open, None) else { return };
     let Ok(reaped) = reap(&mut stored, column, limits, &mut draft) else { return };
-    let group = stored.into_group();
-    replica.keep_group(group);
+    let open = stored.into_key();
     // On failure, a later pass tries again.
-    let Ok(minted) = mint(replica, &mut cx.store, time, key, draft) else { return };
+    let Ok(minted) = replica.mint_draft(&mut cx.store, time, key, open, draft) else { return };
     cx.counts.leftovers.removed += minted.len() as u64;
     cx.counts.leftovers.late_renewals +=
         u64::from(reaped == Reaped::LateRenewal && !minted.is_empty());

@@ -18,7 +18,6 @@ use super::accounts::DeadGenerations;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::execute::outcomes::mint;
 use crate::ledger::tracking::track;
 use crate::primaries::Primaries;
 
@@ -181,7 +180,8 @@ pub(super) fn mint_unawaited(
         return 0;
     };
     // On failure, a later scan retries.
-    let Ok(ops) = mint(replica, &mut cx.store, time, key, draft) else { return 0 };
+    let open = replica.open_key(key);
+    let Ok(ops) = replica.mint_draft(&mut cx.store, time, key, open, draft) else { return 0 };
     let count = ops.len();
     cx.counts.leftovers.removed += count as u64;
     broadcast(cx, shard, ops);

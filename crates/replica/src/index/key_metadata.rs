@@ -13,7 +13,7 @@
 use causality::Millis;
 use cells::types::counter;
 use cells::types::deadline::{self, ExpiryHints, NEVER};
-use cells::{Cell, Family};
+use cells::{Cell, Families, Family};
 use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
@@ -75,6 +75,8 @@ impl Traits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyMetadata {
     counts: SmallVec<[(u8, u64); 4]>,
+    /// A [bit](bit_of) for each kind among the counts.
+    kinds: u32,
     /// Only large keys have them.
     pub(crate) sums: Option<ElementSums>,
 }
@@ -114,33 +116,67 @@ pub(crate) const fn is_element(family: Family) -> bool {
         && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
 }
 
+/// The bit of a family is that of [`Families`]; traits have the highest four, other kinds none.
+const fn bit_of(kind: u8) -> u32 {
+    match kind {
+        ..28 => 1 << kind,
+        0xf0..=0xf3 => 1 << (kind - 0xf0 + 28),
+        _ => 0,
+    }
+}
+
+/// The bits of the known families for which a constant function holds.
+macro_rules! bits_where {
+    ($family:pat => $holds:expr) => {{
+        let (mut bits, mut kind) = (0, 0);
+        while kind < 28 {
+            if let Some($family) = Family::from_byte(kind) {
+                bits |= ($holds as u32) << kind;
+            }
+            kind += 1;
+        }
+        bits
+    }};
+}
+
+const FAMILIES: u32 = bits_where!(_ => true);
+const ELEMENTS: u32 = bits_where!(family => is_element(family));
+const COLLECTIONS: u32 = bits_where!(family => family.is_collection());
+const FIXED_EXPIRIES: u32 = bit_of(Family::Generation as u8) | bit_of(Family::Account as u8);
+
 impl KeyMetadata {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
         let mut metadata = Self::default();
-        while !reader.is_empty() {
-            let (family, count) = (reader.byte()?, reader.varint()?);
-            if family == SUMS {
-                let (bytes, written_until) = (reader.varint()?, Millis(reader.varint()?));
-                let digest = u128::from_le_bytes(reader.array()?);
-                metadata.sums =
-                    Some(ElementSums { digest, version_count: count, bytes, written_until });
-                return reader.finish().map(|()| metadata);
-            }
-            if count == 0
-                || count > COUNTER_MAX
-                || metadata.counts.last().is_some_and(|(last, _)| *last >= family)
-            {
-                return Err(DecodeError::Inconsistent("head"));
-            }
-            metadata.counts.push((family, count));
-        }
-        Ok(metadata)
+        metadata.replace(bytes).map(|()| metadata)
     }
 
-    /// Whether a metadata row is long enough to have sums.
-    pub(crate) const fn may_have_sums(bytes: &[u8]) -> bool {
-        bytes.len() > size_of::<u128>()
+    /// Decodes a row in place; no bytes are a key without one.
+    #[inline]
+    pub(crate) fn replace(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        self.counts.clear();
+        self.kinds = 0;
+        self.sums = None;
+        if bytes.is_empty() { Ok(()) } else { self.read(Reader::new(bytes)) }
+    }
+
+    fn read(&mut self, mut reader: Reader<'_>) -> Result<(), DecodeError> {
+        let mut last = None;
+        while !reader.is_empty() {
+            let (kind, count) = (reader.byte()?, reader.varint()?);
+            if kind == SUMS {
+                let (bytes, written_until) = (reader.varint()?, Millis(reader.varint()?));
+                let digest = u128::from_le_bytes(reader.array()?);
+                self.sums =
+                    Some(ElementSums { digest, version_count: count, bytes, written_until });
+                return reader.finish();
+            }
+            if count == 0 || count > COUNTER_MAX || last.replace(kind) >= Some(kind) {
+                return Err(DecodeError::Inconsistent("head"));
+            }
+            self.counts.push((kind, count));
+            self.kinds |= bit_of(kind);
+        }
+        Ok(())
     }
 
     /// Returns the only (kind, count) pair of a metadata row; `None` unless there is exactly one.
@@ -169,7 +205,7 @@ impl KeyMetadata {
 
     /// Counts the cells of the [collections](Family::is_collection).
     pub(crate) fn summed_count(&self) -> u64 {
-        let is_wanted = |kind: u8| Family::from_byte(kind).is_some_and(Family::is_collection);
+        let is_wanted = |kind: u8| bit_of(kind) & COLLECTIONS != 0;
         self.counts.iter().filter(|(kind, _)| is_wanted(*kind)).map(|(_, count)| count).sum()
     }
 
@@ -185,11 +221,30 @@ impl KeyMetadata {
     pub(crate) fn existence(&self) -> Existence {
         if self.has_spent() {
             Existence::Unsure
-        } else if self.families().any(is_element) {
+        } else if self.kinds & ELEMENTS != 0 {
             Existence::Present
         } else {
             Existence::Absent
         }
+    }
+
+    /// Returns which families a reader may see, and which it does unless the key has expired.
+    pub(crate) fn visible_families(&self) -> Families {
+        let possible = self.kinds & FAMILIES;
+        Families::from_bits(possible, if self.hides() { 0 } else { possible & !FIXED_EXPIRIES })
+    }
+
+    /// Whether single cells may be hidden from a reader, wholly or in part.
+    pub(crate) fn is_mixed(&self) -> bool {
+        self.hides() || self.kinds & FIXED_EXPIRIES != 0
+    }
+
+    fn hides(&self) -> bool {
+        self.has_expiring_fields() || self.has_spent() || self.has_only_settings()
+    }
+
+    const fn has(&self, kind: u8) -> bool {
+        self.kinds & bit_of(kind) != 0
     }
 
     fn count_of(&self, kind: u8) -> u64 {
@@ -198,13 +253,13 @@ impl KeyMetadata {
 
     /// Whether any field has an expiry, so that the field count may include expired ones.
     pub(crate) fn has_expiring_fields(&self) -> bool {
-        self.count_of(Trait::ExpiringField as u8) > 0
+        self.has(Trait::ExpiringField as u8)
     }
 
     /// Whether any cell has a spent entry, so that the counts may include cells without a value.
     /// That seldom outlasts the turn in which a race is found.
     pub(crate) fn has_spent(&self) -> bool {
-        self.count_of(Trait::Spent as u8) > 0
+        self.has(Trait::Spent as u8)
     }
 
     /// Whether the key may expire by something other than its string.
@@ -220,23 +275,23 @@ impl KeyMetadata {
     }
 
     fn has_deadline(&self) -> bool {
-        self.count_of(Trait::Expires as u8) > 0
+        self.has(Trait::Expires as u8)
     }
 
     fn has_only_stamps(&self) -> bool {
-        self.count_of(Trait::Stamped as u8) > 0 && self.count(Family::KeyExpiry) == 0
+        self.has(Trait::Stamped as u8) && !self.has(Family::KeyExpiry as u8)
     }
 
     fn has_only_settings(&self) -> bool {
-        self.count(Family::KeyExpiry) > 0 && self.summed_count() == 0
+        self.has(Family::KeyExpiry as u8) && self.kinds & COLLECTIONS == 0
     }
 
     /// Returns what the counts say about the key's expiry.
     pub(crate) fn expiry_hints(&self) -> ExpiryHints {
         ExpiryHints {
             deadline: None,
-            hides: self.has_expiring_fields() || self.has_spent() || self.has_only_settings(),
-            has_stamps: self.count_of(Trait::Stamped as u8) > 0,
+            hides: self.hides(),
+            has_stamps: self.has(Trait::Stamped as u8),
             written_until: self.sums.map_or(NEVER, |sums| sums.written_until),
         }
     }
@@ -252,6 +307,7 @@ impl KeyMetadata {
     }
 
     /// Follows a change of a cell's traits; an error if a count would be negative.
+    #[inline(never)]
     pub(crate) fn note_traits(&mut self, before: Traits, after: Traits) -> Result<(), DecodeError> {
         let mut changed = Trait::ALL.into_iter().filter(|one| before.has(*one) != after.has(*one));
         changed.try_for_each(|one| self.note(one as u8, Listed::when(after.has(one))))
@@ -263,6 +319,7 @@ impl KeyMetadata {
             Ok(at) => self.counts[at].1 += 1,
             Err(at) => self.counts.insert(at, (family, 1)),
         }
+        self.kinds |= bit_of(family);
     }
 
     /// Increments or decrements a family's count; an error if it would be negative.
@@ -276,6 +333,7 @@ impl KeyMetadata {
         self.counts[at].1 -= 1;
         if self.counts[at].1 == 0 {
             self.counts.remove(at);
+            self.kinds &= !bit_of(family);
         }
         Ok(())
     }

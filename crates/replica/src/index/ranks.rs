@@ -185,13 +185,13 @@ impl Reader<'_> {
     #[must_use]
     pub fn has_rank_marks(&self) -> bool {
         let sets = self.replica.ranks.sets.borrow();
-        sets.get(&self.group).is_some_and(|marks| marks.is_of(SCORE_COLUMN))
+        sets.get(&self.open.0.key.group).is_some_and(|marks| marks.is_of(SCORE_COLUMN))
     }
 
     /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
     pub(crate) fn rank_of(&mut self, index_key: &[u8]) -> Result<u64, ReplicaError> {
         let place = [&[SCORE_COLUMN], index_key].concat();
-        let known = self.replica.ranks.near_place(&self.group, &place);
+        let known = self.replica.ranks.near_place(&self.open.0.key.group, &place);
         Ok(self.count_on(&known, |_, here| here >= &place[..])?.0)
     }
 
@@ -201,7 +201,7 @@ impl Reader<'_> {
         kind: u8,
         rank: u64,
     ) -> Result<Option<Vec<u8>>, ReplicaError> {
-        let known = self.replica.ranks.near_rank(&self.group, kind, rank);
+        let known = self.replica.ranks.near_rank(&self.open.0.key.group, kind, rank);
         Ok(self.count_on(&known, |here, _| here == rank)?.1)
     }
 
@@ -226,7 +226,8 @@ impl Reader<'_> {
         is_wanted: impl Fn(u64, &[u8]) -> bool,
     ) -> Result<(u64, Option<Vec<u8>>), ReplicaError> {
         let (kind, mut count, mut found) = (known.place[0], Count::from(known), None);
-        let from = Row { shard: self.replica.rows, group: &self.group, column: &known.place };
+        let from =
+            Row { shard: self.replica.rows, group: &self.open.0.key.group, column: &known.place };
         self.store.scan_group(from, &mut |column, bytes| {
             if column[0] != kind {
                 return ScanControl::Stop;
@@ -241,7 +242,7 @@ impl Reader<'_> {
             }
             ScanControl::Continue
         })?;
-        self.replica.ranks.learn(&self.group, count.passed);
+        self.replica.ranks.learn(&self.open.0.key.group, count.passed);
         Ok((count.rank, found))
     }
 }

@@ -17,6 +17,7 @@ use crate::format::layout::{METADATA_COLUMN, REGISTER};
 use crate::format::{COUNTER_MAX, decode_cell};
 use crate::index::expiry::Expiration;
 use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
+use crate::open_key::Key;
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Edit, Listed};
 
@@ -46,6 +47,18 @@ pub(crate) enum StringRow {
     Unread,
     /// The key has nothing else. `None`: the cell has no value either.
     Alone(Option<Deadline>),
+}
+
+impl StringRow {
+    /// Whoever reads a malformed row finds the damage.
+    fn alone(row: &[u8]) -> Self {
+        match &decode_cell(row) {
+            Ok(cell) if !cell.live.is_empty() => {
+                Self::Alone(deadline::of_cell(Family::Register, cell))
+            }
+            _ => Self::Unread,
+        }
+    }
 }
 
 /// Computes [`Totals`] from a scan of all rows.
@@ -258,57 +271,62 @@ impl Replica {
     }
 
     /// Returns whether a key exists before an edit; `None` if the edit cannot change that.
+    #[inline]
     pub(crate) fn existence_before(
-        &self,
+        &mut self,
         store: &mut dyn Store,
-        address: CellAddress<'_>,
-        group: &[u8],
-        edit: &Edit,
+        key: &mut Key,
+        Edit { address, before, after, .. }: &Edit<'_>,
     ) -> Result<Option<bool>, ReplicaError> {
-        let is_same = edit.before.live == edit.after.live;
-        let may_matter = match address.family() {
-            None | Some(Family::Clear | Family::KeyExpiry) => false,
-            Some(_) => !is_same || edit.before.traits.has_spent() || edit.after.traits.has_spent(),
-        };
-        may_matter.then(|| self.is_counted(store, address, group, edit.before)).transpose()
+        let may_matter =
+            before.live != after.live || before.traits.has_spent() || after.traits.has_spent();
+        if !may_matter || matches!(address.family(), None | Some(Family::Clear | Family::KeyExpiry))
+        {
+            return Ok(None);
+        }
+        self.is_counted(store, key, address, before).map(Some)
     }
 
     /// Updates the key count if an edit created or deleted the key.
+    #[inline]
     pub(crate) fn update_key_count(
         &mut self,
         store: &mut dyn Store,
-        address: CellAddress<'_>,
-        group: &[u8],
+        key: &mut Key,
+        edit: &Edit<'_>,
         did_exist: bool,
-        after: CellSummary,
     ) -> Result<(), ReplicaError> {
-        let exists = self.is_counted(store, address, group, after)?;
+        let exists = self.is_counted(store, key, &edit.address, edit.after)?;
         if exists != did_exist {
-            self.totals.note_key(address.key.keyspace, Listed::when(exists));
+            self.totals.note_key(edit.address.key.keyspace, Listed::when(exists));
         }
         Ok(())
     }
 
     /// Returns whether a key exists, ignoring expiry, given the state of one of its cells.
     fn is_counted(
-        &self,
+        &mut self,
         store: &mut dyn Store,
-        address: CellAddress<'_>,
-        group: &[u8],
-        presence: CellSummary,
+        key: &mut Key,
+        address: &CellAddress<'_>,
+        presence: &CellSummary,
     ) -> Result<bool, ReplicaError> {
         let family = address.family();
         if presence.live && !presence.traits.has_spent() && family.is_some_and(is_element) {
             return Ok(true);
         }
-        Ok(match self.read_metadata(store, group)?.existence() {
-            Existence::Present => true,
-            Existence::Absent if family == Some(Family::Register) => false,
-            Existence::Absent => self.has_register(store, group)?,
-            Existence::Unsure => self.is_stored(store, address.key),
-        })
+        self.load_key(store, key)?;
+        match key.metadata.existence() {
+            Existence::Present => Ok(true),
+            Existence::Absent if family == Some(Family::Register) => Ok(false),
+            Existence::Absent => self.has_register(store, &key.group),
+            Existence::Unsure => {
+                self.save_key(store, key).map(|()| self.is_stored(store, address.key))
+            }
+        }
     }
 
+    #[inline(never)]
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
         let Some(bytes) = store.get(Row { shard: self.rows, group, column: REGISTER })? else {
             return Ok(false);
@@ -317,37 +335,38 @@ impl Replica {
         Ok(!cell.live.is_empty())
     }
 
-    /// Returns a key's metadata, and what is known of its string, which that does not count.
+    /// Reads a key's metadata, and returns what is known of its string, which that does not count.
     #[inline]
     pub(crate) fn read_first_rows(
         &self,
         store: &mut dyn Store,
-        group: &[u8],
-    ) -> Result<(KeyMetadata, StringRow), ReplicaError> {
-        let alone = |row: &[u8]| {
-            // Whoever reads a malformed row finds the damage.
-            let cell = decode_cell(row).ok().filter(|cell| !cell.live.is_empty());
-            let alone = |cell| StringRow::Alone(deadline::of_cell(Family::Register, &cell));
-            cell.map_or(StringRow::Unread, alone)
-        };
-        let (metadata, lacks_register) = match store.opening(self.rows, group) {
-            Some([None, _]) => return Ok((KeyMetadata::default(), StringRow::Absent)),
-            Some([Some((REGISTER, row)), _]) => return Ok((KeyMetadata::default(), alone(row))),
-            Some([Some((METADATA_COLUMN, bytes)), second]) => {
-                let is_behind = second.is_none_or(|(column, _)| column.first() > REGISTER.first());
-                (self.decode_metadata(bytes)?, is_behind)
+        key: &mut Key,
+    ) -> Result<StringRow, ReplicaError> {
+        let (metadata, string) = match store.opening(self.rows, &key.group) {
+            Some([None, _]) => (&[][..], StringRow::Absent),
+            Some([Some((REGISTER, row)), _]) => (&[][..], StringRow::alone(row)),
+            Some([Some((METADATA_COLUMN, row)), second])
+                if second.is_none_or(|(column, _)| column.first() > REGISTER.first()) =>
+            {
+                (row, StringRow::Absent)
             }
-            _ => (self.read_metadata(store, group)?, false),
+            _ => return self.look_up_first_rows(store, key),
         };
-        if lacks_register {
-            return Ok((metadata, StringRow::Absent));
-        }
-        let string = match store.get(Row { shard: self.rows, group, column: REGISTER })? {
+        self.decode_into(metadata, key).map(|()| string)
+    }
+
+    #[inline(never)]
+    fn look_up_first_rows(
+        &self,
+        store: &mut dyn Store,
+        key: &mut Key,
+    ) -> Result<StringRow, ReplicaError> {
+        self.load_key(store, key)?;
+        Ok(match store.get(Row { shard: self.rows, group: &key.group, column: REGISTER })? {
             None => StringRow::Absent,
-            Some(row) if metadata.is_empty() => alone(row),
+            Some(row) if key.metadata.is_empty() => StringRow::alone(row),
             Some(_) => StringRow::Unread,
-        };
-        Ok((metadata, string))
+        })
     }
 
     pub(crate) fn read_metadata(
@@ -357,11 +376,6 @@ impl Replica {
     ) -> Result<KeyMetadata, ReplicaError> {
         let at = Row { shard: self.rows, group, column: METADATA_COLUMN };
         let Some(bytes) = store.get(at)? else { return Ok(KeyMetadata::default()) };
-        self.decode_metadata(bytes)
-    }
-
-    #[inline]
-    pub(crate) fn decode_metadata(&self, bytes: &[u8]) -> Result<KeyMetadata, ReplicaError> {
         KeyMetadata::decode(bytes).map_err(|source| self.damaged("head", source))
     }
 }

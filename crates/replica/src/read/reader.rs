@@ -12,10 +12,10 @@ use storage::{Row, ScanControl, Store};
 
 use super::budget::{BYTES_PER_ROW, Budget, ROW, cost_of_element};
 use crate::error::ReplicaError;
-use crate::format::layout::{REGISTER, is_cell_column, put_group};
-use crate::index::key_metadata::KeyMetadata;
+use crate::format::layout::{REGISTER, is_cell_column};
 use crate::index::scores::SCORE_COLUMN;
 use crate::index::totals::StringRow;
+use crate::open_key::OpenKey;
 use crate::replica::Replica;
 
 /// A view of one key of a replica at a point in time.
@@ -23,19 +23,13 @@ use crate::replica::Replica;
 pub struct Reader<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) store: &'a mut dyn Store,
-    pub(crate) group: Vec<u8>,
-    metadata: KeyMetadata,
+    pub(crate) open: OpenKey,
     /// The families of all that is stored.
     families: Families,
     hints: ExpiryHints,
     expiries: Expiries,
     budget: Budget,
 }
-
-/// The group of the key that was read or written last, so that the next access to the same key need
-/// not hash it again.
-#[derive(Debug)]
-pub struct LastGroup(Vec<u8>);
 
 /// Decides which versions are hidden.
 #[derive(Debug)]
@@ -61,6 +55,7 @@ impl Expiries {
         }
     }
 
+    #[cold]
     fn remove_hidden(&self, family: Option<Family>, cell: &mut Cell<'_>) {
         counter::hide_spent(family, cell);
         let is_hidden = match family {
@@ -96,20 +91,7 @@ impl Replica {
         key: KeyAddress<'_>,
         now: Millis,
     ) -> Result<Reader<'a>, TypeError> {
-        Reader::open(self, store, key, Vec::new())?.at(now)
-    }
-
-    /// As [`Self::reader`], with the group of [`Self::lend_group`], which saves hashing if the key
-    /// is the same.
-    #[inline]
-    pub fn reader_over<'a>(
-        &'a self,
-        store: &'a mut dyn Store,
-        key: KeyAddress<'_>,
-        now: Millis,
-        group: LastGroup,
-    ) -> Result<Reader<'a>, TypeError> {
-        Reader::open(self, store, key, group.0)?.at(now)
+        self.reader_over(store, OpenKey::default().at(key), Some(now))
     }
 
     /// As [`Self::reader`], but shows all stored data, expired or not: for housekeeping.
@@ -118,17 +100,39 @@ impl Replica {
         store: &'a mut dyn Store,
         key: KeyAddress<'_>,
     ) -> Result<Reader<'a>, TypeError> {
-        Ok(Reader::open(self, store, key, Vec::new())?)
+        self.reader_over(store, OpenKey::default().at(key), None)
     }
 
-    /// As [`Self::stored_reader`], with the group of [`Self::lend_group`].
-    pub fn stored_reader_over<'a>(
+    /// Returns a view of a key that was just opened: at a time, or of all that is stored. Rows
+    /// cannot change while it exists.
+    pub fn reader_over<'a>(
         &'a self,
         store: &'a mut dyn Store,
-        key: KeyAddress<'_>,
-        group: LastGroup,
+        mut open: OpenKey,
+        now: Option<Millis>,
     ) -> Result<Reader<'a>, TypeError> {
-        Ok(Reader::open(self, store, key, group.0)?)
+        let string = self.read_first_rows(store, &mut open.0.key)?;
+        let metadata = &open.0.key.metadata;
+        let families = match (string, metadata.visible_families()) {
+            (StringRow::Absent, others) => others,
+            (StringRow::Alone(Some(_)), others) => others.with_certain(Family::Register),
+            (_, others) => others.with_possible(Family::Register),
+        };
+        let deadline = match string {
+            StringRow::Alone(deadline) => Some(deadline.unwrap_or(Deadline::PAST)),
+            StringRow::Absent if !metadata.may_expire() => Some(Deadline::NONE),
+            StringRow::Absent | StringRow::Unread => None,
+        };
+        let hints = ExpiryHints { deadline, ..metadata.expiry_hints() };
+        let is_mixed = metadata.is_mixed() || matches!(string, StringRow::Unread);
+        let expiries = Expiries { now: Millis(0), shows_all: true, is_expired: false, is_mixed };
+        let budget = Budget::of(u64::MAX);
+        let reader = Reader { replica: self, store, open, families, hints, expiries, budget };
+        match (now, deadline) {
+            (None, _) => Ok(reader),
+            (Some(now), Some(deadline)) => Ok(reader.at(now, deadline)),
+            (Some(now), None) => reader.search_deadline(now),
+        }
     }
 
     /// As [`Self::reader`], for those who learn of expiries from [`Self::expirations`]: a key whose
@@ -144,16 +148,6 @@ impl Replica {
             reader.expiries.is_expired = false;
         }
         Ok(reader)
-    }
-
-    /// Lends the group of the key that was written last to a reader.
-    pub fn lend_group(&mut self) -> LastGroup {
-        LastGroup(std::mem::take(&mut self.scratch.group))
-    }
-
-    /// Takes a reader's group back, for a following write to the same key.
-    pub fn keep_group(&mut self, group: LastGroup) {
-        self.scratch.group = group.0;
     }
 
     /// Returns whether a key exists at `now`.
@@ -175,57 +169,22 @@ impl Replica {
     }
 }
 
-impl<'a> Reader<'a> {
-    /// Reads the key's first rows, and shows all that is stored. Rows cannot change while a reader
-    /// exists.
-    #[inline]
-    fn open(
-        replica: &'a Replica,
-        store: &'a mut dyn Store,
-        key: KeyAddress<'_>,
-        mut group: Vec<u8>,
-    ) -> Result<Self, ReplicaError> {
-        put_group(key, &mut group);
-        let (metadata, string) = replica.read_first_rows(store, &group)?;
-        let mut families = match string {
-            StringRow::Absent => Families::NONE,
-            StringRow::Alone(Some(_)) => Families::NONE.with_certain(Family::Register),
-            StringRow::Alone(None) | StringRow::Unread => Families::PLAIN,
-        };
-        let mut hints = metadata.expiry_hints();
-        let mut is_mixed = hints.hides || string == StringRow::Unread;
-        for family in metadata.families() {
-            let has_fixed_expiry = matches!(family, Family::Generation | Family::Account);
-            is_mixed |= has_fixed_expiry;
-            families = if hints.hides || has_fixed_expiry {
-                families.with_possible(family)
-            } else {
-                families.with_certain(family)
-            };
-        }
-        hints.deadline = match string {
-            StringRow::Alone(deadline) => Some(deadline.unwrap_or(Deadline::PAST)),
-            StringRow::Absent if !metadata.may_expire() => Some(Deadline::NONE),
-            StringRow::Absent | StringRow::Unread => None,
-        };
-        let expiries = Expiries { now: Millis(0), shows_all: true, is_expired: false, is_mixed };
-        let budget = Budget::of(u64::MAX);
-        Ok(Self { replica, store, group, metadata, families, hints, expiries, budget })
+impl Reader<'_> {
+    #[inline(never)]
+    fn search_deadline(mut self, now: Millis) -> Result<Self, TypeError> {
+        let deadline = deadline::of_stored(&mut self, now, now)?.unwrap_or(Deadline::PAST);
+        Ok(self.at(now, deadline))
     }
 
     /// Hides what has expired at a time.
     #[inline]
-    fn at(mut self, now: Millis) -> Result<Self, TypeError> {
-        let deadline = match self.hints.deadline {
-            Some(known) => known,
-            None => deadline::of_stored(&mut self, now, now)?.unwrap_or(Deadline::PAST),
-        };
+    fn at(mut self, now: Millis, deadline: Deadline) -> Self {
         // The search for any other has ended with the first stamp that keeps the key alive.
         self.hints.deadline = deadline.is_listed.then_some(deadline);
         let is_expired = deadline.at <= now;
         self.hints.hides |= is_expired;
         self.expiries = Expiries { now, shows_all: false, is_expired, ..self.expiries };
-        Ok(self)
+        self
     }
 
     /// Limits the total number of elements that this reader's scans may visit.
@@ -239,10 +198,11 @@ impl<'a> Reader<'a> {
         self.budget.elements_left()
     }
 
-    /// Returns the group buffer, for [`Replica::keep_group`].
+    /// Returns the key, with what has been read of it.
     #[must_use]
-    pub fn into_group(self) -> LastGroup {
-        LastGroup(self.group)
+    #[inline]
+    pub fn into_key(self) -> OpenKey {
+        self.open
     }
 
     /// Visits the members of a sorted set by their [index keys](cells::types::zset::index_key) in
@@ -337,7 +297,7 @@ impl<'a> Reader<'a> {
             }
         };
         let from = if from.first() < Some(&SCORE_COLUMN) { from } else { &[SCORE_COLUMN] };
-        let at = Row { shard: self.replica.rows, group: &self.group, column: from };
+        let at = Row { shard: self.replica.rows, group: &self.open.0.key.group, column: from };
         let scanned = match toward {
             Toward::Up => self.store.scan_group(at, &mut step),
             Toward::Down => self.store.scan_group_back(at, &mut step),
@@ -348,6 +308,7 @@ impl<'a> Reader<'a> {
 }
 
 impl From<ReplicaError> for TypeError {
+    #[cold]
     fn from(error: ReplicaError) -> Self {
         Self::Read(error.to_string())
     }
@@ -355,7 +316,7 @@ impl From<ReplicaError> for TypeError {
 
 impl ReadCells for Reader<'_> {
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError> {
-        let at = Row { shard: self.replica.rows, group: &self.group, column };
+        let at = Row { shard: self.replica.rows, group: &self.open.0.key.group, column };
         let bytes = self.store.get(at).map_err(ReplicaError::from)?;
         let Some(bytes) = bytes else { return Ok(see(&Cell::default())) };
         // A command can name one large element many times.
@@ -387,11 +348,12 @@ impl ReadCells for Reader<'_> {
     }
 
     fn count(&mut self, family: Family) -> Result<u64, TypeError> {
+        let metadata = &self.open.0.key.metadata;
         let may_expire = family == Family::MapField
-            && self.metadata.has_expiring_fields()
+            && metadata.has_expiring_fields()
             && !self.expiries.shows_all;
-        if !may_expire && !self.metadata.has_spent() && !self.expiries.hides_key() {
-            return Ok(self.metadata.count(family));
+        if !may_expire && !metadata.has_spent() && !self.expiries.hides_key() {
+            return Ok(metadata.count(family));
         }
         // Some of the cells may have expired: look at each.
         let (mut count, prefix) = (0, [family as u8]);

@@ -142,7 +142,7 @@ impl Replica {
                 None if self.is_mutated(Mutation::ReplacesAlways) => {
                     staged.state.applied.insert(dot);
                 }
-                Some(op) => staged.apply_logged(store, now, &op, None)?,
+                Some(op) => staged.apply_logged(store, now, &op)?,
                 None => return Ok(Replayed::Unlogged),
             }
             match count.checked_sub(1) {

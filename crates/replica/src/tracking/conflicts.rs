@@ -64,10 +64,6 @@ impl NewConflicts {
             inserted.and_then(|inserted| Conflict::of(address, cell, inserted.dot)).map(Box::new);
         Self { counts, conflict }
     }
-
-    pub(crate) fn is_nothing(&self) -> bool {
-        self.counts == Conflicts::default()
-    }
 }
 
 impl Conflict {

@@ -6,59 +6,31 @@
 //!
 //! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
 
-use causality::{Dot, Dots, Millis};
+use causality::{Dots, Millis};
 use cells::types::deadline;
-use cells::{Cell, CellAddress, CellHash, Effect, Family, Version, content_digest, element_digest};
+use cells::{Cell, CellAddress, CellHash, Family, Version, element_digest, version_digest};
 use merkle::Digest;
 use smallvec::SmallVec;
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
-use crate::format::layout::{
-    Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column, put_group,
-};
+use crate::format::layout::{Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column};
 use crate::index::expiry::settings_of;
 use crate::index::key_metadata::{ElementSums, KeyMetadata, Traits};
 use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
-use crate::repair::scrub::Digests;
+use crate::open_key::{Key, MetadataState};
 use crate::replica::Replica;
-use crate::tracking::conflicts::NewConflicts;
 
-/// What digests and indexes need of an inserted or dropped version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct VersionSummary {
-    dot: Dot,
-    expiry: Option<Millis>,
-    content: u64,
-}
-
-impl VersionSummary {
-    #[inline]
-    pub(crate) fn of(&Version { dot, expiry, payload, .. }: &Version<'_>) -> Self {
-        Self { dot, expiry, content: content_digest(dot, payload) }
-    }
-}
-
-/// A change of one cell, apart from its row's bytes.
-#[derive(Debug, Default)]
-pub(crate) struct Edit {
-    dropped: SmallVec<[VersionSummary; 1]>,
-    inserted: SmallVec<[VersionSummary; 1]>,
-    pub(crate) before: CellSummary,
-    pub(crate) after: CellSummary,
-    conflicts: NewConflicts,
-}
-
-/// The address and content of the row being written.
-#[derive(Clone, Copy)]
-pub(crate) struct Target<'a> {
+/// A change of one cell.
+#[derive(Debug)]
+pub(crate) struct Edit<'a> {
     pub(crate) address: CellAddress<'a>,
-    pub(crate) key_hash: u64,
-    pub(crate) group: &'a [u8],
-    /// The encoded cell.
-    pub(crate) row: &'a [u8],
+    pub(crate) dropped: &'a [Version<'a>],
+    pub(crate) inserted: &'a [Version<'a>],
+    pub(crate) before: &'a CellSummary,
+    pub(crate) after: &'a CellSummary,
 }
 
 /// A summary of a cell, for updating derived data.
@@ -80,8 +52,11 @@ pub(crate) struct CellSummary {
 
 impl CellSummary {
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>) -> Self {
-        let gone_digest = gone_digest(address, &cell.gone);
         let (live, gone) = (!cell.live.is_empty(), !cell.gone.is_empty());
+        let gone_digest = if gone { gone_digest(address, &cell.gone) } else { 0 };
+        if !live {
+            return Self { gone, gone_digest, ..Self::default() };
+        }
         let (score, bytes) = (score_of(address, cell), bytes_of(address, cell));
         let mut summary = Self { live, gone, gone_digest, score, bytes, ..Self::default() };
         let mut is_ordinary = true;
@@ -99,62 +74,13 @@ impl CellSummary {
 
 /// Sums the gone dots of a cell. The sum differs between replicas and is never compared with
 /// theirs. A scrub uses it to detect lost gone dots, which could resurrect versions.
+#[inline(never)]
 pub(crate) fn gone_digest(address: CellAddress<'_>, gone: &Dots) -> u128 {
     if gone.is_empty() {
         return 0;
     }
     let hash = CellHash::new(address);
     gone.iter().fold(0, |sum: u128, dot| sum.wrapping_add(element_digest(hash, *dot, 0)))
-}
-
-impl Edit {
-    /// Describes what an operation did.
-    pub(crate) fn of_effect(
-        address: CellAddress<'_>,
-        before: CellSummary,
-        cell: &Cell<'_>,
-        effect: &Effect<'_>,
-    ) -> Self {
-        let (mut dropped, mut inserted) = (SmallVec::new(), SmallVec::new());
-        effect.dropped.iter().for_each(|version| dropped.push(VersionSummary::of(version)));
-        effect.inserted.iter().for_each(|version| inserted.push(VersionSummary::of(version)));
-        Self {
-            dropped,
-            inserted,
-            before,
-            after: CellSummary::of(address, cell),
-            conflicts: NewConflicts::of(address, cell, effect),
-        }
-    }
-
-    /// Describes the step from one state of a cell to another.
-    pub(crate) fn between(address: CellAddress<'_>, old: &Cell<'_>, new: &Cell<'_>) -> Self {
-        let lost = old.live.iter().filter(|version| new.version(version.dot).is_none());
-        let gained = new.live.iter().filter(|version| old.version(version.dot).is_none());
-        Self {
-            dropped: lost.map(VersionSummary::of).collect(),
-            inserted: gained.map(VersionSummary::of).collect(),
-            before: CellSummary::of(address, old),
-            after: CellSummary::of(address, new),
-            conflicts: NewConflicts::default(),
-        }
-    }
-
-    /// Whether one version replaced another, and nothing else changed.
-    pub(crate) fn is_overwrite(&self, from: VersionSummary, to: VersionSummary) -> bool {
-        self.dropped[..] == [from]
-            && self.inserted[..] == [to]
-            && self.before.live
-            && self.after.live
-            && !self.before.gone
-            && !self.after.gone
-            && self.before.traits == self.after.traits
-            && self.conflicts.is_nothing()
-    }
-
-    fn is_nothing(&self) -> bool {
-        self.dropped.is_empty() && self.inserted.is_empty()
-    }
 }
 
 impl Replica {
@@ -181,70 +107,76 @@ impl Replica {
         new: &Cell<'_>,
     ) -> Result<(), ReplicaError> {
         self.time.note(new.newest());
-        let edit = Edit::between(address, old, new);
-        if edit.is_nothing() && old.gone == new.gone {
+        let dropped = &versions_beyond(old, new);
+        let inserted = &versions_beyond(new, old);
+        if dropped.is_empty() && inserted.is_empty() && old.gone == new.gone {
             return Ok(());
         }
         self.undo.note_row(address, old);
-        let mut row = std::mem::take(&mut self.scratch.row);
-        let mut group = std::mem::take(&mut self.scratch.group);
-        encode_cell(new, &mut row);
-        let key_hash = put_group(address.key, &mut group);
-        let target = Target { address, key_hash, group: &group, row: &row };
-        let done = self.commit_edit(store, &target, &edit);
-        self.scratch.row = row;
-        self.scratch.group = group;
-        done
+        let before = &CellSummary::of(address, old);
+        let after = &CellSummary::of(address, new);
+        let edit = Edit { address, dropped, inserted, before, after };
+        self.with_key(store, address.key, |this, store, open| {
+            this.commit_edit(store, &mut open.key, new, &edit)
+        })
     }
 
-    /// Writes the encoded row of a cell and everything derived from it.
+    /// Writes the row of a cell that has changed, and everything derived from it.
     pub(crate) fn commit_edit(
         &mut self,
         store: &mut dyn Store,
-        target: &Target<'_>,
-        edit: &Edit,
+        key: &mut Key,
+        cell: &Cell<'_>,
+        edit: &Edit<'_>,
     ) -> Result<(), ReplicaError> {
-        let Target { address, key_hash, group, row } = *target;
-        let at = Row { shard: self.rows, group, column: address.column };
-        let did_exist = self.existence_before(store, address, group, edit)?;
-        if edit.after.live || edit.after.gone {
-            store.put(at, row)?;
+        let Edit { address, before, after, .. } = *edit;
+        let did_exist = self.existence_before(store, key, edit)?;
+        let at = Row { shard: self.rows, group: &key.group, column: address.column };
+        if after.live || after.gone {
+            encode_cell(cell, &mut key.encoded);
+            store.put(at, &key.encoded)?;
         } else {
             store.delete(at)?;
         }
-        let added = self.sum_edit(address, key_hash, edit);
-        self.totals.note_bytes(address.key, edit.before.bytes, edit.after.bytes);
-        self.conflict_log.note(&edit.conflicts);
-        let is_counted = address.column != REGISTER && edit.before.live != edit.after.live;
-        if is_counted || edit.before.traits != edit.after.traits {
-            self.count_cell(store, target, (edit, is_counted), added)?;
+        let added = self.sum_edit(key.hash, edit);
+        self.totals.note_bytes(address.key, before.bytes, after.bytes);
+        let is_counted = address.column != REGISTER && before.live != after.live;
+        if is_counted || before.traits != after.traits {
+            self.count_cell(store, key, (edit, is_counted), added)?;
         } else {
-            self.add_to_sums(store, target, added)?;
+            self.add_to_sums(store, key, address, added)?;
         }
-        if edit.before.score.map(f64::to_bits) != edit.after.score.map(f64::to_bits) {
-            self.index_score(store, target, edit)?;
-        }
-        if edit.after.traits.has_spent() {
-            self.races.note(address);
+        if before.score.map(f64::to_bits) != after.score.map(f64::to_bits) {
+            self.index_score(store, &key.group, edit)?;
         }
         if let Some(did_exist) = did_exist {
-            self.update_key_count(store, address, group, did_exist, edit.after)?;
+            self.update_key_count(store, key, edit, did_exist)?;
         }
-        self.index_edit(store, address, edit)
+        if before.deadline != after.deadline {
+            self.index_deadline(store, address, before.deadline, after.deadline)?;
+        }
+        if after.traits.has_spent() {
+            self.races.note(address);
+        }
+        if address.has_fixed_expiry() {
+            self.index_expiries(store, address, edit.dropped, edit.inserted)?;
+        }
+        if before.gone || after.gone {
+            self.note_gone(store, key.hash, edit)?;
+        }
+        Ok(())
     }
 
     /// Returns what the edit has added.
-    fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) -> ElementSums {
-        let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
-        edit.dropped.iter().for_each(|version| self.subtract_version(cell, key_hash, *version));
-        let gone = edit.after.gone_digest.wrapping_sub(edit.before.gone_digest);
-        self.state.gone_digest = self.state.gone_digest.wrapping_add(gone);
-        if let Some(resize) = &mut self.resize
-            && let Some(digests) = resize.digests_with(address, key_hash)
-        {
-            digests.gone = digests.gone.wrapping_add(gone);
+    fn sum_edit(&mut self, key_hash: u64, edit: &Edit<'_>) -> ElementSums {
+        let hash = CellHash::new(edit.address);
+        let before = self.state.digest;
+        for version in edit.dropped {
+            self.sum_version(&edit.address, hash, key_hash, version, Listed::No);
         }
-        edit.inserted.iter().for_each(|version| self.add_version(cell, key_hash, *version));
+        for version in edit.inserted {
+            self.sum_version(&edit.address, hash, key_hash, version, Listed::Yes);
+        }
         ElementSums {
             digest: self.state.digest.wrapping_sub(before),
             version_count: (edit.inserted.len() as u64).wrapping_sub(edit.dropped.len() as u64),
@@ -253,66 +185,89 @@ impl Replica {
         }
     }
 
-    /// Removes a version from the hash tree, the digest and the element count.
-    pub(crate) fn subtract_version(
+    /// Adds a version to the hash tree, the digest and the element count, or removes it.
+    #[inline(never)]
+    pub(crate) fn sum_version(
         &mut self,
-        (address, cell): (CellAddress<'_>, CellHash),
+        address: &CellAddress<'_>,
+        hash: CellHash,
         key_hash: u64,
-        version: VersionSummary,
+        version: &Version<'_>,
+        listed: Listed,
     ) {
-        let digest = element_digest(cell, version.dot, version.content);
-        self.tree.subtract(key_hash, Digest(digest));
-        if let Some(resize) = &mut self.resize
-            && let Some(Digests { tree, .. }) = resize.digests_with(address, key_hash)
-        {
-            tree.subtract(key_hash, Digest(digest));
+        let digest = version_digest(hash, version);
+        let state = &mut self.state;
+        if listed == Listed::Yes {
+            self.tree.add(key_hash, Digest(digest));
+            state.digest = state.digest.wrapping_add(digest);
+            state.element_count += 1;
+        } else {
+            self.tree.subtract(key_hash, Digest(digest));
+            state.digest = state.digest.wrapping_sub(digest);
+            // Saturating: corrupt rows can make the count wrong until a scrub detects it.
+            state.element_count = state.element_count.saturating_sub(1);
         }
-        self.state.digest = self.state.digest.wrapping_sub(digest);
-        // Saturating: corrupt rows can make the count wrong until a scrub detects it.
-        self.state.element_count = self.state.element_count.saturating_sub(1);
+        let Some(resize) = &mut self.resize else { return };
+        match (resize.digests_with(*address, key_hash), listed) {
+            (Some(digests), Listed::Yes) => digests.tree.add(key_hash, Digest(digest)),
+            (Some(digests), Listed::No) => digests.tree.subtract(key_hash, Digest(digest)),
+            (None, _) => {}
+        }
     }
 
-    /// Adds a version to the hash tree, the digest and the element count.
-    pub(crate) fn add_version(
+    /// Updates the digest and the index of gone dots.
+    #[cold]
+    fn note_gone(
         &mut self,
-        (address, cell): (CellAddress<'_>, CellHash),
+        store: &mut dyn Store,
         key_hash: u64,
-        version: VersionSummary,
-    ) {
-        let digest = element_digest(cell, version.dot, version.content);
-        self.tree.add(key_hash, Digest(digest));
+        &Edit { address, before, after, .. }: &Edit<'_>,
+    ) -> Result<(), ReplicaError> {
+        let gone = after.gone_digest.wrapping_sub(before.gone_digest);
+        self.state.gone_digest = self.state.gone_digest.wrapping_add(gone);
         if let Some(resize) = &mut self.resize
-            && let Some(Digests { tree, .. }) = resize.digests_with(address, key_hash)
+            && let Some(digests) = resize.digests_with(address, key_hash)
         {
-            tree.add(key_hash, Digest(digest));
+            digests.gone = digests.gone.wrapping_add(gone);
         }
-        self.state.digest = self.state.digest.wrapping_add(digest);
-        self.state.element_count += 1;
+        if before.gone != after.gone {
+            put_gone_column(address, &mut self.scratch.index);
+            self.list(store, Index::Gone, Listed::when(after.gone))?;
+        }
+        Ok(())
     }
 
-    /// Updates the key's metadata row: plain strings have none, so they cost one row. `is_counted`:
-    /// the cell has come or gone, and is no string's.
+    /// Updates the key's metadata: plain strings have none, so they cost one row. `is_counted`: the
+    /// cell has come or gone, and is no string's.
+    #[inline(never)]
     fn count_cell(
         &mut self,
         store: &mut dyn Store,
-        &Target { address, group, .. }: &Target<'_>,
-        (edit, is_counted): (&Edit, bool),
+        key: &mut Key,
+        (&Edit { address, before, after, .. }, is_counted): (&Edit<'_>, bool),
         added: ElementSums,
     ) -> Result<(), ReplicaError> {
-        let mut metadata = self.read_metadata(store, group)?;
+        self.load_key(store, key)?;
+        key.state = MetadataState::Changed;
+        let Key { metadata, group, .. } = key;
         let was_raced = metadata.raced_deadline();
-        let mut noted = metadata.note_traits(edit.before.traits, edit.after.traits);
+        if before.traits != after.traits {
+            let noted = metadata.note_traits(before.traits, after.traits);
+            noted.map_err(|source| self.damaged("head", source))?;
+        }
         if is_counted {
             let family = address.column.first().copied().unwrap_or_default();
-            let listed = Listed::when(edit.after.live);
+            let listed = Listed::when(after.live);
             self.totals.note_cell(address, listed);
             if family == Family::ListItem as u8 {
                 self.ranks.follow(group, address.column, listed);
             }
-            noted = noted.and(metadata.note(family, listed));
+            metadata.note(family, listed).map_err(|source| self.damaged("head", source))?;
         }
-        noted.map_err(|source| self.damaged("head", source))?;
-        self.index_deadline(store, settings_of(address.key), was_raced, metadata.raced_deadline())?;
+        let is_raced = metadata.raced_deadline();
+        if was_raced != is_raced {
+            self.index_deadline(store, settings_of(address.key), was_raced, is_raced)?;
+        }
         if address.family().is_some_and(Family::is_collection) {
             let (count, count_min) = (metadata.summed_count(), self.settings.bulk_clear_min);
             match &mut metadata.sums {
@@ -324,25 +279,26 @@ impl Replica {
                 None => {}
             }
         }
-        self.write_metadata(store, group, &metadata)
+        Ok(())
     }
 
     /// Updates the sums of a large key, for a cell that has neither come nor gone.
+    #[inline]
     pub(crate) fn add_to_sums(
-        &mut self,
+        &self,
         store: &mut dyn Store,
-        &Target { address, group, .. }: &Target<'_>,
+        key: &mut Key,
+        address: CellAddress<'_>,
         added: ElementSums,
     ) -> Result<(), ReplicaError> {
-        if !address.family().is_some_and(Family::is_collection) {
-            return Ok(());
+        if address.family().is_some_and(Family::is_collection) {
+            self.load_key(store, key)?;
+            if let Some(sums) = &mut key.metadata.sums {
+                sums.add(added);
+                key.state = MetadataState::Changed;
+            }
         }
-        let row = store.get(Row { shard: self.rows, group, column: METADATA_COLUMN })?;
-        let Some(row) = row.filter(|row| KeyMetadata::may_have_sums(row)) else { return Ok(()) };
-        let mut metadata = self.decode_metadata(row)?;
-        let Some(sums) = &mut metadata.sums else { return Ok(()) };
-        sums.add(added);
-        self.write_metadata(store, group, &metadata)
+        Ok(())
     }
 
     pub(crate) fn write_metadata(
@@ -359,37 +315,23 @@ impl Replica {
         Ok(store.put(at, &self.scratch.index)?)
     }
 
-    fn index_edit(
+    /// Updates the index by expiry, for a cell whose versions have a fixed one.
+    #[cold]
+    pub(crate) fn index_expiries(
         &mut self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
-        edit: &Edit,
+        dropped: &[Version<'_>],
+        inserted: &[Version<'_>],
     ) -> Result<(), ReplicaError> {
-        self.index_deadline(store, address, edit.before.deadline, edit.after.deadline)?;
-        for (versions, listed) in [(&edit.dropped, Listed::No), (&edit.inserted, Listed::Yes)] {
+        for (versions, listed) in [(dropped, Listed::No), (inserted, Listed::Yes)] {
             for version in versions {
-                self.index_expiry(store, address, *version, listed)?;
+                let Some(expiry) = version.expiry else { continue };
+                put_expiry_column(expiry, version.dot, address, &mut self.scratch.index);
+                self.list(store, Index::Expiry, listed)?;
             }
         }
-        if edit.before.gone != edit.after.gone {
-            put_gone_column(address, &mut self.scratch.index);
-            self.list(store, Index::Gone, Listed::when(edit.after.gone))?;
-        }
         Ok(())
-    }
-
-    /// Adds a version to the index by expiry or removes it, if it has a fixed one.
-    #[inline]
-    pub(crate) fn index_expiry(
-        &mut self,
-        store: &mut dyn Store,
-        address: CellAddress<'_>,
-        VersionSummary { dot, expiry, .. }: VersionSummary,
-        listed: Listed,
-    ) -> Result<(), ReplicaError> {
-        let Some(expiry) = expiry.filter(|_| address.has_fixed_expiry()) else { return Ok(()) };
-        put_expiry_column(expiry, dot, address, &mut self.scratch.index);
-        self.list(store, Index::Expiry, listed)
     }
 
     pub(crate) fn list(
@@ -406,6 +348,11 @@ impl Replica {
         }
         Ok(())
     }
+}
+
+/// The live versions of a cell that another lacks.
+fn versions_beyond<'a>(cell: &Cell<'a>, other: &Cell<'_>) -> SmallVec<[Version<'a>; 1]> {
+    cell.live.iter().filter(|version| other.version(version.dot).is_none()).copied().collect()
 }
 
 /// Whether an entry is added to an index or count, or removed from it.

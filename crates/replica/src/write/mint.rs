@@ -6,23 +6,31 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, HybridTime, Millis};
-use cells::types::RangeClear;
 use cells::types::counter::Observed;
+use cells::types::{Draft, RangeClear};
 use cells::{
-    Body, Cell, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress,
-    OwnedOp,
+    Body, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress, OwnedOp,
 };
-use storage::{Row, Store};
+use storage::Store;
 
 use crate::error::ReplicaError;
-use crate::format::layout::put_group;
+use crate::open_key::{Buffers, Key, OpenKey};
 use crate::replica::Replica;
 
 /// What minting adds to a change.
 pub(crate) struct Minted {
     pub(crate) dot: Dot,
     pub(crate) time: HybridTime,
-    pub(crate) totals: Vec<u8>,
+    pub(crate) totals: Box<[u8]>,
+}
+
+/// An operation before that.
+pub(crate) struct Unminted<'a> {
+    pub(crate) cell: CellAddress<'a>,
+    pub(crate) removed: &'a [Dot],
+    pub(crate) body: Body<'a>,
+    /// The row of its cell, read just now; empty if there is none.
+    pub(crate) before: &'a [u8],
 }
 
 impl Replica {
@@ -49,20 +57,88 @@ impl Replica {
         key: KeyAddress<'_>,
         change: Change,
     ) -> Result<OwnedOp, ReplicaError> {
+        let mut ops = Vec::with_capacity(1);
+        self.with_key(store, key, |this, store, open| {
+            this.mint_change(store, now, (key, open), change, &mut ops)
+        })?;
+        Ok(ops.remove(0))
+    }
+
+    /// Mints what was drafted for an open key: the clear first, if it asks for one, then every
+    /// change.
+    ///
+    /// # Errors
+    /// Nothing was minted, unless the store has failed; see [`ReplicaError`].
+    pub fn mint_draft(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        key: KeyAddress<'_>,
+        mut open: OpenKey,
+        draft: Draft,
+    ) -> Result<Vec<OwnedOp>, ReplicaError> {
+        let count = draft.changes().len() + usize::from(draft.has_clear());
+        if count > 1 {
+            self.check_draft(key, &draft)?;
+        }
+        let mut ops = Vec::with_capacity(count);
+        if let Some(clear) = draft.first_clear(|| self.whole_clock()) {
+            self.release_key(open);
+            ops.push(self.mint_range_clear(store, now, key, clear)?);
+            open = self.open_key(key);
+        }
+        let mut changes = draft.into_changes().into_iter();
+        let done = changes.try_for_each(|change| {
+            self.mint_change(store, now, (key, &mut open.0), change, &mut ops)
+        });
+        self.close_key(store, open)?;
+        done.map(|()| ops)
+    }
+
+    /// Checks all sizes at once: a failure halfway would leave the earlier changes written. Many
+    /// elements under a long key are refused too, since each of their operations holds the key.
+    #[inline(never)]
+    fn check_draft(&self, key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaError> {
+        const COPIES_SIZE_MAX: usize = 64 << 20;
+        const SHORT_KEY_SIZE_MAX: usize = 1 << 10;
+        draft.changes().iter().try_for_each(|change| self.check_size(key, change))?;
+        let count = || draft.changes().iter().filter(|change| change.insert.is_some()).count();
+        if key.key.len() > SHORT_KEY_SIZE_MAX && key.key.len() * count() > COPIES_SIZE_MAX {
+            return Err(ReplicaError::TooLarge {
+                what: "key times elements",
+                limit: COPIES_SIZE_MAX,
+            });
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn mint_change(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        (key, open): (KeyAddress<'_>, &mut Buffers),
+        change: Change,
+        ops: &mut Vec<OwnedOp>,
+    ) -> Result<(), ReplicaError> {
+        self.check_serving()?;
         let Change { column, removed, insert } = change;
         let cell = CellAddress { key, column: &column };
         let body = match &insert {
             Some((payload, expiry)) => Body::Insert(Insert { payload, expiry: *expiry }),
             None => Body::Remove,
         };
-        let Minted { dot, time, totals } = self.mint_op(store, now, cell, &removed, body)?;
+        self.read_before(store, open, &column)?;
+        let new = Unminted { cell, removed: &removed, body, before: &open.before };
+        let Minted { dot, time, totals } = self.mint_over(store, now, &mut open.key, new)?;
         let body = match insert {
             Some((payload, expiry)) => OwnedBody::Insert { payload: payload.into(), expiry },
             None => OwnedBody::Remove,
         };
         let (keyspace, key) = (key.keyspace, key.key.into());
         let cell = OwnedCellAddress { keyspace, key, column: column.into() };
-        Ok(OwnedOp { dot, time, cell, removed, totals: totals.into(), body })
+        ops.push(OwnedOp { dot, time, cell, removed, totals, body });
+        Ok(())
     }
 
     /// Mints a clear of a key, or of a keyspace when the key is empty: it hides every version
@@ -84,6 +160,7 @@ impl Replica {
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
+    #[cold]
     pub fn mint_range_clear(
         &mut self,
         store: &mut dyn Store,
@@ -93,7 +170,11 @@ impl Replica {
     ) -> Result<OwnedOp, ReplicaError> {
         let cell = CellAddress { key, column: &column };
         let body = Body::Clear(Cow::Borrowed(&covered));
-        let Minted { dot, time, .. } = self.mint_op(store, now, cell, &[], body)?;
+        let new = Unminted { cell, removed: &[], body, before: &[] };
+        self.check_serving()?;
+        let Minted { dot, time, .. } = self.with_key(store, key, |this, store, open| {
+            this.mint_over(store, now, &mut open.key, new)
+        })?;
         let body = OwnedBody::Clear(covered);
         Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), totals: [].into(), body })
     }
@@ -122,66 +203,34 @@ impl Replica {
         Ok(OwnedOp::from(&op))
     }
 
-    fn mint_op(
+    /// Mints an operation, logs it and applies it.
+    pub(crate) fn mint_over(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
-        cell: CellAddress<'_>,
-        removed: &[Dot],
-        body: Body<'_>,
-    ) -> Result<Minted, ReplicaError> {
-        self.check_serving()?;
-        let mut row = std::mem::take(&mut self.scratch.before);
-        let before = self.cell_before(store, cell, &mut row);
-        let done =
-            before.and_then(|before| self.mint_over(store, now, cell, (removed, body), &before));
-        self.scratch.before = row;
-        done
-    }
-
-    /// Mints an operation on a cell that was read just now.
-    pub(crate) fn mint_over<'a>(
-        &mut self,
-        store: &mut dyn Store,
-        now: Millis,
-        cell: CellAddress<'a>,
-        (removed, body): (&'a [Dot], Body<'a>),
-        before: &Cell<'a>,
+        key: &mut Key,
+        Unminted { cell, removed, body, before: row }: Unminted<'_>,
     ) -> Result<Minted, ReplicaError> {
         let dot = self.next_dot();
         self.check_actor(dot)?;
-        // A new version must be newer than every version in the cell.
-        // A text finds the order in which its characters were typed by their times.
-        let time = match self.unit_time.filter(|_| cell.family() != Some(Family::Text)) {
-            Some(unit) => self.time.mint_in_unit(now, unit, before.newest()),
-            None => self.time.mint(now, before.newest()),
-        };
-        let totals = Observed::totals_for(cell.family(), before, removed, &body);
-        let op = Op { dot, time, cell, removed, totals: &[], body };
-        self.check_form(&op)?;
-        if totals.is_empty() {
-            self.apply_over(store, now, &op, Some(before))?;
-        } else {
-            // A cell is invariant in its lifetime, which the totals do not have.
-            let live = before.live.iter().copied().collect();
-            let before = Cell { live, gone: before.gone.clone() };
-            self.apply_over(store, now, &Op { totals: &totals, ..op }, Some(&before))?;
+        let totals;
+        let time;
+        {
+            let before = &mut self.decode_before(row)?;
+            // A new version must be newer than every version in the cell.
+            // A text finds the order in which its characters were typed by their times.
+            let newest = before.newest();
+            time = match self.unit_time.filter(|_| cell.family() != Some(Family::Text)) {
+                Some(unit) => self.time.mint_in_unit(now, unit, newest),
+                None => self.time.mint(now, newest),
+            };
+            totals = Observed::totals_for(cell.family(), before, removed, &body);
+            let op = Op { dot, time, cell, removed, totals: &totals, body };
+            self.check_form(&op)?;
+            self.log(store, &op, Some(row))?;
+            let done = self.apply_to(store, now, key, &op, before);
+            done.inspect_err(|error| self.note_failure(error, &op))?;
         }
-        Ok(Minted { dot, time, totals })
-    }
-
-    /// Reads a cell into `row`, so that one read serves both to choose the timestamp and to apply.
-    fn cell_before<'a>(
-        &mut self,
-        store: &mut dyn Store,
-        cell: CellAddress<'_>,
-        row: &'a mut Vec<u8>,
-    ) -> Result<Cell<'a>, ReplicaError> {
-        put_group(cell.key, &mut self.scratch.group);
-        let at = Row { shard: self.rows, group: &self.scratch.group, column: cell.column };
-        let Some(bytes) = store.get(at)? else { return Ok(Cell::default()) };
-        row.clear();
-        row.extend_from_slice(bytes);
-        self.decode_row(row)
+        Ok(Minted { dot, time, totals: totals.into() })
     }
 }

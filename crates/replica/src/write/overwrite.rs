@@ -8,38 +8,22 @@
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
 
-use causality::Millis;
 use cells::types::counter::is_floor;
 use cells::types::deadline::{self, is_setting};
-use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};
+use cells::{Body, Cell, CellAddress, CellHash, Family, Insert, Op, Version};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::encode_only;
 use crate::index::key_metadata::ElementSums;
+use crate::open_key::Key;
 use crate::replica::Replica;
-use crate::write::edit::{Listed, Target, VersionSummary};
-
-/// One version replaced by another.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Overwrite {
-    removed: VersionSummary,
-    inserted: VersionSummary,
-    size_before: u64,
-    size_after: u64,
-    /// Under which a string is in the index of deadlines, before and after.
-    deadlines: [Option<Millis>; 2],
-    time: Millis,
-}
+use crate::write::edit::{CellSummary, Listed};
 
 impl Replica {
-    /// Encodes a cell's new row if the operation only replaces its single version.
-    pub(crate) fn try_overwrite_row<'a>(
-        &self,
-        cell: &Cell<'a>,
-        op: &Op<'a>,
-        row: &mut Vec<u8>,
-    ) -> Option<Overwrite> {
+    /// Returns an operation's version, if that only replaces the single one of its cell.
+    #[inline]
+    pub(crate) fn replacement<'a>(&self, cell: &Cell<'a>, op: &Op<'a>) -> Option<Version<'a>> {
         let Body::Insert(Insert { payload, expiry }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
         let new = Version { dot: op.dot, time: op.time, expiry, payload };
@@ -65,49 +49,54 @@ impl Replica {
         if !is_independent || !is_superseded || is_refused() {
             return None;
         }
-        encode_only(&new, row);
-        debug_assert!(self.matches_general_path(cell, op, row), "{op:?} over {cell:?}");
-        Some(Overwrite {
-            removed: VersionSummary::of(old),
-            inserted: VersionSummary::of(&new),
-            size_before: old.payload.len() as u64,
-            size_after: payload.len() as u64,
-            deadlines: if family == Family::Register { [old.expiry, expiry] } else { [None; 2] },
-            time: op.time.millis(),
-        })
+        debug_assert!(self.matches_general_path(cell, op, new), "{op:?} over {cell:?}");
+        Some(new)
     }
 
-    /// Writes the row of [`Self::try_overwrite_row`] and what is derived from it.
+    /// Writes a [replacement](Self::replacement) and what is derived from it.
+    #[inline(never)]
     pub(crate) fn commit_overwrite(
         &mut self,
         store: &mut dyn Store,
-        target: &Target<'_>,
-        overwrite: Overwrite,
+        key: &mut Key,
+        address: CellAddress<'_>,
+        old: &Version<'_>,
+        new: &Version<'_>,
     ) -> Result<(), ReplicaError> {
-        let Target { address, key_hash, group, row } = *target;
-        store.put(Row { shard: self.rows, group, column: address.column }, row)?;
-        let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
-        self.subtract_version(cell, key_hash, overwrite.removed);
-        self.add_version(cell, key_hash, overwrite.inserted);
-        if overwrite.size_before != overwrite.size_after {
-            self.totals.note_bytes(address.key, overwrite.size_before, overwrite.size_after);
+        encode_only(new, &mut key.encoded);
+        store.put(
+            Row { shard: self.rows, group: &key.group, column: address.column },
+            &key.encoded,
+        )?;
+        let hash = CellHash::new(address);
+        let before = self.state.digest;
+        self.sum_version(&address, hash, key.hash, old, Listed::No);
+        self.sum_version(&address, hash, key.hash, new, Listed::Yes);
+        let [size_before, size_after] = [old, new].map(|version| version.payload.len() as u64);
+        if size_before != size_after {
+            self.totals.note_bytes(address.key, size_before, size_after);
         }
-        let digest = self.state.digest.wrapping_sub(before);
-        let bytes = overwrite.size_after.wrapping_sub(overwrite.size_before);
-        let added = ElementSums { digest, version_count: 0, bytes, written_until: overwrite.time };
-        self.add_to_sums(store, target, added)?;
-        let [before, after] = overwrite.deadlines;
-        self.index_deadline(store, address, before, after)?;
-        self.index_expiry(store, address, overwrite.removed, Listed::No)?;
-        self.index_expiry(store, address, overwrite.inserted, Listed::Yes)
+        if address.family() != Some(Family::Register) {
+            let added = ElementSums {
+                digest: self.state.digest.wrapping_sub(before),
+                version_count: 0,
+                bytes: size_after.wrapping_sub(size_before),
+                written_until: new.time.millis(),
+            };
+            self.add_to_sums(store, key, address, added)?;
+        } else if old.expiry != new.expiry {
+            self.index_deadline(store, address, old.expiry, new.expiry)?;
+        }
+        if address.has_fixed_expiry() {
+            self.index_expiries(store, address, &[*old], &[*new])?;
+        }
+        Ok(())
     }
 
-    fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {
-        let mut whole = Vec::new();
-        let edit = self.edit_row(cell.clone(), op, &mut whole);
-        let Body::Insert(Insert { payload, expiry }) = op.body else { return false };
-        let new = Version { dot: op.dot, time: op.time, expiry, payload };
-        let [old, new] = [&cell.live[0], &new].map(VersionSummary::of);
-        whole == row && edit.is_some_and(|edit| edit.is_overwrite(old, new))
+    fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, new: Version<'a>) -> bool {
+        let mut after = cell.clone();
+        self.effect_of(op, &mut after);
+        let traits = |cell| CellSummary::of(op.cell, cell).traits;
+        after == Cell::from(new) && traits(cell) == traits(&after)
     }
 }
