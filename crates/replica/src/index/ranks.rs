@@ -22,6 +22,9 @@ use crate::write::edit::Listed;
 /// The number of members between two marks when they are created.
 const STEP: u64 = 128;
 
+/// More members than this after a mark are scanned, which leaves marks between them.
+const COUNTED_MAX: usize = 256;
+
 /// The most keys with marks; exceeding it drops all marks.
 const SETS_MAX: usize = 1_024;
 
@@ -192,6 +195,11 @@ impl Reader<'_> {
     pub(crate) fn rank_of(&mut self, index_key: &[u8]) -> Result<u64, ReplicaError> {
         let place = [&[SCORE_COLUMN], index_key].concat();
         let known = self.replica.ranks.near_place(&self.open.0.key.group, &place);
+        let from =
+            Row { shard: self.replica.rows, group: &self.open.0.key.group, column: &known.place };
+        if let Some(count) = self.store.count_rows(from, &place, COUNTED_MAX) {
+            return Ok(known.rank + count as u64);
+        }
         Ok(self.count_on(&known, |_, here| here >= &place[..])?.0)
     }
 

@@ -17,14 +17,33 @@ type VisitRow<'a> = &'a mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl;
 const PASSED_COUNT_MAX: usize = 16;
 
 impl DurableStore {
-    /// Visits the live rows of a group, and notes long runs of tombstones for the next scan.
+    /// Visits the live rows of a group.
     pub(super) fn scan_columns(
         &mut self,
         from: Row<'_>,
         direction: Direction,
         visit: VisitColumn<'_>,
     ) -> Result<(), StoreError> {
-        let located @ Located { at, .. } = self.memtable.locate(from);
+        let located = self.memtable.locate(from);
+        match self.memtable.group(located) {
+            Some(group) if located.is_complete && group.has_few_tombstones() => {
+                group.scan(from.column, direction, visit);
+                Ok(())
+            }
+            _ => self.merge_columns(located, direction, visit),
+        }
+    }
+
+    /// Visits a group's rows in memory and in the tables, and notes long runs of tombstones for the
+    /// next scan.
+    #[inline(never)]
+    fn merge_columns(
+        &mut self,
+        located @ Located { at, .. }: Located<'_>,
+        direction: Direction,
+        visit: VisitColumn<'_>,
+    ) -> Result<(), StoreError> {
+        let from = at.row;
         // The first and last column of the current run of tombstones, once it is long.
         let mut run: Option<(Vec<u8>, Vec<u8>)> = None;
         // A queue is scanned from the same column again and again, so a run includes the start.

@@ -49,6 +49,13 @@ impl TombstoneRuns {
     /// Removes a newly written row from its run.
     #[inline]
     pub(super) fn split(&mut self, hash: u64, row: Row<'_>) {
+        if !self.0.is_empty() {
+            self.split_run(hash, row);
+        }
+    }
+
+    #[inline(never)]
+    fn split_run(&mut self, hash: u64, row: Row<'_>) {
         if let Some(of_group) = self.0.get_mut(&hash)
             && let Some(at) = of_group.find(row)
         {

@@ -110,8 +110,11 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
     header[12..16].copy_from_slice(&record.sequence.to_le_bytes());
     out.reserve(HEADER_BYTES + body_len);
     out.extend_from_slice(&header);
-    for part in parts {
-        out.extend_from_slice(part);
+    if let Body::Entry { id, record } = &record.body {
+        out.extend_from_slice([id.actor, id.counter].map(u64::to_le_bytes).as_flattened());
+        out.extend_from_slice(record);
+    } else {
+        parts.iter().for_each(|part| out.extend_from_slice(part));
     }
     let sum = crc32fast::hash(&out[place + 4..]) ^ at.salt();
     out[place..place + 4].copy_from_slice(&sum.to_le_bytes());

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 use std::hint::black_box;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use super::column_key::is_same;
 use super::few::{Few, FewRows};
@@ -13,7 +13,7 @@ use super::many::{Many, ManyRows};
 use super::one::One;
 use super::prefetch::touch_lines;
 use super::{HashSeed, InTables};
-use crate::store::FirstRows;
+use crate::store::{FirstRows, ScanControl};
 use crate::table::Direction;
 
 /// The number of checkpoints begun. Each row is stamped with the epoch of its last change.
@@ -154,6 +154,7 @@ impl Group {
 
     /// Returns the first two live rows; `None` if too many tombstones precede them.
     pub(crate) fn opening(&self) -> Option<FirstRows<'_>> {
+        #[inline(never)]
         fn first<'a>(mut rows: impl Iterator<Item = Column<'a>>) -> Option<FirstRows<'a>> {
             let mut live = [None; 2];
             let mut count = 0;
@@ -175,7 +176,7 @@ impl Group {
                 Some([value.map(|value| (column, value)), None])
             }
             Body::Few(few) => first(few.rows()),
-            Body::Many(many) => first(many.rows()),
+            Body::Many(many) => many.opening().or_else(|| first(many.rows())),
             Body::Gone(_) => None,
         }
     }
@@ -193,6 +194,34 @@ impl Group {
             (Body::Many(many), _) => Columns::Many(many.rows_from(start, direction)),
             (Body::Gone(_), _) => Columns::One(None),
         }
+    }
+
+    /// Whether no run of tombstones can be long.
+    pub(crate) fn has_few_tombstones(&self) -> bool {
+        !matches!(&self.body, Body::Many(many) if many.removed_count > OPENING_MAX)
+    }
+
+    /// Visits the live rows from a column on.
+    #[inline]
+    pub(crate) fn scan(
+        &self,
+        from: &[u8],
+        direction: Direction,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
+    ) {
+        let goes_on = |(column, _, value): Column<'_>| {
+            value.is_none_or(|value| visit(column, value) == ScanControl::Continue)
+        };
+        if let Body::Many(many) = &self.body {
+            many.rows_from(Bound::Included(from), direction).all(goes_on);
+        } else {
+            self.columns(Bound::Included(from), direction).all(goes_on);
+        }
+    }
+
+    /// Counts the live rows in a range of columns; `None` unless that is quicker than a walk.
+    pub(crate) fn count(&self, columns: Range<&[u8]>, count_max: usize) -> Option<usize> {
+        if let Body::Many(many) = &self.body { many.count(columns, count_max) } else { None }
     }
 
     /// Returns whether the group is large enough to be evicted row by row.
@@ -241,9 +270,10 @@ impl Group {
 }
 
 /// Estimates the memory that an allocator uses for `bytes`: it has four size classes per doubling.
-pub(super) fn allocated(bytes: usize) -> usize {
-    let step = (bytes.next_power_of_two() / 8).max(8);
-    bytes.next_multiple_of(step)
+pub(super) const fn allocated(bytes: usize) -> usize {
+    let last = bytes.wrapping_sub(1);
+    let below_step = usize::MAX >> ((last | 63).leading_zeros() + 3);
+    (last | below_step).wrapping_add(1)
 }
 
 /// A column, the epoch of its last change, and its value when it was not removed.
@@ -281,5 +311,16 @@ pub(super) fn is_passed(column: &[u8], start: Bound<&[u8]>, direction: Direction
         Bound::Included(start) => order(start) == behind,
         Bound::Excluded(start) => order(start) != behind.reverse(),
         Bound::Unbounded => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn there_are_four_size_classes_for_each_doubling() {
+        for size in 0..10_000_usize {
+            let step = (size.next_power_of_two() / 8).max(8);
+            assert_eq!(super::allocated(size), size.next_multiple_of(step));
+        }
     }
 }

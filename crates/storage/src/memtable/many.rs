@@ -7,7 +7,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, btree_map};
 use std::hint::black_box;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::slice;
 
 use super::bytes::Bytes;
@@ -17,6 +17,7 @@ use super::leaf::{Leaf, LeafRow, SIZE_MAX};
 use super::partitioned_index::PartitionedIndex;
 use super::prefetch::touch_lines;
 use super::{HashSeed, InTables};
+use crate::store::FirstRows;
 use crate::table::Direction;
 
 /// Rows by column.
@@ -30,7 +31,7 @@ pub(crate) struct Many {
     /// Leaves by their lower bound; the first leaf's bound is the empty column.
     order: BTreeMap<ColumnKey, u32>,
     free: Vec<u32>,
-    removed_count: usize,
+    pub(super) removed_count: usize,
     /// Where the row was that was found last. A write reads its row twice before it replaces it.
     recent: Cell<(u32, usize)>,
     /// Memory of keys and values.
@@ -86,6 +87,43 @@ impl Many {
     /// All rows, in order.
     pub(super) fn rows(&self) -> impl Iterator<Item = Column<'_>> {
         self.order.values().flat_map(|leaf| self.leaf(*leaf).rows()).map(LeafRow::row)
+    }
+
+    /// The first two rows, if they are live and in one leaf.
+    #[inline]
+    pub(super) fn opening(&self) -> Option<FirstRows<'_>> {
+        let [first, second] = self.leaf(0).rows().first_chunk()?;
+        Some([
+            Some((first.column.as_bytes(), first.value.as_deref()?)),
+            Some((second.column.as_bytes(), second.value.as_deref()?)),
+        ])
+    }
+
+    /// Counts the live rows in a range of columns, by whole leaves where it can. `None` if that
+    /// would pass more than `count_max` rows.
+    pub(super) fn count(&self, columns: Range<&[u8]>, count_max: usize) -> Option<usize> {
+        let [start, end] = [columns.start, columns.end].map(ColumnKey::new);
+        let mut count = 0;
+        let mut passed_count = 0;
+        for (index, (from, leaf)) in self.order.range(..=&end).rev().enumerate() {
+            let mut rows = self.leaf(*leaf).rows();
+            if index == 0 {
+                rows = &rows[..rows.partition_point(|row| row.column < end)];
+            }
+            let is_first = *from <= start;
+            if is_first {
+                rows = &rows[rows.partition_point(|row| row.column < start)..];
+            }
+            passed_count += rows.len();
+            count += match self.removed_count {
+                0 => rows.len(),
+                _ => rows.iter().filter(|row| row.value.is_some()).count(),
+            };
+            if is_first || passed_count > count_max {
+                break;
+            }
+        }
+        (passed_count <= count_max).then_some(count)
     }
 
     /// Prefetches rows by column hash, one level at a time, so that the cache misses overlap.
@@ -203,6 +241,11 @@ impl Many {
             self.leaves[leaf as usize].insert(at, hash, stored);
             return;
         }
+        self.split_and_insert((leaf, at), hash, stored);
+    }
+
+    #[cold]
+    fn split_and_insert(&mut self, (leaf, at): (u32, usize), hash: u64, stored: LeafRow) {
         // When appending, start a new leaf, so that sequential inserts fill their leaves.
         let is_last = at == SIZE_MAX && self.end().1 == leaf;
         let kept = if is_last { SIZE_MAX } else { SIZE_MAX / 2 };
@@ -342,6 +385,12 @@ mod tests {
             let rows = model.range::<[u8], _>(range);
             rows.map(|(column, (epoch, value))| (&column[..], *epoch, value.as_deref()))
         };
+        if let Bound::Included(from) = start {
+            let to = &[from.first().map_or(1, |byte| byte + 2)][..];
+            let live =
+                stored((start, Bound::Unbounded)).filter(|row| row.0 < to && row.2.is_some());
+            assert_eq!(many.count(from..to, usize::MAX), Some(live.count()));
+        }
         assert!(many.rows_from(start, Direction::Up).eq(stored((start, Bound::Unbounded))));
         assert!(many.rows_from(start, Direction::Down).eq(stored((Bound::Unbounded, start)).rev()));
     }

@@ -23,13 +23,14 @@ impl Memtable {
     /// Prefetches those rows that are in the memtable.
     pub(crate) fn fetch(&self, rows: &[Prefetched]) {
         for rows in rows.chunks(AT_ONCE) {
-            let held = |row: &Prefetched| Some((self.shards.rows.get(row.shard)?, *row));
-            let places: Vec<_> = rows.iter().filter_map(held).collect();
-            places.iter().for_each(|(shard, row)| shard.touch_place(row.hash));
-            let likely = places
-                .iter()
-                .filter_map(|&(shard, row)| Some((shard.likely(row.hash)?, row.column_hash)));
-            let likely: Vec<_> = likely.collect();
+            let places =
+                || rows.iter().filter_map(|row| Some((self.shards.rows.get(row.shard)?, row)));
+            places().for_each(|(shard, row)| shard.touch_place(row.hash));
+            let mut likely = Vec::with_capacity(AT_ONCE);
+            likely.extend(
+                places()
+                    .filter_map(|(shard, row)| Some((shard.likely(row.hash)?, row.column_hash))),
+            );
             black_box(likely.iter().fold(0, |all, (group, _)| all ^ group.epoch));
             likely.iter().for_each(|(group, _)| group.fetch());
             let collections = likely.iter().filter_map(|(group, hash)| match &group.body {
