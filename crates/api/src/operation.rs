@@ -296,6 +296,28 @@ impl Operation {
     }
 }
 
+/// Leaves out the items whose name a later one repeats, and keeps the order of the others.
+pub fn last_of_each<T>(items: &[T], name: impl Fn(&T) -> &[u8]) -> Vec<&T> {
+    /// So few are compared with each other sooner than they are sorted.
+    const FEW_COUNT: usize = 16;
+    let mut kept = Vec::with_capacity(items.len());
+    if items.len() <= FEW_COUNT {
+        let is_same = |one: &[u8], other: &[u8]| one.last() == other.last() && one == other;
+        for (index, item) in items.iter().enumerate() {
+            if !items[index + 1..].iter().any(|later| is_same(name(later), name(item))) {
+                kept.push(item);
+            }
+        }
+        return kept;
+    }
+    let mut indexes = Vec::from_iter(0..items.len());
+    indexes.sort_unstable_by_key(|index| (name(&items[*index]), std::cmp::Reverse(*index)));
+    indexes.dedup_by_key(|index| name(&items[*index]));
+    indexes.sort_unstable();
+    kept.extend(indexes.into_iter().map(|index| &items[index]));
+    kept
+}
+
 /// The body of [`Operation::Commands`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Commands {

@@ -45,7 +45,7 @@ pub fn apply<'a>(cell: &mut Cell<'a>, op: &Op<'a>, facts: &impl Facts) -> Effect
         }
     }
     // Superseded before it arrived: not inserted, but its removals above still happened.
-    let superseded = cell.unmark_gone(op.dot);
+    let superseded = !cell.gone.is_empty() && cell.unmark_gone(op.dot);
     if let Body::Insert(insert) = &op.body {
         let expired = op.cell.is_dropped(insert.expiry, facts.horizon());
         if !superseded && !expired && !facts.is_cleared(op.dot) {

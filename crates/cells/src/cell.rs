@@ -75,11 +75,14 @@ impl<'a> Cell<'a> {
     /// Removes and returns a live version.
     pub fn take(&mut self, dot: Dot) -> Option<Version<'a>> {
         let at = self.live.iter().position(|version| version.dot == dot)?;
-        Some(self.live.remove(at))
+        if at + 1 == self.live.len() { self.live.pop() } else { Some(self.live.remove(at)) }
     }
 
     /// Inserts a live version; its dot must not be live.
     pub fn put(&mut self, version: Version<'a>) {
+        if self.live.last().is_none_or(|last| last.dot < version.dot) {
+            return self.live.push(version);
+        }
         let at = self.live.partition_point(|held| held.dot < version.dot);
         assert!(self.live.get(at).is_none_or(|held| held.dot != version.dot), "dot is live twice");
         self.live.insert(at, version);

@@ -12,13 +12,8 @@ pub(crate) fn with_concatenated<T, const HEAD_SIZE: usize>(
     see: impl FnOnce(&[u8]) -> T,
 ) -> T {
     let size = HEAD_SIZE + parts[0].len() + parts[1].len();
-    let (mut short, mut long) = ([0; SHORT_SIZE_MAX], Vec::new());
-    let whole = if size <= SHORT_SIZE_MAX {
-        &mut short[..size]
-    } else {
-        long.resize(size, 0);
-        &mut long[..]
-    };
+    let mut short = [0; SHORT_SIZE_MAX];
+    let Some(whole) = short.get_mut(..size) else { return with_long(&head, parts, see) };
     let (start, rest) = whole.split_at_mut(HEAD_SIZE);
     start.copy_from_slice(&head);
     let (first, second) = rest.split_at_mut(parts[0].len());
@@ -31,6 +26,11 @@ pub(crate) fn with_concatenated<T, const HEAD_SIZE: usize>(
         }
     }
     see(whole)
+}
+
+#[cold]
+fn with_long<T>(head: &[u8], parts: [&[u8]; 2], see: impl FnOnce(&[u8]) -> T) -> T {
+    see(&[head, parts[0], parts[1]].concat())
 }
 
 #[cfg(test)]

@@ -34,8 +34,18 @@ pub enum DecodeError {
 }
 
 /// Appends an unsigned integer as a LEB128 varint: 7 bits a byte, shortest form.
-#[inline]
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+///
+/// A write encodes dozens, and a copy of this loop for each would crowd the instruction cache.
+#[inline(never)]
+pub fn put_varint(out: &mut Vec<u8>, value: u64) {
+    match u8::try_from(value) {
+        Ok(byte @ ..0x80) if out.len() < out.capacity() => out.push(byte),
+        _ => put_long_varint(out, value),
+    }
+}
+
+#[inline(never)]
+fn put_long_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         #[expect(clippy::cast_possible_truncation, reason = "the low seven bits are meant")]
         out.push(value as u8 | 0x80);
@@ -46,7 +56,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends a length as a varint, then the bytes.
-#[inline]
+#[inline(never)]
 pub fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -124,6 +134,10 @@ impl<'a> Reader<'a> {
     }
 
     fn varint_rest(&mut self, mut value: u64) -> Result<u64, DecodeError> {
+        if let [second @ 1..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(value | u64::from(*second) << 7);
+        }
         // Counters and times take several bytes. With eight at hand, they need no loop.
         if let Some(word) = self.rest.first_chunk().copied().map(u64::from_le_bytes)
             && let ends @ 1.. = !word & 0x8080_8080_8080_8080

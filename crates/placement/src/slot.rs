@@ -40,12 +40,25 @@ impl fmt::Display for Slot {
 /// The part of a key that is hashed: the bytes between the first `{` and the next `}`, so that
 /// related keys can share a slot; the whole key if there is no such part or it is empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
+    if !may_have_brace(key) {
+        return key;
+    }
     let Some(open) = memchr(b'{', key) else { return key };
     let rest = &key[open + 1..];
     match memchr(b'}', rest) {
         None | Some(0) => key,
         Some(close) => &rest[..close],
     }
+}
+
+/// Looks at eight bytes at a time: for keys of the usual sizes `memchr` takes four times as long.
+fn may_have_brace(key: &[u8]) -> bool {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    let has_brace = |word: &[u8; 8]| {
+        let differing = u64::from_ne_bytes(*word) ^ (ONES * u64::from(b'{'));
+        differing.wrapping_sub(ONES) & !differing & ONES << 7 != 0
+    };
+    key.last_chunk().is_none_or(has_brace) || key.as_chunks().0.iter().any(has_brace)
 }
 
 /// CRC16/XMODEM: polynomial 0x1021, initial value 0, no reflection, no final inversion. It

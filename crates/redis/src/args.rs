@@ -1,6 +1,5 @@
 //! Argument parsers that several command families share.
 
-use std::cmp::Reverse;
 use std::ops::RangeBounds;
 
 use api::{Amount, Comparison, Presence};
@@ -192,19 +191,15 @@ pub(crate) fn distinct_slices<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = &'a
 /// A name and its value.
 pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// A pair with its original index.
-type Numbered<'a> = ([&'a [u8]; 2], usize);
-
 /// Parses alternating names and values. For a repeated name, the last value wins.
 pub(crate) fn pairs<'a>(args: &[&'a [u8]]) -> Result<Vec<Pair<'a>>, Refusal> {
     let (chunks, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Arity);
     };
-    let mut sorted: SmallVec<[Numbered<'_>; 8]> = chunks.iter().copied().zip(0..).collect();
-    sorted.sort_unstable_by_key(|([name, _], index)| (*name, Reverse(*index)));
-    sorted.dedup_by_key(|([name, _], _)| *name);
-    sorted.sort_unstable_by_key(|(_, index)| *index);
-    Ok(sorted.into_iter().map(|([name, value], _)| (name, value)).collect())
+    Ok(api::last_of_each(chunks, |[name, _]| name)
+        .into_iter()
+        .map(|[name, value]| (*name, *value))
+        .collect())
 }
 
 /// Like [`parse_amount`], for a reply of pairs: twice the count must not overflow.

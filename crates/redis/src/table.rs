@@ -41,7 +41,7 @@ impl Table {
     /// Finds a command by its name, ignoring case.
     pub(crate) fn command(&self, name: &[u8]) -> Option<&'static Command> {
         let mut bucket = self.buckets[bucket_of(name)].iter().copied();
-        bucket.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+        bucket.find(|command| is_named(command, name))
     }
 
     /// Finds a command by its full name: `get`, `client|setname`.
@@ -73,10 +73,16 @@ fn bucket_of(name: &[u8]) -> usize {
     (name.len() ^ first << 5 ^ second << 2 ^ last << 4) % BUCKETS_COUNT
 }
 
+#[inline]
+fn is_named(command: &Command, name: &[u8]) -> bool {
+    command.name.len() == name.len()
+        && command.name.bytes().zip(name).all(|(own, byte)| own == byte.to_ascii_lowercase())
+}
+
 /// Finds a subcommand by its name, ignoring case.
 fn subcommand(container: &Command, name: &[u8]) -> Option<&'static Command> {
     let mut all = container.subcommands.iter();
-    all.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+    all.find(|command| is_named(command, name))
 }
 
 fn absent() -> impl Iterator<Item = (&'static str, &'static str)> {

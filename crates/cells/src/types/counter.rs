@@ -101,11 +101,17 @@ pub fn has_entry(cell: &Cell<'_>) -> bool {
     cell.live.iter().any(|version| is_entry(version.payload))
 }
 
+/// Returns what an entry adds that is alone in its cell; `None` for any other payload.
+pub(super) fn total_of(version: &Version<'_>) -> Option<Fixed> {
+    let entry = Part::of(version).filter(|part| part.before.is_some())?;
+    Some(Fixed::of_units(entry.totals.difference()))
+}
+
 /// Describes an entry or a floor for operators; `None` for any other payload.
 #[must_use]
 pub fn show_version(payload: &[u8]) -> Option<String> {
     let Part { birth, totals, before } = Part::decode(payload).ok()??;
-    let sum = Fixed::of_sum(std::iter::once(totals.difference()));
+    let sum = Fixed::of_units(totals.difference());
     let verb = if before.is_some() { "added" } else { "reset" };
     Some(format!("{sum} {verb} since {birth}"))
 }
@@ -196,6 +202,9 @@ impl Tally {
     }
 
     fn sum(&self) -> Option<Fixed> {
+        if let [only] = &self.entries[..] {
+            return (!only.is_spent()).then(|| Fixed::of_units(only.excess().difference()));
+        }
         let mut counting = self.entries.iter().filter(|entry| !entry.is_spent()).peekable();
         counting.peek()?;
         Some(Fixed::of_sum(counting.map(|entry| entry.excess().difference())))

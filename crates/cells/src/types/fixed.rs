@@ -124,7 +124,12 @@ impl Fixed {
         let upper = i64::try_from(high + (low >> 64)).ok();
         let units = upper.map(|upper| (i128::from(upper) << 64) + (low & mask));
         let limit = if high < 0 { i128::MIN } else { i128::MAX };
-        Self(units.unwrap_or(limit)).clamp(Self::MIN, Self::MAX)
+        Self::of_units(units.unwrap_or(limit))
+    }
+
+    /// Takes a value in units of the last place, and clamps it.
+    pub(crate) fn of_units(units: i128) -> Self {
+        Self(units).clamp(Self::MIN, Self::MAX)
     }
 
     fn bounded(self) -> Option<Self> {

@@ -3,10 +3,10 @@
 //! A field's subkey is its length-prefixed name. It expires like a small key: see [`deadline`].
 
 use causality::{Dot, HybridTime, Millis};
-use codec::{Reader, put_slice};
+use codec::{Reader, put_slice, varint_len};
 
 use super::counter::Tally;
-use super::number::{self, Number, ValueAddress};
+use super::number::{self, ValueAddress};
 use super::{Draft, Elements, TypeError, deadline, register};
 use crate::{Family, ReadCells, ReadControl};
 
@@ -69,11 +69,16 @@ fn write(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let subkey = name_subkey(field);
-    delete_expired(cells, &subkey, draft)?;
-    let old = cells.read_in(Family::MapField, &subkey, |cell| Number::replaced(cell, expiry))?;
-    address(&subkey).replace(&old, value, draft);
-    Ok(old.dots.is_empty())
+    let mut column = Vec::with_capacity(1 + varint_len(field.len() as u64) + field.len());
+    column.push(Family::MapField as u8);
+    put_slice(&mut column, field);
+    delete_expired(cells, &column[1..], draft)?;
+    let removed = cells.live_dots(&column)?;
+    let is_new = removed.is_empty();
+    let mut payload = register::write_payload(value);
+    deadline::stamp_field(&mut payload, expiry);
+    draft.write(column, removed, payload, None);
+    Ok(is_new)
 }
 
 /// Deletes what is stored of a field that has expired, so that a renewal cannot bring it back.
@@ -193,7 +198,11 @@ pub fn fields(cells: &mut impl ReadCells) -> Result<Vec<Field>, TypeError> {
     let mut fields = Vec::with_capacity(FIELDS_COUNT_USUAL);
     cells.scan_prefix(&[Family::MapField as u8], |subkey, cell| {
         let winner = register::winner(cell)?;
-        if let Some(value) = number::show(winner.map(|one| one.value), &Tally::of(cell)?) {
+        let value = match (winner, cell.live.len()) {
+            (Some(only), 1) => Some(only.value.to_vec()),
+            _ => number::show(winner.map(|one| one.value), &Tally::of(cell)?),
+        };
+        if let Some(value) = value {
             let written = winner.map(|winner| (winner.time, winner.dot));
             fields.push(Field { name: name_of(subkey)?, value, written });
         }

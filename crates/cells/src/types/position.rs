@@ -93,6 +93,30 @@ struct Parsed<'a> {
 /// # Errors
 /// `Malformed` neighbours, or neighbours out of order; `PositionTooLong`.
 pub fn between(left: Option<&[u8]>, right: Option<&[u8]>, dot: Dot) -> Result<Vec<u8>, TypeError> {
+    let pushed = match (left, right) {
+        (Some(last), None) => push_on(last, Direction::Forward, dot),
+        (None, Some(first)) => push_on(first, Direction::Backward, dot),
+        _ => None,
+    };
+    let Some(position) = pushed else { return search(left, right, dot) };
+    debug_assert_eq!(search(left, right, dot).as_ref(), Ok(&position));
+    Ok(position)
+}
+
+/// The usual push: the outermost element is of the actor's own run, which grows that way.
+fn push_on(outermost: &[u8], direction: Direction, dot: Dot) -> Option<Vec<u8>> {
+    let mut reader = Reader::new(outermost);
+    let mut last = Level::read(&mut reader, outermost.len(), None).ok()?;
+    while reader.rest() != [END] {
+        last = Level::read(&mut reader, outermost.len(), Some(last.run.actor)).ok()?;
+    }
+    let position = last.extend(outermost, direction, dot)?;
+    let is_outside = (&position[..] > outermost) == (direction == Direction::Forward);
+    (is_outside && position.len() <= POSITION_SIZE_MAX).then_some(position)
+}
+
+#[inline(never)]
+fn search(left: Option<&[u8]>, right: Option<&[u8]>, dot: Dot) -> Result<Vec<u8>, TypeError> {
     let parse = |bytes| Parsed::new(bytes).map_err(|_| TypeError::Malformed(Family::ListItem));
     let (left, right) = (left.map(parse).transpose()?, right.map(parse).transpose()?);
     let gap = Gap { left: left.as_ref(), right: right.as_ref(), dot };
@@ -169,17 +193,7 @@ impl Gap<'_> {
 
     /// The next element of the actor's own run.
     fn extend_run(&self, neighbour: &Parsed<'_>, side: Side) -> Option<Vec<u8>> {
-        let direction = Direction::towards(side);
-        let last = neighbour.last();
-        let offset = self.dot.counter.checked_sub(last.run.counter)?;
-        if last.direction != direction || offset <= last.offset {
-            return None;
-        }
-        let mut position = Vec::with_capacity(neighbour.bytes.len() + size_of::<u64>());
-        position.extend_from_slice(&neighbour.bytes[..last.offset_at]);
-        put_flipped(&mut position, direction.flip(), offset);
-        position.push(END);
-        self.fits(position)
+        self.fits(neighbour.last().extend(neighbour.bytes, Direction::towards(side), self.dot)?)
     }
 
     /// A new run as a child of a neighbour, growing away from it.
@@ -267,6 +281,19 @@ impl<'a> Parsed<'a> {
 }
 
 impl Level {
+    /// The next element of its run, if that is the actor's own; it is the last level of `bytes`.
+    fn extend(&self, bytes: &[u8], direction: Direction, dot: Dot) -> Option<Vec<u8>> {
+        let offset = dot.counter.checked_sub(self.run.counter)?;
+        if self.run.actor != dot.actor || self.direction != direction || offset <= self.offset {
+            return None;
+        }
+        let mut position = Vec::with_capacity(bytes.len() + size_of::<u64>());
+        position.extend_from_slice(&bytes[..self.offset_at]);
+        put_flipped(&mut position, direction.flip(), offset);
+        position.push(END);
+        Some(position)
+    }
+
     /// The counter of the element's dot.
     const fn counter(&self) -> u64 {
         self.run.counter.saturating_add(self.offset)

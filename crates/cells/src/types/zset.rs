@@ -65,7 +65,11 @@ pub fn split_index_key(key: &[u8]) -> Option<(f64, &[u8])> {
 /// # Errors
 /// A `Malformed` cell.
 pub fn visible_score(cell: &Cell<'_>) -> Result<Option<f64>, TypeError> {
-    score_with(cell, &Tally::of(cell)?)
+    match &cell.live[..] {
+        [only] if counter::is_written(only.payload) => read_score(only.payload).map(Some),
+        [only] if let Some(total) = counter::total_of(only) => Ok(Some(total.to_float())),
+        _ => score_with(cell, &Tally::of(cell)?),
+    }
 }
 
 fn score_with(cell: &Cell<'_>, tally: &Tally) -> Result<Option<f64>, TypeError> {
@@ -107,8 +111,9 @@ pub fn add(
     if score.is_nan() {
         return Err(TypeError::NotANumber);
     }
-    let payload = [&[WRITE][..], &score_key(score)].concat();
-    draft.overwrite(cells, Family::ZsetMember.column(member), payload, None)
+    let mut payload = [WRITE; 9];
+    payload[1..].copy_from_slice(&score_key(score));
+    draft.overwrite(cells, Family::ZsetMember.column(member), payload.to_vec(), None)
 }
 
 /// Adds to a member's score; returns the new score. An absent member counts as zero. Infinite and

@@ -42,6 +42,7 @@ pub enum ReplicaHealth {
 
 impl Context {
     /// Returns what the replica of a shard may do.
+    #[inline(never)]
     fn shard_state(&self, shard: u16) -> ShardState {
         let Some(condition) = self.replicas.get(shard).map(Replica::condition) else {
             return ShardState::Absent;
@@ -67,7 +68,8 @@ impl Context {
 
     /// Whether this node serves reads of a shard, instead of forwarding them.
     pub(crate) fn serves(&self, shard: u16) -> bool {
-        self.shard_state(shard) == ShardState::Serving
+        self.topology.reads_all() && self.transfers.has_all() && self.is_writable(shard)
+            || self.shard_state(shard) == ShardState::Serving
     }
 
     /// Whether this node serves every shard of the cluster.

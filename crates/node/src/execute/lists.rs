@@ -5,6 +5,7 @@ use cells::types::key::Kind;
 use cells::types::list::{End, Side};
 use cells::types::{Draft, list};
 use replica::Reader;
+use smallvec::SmallVec;
 
 use super::outcomes::{Evaluated, count, expect_kind, replace_key};
 use super::said::ChangeKinds;
@@ -110,7 +111,7 @@ const fn popped(end: ListEnd) -> ChangeKind {
     if matches!(end, ListEnd::Front) { ChangeKind::PopFront } else { ChangeKind::PopBack }
 }
 
-fn slices(values: &[Vec<u8>]) -> Vec<&[u8]> {
+fn slices(values: &[Vec<u8>]) -> SmallVec<[&[u8]; 4]> {
     values.iter().map(Vec::as_slice).collect()
 }
 

@@ -1,21 +1,17 @@
 //! Map operations: write, read, remove, increment and randomly pick fields.
 
-use api::{ChangeKind, Operation, Outcome, Pick};
+use api::{ChangeKind, Operation, Outcome, Pick, last_of_each};
 use cells::Family;
 use cells::types::key::{self, Kind};
 use cells::types::map;
 use cells::types::{AnswerSize, Draft, Elements, TypeError};
 use replica::Reader;
-use smallvec::SmallVec;
 
 use super::outcomes::{Evaluated, count, each_once, expect_kind, integer, sample};
 use super::said::ChangeKinds;
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
-
-/// A field and its value, with their index.
-type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 
 /// The largest map whose fields are returned in write order.
 const ORDERED_COUNT_MAX: usize = 128;
@@ -35,12 +31,8 @@ pub(super) fn run(
     match operation {
         Operation::MapSet { fields } | Operation::MapReplace { fields } => {
             // If a field is named twice, the last value wins. Fields are written in argument order.
-            let mut last: SmallVec<[Numbered<'_>; 8]> = fields.iter().enumerate().rev().collect();
-            last.sort_by_key(|(_, (field, _))| field);
-            last.dedup_by_key(|(_, (field, _))| field);
-            last.sort_unstable_by_key(|(at, _)| *at);
             let mut count = 0;
-            for (_, (field, value)) in last {
+            for (field, value) in last_of_each(fields, |(field, _)| field) {
                 count += i64::from(map::set(cells, field, value, draft)? || is_replaced);
             }
             said.extend((!fields.is_empty()).then_some(ChangeKind::MapSet));

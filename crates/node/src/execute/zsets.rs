@@ -108,7 +108,7 @@ fn add(
     // A member may be named repeatedly, but is written at most once.
     let mut scores: BTreeMap<&[u8], Score> = BTreeMap::new();
     let (mut added, mut changed) = (0, 0);
-    for (score, member) in members {
+    for (index, (score, member)) in members.iter().enumerate() {
         let old = match scores.get(member.as_slice()) {
             Some(old) => Some(*old),
             None => zset::score(cells, member)?.and_then(Score::new),
@@ -116,7 +116,11 @@ fn add(
         if allows(rule, old, *score) {
             added += u64::from(old.is_none());
             changed += u64::from(old.is_some_and(|old| old != *score));
-            scores.insert(member, *score);
+            if scores.is_empty() && index + 1 == members.len() {
+                zset::add(cells, member, score.get(), draft)?;
+            } else {
+                scores.insert(member, *score);
+            }
         }
     }
     for (member, score) in scores {

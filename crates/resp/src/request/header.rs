@@ -12,6 +12,20 @@ pub(super) const LINE_END_SIZE: usize = 2;
 /// else, including a malformed header, gives `None` and takes the slow path.
 #[inline]
 pub(super) fn short_header(bytes: &[u8], start: usize, marker: u8) -> Option<(usize, usize)> {
+    let digit = |byte: u8| usize::from(byte & 0xf);
+    match *bytes.get(start..)? {
+        [first, only @ b'0'..=b'9', b'\r', _, ..] if first == marker => {
+            Some((digit(only), start + 4))
+        }
+        [first, tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] if first == marker => {
+            Some((10 * digit(tens) + digit(ones), start + 5))
+        }
+        _ => longer_header(bytes, start, marker),
+    }
+}
+
+#[inline(never)]
+fn longer_header(bytes: &[u8], start: usize, marker: u8) -> Option<(usize, usize)> {
     let (&first, digits) = bytes.get(start..)?.split_first()?;
     if first != marker {
         return None;

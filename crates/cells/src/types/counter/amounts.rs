@@ -80,8 +80,9 @@ impl Amounts {
 /// Splits an amount into its digits without trailing decimal zeros, and the number of decimal
 /// places. Integers are checked first: they are common, and 128-bit division is slow.
 fn without_zeros(amount: u128) -> (u128, u8) {
-    if amount.is_multiple_of(ONE) {
-        return (amount / ONE, 0);
+    let whole = if amount == 0 { 0 } else { amount / ONE };
+    if whole * ONE == amount {
+        return (whole, 0);
     }
     let (mut digits, mut places) = (amount, PLACES);
     while digits.is_multiple_of(10) {
@@ -107,6 +108,9 @@ fn put_amount(out: &mut Vec<u8>, amount: u128, flags: u8) {
 #[inline]
 fn read_amount(tag: u8, reader: &mut Reader<'_>) -> Result<u128, DecodeError> {
     let low = reader.varint()?;
+    if tag == 0 {
+        return Ok(u128::from(low) * ONE);
+    }
     let high = if tag & HIGH > 0 { reader.varint()? } else { 0 };
     let places = tag & !HIGH;
     let zeros = PLACES.checked_sub(places).ok_or(DecodeError::Unknown("number of places"))?;
