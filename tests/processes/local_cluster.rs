@@ -40,9 +40,22 @@ fn a_cluster_can_be_cut_and_healed() {
 
 #[test]
 fn a_resumed_node_drops_calls_of_closed_connections() {
+    check_resumed_node(&["PING"]);
+}
+
+#[test]
+fn a_node_that_was_stopped_in_the_middle_of_a_turn_drops_them_too() {
+    check_resumed_node(&["BITCOUNT", "large"]);
+}
+
+/// Stops a node that is kept busy with a command.
+fn check_resumed_node(command: &[&str]) {
     let up = start::up(&[]);
     assert!(up.client(1).set("k", "first"));
     let mut given_up: Vec<Client> = (0..20).map(|_| up.client(1)).collect();
+    let mut busy = up.client(1);
+    assert!(busy.set("large", &"v".repeat(1 << 20)));
+    (0..500).for_each(|_| busy.send(command).unwrap());
     up.order(&["pause", "1"]);
     given_up.iter_mut().for_each(|client| client.send(&["SET", "k", "given up"]).unwrap());
     drop(given_up);

@@ -90,6 +90,10 @@ pub trait Links {
     /// Notes that a turn begins. Returns whether the peers have been told since the last one that
     /// this node is busy: the links do so by themselves, during a long turn or a large message.
     fn begin_turn(&self) -> bool;
+    /// How much of the present turn the node may have spent working, rather than hanging.
+    fn busy_time(&self) -> Duration {
+        Duration::MAX
+    }
     /// Keeps links to these members from now on.
     fn follow(&self, members: &[MemberStatus]);
     /// Sets the incarnation that later handshakes announce.

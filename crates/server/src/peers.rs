@@ -449,6 +449,10 @@ impl Links for PeerLinks {
         self.0.heartbeats.begin_turn()
     }
 
+    fn busy_time(&self) -> Duration {
+        self.0.heartbeats.busy_time()
+    }
+
     fn follow(&self, members: &[MemberStatus]) {
         self.0.follow(members);
     }

@@ -4,6 +4,7 @@
 //! undo what the clients have done at another node since.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use causality::Instant;
 
@@ -11,7 +12,8 @@ use causality::Instant;
 /// clients that half-close and wait for replies would be dropped.
 const LATE_MS_MAX: u64 = 500;
 
-/// Input read within this time after a stall may have arrived during the stall.
+/// Input read within this time after a stall may have arrived during the stall. Turns do not count:
+/// no socket is read during them, and those after a stall have much to catch up on.
 const DRAINING_MS: u64 = 100;
 
 /// The last stall of the process.
@@ -36,6 +38,16 @@ impl Stall {
         }
     }
 
+    /// Detects a stall in the middle of a turn, where a busy node spends most of its time.
+    pub(crate) fn turn_ended(&self, began: Instant, now: Instant, busy_time: Duration) {
+        let took_ms = now.since(began);
+        if u128::from(took_ms.saturating_sub(LATE_MS_MAX)) > busy_time.as_millis() {
+            self.last.set(Some((began, now)));
+        } else {
+            self.last.set(self.last.get().map(|(since, end)| (since, end.plus(took_ms))));
+        }
+    }
+
     /// Returns the start of the stall, if the process has just stalled.
     pub(crate) fn since(&self, now: Instant) -> Option<Instant> {
         let present = self.due.get().filter(|due| now.since(*due) > LATE_MS_MAX);
@@ -47,6 +59,18 @@ impl Stall {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_turn_that_hangs_is_a_stall_and_one_that_works_is_not() {
+        let stall = Stall::default();
+        stall.turn_ended(Instant(0), Instant(5_000), Duration::from_secs(5));
+        assert_eq!(stall.since(Instant(5_000)), None);
+        stall.turn_ended(Instant(5_000), Instant(9_000), Duration::from_secs(1));
+        assert_eq!(stall.since(Instant(9_000)), Some(Instant(5_000)));
+        stall.turn_ended(Instant(9_000), Instant(9_400), Duration::ZERO);
+        assert_eq!(stall.since(Instant(9_400)), Some(Instant(5_000)), "nothing was read yet");
+        assert_eq!(stall.since(Instant(9_401 + DRAINING_MS)), None);
+    }
 
     #[test]
     fn a_late_turn_reports_a_stall() {

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ pub(super) struct Heartbeats {
     /// Whether a turn has begun, and whether a large message has made progress, in this interval.
     has_turned: AtomicBool,
     has_sent_large: AtomicBool,
-    /// Whether the peers have been told since the last turn that this node is busy.
-    has_reported: AtomicBool,
+    /// How often the peers have been told since the last turn began that this node is busy.
+    reports_count: AtomicU32,
 }
 
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl Heartbeats {
     }
 
     pub(super) fn report_busy(&self) {
-        self.has_reported.store(true, Relaxed);
+        self.reports_count.fetch_add(1, Relaxed);
         self.lines().values_mut().for_each(|line| _ = line.send(&Message::Busy));
     }
 
@@ -85,7 +85,12 @@ impl Heartbeats {
     /// Returns whether the peers have been told since the last turn that this node is busy.
     pub(super) fn begin_turn(&self) -> bool {
         self.has_turned.store(true, Relaxed);
-        self.has_reported.swap(false, Relaxed)
+        self.reports_count.swap(0, Relaxed) > 0
+    }
+
+    /// A report counts for two intervals: on a busy machine the watching thread wakes late.
+    pub(super) fn busy_time(&self) -> Duration {
+        2 * BUSY_INTERVAL * self.reports_count.load(Relaxed)
     }
 
     fn lines(&self) -> MutexGuard<'_, BTreeMap<NodeId, Line>> {
