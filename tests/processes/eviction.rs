@@ -109,6 +109,7 @@ fn scripts_and_receipts_evict_no_key() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn expired_keys_make_room_before_a_live_key_is_evicted_while_a_node_is_down() {
     let up = start::up(&["--nodes", "3"]);
     let mut client = up.client(1);

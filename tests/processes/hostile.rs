@@ -71,6 +71,7 @@ fn a_killed_client_goes_even_if_it_does_not_read() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "runs in CI"]
 fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
     let cluster = start::cluster_with(SMALL_BUDGETS);
     let mut bystander = cluster.client(3);
@@ -94,6 +95,7 @@ fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "runs in CI"]
 fn the_replies_of_a_transaction_in_parts_are_not_collected_before_they_are_written() {
     let cluster = start::cluster_with("primaries = \"spread\"");
     let client = &mut cluster.client(1);
@@ -112,6 +114,7 @@ fn the_replies_of_a_transaction_in_parts_are_not_collected_before_they_are_writt
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_pipeline_may_be_sent_whole_before_a_reply_is_read_as_far_as_the_budget_goes() {
     let cluster = start::cluster_with("client_memory_max = 67108864");
     let (key, value) = ("k".repeat(1_000), "v".repeat(1_000));
@@ -224,6 +227,7 @@ fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
     const COUNT: usize = 40_000;
     let cluster = start::patient_cluster();
@@ -244,6 +248,7 @@ fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_pop_from_many_keys_keeps_their_order() {
     let cluster = start::patient_cluster();
     let mut client = cluster.client(2);

@@ -15,7 +15,10 @@ fn run(cluster: &Cluster, args: &[&str]) -> (i32, String) {
     let mut command = cluster.starling();
     command.args(args).env("STARLING_NODE", cluster.redis(1).to_string());
     let Output { status, stdout, stderr } = command.current_dir(cluster.data(1)).output().unwrap();
-    (status.code().unwrap(), String::from_utf8([stdout, stderr].concat()).unwrap())
+    let said = String::from_utf8([stdout, stderr].concat()).unwrap();
+    // Whether progress is reported depends on the machine's speed.
+    let lines = said.split_inclusive('\n').filter(|line| !line.starts_with("receiving: "));
+    (status.code().unwrap(), lines.collect())
 }
 
 fn fill(client: &mut Client, count: usize, size: usize) {

@@ -142,7 +142,9 @@ fn nodes_that_hang_are_listed_at_once_and_then_their_keys() {
         Vec::from_iter(list["problems"].as_array().unwrap().iter().map(|it| it["kind"].clone()))
     };
     assert!(kinds().contains(&json!("node-down")));
-    until("keys are unavailable", TIMEOUT, || (kinds()[0] == "keys-unavailable").then_some(()));
+    until("keys are unavailable", TIMEOUT, || {
+        (kinds().first()? == "keys-unavailable").then_some(())
+    });
     up.order(&["resume", "2"]);
     up.order(&["resume", "3"]);
     until("all is well", TIMEOUT, || kinds().is_empty().then_some(()));

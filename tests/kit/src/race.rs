@@ -53,8 +53,11 @@ impl Race {
 
     fn go_on(&self) {
         let count = || self.calls.lock().unwrap().len();
-        let enough = count() + 1_200;
-        until("clients go on", 2 * TIMEOUT, || (count() > enough).then_some(()));
+        // In steps, since this checks that they make progress, and not the machine's speed.
+        for _ in 0..4 {
+            let enough = count() + 300;
+            until("clients go on", 2 * TIMEOUT, || (count() > enough).then_some(()));
+        }
     }
 }
 
