@@ -1,6 +1,10 @@
 //! How long the clients of healthy nodes wait: through any single fault, while a node catches up
 //! over a slow link, and behind large values and long commands.
 
+mod bundles;
+
+use std::fmt::Debug;
+
 use causality::Millis;
 use fastrand::Rng;
 use host::Host;
@@ -369,7 +373,11 @@ fn script_at_the_disk(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.
-fn check(scene: fn(u64, Option<M>) -> Checked, count: u64, mutations: &[M]) {
+fn check<Rule: Copy + Debug>(
+    scene: fn(u64, Option<Rule>) -> Checked,
+    count: u64,
+    mutations: &[Rule],
+) {
     let more = std::env::var("STARLING_SEEDS").map_or(0, |text| text.parse().expect("a number"));
     for seed in 0..count.max(count * more / 100) {
         assert_eq!(scene(seed, None), Ok(()), "seed {seed}");

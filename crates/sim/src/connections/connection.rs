@@ -36,7 +36,7 @@ impl World<'_> {
     }
 
     /// Sends commands together. Their words are separated by spaces.
-    pub(super) fn send(&mut self, connection: &Connection, lines: &[impl AsRef<str>]) {
+    pub(crate) fn send(&mut self, connection: &Connection, lines: &[impl AsRef<str>]) {
         self.log(connection.at, || {
             format!("<- {:?}", Vec::from_iter(lines.iter().map(AsRef::as_ref)))
         });
@@ -101,7 +101,7 @@ pub(super) fn encode(lines: &[impl AsRef<str>]) -> Vec<u8> {
 }
 
 /// A reply as one line, in which a null is `nil` and an error begins with `-`.
-pub(super) fn show(reply: &Reply) -> String {
+pub(crate) fn show(reply: &Reply) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match reply {
         Reply::Array(all) | Reply::Push(all) => {

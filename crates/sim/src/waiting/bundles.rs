@@ -1,0 +1,156 @@
+//! Clients of a follower, whose commands reach the primary in bundles.
+
+use std::collections::VecDeque;
+
+use node::Mutation as M;
+use storage::Crash;
+
+use super::{Checked, Load, check, few_shards};
+use crate::connections::connection::{Connection, show};
+use crate::faults::Fault;
+use crate::mutation::Mutation;
+use crate::setup::Setup;
+
+/// How many commands a client sends before another takes its place.
+const COMMANDS_COUNT: usize = 24;
+
+/// A client that appends to a list of its own, and sends without waiting for replies.
+struct Appender {
+    connection: Connection,
+    key: String,
+    sent_count: usize,
+    pushed_count: usize,
+    /// The length that each command in flight must answer with; `None` for an error.
+    expected: VecDeque<Option<usize>>,
+    /// The greatest length that it has been told.
+    acknowledged: usize,
+    is_refused: bool,
+}
+
+impl Appender {
+    fn new(load: &mut Load<'_>) -> Self {
+        Self {
+            connection: load.connect(1).connection,
+            key: format!("list{}", load.rng.u64(..)),
+            sent_count: 0,
+            pushed_count: 0,
+            expected: VecDeque::new(),
+            acknowledged: 0,
+            is_refused: false,
+        }
+    }
+
+    fn send(&mut self, load: &mut Load<'_>) {
+        let key = &self.key;
+        let lines = Vec::from_iter((0..load.rng.u8(1..4)).map(|_| {
+            // The primary returns an invalid command, and with it the rest of its segment.
+            if load.rng.u8(..16) == 0 {
+                self.expected.push_back(None);
+                return format!("LRANGE {key} x y");
+            }
+            let is_write = load.rng.u8(..4) > 0;
+            self.pushed_count += usize::from(is_write);
+            self.expected.push_back(Some(self.pushed_count));
+            if is_write { format!("RPUSH {key} element") } else { format!("LLEN {key}") }
+        }));
+        self.sent_count += lines.len();
+        load.world.send(&self.connection, &lines);
+    }
+
+    /// Checks the replies that have come, and sends more. Returns whether it has ended.
+    fn step(&mut self, load: &mut Load<'_>) -> Result<bool, String> {
+        while let Some(reply) = self.connection.reply().filter(|_| !self.is_refused) {
+            match self.expected.pop_front().ok_or("a reply without a command")? {
+                Some(length) if show(&reply) == length.to_string() => self.acknowledged = length,
+                expected if reply.is_error() => self.is_refused = expected.is_some(),
+                expected => return Err(format!("{} instead of {expected:?}", show(&reply))),
+            }
+        }
+        if self.sent_count < COMMANDS_COUNT {
+            self.send(load);
+        }
+        Ok(self.is_refused || self.expected.is_empty() || self.connection.is_closed())
+    }
+}
+
+/// Sends a command, and returns its reply if that comes within three seconds.
+fn ask(load: &mut Load<'_>, connection: &mut Connection, line: &str) -> String {
+    load.world.send(connection, &[line]);
+    let reply = (0..600).find_map(|_| {
+        load.world.run_for(5);
+        connection.reply()
+    });
+    reply.as_ref().map_or_else(|| "-no reply".into(), show)
+}
+
+/// The primary fails, or is cut off, under overlapping pipelines.
+fn pipelines(seed: u64, mutation: Option<Mutation>) -> Checked {
+    let setup = Setup { mutation, ..few_shards(if seed % 3 == 2 { 5 } else { 3 }, None) };
+    let mut load = Load::start(seed, &setup);
+    let mut clients = Vec::from_iter((0..3).map(|_| Appender::new(&mut load)));
+    let mut ended = Vec::new();
+    for step in 0..160 {
+        if step == 50 {
+            let span_ms = 3_000;
+            let fault = match seed % 3 {
+                0 => Fault::Crash { nodes: vec![0], kind: Crash::Process, span_ms },
+                1 => Fault::Cut { ways: vec![(0, 1)], span_ms },
+                // For good: otherwise the follower would bring back what only those two have.
+                _ => Fault::cut_off(&[0, 1], &setup, 1_000_000),
+            };
+            load.world.inject(fault.into());
+        }
+        for client in &mut clients {
+            if client.step(&mut load)? {
+                ended.push(std::mem::replace(client, Appender::new(&mut load)));
+            }
+        }
+        load.world.run_for(if step < 100 { 3 } else { 100 });
+    }
+    let mut reader = load.connect(2).connection;
+    for Appender { key, acknowledged, pushed_count, .. } in ended {
+        let length = ask(&mut load, &mut reader, &format!("LLEN {key}"));
+        if !length.parse().is_ok_and(|length| (acknowledged..=pushed_count).contains(&length)) {
+            return Err(format!("{length} are left of {acknowledged} to {pushed_count}"));
+        }
+    }
+    load.run_for(20)
+}
+
+/// A session moves from a follower to one in a datacenter that lacks what it has written or read.
+fn moving_session(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = Setup { datacenters: vec![3, 3], ..few_shards(3, mutation) };
+    let mut load = Load::start(seed, &setup);
+    load.world.inject(Fault::cut_off(&[0, 1, 2], &setup, 1_000_000).into());
+    let [mut other, mut first, mut second] = [0, 1, 4].map(|at| load.connect(at).connection);
+    if seed.is_multiple_of(2) {
+        ask(&mut load, &mut first, "SET key new");
+    } else {
+        ask(&mut load, &mut other, "SET key new");
+        ask(&mut load, &mut first, "GET key");
+    }
+    let token = ask(&mut load, &mut first, "STARLING TOKEN");
+    assert_eq!(ask(&mut load, &mut second, &format!("STARLING TOKEN SET {token}")), "OK");
+    let during = ask(&mut load, &mut second, "GET key");
+    load.world.end_faults();
+    load.run_for(5_000)?;
+    let after = ask(&mut load, &mut second, "GET key");
+    let is_right = during.starts_with('-') && after == "new";
+    if is_right { Ok(()) } else { Err(format!("it has read {during}, and then {after}")) }
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn each_command_of_a_pipeline_runs_once_and_in_order_through_a_failover() {
+    let mutations = [
+        Mutation::Host(host::Mutation::SegmentOvertakes),
+        Mutation::Host(host::Mutation::SegmentInDoubtRepeated),
+        Mutation::Node(M::BundleAheadOfUnit),
+    ];
+    check(pipelines, 9, &mutations);
+}
+
+#[test]
+fn a_session_keeps_its_guarantees_in_a_bundle() {
+    check(moving_session, 2, &[M::BundleWithoutNeeds, M::BundleNotSeen]);
+}
