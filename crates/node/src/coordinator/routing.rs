@@ -9,7 +9,7 @@ use super::envelope::{ForwardedCall, Role};
 use super::forwards::PeerCall;
 use super::homing::{order_at_home, routing_error};
 use super::pipelines::{Access, Held, Mode, Position, Sender};
-use super::reads::{is_met_by_primary, needs_no_read_phase};
+use super::reads::needs_no_read_phase;
 use super::sessions::Needs;
 use super::transactions::RunTime;
 use super::{Coordinator, Parked, envelope, local_ack_policy};
@@ -433,14 +433,11 @@ fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     Access { shard: (!spans_all).then_some(shard), mode }
 }
 
-/// Whether a call is kept in order with those of its session on all keys. Beyond the datacenter,
-/// or with agreement, that would cost a round trip for each call.
+/// Whether a call is kept in order with those of its session on all keys. With agreement, that
+/// would cost a round trip for each call.
 #[inline]
-pub(super) fn has_one_order(cx: &Context, IncomingCall { shard, call, .. }: &IncomingCall) -> bool {
-    let is_local = |level| is_met_by_primary(cx, *shard, level);
+pub(super) fn has_one_order(cx: &Context, IncomingCall { call, .. }: &IncomingCall) -> bool {
     call.order == CallOrder::Primary
-        && is_local(call.read)
-        && is_local(call.write)
         && cx.topology.has_same_candidates()
         && !matches!(cx.place_of(call), Place::Agreed(..))
 }

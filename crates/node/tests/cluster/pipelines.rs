@@ -172,6 +172,24 @@ fn calls_on_different_shards_cross_datacenters_concurrently() {
 }
 
 #[test]
+fn a_pipeline_keeps_its_order_across_keys_at_levels_beyond_the_datacenter() {
+    for node in [1, 2] {
+        let mut net = start(&[3, 3], 1);
+        (4..=6).for_each(|node| net.slow_down(id(node), 100));
+        assert_ne!(net.shard_of("data"), net.shard_of("flag"));
+        for (key, value) in [("data", "1"), ("data", "2"), ("data", "3"), ("flag", "set")] {
+            net.ask_later(id(node), pipelined(key, Level::All, set(value)));
+        }
+        let is_set = (0..200).any(|_| {
+            net.run(5);
+            net.ask(id(1), call("flag", Operation::Get)) == Outcome::Value("set".into())
+        });
+        assert!(is_set);
+        assert_eq!(net.ask(id(1), call("data", Operation::Get)), Outcome::Value("3".into()));
+    }
+}
+
+#[test]
 fn held_calls_count_against_the_memory_limit() {
     let mut net = start(&[3], 1);
     net.ask_later(id(1), pipelined("k", Level::All, Operation::Get));
