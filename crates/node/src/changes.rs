@@ -86,12 +86,17 @@ impl Changes {
     #[inline]
     pub(crate) fn hold(&mut self, requester: Option<Requester>) {
         if !self.said.is_empty() {
-            if let Some(requester) = requester {
-                *self.awaited.entry(requester).or_default() += self.said.len();
-            }
-            self.queue.extend(self.said.drain(..).map(|change| (requester, change)));
-            self.said_size = 0;
+            self.queue_said(requester);
         }
+    }
+
+    #[inline(never)]
+    fn queue_said(&mut self, requester: Option<Requester>) {
+        if let Some(requester) = requester {
+            *self.awaited.entry(requester).or_default() += self.said.len();
+        }
+        self.queue.extend(self.said.drain(..).map(|change| (requester, change)));
+        self.said_size = 0;
     }
 
     /// Takes what the running call has said, until it is known to have happened.

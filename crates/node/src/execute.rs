@@ -22,6 +22,8 @@ mod strings;
 mod texts;
 mod zsets;
 
+use std::hint::cold_path;
+
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
@@ -29,11 +31,12 @@ use causality::Millis;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
 use cells::{KeyAddress, OwnedOp, TypeError};
-use replica::{OpenKey, Reader};
+use replica::{OpenKey, Reader, Replica};
+use storage::ByShard;
 
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fallbacks::ReplicaKind;
+use crate::fallbacks::{Fallbacks, ReplicaKind};
 use crate::handouts::note_handouts;
 use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
@@ -89,6 +92,7 @@ pub(crate) fn execute(
     done
 }
 
+#[inline(never)]
 fn read_version(
     cx: &mut Context,
     shard: u16,
@@ -128,6 +132,7 @@ impl<'a> Inputs<'a> {
                 return Err(CallError::NotForBounded { what: "a linearizable keyspace".into() });
             }
             Operation::Bounded(one) => {
+                cold_path();
                 Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?.into())
             }
             Operation::Delete if cx.deletes.is_evicting => Self::Eviction,
@@ -154,6 +159,7 @@ impl<'a> Inputs<'a> {
             Self::Eviction => Ok(outcomes::integer(keys::remove(cells, draft, said)?)),
             Self::Stream(one, replication) => streams::run(cells, one, *replication, draft, said),
             Self::Bounded(one, mut accounting) => {
+                cold_path();
                 let outcome = bounded::run(cells, one, &mut accounting, draft, said);
                 *is_uneven = accounting.is_uneven;
                 outcome
@@ -174,14 +180,10 @@ fn execute_on_key(
     let (is_pretended, read_time) = (is_pretended(cx, &call.operation), call_time(cx));
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
-    let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
-    let contexts = Contexts { secret, cluster, shard, key };
+    let contexts = Contexts { secret: &cx.config.secret, cluster: cx.config.cluster, shard, key };
     let history = cx.history_of(call.keyspace, kind);
     let deletes_win = cx.deletes.win_in.contains(call.keyspace);
-    let replica = match kind {
-        ReplicaKind::Owned => cx.replicas.get_mut(shard),
-        ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
-    };
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind);
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut draft =
         Draft::new(replica.next_dot()).with_history(history).with_deletes_winning(deletes_win);
@@ -205,15 +207,18 @@ fn execute_on_key(
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
     if reader.budget_left().is_none() || draft.changes().len() > elements_max {
+        cold_path();
         return Err(CallError::TooManyElements);
     }
     let outcome = outcome?;
     let may_be_emptied = ended?;
     let open = reader.into_key();
     if !cx.store.commit_attempt() {
+        cold_path();
         return Err(CallError::Busy);
     }
     if is_uneven {
+        cold_path();
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
     }
     if is_pretended || draft.is_empty() && said.is_empty() {
@@ -222,6 +227,7 @@ fn execute_on_key(
         return Ok((outcome, Vec::new()));
     }
     if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
+        cold_path();
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
     let mut ops = commit(cx, primaries, (shard, kind), (key, open), draft, said)?;
@@ -230,11 +236,34 @@ fn execute_on_key(
         ops.extend(remove_settings(cx, (shard, kind), key, read_time).into_iter().flatten());
     }
     note_handouts(cx, shard, &call.operation, &ops);
-    if let Operation::String(StringOperation::Resolve { .. }) = call.operation {
-        let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
-        return Ok((strings::next_context(&ops, contexts).unwrap_or(outcome), ops));
+    let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
+    Ok((if is_resolved { next_context(cx, shard, key, &ops, outcome) } else { outcome }, ops))
+}
+
+/// Returns the context that a client continues with after it has resolved siblings.
+#[cold]
+fn next_context(
+    cx: &Context,
+    shard: u16,
+    key: KeyAddress<'_>,
+    ops: &[OwnedOp],
+    outcome: Outcome,
+) -> Outcome {
+    let contexts = Contexts { secret: &cx.config.secret, cluster: cx.config.cluster, shard, key };
+    strings::next_context(ops, contexts).unwrap_or(outcome)
+}
+
+#[inline]
+fn replica_of<'a>(
+    owned: &'a mut ByShard<Replica>,
+    fallbacks: &'a mut Fallbacks,
+    shard: u16,
+    kind: ReplicaKind,
+) -> Option<&'a mut Replica> {
+    match kind {
+        ReplicaKind::Owned => owned.get_mut(shard),
+        ReplicaKind::Fallback => fallbacks.replica_mut(shard),
     }
-    Ok((outcome, ops))
 }
 
 /// Ends a draft; returns whether it may take the last element of a collection with settings.
@@ -261,10 +290,7 @@ fn commit(
     }
     let before = is_heard.then(|| Before::of(cx, primaries, shard, key));
     let time = cx.time();
-    let replica = match kind {
-        ReplicaKind::Owned => cx.replicas.get_mut(shard),
-        ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
-    };
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind);
     let rows = &mut *Rows::of(&mut cx.store, &mut cx.overlay);
     let ops = replica.ok_or(CallError::NoOwner)?.mint_draft(rows, time, key, open, draft);
     let ops = ops.map_err(|error| replica_error(&error))?;
@@ -273,7 +299,7 @@ fn commit(
 }
 
 /// Removes the settings of a collection that has just lost its last element.
-#[inline(never)]
+#[cold]
 fn remove_settings(
     cx: &mut Context,
     (shard, kind): (u16, ReplicaKind),
@@ -281,10 +307,7 @@ fn remove_settings(
     now: Millis,
 ) -> Option<Vec<OwnedOp>> {
     let time = cx.time();
-    let replica = match kind {
-        ReplicaKind::Owned => cx.replicas.get_mut(shard)?,
-        ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard)?,
-    };
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut draft = Draft::new(replica.next_dot());
     key::delete_expired(&mut replica.reader(&mut *rows, key, now).ok()?, &mut draft).ok()?;

@@ -72,9 +72,13 @@ pub(crate) fn note_handouts(cx: &mut Context, shard: u16, operation: &Operation,
             | Operation::Zset(ZsetOperation::Pop { .. })
             | Operation::SetPop { .. }
     ) || cx.is_mutated(Mutation::AlarmOnAnyRemoval);
-    if !is_pop || cx.topology.all_owners(shard).iter().all(|owner| owner.is_local) {
-        return;
+    if is_pop && !cx.topology.all_owners(shard).iter().all(|owner| owner.is_local) {
+        note_popped(cx, shard, ops);
     }
+}
+
+#[inline(never)]
+fn note_popped(cx: &mut Context, shard: u16, ops: &[OwnedOp]) {
     let (time, homed) = (cx.time(), cx.membership.homes.homed);
     let is_element = |op: &&OwnedOp| {
         op.body == OwnedBody::Remove

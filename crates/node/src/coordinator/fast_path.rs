@@ -9,15 +9,15 @@ use api::{
 };
 use cells::types::Item;
 use cells::{KeyAddress, Op, OwnedOp};
-use replica::Prefetch;
-use smallvec::smallvec;
+use replica::{Prefetch, prefetch};
+use smallvec::SmallVec;
 
 use super::Coordinator;
 use super::disk_reads::{DiskWaits, attempt};
 use super::reads::is_one;
 use super::tentative::{rests_on_tentative, settle_under, tentatively};
 use super::turn::{Promise, consistency_of, is_plain};
-use super::writes::{Written, lack_of_space, refusal};
+use super::writes::{lack_of_space, refusal};
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::UnitId;
@@ -67,13 +67,17 @@ impl Coordinator {
         keys: &[&[u8]],
         see: &mut dyn FnMut(Option<&[u8]>) -> bool,
     ) -> bool {
-        let is_done = keys.iter().all(|key| {
-            let call = PointCall { key: KeyAddress { key, ..call.key }, ..*call };
-            let shard = cx.topology.shard_of(key);
-            self.read_item(cx, shard, &call, &mut *see) == Some(true)
+        let shards: SmallVec<[u16; 32]> =
+            keys.iter().map(|key| cx.topology.shard_of(key)).collect();
+        let addresses = keys.iter().map(|key| KeyAddress { key, ..call.key });
+        let mut located = shards.iter().copied().zip(addresses);
+        let item = call.operation.item();
+        let access = |(shard, key)| (shard, Prefetch::Item { key, item, is_write: false });
+        prefetch(&cx.store, &cx.replicas, located.clone().map(access));
+        let is_done = located.all(|(shard, key)| {
+            self.read_item(cx, shard, &PointCall { key, ..*call }, &mut *see) == Some(true)
         });
-        if is_done {
-            let shard = cx.topology.shard_of(call.key.key);
+        if is_done && let Some(&shard) = shards.first() {
             self.sampler.sample_key(cx, shard, call.key);
         }
         is_done
@@ -170,7 +174,7 @@ impl Coordinator {
             && rests_on_tentative(cx, shard, call, &outcome)
         {
             if is_tentative {
-                let unit = self.turn.join(cx, shard, promise, Written::new(), None);
+                let unit = self.turn.join(cx, shard, promise, [], None);
                 return Some((outcome, Some(unit)));
             }
             settle_under(cx, shard, call);
@@ -192,22 +196,30 @@ impl Coordinator {
         if self.is_sole_owner(cx, shard, level) {
             return Some(Admission::Alone);
         }
-        if !self.may_join(cx, shard, consistency) || self.is_full(cx) {
+        if !self.leads_turn(cx, shard, consistency) || self.is_full(cx) {
             return None;
         }
-        let index = usize::from(shard);
-        let known = self.turn.admitted.get(index).copied().flatten();
-        if let Some(promise) = known.filter(|known| known.level == level) {
-            return Some(Admission::InTurn(promise));
-        }
-        if refusal(cx, shard, level, &[]).is_some() {
+        let known = self.turn.admitted.get(usize::from(shard)).copied().flatten();
+        let known = known.filter(|known| known.level == level);
+        known.or_else(|| self.admit_first_write(cx, shard, consistency)).map(Admission::InTurn)
+    }
+
+    #[cold]
+    fn admit_first_write(
+        &mut self,
+        cx: &Context,
+        shard: u16,
+        consistency: Consistency,
+    ) -> Option<Promise> {
+        let level = consistency.write;
+        if !self.may_join(cx, shard, consistency) || refusal(cx, shard, level, &[]).is_some() {
             return None;
         }
         let is_tentative = self.is_tentative(cx, shard, level, AckPolicy::WithPrimary);
         let promise = Promise { level, is_tentative };
         self.turn.admitted.resize(cx.topology.shard_count().into(), None);
-        self.turn.admitted[index] = Some(promise);
-        Some(Admission::InTurn(promise))
+        self.turn.admitted[usize::from(shard)] = Some(promise);
+        Some(promise)
     }
 
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
@@ -231,7 +243,7 @@ impl Coordinator {
         if count > 0 {
             self.sessions.wrote(Some(session), shard);
             if let Admission::InTurn(promise) = admission {
-                return Some(self.turn.join(cx, shard, promise, smallvec![(shard, ops)], None));
+                return Some(self.turn.join(cx, shard, promise, [(shard, ops)], None));
             }
             cx.unstable.insert(shard);
             track_unreplicated(cx, count as u64);

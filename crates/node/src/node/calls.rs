@@ -3,7 +3,6 @@
 
 use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
 use causality::{Dot, Incarnation, Instant};
-use cells::KeyAddress;
 use codec::Reader;
 use storage::Store;
 use wire::Message;
@@ -135,8 +134,6 @@ impl Node<dyn Store> {
         see: &mut dyn FnMut(Option<&[u8]>) -> bool,
     ) -> bool {
         self.cx.now = now;
-        let item = call.operation.item();
-        self.prefetch_items(keys.iter().map(|key| (KeyAddress { key, ..call.key }, item, false)));
         self.coordinator.read_points(&mut self.cx, call, keys, see)
     }
 
