@@ -40,12 +40,27 @@ pub enum DecodeError {
 pub fn put_varint(out: &mut Vec<u8>, value: u64) {
     match u8::try_from(value) {
         Ok(byte @ ..0x80) if out.len() < out.capacity() => out.push(byte),
+        _ if (0x80..0x4000).contains(&value) && out.capacity() - out.len() >= 2 => {
+            out.extend_from_slice(&[value.to_le_bytes()[0] | 0x80, (value >> 7).to_le_bytes()[0]]);
+        }
         _ => put_long_varint(out, value),
     }
 }
 
 #[inline(never)]
-fn put_long_varint(out: &mut Vec<u8>, mut value: u64) {
+fn put_long_varint(out: &mut Vec<u8>, value: u64) {
+    let size = varint_len(value);
+    let start = out.len();
+    if size > size_of::<u64>() || out.capacity() - start < size_of::<u64>() {
+        return put_varint_bytes(out, value);
+    }
+    let continued = 0x0080_8080_8080_8080 >> (8 * (size_of::<u64>() - size));
+    out.extend_from_slice(&(spread(value) | continued).to_le_bytes());
+    out.truncate(start + size);
+}
+
+#[inline(never)]
+fn put_varint_bytes(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         #[expect(clippy::cast_possible_truncation, reason = "the low seven bits are meant")]
         out.push(value as u8 | 0x80);
@@ -67,6 +82,13 @@ pub fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
 pub const fn varint_len(value: u64) -> usize {
     let bits = 64 - (value | 1).leading_zeros() as usize;
     bits.div_ceil(7)
+}
+
+/// The reverse of [`packed`].
+const fn spread(value: u64) -> u64 {
+    let fours = value & 0x0fff_ffff | (value >> 28) << 32;
+    let pairs = fours & 0x0000_3fff_0000_3fff | (fours & 0x0fff_c000_0fff_c000) << 2;
+    pairs & 0x007f_007f_007f_007f | (pairs & 0x3f80_3f80_3f80_3f80) << 1
 }
 
 /// Joins the lower seven bits of eight bytes.

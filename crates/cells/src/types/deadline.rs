@@ -180,17 +180,35 @@ pub fn of_cell(family: Family, cell: &Cell<'_>) -> Option<Deadline> {
             let is_stated = at == NEVER || counter::is_written(only.payload);
             Some(Deadline { at, is_stated, is_listed: true })
         }
-        _ if counter::has_spent(Some(family), cell) => {
-            let mut cell = cell.clone();
-            counter::hide_spent(Some(family), &mut cell);
-            of_versions(family, &cell)
+        [value, setting] | [setting, value]
+            if is_setting(setting.payload) && is_decided_by(value, setting) =>
+        {
+            let deadline = Some(Deadline { at: setting.expiry.unwrap_or(NEVER), ..Deadline::NONE });
+            debug_assert_eq!(deadline, of_versions(family, cell));
+            deadline
         }
         _ => of_versions(family, cell),
     }
 }
 
+/// Whether a setting has the last word on a value or an increment, as it has unless they raced.
+fn is_decided_by(value: &Version<'_>, setting: &Version<'_>) -> bool {
+    if counter::is_entry(value.payload) {
+        return value.time.millis() < setting.expiry.unwrap_or(NEVER);
+    }
+    counter::is_written(value.payload)
+        && matches!(setting.payload, [_, 1, name @ ..] if *name == name_of(value))
+}
+
 #[inline(never)]
 fn of_versions(family: Family, cell: &Cell<'_>) -> Option<Deadline> {
+    let mut shown;
+    let mut cell = cell;
+    if counter::has_spent(Some(family), cell) {
+        shown = cell.clone();
+        counter::hide_spent(Some(family), &mut shown);
+        cell = &shown;
+    }
     let mut stated = Stated::default();
     stated.add_settings(cell);
     let winner = stated.add_values(family, cell);
