@@ -24,6 +24,7 @@ impl Clock {
         match self.find(dot.actor) {
             Ok(at) => self.entries[at].1.insert(dot.counter),
             Err(at) => {
+                std::hint::cold_path();
                 let mut counters = Counters::default();
                 counters.insert(dot.counter);
                 self.entries.insert(at, (dot.actor, counters));

@@ -29,8 +29,9 @@ impl Sealed {
 
     /// Returns whether the actor is retired.
     #[must_use]
+    #[inline]
     pub fn is_retired(&self, actor: Actor) -> bool {
-        !self.actors.is_empty() && self.actors.contains_key(&actor)
+        !self.actors.is_empty() && self.get(actor).is_some()
     }
 
     /// Returns whether the dot is in a retired actor's final set.
@@ -41,6 +42,7 @@ impl Sealed {
 
     /// Returns a retired actor's final set.
     #[must_use]
+    #[inline(never)]
     pub fn get(&self, actor: Actor) -> Option<&Counters> {
         self.actors.get(&actor)
     }

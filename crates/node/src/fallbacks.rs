@@ -108,6 +108,7 @@ impl Fallbacks {
         self.open.get(&shard).map(|fallback| &fallback.replica)
     }
 
+    #[cold]
     pub(crate) fn replica_mut(&mut self, shard: u16) -> Option<&mut Replica> {
         self.open.get_mut(&shard).map(|fallback| &mut fallback.replica)
     }

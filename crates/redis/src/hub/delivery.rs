@@ -129,6 +129,9 @@ impl ClientHub {
     fn deliver(&self, message: &Rc<Message>) -> usize {
         let Publication { kind, channel, .. } = &message.publication;
         let count = self.channels.borrow().subscribers(*kind, channel).len();
+        if count == 0 && self.channels.borrow().pattern_users().next().is_none() {
+            return 0;
+        }
         let mut delivery = self.delivery.borrow_mut();
         if count > 0 {
             delivery.channels.push(message);

@@ -49,9 +49,16 @@ impl MintTimes {
     #[inline]
     pub(crate) fn note(&mut self, dot: Dot, time: HybridTime) {
         let step = time.millis().0 / CUT_GRID_MS;
-        let slices = self.by_actor.entry(dot.actor).or_default();
-        match slices.back_mut() {
+        match self.by_actor.get_mut(&dot.actor).and_then(VecDeque::back_mut) {
             Some(last) if last.step == step => last.first = last.first.min(dot.counter),
+            _ => self.note_other_step(dot, step),
+        }
+    }
+
+    #[cold]
+    fn note_other_step(&mut self, dot: Dot, step: u64) {
+        let slices = self.by_actor.entry(dot.actor).or_default();
+        match slices.back() {
             Some(last) if last.step > step => note_late(slices, Slice { step, first: dot.counter }),
             _ => slices.push_back(Slice { step, first: dot.counter }),
         }

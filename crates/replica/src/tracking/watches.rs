@@ -21,6 +21,7 @@ impl Watches {
     #[inline]
     pub(crate) fn note(&mut self, op: &Op<'_>) {
         if !self.new.is_empty() && matches!(op.body, Body::Insert { .. }) {
+            std::hint::cold_path();
             let hash = op.cell.key.hash();
             if let Some(count) = self.new.get_mut(&hash).or_else(|| self.old.get_mut(&hash)) {
                 *count = count.wrapping_add(1);

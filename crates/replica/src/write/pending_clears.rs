@@ -44,8 +44,12 @@ impl PendingClears {
     /// Returns whether a clear of the key covers the dot.
     #[inline]
     pub(crate) fn cover(&self, key: KeyAddress<'_>, dot: Dot) -> bool {
-        !self.by_dot.is_empty()
-            && self.by_dot.iter().any(|clear| clear.hits(key) && clear.covered.contains(dot))
+        !self.by_dot.is_empty() && self.has_covering(key, dot)
+    }
+
+    #[cold]
+    fn has_covering(&self, key: KeyAddress<'_>, dot: Dot) -> bool {
+        self.by_dot.iter().any(|clear| clear.hits(key) && clear.covered.contains(dot))
     }
 
     pub(crate) fn retain(&mut self, keep: impl FnMut(&Clear) -> bool) {

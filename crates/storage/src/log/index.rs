@@ -36,6 +36,7 @@ impl ShardIndex {
         let place = match self.actors.binary_search_by_key(&id.actor, |(actor, _)| *actor) {
             Ok(place) => place,
             Err(place) => {
+                std::hint::cold_path();
                 self.actors.insert(place, (id.actor, ActorIndex::default()));
                 place
             }
@@ -116,6 +117,11 @@ impl ActorIndex {
             self.window.push_back(position);
             return true;
         }
+        self.insert_anywhere(counter, position)
+    }
+
+    #[cold]
+    fn insert_anywhere(&mut self, counter: u64, position: Position) -> bool {
         if self.find(counter).is_some() {
             return false;
         }

@@ -83,15 +83,15 @@ impl Record<'_> {
 
 /// Encodes a record for position `at`.
 pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
-    let place = out.len();
     let mut start = [0; 16];
     let (kind, parts): (u8, [&[u8]; 3]) = match &record.body {
         Body::Start { run, previous_end, sequences } => {
             start[..8].copy_from_slice(&run.to_le_bytes());
             (1, [&start, &previous_end.0.to_le_bytes(), sequences])
         }
-        Body::Entry { id, record } => {
-            (2, [&id.actor.to_le_bytes(), &id.counter.to_le_bytes(), record])
+        Body::Entry { id, record: bytes } => {
+            let id = [id.actor, id.counter].map(u64::to_le_bytes);
+            return put(out, at, record, 2, [id.as_flattened(), bytes]);
         }
         Body::Forget { actor, through } => (3, [&actor.to_le_bytes(), &through.to_le_bytes(), &[]]),
         Body::DropShard => (4, [&[], &[], &[]]),
@@ -99,6 +99,19 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
         Body::DropSegment { segment } => (6, [&segment.to_le_bytes(), &[], &[]]),
         Body::Mark { time } => (7, [&time.to_le_bytes(), &[], &[]]),
     };
+    put(out, at, record, kind, parts);
+}
+
+/// Appends a record whose body is the concatenation of `parts`.
+#[inline]
+fn put<const COUNT: usize>(
+    out: &mut Vec<u8>,
+    at: Position,
+    record: &Record<'_>,
+    kind: u8,
+    parts: [&[u8]; COUNT],
+) {
+    let place = out.len();
     let body_len: usize = parts.iter().map(|part| part.len()).sum();
     assert!(body_len <= BODY_BYTES_MAX, "a log record of {body_len} bytes");
     let mut header = [0; HEADER_BYTES];
@@ -110,11 +123,8 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
     header[12..16].copy_from_slice(&record.sequence.to_le_bytes());
     out.reserve(HEADER_BYTES + body_len);
     out.extend_from_slice(&header);
-    if let Body::Entry { id, record } = &record.body {
-        out.extend_from_slice([id.actor, id.counter].map(u64::to_le_bytes).as_flattened());
-        out.extend_from_slice(record);
-    } else {
-        parts.iter().for_each(|part| out.extend_from_slice(part));
+    for part in parts {
+        out.extend_from_slice(part);
     }
     let sum = crc32fast::hash(&out[place + 4..]) ^ at.salt();
     out[place..place + 4].copy_from_slice(&sum.to_le_bytes());

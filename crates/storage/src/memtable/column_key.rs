@@ -21,6 +21,9 @@ pub(crate) enum ColumnKey {
     Long([u8; HEAD_SIZE], Box<[u8]>),
 }
 
+/// The empty column.
+pub(super) static LEAST: ColumnKey = ColumnKey::Short(0, [0; SHORT_SIZE_MAX]);
+
 /// Two fit a cache line.
 const _: () = assert!(size_of::<ColumnKey>() == 32);
 

@@ -126,6 +126,7 @@ impl Group {
                 one.set(value);
                 return Some(std::mem::replace(&mut self.epoch, epoch));
             }
+            std::hint::cold_path();
             let first = (held, self.epoch, before);
             self.body = match Few::new(one.group(), first) {
                 Some(few) => Body::Few(few),

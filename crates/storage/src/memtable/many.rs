@@ -11,7 +11,7 @@ use std::ops::{Bound, Range};
 use std::slice;
 
 use super::bytes::Bytes;
-use super::column_key::ColumnKey;
+use super::column_key::{ColumnKey, LEAST};
 use super::group::{Column, Epoch};
 use super::leaf::{Leaf, LeafRow, SIZE_MAX};
 use super::partitioned_index::PartitionedIndex;
@@ -63,7 +63,7 @@ impl Many {
             seed,
             lookup: PartitionedIndex::new(),
             leaves: vec![Leaf::new()],
-            order: BTreeMap::from([(ColumnKey::new(&[]), 0)]),
+            order: BTreeMap::from([(LEAST.clone(), 0)]),
             free: Vec::new(),
             removed_count: 0,
             recent: Cell::default(),
@@ -146,7 +146,7 @@ impl Many {
         let (first, leaf, at) = match start {
             Bound::Included(column) => self.place(&ColumnKey::new(column), !is_up),
             Bound::Excluded(column) => self.place(&ColumnKey::new(column), is_up),
-            Bound::Unbounded if is_up => self.place(&ColumnKey::new(&[]), false),
+            Bound::Unbounded if is_up => (&LEAST, 0, 0),
             Bound::Unbounded => self.end(),
         };
         let (lower, upper) = self.leaf(leaf).rows().split_at(at);
@@ -312,6 +312,11 @@ impl Many {
             false => stored.column < *column,
         };
         // Queues, streams and indexes by time are used at their ends, which need no search.
+        if let [first, second, ..] = self.leaf(0).rows()
+            && !is_before(second)
+        {
+            return (&LEAST, 0, usize::from(is_before(first)));
+        }
         let end @ (last, leaf, _) = self.end();
         let (from, leaf) = if last <= column {
             if self.leaf(leaf).rows().last().is_none_or(is_before) {
@@ -319,7 +324,7 @@ impl Many {
             }
             (last, leaf)
         } else if self.leaf(0).rows().last().is_some_and(|stored| *column <= stored.column) {
-            (self.order.first_key_value().expect("the first leaf stays").0, 0)
+            (&LEAST, 0)
         } else {
             let found = self.order.range(..=column).next_back();
             found.map(|(from, leaf)| (from, *leaf)).expect("there is a leaf for every column")
