@@ -161,7 +161,7 @@ impl Accounts {
         let names: BTreeSet<&String> = names.iter().collect();
         let (gone, kept): (Vec<_>, _) =
             self.record.known().into_iter().partition(|(name, _)| names.contains(name));
-        if self.record.keep(kept) {
+        if self.record.amend(kept) {
             self.adopt_users();
         }
         i64::try_from(gone.len()).unwrap_or(i64::MAX)

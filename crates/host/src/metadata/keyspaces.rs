@@ -55,7 +55,7 @@ impl Keyspaces {
     pub(crate) fn amend(&self, fields: &[(String, String)]) {
         let all: BTreeMap<String, String> =
             self.record.known().into_iter().chain(fields.iter().cloned()).collect();
-        if self.record.keep(all.into_iter().collect()) {
+        if self.record.amend(all.into_iter().collect()) {
             self.apply_record();
         }
     }

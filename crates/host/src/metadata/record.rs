@@ -1,6 +1,6 @@
 //! One map of the system keyspace, and its copy in the data directory.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome, UserTag};
@@ -30,6 +30,11 @@ pub(super) struct Record {
     pub(super) platform: Rc<dyn Platform>,
     directory: Rc<dyn Directory>,
     known: RefCell<Pairs>,
+    /// Counts reloads as they begin, and amendments.
+    last_number: Cell<u64>,
+    /// The last amendment, and the reload that began last among those that have ended.
+    amended_at: Cell<u64>,
+    loaded_at: Cell<u64>,
     changed: Rc<Signal>,
 }
 
@@ -45,25 +50,55 @@ impl Record {
         let text = directory.read(name).unwrap_or_default();
         let pairs = text.lines().filter_map(|line| line.split_once(' '));
         let known = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        Self { name, caller, platform, directory, known: RefCell::new(known), changed }
+        Self {
+            name,
+            caller,
+            platform,
+            directory,
+            known: RefCell::new(known),
+            last_number: Cell::new(0),
+            amended_at: Cell::new(0),
+            loaded_at: Cell::new(0),
+            changed,
+        }
     }
 
     pub(super) fn known(&self) -> Pairs {
         self.known.borrow().clone()
     }
 
-    /// Reloads the map from the cluster, and returns whether it has changed.
+    /// Reloads the map from the cluster, and returns whether it has changed. A read that began
+    /// before the copy's last update is dropped: it could bring back a user who was removed.
     pub(super) async fn reload(&self) -> Result<bool, String> {
-        let outcome = self.call(Level::LocalQuorum, Operation::MapAll).await;
-        let Outcome::Pairs(pairs) = outcome.map_err(|error| self.refusal(&error))? else {
-            return Ok(false);
+        let (number, outcome) = loop {
+            let number = self.next_number();
+            let outcome = self.call(Level::LocalQuorum, Operation::MapAll).await;
+            let outcome = outcome.map_err(|error| self.refusal(&error))?;
+            if self.amended_at.get() < number {
+                break (number, outcome);
+            }
         };
+        let Outcome::Pairs(pairs) = outcome else { return Ok(false) };
+        if number < self.loaded_at.get() {
+            return Ok(false);
+        }
+        self.loaded_at.set(number);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Ok(self.keep(pairs.iter().map(|(name, value)| (text(name), text(value))).collect()))
     }
 
     /// Replaces the local copy until the next reload, and returns whether it has changed.
-    pub(super) fn keep(&self, mut pairs: Pairs) -> bool {
+    pub(super) fn amend(&self, pairs: Pairs) -> bool {
+        self.amended_at.set(self.next_number());
+        self.keep(pairs)
+    }
+
+    fn next_number(&self) -> u64 {
+        self.last_number.update(|last| last + 1);
+        self.last_number.get()
+    }
+
+    fn keep(&self, mut pairs: Pairs) -> bool {
         pairs.sort();
         if *self.known.borrow() == pairs {
             return false;
@@ -133,4 +168,62 @@ impl Record {
 pub(super) fn setting(fields: impl IntoIterator<Item = (String, String)>) -> Operation {
     let fields = fields.into_iter().map(|(name, value)| (name.into_bytes(), value.into_bytes()));
     Operation::MapSet { fields: fields.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::pin::pin;
+
+    use causality::Incarnation;
+    use futures_lite::future::poll_once;
+    use node::{Event, Reply, SavedTime};
+
+    use super::*;
+    use crate::Inbox;
+    use crate::simulated::SimPlatform;
+
+    struct NoFiles;
+
+    impl Directory for NoFiles {
+        fn read(&self, _: &str) -> Option<String> {
+            None
+        }
+        fn write(&self, _: &str, _: &str) -> io::Result<()> {
+            Ok(())
+        }
+        fn save_incarnation(&self, _: Incarnation) -> io::Result<()> {
+            Ok(())
+        }
+        fn save_time(&self, _: SavedTime) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_reload_that_was_under_way_does_not_bring_back_what_was_removed() {
+        let simulated = SimPlatform::new(1, 0);
+        let platform: Rc<dyn Platform> = Rc::<SimPlatform>::clone(&simulated);
+        let directory: Rc<dyn Directory> = Rc::new(NoFiles);
+        let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
+        let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
+        let record =
+            Record::new("users", (&platform, &directory), Rc::clone(&caller), Rc::default());
+        let answer = |user: &str| {
+            let mut events = Vec::new();
+            inbox.take(1, &mut events);
+            let Some((_, Event::Called { request, .. })) = events.pop() else { panic!("no read") };
+            let outcome = Outcome::Pairs(vec![(user.into(), "on".into())]);
+            caller.take(Reply { request, outcome, is_sloppy: false });
+        };
+        let mut reload = pin!(record.reload());
+        assert_eq!(simulated.block_on(poll_once(&mut reload)), None);
+        answer("removed");
+        record.amend(Vec::new());
+        assert_eq!(simulated.block_on(poll_once(&mut reload)), None);
+        assert_eq!(record.known(), []);
+        answer("other");
+        assert_eq!(simulated.block_on(reload), Ok(true));
+        assert_eq!(record.known(), [("other".into(), "on".into())]);
+    }
 }
