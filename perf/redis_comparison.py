@@ -48,6 +48,7 @@ COMMANDS = {
     "limit": 100_000,
     "mget": 80_000,
 }
+REPLICATED = "get set incr lpush zadd setex hset5 rpop expire limit mget".split()
 MIXES = {"sessions": 200_000, "leaderboard": 100_000}
 JOBS_COUNT = 3_000
 # Work that a server has put off gets this long to be done, and counts.
@@ -95,10 +96,12 @@ class Plan:
         peers = {name: servers.Redis(one, self.folder, theirs) for name, one in self.peers.items()}
         return {US: servers.Starling(STARLING, self.folder, 1, ours), **peers}
 
-    def replicated(self):
+    def replicated(self, datacenter_count=1):
+        """Three processes of each server for each datacenter, which flush as Starling's default."""
+        count = 3 * datacenter_count
         return {
-            US: servers.Starling(STARLING, self.folder, 3, "periodic"),
-            VALKEY: servers.Redis(self.peers[VALKEY], self.folder, "everysec", replica_count=2),
+            US: servers.Starling(STARLING, self.folder, count, "always", datacenter_count),
+            VALKEY: servers.Redis(self.peers[VALKEY], self.folder, "always", count - 1),
         }
 
 
@@ -133,15 +136,16 @@ def in_turn(plan, rivals, prepare, load):
     return rounds
 
 
-def versus(plan, rivals, mix, count, pipeline=16):
-    """A mix of `starling bench` on the first process of each server."""
+def versus(plan, rivals, mix, count, pipeline=16, node=0):
+    """A mix of `starling bench` on a node of Starling, and on the peers' primaries."""
     count = int(count * plan.part)
     # Every pop must find an element, of which there is one for each key.
     keys = count * (plan.rounds + 1) if mix == "rpop" else KEYS_COUNT
 
     def bench(server, *options):
         shape = ["--mix", mix, "--keys", str(keys), "--pipeline", str(pipeline), *options]
-        return servers.latencies(STARLING, server, shape, server.ports[:1])[0]
+        port = server.ports[node if server is rivals[US] else 0]
+        return servers.latencies(STARLING, server, shape, [port])[0]
 
     def load(server, turn):
         found = bench(server, "--requests", str(count), "--no-fill", "--seed", str(turn + 2))
@@ -182,8 +186,19 @@ def durable(plan):
     return {"set": versus(plan, plan.alone(is_durable=True), "set", 150_000)}
 
 
-def three_nodes(plan):
-    return {mix: versus(plan, plan.replicated(), mix, COMMANDS[mix]) for mix in ("set", "limit")}
+def three_nodes(plan, node=0):
+    counts = {mix: COMMANDS[mix] // 2 for mix in REPLICATED}
+    return {mix: versus(plan, plan.replicated(), mix, counts[mix], node=node) for mix in counts}
+
+
+def three_unpipelined(plan):
+    mixes = ("get", "set", "sessions")
+    return {mix: versus(plan, plan.replicated(), mix, 30_000, pipeline=1) for mix in mixes}
+
+
+def two_datacenters(plan):
+    mixes = ("set", "lpush", "sessions")
+    return {mix: versus(plan, plan.replicated(2), mix, 60_000) for mix in mixes}
 
 
 def steady(plan):
@@ -278,13 +293,16 @@ def memory(plan):
 
 
 PARTS = {
+    "three": three_nodes,
+    "follower": lambda plan: three_nodes(plan, node=1),
+    "three-unpipelined": three_unpipelined,
+    "client": one_client,
+    "datacenters": two_datacenters,
     "commands": commands,
     "applications": applications,
     "unpipelined": unpipelined,
     "durable": durable,
     "steady": steady,
-    "three": three_nodes,
-    "client": one_client,
     "idle": idle,
     "memory": memory,
 }

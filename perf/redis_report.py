@@ -122,11 +122,12 @@ def by_ratio(found):
     return dict(sorted(found.items(), key=lambda one: Ratio.of(one[1], VALKEY).whole))
 
 
+def mean_ratio(found, peer):
+    return f"{geometric_mean(Ratio.of(rounds, peer).whole for rounds in found.values()):.2f}"
+
+
 def commands(found):
-    means = [
-        f"{geometric_mean(Ratio.of(rounds, peer).whole for rounds in found.values()):.2f}"
-        for peer in (VALKEY, REDIS)
-    ]
+    means = [mean_ratio(found, peer) for peer in (VALKEY, REDIS)]
     return [
         "## One node",
         prose(
@@ -186,10 +187,38 @@ def three_nodes(found):
     return [
         "## Three nodes",
         prose(
-            "Three nodes beside a Valkey primary with two replicas. All flush each second, and "
-            "clients connect to the primary. The promises differ: Starling answers once two nodes "
-            "have a write, so the write survives the loss of any one. Valkey answers before a "
-            "replica has it, and a failover loses what was on its way."
+            "Three nodes with their defaults, beside a Valkey primary with two replicas and "
+            "`appendfsync always`. Clients connect to the primary. The promises differ: Starling "
+            "answers once two nodes have flushed a write, so the write survives the loss of any "
+            "one. Valkey answers before a replica has it, and a failover loses what was on its way."
+        ),
+        f"The geometric mean is **{mean_ratio(found, VALKEY)}** times Valkey's time.",
+        costs(by_ratio(found)),
+    ]
+
+
+def follower(found):
+    return [
+        "### Clients at a follower",
+        prose(
+            "A load balancer puts two clients of three at a node that forwards their commands. "
+            "Valkey's clients stay at its primary, since a replica refuses writes. The geometric "
+            f"mean is **{mean_ratio(found, VALKEY)}** times Valkey's time."
+        ),
+        costs(by_ratio(found)),
+    ]
+
+
+def three_unpipelined(found):
+    return ["### Without pipelines", "Clients connect to the primary.", costs(found)]
+
+
+def two_datacenters(found):
+    return [
+        "## Two datacenters",
+        prose(
+            "Three nodes in each, with no delay between them, beside a Valkey primary with five "
+            "replicas. Clients connect to the primary of the first."
         ),
         costs(found),
     ]
@@ -247,7 +276,10 @@ SECTIONS = {
     "durable": durable,
     "steady": steady,
     "three": three_nodes,
+    "follower": follower,
+    "three-unpipelined": three_unpipelined,
     "client": one_client,
+    "datacenters": two_datacenters,
     "idle": idle,
     "memory": memory,
 }

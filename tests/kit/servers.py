@@ -72,18 +72,20 @@ class Server:
 
 
 class Starling(Server):
-    """A Starling cluster in one datacenter."""
+    """A Starling cluster. The first nodes are in the first datacenter, and so on."""
 
-    def __init__(self, binary, folder, node_count, flush, **settings):
+    def __init__(self, binary, folder, node_count, flush, datacenter_count=1, **settings):
         super().__init__(folder)
         self.binary, self.node_count = binary, node_count
+        self.datacenter_size = node_count // datacenter_count
         self.settings = {"flush": flush, "store_memory_max": MEMORY_MAX, **settings}
 
     def __enter__(self):
         ports = free_ports(2 * self.node_count)
         self.ports, peers = ports[::2], ports[1::2]
         members = ";".join(
-            f"{at + 1},dc1,r{at + 1},127.0.0.1:{self.ports[at]},127.0.0.1:{peers[at]}"
+            f"{at + 1},dc{at // self.datacenter_size + 1},r{at + 1},"
+            f"127.0.0.1:{self.ports[at]},127.0.0.1:{peers[at]}"
             for at in range(self.node_count)
         )
         for at in range(self.node_count):
