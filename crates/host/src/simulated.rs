@@ -87,8 +87,13 @@ impl SimPlatform {
     }
 
     /// Runs the tasks that can, in a random order, until all wait.
+    ///
+    /// # Panics
+    /// They never do. Time stands still meanwhile, so the simulation would hang.
     pub fn run(&self) {
-        while let Some(number) = self.next_woken() {
+        const POLLS_COUNT_MAX: usize = 5_000_000;
+        for (count, number) in std::iter::from_fn(|| self.next_woken()).enumerate() {
+            assert!(count < POLLS_COUNT_MAX, "the tasks of a process spin without progress");
             let Some((mut task, waker)) = self.tasks.borrow_mut().remove(&number) else { continue };
             if task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
                 self.tasks.borrow_mut().insert(number, (task, waker));

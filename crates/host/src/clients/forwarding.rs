@@ -84,6 +84,8 @@ impl State {
             bytes.extend_from_slice(&segment.input);
             let Segment { is_write, weight, .. } = segment;
             let count = segment.commands.len() as u64;
+            // Not while they are cut: if none is sent, the slice must be left for their calls.
+            clients.work().spend_step(size, count);
             let call = rules.call(Commands { bytes, count, is_write, weight });
             clients.ask_one(client, self.replies.forward(segment), 0, call, *incoming.at);
         }
@@ -149,7 +151,6 @@ impl State {
             let last = segments.last_mut().expect("one was added");
             last.commands.push(SentCommand { row, class: rules.class(row), size });
             last.weight += size + reply_size;
-            clients.work().spend_step(size, 0);
             input = &input[size..];
         }
         End::Room

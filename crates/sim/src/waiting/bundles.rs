@@ -151,6 +151,17 @@ fn each_command_of_a_pipeline_runs_once_and_in_order_through_a_failover() {
 }
 
 #[test]
+fn a_pipeline_that_is_not_plain_to_its_end_starts_however_short_a_slice_is() {
+    let setup = Setup { work_divisor: 1_000, ..few_shards(3, None) };
+    let mut load = Load::start(0, &setup);
+    let mut client = load.connect(1).connection;
+    load.world.send(&client, &["INCR n", "INCR n", "INCR n", "PING"]);
+    load.world.run_for(100);
+    let replies = Vec::from_iter(std::iter::from_fn(|| client.reply()).map(|reply| show(&reply)));
+    assert_eq!(replies, ["1", "2", "3", "PONG"]);
+}
+
+#[test]
 fn a_session_keeps_its_guarantees_in_a_bundle() {
     check(moving_session, 2, &[M::BundleWithoutNeeds, M::BundleNotSeen]);
 }
