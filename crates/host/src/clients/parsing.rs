@@ -32,7 +32,7 @@ impl Clients {
     /// next turn, but those of a user whose commands are slow go behind the others.
     pub(crate) fn take_commands(&self) {
         self.hub.begin_turn();
-        let slice = self.slice(Work::PHASE);
+        let slice = self.slice(Work::PHASE).for_backlog();
         let mut queue = self.queue.take();
         let mut taken_count = 0;
         for (index, client) in queue.iter().enumerate() {

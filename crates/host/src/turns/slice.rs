@@ -8,6 +8,9 @@ use crate::platform::Platform;
 /// How many units of work take about a microsecond.
 const UNITS_PER_MICRO: u64 = 100;
 
+/// See [`Slice::for_backlog`].
+const BACKLOG_MICROS: u64 = 4_000;
+
 /// Where fewer events or clients than this fill a slice, their source lets the others go first.
 pub(crate) const FEW_COUNT: usize = 16;
 
@@ -32,6 +35,12 @@ impl<'a> Slice<'a> {
     ) -> Self {
         let until = Micros(now.0 + units / UNITS_PER_MICRO);
         Self { work, platform, share: work.share(units.div_ceil(divisor)), until }
+    }
+
+    /// Gives the slice of a whole phase more time, and no more work. Each turn costs every owner a
+    /// message and a flush: under a backlog, turns of a millisecond spend up to 40 % on those.
+    pub(crate) const fn for_backlog(self) -> Self {
+        Self { until: Micros(self.until.0 + BACKLOG_MICROS), ..self }
     }
 
     /// Whether the slice is over at `now`. One that has run out of time counts as used up.
