@@ -27,7 +27,8 @@ fn wait_until_listed(up: &Up, words: &str) {
 /// Runs `starling node ...` until it is not refused for the moment.
 fn order(address: SocketAddr, line: &str) -> (bool, String) {
     let words: Vec<&str> = line.split(' ').collect();
-    until(line, TIMEOUT, || {
+    // A node refuses changes until its view has settled, for at most 30 rounds of a second.
+    until(line, 4 * TIMEOUT, || {
         Some(node_command(address, &words)).filter(|(_, text)| !text.contains("starling: TRYAGAIN"))
     })
 }
