@@ -64,12 +64,13 @@ mod tests {
     use std::collections::BTreeSet;
     use std::rc::Rc;
 
-    use corosensei::{Coroutine, CoroutineResult};
+    use corosensei::CoroutineResult;
+    use corosensei::stack::DefaultStack;
+    use lua_ffi::Channel;
     use mlua::Value;
 
     use super::*;
     use crate::budget::Budget;
-    use crate::channel::Channel;
     use crate::interpreter::Input;
     use crate::runtime::{Runtime, stock_state};
 
@@ -166,13 +167,8 @@ mod tests {
 
     #[test]
     fn scripts_reach_exactly_what_is_listed() {
-        let mut walking = Coroutine::new(|yielder, _: Input| {
-            let mut found = None;
-            let opened = Channel::open(yielder, |channel| {
-                found = Some(reachable(&Rc::new(Budget::new(channel, Rc::default())))?);
-                Ok(())
-            });
-            opened.map(|()| found.unwrap())
+        let mut walking = Channel::open(DefaultStack::default(), |channel, _| {
+            reachable(&Rc::new(Budget::new(channel, Rc::default())))
         });
         let [scripts, functions, loading] = loop {
             if let CoroutineResult::Return(found) = walking.resume(Input::Proceed) {

@@ -10,11 +10,12 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use lua_ffi::{Channel, Error, Meter, Thread, Token};
 use mlua::{Lua, LuaString, MultiValue};
 
-use crate::channel::Channel;
 use crate::hook::Hook;
 use crate::interpreter::{Gauges, Input, Step};
+use crate::states::BROKEN;
 
 /// The limit on the heap of one state, and on any output built from its values.
 pub(crate) const MEMORY_MAX: usize = 256 * 1024 * 1024;
@@ -31,7 +32,7 @@ pub(crate) const SCANNED_SIZE: usize = 4;
 
 /// The account of the running job.
 pub(crate) struct Budget {
-    channel: Channel,
+    channel: Channel<Input, Step>,
     gauges: Rc<Gauges>,
     pause_at: Cell<u64>,
     /// The total of work at which the job is killed, and the reason to give.
@@ -41,7 +42,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn new(channel: Channel, gauges: Rc<Gauges>) -> Self {
+    pub(crate) fn new(channel: Channel<Input, Step>, gauges: Rc<Gauges>) -> Self {
         let (pause_at, limit, killed, hook) = Default::default();
         Self { channel, gauges, pause_at, limit, killed, hook }
     }
@@ -52,7 +53,7 @@ impl Budget {
     }
 
     /// Reports the end of a job, and waits for the next input.
-    pub(crate) fn finish(&self, step: Step) -> mlua::Result<Input> {
+    pub(crate) fn finish(&self, step: Step) -> Input {
         self.limit.set(None);
         self.killed.set(None);
         self.exchange(step)
@@ -74,6 +75,7 @@ impl Budget {
     }
 
     /// Counts work and pauses if it is time to. Fails if the job was killed.
+    #[inline]
     pub(crate) fn spend(&self, work: usize) -> mlua::Result<()> {
         self.count(work);
         if self.gauges.work.get() >= self.pause_at.get() {
@@ -91,33 +93,70 @@ impl Budget {
     /// Creates a string, and spends for copying and hashing it.
     pub(crate) fn string(&self, lua: &Lua, bytes: &[u8]) -> mlua::Result<LuaString> {
         let string = lua.create_string(bytes)?;
-        self.hook.watch(lua)?;
-        self.hook.note(lua, bytes.len())?;
+        Thread::with(lua, |thread| {
+            self.hook.watch(thread);
+            self.hook.note(thread, bytes.len());
+        });
         self.spend(VALUE_WORK + bytes.len() / COPIED_SIZE)?;
         Ok(string)
     }
 
+    /// Spends for a value that is about to be created.
+    #[inline]
+    pub(crate) fn admit<'a>(
+        &self,
+        thread: Thread<'_>,
+        token: Token<'a>,
+    ) -> Result<Token<'a>, Error<'a>> {
+        let size = if let Token::Text(text) = token { text.len() } else { 0 };
+        self.hook.watch(thread);
+        self.hook.note(thread, size);
+        self.spend(VALUE_WORK + size / COPIED_SIZE).map_or(Err(Error::Stopped), |()| Ok(token))
+    }
+
     /// Hands a step to the caller and returns its answer. Fails if the job was killed.
+    #[inline(never)]
     pub(crate) fn suspend(&self, step: Step) -> mlua::Result<Input> {
         if let Some((_, why)) = self.limit.get().filter(|(at, _)| self.gauges.work.get() >= *at) {
             self.killed.set(self.killed.get().or(Some(why)));
         }
         self.check_alive()?;
-        let input = self.exchange(step)?;
+        let input = self.exchange(step);
         if let Input::Kill(why) = input {
             self.killed.set(Some(why));
         }
         self.check_alive().map(|()| input)
     }
 
-    fn exchange(&self, step: Step) -> mlua::Result<Input> {
+    fn exchange(&self, step: Step) -> Input {
         self.pause_at.set(self.gauges.work.get().saturating_add(PAUSE_WORK as u64));
         self.channel.suspend(step)
     }
 
     fn check_alive(&self) -> mlua::Result<()> {
-        self.killed.get().map_or(Ok(()), |why| Err(mlua::Error::runtime(why)))
+        self.killed.get().map_or(Ok(()), killed)
     }
+}
+
+/// The hook spends for instructions, and for large allocations.
+impl Meter for Budget {
+    fn may_go_on(&self, thread: Thread<'_>, count: usize) -> bool {
+        self.count(count + self.hook.watch(thread) / COPIED_SIZE);
+        if self.hook.is_pause_due(count) {
+            self.suspend(Step::Paused).is_ok()
+        } else {
+            self.spend(0).is_ok()
+        }
+    }
+
+    fn note_panic(&self) {
+        self.killed.set(Some(BROKEN));
+    }
+}
+
+#[cold]
+fn killed(why: &str) -> mlua::Result<()> {
+    Err(mlua::Error::runtime(why))
 }
 
 /// The total size of the strings among arguments. Fails if copies of them would be too large.

@@ -6,13 +6,12 @@
 
 use std::cell::Cell;
 
-use mlua::{HookTriggers, Lua, VmState};
+use lua_ffi::Thread;
 
-use crate::budget::{Budget, COPIED_SIZE, PAUSE_WORK};
-use crate::interpreter::Step;
+use crate::budget::PAUSE_WORK;
 
 /// The usual instructions between two calls. A string can grow a hundredfold in that many.
-const PERIOD: usize = 16;
+pub(crate) const PERIOD: usize = 16;
 
 /// The instructions between two pauses times the size of the largest object stay below this.
 const TOUCHED_SIZE_MAX: usize = 16 * 1024 * 1024;
@@ -36,68 +35,58 @@ pub(crate) struct Hook {
 
 impl Hook {
     /// Starts to watch a state whose job can reach objects of `largest_size`.
-    pub(crate) fn begin(&self, lua: &Lua, largest_size: usize) -> mlua::Result<()> {
+    pub(crate) fn begin(&self, thread: Thread<'_>, largest_size: usize) {
         self.largest_size.set(0);
-        self.heap_size.set(lua.used_memory());
+        self.heap_size.set(thread.heap_size());
         self.instructions_count.set(0);
-        self.note(lua, largest_size)
+        self.note(thread, largest_size);
     }
 
     /// Restores the usual period; returns the size that the largest object may have.
-    pub(crate) fn end(&self, lua: &Lua) -> mlua::Result<usize> {
-        let (period, largest_size) = (self.period(), self.largest_size.take());
-        if period < PERIOD {
-            self.install(lua)?;
+    pub(crate) fn end(&self, thread: Thread<'_>) -> usize {
+        if self.period() < PERIOD {
+            thread.set_period(PERIOD);
         }
-        Ok(largest_size)
+        self.largest_size.take()
     }
 
     /// Looks at the heap; returns by how much it has grown, if that counts.
-    pub(crate) fn watch(&self, lua: &Lua) -> mlua::Result<usize> {
-        let size = lua.used_memory();
+    pub(crate) fn watch(&self, thread: Thread<'_>) -> usize {
+        let size = thread.heap_size();
         let growth = size.saturating_sub(self.heap_size.replace(size));
         if growth < GROWTH_MIN {
-            return Ok(0);
+            return 0;
         }
-        self.note(lua, growth)?;
-        Ok(growth)
+        self.note(thread, growth);
+        growth
     }
 
     /// Notes that the job has an object of that size.
-    pub(crate) fn note(&self, lua: &Lua, size: usize) -> mlua::Result<()> {
-        let period = self.period();
-        self.largest_size.set(self.largest_size.get().max(size));
-        if self.period() < period { self.install(lua) } else { Ok(()) }
+    #[inline]
+    pub(crate) fn note(&self, thread: Thread<'_>, size: usize) {
+        if size > self.largest_size.get() {
+            let period = self.period();
+            self.largest_size.set(size);
+            if self.period() < period {
+                thread.set_period(self.period());
+            }
+        }
     }
 
     /// Gives the period to the Lua coroutine that runs now: each has its own.
-    pub(crate) fn follow(&self, lua: &Lua) -> mlua::Result<()> {
-        if self.period() < PERIOD { self.install(lua) } else { Ok(()) }
+    pub(crate) fn follow(&self, thread: Thread<'_>) {
+        if self.period() < PERIOD {
+            thread.set_period(self.period());
+        }
     }
 
-    /// Installs the hook in a new state.
-    pub(crate) fn install_usual(lua: &Lua) -> mlua::Result<()> {
-        Self::default().install(lua)
-    }
-
-    /// The hook spends for instructions, and for large allocations.
-    fn install(&self, lua: &Lua) -> mlua::Result<()> {
-        let (budget, period) = (Budget::of(lua), self.period());
-        let triggers = HookTriggers::new().every_nth_instruction(period.try_into().unwrap_or(1));
-        lua.set_global_hook(triggers, move |lua, _| {
-            let hook = &budget.hook;
-            budget.count(period + hook.watch(lua)? / COPIED_SIZE);
-            let count = hook.instructions_count.take() + period;
-            let is_due = (count + period) * hook.largest_size.get() > TOUCHED_SIZE_MAX
-                || hook.heap_size.get() > LARGE_HEAP.0 && count >= LARGE_HEAP.1;
-            if is_due {
-                budget.suspend(Step::Paused)?;
-            } else {
-                hook.instructions_count.set(count);
-                budget.spend(0)?;
-            }
-            Ok(VmState::Continue)
-        })
+    /// Counts a period's instructions; returns whether the job must pause before the next.
+    pub(crate) fn is_pause_due(&self, period: usize) -> bool {
+        let count = self.instructions_count.get() + period;
+        let is_due = (count + period) * self.largest_size.get() > TOUCHED_SIZE_MAX
+            || self.heap_size.get() > LARGE_HEAP.0 && count >= LARGE_HEAP.1;
+        self.instructions_count.set(if is_due { 0 } else { count });
+        is_due
     }
 
     fn period(&self) -> usize {

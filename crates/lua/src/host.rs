@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use lua_ffi::{Argument, Call, Thread, create_function};
 use mlua::{BString, Lua, LuaString, MultiValue, Table, Value};
 use resp::Protocol;
 
@@ -13,8 +14,8 @@ use crate::header::check_name;
 use crate::interpreter::{Input, Step};
 use crate::libraries::{self, JsonSettings, LibraryError, Raised, Shape, host_function, raise};
 use crate::number::truncate;
-use crate::replies::{self, Answer};
-use crate::{Flags, Function, Sha, allowed};
+use crate::replies::{OnError, Replies};
+use crate::{Arguments, Flags, Function, Sha, Words, allowed, returned};
 
 /// The Redis version reported to scripts.
 const VERSION: (&str, u32) = ("8.0.0", 0x0008_0000);
@@ -24,6 +25,8 @@ const FUNCTIONS_COUNT_MAX: usize = 10_000;
 
 /// A command from a script is no larger than a client's request may be by default.
 const COMMAND_SIZE_MAX: usize = 64 * 1024 * 1024;
+
+const UNANSWERED: &str = "the command was not answered";
 
 /// `is_dense` looks at one element among this many.
 const PROBED_SPACING: usize = 32;
@@ -36,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) rng: RefCell<fastrand::Rng>,
     /// Chooses where `is_dense` looks. Unlike `rng`, a script can neither seed nor read it.
     pub(crate) probes: RefCell<fastrand::Rng>,
+    /// Those of the run that is about to begin.
+    pub(crate) arguments: Cell<Arguments>,
     pub(crate) protocol: Cell<Protocol>,
     /// The functions of the library that is loading, by lowercase name.
     pub(crate) registered: RefCell<BTreeMap<String, Function>>,
@@ -54,6 +59,11 @@ pub(crate) fn table(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     host.set("guard", lua.load(include_str!("guards.lua")).set_name("=prelude").into_function()?)?;
     let state = Rc::clone(shared);
     host.set("is_dense", lua.create_function(move |_, part| is_dense(&state, part))?)?;
+    let state = Rc::clone(shared);
+    let arguments = create_function(lua, move |_| {
+        Replies::new(&state.budget, state.arguments.take().0, OnError::Raise)
+    })?;
+    host.set("arguments", arguments)?;
     host.set("memory_max", MEMORY_MAX)?;
     host.set("null", Value::NULL)?;
     host.set("version", VERSION.0)?;
@@ -89,8 +99,10 @@ pub(crate) fn table(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     host.set("raised", raised)?;
     let budget = Rc::clone(&shared.budget);
     let spend = lua.create_function(move |lua, work: usize| {
-        budget.hook.watch(lua)?;
-        budget.hook.follow(lua)?;
+        Thread::with(lua, |thread| {
+            budget.hook.watch(thread);
+            budget.hook.follow(thread);
+        });
         budget.spend(work)
     })?;
     host.set("spend", spend)?;
@@ -122,71 +134,50 @@ fn is_dense(shared: &Shared, (list, first, last): (Table, usize, usize)) -> mlua
 
 /// Adds the functions of `redis` that wait for the caller of the interpreter.
 fn add_suspending_functions(lua: &Lua, shared: &Rc<Shared>, redis: &Table) -> mlua::Result<()> {
-    for name in ["call", "pcall"] {
+    for (name, on_error) in [("call", OnError::Raise), ("pcall", OnError::Return)] {
         let shared = Rc::clone(shared);
-        let function = lua.create_function(move |lua, args| match call(lua, &shared, &args)? {
-            Answer::Value(value) => Ok(value),
-            Answer::Status(text) => table_of(lua, "ok", &text),
-            Answer::Error(text) if name == "pcall" => table_of(lua, "err", &text),
-            Answer::Error(text) => Err(raise(lua, &text, Shape::Reply)),
+        let function = create_function(lua, move |call| {
+            let step = |words| Step::Called { words, protocol: shared.protocol.get() };
+            ask(&shared.budget, call, step, on_error)
         })?;
         redis.set(name, function)?;
     }
     let budget = Rc::clone(&shared.budget);
-    let may_run = lua.create_function(move |lua, args| may_run(lua, &budget, &args))?;
-    redis.set("acl_check_cmd", may_run)?;
+    let may_run = move |call: &Call<'_>| ask(&budget, call, Step::AclCheck, OnError::Raise);
+    redis.set("acl_check_cmd", create_function(lua, may_run)?)?;
     let budget = Rc::clone(&shared.budget);
     redis.set("log", lua.create_function(move |lua, args| log(lua, &budget, &args))?)
 }
 
-fn table_of(lua: &Lua, name: &str, text: &[u8]) -> mlua::Result<Value> {
-    let table = lua.create_table_with_capacity(0, 1)?;
-    table.raw_set(name, lua.create_string(text)?)?;
-    Ok(Value::Table(table))
+/// Yields a command to the caller, and returns its reply. A job that is killed meanwhile fails
+/// when it reads that.
+fn ask(
+    budget: &Rc<Budget>,
+    call: &Call<'_>,
+    step: impl FnOnce(Words) -> Step,
+    on_error: OnError,
+) -> Replies {
+    let reply = words(budget, call.arguments).and_then(|words| match budget.suspend(step(words)) {
+        Ok(Input::Answer(reply)) => Ok(reply),
+        _ => Err(UNANSWERED),
+    });
+    let reply = reply.unwrap_or_else(|problem| format!("-ERR {problem}\r\n").into());
+    Replies::new(budget, reply, on_error)
 }
 
-/// Yields a command to the caller and converts its reply.
-fn call(lua: &Lua, shared: &Shared, args: &MultiValue) -> mlua::Result<Answer> {
-    let (budget, protocol) = (&*shared.budget, shared.protocol.get());
-    let words = match words(budget, args)? {
-        Ok(words) => words,
-        Err(problem) => return Ok(Answer::Error(problem.into())),
-    };
-    let Input::Answer(reply) = budget.suspend(Step::Called { words, protocol })? else {
-        return Ok(Answer::Error("ERR the command was not answered".into()));
-    };
-    // Without a limit `mlua` converts much faster. The conversion checks the heap itself.
-    lua.set_memory_limit(0)?;
-    let answer = replies::read(lua, budget, &reply, protocol);
-    lua.set_memory_limit(MEMORY_MAX)?;
-    answer
-}
-
-/// Copies the arguments of a command. The inner error is the command's reply.
-fn words(budget: &Budget, args: &MultiValue) -> mlua::Result<Result<Vec<Vec<u8>>, &'static str>> {
-    if args.is_empty() {
-        return Ok(Err("ERR Please specify at least one argument for this redis lib call"));
+/// Copies the arguments of a command.
+fn words(budget: &Budget, arguments: &[Argument<'_>]) -> Result<Words, &'static str> {
+    if arguments.is_empty() {
+        return Err("Please specify at least one argument for this redis lib call");
     }
-    let Some(size) = arguments_size(args).ok().filter(|size| *size <= COMMAND_SIZE_MAX) else {
-        return Ok(Err("ERR the arguments of a command from a script exceed 64 MiB"));
-    };
+    let size_of = |one: &Argument<'_>| if let Argument::Text(text) = one { text.len() } else { 0 };
+    let size = arguments.iter().map(size_of).sum();
+    if size > COMMAND_SIZE_MAX {
+        return Err("the arguments of a command from a script exceed 64 MiB");
+    }
     // A large command pauses first: the caller does not look at its clock for every command.
-    budget.spend(args.len() * VALUE_WORK + size / COPIED_SIZE)?;
-    let words = args.iter().map(replies::argument).collect::<Option<_>>();
-    Ok(words.ok_or("ERR Lua redis lib command arguments must be strings or integers"))
-}
-
-/// Whether the user of a script may run a command.
-fn may_run(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<bool> {
-    let words = words(budget, args)?.map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
-    match budget.suspend(Step::AclCheck(words))? {
-        Input::Answer(reply) if reply.starts_with(b":") => Ok(reply.starts_with(b":1")),
-        Input::Answer(reply) => {
-            let text = reply.strip_prefix(b"-").unwrap_or(&reply).trim_ascii();
-            Err(raise(lua, text, Shape::Reply))
-        }
-        _ => Err(raise(lua, b"ERR the request was not answered", Shape::Reply)),
-    }
+    budget.spend(arguments.len() * VALUE_WORK + size / COPIED_SIZE).map_err(|_| UNANSWERED)?;
+    Words::new(arguments, size).ok_or("Lua redis lib command arguments must be strings or integers")
 }
 
 fn log(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<()> {
@@ -204,7 +195,7 @@ fn log(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<()> {
         return refused("ERR Invalid log level.");
     };
     budget.count(args.len() * VALUE_WORK + arguments_size(args)? / COPIED_SIZE);
-    let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();
+    let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(returned::argument).collect();
     budget.suspend(Step::Logged { level, text: words.join(&b' ') }).map(|_| ())
 }
 
@@ -228,7 +219,7 @@ fn redis_functions(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
         let [text] = args.iter().collect::<Vec<_>>()[..] else {
             return Err(LibraryError::Reply("ERR wrong number of arguments".into()));
         };
-        let text = replies::argument(text).unwrap_or_default();
+        let text = returned::argument(text).unwrap_or_default();
         Ok(Sha::of(&text).as_str().to_owned())
     })?;
     redis.set("sha1hex", sha1hex)?;

@@ -6,9 +6,10 @@ use std::rc::Rc;
 
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
+use lua_ffi::Channel;
 use resp::{Protocol, Writer};
 
-use crate::{Job, Library, states};
+use crate::{Job, Library, Words, states};
 
 /// Enough for Lua's deepest recursion. Only the touched pages use memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
@@ -19,12 +20,12 @@ pub enum Step {
     /// It calls a command. Pass the reply to [`Interpreter::answer`].
     Called {
         /// The command's name and arguments.
-        words: Vec<Vec<u8>>,
+        words: Words,
         /// The protocol for the reply.
         protocol: Protocol,
     },
-    /// It calls `redis.acl_check_cmd`. Pass `:1`, `:0` or an error to [`Interpreter::answer`].
-    AclCheck(Vec<Vec<u8>>),
+    /// It calls `redis.acl_check_cmd`. Pass a RESP3 boolean or an error to [`Interpreter::answer`].
+    AclCheck(Words),
     /// It calls `redis.log`. Continue with [`Interpreter::proceed`].
     Logged {
         /// 0 for debugging to 3 for warnings.
@@ -53,7 +54,7 @@ impl Step {
 
 /// A message to the coroutine.
 pub(crate) enum Input {
-    Begin { user: String, job: Job },
+    Begin { user: Rc<str>, job: Job },
     ForgetScripts,
     Answer(Vec<u8>),
     Proceed,
@@ -76,6 +77,8 @@ pub struct Interpreter {
     /// Created on first use.
     stack: Option<Coroutine<Input, Step, ()>>,
     gauges: Rc<Gauges>,
+    /// The user of the last job.
+    user: Rc<str>,
     work_taken: u64,
     is_running: bool,
 }
@@ -90,7 +93,10 @@ impl Interpreter {
     /// Starts a job in the Lua state of a user. A job that was left unfinished is killed.
     pub fn begin(&mut self, user: &str, job: Job) -> Step {
         self.abandon();
-        self.step(Input::Begin { user: user.to_owned(), job })
+        if *self.user != *user {
+            self.user = user.into();
+        }
+        self.step(Input::Begin { user: Rc::clone(&self.user), job })
     }
 
     /// Resumes a job with the reply that it waits for.
@@ -147,7 +153,7 @@ impl Interpreter {
         let stack = self.stack.get_or_insert_with(|| {
             let stack = DefaultStack::new(STACK_SIZE).expect("there is room for another stack");
             let gauges = Rc::clone(&self.gauges);
-            Coroutine::with_stack(stack, |yielder, first| states::serve(yielder, gauges, first))
+            Channel::open(stack, |channel, first| states::serve(channel, gauges, first))
         });
         let step = match stack.resume(input) {
             CoroutineResult::Yield(step) => step,

@@ -14,7 +14,6 @@
 
 mod allowed;
 mod budget;
-mod channel;
 mod compiler;
 mod header;
 mod hook;
@@ -23,49 +22,58 @@ mod interpreter;
 mod libraries;
 mod number;
 mod replies;
+mod returned;
 mod runtime;
 mod states;
+mod words;
 
 use std::borrow::Cow;
 use std::rc::Rc;
 
 pub use interpreter::{Interpreter, Step};
-use resp::Protocol;
+use resp::{Protocol, Writer};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+pub use words::Words;
 
 /// An error message, without an error code.
 pub type ErrorText = Cow<'static, str>;
 
 /// A script's id: the SHA-1 of its source in lowercase hexadecimal.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Sha(String);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Sha([u8; 40]);
 
 impl Sha {
     /// Hashes a script.
     #[must_use]
     pub fn of(body: &[u8]) -> Self {
         let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, body);
-        let mut text = String::with_capacity(40);
-        for byte in digest.as_ref() {
-            for half in [byte >> 4, byte & 15] {
-                text.push(char::from_digit(u32::from(half), 16).expect("it is a digit"));
-            }
+        let mut digits = [0; 40];
+        for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(digest.as_ref()) {
+            *pair = [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]);
         }
-        Self(text)
+        Self(digits)
     }
 
     /// Parses 40 hexadecimal digits, ignoring case.
     #[must_use]
     pub fn parse(text: &[u8]) -> Option<Self> {
-        let is_name = text.len() == 40 && text.iter().all(u8::is_ascii_hexdigit);
-        let text = std::str::from_utf8(text).ok().filter(|_| is_name)?;
-        Some(Self(text.to_ascii_lowercase()))
+        let mut digits: [u8; 40] = text.try_into().ok()?;
+        digits.make_ascii_lowercase();
+        // Without an early exit, all digits are checked at once.
+        let is_valid = digits.iter().fold(true, |all, digit| all & digit.is_ascii_hexdigit());
+        is_valid.then_some(Self(digits))
+    }
+
+    /// The digits.
+    #[must_use]
+    pub const fn as_bytes(&self) -> &[u8] {
+        &self.0
     }
 
     /// The digits.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        std::str::from_utf8(&self.0).expect("digits are ASCII")
     }
 }
 
@@ -128,6 +136,7 @@ pub struct Script {
     flags: Option<Flags>,
     /// The offset of the code behind the shebang.
     start: usize,
+    mentions_pcall: bool,
 }
 
 impl Script {
@@ -137,7 +146,8 @@ impl Script {
     /// The shebang is invalid.
     pub fn new(sha: Sha, body: Vec<u8>) -> Result<Self, ErrorText> {
         let (flags, code) = header::read_script(&body)?;
-        Ok(Self { sha, flags, start: body.len() - code.len(), body })
+        let mentions_pcall = memchr::memmem::find(code, b"pcall").is_some();
+        Ok(Self { sha, flags, start: body.len() - code.len(), mentions_pcall, body })
     }
 
     /// Its id.
@@ -160,8 +170,8 @@ impl Script {
 
     /// Whether it seems to catch errors. It may also do so by a name that it computes.
     #[must_use]
-    pub fn mentions_pcall(&self) -> bool {
-        memchr::memmem::find(self.code(), b"pcall").is_some()
+    pub const fn mentions_pcall(&self) -> bool {
+        self.mentions_pcall
     }
 
     fn code(&self) -> &[u8] {
@@ -212,15 +222,44 @@ pub enum Callee {
     Function(Rc<Library>, String),
 }
 
+impl Callee {
+    /// The script's hash, or the function's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Script(script) => script.sha.as_str(),
+            Self::Function(_, name) => name,
+        }
+    }
+}
+
+/// A script's `KEYS` and `ARGV`, as two arrays in RESP.
+#[derive(Clone, Debug, Default)]
+pub struct Arguments(Vec<u8>);
+
+impl Arguments {
+    /// Copies them.
+    #[must_use]
+    pub fn new(keys: &[&[u8]], others: &[&[u8]]) -> Self {
+        const HEAD_SIZE: usize = 16;
+        let size: usize = keys.iter().chain(others).map(|word| HEAD_SIZE + word.len()).sum();
+        let mut bytes = Vec::with_capacity(2 * HEAD_SIZE + size);
+        let mut writer = Writer::new(&mut bytes, Protocol::Resp2);
+        for words in [keys, others] {
+            writer.array(words.len());
+            words.iter().for_each(|word| writer.bulk(word));
+        }
+        Self(bytes)
+    }
+}
+
 /// One invocation of a script or function.
 #[derive(Clone, Debug)]
 pub struct Run {
     /// What runs.
     pub callee: Callee,
-    /// The script's `KEYS` table.
-    pub keys: Vec<Vec<u8>>,
-    /// The script's `ARGV` table.
-    pub arguments: Vec<Vec<u8>>,
+    /// Its keys and other arguments.
+    pub arguments: Arguments,
     /// The protocol that the reply is written in.
     pub protocol: Protocol,
     /// The seed of `math.random`.

@@ -10,6 +10,7 @@ mod standard;
 use std::cell::Cell;
 use std::rc::Rc;
 
+use lua_ffi::Thread;
 use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Table};
 
 use crate::budget::{Budget, COPIED_SIZE, SCANNED_SIZE, VALUE_WORK, arguments_size};
@@ -99,7 +100,7 @@ fn wrap<A: FromLuaMulti, R: IntoLuaMulti>(
             Ok(args) => function(lua, args),
             Err(error) => Err(LibraryError::Text(format!("bad argument ({error})"))),
         };
-        budget.count(budget.hook.watch(lua)? / COPIED_SIZE);
+        budget.count(Thread::with(lua, |thread| budget.hook.watch(thread)) / COPIED_SIZE);
         done.map_err(|refused| match refused {
             LibraryError::Text(text) => raise(lua, text.as_bytes(), Shape::Text),
             LibraryError::Reply(text) => raise(lua, text.as_bytes(), Shape::Reply),

@@ -53,8 +53,8 @@ local function strict(contents)
   })
 end
 
--- Errors raised by the host are userdata. This converts them to strings or, for command errors, to
--- tables as in Redis. No error shows a line of the sandbox, which in Redis is C code.
+-- Errors raised through `mlua` are userdata. This converts them to strings or, for error replies,
+-- to tables as in Redis. No error shows a line of the sandbox, which in Redis is C code.
 local function plain(problem)
   if type(problem) == "string" then
     local _, last = find(problem, "^prelude:%d%d?%d?: ")
@@ -286,18 +286,22 @@ globals._G, at_call._G = scripts, functions
 strict(globals)
 strict(at_call)
 
+local compiled, take_arguments = {}, host.arguments
+
 -- The host drops the state if one of these does not return.
 return {
   scripts = scripts,
   functions = functions,
   loading = at_load,
-  run_script = function(script, keys, arguments)
-    environment, globals.KEYS, globals.ARGV = scripts, keys, arguments
-    local is_done, result = xpcall(script, explained)
+  compiled = compiled,
+  run_script = function(index)
+    environment, globals.KEYS, globals.ARGV = scripts, take_arguments()
+    local is_done, result = xpcall(compiled[index], explained)
     globals.KEYS, globals.ARGV = nil, nil
     return is_done, result
   end,
-  run_function = function(called, keys, arguments)
+  run_function = function(called)
+    local keys, arguments = take_arguments()
     environment = functions
     return xpcall(function()
       return called(keys, arguments)

@@ -1,222 +1,132 @@
-//! Conversion between RESP replies and Lua values.
+//! Turns the replies of commands into Lua values, as Redis does.
 
-use mlua::{BString, Lua, Table, Value};
-use resp::{
-    Aggregate, ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer, parse_integer,
-};
+use std::ops::Range;
+use std::rc::Rc;
 
-use crate::budget::{Budget, COPIED_SIZE, check_size};
-use crate::number::{as_float, general, truncate};
+use lua_ffi::{Call, Error, Results, Token};
+use resp::parse_integer;
 
-/// How deep a reply may be nested.
-const DEPTH_MAX: usize = 1000;
+use crate::budget::Budget;
 
-/// A command's reply: a value, a status or an error.
-#[derive(Debug)]
-pub(crate) enum Answer {
-    Value(Value),
-    Status(BString),
-    Error(BString),
+/// What becomes of a reply that is an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnError {
+    Raise,
+    Return,
 }
 
-/// Converts one encoded reply for a script. Fails if the heap has become too large.
-pub(crate) fn read(
-    lua: &Lua,
-    budget: &Budget,
-    bytes: &[u8],
-    protocol: Protocol,
-) -> mlua::Result<Answer> {
-    let line = bytes.strip_suffix(b"\r\n").unwrap_or(bytes);
-    match line.split_first() {
-        Some((b':', digits)) => {
-            Ok(Answer::Value(Value::Number(parse_integer(digits).unwrap_or_default() as f64)))
-        }
-        Some((b'+', text)) => Ok(Answer::Status(text.into())),
-        Some((b'-', text)) => Ok(Answer::Error(text.into())),
-        Some((b'$', text)) if text != b"-1" => {
-            let start = text.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-            check_size(lua.used_memory() + text.len())?;
-            Ok(Answer::Value(Value::String(budget.string(lua, &text[start..])?)))
-        }
-        _ => {
-            let reply = match ReplyParser::new(ReplyLimits::default()).parse(bytes) {
-                Ok(ParsedReply::Complete { reply, .. }) => reply,
-                _ => Reply::Error(b"ERR the reply cannot be read".to_vec()),
-            };
-            Ok(Answer::Value(to_value(lua, budget, &reply, protocol)?))
-        }
+/// Encoded replies, as the results of a function.
+pub(crate) struct Replies {
+    budget: Rc<Budget>,
+    on_error: OnError,
+    decoder: Decoder,
+}
+
+struct Decoder {
+    bytes: Vec<u8>,
+    position: usize,
+    /// A type that Lua lacks is a table with one field. These are its other tokens, the next last.
+    queued: Vec<Queued>,
+}
+
+enum Queued {
+    Token(Token<'static>),
+    Text(Range<usize>),
+}
+
+impl Replies {
+    pub(crate) fn new(budget: &Rc<Budget>, bytes: Vec<u8>, on_error: OnError) -> Self {
+        let decoder = Decoder { bytes, position: 0, queued: Vec::new() };
+        Self { budget: Rc::clone(budget), on_error, decoder }
     }
 }
 
-fn to_value(lua: &Lua, budget: &Budget, reply: &Reply, protocol: Protocol) -> mlua::Result<Value> {
-    budget.step(lua.used_memory())?;
-    let one = |name: &str, value: Value| {
-        let table = lua.create_table()?;
-        table.raw_set(name, value)?;
-        Ok(Value::Table(table))
-    };
-    let text = |text: &[u8]| budget.string(lua, text).map(Value::String);
-    match reply {
-        Reply::Integer(value) => Ok(Value::Number(*value as f64)),
-        Reply::Bulk(bytes) => text(bytes),
-        Reply::Simple(bytes) => one("ok", text(bytes)?),
-        Reply::Error(bytes) => one("err", text(bytes)?),
-        Reply::Null if protocol == Protocol::Resp3 => Ok(Value::Nil),
-        Reply::Null | Reply::NullArray => Ok(Value::Boolean(false)),
-        Reply::Boolean(value) => Ok(Value::Boolean(*value)),
-        Reply::Double(value) => one("double", Value::Number(*value)),
-        Reply::BigNumber(digits) => one("big_number", text(digits)?),
-        Reply::Verbatim { format, text: shown } => {
-            let table = lua.create_table()?;
-            table.raw_set("string", text(shown)?)?;
-            table.raw_set("format", text(format)?)?;
-            one("verbatim_string", Value::Table(table))
+impl Results for Replies {
+    fn next<'a>(&'a mut self, call: &Call<'a>, _: usize) -> Result<Token<'a>, Error<'a>> {
+        if self.on_error == OnError::Raise && self.decoder.bytes.starts_with(b"-") {
+            let line = &self.decoder.bytes[1..];
+            return Err(Error::Reply(line.strip_suffix(b"\r\n").unwrap_or(line)));
         }
-        Reply::Array(elements) | Reply::Push(elements) => {
-            let table = lua.create_table_with_capacity(elements.len(), 0)?;
-            for (index, element) in elements.iter().enumerate() {
-                table.raw_seti(index + 1, to_value(lua, budget, element, protocol)?)?;
+        let token = self.decoder.next().ok_or(Error::Reply(b"ERR the reply cannot be read"))?;
+        self.budget.admit(call.thread, token)
+    }
+}
+
+impl Decoder {
+    #[inline]
+    fn next(&mut self) -> Option<Token<'_>> {
+        match self.queued.pop() {
+            Some(Queued::Token(token)) => return Some(token),
+            Some(Queued::Text(text)) => return self.bytes.get(text).map(Token::Text),
+            None => {}
+        }
+        let Some((&kind, rest)) = self.bytes.get(self.position..)?.split_first() else {
+            return Some(Token::End);
+        };
+        let start = self.position + 1;
+        let line = start..start + rest.iter().position(|byte| *byte == b'\r')?;
+        self.position = line.end + 2;
+        if !matches!(kind, b':' | b'$' | b'*') {
+            return self.typed(kind, line);
+        }
+        let number = parse_integer(&self.bytes[line])?;
+        Some(match (kind, usize::try_from(number)) {
+            (b':', _) => Token::Number(number as f64),
+            (_, Err(_)) => Token::Boolean(false),
+            (b'*', Ok(count)) => Token::List { count, capacity: count },
+            (_, Ok(size)) => {
+                let text = self.take(size);
+                Token::Text(self.bytes.get(text)?)
             }
-            Ok(Value::Table(table))
-        }
-        Reply::Set(elements) => {
-            let table = lua.create_table()?;
-            for element in elements {
-                table.raw_set(to_value(lua, budget, element, protocol)?, true)?;
+        })
+    }
+
+    /// Decodes a status, an error, or a type of RESP3.
+    #[inline(never)]
+    fn typed(&mut self, kind: u8, line: Range<usize>) -> Option<Token<'_>> {
+        let text = &self.bytes[line.clone()];
+        let count = || usize::try_from(parse_integer(text)?).ok();
+        let (field, value) = match kind {
+            b'+' => ("ok", Queued::Text(line)),
+            b'-' => ("err", Queued::Text(line)),
+            b'(' => ("big_number", Queued::Text(line)),
+            b'%' => ("map", Queued::Token(Token::Map(count()?))),
+            b'~' => ("set", Queued::Token(Token::Set(count()?))),
+            b',' => {
+                let number = std::str::from_utf8(text).ok()?.parse().ok()?;
+                ("double", Queued::Token(Token::Number(number)))
             }
-            one("set", Value::Table(table))
-        }
-        Reply::Map(pairs) => {
-            let table = lua.create_table()?;
-            for (key, value) in pairs {
-                let (key, value) = (
-                    to_value(lua, budget, key, protocol)?,
-                    to_value(lua, budget, value, protocol)?,
-                );
-                table.raw_set(key, value)?;
+            b'=' => {
+                let Range { start, end } = self.take(count()?);
+                self.queue("format", Queued::Text(start..start + "txt".len()));
+                self.queue("string", Queued::Text(start + "txt:".len()..end));
+                ("verbatim_string", Queued::Token(Token::Map(2)))
             }
-            one("map", Value::Table(table))
-        }
-        Reply::Attributed { reply, .. } => to_value(lua, budget, reply, protocol),
-    }
-}
-
-/// Writes a script's return value.
-pub(crate) struct ValueWriter<'a, 'w> {
-    pub(crate) writer: &'a mut Writer<'w>,
-    /// The protocol that the script has chosen with `redis.setresp`.
-    pub(crate) protocol: Protocol,
-    pub(crate) budget: &'a Budget,
-}
-
-impl ValueWriter<'_, '_> {
-    pub(crate) fn write(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
-        self.budget.step(self.writer.size())?;
-        let size_before = self.writer.size();
-        match value {
-            Value::String(text) => self.writer.bulk(&text.as_bytes()),
-            Value::Integer(value) => self.writer.integer(*value),
-            Value::Number(value) => self.writer.integer(truncate(*value)),
-            Value::Boolean(value) if self.protocol == Protocol::Resp3 => {
-                self.writer.boolean(*value);
+            b'_' => return Some(Token::Nil),
+            b'#' => return Some(Token::Boolean(text == b"t")),
+            b'>' => return count().map(|count| Token::List { count, capacity: count }),
+            // Scripts do not see attributes.
+            b'|' => {
+                let mut left = count()?.checked_mul(2)?;
+                while left > 0 {
+                    left = (left - 1).checked_add(self.next()?.inner_count()?)?;
+                }
+                return self.next();
             }
-            Value::Boolean(true) => self.writer.integer(1),
-            Value::Table(_) if depth >= DEPTH_MAX => {
-                self.writer.error("ERR reached lua stack limit");
-            }
-            // Only tables without an array part are checked for the special fields.
-            Value::Table(table) if table.raw_len() == 0 => self.write_typed(table, depth + 1)?,
-            Value::Table(table) => self.write_array(table, depth + 1)?,
-            _ => self.writer.null(),
-        }
-        // An array's elements have counted themselves.
-        if value.as_table().is_none_or(|table| table.raw_len() == 0) {
-            self.budget.count((self.writer.size() - size_before) / COPIED_SIZE);
-        }
-        Ok(())
+            _ => return None,
+        };
+        self.queue(field, value);
+        Some(Token::Map(1))
     }
 
-    fn write_array(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        let (header, mut count) = (self.writer.defer(Aggregate::Array), 0);
-        while let element = table.raw_get::<Value>(count + 1)?
-            && !element.is_nil()
-        {
-            self.write(&element, depth)?;
-            count += 1;
-        }
-        self.writer.finish(header, count);
-        Ok(())
+    fn queue(&mut self, field: &'static str, value: Queued) {
+        self.queued.extend([value, Queued::Token(Token::Text(field.as_bytes()))]);
     }
 
-    /// Writes a table as the error, status or RESP3 type that its field names; else as an array.
-    fn write_typed(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
-        let field = |name: &str| table.raw_get::<Value>(name);
-        if let Value::String(problem) = field("err")? {
-            self.writer.error(on_one_line(&problem.as_bytes()));
-        } else if let Value::String(status) = field("ok")? {
-            self.writer.simple(on_one_line(&status.as_bytes()));
-        } else if let Some(value) = as_float(&field("double")?) {
-            self.writer.double(value);
-        } else if let Value::String(digits) = field("big_number")? {
-            self.writer.big_number(on_one_line(&digits.as_bytes()));
-        } else if let Value::Table(verbatim) = field("verbatim_string")?
-            && let Value::String(format) = verbatim.raw_get::<Value>("format")?
-            && let Value::String(text) = verbatim.raw_get::<Value>("string")?
-        {
-            let mut name = *b"txt";
-            name.iter_mut().zip(&*format.as_bytes()).for_each(|(to, from)| *to = *from);
-            self.writer.verbatim(name, &text.as_bytes());
-        } else if let Value::Table(map) = field("map")? {
-            self.write_entries(&map, Aggregate::Map, depth)?;
-        } else if let Value::Table(set) = field("set")? {
-            self.write_entries(&set, Aggregate::Set, depth)?;
-        } else {
-            self.write_array(table, depth)?;
-        }
-        Ok(())
+    /// Passes over a string and its line end.
+    const fn take(&mut self, size: usize) -> Range<usize> {
+        let text = self.position..self.position + size;
+        self.position = text.end + 2;
+        text
     }
-
-    /// Writes the keys of a table, and for a map their values.
-    fn write_entries(&mut self, table: &Table, kind: Aggregate, depth: usize) -> mlua::Result<()> {
-        let (header, mut count) = (self.writer.defer(kind), 0);
-        for pair in table.pairs::<Value, Value>() {
-            let (key, value) = pair?;
-            self.write(&key, depth)?;
-            if kind == Aggregate::Map {
-                self.write(&value, depth)?;
-            }
-            count += 1;
-        }
-        self.writer.finish(header, count);
-        Ok(())
-    }
-}
-
-fn on_one_line(text: &[u8]) -> Vec<u8> {
-    text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect()
-}
-
-/// Converts a string or number to a command argument; `None` for other types.
-pub(crate) fn argument(value: &Value) -> Option<Vec<u8>> {
-    match value {
-        Value::String(text) => Some(text.as_bytes().to_vec()),
-        other => as_float(other).map(|number| general(number, 17).into_bytes()),
-    }
-}
-
-/// Writes why a script has failed, and where.
-pub(crate) fn write_problem(problem: &Value, name: &str, writer: &mut Writer<'_>) {
-    let field = |field: &str| {
-        let value = problem.as_table()?.raw_get::<Value>(field).ok()?;
-        argument(&value)
-    };
-    // An out-of-memory error is a string, not a table.
-    let plain = argument(problem).map(|text| [b"ERR ", &text[..]].concat());
-    let text = field("err").or(plain);
-    let mut text = text.unwrap_or_else(|| b"ERR execution failure".to_vec());
-    if let (Some(source), Some(line)) = (field("source"), field("line")) {
-        text.extend_from_slice(format!(" script: {name}, on ").as_bytes());
-        text.extend_from_slice(&[&source[..], b":", &line, b"."].concat());
-    }
-    writer.error(on_one_line(&text));
 }

@@ -7,22 +7,25 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use lua_ffi::Thread;
 use mlua::{BString, Function, Lua, LuaOptions, StdLib, Table, Value};
 use resp::{Protocol, Writer};
 
 use crate::budget::{Budget, MEMORY_MAX};
 use crate::compiler::Compiler;
 use crate::header::read_library;
-use crate::hook::Hook;
+use crate::hook::PERIOD;
 use crate::host::{self, Shared};
 use crate::interpreter::Step;
 use crate::libraries::Raised;
-use crate::replies::{ValueWriter, write_problem};
-use crate::{Callee, ErrorText, Job, Library, Run, Script};
+use crate::returned::{ValueWriter, write_problem};
+use crate::{Callee, ErrorText, Job, Library, Run, Script, Sha};
 
 /// The cache of scripts is emptied when their sources exceed this, with a kilobyte more for each.
 const CACHED_SIZE_MAX: usize = 8 * 1024 * 1024;
 const ENTRY_SIZE: usize = 1024;
+
+const REPLY_SIZE_USUAL: usize = 64;
 
 /// The work that a new library may do to register its functions.
 const REGISTERING_WORK_MAX: u64 = 20_000_000;
@@ -36,9 +39,9 @@ pub(crate) struct Runtime {
     pub(crate) sandbox: Table,
     run_script: Function,
     run_function: Function,
-    /// Compiled scripts by hash.
+    /// The list of compiled scripts, and the index of each.
     scripts: Table,
-    scripts_count: usize,
+    indexes: BTreeMap<Sha, usize>,
     scripts_size: usize,
     /// For each library name, its callbacks by lowercase name.
     callbacks: Table,
@@ -56,6 +59,7 @@ pub(crate) fn stock_state() -> mlua::Result<Lua> {
 }
 
 impl Runtime {
+    #[cold]
     pub(crate) fn new(lua: Lua, budget: &Rc<Budget>) -> mlua::Result<Self> {
         lua.set_app_data(Rc::clone(budget));
         let shared = Rc::new(Shared {
@@ -64,6 +68,7 @@ impl Runtime {
             json: Rc::default(),
             rng: RefCell::new(fastrand::Rng::with_seed(0)),
             probes: RefCell::new(fastrand::Rng::with_seed(0)),
+            arguments: Cell::default(),
             protocol: Cell::new(Protocol::Resp2),
             registered: RefCell::default(),
         });
@@ -71,15 +76,16 @@ impl Runtime {
         let sandbox: Table = prelude.call(host::table(&lua, &shared)?)?;
         // Every chunk is given its environment. One that was not would find nothing.
         lua.set_globals(lua.create_table()?)?;
-        Hook::install_usual(&lua)?;
+        lua_ffi::set_meter(&lua, Rc::<Budget>::clone(budget))?;
+        Thread::with(&lua, |thread| thread.set_period(PERIOD));
         lua.set_memory_limit(MEMORY_MAX)?;
         Ok(Self {
             shared,
             run_script: sandbox.get("run_script")?,
             run_function: sandbox.get("run_function")?,
+            scripts: sandbox.get("compiled")?,
             sandbox,
-            scripts: lua.create_table()?,
-            scripts_count: 0,
+            indexes: BTreeMap::new(),
             scripts_size: 0,
             callbacks: lua.create_table()?,
             loaded: BTreeMap::new(),
@@ -95,32 +101,35 @@ impl Runtime {
             Job::Run(Run { callee: Callee::Script(script), .. }) => Some(script.code().len()),
             _ => None,
         };
-        self.shared.budget.hook.begin(&self.lua, script_size.unwrap_or(self.kept_size))?;
+        let largest_size = script_size.unwrap_or(self.kept_size);
+        Thread::with(&self.lua, |thread| self.shared.budget.hook.begin(thread, largest_size));
         let done = match job {
             Job::Compile(script) => self.script(&script)?.map(|_| Step::Compiled),
             Job::Register(code) => self.register(code)?.map(Step::Registered),
-            Job::Run(run) => self.run(&run)?.map(Step::Done),
+            Job::Run(run) => self.run(run)?.map(Step::Done),
         };
-        let largest_size = self.shared.budget.hook.end(&self.lua)?;
+        let largest_size = Thread::with(&self.lua, |thread| self.shared.budget.hook.end(thread));
         self.kept_size = if script_size.is_some() { self.kept_size } else { largest_size };
         self.kept_size = self.kept_size.min(self.heap_size());
         Ok(done.unwrap_or_else(Step::failure))
     }
 
     pub(crate) fn forget_scripts(&mut self) -> mlua::Result<()> {
-        (self.scripts_count, self.scripts_size) = (0, 0);
-        self.scripts = self.lua.create_table()?;
-        Ok(())
+        self.scripts_size = 0;
+        self.indexes.clear();
+        self.scripts.clear()
     }
 
-    fn script(&mut self, script: &Script) -> Fallible<Function> {
-        // Without a limit `mlua` needs no protected call to make a string of the hash.
-        self.lua.set_memory_limit(0)?;
-        let cached = self.scripts.raw_get(script.sha().as_str());
-        self.lua.set_memory_limit(MEMORY_MAX)?;
-        if let Some(cached) = cached? {
-            return Ok(Ok(cached));
+    /// Returns the index of a script, compiling it first if this state has not.
+    fn script(&mut self, script: &Script) -> Fallible<usize> {
+        match self.indexes.get(script.sha()) {
+            Some(index) => Ok(Ok(*index)),
+            None => self.add_script(script),
         }
+    }
+
+    #[cold]
+    fn add_script(&mut self, script: &Script) -> Fallible<usize> {
         let compiled = match self.compile(script.code(), "@user_script", "scripts")? {
             Ok(compiled) => compiled,
             Err(why) => {
@@ -130,10 +139,11 @@ impl Runtime {
         if self.scripts_size > CACHED_SIZE_MAX {
             self.forget_scripts()?;
         }
-        self.scripts.raw_set(script.sha().as_str(), &compiled)?;
-        self.scripts_count += 1;
+        let index = self.indexes.len() + 1;
+        self.scripts.raw_set(index, compiled)?;
+        self.indexes.insert(*script.sha(), index);
         self.scripts_size += script.code().len() + ENTRY_SIZE;
-        Ok(Ok(compiled))
+        Ok(Ok(index))
     }
 
     /// Finds the callback of a function, loading its library first if this state has not.
@@ -157,40 +167,41 @@ impl Runtime {
     }
 
     /// Runs a script or function to its end and returns its reply.
-    fn run(&mut self, run: &Run) -> Fallible<Vec<u8>> {
-        let (found, name) = match &run.callee {
-            Callee::Script(script) => (self.script(script)?, script.sha().as_str()),
-            Callee::Function(library, name) => (self.callback(library, name)?, name.as_str()),
+    fn run(&mut self, run: Run) -> Fallible<Vec<u8>> {
+        let (found, runner) = match &run.callee {
+            Callee::Script(script) => {
+                (self.script(script)?.map(|index| Value::Number(index as f64)), &self.run_script)
+            }
+            Callee::Function(library, name) => {
+                (self.callback(library, name)?.map(Value::Function), &self.run_function)
+            }
         };
         let found = match found {
             Ok(found) => found,
             Err(why) => return Ok(Err(why)),
         };
-        let is_script = matches!(run.callee, Callee::Script(_));
-        let runner = if is_script { &self.run_script } else { &self.run_function };
         self.shared.json.take();
         self.shared.rng.borrow_mut().seed(run.seed);
         self.shared.probes.borrow_mut().seed(!run.seed);
         self.shared.protocol.set(Protocol::Resp2);
-        // Without a limit `mlua` converts much faster, and a request is much smaller than it.
-        self.lua.set_memory_limit(0)?;
-        let (keys, arguments) = (self.strings(&run.keys)?, self.strings(&run.arguments)?);
-        self.lua.set_memory_limit(MEMORY_MAX)?;
-        let (is_done, value) = runner.call::<(bool, Value)>((found, keys, arguments))?;
-        let mut reply = Vec::new();
+        self.shared.arguments.set(run.arguments);
+        let (is_done, value) = runner.call::<(bool, Value)>(found)?;
+        let mut reply = Vec::with_capacity(REPLY_SIZE_USUAL);
         let writer = &mut Writer::new(&mut reply, run.protocol);
         if is_done {
             let (protocol, budget) = (self.shared.protocol.get(), &*self.shared.budget);
+            // Without a limit `mlua` converts much faster. The writer checks its own size.
             self.lua.set_memory_limit(0)?;
             ValueWriter { writer, protocol, budget }.write(&value, 0)?;
             self.lua.set_memory_limit(MEMORY_MAX)?;
         } else {
-            write_problem(&value, name, writer);
+            write_problem(&value, run.callee.name(), writer);
         }
         Ok(Ok(reply))
     }
 
     /// Runs a new library to learn its functions. Nothing of it is kept.
+    #[cold]
     fn register(&self, code: Vec<u8>) -> Fallible<Library> {
         let loaded = self.load(&code, Some(REGISTERING_WORK_MAX))?;
         let mut functions: Vec<_> = self.shared.registered.take().into_values().collect();
@@ -230,19 +241,11 @@ impl Runtime {
         self.shared.compiler.compile(&self.lua, (code, name.as_bytes()), self.sandbox.get(globals)?)
     }
 
-    fn strings(&self, all: &[Vec<u8>]) -> mlua::Result<Table> {
-        let table = self.lua.create_table_with_capacity(all.len(), 0)?;
-        for (index, bytes) in all.iter().enumerate() {
-            table.raw_seti(index + 1, self.shared.budget.string(&self.lua, bytes)?)?;
-        }
-        Ok(table)
-    }
-
     pub(crate) fn heap_size(&self) -> usize {
         self.lua.used_memory()
     }
 
-    pub(crate) const fn scripts_count(&self) -> usize {
-        self.scripts_count
+    pub(crate) fn scripts_count(&self) -> usize {
+        self.indexes.len()
     }
 }

@@ -6,11 +6,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use corosensei::Yielder;
+use lua_ffi::Channel;
 
 use crate::Job;
 use crate::budget::{Budget, COPIED_SIZE};
-use crate::channel::Channel;
 use crate::interpreter::{Gauges, Input, Step};
 use crate::runtime::{Runtime, stock_state};
 
@@ -34,35 +33,32 @@ struct States {
 }
 
 struct State {
-    user: String,
-    runtime: Runtime,
+    user: Rc<str>,
+    runtime: Box<Runtime>,
     heap_size: usize,
 }
 
 /// The coroutine's body: handles inputs until [`Input::End`].
-pub(crate) fn serve(yielder: &Yielder<Input, Step>, gauges: Rc<Gauges>, first: Input) {
-    // After a failure the coroutine returns, and the caller starts a new one.
-    let _ = Channel::open(yielder, |channel| {
-        let budget = Rc::new(Budget::new(channel, Rc::clone(&gauges)));
-        let (mut states, mut input) = (States { budget, gauges, idle: Vec::new() }, first);
-        loop {
-            let step = match input {
-                Input::Begin { user, job } => states.work(user, job),
-                Input::ForgetScripts => {
-                    states.idle.retain_mut(|state| state.runtime.forget_scripts().is_ok());
-                    Step::Done(Vec::new())
-                }
-                Input::End => return Ok(()),
-                Input::Answer(_) | Input::Proceed | Input::Kill(_) => Step::failure(BROKEN),
-            };
-            states.trim();
-            input = states.budget.finish(step)?;
-        }
-    });
+pub(crate) fn serve(channel: Channel<Input, Step>, gauges: Rc<Gauges>, mut input: Input) {
+    let budget = Rc::new(Budget::new(channel, Rc::clone(&gauges)));
+    let mut states = States { budget, gauges, idle: Vec::new() };
+    loop {
+        let step = match input {
+            Input::Begin { user, job } => states.work(user, job),
+            Input::ForgetScripts => {
+                states.idle.retain_mut(|state| state.runtime.forget_scripts().is_ok());
+                Step::Done(Vec::new())
+            }
+            Input::End => return,
+            Input::Answer(_) | Input::Proceed | Input::Kill(_) => Step::failure(BROKEN),
+        };
+        states.trim();
+        input = states.budget.finish(step);
+    }
 }
 
 impl States {
-    fn work(&mut self, user: String, job: Job) -> Step {
+    fn work(&mut self, user: Rc<str>, job: Job) -> Step {
         let Ok(mut runtime) = self.take(&user) else { return Step::failure(BROKEN) };
         let done = catch_unwind(AssertUnwindSafe(|| runtime.work(job)));
         let heap_size = runtime.heap_size();
@@ -82,12 +78,12 @@ impl States {
         step
     }
 
-    fn take(&mut self, user: &str) -> mlua::Result<Runtime> {
-        if let Some(index) = self.idle.iter().rposition(|state| state.user == user) {
+    fn take(&mut self, user: &Rc<str>) -> mlua::Result<Box<Runtime>> {
+        if let Some(index) = self.idle.iter().rposition(|state| state.user == *user) {
             return Ok(self.idle.remove(index).runtime);
         }
         self.budget.count(CREATION_WORK);
-        Runtime::new(stock_state()?, &self.budget)
+        Runtime::new(stock_state()?, &self.budget).map(Box::new)
     }
 
     /// Drops the states that are too many, and reports on the others.

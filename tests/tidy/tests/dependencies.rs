@@ -52,7 +52,8 @@ const TABLE: &[(&str, May)] = &[
     // Client protocols: translation only. They use the value types of `causality` and `cells`.
     ("resp", Use(&[])),
     ("rdb", Use(&[])),
-    ("lua", Use(&["resp"])),
+    ("lua-ffi", Use(&[])),
+    ("lua", Use(&["resp", "lua-ffi"])),
     ("redis", Use(&["api", "resp", "causality", "cells", "placement", "lua", "rdb"])),
     ("http", Use(&["api", "causality", "cells"])),
     // All between a socket and the node.

@@ -20,6 +20,7 @@ const PURE_CRATES: &[&str] = &[
     "host",
     "http",
     "lua",
+    "lua-ffi",
     "merkle",
     "node",
     "placement",

@@ -38,7 +38,9 @@ fn check_member(path: &str, text: &str) -> Vec<Finding> {
         .collect();
     let rows = manifest::rows(text);
     let is_lints = |row: &manifest::Row<'_>| row.section == "lints" && row.key == "workspace";
-    if !rows.iter().any(|row| is_lints(row) && row.value == "true") {
+    // The one crate with unsafe code cannot inherit the lint that forbids it.
+    let is_unsafe = path == "crates/lua-ffi/Cargo.toml";
+    if !is_unsafe && !rows.iter().any(|row| is_lints(row) && row.value == "true") {
         found.push(Finding::new(path, 1, "add `[lints]` with `workspace = true`"));
     }
     found

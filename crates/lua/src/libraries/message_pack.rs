@@ -1,28 +1,31 @@
 //! `cmsgpack`: MessagePack and Lua values.
 
-use mlua::{BString, Lua, LuaString, MultiValue, Table, Value, Variadic};
+use std::rc::Rc;
 
-use super::{DEPTH_MAX, LibraryError, check_results, host_function};
+use lua_ffi::{Argument, Call, Error, Results, Token, create_function};
+use mlua::{Lua, LuaString, Table, Value, Variadic};
+
+use super::{DEPTH_MAX, LibraryError, host_function};
 use crate::budget::{Budget, COPIED_SIZE, VALUE_WORK};
-use crate::number::as_index;
+use crate::number::{as_index, general, truncate};
 
 /// Deeper tables are encoded as nil, which also terminates cycles.
 const WRITTEN_DEPTH_MAX: usize = 16;
+
+const MISSING_BYTES: &str = "Missing bytes in input.";
+const BAD_FORMAT: &str = "Bad data format in input.";
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("_NAME", "cmsgpack")?;
     library.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.set("pack", host_function(lua, |lua, values: Variadic<Value>| pack(lua, &values))?)?;
-    library.set("unpack", host_function(lua, |lua, text: BString| unpack(lua, &text, None))?)?;
-    let one = host_function(lua, |lua, (text, offset): (BString, Option<i64>)| {
-        unpack(lua, &text, Some((1, offset.unwrap_or(0))))
-    })?;
-    library.set("unpack_one", one)?;
-    let several = host_function(lua, |lua, (text, limit, offset): (BString, i64, Option<i64>)| {
-        unpack(lua, &text, Some((limit, offset.unwrap_or(0))))
-    })?;
-    library.set("unpack_limit", several)?;
+    for (name, form) in
+        [("unpack", Form::All), ("unpack_one", Form::One), ("unpack_limit", Form::Limited)]
+    {
+        let budget = Budget::of(lua);
+        library.set(name, create_function(lua, move |call| Unpacked::new(&budget, call, form))?)?;
+    }
     Ok(library)
 }
 
@@ -154,119 +157,149 @@ fn put_integer(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(&bytes[8 - size..]);
 }
 
-/// Returns all values; or, given a limit and an offset, the next offset followed by the values.
-fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue, LibraryError> {
-    let part = part.filter(|part| *part != (0, 0));
-    let (limit, offset) = part.unwrap_or((i64::MAX, 0));
-    let size = text.len();
-    let (Ok(start), 0..) = (usize::try_from(offset), limit) else {
-        let text =
-            format!("Invalid request to unpack with offset of {offset} and limit of {size}.");
-        return Err(LibraryError::Text(text));
+/// How many values are unpacked.
+#[derive(Clone, Copy)]
+enum Form {
+    All,
+    One,
+    Limited,
+}
+
+/// The results of unpacking: all values; or, given a limit, the next offset and then the values.
+struct Unpacked {
+    budget: Rc<Budget>,
+    /// The input, if the first argument is a number.
+    digits: String,
+    /// The offsets in the input of what is left to decode.
+    position: usize,
+    end: usize,
+    next_offset: Option<f64>,
+}
+
+impl Unpacked {
+    fn new(budget: &Rc<Budget>, call: &Call<'_>, form: Form) -> Result<Self, String> {
+        let digits = match call.arguments.first() {
+            Some(Argument::Text(_)) => String::new(),
+            Some(Argument::Number(number)) => general(*number, 14),
+            _ => return Err("bad argument #1 to 'unpack' (string expected)".into()),
+        };
+        let (limit, offset) = match form {
+            Form::All => (0, 0),
+            Form::One => (1, integer(call, 1, Some(0))?),
+            Form::Limited => (integer(call, 1, None)?, integer(call, 2, Some(0))?),
+        };
+        let input = input(call, &digits);
+        let size = input.len();
+        let (Ok(position), 0..) = (usize::try_from(offset), limit) else {
+            return Err(format!(
+                "Invalid request to unpack with offset of {offset} and limit of {size}."
+            ));
+        };
+        let Some(rest) = input.get(position..) else {
+            return Err(format!("Start offset {offset} greater than input length {size}."));
+        };
+        let is_part = (limit, offset) != (0, 0);
+        let end = size - if is_part { Reader { rest }.skip(limit, budget)?.len() } else { 0 };
+        let next_offset = is_part.then_some(if end == size { -1.0 } else { end as f64 });
+        Ok(Self { budget: Rc::clone(budget), digits, position, end, next_offset })
+    }
+}
+
+impl Results for Unpacked {
+    fn next<'a>(&'a mut self, call: &Call<'a>, depth: usize) -> Result<Token<'a>, Error<'a>> {
+        if depth > DEPTH_MAX {
+            return Err(Error::Text(BAD_FORMAT));
+        }
+        let mut reader = Reader { rest: &input(call, &self.digits)[self.position..self.end] };
+        let token = match self.next_offset.take() {
+            Some(offset) => Token::Number(offset),
+            None if reader.rest.is_empty() && depth == 0 => Token::End,
+            None => reader.token().map_err(Error::Text)?,
+        };
+        self.position = self.end - reader.rest.len();
+        self.budget.admit(call.thread, token)
+    }
+}
+
+fn input<'a>(call: &Call<'a>, digits: &'a str) -> &'a [u8] {
+    if let [Argument::Text(text), ..] = call.arguments { text } else { digits.as_bytes() }
+}
+
+/// Reads an argument as C functions do, which take a string for a number.
+fn integer(call: &Call<'_>, index: usize, default: Option<i64>) -> Result<i64, String> {
+    let number = match call.arguments.get(index) {
+        None | Some(Argument::Nil) => default,
+        Some(Argument::Number(number)) => Some(truncate(*number)),
+        Some(Argument::Text(text)) => {
+            std::str::from_utf8(text).ok().and_then(|text| text.trim().parse().ok()).map(truncate)
+        }
+        Some(Argument::Other) => None,
     };
-    let rest = text.get(start..).ok_or_else(|| {
-        LibraryError::Text(format!("Start offset {offset} greater than input length {size}."))
-    })?;
-    let mut reader = Reader { lua, budget: &Budget::of(lua), rest };
-    let (mut values, mut count) = (Vec::new(), 0);
-    while !reader.rest.is_empty() && count < limit {
-        check_results(&values)?;
-        values.push(reader.value(0)?);
-        count += 1;
-    }
-    if part.is_some() {
-        let next = if reader.rest.is_empty() { -1.0 } else { (size - reader.rest.len()) as f64 };
-        values.insert(0, Value::Number(next));
-    }
-    Ok(MultiValue::from_vec(values))
+    number.ok_or_else(|| format!("bad argument #{} to 'unpack' (number expected)", index + 1))
 }
 
 struct Reader<'a> {
-    lua: &'a Lua,
-    budget: &'a Budget,
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, size: usize) -> Result<&'a [u8], LibraryError> {
-        let (taken, rest) = self.rest.split_at_checked(size).ok_or("Missing bytes in input.")?;
-        self.rest = rest;
-        Ok(taken)
+    /// Returns what follows so many values.
+    fn skip(mut self, count: i64, budget: &Budget) -> Result<&'a [u8], &'static str> {
+        for _ in 0..count {
+            if self.rest.is_empty() {
+                break;
+            }
+            let mut left: usize = 1;
+            while left > 0 {
+                budget.spend(VALUE_WORK).map_err(|_| budget.killed().unwrap_or_default())?;
+                left = (left - 1).saturating_add(self.token()?.inner_count().unwrap_or(0));
+            }
+        }
+        Ok(self.rest)
     }
 
-    fn unsigned(&mut self, size: usize) -> Result<u64, LibraryError> {
+    fn take(&mut self, size: usize) -> Result<&'a [u8], &'static str> {
+        self.rest.split_off(..size).ok_or(MISSING_BYTES)
+    }
+
+    fn unsigned(&mut self, size: usize) -> Result<u64, &'static str> {
         Ok(self.take(size)?.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)))
     }
 
-    fn signed(&mut self, size: usize) -> Result<Value, LibraryError> {
+    fn signed(&mut self, size: usize) -> Result<i64, &'static str> {
         let unused = 64 - 8 * size;
-        let value = (self.unsigned(size)? << unused).cast_signed() >> unused;
-        Ok(Value::Number(value as f64))
+        Ok((self.unsigned(size)? << unused).cast_signed() >> unused)
     }
 
-    fn size(&mut self, size: usize) -> Result<usize, LibraryError> {
-        usize::try_from(self.unsigned(size)?).map_err(|_| "Missing bytes in input.".into())
+    fn size(&mut self, size: usize) -> Result<usize, &'static str> {
+        usize::try_from(self.unsigned(size)?).map_err(|_| MISSING_BYTES)
     }
 
-    fn text(&mut self, size: usize) -> Result<Value, LibraryError> {
-        Ok(Value::String(self.budget.string(self.lua, self.take(size)?)?))
-    }
-
-    fn value(&mut self, depth: usize) -> Result<Value, LibraryError> {
-        if depth > DEPTH_MAX {
-            return Err("Bad data format in input.".into());
-        }
-        self.budget.spend(VALUE_WORK)?;
+    fn token(&mut self) -> Result<Token<'a>, &'static str> {
+        // As in Redis a list grows with its elements, which decides its length if it has holes.
+        let list = |count| Token::List { count, capacity: 0 };
         let code = self.take(1)?[0];
-        match code {
-            0x00..=0x7f => Ok(Value::Number(f64::from(code))),
-            0x80..=0x8f => self.map(usize::from(code & 15), depth),
-            0x90..=0x9f => self.array(usize::from(code & 15), depth),
-            0xa0..=0xbf => self.text(usize::from(code & 31)),
-            0xc0 => Ok(Value::Nil),
-            0xc2 | 0xc3 => Ok(Value::Boolean(code == 0xc3)),
+        Ok(match code {
+            0x00..=0x7f | 0xe0..=0xff => Token::Number(f64::from(code.cast_signed())),
+            0x80..=0x8f => Token::Map(usize::from(code & 15)),
+            0x90..=0x9f => list(usize::from(code & 15)),
+            0xa0..=0xbf => Token::Text(self.take(usize::from(code & 31))?),
+            0xc0 => Token::Nil,
+            0xc2 | 0xc3 => Token::Boolean(code == 0xc3),
             0xca => {
                 let bits = u32::try_from(self.unsigned(4)?).unwrap_or_default();
-                Ok(Value::Number(f64::from(f32::from_bits(bits))))
+                Token::Number(f64::from(f32::from_bits(bits)))
             }
-            0xcb => Ok(Value::Number(f64::from_bits(self.unsigned(8)?))),
-            0xcc..=0xcf => Ok(Value::Number(self.unsigned(1 << (code - 0xcc))? as f64)),
-            0xd0..=0xd3 => self.signed(1 << (code - 0xd0)),
+            0xcb => Token::Number(f64::from_bits(self.unsigned(8)?)),
+            0xcc..=0xcf => Token::Number(self.unsigned(1 << (code - 0xcc))? as f64),
+            0xd0..=0xd3 => Token::Number(self.signed(1 << (code - 0xd0))? as f64),
             0xd9..=0xdb => {
                 let size = self.size(1 << (code - 0xd9))?;
-                self.text(size)
+                Token::Text(self.take(size)?)
             }
-            0xdc | 0xdd => {
-                let count = self.size(2 << (code - 0xdc))?;
-                self.array(count, depth)
-            }
-            0xde | 0xdf => {
-                let count = self.size(2 << (code - 0xde))?;
-                self.map(count, depth)
-            }
-            0xe0..=0xff => Ok(Value::Number(f64::from(code.cast_signed()))),
-            _ => Err("Bad data format in input.".into()),
-        }
-    }
-
-    fn array(&mut self, count: usize, depth: usize) -> Result<Value, LibraryError> {
-        let table = self.lua.create_table()?;
-        for index in 1..=count {
-            table.raw_set(index, self.value(depth + 1)?)?;
-        }
-        Ok(Value::Table(table))
-    }
-
-    fn map(&mut self, count: usize, depth: usize) -> Result<Value, LibraryError> {
-        let table = self.lua.create_table()?;
-        for _ in 0..count {
-            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
-            let is_key = !key.is_nil() && !key.as_number().is_some_and(f64::is_nan);
-            if !is_key {
-                return Err("Bad data format in input.".into());
-            }
-            table.raw_set(key, value)?;
-        }
-        Ok(Value::Table(table))
+            0xdc | 0xdd => list(self.size(2 << (code - 0xdc))?),
+            0xde | 0xdf => Token::Map(self.size(2 << (code - 0xde))?),
+            _ => return Err(BAD_FORMAT),
+        })
     }
 }

@@ -2,11 +2,12 @@
 
 mod advisories;
 mod behaviour;
+mod boundary;
 mod limits;
 
 use std::rc::Rc;
 
-use lua::{Callee, Interpreter, Job, Run, Script, Sha, Step};
+use lua::{Arguments, Callee, Interpreter, Job, Run, Script, Sha, Step};
 use resp::Protocol;
 
 fn script(body: &str) -> Callee {
@@ -18,8 +19,7 @@ fn script(body: &str) -> Callee {
 fn job(callee: Callee) -> Job {
     Job::Run(Run {
         callee,
-        keys: vec![b"k1".to_vec(), b"k2".to_vec()],
-        arguments: vec![b"a1".to_vec()],
+        arguments: Arguments::new(&[b"k1", b"k2"], &[b"a1"]),
         protocol: Protocol::Resp2,
         seed: 1,
     })
@@ -33,8 +33,10 @@ fn finish(
 ) -> String {
     loop {
         step = match step {
-            Step::Called { words, .. } => interpreter.answer(reply(&words)),
-            Step::AclCheck(_) => interpreter.answer(b":1\r\n".to_vec()),
+            Step::Called { words, .. } => {
+                interpreter.answer(reply(&Vec::from_iter(words.iter().map(Vec::from))))
+            }
+            Step::AclCheck(_) => interpreter.answer(b"#t\r\n".to_vec()),
             Step::Logged { .. } | Step::Paused => interpreter.proceed(),
             Step::Done(reply) => return String::from_utf8_lossy(&reply).into_owned(),
             Step::Compiled | Step::Registered(_) => panic!("{step:?} ends no run"),

@@ -94,7 +94,7 @@ impl Loading {
             Self::Evaluated(script, run) => return Ok(Sequel::Run(script, run)),
             Self::Script(script) => {
                 loader.store.load(loader.user, script.sha(), script.body())?;
-                loader.writer.bulk(script.sha().as_str().as_bytes());
+                loader.writer.bulk(script.sha().as_bytes());
             }
             Self::Libraries(mut new) => {
                 new.registered.extend(library.map(Rc::new));

@@ -3,7 +3,7 @@
 use std::cell::RefMut;
 use std::rc::Rc;
 
-use lua::{Job, Library, Script, Step};
+use lua::{Job, Library, Script, Step, Words};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
@@ -42,7 +42,7 @@ enum Resume {
     Begin(Job),
     Continue,
     /// The script has called a command that has not started yet.
-    Command(Vec<Vec<u8>>, Protocol),
+    Command(Words, Protocol),
     /// The script's command has paused; holds the part of its reply written so far.
     Paused(Box<RunningCommand>, Protocol, Vec<u8>),
     End(&'static str),
@@ -214,12 +214,12 @@ impl RunningScript {
     fn start_command(
         &mut self,
         session: &mut Session,
-        words: &[Vec<u8>],
+        words: &Words,
         (now, view): (Now, &ClusterView),
         world: &mut dyn World,
         writer: &mut Writer<'_>,
     ) -> (crate::step::Step, bool) {
-        let args: &SmallVec<[&[u8]; 8]> = &words.iter().map(Vec::as_slice).collect();
+        let args: &SmallVec<[&[u8]; 8]> = &words.iter().collect();
         let admitted = self.admit(session, args, now, view);
         let admitted = admitted.and_then(|it| admit_effects(it.0, world).map(|()| it));
         let (command, permissions) = match admitted {
@@ -328,11 +328,11 @@ impl RunningScript {
 }
 
 /// Answers `redis.acl_check_cmd`.
-fn may_run(session: &Session, words: &[Vec<u8>]) -> Vec<u8> {
-    let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+fn may_run(session: &Session, words: &Words) -> Vec<u8> {
+    let args: Vec<&[u8]> = words.iter().collect();
     let Ok(command) = table().find(&args) else {
         return b"-ERR Invalid command passed to redis.acl_check_cmd()\r\n".to_vec();
     };
     let is_allowed = |user: Rc<User>| user.check(command, &args, session.database().0).is_ok();
-    if session.active_user().is_some_and(is_allowed) { b":1\r\n" } else { b":0\r\n" }.to_vec()
+    if session.active_user().is_some_and(is_allowed) { b"#t\r\n" } else { b"#f\r\n" }.to_vec()
 }

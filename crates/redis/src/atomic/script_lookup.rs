@@ -30,7 +30,7 @@ impl ScriptLookup {
         let Some(sha) = (if has_text { Some(Sha::of(name)) } else { Sha::parse(name) }) else {
             return;
         };
-        let hash = sha.as_str().as_bytes();
+        let hash = sha.as_bytes();
         let known = self.hashes.iter().position(|known| known == hash);
         if known.is_none() {
             self.hashes.push(hash.to_vec());

@@ -79,7 +79,7 @@ impl<'a> ScriptStore<'a> {
 
     /// Stores a script until `SCRIPT FLUSH`, if there is room.
     pub(super) fn load(&mut self, user: &str, sha: &Sha, text: &[u8]) -> Result<(), Refusal> {
-        let name = sha.as_str().as_bytes();
+        let name = sha.as_bytes();
         if self.get(LOADED, name)?.is_none() {
             let mut entries = self.entries(LOADED)?;
             let entry = next_entry(&entries, user, text.len().max(LOADED_SIZE_MIN));
@@ -104,7 +104,7 @@ impl<'a> ScriptStore<'a> {
         if text.len() > EVALUATED_SIZE_MAX / 4 {
             return Ok(());
         }
-        let name = sha.as_str().as_bytes();
+        let name = sha.as_bytes();
         let mut entries = self.entries(EVALUATED)?;
         entries.retain(|(other, _)| other != name);
         let entry = next_entry(&entries, user, text.len().max(EVALUATED_SIZE_MIN));

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use lua::{Callee, Flags, Job, Run, Script, Sha};
+use lua::{Arguments, Callee, Flags, Job, Run, Script, Sha};
 use resp::Writer;
 
 use super::catalog::{Catalog, NO_FUNCTION, library_of};
@@ -13,7 +13,6 @@ use super::scripts::{
     Brought, Management, NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef, arguments,
 };
 use super::world::World;
-use crate::args::owned;
 use crate::refusal::Refusal;
 use crate::session::Session;
 
@@ -101,12 +100,12 @@ fn find_script(
     store: Option<&mut ScriptStore<'_>>,
 ) -> Result<Found, Refusal> {
     let sha = if by == ScriptRef::Sha { Sha::parse(name).ok_or(NO_SCRIPT)? } else { Sha::of(name) };
-    let stored = store.map(|store| store.script(sha.as_str().as_bytes())).transpose()?;
+    let stored = store.map(|store| store.script(sha.as_bytes())).transpose()?;
     let is_new = stored == Some(None);
     let body = stored.flatten().or_else(|| match brought {
         Brought::Script(text) => Some(text.clone()),
         Brought::Several(scripts, _) => {
-            let found = scripts.iter().find(|(hash, _)| hash == sha.as_str().as_bytes());
+            let found = scripts.iter().find(|(hash, _)| hash == sha.as_bytes());
             found.map(|(_, text)| text.clone())
         }
         _ => (by == ScriptRef::Text).then(|| name.to_vec()),
@@ -139,8 +138,7 @@ fn prepare(
     };
     let run = Run {
         callee: callee.clone(),
-        keys: owned(keys),
-        arguments: owned(arguments),
+        arguments: Arguments::new(keys, arguments),
         protocol: session.protocol(),
         seed: session.seed(),
     };
