@@ -12,7 +12,7 @@ struct Edit {
     new: &'static str,
 }
 
-const EDITS: [Edit; 2] = [
+const EDITS: [Edit; 4] = [
     // Hash every byte of a string, as Redis does. Lua samples 32, and compares all strings that
     // agree in those one by one: documents that differ only in an id take quadratic time.
     Edit { file: "lstring.c", old: "(l>>5)+1", new: "1" },
@@ -25,6 +25,25 @@ const EDITS: [Edit; 2] = [
               while (a != NO_JUMP && b != NO_JUMP) { a = getjump(fs, a); b = getjump(fs, b); }
               if (a != NO_JUMP) { a = *l1; *l1 = l2; l2 = a; }
               list = *l1;",
+    },
+    // Scripts convert ids, counts and times all the time, and `strtod` and `sprintf` take one to
+    // three thousand instructions. Up to 14 digits, a natural number is exactly its digits.
+    Edit {
+        file: "lobject.c",
+        old: "char *endptr;",
+        new: "char *endptr; long long whole = 0; int i = 0;
+              while (i < 14 && s[i] >= '0' && s[i] <= '9') whole = whole * 10 + (s[i++] - '0');
+              if (i > 0 && s[i] == 0) { *result = cast_num(whole); return 1; }",
+    },
+    Edit {
+        file: "lvm.c",
+        old: "lua_number2str(s, n);",
+        new: "if (n >= 1 && n < 1e14 && n == cast_num((long long)n)) {
+                long long rest; int size = 0;
+                for (rest = (long long)n; rest > 0; rest /= 10) size++;
+                s[size] = 0;
+                for (rest = (long long)n; rest > 0; rest /= 10) s[--size] = '0' + rest % 10;
+              } else lua_number2str(s, n);",
     },
 ];
 

@@ -141,3 +141,17 @@ fn a_panic_is_an_error_for_the_script_and_is_reported() {
     assert!(!lua.load(body).call::<bool>(function.unwrap()).unwrap());
     assert_eq!((meter.0.get(), owners.strong_count()), (3, 1));
 }
+
+/// The build converts natural numbers itself. A sign or a space sends them through the C library.
+#[test]
+fn natural_numbers_are_converted_as_by_the_c_library() {
+    let body = "for power = 0, 20 do for _, by in ipairs {-1, -0.5, 0, 1, 7} do
+            local number = 10 ^ power + by
+            assert(number .. '' == ('%.14g'):format(number))
+            local digits = ('%.0f'):format(number)
+            for _, text in ipairs {digits, '0' .. digits, digits .. 'e1', digits .. 'x', ''} do
+                assert(tonumber(text) == tonumber(' ' .. text))
+            end
+        end end return tonumber('0x10')";
+    assert_eq!(run(body), ":16\r\n");
+}
