@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use api::{Call, Outcome};
 use causality::Millis;
+use cells::KeyAddress;
 use node::{AtomicCommand, Micros, Node, Outbox, RunTime};
 use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Execution, Now, Work, World};
 use wire::ClientMessage;
@@ -67,6 +68,10 @@ impl World for NodeWorld<'_> {
         let outcome = self.node.run_in_transaction(self.now, &call);
         self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
         outcome
+    }
+
+    fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {
+        self.node.has_field(key, field)
     }
 
     fn prefetch(&mut self, calls: &[Call]) {

@@ -3,6 +3,8 @@
 
 use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
 use causality::{Dot, Incarnation, Instant};
+use cells::KeyAddress;
+use cells::types::Item;
 use codec::Reader;
 use storage::Store;
 use wire::Message;
@@ -60,6 +62,18 @@ impl Node<dyn Store> {
     pub fn run_in_transaction(&mut self, now: Instant, call: &Call) -> Outcome {
         self.cx.now = now;
         self.coordinator.run_in_transaction(&mut self.cx, call)
+    }
+
+    /// Whether a map of this node's replicas surely has a field. No session has seen it by that.
+    pub fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {
+        let cx = &mut self.cx;
+        let shard = cx.topology.shard_of(key.key);
+        let time = cx.time();
+        let item = (key, Item::Field(field));
+        cx.serves(shard)
+            && cx.replicas.get_mut(shard).is_some_and(|replica| {
+                replica.point_read(&mut cx.store, item, time, |it| it.is_some()) == Ok(Some(true))
+            })
     }
 
     /// Whether the current transaction has missed a row on disk. Its calls fail from then on, and

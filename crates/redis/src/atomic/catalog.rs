@@ -1,4 +1,4 @@
-//! The function libraries as a node knows them, apart from any Lua state.
+//! The scripts and function libraries as a node knows them, apart from any Lua state.
 //!
 //! A library is stored with the list of its functions, so only a call of one runs its code.
 //!
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use codec::Coded;
-use lua::{Flags, Function, Library};
+use lua::{Flags, Function, Library, Script, Sha};
 
 use super::script_store::ScriptStore;
 use crate::refusal::Refusal;
@@ -21,6 +21,10 @@ pub(crate) const LIBRARIES_SIZE_MAX: usize = 16 * 1024 * 1024;
 /// What a function takes besides its name and description.
 const FUNCTION_SIZE: usize = 512;
 
+/// The cache of scripts is emptied when their texts exceed this, with a kilobyte more for each.
+const SCRIPTS_SIZE_MAX: usize = 8 * 1024 * 1024;
+const SCRIPT_SIZE: usize = 1024;
+
 pub(super) const NO_FUNCTION: Refusal = Refusal::text("ERR Function not found");
 
 type Stored = (Vec<(String, (Option<String>, Vec<String>))>, Vec<u8>);
@@ -28,7 +32,7 @@ type Stored = (Vec<(String, (Option<String>, Vec<String>))>, Vec<u8>);
 /// Libraries by name.
 pub(crate) type Libraries = BTreeMap<String, Rc<Library>>;
 
-/// A node's copy of the stored libraries.
+/// A node's copy of the stored libraries, and of the scripts that it has run.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     libraries: Libraries,
@@ -38,9 +42,40 @@ pub(crate) struct Catalog {
     version: Option<i64>,
     /// Libraries that came with calls, where this node cannot read the store.
     forwarded: Libraries,
+    /// A hash names one text for ever, so none is stale. But it may have left the store.
+    scripts: BTreeMap<Sha, Rc<Script>>,
+    scripts_size: usize,
 }
 
 impl Catalog {
+    /// Finds a stored script.
+    pub(super) fn script(
+        &mut self,
+        sha: Sha,
+        store: &mut ScriptStore<'_>,
+    ) -> Result<Option<Rc<Script>>, Refusal> {
+        if let Some(script) = self.scripts.get(&sha).filter(|_| store.surely_has(&sha)) {
+            return Ok(Some(Rc::clone(script)));
+        }
+        store.script(sha.as_bytes())?.map(|text| self.script_with(sha, &text)).transpose()
+    }
+
+    /// Returns the script with a hash and a text.
+    pub(super) fn script_with(&mut self, sha: Sha, text: &[u8]) -> Result<Rc<Script>, Refusal> {
+        // SHA-1 has collisions, and the other text may be another user's.
+        if let Some(script) = self.scripts.get(&sha).filter(|script| script.body() == text) {
+            return Ok(Rc::clone(script));
+        }
+        let script = Rc::new(Script::new(sha, text.to_vec()).map_err(Refusal::generic)?);
+        self.scripts.insert(sha, Rc::clone(&script));
+        self.scripts_size += SCRIPT_SIZE + text.len();
+        if self.scripts_size > SCRIPTS_SIZE_MAX {
+            self.scripts.clear();
+            self.scripts_size = 0;
+        }
+        Ok(script)
+    }
+
     /// Reads the libraries again if they have changed.
     pub(crate) fn current(&mut self, store: &mut ScriptStore<'_>) -> Result<&Libraries, Refusal> {
         let version = store.libraries_version()?;

@@ -356,7 +356,7 @@ impl Execution {
     #[must_use]
     pub fn busy_script(&self) -> BusyScript {
         let (name, is_function) = match &self.script {
-            Some(script) => (script.name.clone().into_bytes(), script.is_function()),
+            Some(script) => (script.name().into(), script.is_function()),
             None => (Vec::new(), false),
         };
         BusyScript { name, command: words_at(&self.items, self.current).join(&b' '), is_function }

@@ -3,7 +3,7 @@
 use std::cell::RefMut;
 use std::rc::Rc;
 
-use lua::{Job, Library, Script, Step, Words};
+use lua::{Callee, Job, Library, Script, Step, Words};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
@@ -31,6 +31,8 @@ use crate::users::{Denial, User};
 /// A script checks whether to yield once per this many commands.
 const CALLS_COUNT: u32 = 4;
 
+const REPLY_SIZE_USUAL: usize = 128;
+
 /// Commands without the write flag that Redis also forbids in read-only scripts.
 const MAY_REPLICATE: [&str; 3] = ["publish", "spublish", "pfcount"];
 
@@ -57,8 +59,8 @@ pub struct RunningScript {
     /// A new text, which is stored when it has run. Storing is a write, and a transaction that has
     /// written holds up all other writes of its node, also the removal of a user.
     unstored: Option<Rc<Script>>,
-    /// The function's name, or the script's hash.
-    pub(super) name: String,
+    /// `None` if it only compiles.
+    callee: Option<Callee>,
     is_readonly: bool,
     is_function: bool,
     /// Whether it may be given up at a call that fails, and begin anew.
@@ -72,12 +74,12 @@ pub struct RunningScript {
 }
 
 impl RunningScript {
-    pub(super) fn new(session: &Session, name: String, options: RunOptions) -> Self {
+    pub(super) fn new(session: &Session, callee: Option<Callee>, options: RunOptions) -> Self {
         Self {
             resume: Resume::Continue,
             loading: None,
             unstored: None,
-            name,
+            callee,
             is_readonly: options.is_readonly,
             is_function: options.by == ScriptRef::Function,
             is_repeatable: false,
@@ -86,6 +88,11 @@ impl RunningScript {
             database: session.database(),
             span: Span::Empty,
         }
+    }
+
+    /// The function's name, or the script's hash.
+    pub(super) fn name(&self) -> &str {
+        self.callee.as_ref().map_or("", Callee::name)
     }
 
     /// Sets the job that starts at the next resumption.
@@ -110,7 +117,7 @@ impl RunningScript {
             self.span = Span::One(shard_of(SCRIPTS, view.shard_count));
         } else if self.span == Span::Several {
             let shown =
-                || format!("{}: {}", self.name, example(command.name, command.keys_in(args)));
+                || format!("{}: {}", self.name(), example(command.name, command.keys_in(args)));
             session.hub.crossings.borrow_mut().count("eval", now.instant, shown);
         }
     }
@@ -145,7 +152,7 @@ impl RunningScript {
                         self.resume = Resume::Command(words, protocol);
                         return None;
                     }
-                    let mut reply = Vec::new();
+                    let mut reply = Vec::with_capacity(REPLY_SIZE_USUAL);
                     let writer = &mut Writer::new(&mut reply, protocol);
                     let (step, is_write) =
                         self.start_command(session, &words, (now, view), world, writer);
@@ -219,7 +226,7 @@ impl RunningScript {
         world: &mut dyn World,
         writer: &mut Writer<'_>,
     ) -> (crate::step::Step, bool) {
-        let args: &SmallVec<[&[u8]; 8]> = &words.iter().collect();
+        let args: &SmallVec<[&[u8]; 16]> = &words.iter().collect();
         let admitted = self.admit(session, args, now, view);
         let admitted = admitted.and_then(|it| admit_effects(it.0, world).map(|()| it));
         let (command, permissions) = match admitted {

@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
-use cells::Keyspace;
+use cells::{KeyAddress, Keyspace};
 use codec::{Coded, coded_struct};
 use lua::Sha;
 
@@ -64,6 +64,11 @@ impl<'a> ScriptStore<'a> {
 
     pub(super) fn script(&mut self, name: &[u8]) -> Result<Option<Vec<u8>>, CallError> {
         self.get(SCRIPTS, name)
+    }
+
+    /// A quick look; false says nothing.
+    pub(super) fn surely_has(&mut self, sha: &Sha) -> bool {
+        self.world.has_field(KeyAddress { keyspace: Keyspace::OWN, key: SCRIPTS }, sha.as_bytes())
     }
 
     /// Reads the entries, which are much smaller than the texts.

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use lua::{Arguments, Callee, Flags, Job, Run, Script, Sha};
+use lua::{Arguments, Callee, Flags, Job, Run, Sha};
 use resp::Writer;
 
 use super::catalog::{Catalog, NO_FUNCTION, library_of};
@@ -34,7 +34,7 @@ impl ScriptCommand {
             Self::Load(key, parse) => {
                 let by = if key == FUNCTIONS { ScriptRef::Function } else { ScriptRef::Text };
                 let options = RunOptions { is_readonly: true, by };
-                (RunningScript::new(session, String::new(), options), parse(words)?)
+                (RunningScript::new(session, None, options), parse(words)?)
             }
             Self::Run(options) => {
                 let stored = session.only_shard.is_none().then_some(&mut store);
@@ -42,7 +42,7 @@ impl ScriptCommand {
                     ScriptRef::Function => {
                         find_function(&mut scripts.catalog, words[1], brought, stored)
                     }
-                    by => find_script(by, words[1], brought, stored),
+                    by => find_script(&mut scripts.catalog, by, words[1], brought, stored),
                 }?;
                 let (mut running, run) = prepare(session, options, &found, words)?;
                 let (Callee::Script(script), true) = (found.callee, found.is_new) else {
@@ -94,24 +94,27 @@ fn find_function(
 }
 
 fn find_script(
+    catalog: &mut Catalog,
     by: ScriptRef,
     name: &[u8],
     brought: &Brought,
     store: Option<&mut ScriptStore<'_>>,
 ) -> Result<Found, Refusal> {
     let sha = if by == ScriptRef::Sha { Sha::parse(name).ok_or(NO_SCRIPT)? } else { Sha::of(name) };
-    let stored = store.map(|store| store.script(sha.as_bytes())).transpose()?;
-    let is_new = stored == Some(None);
-    let body = stored.flatten().or_else(|| match brought {
-        Brought::Script(text) => Some(text.clone()),
+    let stored = store.map(|store| catalog.script(sha, store)).transpose()?;
+    let is_new = matches!(stored, Some(None));
+    let text = || match brought {
+        Brought::Script(text) => Some(&text[..]),
         Brought::Several(scripts, _) => {
-            let found = scripts.iter().find(|(hash, _)| hash == sha.as_bytes());
-            found.map(|(_, text)| text.clone())
+            scripts.iter().find(|(hash, _)| hash == sha.as_bytes()).map(|(_, text)| &text[..])
         }
-        _ => (by == ScriptRef::Text).then(|| name.to_vec()),
-    });
-    let script = Script::new(sha, body.ok_or(NO_SCRIPT)?).map_err(Refusal::generic)?;
-    Ok(Found { flags: script.flags(), callee: Callee::Script(Rc::new(script)), is_new })
+        _ => (by == ScriptRef::Text).then_some(name),
+    };
+    let script = match stored.flatten() {
+        Some(script) => script,
+        None => catalog.script_with(sha, text().ok_or(NO_SCRIPT)?)?,
+    };
+    Ok(Found { flags: script.flags(), callee: Callee::Script(script), is_new })
 }
 
 /// Checks the flags and splits the arguments.
@@ -132,10 +135,6 @@ fn prepare(
             return Err(Refusal::text(text));
         }
     }
-    let name = match callee {
-        Callee::Script(script) => script.sha().as_str().to_owned(),
-        Callee::Function(_, name) => name.clone(),
-    };
     let run = Run {
         callee: callee.clone(),
         arguments: Arguments::new(keys, arguments),
@@ -143,7 +142,8 @@ fn prepare(
         seed: session.seed(),
     };
     let is_readonly = is_readonly || flags.is_some_and(|flags| flags.no_writes);
-    let mut running = RunningScript::new(session, name, RunOptions { is_readonly, by });
+    let mut running =
+        RunningScript::new(session, Some(callee.clone()), RunOptions { is_readonly, by });
     // A function can keep variables in its library. A script that catches errors could go on until
     // it is killed, which costs its user's Lua state.
     running.is_repeatable = matches!(callee, Callee::Script(script) if !script.mentions_pcall());

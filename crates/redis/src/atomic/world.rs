@@ -1,11 +1,18 @@
 //! What an execution needs of the node that it runs on.
 
 use api::{Call, Outcome};
+use cells::KeyAddress;
 
 /// The services of the executing node.
 pub trait World {
     /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
+
+    /// Whether a map surely has a field, if that can be told without copying its value.
+    fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {
+        let _ = (key, field);
+        false
+    }
 
     /// Announces calls that are executed next, so that their rows can be prefetched together.
     fn prefetch(&mut self, calls: &[Call]) {
