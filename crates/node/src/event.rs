@@ -178,7 +178,7 @@ impl Outbox {
 #[derive(Debug)]
 pub struct AtomicCommand {
     pub(crate) id: TransactionId,
-    /// The command, as encoded by the surface that received it.
+    /// The command, as encoded by the surface that received it; empty if it has begun in place.
     pub command: Vec<u8>,
     /// The only shard that it may use: it was sent to the primary of all shards, and there is none
     /// any more.

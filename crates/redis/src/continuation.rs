@@ -367,6 +367,12 @@ impl Pending {
         self.then.is_last()
     }
 
+    /// Returns whether all that is left to do is to send the client what an execution replies.
+    #[must_use]
+    pub const fn only_relays(&self) -> bool {
+        matches!(self.then, Then::Reply(ReplyShape::Relayed)) && !self.caller.is_silent
+    }
+
     /// Returns whether to close the connection instead of replying, as when Redis dies: the command
     /// may have taken effect, and libraries take an error for proof that it has not.
     #[must_use]

@@ -27,6 +27,9 @@ pub(crate) enum ReplyShape {
     OkOrNull,
     /// 1 on success, or 0 when the condition failed.
     DoneOrNot,
+    /// The reply that an execution has written. A second call stores the script of an `EVAL`, which
+    /// has run even if that fails.
+    Relayed,
     /// The value or null.
     Value,
     /// Like `Value`, with the error text for a hash field.
@@ -102,6 +105,10 @@ impl ReplyShape {
         outcomes: &[Outcome],
         writer: &mut Writer<'_>,
     ) -> Result<(), Refusal> {
+        if let (Self::Relayed, [Outcome::Value(reply), ..]) = (self, outcomes) {
+            writer.raw(reply);
+            return Ok(());
+        }
         outcomes.iter().try_for_each(|outcome| self.check(outcome))?;
         match (self, outcomes) {
             (_, []) => return Err(unexpected_outcome()),

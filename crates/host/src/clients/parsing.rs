@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use node::Micros;
+use node::{Micros, Outbox};
 use redis::Work;
 use resp::Parsed;
 use smallvec::{SmallVec, smallvec};
@@ -30,8 +30,9 @@ impl Clients {
 
     /// Runs the commands of queued clients for one slice. The remaining clients come first in the
     /// next turn, but those of a user whose commands are slow go behind the others.
-    pub(crate) fn take_commands(&self) {
+    pub(crate) fn take_commands(&self, out: &mut Outbox) {
         self.hub.begin_turn();
+        std::mem::swap(out, &mut self.outbox.borrow_mut());
         let slice = self.slice(Work::PHASE).for_backlog();
         let mut queue = self.queue.take();
         let mut taken_count = 0;
@@ -44,6 +45,7 @@ impl Clients {
                 break;
             }
         }
+        std::mem::swap(out, &mut self.outbox.borrow_mut());
         self.between_turns.set(self.work().share(BETWEEN_TURNS_WORK));
         let mut later = queue.split_off(taken_count);
         let were_slow = taken_count < FEW_COUNT && !later.is_empty();

@@ -319,6 +319,10 @@ impl Replies {
         Ticket(self.front + self.open.len() as u64 - 1)
     }
 
+    pub(crate) fn class_of(&self, command: CommandRow) -> RequestClass {
+        self.timer.class(command)
+    }
+
     /// Whether every command so far is answered.
     pub(crate) fn is_settled(&self) -> bool {
         self.have_all_run() && self.unconfirmed.is_empty()
@@ -329,9 +333,9 @@ impl Replies {
         self.open.is_empty() && self.blocked.is_none() && !self.is_forwarding()
     }
 
-    /// Whether the connection's budget has room for the reply to an outcome.
-    pub(crate) fn can_keep(&mut self, outcome: &Outcome) -> bool {
-        self.charge(outcome.size()).is_ok()
+    /// Whether the connection's budget has room for a reply.
+    pub(crate) fn can_keep(&mut self, size: usize) -> bool {
+        self.charge(size).is_ok()
     }
 
     pub(crate) fn block(&mut self, blocked: Blocked) {

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use api::{Call, Outcome};
 use causality::Millis;
 use cells::KeyAddress;
-use node::{AtomicCommand, Micros, Node, Outbox, RunTime};
+use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
 use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Execution, Now, Work, World};
 use wire::ClientMessage;
 
@@ -49,6 +49,21 @@ pub(super) struct Running {
     announced_at: Option<Micros>,
     /// Whether it had written at its last pause.
     has_written: bool,
+}
+
+impl Running {
+    const fn new(command: AtomicCommand, run: Execution) -> Self {
+        Self { command, run, since: None, announced_at: None, has_written: false }
+    }
+}
+
+/// How far a transaction has come in a turn.
+pub(super) enum Progress {
+    /// It has ended with this reply.
+    Ended(Vec<u8>),
+    Paused,
+    /// It needs a row from disk, and has had no effect.
+    Missed,
 }
 
 /// The first transaction is running; the others wait for it.
@@ -124,75 +139,146 @@ impl Clients {
         self.resume_transactions(node, at, out);
     }
 
+    pub(super) fn execution(&self, command: &[u8], at: Now) -> Execution {
+        Execution::read(command, (&self.hub, &self.shared.metadata.accounts.guard()), at)
+    }
+
+    /// Runs a transaction that the node has begun in place, for its first turn.
+    pub(super) fn run_first_turn(
+        &self,
+        node: &mut Node<DurableStore>,
+        run: &mut Execution,
+        at: Now,
+        begun: Micros,
+    ) -> Progress {
+        self.advance(node, run, true, at, self.slice_at(SLICE_WORK, begun))
+    }
+
+    /// Goes on with a transaction that cannot end in place as with one from the inbox.
+    #[cold]
+    pub(super) fn adopt_transaction(
+        &self,
+        node: &mut Node<DurableStore>,
+        (request, call): (RequestId, &Call),
+        (run, progress): (Execution, Progress),
+        at: Now,
+        begun: Micros,
+    ) {
+        let out = &mut *self.outbox.borrow_mut();
+        let replies_before = out.replies.len();
+        self.note_begun(request, begun);
+        let running = Running::new(node.adopt_transaction(request, call), run);
+        if self.follow(node, (running, progress), at, begun, out) {
+            self.resume_transactions(node, at, out);
+        }
+        let answered = out.replies[replies_before..].iter();
+        self.note_done(answered.map(|reply| reply.request), self.shared.platform.steady());
+    }
+
     fn queue_transactions(&self, commands: Vec<AtomicCommand>, at: Now) {
         for command in commands {
-            let guard = self.shared.metadata.accounts.guard();
-            let mut run = Execution::read(&command.command, (&self.hub, &guard), at);
+            let mut run = self.execution(&command.command, at);
             if let Some(shard) = command.confined_to {
                 run.confine(shard, self.shared.config.node.shard_count);
             }
-            let running =
-                Running { command, run, since: None, announced_at: None, has_written: false };
-            self.transactions.borrow_mut().push_back(running);
+            self.transactions.borrow_mut().push_back(Running::new(command, run));
         }
     }
 
     /// Runs the queued transactions until all are done, or one yields.
     fn resume_transactions(&self, node: &mut Node<DurableStore>, at: Now, out: &mut Outbox) {
-        let (view, now, begun) = (self.view(), at.instant, self.shared.platform.steady());
+        let begun = self.shared.platform.steady();
         let slice = self.slice_at(SLICE_WORK, begun);
         while let Some(mut running) = self.next_transaction() {
-            node.set_origin(running.run.origin().map(|(node, client)| (node, client.0)));
-            let mut here = NodeWorld { clients: self, node, now, slice };
-            let first = FIRST_TURN_SLICES.div_ceil(self.shared.config.work_divisor);
-            let slices = if running.since.is_none() { first } else { 1 };
-            let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
-            here.node.set_origin(None);
-            // Its calls have failed since the miss, so it has usually ended. Killing a script would
-            // cost its user's Lua state.
-            if here.node.has_transaction_missed() {
-                running.run.abandon(at, &view, &mut here);
-                node.give_up_transaction(&running.command, out);
-                continue;
+            let progress = self.advance(node, &mut running.run, running.since.is_none(), at, slice);
+            let has_ended = matches!(progress, Progress::Ended(_));
+            if !self.follow(node, (running, progress), at, begun, out) {
+                return;
             }
-            running.run.take_reads().into_iter().for_each(|reads| self.track_reads(reads));
-            match reply {
-                Some(reply) => {
-                    if running.announced_at.is_some() {
-                        self.announce_busy(&running.run, Millis(0));
-                    }
-                    running.command.is_killed = running.run.is_killed();
-                    node.finish_transaction(now, running.command, reply, out);
-                    self.queue_transactions(std::mem::take(&mut out.commands), at);
-                    if self.has_running_transaction() && slice.is_over() {
-                        return node.suspend_transaction(RunTime::Long, out);
-                    }
-                }
-                None => {
-                    let steady = self.shared.platform.steady();
-                    let took_ms =
-                        steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
-                    let (is_too_long, limit_ms) = self.time_limits(&running.command, took_ms);
-                    node.suspend_transaction(
-                        if is_too_long { RunTime::TooLong } else { RunTime::Long },
-                        out,
-                    );
-                    running.has_written = node.has_unfinished_writes();
-                    running.run.limit_time(took_ms, limit_ms, running.has_written);
-                    running.run.keep_user();
-                    if !running.has_written && running.run.has_lost_user() {
-                        running.run.end("Script ended because its user was removed or disabled.");
-                    }
-                    let announced_at = running.announced_at.map_or(0, |at| at.0);
-                    if is_too_long && steady.0.saturating_sub(announced_at) >= ANNOUNCE_MICROS {
-                        running.announced_at = Some(steady);
-                        self.announce_busy(&running.run, Millis(took_ms.max(1)));
-                    }
-                    self.transactions.borrow_mut().push_front(running);
-                    return;
-                }
+            if has_ended && self.has_running_transaction() && slice.is_over() {
+                return node.suspend_transaction(RunTime::Long, out);
             }
         }
+    }
+
+    /// Runs the node's current transaction for one turn.
+    fn advance(
+        &self,
+        node: &mut Node<DurableStore>,
+        run: &mut Execution,
+        is_new: bool,
+        at: Now,
+        slice: Slice<'_>,
+    ) -> Progress {
+        let view = &*self.view.borrow();
+        node.set_origin(run.origin().map(|(node, client)| (node, client.0)));
+        let mut here = NodeWorld { clients: self, node, now: at.instant, slice };
+        let slices =
+            if is_new { FIRST_TURN_SLICES.div_ceil(self.shared.config.work_divisor) } else { 1 };
+        let reply = (0..slices).find_map(|_| run.resume(at, view, &mut here));
+        here.node.set_origin(None);
+        // Its calls have failed since the miss, so it has usually ended. Killing a script would
+        // cost its user's Lua state.
+        if here.node.has_transaction_missed() {
+            run.abandon(at, view, &mut here);
+            return Progress::Missed;
+        }
+        run.take_reads().into_iter().for_each(|reads| self.track_reads(reads));
+        reply.map_or(Progress::Paused, Progress::Ended)
+    }
+
+    /// Tells the node how far a transaction has come; returns whether the next may run.
+    #[inline]
+    fn follow(
+        &self,
+        node: &mut Node<DurableStore>,
+        (mut running, progress): (Running, Progress),
+        at: Now,
+        begun: Micros,
+        out: &mut Outbox,
+    ) -> bool {
+        match progress {
+            Progress::Missed => node.give_up_transaction(&running.command, out),
+            Progress::Ended(reply) => {
+                if running.announced_at.is_some() {
+                    self.announce_busy(&running.run, Millis(0));
+                }
+                running.command.is_killed = running.run.is_killed();
+                node.finish_transaction(at.instant, running.command, reply, out);
+                self.queue_transactions(std::mem::take(&mut out.commands), at);
+            }
+            Progress::Paused => {
+                self.suspend(node, running, begun, out);
+                return false;
+            }
+        }
+        true
+    }
+
+    #[cold]
+    fn suspend(
+        &self,
+        node: &mut Node<DurableStore>,
+        mut running: Running,
+        begun: Micros,
+        out: &mut Outbox,
+    ) {
+        let steady = self.shared.platform.steady();
+        let took_ms = steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
+        let (is_too_long, limit_ms) = self.time_limits(&running.command, took_ms);
+        node.suspend_transaction(if is_too_long { RunTime::TooLong } else { RunTime::Long }, out);
+        running.has_written = node.has_unfinished_writes();
+        running.run.limit_time(took_ms, limit_ms, running.has_written);
+        running.run.keep_user();
+        if !running.has_written && running.run.has_lost_user() {
+            running.run.end("Script ended because its user was removed or disabled.");
+        }
+        let announced_at = running.announced_at.map_or(0, |at| at.0);
+        if is_too_long && steady.0.saturating_sub(announced_at) >= ANNOUNCE_MICROS {
+            running.announced_at = Some(steady);
+            self.announce_busy(&running.run, Millis(took_ms.max(1)));
+        }
+        self.transactions.borrow_mut().push_front(running);
     }
 
     /// Whether other calls are refused by now, and when the transaction is ended. A client of

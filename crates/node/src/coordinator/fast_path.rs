@@ -223,7 +223,7 @@ impl Coordinator {
     }
 
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
-    fn is_sole_owner(&self, cx: &Context, shard: u16, level: Level) -> bool {
+    pub(super) fn is_sole_owner(&self, cx: &Context, shard: u16, level: Level) -> bool {
         !matches!(level, Level::Two | Level::Three)
             && cx.topology.is_sole_owner(shard)
             && !self.is_in_transaction()
@@ -263,7 +263,7 @@ impl Coordinator {
     }
 
     /// Admits a session to a shard if this node serves it and has all that the session has seen.
-    fn has_all(&mut self, cx: &Context, shard: u16, session: SessionId) -> bool {
+    pub(super) fn has_all(&mut self, cx: &Context, shard: u16, session: SessionId) -> bool {
         cx.serves(shard) && self.sessions.enter(session, shard)
     }
 }

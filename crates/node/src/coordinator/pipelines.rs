@@ -136,6 +136,11 @@ impl Pipelines {
         Position { sender, number: self.last_number }
     }
 
+    /// Whether a sender has calls in flight or held back.
+    pub(super) fn is_open(&self, sender: Sender) -> bool {
+        self.open.contains_key(&sender)
+    }
+
     /// Whether a call could overtake an earlier one.
     #[inline]
     pub(super) fn must_hold(&self, position: Position, access: Access) -> bool {

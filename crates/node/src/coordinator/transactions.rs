@@ -7,6 +7,8 @@
 //! and its commit, so a crash leaves all of it or none.
 
 mod attempts;
+mod in_place;
+mod parts;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,6 +33,7 @@ use crate::fallbacks::ReplicaKind;
 use crate::mutation::Mutation;
 use crate::primaries::has_one_primary;
 use attempts::Attempt;
+use parts::Parts;
 
 /// The most bytes that a transaction may write, buffered until commit. Removals may take four times
 /// as much.
@@ -61,10 +64,7 @@ struct Admitted {
     is_ordered: bool,
     /// The shards that it has read or written.
     used: SmallVec<[u16; 16]>,
-    /// What it has written, by message and shard.
-    written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
-    /// The approximate size of `written`, in bytes.
-    written_size: usize,
+    written: Parts,
     /// The level of its writes, once it has made one besides storing a script.
     level: Option<Level>,
     /// Why it may write no more.
@@ -75,7 +75,7 @@ struct Admitted {
     /// A shard in which one of its writes has changed nothing, perhaps because of a tentative one.
     rests_on: Option<u16>,
     /// Set while it may be given up for a read from disk, and admitted again.
-    attempt: Option<Box<Attempt>>,
+    attempt: Option<Attempt>,
 }
 
 /// Whether a transaction's writes can be withdrawn.
@@ -118,7 +118,7 @@ impl Transactions {
     pub(super) fn note_deposed(&mut self, shard: u16) {
         let Some(running) = self.admitted.front_mut() else { return };
         let mut written = running.written.iter();
-        running.is_deposed |= written.any(|((_, of), ops)| *of == shard && writes_account(ops));
+        running.is_deposed |= written.any(|(of, ops)| *of == shard && writes_account(ops));
     }
 
     /// Notes, in the tentative transactions that may use a shard, that their primary is deposed.
@@ -189,7 +189,7 @@ impl Admitted {
             return admit_call(cx, shard, call);
         }
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
-        if self.refusal.is_none() && self.written_size > size_max {
+        if self.refusal.is_none() && self.written.size > size_max {
             self.refusal = Some(CallError::TooLarge { what: "what a transaction writes".into() });
         } else if self.refusal.is_none() && self.level.is_none() {
             self.refusal = lack_of_space(cx, call);
@@ -200,10 +200,9 @@ impl Admitted {
     /// Whether some of its writes cannot be undone, or will not travel with the others.
     fn is_irrevocable(&self, cx: &Context) -> bool {
         let mut written = self.written.iter();
-        self.written_size > MESSAGE_SIZE_MAX
+        self.written.size > MESSAGE_SIZE_MAX
             || self.written.len() > 1 && !has_one_primary(cx)
-            || written
-                .any(|((_, shard), ops)| !ops.iter().all(|op| is_tentative(cx, *shard, op.dot)))
+            || written.any(|(shard, ops)| !ops.iter().all(|op| is_tentative(cx, *shard, op.dot)))
     }
 
     /// Whether all its writes go to the same nodes, in one message.
@@ -211,7 +210,7 @@ impl Admitted {
         let (shard, kind) = self.at;
         kind == ReplicaKind::Owned
             && self.group.is_none()
-            && self.written_size < MESSAGE_SIZE_MAX
+            && self.written.size < MESSAGE_SIZE_MAX
             && (self.written.len() <= 1
                 || are_shards_united(cx) && fallback_nodes(cx, shard).is_empty())
     }
@@ -221,23 +220,19 @@ impl Admitted {
         self.level.unwrap_or(Level::LocalQuorum)
     }
 
+    /// The shard by which it joins a unit, and how; `None` if its reply waits for nothing.
+    fn promise(&self) -> Option<(u16, Promise)> {
+        let shard = self.written.shards().next().or(self.rests_on)?;
+        let is_tentative = self.finality == Finality::Tentative;
+        Some((shard, Promise { level: self.level(), is_tentative }))
+    }
+
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
         self.attempt = None;
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
         }
-        let size: usize = ops.iter().map(OwnedOp::size).sum();
-        if size <= MESSAGE_SIZE_MAX {
-            let kept =
-                self.written.entry((self.written_size / MESSAGE_SIZE_MAX, shard)).or_default();
-            self.written_size += size;
-            return if kept.is_empty() { *kept = ops } else { kept.extend(ops) };
-        }
-        for op in ops {
-            let message = self.written_size / MESSAGE_SIZE_MAX;
-            self.written_size += op.size();
-            self.written.entry((message, shard)).or_default().push(op);
-        }
+        self.written.add(shard, ops);
     }
 }
 
@@ -248,7 +243,7 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         reply_to: ReplyTo,
-        at @ (shard, kind): (u16, ReplicaKind),
+        at @ (shard, _): (u16, ReplicaKind),
         (call, caller): (&Call, Requester),
     ) {
         let Operation::Atomic { command, is_write, spans_all, .. } = &call.operation else {
@@ -260,19 +255,40 @@ impl Coordinator {
         if *is_write && *spans_all && !is_split && !cx.serves_all() {
             return self.fail(reply_to.requester, CallError::NoOwner);
         }
-        let (id, command, session) = (self.transactions.new_id(), command.clone(), call.session);
+        let group = if let Requester::Group(id) = reply_to.requester { Some(id) } else { None };
+        let id = self.add_admitted(cx, at, call, reply_to.ack_policy, group);
+        let is_from_afar = self.forwards.is_from_afar(caller);
+        cx.out.commands.push(AtomicCommand {
+            is_killed: false,
+            id,
+            command: command.clone(),
+            confined_to,
+            is_from_afar,
+            session: call.session,
+            reply_to,
+        });
+    }
+
+    fn add_admitted(
+        &mut self,
+        cx: &mut Context,
+        at @ (shard, kind): (u16, ReplicaKind),
+        call: &Call,
+        ack_policy: AckPolicy,
+        group: Option<u64>,
+    ) -> TransactionId {
+        let id = self.transactions.new_id();
         cx.fallbacks.transactions_count += usize::from(kind == ReplicaKind::Fallback);
-        let is_tentative = self.is_tentative(cx, shard, call.write, reply_to.ack_policy);
+        let is_tentative = self.is_tentative(cx, shard, call.write, ack_policy);
         self.transactions.admitted.push_back(Admitted {
             id,
             at,
-            is_run_as_primary: reply_to.ack_policy == AckPolicy::WithPrimary,
-            group: if let Requester::Group(id) = reply_to.requester { Some(id) } else { None },
+            is_run_as_primary: ack_policy == AckPolicy::WithPrimary,
+            group,
             foreign: cx.membership.homes.foreign.difference(call.keyspaces()),
             is_ordered: call.order == CallOrder::Primary && call.staleness.is_none(),
             used: SmallVec::new(),
-            written: BTreeMap::new(),
-            written_size: 0,
+            written: Parts::default(),
             level: None,
             refusal: None,
             is_deposed: false,
@@ -280,16 +296,7 @@ impl Coordinator {
             rests_on: None,
             attempt: None,
         });
-        let is_from_afar = self.forwards.is_from_afar(caller);
-        cx.out.commands.push(AtomicCommand {
-            is_killed: false,
-            id,
-            command,
-            confined_to,
-            is_from_afar,
-            session,
-            reply_to,
-        });
+        id
     }
 
     /// Runs one call of the current transaction on the local replica.
@@ -371,47 +378,36 @@ impl Coordinator {
         self.transactions.run_time = run_time;
         // Their time would be over before they could run again.
         self.transactions.admitted.iter_mut().for_each(|one| one.attempt = None);
-        for ((_, shard), ops) in
-            self.transactions.admitted.iter().take(1).flat_map(|one| &one.written)
+        for (shard, ops) in
+            self.transactions.admitted.iter().take(1).flat_map(|one| one.written.iter())
         {
             cx.unfinished.entry(*shard).or_insert(ops[0].dot);
         }
     }
 
-    /// Notes the shards that a transaction has used, for its session here or at a peer.
-    fn note_used(
-        &mut self,
-        cx: &Context,
-        (requester, session): (Requester, Option<SessionId>),
-        ended: &Admitted,
-    ) {
-        for (_, shard) in ended.written.keys() {
-            self.forwards.note_written(cx, requester, *shard);
-            self.sessions.wrote(session, *shard);
+    /// Notes the shards that a transaction has used, for its session at a peer.
+    fn note_used(&mut self, cx: &Context, requester: Requester, ended: &Admitted) {
+        for shard in ended.written.shards() {
+            self.forwards.note_written(cx, requester, shard);
         }
         for shard in ended.used.iter().copied().filter(|_| ended.at.1 == ReplicaKind::Owned) {
-            self.sessions.used(session, shard);
-            if shard != ended.at.0 && !ended.written.keys().any(|(_, of)| *of == shard) {
+            if shard != ended.at.0 && !ended.written.shards().any(|of| of == shard) {
                 self.forwards.note_read(cx, requester, shard);
             }
         }
     }
 
     /// Whether the running transaction, which has ended, needs no more than a call of the turn.
-    pub(crate) fn may_commit_in_turn(&self, cx: &Context, command: &AtomicCommand) -> bool {
+    pub(crate) fn may_commit_in_turn(&self, cx: &Context) -> bool {
         let running = self.transactions.admitted.front().expect("a transaction is running");
         let is_plain =
             |shard| self.primaries.leads(cx.now, shard) && fallback_nodes(cx, shard).is_empty();
         self.turn.is_open
             && !cx.topology.is_sole_owner(running.at.0)
             && !self.is_in_transaction()
-            && !command.is_from_afar
             && running.is_run_as_primary
             && running.is_one_request(cx)
-            && running
-                .written
-                .iter()
-                .all(|((_, shard), ops)| is_plain(*shard) && !writes_account(ops))
+            && running.written.iter().all(|(shard, ops)| is_plain(*shard) && !writes_account(ops))
             && match running.finality {
                 Finality::Final => true,
                 Finality::Tentative => !running.is_irrevocable(cx),
@@ -419,24 +415,34 @@ impl Coordinator {
             }
     }
 
-    /// Ends the running transaction, and returns it.
-    fn end_running(&mut self, cx: &mut Context, command: &AtomicCommand) -> Admitted {
-        let requester = command.reply_to.requester;
+    /// Ends the running transaction for the store and for its session, and returns it.
+    #[inline]
+    fn take_running(&mut self, cx: &mut Context, session: Option<SessionId>) -> Admitted {
         if cx.store.end_transaction() {
             self.turn.close_units();
         }
-        cx.unfinished.clear();
         cx.order.transaction_time = None;
+        let ended = self.transactions.admitted.pop_front().expect("a transaction is running");
+        ended.written.shards().for_each(|shard| self.sessions.wrote(session, shard));
+        if ended.at.1 == ReplicaKind::Owned {
+            ended.used.iter().for_each(|shard| self.sessions.used(session, *shard));
+        }
+        ended
+    }
+
+    /// Ends the running transaction and its call, and returns it.
+    fn end_running(&mut self, cx: &mut Context, command: &AtomicCommand) -> Admitted {
+        let requester = command.reply_to.requester;
+        cx.unfinished.clear();
         if self.is_in_transaction() {
             self.transactions.run_time = RunTime::Short;
             self.primaries.schedule_now();
         }
         self.pipelines.end(requester, cx.deadline());
-        let running = self.transactions.admitted.pop_front().filter(|one| one.id == command.id);
-        let running =
-            running.expect("the driver runs every transaction, in the order of admission");
+        let running = self.take_running(cx, command.session);
+        assert_eq!(running.id, command.id, "the driver runs them all, in the order of admission");
         running.group.inspect(|id| self.groups.keep_said(cx, *id));
-        self.note_used(cx, (requester, command.session), &running);
+        self.note_used(cx, requester, &running);
         if let (shard, ReplicaKind::Fallback) = running.at {
             cx.fallbacks.transactions_count -= 1;
             self.saw_fallback(cx, command.session, shard);
@@ -454,13 +460,10 @@ impl Coordinator {
         let ended = self.end_running(cx, command);
         let ReplyTo { requester, is_sloppy, .. } = command.reply_to;
         let outcome = Outcome::Value(reply);
-        let first = ended.written.keys().next().map(|(_, shard)| *shard);
-        let Some(shard) = first.or(ended.rests_on) else {
+        let Some((shard, promise)) = ended.promise() else {
             cx.changes.hold(Some(requester));
             return self.reply(requester, outcome, is_sloppy);
         };
-        let promise =
-            Promise { level: ended.level(), is_tentative: ended.finality == Finality::Tentative };
         let written = self.take_written(cx, command, ended, &outcome);
         self.turn.join(cx, shard, promise, written, Some(Queued { requester, outcome, is_sloppy }));
     }
@@ -471,13 +474,13 @@ impl Coordinator {
         let AtomicCommand { id, reply_to, is_killed, .. } = *command;
         let Admitted { at: (_, kind), ref written, finality, .. } = ended;
         if finality != Finality::Final && ended.is_irrevocable(cx) {
-            written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
+            written.shards().for_each(|shard| self.settle_shard(cx, shard));
         }
         // Another primary may have spent the same rights meanwhile.
         let is_lost =
             |shard| !self.primaries.leads(cx.now, shard) && !cx.topology.is_sole_owner(shard);
         let is_deposed = ended.is_deposed
-            || written.iter().any(|((_, shard), ops)| writes_account(ops) && is_lost(*shard));
+            || written.iter().any(|(shard, ops)| writes_account(ops) && is_lost(*shard));
         let requester = reply_to.requester;
         cx.changes.hold(Some(requester));
         let outcome = if is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
@@ -520,10 +523,10 @@ impl Coordinator {
         outcome: &Outcome,
     ) -> Written {
         if !ended.written.is_empty() {
-            let shards = ended.written.keys().map(|(_, shard)| *shard);
+            let shards = ended.written.shards();
             self.issue_receipt(cx, command.reply_to, (ended.at.0, shards), ended.level(), outcome);
         }
-        ended.written.into_iter().map(|((_, shard), ops)| (shard, ops)).collect()
+        ended.written.into_parts()
     }
 
     /// Replicates a transaction with a request for each part.

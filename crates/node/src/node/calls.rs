@@ -11,7 +11,7 @@ use wire::Message;
 
 use super::Node;
 use crate::coordinator::transactions::RunTime;
-use crate::event::{AtomicCommand, Bundle, Outbox, UnitId};
+use crate::event::{AtomicCommand, Bundle, Outbox, RequestId, UnitId};
 
 impl Node<dyn Store> {
     /// Commits a transaction. `reply` is sent once enough owners have its writes.
@@ -24,7 +24,10 @@ impl Node<dyn Store> {
     ) {
         self.cx.now = now;
         self.with_outbox(out, move |node| {
-            if node.deferred.is_empty() && node.coordinator.may_commit_in_turn(&node.cx, &command) {
+            if node.deferred.is_empty()
+                && !command.is_from_afar
+                && node.coordinator.may_commit_in_turn(&node.cx)
+            {
                 node.coordinator.commit_in_turn(&mut node.cx, &command, reply);
                 return node.run_effects();
             }
@@ -72,7 +75,8 @@ impl Node<dyn Store> {
         let item = (key, Item::Field(field));
         cx.serves(shard)
             && cx.replicas.get_mut(shard).is_some_and(|replica| {
-                replica.point_read(&mut cx.store, item, time, |it| it.is_some()) == Ok(Some(true))
+                let found = replica.point_read(&mut cx.store, item, time, |it| it.is_some());
+                matches!(found, Ok(Some(true)))
             })
     }
 
@@ -155,6 +159,46 @@ impl Node<dyn Store> {
     pub fn run_in_place(&mut self, now: Instant, call: &Call) -> Option<(Outcome, Option<UnitId>)> {
         self.cx.now = now;
         self.coordinator.run_in_place(&mut self.cx, call)
+    }
+
+    /// Makes a transaction the current one, and returns its command; `None` when it must be a call.
+    /// Before any event, the driver commits it, gives it up or has it adopted.
+    pub fn begin_in_place<'a>(
+        &mut self,
+        now: Instant,
+        call: &'a Call,
+        out: &mut Outbox,
+    ) -> Option<&'a [u8]> {
+        self.cx.now = now;
+        if !self.coordinator.turn.is_open || !self.deferred.is_empty() {
+            return None;
+        }
+        // Those of earlier commands in place must not see the transaction half done.
+        if !self.cx.effects.is_empty() {
+            self.with_outbox(out, Self::run_effects);
+        }
+        self.coordinator.begin_in_place(&mut self.cx, call)
+    }
+
+    /// Forgets a transaction in place that [has missed a row](Self::has_transaction_missed).
+    pub fn give_up_in_place(&mut self) {
+        self.coordinator.give_up_in_place();
+    }
+
+    /// Whether a transaction in place that has ended needs no more than a write in place does.
+    #[must_use]
+    pub fn may_commit_in_place(&self) -> bool {
+        self.coordinator.may_commit_in_place(&self.cx)
+    }
+
+    /// Commits it. Its reply waits like that of [`Self::write_point`].
+    pub fn commit_in_place(&mut self, call: &Call) -> Option<UnitId> {
+        self.coordinator.commit_in_place(&mut self.cx, call)
+    }
+
+    /// Makes a call of a transaction in place, which the driver then suspends or finishes.
+    pub fn adopt_transaction(&mut self, request: RequestId, call: &Call) -> AtomicCommand {
+        self.coordinator.adopt_transaction(&self.cx, request, call)
     }
 
     /// Returns the number that tells this process from the node's earlier ones.

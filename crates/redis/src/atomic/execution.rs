@@ -378,7 +378,7 @@ impl Execution {
 
     /// Ends an execution that has paused, without running anything more: the interpreter must be
     /// free for the next.
-    pub fn abandon(mut self, now: Now, view: &ClusterView, world: &mut dyn World) {
+    pub fn abandon(&mut self, now: Now, view: &ClusterView, world: &mut dyn World) {
         (self.next, self.paused, self.brought) = (self.items.len(), None, Brought::Nothing);
         self.kill("Script abandoned.");
         while self.resume(now, view, world).is_none() {}

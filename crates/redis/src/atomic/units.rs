@@ -16,7 +16,7 @@ use crate::continuation::{Caller, Pending, Then};
 use crate::families::copies::target_of;
 use crate::hub::ClientHub;
 use crate::monitors;
-use crate::reply::{check_failures, unexpected_outcome};
+use crate::reply::ReplyShape;
 use crate::request::Request;
 use crate::session::Session;
 use crate::session::tracking::Caching;
@@ -200,17 +200,15 @@ impl Unit {
 
     /// Writes the reply that the executing node has encoded.
     pub(super) fn relay(&self, request: &Request<'_, '_>) -> Then {
-        let hub = self.header.wants_answer().then(|| Rc::clone(&request.session.hub));
+        if !self.header.wants_answer() {
+            return ReplyShape::Relayed.into();
+        }
+        let hub = Rc::clone(&request.session.hub);
         Then::write_any(move |outcomes, writer| {
-            // A second call stores the script of an `EVAL`, which has run even if that fails.
-            check_failures(&outcomes[..1])?;
-            let Some(Outcome::Value(reply)) = outcomes.first() else {
-                return Err(unexpected_outcome());
+            let [Outcome::Value(answer), ..] = outcomes else {
+                return ReplyShape::Relayed.write(outcomes, writer);
             };
-            match hub {
-                Some(hub) => writer.raw(open_answer(&hub, reply).1),
-                None => writer.raw(reply),
-            }
+            writer.raw(open_answer(&hub, answer).1);
             Ok(())
         })
     }

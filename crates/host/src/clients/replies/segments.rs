@@ -107,8 +107,8 @@ impl Replies {
                     break;
                 }
                 // Reads that are over the client's budget are refused one by one.
-                Some((outcome @ Outcome::Value(replies), work))
-                    if has_write || self.can_keep(outcome) =>
+                Some((Outcome::Value(replies), work))
+                    if has_write || self.can_keep(replies.len()) =>
                 {
                     self.relay(session, &first, replies, *work)
                 }

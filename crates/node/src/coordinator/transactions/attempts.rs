@@ -15,9 +15,10 @@ use crate::coordinator::disk_reads::{Miss, attempt};
 use crate::event::AtomicCommand;
 
 /// What a transaction needs to be admitted again.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Attempt {
-    incoming: IncomingCall,
+    /// `None` if it runs in place: the driver then still has its call.
+    incoming: Option<Box<IncomingCall>>,
     missed: Option<ReadId>,
 }
 
@@ -38,7 +39,8 @@ impl Admitted {
         let Some(own) = self.attempt.as_mut().filter(|_| call.keyspace != Keyspace::OWN) else {
             return execute(cx);
         };
-        let ahead_size = Some(own.incoming.disk_waits.ahead_size());
+        let waits = own.incoming.as_ref().map(|incoming| incoming.disk_waits);
+        let ahead_size = Some(waits.unwrap_or_default().ahead_size());
         attempt(cx, (shard, call), ahead_size, execute).unwrap_or_else(|read| {
             own.missed = Some(read);
             Err(CallError::Busy)
@@ -75,7 +77,7 @@ impl Coordinator {
             && !self.is_in_transaction()
             && let Some(admitted) = self.transactions.admitted.back_mut()
         {
-            admitted.attempt = Some(Box::new(Attempt { incoming, missed: None }));
+            admitted.attempt = Some(Attempt { incoming: Some(Box::new(incoming)), missed: None });
         }
     }
 
@@ -85,9 +87,9 @@ impl Coordinator {
         let running =
             running.expect("the driver runs every transaction, in the order of admission");
         assert!(running.written.is_empty(), "a write ends the attempt");
-        let Some(Attempt { incoming, missed: Some(read) }) = running.attempt.map(|it| *it) else {
+        let Some(Attempt { incoming: Some(incoming), missed: Some(read) }) = running.attempt else {
             unreachable!("only a transaction that has missed a row is given up");
         };
-        self.wait_for_disk(cx, Miss::Attempted(read), incoming, command.reply_to.ack_policy);
+        self.wait_for_disk(cx, Miss::Attempted(read), *incoming, command.reply_to.ack_policy);
     }
 }

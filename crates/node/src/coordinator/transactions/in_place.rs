@@ -1,0 +1,115 @@
+//! A local client's transaction begins in place if it need not wait for anything, and usually ends
+//! there. One that pauses, or whose writes cannot join the turn, is *adopted*: it gets the request
+//! and the place in its pipeline that it would have had as a call.
+//!
+//! Invariant: the node handles no event between its beginning and its commit or adoption.
+
+use api::{Call, Operation};
+
+use super::Finality;
+use super::attempts::Attempt;
+use crate::cluster::homes::Place;
+use crate::cluster::levels::AckPolicy;
+use crate::context::Context;
+use crate::coordinator::Coordinator;
+use crate::coordinator::pipelines::{Access, Sender};
+use crate::coordinator::turn::{consistency_of, is_local_transaction};
+use crate::coordinator::writes::{admit_call, are_shards_united};
+use crate::event::{AtomicCommand, ReplyTo, RequestId, Requester, UnitId};
+use crate::fallbacks::ReplicaKind;
+use crate::ledger::tracking::track_unreplicated;
+use crate::mutation::Mutation;
+use crate::primaries::route::Route;
+
+impl Coordinator {
+    /// Admits a transaction, and returns its command. A refusal is left to the call.
+    pub(crate) fn begin_in_place<'a>(
+        &mut self,
+        cx: &mut Context,
+        call: &'a Call,
+    ) -> Option<&'a [u8]> {
+        let Operation::Atomic { command, spans_all, .. } = &call.operation else { return None };
+        let session = call.session.filter(|_| !call.key.is_empty())?;
+        let shard = cx.topology.shard_of(&call.key);
+        let has_all_shards =
+            || are_shards_united(cx) && cx.serves_all() && self.sessions.needs_nothing(session);
+        if !self.is_routed_here(cx, shard, call)
+            || !self.transactions.admitted.is_empty()
+            || self.is_full(cx)
+            || self.pipelines.is_open(Sender::Session(session))
+            || *spans_all && !has_all_shards()
+            || !self.has_all(cx, shard, session)
+            || admit_call(cx, shard, call).is_err()
+            || self.disk_reads.begin(cx, shard, call).is_some()
+        {
+            return None;
+        }
+        self.add_admitted(cx, (shard, ReplicaKind::Owned), call, AckPolicy::WithPrimary, None);
+        self.transactions.admitted[0].attempt =
+            cx.store.has_any_rows_on_disk().then(Attempt::default);
+        self.sampler.sample(cx, shard, call);
+        Some(command)
+    }
+
+    /// Whether this node runs the call as primary, and asks nobody first.
+    fn is_routed_here(&self, cx: &Context, shard: u16, call: &Call) -> bool {
+        self.may_join(cx, shard, consistency_of(call))
+            && is_local_transaction(cx, call)
+            && matches!(cx.place_of(call), Place::Anywhere | Place::Here)
+            && self.primaries.route_to_primary(cx, shard, call) == Route::Here
+    }
+
+    /// Forgets a transaction in place that has missed a row.
+    pub(crate) fn give_up_in_place(&mut self) {
+        let running = self.transactions.admitted.pop_front();
+        assert!(running.is_some_and(|it| it.written.is_empty()), "a write ends the attempt");
+    }
+
+    pub(crate) fn may_commit_in_place(&self, cx: &Context) -> bool {
+        let running = &self.transactions.admitted[0];
+        cx.topology.is_sole_owner(running.at.0) && running.finality == Finality::Final
+            || self.may_commit_in_turn(cx)
+    }
+
+    /// Returns the unit that the reply must wait for.
+    pub(crate) fn commit_in_place(&mut self, cx: &mut Context, call: &Call) -> Option<UnitId> {
+        let ended = self.take_running(cx, call.session);
+        let is_alone = cx.topology.is_sole_owner(ended.at.0);
+        if let Some((shard, promise)) = ended.promise().filter(|_| !is_alone) {
+            let unit = self.turn.join(cx, shard, promise, ended.written.into_parts(), None);
+            return Some(unit).filter(|_| !cx.is_mutated(Mutation::TransactionAheadOfUnit));
+        }
+        for (shard, ops) in ended.written.iter() {
+            cx.unstable.insert(*shard);
+            track_unreplicated(cx, ops.len() as u64);
+        }
+        cx.changes.hold(None);
+        None
+    }
+
+    #[cold]
+    pub(crate) fn adopt_transaction(
+        &mut self,
+        cx: &Context,
+        request: RequestId,
+        call: &Call,
+    ) -> AtomicCommand {
+        let requester = Requester::Client(request);
+        if let Some(session) = call.session {
+            let position = self.pipelines.next_position(Sender::Session(session));
+            self.pipelines.begin(requester, position, Access::ALONE, call.operation.is_write());
+        }
+        let running = &mut self.transactions.admitted[0];
+        running.attempt = None;
+        let ack_policy = AckPolicy::WithPrimary;
+        AtomicCommand {
+            id: running.id,
+            command: Vec::new(),
+            confined_to: None,
+            is_from_afar: false,
+            is_killed: false,
+            session: call.session,
+            reply_to: ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, ack_policy },
+        }
+    }
+}
