@@ -25,6 +25,8 @@ const OPEN_COUNT_MAX: usize = 128;
 pub struct RealDisk {
     directory: PathBuf,
     files: BTreeMap<String, Opened>,
+    /// The second handle of the file that [`Disk::sync_task`] was last asked for.
+    flushed: Option<(String, Arc<File>)>,
     lock: Option<File>,
     helper: Option<Sender<BackgroundTask>>,
     /// Each unfinished [`Disk::sync_behind`] holds a reference.
@@ -57,6 +59,7 @@ impl RealDisk {
         Ok(Self {
             directory,
             files: BTreeMap::new(),
+            flushed: None,
             lock: None,
             helper: None,
             syncing: Arc::default(),
@@ -234,7 +237,11 @@ impl Disk for RealDisk {
 
     fn sync_task(&mut self, name: &str) -> io::Result<SyncTask> {
         self.opened(name)?.dirty_bytes = 0;
-        let file = self.reopen(name)?;
+        let (_, file) = match self.flushed.take().filter(|(last, _)| last == name) {
+            Some(kept) => self.flushed.insert(kept),
+            None => self.flushed.insert((name.into(), Arc::new(self.reopen(name)?))),
+        };
+        let file = Arc::clone(file);
         Ok(Box::new(move || file.sync_data()))
     }
 
@@ -256,6 +263,7 @@ impl Disk for RealDisk {
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.directory.join(from), self.directory.join(to))?;
+        self.flushed.take_if(|(name, _)| name == from || name == to);
         self.files.remove(to);
         if let Some(file) = self.files.remove(from) {
             self.files.insert(to.to_owned(), file);
@@ -264,6 +272,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
+        self.flushed.take_if(|(last, _)| last == name);
         // The space is freed on the last close, which the background thread does.
         let file = match self.files.remove(name) {
             Some(opened) => opened.file,
