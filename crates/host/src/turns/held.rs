@@ -55,15 +55,18 @@ impl<T> Held<T> {
         released
     }
 
-    /// Counts the held messages and replies.
-    pub(super) const fn count(&self) -> usize {
-        self.count
-    }
-
-    /// Counts the messages and replies that are still held after a flush up to `flushed`.
-    pub(super) fn count_behind(&self, flushed: Ticket) -> usize {
-        let behind = self.turns.iter().rev().take_while(|(ticket, ..)| *ticket > flushed);
-        behind.map(|(_, (count, _), _)| count).sum()
+    /// Counts the messages and replies of the turns that have written beyond `flushed`. The others,
+    /// such as one that only takes an acknowledgement, bring no writer for a flush to wait for.
+    pub(super) fn writers_count(&self, flushed: Ticket) -> usize {
+        let mut written = flushed;
+        let mut total = 0;
+        for (ticket, (count, _), _) in &self.turns {
+            if *ticket > written {
+                written = *ticket;
+                total += count;
+            }
+        }
+        total
     }
 
     /// Whether the node should stop taking input.
@@ -102,6 +105,20 @@ mod tests {
         copy.crash(Crash::PowerLosesAll);
         let mut store = open(&copy);
         store.entry(1, EntryId { actor: 1, counter }, &mut Vec::new()).unwrap()
+    }
+
+    #[test]
+    fn a_turn_that_writes_nothing_brings_no_writers() {
+        let mut store = open(&SimDisk::new(0));
+        let mut held = Held::new(usize::MAX, usize::MAX);
+        for counter in 1..=2 {
+            store.append(1, EntryId { actor: 1, counter }, &[1; 50]).unwrap();
+            store.write_turn().unwrap();
+            held.hold(store.flush_ticket(), (3, 0), "a write");
+            held.hold(store.flush_ticket(), (1, 0), "its acknowledgement");
+        }
+        assert_eq!(held.writers_count(store.flushed()), 6);
+        assert_eq!(held.writers_count(store.flush_ticket()), 0);
     }
 
     #[test]
@@ -150,7 +167,7 @@ mod tests {
         assert!(!held.is_full());
         held.hold(Ticket::default(), (1, 0), 'c');
         assert!(held.is_full());
-        assert_eq!(held.count(), 3);
+        assert_eq!(held.count, 3);
         assert_eq!(held.release(Ticket::default()), ['a', 'c']);
         assert!(!held.is_full());
         assert!(held.release(Ticket::default()).is_empty());
