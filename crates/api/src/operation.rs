@@ -277,7 +277,10 @@ impl Operation {
     /// Whether it may use any shard.
     #[must_use]
     pub const fn spans_all(&self) -> bool {
-        matches!(self, Self::Atomic { spans_all: true, .. } | Self::Commands(_))
+        matches!(
+            self,
+            Self::Atomic { spans_all: true, .. } | Self::Commands(Commands { shard: None, .. })
+        )
     }
 
     /// The node in whose datacenter it must run, if it names one.
@@ -323,6 +326,8 @@ pub fn last_of_each<T>(items: &[T], name: impl Fn(&T) -> &[u8]) -> Vec<&T> {
 pub struct Commands {
     /// As the client protocol has encoded them.
     pub bytes: Vec<u8>,
+    /// The shard of all their keys; `None` if one node is primary of all shards.
+    pub shard: Option<u16>,
     /// How many they are.
     pub count: u64,
     /// Whether any may write.
@@ -330,7 +335,7 @@ pub struct Commands {
     /// Their size with that of their replies, estimated.
     pub weight: usize,
 }
-codec::coded_struct!(Commands { count, is_write, weight, bytes });
+codec::coded_struct!(Commands { shard, count, is_write, weight, bytes });
 
 impl Commands {
     /// At this weight no further command is added.

@@ -197,6 +197,8 @@ pub struct AtomicCommand {
 pub struct Bundle {
     /// The segments, each with its length.
     pub(crate) bytes: Vec<u8>,
+    /// Its only shard, unless it is for the primary of all.
+    pub(crate) shard: Option<u16>,
     pub(crate) level: Level,
     pub(crate) reply_to: ReplyTo,
 }

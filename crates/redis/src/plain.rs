@@ -29,6 +29,7 @@ use crate::request::Request;
 use crate::request_class::RequestClass;
 use crate::row::Handler;
 use crate::session::{ReplyMode, Session};
+use crate::slot::shard_of;
 use crate::step::Step;
 use crate::users::User;
 
@@ -175,6 +176,13 @@ impl<'a> PlainCommand<'a> {
     #[inline]
     pub fn is_on_each(&self) -> bool {
         self.row.0.name == "mget"
+    }
+
+    /// Returns the shard of its first key; `None` if one node is primary of all.
+    #[must_use]
+    #[inline]
+    pub fn scope(&self, view: &ClusterView) -> Option<u16> {
+        (!view.has_one_primary).then(|| shard_of(self.key.key, view.shard_count))
     }
 
     /// Returns which item to prefetch, and whether the command writes it.

@@ -136,10 +136,14 @@ impl<'a> Load<'a> {
 
     /// A hash tag of a shard that a machine leads.
     fn tag_led_by(&self, at: usize) -> String {
+        let mut tags = (0..100).map(|number| format!("{{{number}}}"));
+        tags.find(|tag| self.is_led_by(at, tag)).expect("it leads some")
+    }
+
+    fn is_led_by(&self, at: usize, key: &str) -> bool {
         let shards = ShardCount::new(self.world.setup.shards.into()).expect("it is valid");
         let node = self.world.machines[at].node().expect("it is up");
-        let is_led = |tag: &String| node.own_term(shards.shard_of_key(tag.as_bytes()).0).is_some();
-        (0..100).map(|number| format!("{{{number}}}")).find(is_led).expect("it leads some")
+        node.own_term(shards.shard_of_key(key.as_bytes()).0).is_some()
     }
 
     /// How many shards each node has won, summed.
@@ -374,7 +378,7 @@ fn script_at_the_disk(seed: u64, mutation: Option<M>) -> Checked {
 
 /// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.
 fn check<Rule: Copy + Debug>(
-    scene: fn(u64, Option<Rule>) -> Checked,
+    scene: impl Fn(u64, Option<Rule>) -> Checked,
     count: u64,
     mutations: &[Rule],
 ) {

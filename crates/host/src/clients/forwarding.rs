@@ -42,7 +42,7 @@ enum End {
     /// The input has no further command that can be split.
     Input,
     Room,
-    /// The next command is not plain.
+    /// The next command is not plain, or of another shard.
     Other,
 }
 
@@ -52,7 +52,7 @@ impl State {
     pub(super) fn forward(&mut self, input: &[u8], incoming: &Incoming<'_>) -> Option<usize> {
         let Incoming { clients, client, .. } = *incoming;
         let is_forwarding = self.replies.is_forwarding();
-        let usable = if input.is_empty() { None } else { self.forwarding_rules(incoming) };
+        let usable = if input.is_empty() { None } else { self.forwarding_rules(input, incoming) };
         let Some((rules, settings)) = usable else {
             self.unparsed = if input.is_empty() { Unparsed::Nothing } else { Unparsed::Deferred };
             return is_forwarding.then_some(0);
@@ -82,11 +82,11 @@ impl State {
             let number = self.replies.next_segment();
             Header { origin, number, is_behind, settings }.put(&mut bytes);
             bytes.extend_from_slice(&segment.input);
-            let Segment { is_write, weight, .. } = segment;
+            let Segment { shard, is_write, weight, .. } = segment;
             let count = segment.commands.len() as u64;
             // Not while they are cut: if none is sent, the slice must be left for their calls.
             clients.work().spend_step(size, count);
-            let call = rules.call(Commands { bytes, count, is_write, weight });
+            let call = rules.call(Commands { bytes, shard, count, is_write, weight });
             clients.ask_one(client, self.replies.forward(segment), 0, call, *incoming.at);
         }
         self.ran_directly = false;
@@ -99,20 +99,32 @@ impl State {
     }
 
     /// `None` if the connection may not send a segment now.
-    fn forwarding_rules(&mut self, incoming: &Incoming<'_>) -> Option<(PlainRules, PlainSettings)> {
+    fn forwarding_rules(
+        &mut self,
+        input: &[u8],
+        incoming: &Incoming<'_>,
+    ) -> Option<(PlainRules, PlainSettings)> {
         let is_idle = self.replies.is_settled();
         if self.unbundled_rounds > 0 {
             self.unbundled_rounds -= u8::from(is_idle);
             return None;
         }
         let is_free = is_idle || self.replies.is_forwarding();
-        if self.ran_directly || !is_free || self.is_dismissed || !self.may_take() {
+        let is_primary = self.ran_directly && incoming.clients.view.borrow().has_one_primary;
+        if is_primary || !is_free || self.is_dismissed || !self.may_take() {
             return None;
         }
         let rules = self.session.plain_rules()?;
         let settings = self.session.plain_settings(incoming.now.instant)?;
         let node = incoming.clients.shared.node.borrow();
-        node.may_bundle(&rules.call(Commands::default())).then_some((rules, settings))
+        let view = incoming.clients.view.borrow();
+        let mut commands = Commands::default();
+        if !view.has_one_primary {
+            let mut args = SmallVec::<[&[u8]; 16]>::new();
+            resp::split_command(input, |word| args.push(word))?;
+            commands.shard = rules.find(&args)?.scope(&view);
+        }
+        node.may_bundle(&rules.call(commands)).then_some((rules, settings))
     }
 
     /// Groups plain commands into segments. Those before the first write have one of their own, so
@@ -136,6 +148,13 @@ impl State {
             let is_small = size <= size_max && reply_size <= Commands::WEIGHT_MAX;
             let Some(command) = rules.find(&args).filter(|_| is_small) else { return End::Other };
             let row = command.row;
+            let shard = command.scope(&view);
+            let last = segments.last().or_else(|| self.replies.last_segment());
+            if last.is_some_and(|last| last.shard != shard)
+                || shard.is_some() && command.is_on_each()
+            {
+                return End::Other;
+            }
             if rules.checks_calls()
                 && command.point.is_none()
                 && rules.prepare(&mut self.session, row, &args, now, &view).is_none()
@@ -146,7 +165,7 @@ impl State {
                 last.weight < Commands::WEIGHT_MAX && (last.is_write || !row.is_write())
             };
             if !segments.last().is_some_and(fits) {
-                segments.push(Segment::new(row.is_write()));
+                segments.push(Segment::new(shard, row.is_write()));
             }
             let last = segments.last_mut().expect("one was added");
             last.commands.push(SentCommand { row, class: rules.class(row), size });

@@ -9,13 +9,15 @@
 //! place as far as it can, and keeps none of it for later. The follower's driver starts what is
 //! left as ordinary calls; it also keeps the segments of a connection in order.
 //!
+//! In a sharded cluster a bundle, like a unit, is of one shard.
+//!
 //! Invariants: a bundle is sent once. An error that is not in doubt means that none of it has run.
 //! Its answer waits for every unit that it has joined, so segments that only read travel apart.
 
 use std::collections::BTreeMap;
 
 use api::{Call, CallError, Commands, Level, Operation, Outcome, SessionId};
-use causality::NodeId;
+use causality::{Clock, NodeId};
 use codec::{DecodeError, Reader, put_slice};
 
 use super::Coordinator;
@@ -34,9 +36,6 @@ use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 use crate::shard_set::ShardSet;
 
-/// The shard by which a bundle is routed: all have the same primary.
-const SHARD: u16 = 0;
-
 /// The bundles of this node's clients.
 #[derive(Debug, Default)]
 pub(crate) struct Bundles {
@@ -48,11 +47,13 @@ pub(crate) struct Bundles {
 #[derive(Debug)]
 struct Unsent {
     primary: NodeId,
-    /// That of its first segment, without the commands. It keeps its session only if the primary
-    /// may lack what that has seen, and then no other segment joins.
+    /// That of its first segment, without the commands. A bundle of all shards keeps its session if
+    /// the primary may lack what that has seen, and then no other segment joins.
     call: Call,
     commands: Commands,
     members: Vec<Member>,
+    /// In a bundle of one shard, what its sessions together have seen of that.
+    seen: Clock,
 }
 
 /// Who waits for the replies to a segment.
@@ -79,7 +80,8 @@ impl Bundles {
 }
 
 impl Unsent {
-    fn add(&mut self, member: Member, segment: &Commands) {
+    fn add(&mut self, member: Member, segment: &Commands, seen: &Clock) {
+        self.seen.union(seen);
         put_slice(&mut self.commands.bytes, &segment.bytes);
         self.commands.is_write |= segment.is_write;
         self.commands.count += segment.count;
@@ -91,12 +93,14 @@ impl Unsent {
 impl Coordinator {
     /// Returns the other node that could run a call's commands in place.
     pub(crate) fn primary_for_bundles(&self, cx: &Context, call: &Call) -> Option<NodeId> {
-        let Route::Primary(node) = self.primaries.route_to_primary(cx, SHARD, call) else {
+        let Operation::Commands(Commands { shard: only, .. }) = call.operation else { return None };
+        let shard = routing_shard(only);
+        let Route::Primary(node) = self.primaries.route_to_primary(cx, shard, call) else {
             return None;
         };
-        let is_usual = are_shards_united(cx)
+        let is_usual = (only.is_some() || are_shards_united(cx))
             && is_one(call.read)
-            && is_met_by_primary(cx, SHARD, call.write)
+            && is_met_by_primary(cx, shard, call.write)
             && !cx.membership.homes.foreign.contains(call.keyspace);
         is_usual.then_some(node)
     }
@@ -111,13 +115,20 @@ impl Coordinator {
         };
         let segment = std::mem::take(segment);
         let member = Member { request, session };
-        if self.sessions.is_covered_by(session, primary)
-            || cx.is_mutated(Mutation::BundleWithoutNeeds)
-        {
+        let is_covered = self.sessions.is_covered_by(session, primary)
+            || cx.is_mutated(Mutation::BundleWithoutNeeds);
+        let shard = segment.shard.filter(|_| !is_covered);
+        let seen = match shard.map(|shard| self.sessions.needs_of(cx, call.session, shard, false)) {
+            None | Some(Needs::Nothing) => Clock::new(),
+            Some(Needs::Clock(clock)) => clock,
+            Some(_) => return self.fail(Requester::Client(request), CallError::SessionAhead),
+        };
+        if is_covered || segment.shard.is_some() {
             call.session = None;
         }
         let fits = |one: &Unsent| {
-            one.primary == primary
+            one.commands.shard == segment.shard
+                && one.primary == primary
                 && one.call.session == call.session
                 && one.call.write == call.write
                 && one.commands.is_write == segment.is_write
@@ -125,25 +136,31 @@ impl Coordinator {
                 && one.members[0].request.user() == request.user()
         };
         if let Some(bundle) = self.bundles.find(session, fits) {
-            return bundle.add(member, &segment);
+            return bundle.add(member, &segment, &seen);
         }
-        let mut new = Unsent { primary, call, commands: Commands::default(), members: Vec::new() };
-        new.add(member, &segment);
+        let commands = Commands { shard: segment.shard, ..Commands::default() };
+        let mut new = Unsent { primary, call, commands, members: Vec::new(), seen: Clock::new() };
+        new.add(member, &segment, &seen);
         self.bundles.unsent.push(new);
     }
 
     /// Forwards the bundles, before anything can change their links.
     pub(crate) fn send_bundles(&mut self, cx: &mut Context) {
-        for Unsent { primary, mut call, commands, members } in
+        for Unsent { primary, mut call, commands, members, seen } in
             std::mem::take(&mut self.bundles.unsent)
         {
             let first = members[0].request;
             self.bundles.sent.insert(first, members);
             self.primaries.counts.forwarded += commands.count;
+            let shard = routing_shard(commands.shard);
             call.operation = Operation::Commands(commands);
-            let needs = self.sessions.needs_of_transaction(cx, call.session, SHARD, Some(primary));
+            let needs = if seen.is_empty() {
+                self.sessions.needs_of_transaction(cx, call.session, shard, Some(primary))
+            } else {
+                Needs::Clock(seen)
+            };
             let incoming =
-                IncomingCall::new(Requester::Bundle(first), SHARD, call, needs, cx.deadline());
+                IncomingCall::new(Requester::Bundle(first), shard, call, needs, cx.deadline());
             self.forward_to(cx, primary, incoming, Role::Primary(None), Vec::new());
         }
     }
@@ -190,8 +207,9 @@ impl Coordinator {
         needs: &Needs,
         commands: Commands,
     ) {
-        let has_seen =
-            |clock| cx.replicas.get(SHARD).is_some_and(|it| it.covers_except_retired(clock));
+        let Commands { bytes, shard, .. } = commands;
+        let replica = cx.replicas.get(routing_shard(shard));
+        let has_seen = |clock| replica.is_some_and(|it| it.covers_except_retired(clock));
         let has_all = match needs {
             Needs::Nothing => true,
             Needs::Clock(clock) => has_seen(clock),
@@ -206,17 +224,18 @@ impl Coordinator {
         }
         let ack_policy = AckPolicy::WithPrimary;
         let reply_to = ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, ack_policy };
-        cx.out.bundles.push(Bundle { bytes: commands.bytes, level, reply_to });
+        cx.out.bundles.push(Bundle { bytes, shard, level, reply_to });
     }
 
     /// Returns `None` if the bundle is refused after all. Each of its calls checks its own lease.
     pub(crate) fn begin_bundle(&mut self, cx: &Context, bundle: &Bundle) -> Option<Answer> {
-        if !self.turn.is_open || !are_shards_united(cx) {
+        if !self.turn.is_open || bundle.shard.is_none() && !are_shards_united(cx) {
             self.fail(bundle.reply_to.requester, CallError::NoPrimary);
             return None;
         }
         let bytes = Vec::with_capacity(bundle.bytes.len());
-        Some(Answer { bytes, used: Used::default(), begun: self.turn.mark() })
+        let begun = self.turn.mark(cx, routing_shard(bundle.shard));
+        Some(Answer { bytes, used: Used::default(), begun })
     }
 
     pub(crate) fn end_segment(&mut self, answer: &mut Answer, replies: &[u8]) {
@@ -237,7 +256,7 @@ impl Coordinator {
         // The receipt vouches for what was only read, too: that may have been tentative.
         if !used.written.is_empty() {
             let shards = Vec::from_iter(used.touched.iter());
-            let shards = (SHARD, shards.iter().copied());
+            let shards = (routing_shard(bundle.shard), shards.iter().copied());
             self.issue_receipt(cx, bundle.reply_to, shards, bundle.level, &outcome);
         }
         let id = self.transactions.new_id();
@@ -249,6 +268,11 @@ impl Coordinator {
             self.transactions.await_parts(id, units_count, reply);
         }
     }
+}
+
+/// The shard by which a bundle is routed: its only one, or any if all have the same primary.
+fn routing_shard(only: Option<u16>) -> u16 {
+    only.unwrap_or(0)
 }
 
 fn read_segment<'a>(reader: &mut Reader<'a>) -> Result<(Used, &'a [u8]), DecodeError> {

@@ -1,4 +1,4 @@
-//! Clients of a follower, whose commands reach the primary in bundles.
+//! Pipelines whose commands reach the primary in bundles, or run there as transactions in place.
 
 use std::collections::VecDeque;
 
@@ -9,15 +9,30 @@ use super::{Checked, Load, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
 use crate::mutation::Mutation;
+use crate::operator::Change;
 use crate::setup::Setup;
 
 /// How many commands a client sends before another takes its place.
 const COMMANDS_COUNT: usize = 24;
 
+/// Appends, and then works in proportion to its argument.
+const PUSH: &str = "return(redis.call('rpush',KEYS[1],1)+0*#('x'):rep(ARGV[1]):upper())";
+
+/// How the clients' commands take effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Bundles,
+    /// Each shard has a primary of its own, and some nodes do not own it.
+    ShardedBundles,
+    /// The clients are at the primary, and send scripts among their commands. Some of those pause.
+    InPlace,
+}
+
 /// A client that appends to a list of its own, and sends without waiting for replies.
 struct Appender {
     connection: Connection,
     key: String,
+    way: Way,
     sent_count: usize,
     pushed_count: usize,
     /// The length that each command in flight must answer with; `None` for an error.
@@ -28,10 +43,12 @@ struct Appender {
 }
 
 impl Appender {
-    fn new(load: &mut Load<'_>) -> Self {
+    fn new(load: &mut Load<'_>, way: Way, tag: &str) -> Self {
+        let is_at_primary = way == Way::InPlace && load.world.machines[0].node().is_some();
         Self {
-            connection: load.connect(1).connection,
-            key: format!("list{}", load.rng.u64(..)),
+            way,
+            connection: load.connect(usize::from(!is_at_primary)).connection,
+            key: format!("{tag}list{}", load.rng.u64(..)),
             sent_count: 0,
             pushed_count: 0,
             expected: VecDeque::new(),
@@ -51,6 +68,10 @@ impl Appender {
             let is_write = load.rng.u8(..4) > 0;
             self.pushed_count += usize::from(is_write);
             self.expected.push_back(Some(self.pushed_count));
+            if self.way == Way::InPlace && is_write && load.rng.u8(..4) > 0 {
+                let size = if load.rng.u8(..8) == 0 { 100_000 } else { 0 };
+                return format!("EVAL {PUSH} 1 {key} {size}");
+            }
             if is_write { format!("RPUSH {key} element") } else { format!("LLEN {key}") }
         }));
         self.sent_count += lines.len();
@@ -83,30 +104,40 @@ fn ask(load: &mut Load<'_>, connection: &mut Connection, line: &str) -> String {
     reply.as_ref().map_or_else(|| "-no reply".into(), show)
 }
 
-/// The primary fails, or is cut off, under overlapping pipelines.
-fn pipelines(seed: u64, mutation: Option<Mutation>) -> Checked {
-    let setup = Setup { mutation, ..few_shards(if seed % 3 == 2 { 5 } else { 3 }, None) };
+/// The primary fails, is cut off or runs out of disk, or a node joins, under overlapping pipelines.
+fn pipelines(way: Way, seed: u64, mutation: Option<Mutation>) -> Checked {
+    let mut setup = Setup { mutation, ..few_shards(if seed % 5 == 2 { 5 } else { 3 }, None) };
+    setup.faults.extend((seed % 5 == 4).then_some("members"));
+    match way {
+        Way::Bundles => {}
+        Way::ShardedBundles => setup.datacenters[0] += 1,
+        Way::InPlace => setup.work_divisor = 200,
+    }
     let mut load = Load::start(seed, &setup);
-    let mut clients = Vec::from_iter((0..3).map(|_| Appender::new(&mut load)));
+    let tag = &if way == Way::ShardedBundles { load.tag_led_by(0) } else { String::new() };
+    let mut clients = Vec::from_iter((0..3).map(|_| Appender::new(&mut load, way, tag)));
     let mut ended = Vec::new();
     for step in 0..160 {
         if step == 50 {
             let span_ms = 3_000;
-            let fault = match seed % 3 {
+            let fault = match seed % 5 {
                 0 => Fault::Crash { nodes: vec![0], kind: Crash::Process, span_ms },
                 1 => Fault::Cut { ways: vec![(0, 1)], span_ms },
                 // For good: otherwise the follower would bring back what only those two have.
-                _ => Fault::cut_off(&[0, 1], &setup, 1_000_000),
+                2 => Fault::cut_off(&[0, 1], &setup, 1_000_000),
+                3 => Fault::Full { node: 0, room: 0, span_ms },
+                _ => Fault::Members { change: Change::Join, seed },
             };
             load.world.inject(fault.into());
         }
         for client in &mut clients {
             if client.step(&mut load)? {
-                ended.push(std::mem::replace(client, Appender::new(&mut load)));
+                ended.push(std::mem::replace(client, Appender::new(&mut load, way, tag)));
             }
         }
         load.world.run_for(if step < 100 { 3 } else { 100 });
     }
+    load.run_for(20)?;
     let mut reader = load.connect(2).connection;
     for Appender { key, acknowledged, pushed_count, .. } in ended {
         let length = ask(&mut load, &mut reader, &format!("LLEN {key}"));
@@ -118,23 +149,28 @@ fn pipelines(seed: u64, mutation: Option<Mutation>) -> Checked {
 }
 
 /// A session moves from a follower to one in a datacenter that lacks what it has written or read.
-fn moving_session(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = Setup { datacenters: vec![3, 3], ..few_shards(3, mutation) };
+fn moving_session(is_sharded: bool, seed: u64, mutation: Option<M>) -> Checked {
+    let mut setup = Setup { datacenters: vec![3, 3], ..few_shards(3, mutation) };
+    setup.coordination.spreads_primaries = is_sharded;
     let mut load = Load::start(seed, &setup);
+    let key = load.tag_led_by(0);
+    let set = &format!("SET {key} new");
+    let get = &format!("GET {key}");
+    let follower = if load.is_led_by(3, &key) { 4 } else { 3 };
     load.world.inject(Fault::cut_off(&[0, 1, 2], &setup, 1_000_000).into());
-    let [mut other, mut first, mut second] = [0, 1, 4].map(|at| load.connect(at).connection);
+    let [mut other, mut first, mut second] = [0, 1, follower].map(|at| load.connect(at).connection);
     if seed.is_multiple_of(2) {
-        ask(&mut load, &mut first, "SET key new");
+        ask(&mut load, &mut first, set);
     } else {
-        ask(&mut load, &mut other, "SET key new");
-        ask(&mut load, &mut first, "GET key");
+        ask(&mut load, &mut other, set);
+        ask(&mut load, &mut first, get);
     }
     let token = ask(&mut load, &mut first, "STARLING TOKEN");
     assert_eq!(ask(&mut load, &mut second, &format!("STARLING TOKEN SET {token}")), "OK");
-    let during = ask(&mut load, &mut second, "GET key");
+    let during = ask(&mut load, &mut second, get);
     load.world.end_faults();
     load.run_for(5_000)?;
-    let after = ask(&mut load, &mut second, "GET key");
+    let after = ask(&mut load, &mut second, get);
     let is_right = during.starts_with('-') && after == "new";
     if is_right { Ok(()) } else { Err(format!("it has read {during}, and then {after}")) }
 }
@@ -147,7 +183,16 @@ fn each_command_of_a_pipeline_runs_once_and_in_order_through_a_failover() {
         Mutation::Host(host::Mutation::SegmentInDoubtRepeated),
         Mutation::Node(M::BundleAheadOfUnit),
     ];
-    check(pipelines, 9, &mutations);
+    for way in [Way::Bundles, Way::ShardedBundles] {
+        check(|seed, mutation| pipelines(way, seed, mutation), 15, &mutations);
+    }
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn each_script_of_a_pipeline_runs_once_and_in_order_whether_or_not_it_pauses() {
+    let mutations = [Mutation::Node(M::TransactionAheadOfUnit)];
+    check(|seed, mutation| pipelines(Way::InPlace, seed, mutation), 15, &mutations);
 }
 
 #[test]
@@ -163,5 +208,13 @@ fn a_pipeline_that_is_not_plain_to_its_end_starts_however_short_a_slice_is() {
 
 #[test]
 fn a_session_keeps_its_guarantees_in_a_bundle() {
-    check(moving_session, 2, &[M::BundleWithoutNeeds, M::BundleNotSeen]);
+    let mutations = [M::BundleWithoutNeeds, M::BundleNotSeen];
+    check(|seed, mutation| moving_session(false, seed, mutation), 2, &mutations);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_session_keeps_its_guarantees_in_a_bundle_of_one_shard() {
+    let mutations = [M::BundleWithoutNeeds, M::BundleNotSeen];
+    check(|seed, mutation| moving_session(true, seed, mutation), 2, &mutations);
 }

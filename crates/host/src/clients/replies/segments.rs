@@ -28,6 +28,8 @@ pub(super) struct Segments {
 pub(crate) struct Segment {
     pub(crate) input: Vec<u8>,
     pub(crate) commands: SmallVec<[SentCommand; 1]>,
+    /// In a sharded cluster, the shard of all its keys.
+    pub(crate) shard: Option<u16>,
     pub(crate) is_write: bool,
     pub(crate) weight: usize,
     outcome: Option<(Outcome, Span)>,
@@ -42,8 +44,15 @@ pub(crate) struct SentCommand {
 }
 
 impl Segment {
-    pub(crate) fn new(is_write: bool) -> Self {
-        Self { input: Vec::new(), commands: SmallVec::new(), is_write, weight: 0, outcome: None }
+    pub(crate) fn new(shard: Option<u16>, is_write: bool) -> Self {
+        Self {
+            input: Vec::new(),
+            commands: SmallVec::new(),
+            shard,
+            is_write,
+            weight: 0,
+            outcome: None,
+        }
     }
 
     fn size(&self) -> usize {
@@ -55,6 +64,10 @@ impl Replies {
     #[inline]
     pub(crate) fn is_forwarding(&self) -> bool {
         !self.segments.sent.is_empty()
+    }
+
+    pub(crate) fn last_segment(&self) -> Option<&Segment> {
+        self.segments.sent.back()
     }
 
     /// How many further commands the bounds allow; at least one.
