@@ -5,8 +5,7 @@ use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
 use crate::args::{
-    distinct, is_keyword, owned, pairs, parse_amount, parse_amount_of_pairs, parse_float,
-    parse_integer,
+    distinct, is_keyword, owned, parse_amount, parse_amount_of_pairs, parse_float, parse_integer,
 };
 use crate::continuation::Then;
 use crate::refusal::Refusal;
@@ -90,8 +89,8 @@ pub(crate) const COMMANDS: &[Row] = &[
 
 fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], args) = request.split_args();
-    let fields = pairs(args)?.into_iter();
-    let fields = fields.map(|(field, value)| (field.to_vec(), value.to_vec())).collect();
+    let (fields, []) = args.as_chunks() else { return Err(Refusal::Arity) };
+    let fields = fields.iter().map(|[field, value]| (field.to_vec(), value.to_vec())).collect();
     request.call(key, Operation::MapSet { fields }, shape)
 }
 

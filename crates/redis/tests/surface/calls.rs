@@ -128,8 +128,8 @@ fn hashes() {
             .map(|(field, value)| (field.as_bytes().to_vec(), value.as_bytes().to_vec()))
             .collect()
     };
-    let once = fields(&[("b", "3"), ("a", "2")]);
-    check("HSET k a 1 b 3 a 2", &[("k", Operation::MapSet { fields: once })]);
+    let given = fields(&[("a", "1"), ("b", "3"), ("a", "2")]);
+    check("HSET k a 1 b 3 a 2", &[("k", Operation::MapSet { fields: given })]);
     check("HGET k a", &[("k", Operation::MapGet { fields: all(&["a"]) })]);
     check("HEXISTS k a", &[("k", Operation::MapGet { fields: all(&["a"]) })]);
     check("HMGET k a b a", &[("k", Operation::MapGet { fields: all(&["a", "b", "a"]) })]);
