@@ -125,6 +125,8 @@ pub(crate) struct Memtable {
     changed_count: usize,
     eviction: Eviction,
     dropped: Vec<Dropped>,
+    /// See [`Self::free_emptied`].
+    emptied: Vec<(u16, u32)>,
     /// The shard, slot and hash of the group that was found last. A command uses its key's group
     /// many times in a row.
     recent: (u16, u32, u64),
@@ -148,6 +150,7 @@ impl Memtable {
             changed_count: 0,
             eviction: Eviction::default(),
             dropped: Vec::new(),
+            emptied: Vec::new(),
             recent: (0, u32::MAX, 0),
         }
     }

@@ -129,6 +129,7 @@ impl DurableStore {
             self.evict(STEPS_OF_TURN);
         }
         self.memtable.free_dropped();
+        self.memtable.free_emptied(STEPS_OF_TURN);
         self.turns_since_disk_check += 1;
         if self.turns_since_disk_check >= TURNS_PER_DISK_CHECK {
             self.check_disk()?;

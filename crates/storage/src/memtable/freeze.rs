@@ -32,6 +32,8 @@ pub(crate) struct Freeze {
     /// The groups, by shard and slot, and the shards that were dropped before they were written.
     dropped_groups: BTreeMap<(u16, u32), Group>,
     dropped_shards: BTreeMap<u16, Box<ShardRows>>,
+    /// The groups that had no live row when they were written.
+    emptied: Vec<(u16, u32)>,
     /// The bytes and the count of the frozen rows.
     changed: (usize, usize),
 }
@@ -120,6 +122,7 @@ impl Memtable {
             pre_images_bytes: 0,
             dropped_groups: BTreeMap::new(),
             dropped_shards: BTreeMap::new(),
+            emptied: Vec::new(),
             changed: (self.changed_bytes, self.changed_count),
         });
         self.shards.rows.iter_mut().for_each(|(_, rows)| rows.freeze());
@@ -132,8 +135,27 @@ impl Memtable {
     pub(crate) fn freeze_done(&mut self) {
         let freeze = self.freeze.take().expect("a freeze is ended once");
         self.flushed = freeze.epoch;
+        self.emptied.extend(freeze.emptied);
         self.shards.rows.iter_mut().for_each(|(_, rows)| drop(rows.thaw()));
         self.eviction.fruitless_rounds = 0;
+    }
+
+    /// Frees up to `count` deleted groups whose tombstones a table has. Otherwise they would stay
+    /// until memory is short, and then push live rows out with them.
+    pub(crate) fn free_emptied(&mut self, count: usize) {
+        for _ in 0..count {
+            let Some((shard, slot)) = self.emptied.pop() else {
+                return self.emptied.shrink_to_fit();
+            };
+            // The slot may have been given to another group, or its shard dropped.
+            let rows = self.shards.rows.get(shard).filter(|it| (slot as usize) < it.slot_count());
+            if let Some(group) = rows.map(|rows| rows.group(slot))
+                && group.epoch <= self.flushed
+                && group.has_only_tombstones()
+            {
+                self.remove_group(shard, self.seed.hash(shard, group.key()), slot);
+            }
+        }
     }
 
     /// Counts the frozen rows as changed again, after a failed checkpoint.
@@ -213,6 +235,9 @@ impl Memtable {
                 let before = group.bytes();
                 group.remove_tombstones(self.flushed);
                 self.bytes = self.bytes + group.bytes() - before;
+                if group.has_only_tombstones() {
+                    freeze.emptied.push((shard, slot));
+                }
             }
             group.is_memory_only = false;
             let group = freeze.dropped_groups.get(&(shard, slot)).unwrap_or(group);

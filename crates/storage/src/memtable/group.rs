@@ -197,6 +197,15 @@ impl Group {
         }
     }
 
+    pub(crate) fn has_only_tombstones(&self) -> bool {
+        match &self.body {
+            Body::One(one) => one.row().1.is_none(),
+            Body::Few(few) => few.rows().all(|(_, _, value)| value.is_none()),
+            Body::Many(many) => many.removed_count == many.len(),
+            Body::Gone(_) => false,
+        }
+    }
+
     /// Whether no run of tombstones can be long.
     pub(crate) fn has_few_tombstones(&self) -> bool {
         !matches!(&self.body, Body::Many(many) if many.removed_count > OPENING_MAX)

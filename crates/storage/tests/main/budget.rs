@@ -344,3 +344,24 @@ fn later_writes_work_off_the_compaction_backlog() {
     let count = store.usage().table_count;
     assert!(count <= 6, "{count} tables are left");
 }
+
+#[test]
+fn deleted_groups_leave_memory_without_a_shortage() {
+    let disk = SimDisk::new(0);
+    let options = Options { free_bytes_min: 0, ..Options::default() };
+    let mut store = DurableStore::open(disk.process(), disk.process(), options).unwrap().0;
+    let mut sizes = Vec::new();
+    for round in 1..=20_u32 {
+        for number in round * 2_000..(round + 1) * 2_000 {
+            let row = Row { shard: 0, group: &number.to_be_bytes(), column: b"c" };
+            store.put(row, &[0; 100]).unwrap();
+            store.delete(Row { group: &(number - 2_000).to_be_bytes(), ..row }).unwrap();
+        }
+        store.begin_checkpoint();
+        while store.maintain(1 << 20).unwrap() == Work::More {}
+        store.write_turn().unwrap();
+        sizes.push(store.usage().rows_bytes);
+    }
+    assert!(sizes[19] < sizes[4] * 5 / 4, "{sizes:?}");
+    assert!(!store.has_any_rows_on_disk());
+}
