@@ -80,11 +80,24 @@ impl DurableStore {
     #[must_use]
     pub fn is_write_stalled(&self) -> bool {
         let is_behind = self.checkpointing.is_some() || self.memtable.changed_count() > 0;
-        let reserve = self.options.memory_bytes / RESERVE_PART;
+        let reserve = self.memory_bytes() / RESERVE_PART;
         // A transaction has a budget of its own, and no checkpoint could end the stall.
         is_behind
             && !self.is_in_transaction()
             && self.memtable.bytes() > self.rows_bytes_max + reserve / 2
+    }
+
+    /// Lowers the memory budget, or with `None` restores the configured one.
+    pub fn limit_memory(&mut self, bytes: Option<usize>) {
+        if std::mem::replace(&mut self.memory_limit, bytes) != bytes {
+            self.share_memory();
+        }
+    }
+
+    /// Returns the memory budget in force.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.options.memory_bytes.min(self.memory_limit.unwrap_or(usize::MAX))
     }
 
     /// Evicts all that can be read again, as if memory had been short.
@@ -113,14 +126,16 @@ impl DurableStore {
     /// Splits the memory left by outlines and buffers between the caches and the memtable. Indexes
     /// and filters get what they need, up to half: without them each lookup reads several times.
     pub(super) fn share_memory(&mut self) {
-        let reserve = self.options.memory_bytes / RESERVE_PART;
-        let rest = self.options.memory_bytes.saturating_sub(self.other_bytes() + reserve);
+        let reserve = self.memory_bytes() / RESERVE_PART;
+        let rest = self.memory_bytes().saturating_sub(self.other_bytes() + reserve);
         let wanted: usize = self.tables.iter().map(|table| table.partition_bytes()).sum();
         let partition_bytes = wanted.min(rest / 2);
         let rest = rest - partition_bytes;
-        let block_bytes = if self.tables.is_empty() { 0 } else { rest / 4 };
+        // A limit is made to fit the rows, and no block is looked up while they do.
+        let has_all_rows = self.memory_limit.is_some() && self.memtable.has_kept_all();
+        let block_bytes = if self.tables.is_empty() || has_all_rows { 0 } else { rest / 4 };
         self.caches.resize(block_bytes, partition_bytes);
-        self.rows_bytes_max = (rest - block_bytes).max(self.options.memory_bytes / ROWS_PART_MIN);
+        self.rows_bytes_max = (rest - block_bytes).max(self.memory_bytes() / ROWS_PART_MIN);
     }
 
     /// Enforces the budgets at the end of a turn.

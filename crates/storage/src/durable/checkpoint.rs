@@ -146,9 +146,11 @@ impl DurableStore {
         self.disk.is_behind()
     }
 
-    /// The dirty bytes that trigger a checkpoint.
+    /// The dirty bytes that trigger a checkpoint. A limit leaves little room beside the live rows,
+    /// and only a checkpoint frees tombstones.
     pub(super) fn changed_bytes_max(&self) -> usize {
-        CHANGED_BYTES_MAX.min(self.rows_bytes_max / 3)
+        let part = if self.memory_limit.is_some() { 6 } else { 3 };
+        CHANGED_BYTES_MAX.min(self.rows_bytes_max / part)
     }
 
     /// Does about `bytes` of background work: the running checkpoint first, then compaction.

@@ -71,6 +71,7 @@ impl DurableStore {
             reads: super::read_ahead::Reads::default(),
             pins: super::pins::Pins::default(),
             loads: BTreeMap::new(),
+            memory_limit: None,
             rows_bytes_max: options.memory_bytes,
             scratch: Vec::new(),
             is_checkpoint_asked: false,
