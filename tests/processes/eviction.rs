@@ -55,7 +55,7 @@ fn an_expiry_is_notified_once_at_every_node() {
 
 #[test]
 fn keys_are_evicted_only_if_configured_and_are_counted() {
-    let lone = start::lone("redis_parameters = [\"maxmemory 100kb\"]");
+    let lone = start::lone("");
     let mut client = lone.client(1);
     let value = "v".repeat(1_000);
     for number in 0..150 {
@@ -65,9 +65,11 @@ fn keys_are_evicted_only_if_configured_and_are_counted() {
         let key = format!("ends:{number}");
         client.call(&["SET", &key, &value, "EX", &(1_000 + number).to_string()]).unwrap();
     }
+    configure(&mut client, &[("maxmemory", "100kb")]);
+    assert!(races::ask(&mut client, "SET more v").contains("OOM command not allowed"));
     assert_eq!(number(&mut client, &["DBSIZE"]), 300, "eviction is off");
 
-    configure(&mut client, &[("maxmemory", "200kb"), ("maxmemory-policy", "volatile-ttl")]);
+    configure(&mut client, &[("maxmemory", "250kb"), ("maxmemory-policy", "volatile-ttl")]);
     let wait_for = |client: &mut Client, most: i64| {
         let start = now();
         while number(client, &["DBSIZE"]) > most {
@@ -133,4 +135,26 @@ fn expired_keys_make_room_before_a_live_key_is_evicted_while_a_node_is_down() {
     }
     assert_eq!(number(&mut client, &["DBSIZE"]), 51);
     up.stop();
+}
+
+#[test]
+fn a_script_above_the_limit_goes_by_its_flags_and_a_restored_key_by_its_idle_time() {
+    let lone = start::lone("");
+    let mut client = lone.client(1);
+    assert!(client.set("k", "v"));
+    let dump = client.call(&["DUMP", "k"]).unwrap();
+    let restore: [&[u8]; 6] =
+        [b"RESTORE", b"old", b"0", dump.as_bytes().unwrap(), b"IDLETIME", b"900"];
+    assert!(!client.call(&restore).unwrap().is_error());
+    assert!((900..960).contains(&number(&mut client, &["OBJECT", "IDLETIME", "old"])));
+    configure(&mut client, &[("maxmemory", "1")]);
+    for (script, is_refused) in [
+        ("#!lua\nreturn 1", true),
+        ("#!lua flags=no-writes\nreturn 1", false),
+        ("#!lua flags=allow-oom\nreturn redis.call('incr', 'n')", false),
+        ("return redis.call('incr', 'n')", true),
+    ] {
+        let reply = client.call(&["EVAL", script, "0"]).unwrap();
+        assert_eq!(reply.is_error(), is_refused, "{script}: {reply:?}");
+    }
 }

@@ -67,6 +67,22 @@ impl Operation {
         class(self).0 == BlindWrite
     }
 
+    /// Returns whether the operation counts as a use of its key. As in Redis, asking for its
+    /// existence, type or expiry does not. A batch that begins so and only reads is an inspection,
+    /// such as `OBJECT`, `MEMORY USAGE` or an export.
+    #[must_use]
+    #[inline]
+    pub fn is_use(&self) -> bool {
+        match self {
+            Self::Exists | Self::Type | Self::ExpiryOf | Self::Version | Self::Watch => false,
+            Self::Delete | Self::Evict | Self::Use(_) => false,
+            Self::Batch(batch) => {
+                self.is_write() || batch.parts.first().is_some_and(|part| part.operation.is_use())
+            }
+            _ => true,
+        }
+    }
+
     /// Returns whether the outcome reveals the key's content, beyond its existence, type, size and
     /// the presence of a given member.
     #[must_use]
@@ -118,11 +134,13 @@ fn class(operation: &Operation) -> Class {
         | O::Type
         | O::Version
         | O::Watch
+        | O::Use(_)
         | O::Name(_)
         | O::SetContains { .. }
         | O::SetCount
         | O::MapCount => (Read, Metadata),
         O::Delete
+        | O::Evict
         | O::ExpireAt { .. }
         | O::ExpireIf { .. }
         | O::SetRemove { .. }

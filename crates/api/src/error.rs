@@ -166,6 +166,9 @@ pub enum CallError {
         /// The requested staleness bound.
         bound_ms: u64,
     },
+    /// The data is above `maxmemory`, and nothing can be evicted. Nothing was written.
+    #[error("command not allowed when used memory > 'maxmemory'.")]
+    AboveMemoryLimit,
     /// The node is short of memory or disk. Nothing was written; removals are still accepted.
     #[error("the node is short of {what}: writes are refused until space is freed")]
     Full {
@@ -202,6 +205,7 @@ coded_enum!(CallError {
     13 => TooManySiblings { count, limit },
     20 => TooStale { bound_ms },
     21 => Full { what },
+    22 => AboveMemoryLimit,
     27 => NoPrimary,
     30 => NotASketch,
     31 => BadContext,

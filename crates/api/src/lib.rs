@@ -34,7 +34,7 @@ pub use call::{Call, CallOrder};
 pub use changes::{ChangeKind, KeyChange, Listeners};
 pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;
-pub use eviction::EvictionPolicy;
+pub use eviction::{CacheSettings, EvictionPolicy, Exemptions, UseOperation};
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use home::{Away, Home, Keyspaces};
 pub use keyspace::{

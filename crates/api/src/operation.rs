@@ -52,6 +52,10 @@ pub enum Operation {
     },
     /// Removes the key, of any type. Returns `Integer` 1 if it existed, else 0.
     Delete,
+    /// Like `Delete`, but never a logout, since the session may be in use elsewhere.
+    Evict,
+    /// Reads or changes when and how often the key was used.
+    Use(crate::UseOperation),
     /// Returns `Integer` 1 if the key exists, else 0.
     Exists,
     /// Returns the key's type as `Type`.
@@ -263,6 +267,8 @@ coded_enum!(Operation {
     37 => MapReplace { fields },
     38 => Bounded(operation),
     39 => ElementSiblings { name },
+    40 => Evict,
+    41 => Use(operation),
     48 => Text(operation),
     200 => OnShard { shard, operation },
     201 => Batch(batch),

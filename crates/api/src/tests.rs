@@ -54,6 +54,8 @@ fn operations() -> Vec<Operation> {
         Operation::ExpireAt { at: Millis(7) },
         Operation::Persist,
         Operation::ExpiryOf,
+        Operation::Evict,
+        Operation::Use(UseOperation::Set { idle_ms: 9, frequency: Some(200) }),
         Operation::SetAdd { members: members.clone() },
         Operation::SetRemove { members: members.clone() },
         Operation::SetMembers,

@@ -312,6 +312,7 @@ impl From<CallError> for Problem {
             | CallError::HeldUp
             | CallError::AfterUnanswered
             | CallError::Full { .. }
+            | CallError::AboveMemoryLimit
             | CallError::TooManyReceipts
             | CallError::Killed
             | CallError::Elsewhere(_) => Self::busy(&detail),

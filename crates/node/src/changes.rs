@@ -53,8 +53,7 @@ impl Changes {
     /// that was only deleted keeps that event, unless deleting it is what the name means.
     pub(crate) fn rename(&mut self, first: usize, key: KeyAddress<'_>, name: ChangeKind) {
         use ChangeKind::{
-            CopyTo, Created, Deleted, Evicted, Expired, MoveFrom, MoveTo, RenameFrom, RenameTo,
-            Restore,
+            CopyTo, Created, Deleted, Expired, MoveFrom, MoveTo, RenameFrom, RenameTo, Restore,
         };
         let is_created = |one: &KeyChange| {
             (one.keyspace, &one.key[..], one.kind) == (key.keyspace, key.key, Created)
@@ -68,7 +67,7 @@ impl Changes {
                 && !matches!(one.kind, Created | Expired)
         };
         let mut parts = self.said.iter_mut().skip(first).filter(is_part).rev().peekable();
-        let is_removal = matches!(name, RenameFrom | MoveFrom | Evicted);
+        let is_removal = matches!(name, RenameFrom | MoveFrom);
         if parts.peek().is_some_and(|last| last.kind != Deleted || is_removal) {
             parts.for_each(|part| part.kind = part.kind.unnamed());
             is_renewed.then(|| self.say(key, Created));

@@ -12,6 +12,7 @@ use replica::Replica;
 use storage::{ByShard, Store};
 use wire::{Fitness, Message};
 
+use crate::cache::Cache;
 use crate::changes::Changes;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
@@ -68,7 +69,9 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) diverged: BTreeSet<(u16, NodeId)>,
     /// This node's, as of the last round.
     pub(crate) fitness: Fitness,
-    pub(crate) deletes: Deletes,
+    /// The keyspaces whose new strings get logins, so that a delete beats concurrent overwrites.
+    pub(crate) winning_deletes: api::Keyspaces,
+    pub(crate) cache: Cache,
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,
     /// By shard, the first dot of a suspended transaction: a crash would take it back.
@@ -116,15 +119,6 @@ pub struct Delivered {
     pub by_exchange: u64,
     /// Completed snapshot syncs.
     pub snapshot_syncs: u64,
-}
-
-/// When a delete beats the concurrent overwrites of a string.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Deletes {
-    /// The keyspaces whose new strings get logins.
-    pub(crate) win_in: api::Keyspaces,
-    /// The batch that runs is an eviction. That is no logout: the session may be in use elsewhere.
-    pub(crate) is_evicting: bool,
 }
 
 /// Statistics of the cleanup after deleted and expired keys.
@@ -237,11 +231,6 @@ impl Context {
         self.clock.is_certain()
             || self.is_mutated(Mutation::TimeTrusted)
             || self.is_mutated(Mutation::WallClockFollowed)
-    }
-
-    /// The size of the clients' data in this node's shards.
-    pub(crate) fn client_bytes(&self) -> u64 {
-        self.replicas.values().map(Replica::client_bytes).sum()
     }
 
     pub(crate) fn steady_time(&self) -> Micros {

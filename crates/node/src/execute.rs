@@ -26,7 +26,7 @@ use std::hint::cold_path;
 
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
-use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
+use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation, UseOperation};
 use causality::Millis;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
@@ -80,6 +80,7 @@ pub(crate) fn execute(
             None => execute_batch(cx, primaries, (shard, kind), call, batch),
         },
         Operation::Version | Operation::Watch => read_version(cx, shard, kind, call),
+        Operation::Use(operation) => run_use(cx, (shard, kind), call, *operation),
         _ => execute_on_key(cx, primaries, shard, kind, call),
     };
     if is_unit && let Some(replica) = cx.replicas.get_mut(shard) {
@@ -107,10 +108,40 @@ fn read_version(
     Ok((Outcome::Integer(version), Vec::new()))
 }
 
+#[inline(never)]
+fn run_use(
+    cx: &mut Context,
+    (shard, kind): (u16, ReplicaKind),
+    call: &Call,
+    operation: UseOperation,
+) -> Result<Executed, CallError> {
+    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    let now = cx.time();
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
+    let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
+    let outcome = match (operation, replica.usage(&mut *rows, key, now, cx.cache.rules)?) {
+        (UseOperation::Get, None) => Outcome::Nothing,
+        (UseOperation::Get, Some(usage)) => {
+            let idle_ms = now.minus(usage.used_at.0).0.cast_signed();
+            Outcome::Integers(vec![idle_ms, usage.frequency.into()])
+        }
+        (_, None) => Outcome::Integer(0),
+        (UseOperation::Touch, Some(_)) => {
+            replica.uses.note(key.hash(), now, cx.cache.rules);
+            Outcome::Integer(1)
+        }
+        (UseOperation::Set { idle_ms, frequency }, Some(_)) => {
+            let frequency = frequency.map(|count| count.try_into().unwrap_or(u8::MAX));
+            replica.uses.set(key.hash(), now.minus(idle_ms), frequency);
+            Outcome::Integer(1)
+        }
+    };
+    Ok((outcome, Vec::new()))
+}
+
 /// What an operation needs to know of the cluster, besides the cells of its key.
 enum Inputs<'a> {
     None,
-    Eviction,
     Stream(&'a StreamOperation, Box<StreamReplication>),
     Bounded(&'a BoundedOperation, Box<Accounting>),
 }
@@ -135,7 +166,6 @@ impl<'a> Inputs<'a> {
                 cold_path();
                 Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?.into())
             }
-            Operation::Delete if cx.deletes.is_evicting => Self::Eviction,
             _ => Self::None,
         })
     }
@@ -147,7 +177,7 @@ impl<'a> Inputs<'a> {
         self,
         is_uneven: &mut bool,
         cells: &mut Reader<'_>,
-        (operation, contexts): (&Operation, Contexts<'_>),
+        (Call { operation, .. }, contexts): (&Call, Contexts<'_>),
         draft: &mut Draft,
         said: &mut ChangeKinds,
     ) -> Evaluated {
@@ -156,7 +186,6 @@ impl<'a> Inputs<'a> {
         }
         match self {
             Self::None => run(cells, operation, draft, said, contexts),
-            Self::Eviction => Ok(outcomes::integer(keys::remove(cells, draft, said)?)),
             Self::Stream(one, replication) => streams::run(cells, one, *replication, draft, said),
             Self::Bounded(one, mut accounting) => {
                 cold_path();
@@ -182,9 +211,8 @@ fn execute_on_key(
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let contexts = Contexts { secret: &cx.config.secret, cluster: cx.config.cluster, shard, key };
     let history = cx.history_of(call.keyspace, kind);
-    let deletes_win = cx.deletes.win_in.contains(call.keyspace);
-    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind);
-    let replica = replica.ok_or(CallError::NoOwner)?;
+    let deletes_win = cx.winning_deletes.contains(call.keyspace);
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let mut draft =
         Draft::new(replica.next_dot()).with_history(history).with_deletes_winning(deletes_win);
     let elements_max = cx.config.coordination.command_elements_max;
@@ -198,8 +226,7 @@ fn execute_on_key(
     reader.set_budget(elements_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
-    let asked = (&call.operation, contexts);
-    let outcome = inputs.run(&mut is_uneven, &mut reader, asked, &mut draft, &mut said);
+    let outcome = inputs.run(&mut is_uneven, &mut reader, (call, contexts), &mut draft, &mut said);
     let written = draft.changes().len();
     let ended =
         if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft, gathered_min) };
@@ -212,11 +239,13 @@ fn execute_on_key(
     }
     let outcome = outcome?;
     let may_be_emptied = ended?;
+    let is_use = reader.has_found_key() && call.operation.is_use();
     let open = reader.into_key();
     if !cx.store.commit_attempt() {
         cold_path();
         return Err(CallError::Busy);
     }
+    is_use.then(|| cx.cache.note_use(replica, open.hash(), read_time));
     if is_uneven {
         cold_path();
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
@@ -259,11 +288,12 @@ fn replica_of<'a>(
     fallbacks: &'a mut Fallbacks,
     shard: u16,
     kind: ReplicaKind,
-) -> Option<&'a mut Replica> {
-    match kind {
+) -> Result<&'a mut Replica, CallError> {
+    let replica = match kind {
         ReplicaKind::Owned => owned.get_mut(shard),
         ReplicaKind::Fallback => fallbacks.replica_mut(shard),
-    }
+    };
+    replica.ok_or(CallError::NoOwner)
 }
 
 /// Ends a draft; returns whether it may take the last element of a collection with settings.
@@ -290,9 +320,9 @@ fn commit(
     }
     let before = is_heard.then(|| Before::of(cx, primaries, shard, key));
     let time = cx.time();
-    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind);
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let rows = &mut *Rows::of(&mut cx.store, &mut cx.overlay);
-    let ops = replica.ok_or(CallError::NoOwner)?.mint_draft(rows, time, key, open, draft);
+    let ops = replica.mint_draft(rows, time, key, open, draft);
     let ops = ops.map_err(|error| replica_error(&error))?;
     before.inspect(|before| say(cx, (shard, key), *before, &said));
     Ok(ops)
@@ -307,7 +337,7 @@ fn remove_settings(
     now: Millis,
 ) -> Option<Vec<OwnedOp>> {
     let time = cx.time();
-    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind).ok()?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut draft = Draft::new(replica.next_dot());
     key::delete_expired(&mut replica.reader(&mut *rows, key, now).ok()?, &mut draft).ok()?;
@@ -333,6 +363,7 @@ fn run(
             strings::resolve(cells, value.as_deref(), *lifetime, &seen, draft, said)
         }
         Operation::Delete
+        | Operation::Evict
         | Operation::Exists
         | Operation::Type
         | Operation::ExpireAt { .. }
@@ -345,6 +376,7 @@ fn run(
         | Operation::Batch(_)
         | Operation::Stream(_)
         | Operation::Bounded(_)
+        | Operation::Use(_)
         | Operation::Name(_)
         | Operation::Watch
         | Operation::Version => Ok(Outcome::Failed(CallError::EmptyKey)),

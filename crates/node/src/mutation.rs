@@ -432,6 +432,8 @@ pub enum Mutation {
     LeaseOfTurn,
     /// A bundle is answered before other owners have its writes.
     BundleAheadOfUnit,
+    /// An owner knows only of the reads that it has served itself.
+    UsesNotShared,
     /// A transaction that has run in place is answered before other owners have its writes.
     TransactionAheadOfUnit,
     /// A session is not told what its commands in a bundle have seen and written.

@@ -43,7 +43,7 @@ use outage::Outage;
 pub use settings::is_cluster_parameter;
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
-pub use usage::{Eviction, ExpirySample, ProcessUsage};
+pub use usage::{ExpirySample, ProcessUsage};
 use waiters::Waiters;
 
 /// An effect on other clients or nodes, performed by the driver.
@@ -266,6 +266,7 @@ impl ClientHub {
         self.statistics.borrow_mut().set_thresholds(thresholds);
         let classes = settings.get("notify-keyspace-events").and_then(EventClasses::parse);
         self.classes.set(classes.unwrap_or_default());
+        self.usage.cache.set(settings.cache());
         self.limit_tracking();
         self.set_outage(self.outage());
     }

@@ -68,7 +68,7 @@ pub use hub::outage::Outage;
 pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{
-    ClientAction, ClientHub, Eviction, ExpirySample, Message, ProcessUsage, Push, UnblockReason,
+    ClientAction, ClientHub, ExpirySample, Message, ProcessUsage, Push, UnblockReason,
     is_cluster_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};

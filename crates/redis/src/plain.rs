@@ -284,6 +284,7 @@ impl Session {
     pub fn plain_rules(&self) -> Option<PlainRules> {
         let is_usual = self.reply_mode == ReplyMode::On
             && self.export.is_none()
+            && !self.no_touch
             && !self.is_caching()
             && !self.transaction.is_open()
             && !self.is_in_subscriber_mode()

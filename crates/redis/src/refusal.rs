@@ -110,7 +110,9 @@ pub fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
             writer.error_fmt(format_args!("BUSYGROUP {error}"));
         }
         CallError::NoRights => writer.error_fmt(format_args!("NORIGHTS {error}")),
-        CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
+        CallError::Full { .. } | CallError::AboveMemoryLimit => {
+            writer.error_fmt(format_args!("OOM {error}"));
+        }
         CallError::OtherShard => writer.error_fmt(format_args!("CROSSSLOT {error}")),
         CallError::OtherHome => writer.error_fmt(format_args!("CROSSHOME {error}")),
         CallError::SessionAhead

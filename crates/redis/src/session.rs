@@ -9,7 +9,7 @@ use std::cell::Ref;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use api::{CallOrder, Consistency, SessionId};
+use api::{CallOrder, Consistency, Exemptions, SessionId};
 use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
@@ -64,6 +64,10 @@ pub struct Session {
     pub(crate) caching: Option<Caching>,
     /// `READONLY` is set: reads go to the nearest owner.
     pub(crate) reads_near: bool,
+    /// `CLIENT NO-TOUCH` is on.
+    pub(crate) no_touch: bool,
+    /// The command that is being executed may write above `maxmemory`.
+    pub(crate) allow_oom: bool,
     pub(crate) on_doubt: OnDoubt,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) transaction: Transaction,
@@ -106,6 +110,8 @@ impl Session {
             read_keys: None,
             caching: None,
             reads_near: false,
+            no_touch: false,
+            allow_oom: false,
             on_doubt: OnDoubt::Close,
             reply_mode: ReplyMode::On,
             transaction: Transaction::new(Rc::clone(&info)),
@@ -201,6 +207,10 @@ impl Session {
             }
             _ => Telling::Plain,
         }
+    }
+
+    pub(crate) const fn exemptions(&self) -> Exemptions {
+        Exemptions { no_touch: self.no_touch, allow_oom: self.allow_oom }
     }
 
     fn has_defaults(&self) -> bool {
@@ -306,6 +316,7 @@ impl Session {
         self.set_database(Database::default());
         self.info.consistency.set(None);
         self.reads_near = false;
+        self.no_touch = false;
         self.on_doubt = OnDoubt::Close;
         self.set_name(&[]);
         self.reply_mode = ReplyMode::On;

@@ -48,6 +48,13 @@ pub(crate) enum MetadataState {
 }
 
 impl OpenKey {
+    /// Returns [`KeyAddress::hash`].
+    #[must_use]
+    #[inline]
+    pub fn hash(&self) -> u64 {
+        self.0.key.hash
+    }
+
     /// Points it to a key of which nothing has been read.
     #[inline]
     pub(crate) fn at(mut self, address: KeyAddress<'_>) -> Self {

@@ -15,6 +15,7 @@ use crate::format::{decode_cell, only_version};
 use crate::index::key_metadata::KeyMetadata;
 use crate::open_key::Buffers;
 use crate::replica::Replica;
+use crate::tracking::uses::UseRules;
 use crate::write::mint::{Minted, Unminted};
 
 /// The result of [`Replica::overwrite`].
@@ -24,10 +25,21 @@ pub struct Overwritten {
     pub dot: Option<Dot>,
     /// There was no previous value.
     pub is_new: bool,
+    /// There was no such key.
+    pub is_created: bool,
+}
+
+/// What a plain key has of an item.
+#[derive(Clone, Copy)]
+enum Found<'a> {
+    NoKey,
+    NoItem,
+    Row(&'a [u8]),
 }
 
 impl Replica {
-    /// Calls `see` with the value of a plain key at `now`, if it has one.
+    /// Calls `see` with the value of a plain key at `now`, if it has one. With `uses`, that counts
+    /// as a use of the key.
     ///
     /// # Errors
     /// The store failed.
@@ -35,19 +47,26 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         (key, item): (KeyAddress<'_>, Item<'_>),
-        now: Millis,
+        (now, uses): (Millis, Option<UseRules>),
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Result<Option<T>, ReplicaError> {
-        put_group(key, &mut self.scratch.group);
+        let mut has_key = true;
+        let hash = put_group(key, &mut self.scratch.group);
         let start = Row { shard: self.rows, group: &self.scratch.group, column: &[] };
-        let seen = with_row(store, start, item, &mut self.scratch.index, |row| {
-            let Some(row) = row else { return Some(see(None)) };
+        let seen = with_row(store, start, item, &mut self.scratch.index, |found| {
+            let Found::Row(row) = found else {
+                has_key = matches!(found, Found::NoItem);
+                return Some(see(None));
+            };
             let shown = match only_version(row) {
                 Some(only) => Some(only).filter(|only| !only.is_expired(now))?,
                 None => value_with_setting(row, item, now)?,
             };
             Some(see(Some(item.value_of(&shown)?)))
         })?;
+        if let (Some(rules), Some(Some(_)), true) = (uses, &seen, has_key) {
+            self.uses.note(hash, now, rules);
+        }
         Ok(seen.flatten())
     }
 
@@ -69,7 +88,13 @@ impl Replica {
             let Buffers { key: opened, before, column, payload } = open;
             before.clear();
             let start = Row { shard: this.rows, group: &opened.group, column: &[] };
-            let copy = |row: Option<&[u8]>| before.extend_from_slice(row.unwrap_or_default());
+            let mut is_created = false;
+            let copy = |found: Found<'_>| {
+                is_created = matches!(found, Found::NoKey);
+                if let Found::Row(row) = found {
+                    before.extend_from_slice(row);
+                }
+            };
             let Some(()) = with_row(store, start, item, column, copy)? else { return Ok(None) };
             let old = only_version(before).filter(is_plain).map(|only| only.dot);
             if old.is_none() && !before.is_empty() {
@@ -83,12 +108,12 @@ impl Replica {
                 }
             }
             if history == History::Own && matches!(item, Item::Member(_)) && old.is_some() {
-                return Ok(Some(Overwritten { dot: None, is_new: false }));
+                return Ok(Some(Overwritten { dot: None, is_new: false, is_created }));
             }
             item.put_column(column);
             item.put_payload(value, payload);
             let dot = this.mint_point(store, now, (key, open), old, on_minted)?;
-            Ok(Some(Overwritten { dot: Some(dot), is_new: old.is_none() }))
+            Ok(Some(Overwritten { dot: Some(dot), is_new: old.is_none(), is_created }))
         })
     }
 
@@ -160,16 +185,16 @@ fn with_row<T>(
     start: Row<'_>,
     item: Item<'_>,
     column: &mut Vec<u8>,
-    see: impl FnOnce(Option<&[u8]>) -> T,
+    see: impl FnOnce(Found<'_>) -> T,
 ) -> Result<Option<T>, ReplicaError> {
     let row = |column| Row { column, ..start };
     let is_only = |metadata: &[u8]| {
         KeyMetadata::only(metadata).is_some_and(|(kind, _)| kind == item.family() as u8)
     };
     let is_plain = match (item, store.opening(start.shard, start.group)) {
-        (_, Some([None, _])) => return Ok(Some(see(None))),
+        (_, Some([None, _])) => return Ok(Some(see(Found::NoKey))),
         (Item::String, Some([Some((first, value)), _])) => {
-            return Ok((first == REGISTER).then(|| see(Some(value))));
+            return Ok((first == REGISTER).then(|| see(Found::Row(value))));
         }
         (Item::String, None) => store.get(row(METADATA_COLUMN))?.is_none(),
         (_, Some([Some((METADATA_COLUMN, metadata)), second]))
@@ -186,7 +211,8 @@ fn with_row<T>(
         return Ok(None);
     }
     item.put_column(column);
-    Ok(Some(see(store.get(Row { column, ..start })?)))
+    let absent = if item == Item::String { Found::NoKey } else { Found::NoItem };
+    Ok(Some(see(store.get(Row { column, ..start })?.map_or(absent, Found::Row))))
 }
 
 /// The value of a string that has a setting beside it, as after `EXPIRE`, unless it has expired.

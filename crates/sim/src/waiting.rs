@@ -2,6 +2,7 @@
 //! over a slow link, and behind large values and long commands.
 
 mod bundles;
+mod cache;
 
 use std::fmt::Debug;
 
@@ -12,7 +13,7 @@ use node::{CoordinationConfig, Mutation as M};
 use placement::ShardCount;
 use storage::{Crash, DurableStore, Store};
 
-use crate::connections::connection::Connection;
+use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
 use crate::mutation::Mutation;
 use crate::setup::{Delay, Setup};
@@ -158,6 +159,16 @@ impl<'a> Load<'a> {
             (failed, won) => Err(format!("{failed} commands failed, {won} shards were won")),
         }
     }
+}
+
+/// Sends a command, and returns its reply if that comes within three seconds.
+fn ask(load: &mut Load<'_>, connection: &mut Connection, line: &str) -> String {
+    load.world.send(connection, &[line]);
+    let reply = (0..600).find_map(|_| {
+        load.world.run_for(5);
+        connection.reply()
+    });
+    reply.as_ref().map_or_else(|| "-no reply".into(), show)
 }
 
 /// The defaults, on nodes that all own everything and notice a silent link only late.

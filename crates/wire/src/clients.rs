@@ -40,6 +40,8 @@ pub enum ClientMessage {
         /// The changes, in order.
         changes: Vec<KeyChange>,
     },
+    /// By shard, the keys that were used at the sender lately, as its replica has encoded them.
+    Used(Vec<(u16, Vec<u8>)>),
 }
 coded_enum!(ClientMessage {
     1 => Published(publication),
@@ -48,6 +50,7 @@ coded_enum!(ClientMessage {
     4 => Busy(script, took),
     5 => Subscribed { is_renewal },
     6 => Changed { number, read, changes },
+    7 => Used(reports),
 });
 
 impl ClientMessage {
@@ -60,6 +63,7 @@ impl ClientMessage {
             Self::Ready(((_, key), _)) => key.len(),
             Self::Busy(script, _) => script.command.len(),
             Self::Subscribed { .. } => 0,
+            Self::Used(reports) => reports.iter().map(|(_, report)| report.len()).sum(),
             Self::Changed { read, changes, .. } => {
                 let read = read.iter().flat_map(|(_, keys)| keys).map(Vec::len);
                 read.chain(changes.iter().map(KeyChange::size)).sum()

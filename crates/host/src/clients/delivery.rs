@@ -178,6 +178,9 @@ impl Clients {
             ClientMessage::Changed { number, read, changes } => {
                 self.on_changes(from, number, read, &changes);
             }
+            ClientMessage::Used(reports) => {
+                self.shared.node.borrow_mut().merge_use_reports(&reports);
+            }
             ClientMessage::Subscribed { .. } => {}
         }
     }

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use api::{Call, Outcome};
+use api::{Call, Exemptions, Outcome};
 use causality::Millis;
 use cells::KeyAddress;
 use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
@@ -77,6 +77,13 @@ struct NodeWorld<'a> {
     slice: Slice<'a>,
 }
 
+impl Drop for NodeWorld<'_> {
+    fn drop(&mut self) {
+        self.node.set_origin(None);
+        self.node.set_exemptions(Exemptions::default());
+    }
+}
+
 impl World for NodeWorld<'_> {
     fn call(&mut self, call: Call) -> Outcome {
         let before = self.node.elements_count();
@@ -87,6 +94,14 @@ impl World for NodeWorld<'_> {
 
     fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {
         self.node.has_field(key, field)
+    }
+
+    fn set_exemptions(&mut self, exemptions: Exemptions) {
+        self.node.set_exemptions(exemptions);
+    }
+
+    fn is_out_of_memory(&self) -> bool {
+        self.node.is_out_of_memory()
     }
 
     fn prefetch(&mut self, calls: &[Call]) {
@@ -216,7 +231,6 @@ impl Clients {
         let slices =
             if is_new { FIRST_TURN_SLICES.div_ceil(self.shared.config.work_divisor) } else { 1 };
         let reply = (0..slices).find_map(|_| run.resume(at, view, &mut here));
-        here.node.set_origin(None);
         // Its calls have failed since the miss, so it has usually ended. Killing a script would
         // cost its user's Lua state.
         if here.node.has_transaction_missed() {

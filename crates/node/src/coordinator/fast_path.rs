@@ -100,8 +100,7 @@ impl Coordinator {
         {
             return None;
         }
-        let time = call_time(cx);
-        cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), time, see).ok()?
+        read_local(cx, shard, (key, item), see)
     }
 
     pub(crate) fn write_point(
@@ -115,6 +114,7 @@ impl Coordinator {
         if cx.membership.homes.foreign.contains(key.keyspace)
             || !self.has_all(cx, shard, session)
             || cx.store.admit().is_err()
+            || cx.cache.is_full
             || cx.read_ahead(shard, access).is_some()
         {
             return None;
@@ -280,14 +280,26 @@ pub(super) fn execute_point(
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     let mut ops = Vec::new();
     let outcome = if let PointOperation::Read(item) = operation {
-        let time = call_time(cx);
         let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
-        cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), time, see).ok()??
+        read_local(cx, shard, (key, item), see)?
     } else {
         let keep = &mut |op: &Op<'_>| ops = vec![OwnedOp::from(op)];
         operation.outcome(mint_point(cx, primaries, (shard, key), operation, keep)?)
     };
     Some((outcome, ops))
+}
+
+/// Reads one value of a plain key.
+#[inline]
+fn read_local<T>(
+    cx: &mut Context,
+    shard: u16,
+    (key, item): (KeyAddress<'_>, Item<'_>),
+    see: impl FnOnce(Option<&[u8]>) -> T,
+) -> Option<T> {
+    let time = call_time(cx);
+    let uses = (!cx.cache.exemptions.no_touch).then_some(cx.cache.rules);
+    cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), (time, uses), see).ok()?
 }
 
 /// Writes one value of a plain key, and gives the operation to `keep` if there is one.
@@ -304,21 +316,26 @@ fn mint_point(
     let history = cx.history_of(key.keyspace, ReplicaKind::Owned);
     let replica = cx.replicas.get_mut(shard)?;
     let store = &mut cx.store;
-    let (result, is_changed) = match operation {
+    let (result, is_changed, is_created) = match operation {
         PointOperation::Read(_) => return None,
         // The value needs its logins.
-        PointOperation::Write(Item::String, _) if cx.deletes.win_in.contains(key.keyspace) => {
+        PointOperation::Write(Item::String, _) if cx.winning_deletes.contains(key.keyspace) => {
             return None;
         }
         PointOperation::Write(item, value) => {
             let done =
                 replica.overwrite(store, time, (key, item), (value, history), keep).ok()??;
-            (PointResult::Written { is_new: done.is_new }, done.dot.is_some())
+            (PointResult::Written { is_new: done.is_new }, done.dot.is_some(), done.is_created)
         }
         PointOperation::Add(by) => {
-            (PointResult::Sum(replica.add(store, time, key, by, keep).ok()??.1), true)
+            let (_, sum) = replica.add(store, time, key, by, keep).ok()??;
+            (PointResult::Sum(sum), true, sum == by)
         }
     };
+    // A string's row says when it was written, so only a count would be missing.
+    if !is_created && (operation.item() != Item::String || cx.cache.rules.frequencies.is_some()) {
+        cx.cache.note_use(replica, key.hash(), time);
+    }
     if is_changed {
         say(cx, (shard, key), before, &[kind_of(operation, result)]);
     }

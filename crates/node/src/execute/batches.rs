@@ -4,7 +4,7 @@
 //! and does not undo the others. No write runs after one that the node has refused, at a limit for
 //! example, so a rename never removes a source that it could not copy.
 
-use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, ChangeKind, Operation, Outcome, TextError};
+use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
 use cells::types::counter::{self, Tally};
 use cells::types::key;
 use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl, Version};
@@ -43,8 +43,8 @@ pub(super) fn execute_batch(
     let elements_before = cx.counts.elements;
     let said_before = cx.changes.said_count();
     let mut failure = check_writes(cx, batch).err();
-    cx.deletes.is_evicting =
-        batch.parts.iter().any(|it| it.operation == Operation::Name(ChangeKind::Evicted));
+    let exemptions = cx.cache.exemptions;
+    cx.cache.exemptions.no_touch |= !call.operation.is_use();
     for part in &batch.parts {
         let outcome = match &part.operation {
             Operation::Name(name) => {
@@ -91,7 +91,7 @@ pub(super) fn execute_batch(
             }
         });
     }
-    cx.deletes.is_evicting = false;
+    cx.cache.exemptions = exemptions;
     Ok((Outcome::Batch(outcomes), ops))
 }
 

@@ -23,6 +23,11 @@ pub(super) fn run(
     }
     match operation {
         Operation::Delete => Ok(integer(delete(cells, draft, said)?)),
+        Operation::Evict => {
+            let is_done = key::delete(cells, draft)?;
+            said.extend(is_done.then_some(ChangeKind::Evicted));
+            Ok(integer(is_done))
+        }
         Operation::Type => Ok(Outcome::Type(
             key::kinds(cells)?.map_or(KeyType::None, |kinds| type_of(kinds.shown)),
         )),

@@ -134,7 +134,7 @@ impl Reaper {
         let seconds = cx.now.since(*self.begun.get_or_insert(cx.now)) / 1_000;
         let mut left = KEYS_PER_TURN << seconds.min(DOUBLINGS_MAX);
         for _ in 0..SHARDS_PER_TURN {
-            self.room.take_if(|room| room.shards_left == 0 || cx.client_bytes() <= room.bytes_max);
+            self.room.take_if(|room| room.shards_left == 0 || cx.data_size() <= room.bytes_max);
             let Some(shard) = cx.replicas.first_from(self.shard) else {
                 self.shard = 0;
                 self.begun = None;

@@ -75,7 +75,8 @@ impl Node<dyn Store> {
         let item = (key, Item::Field(field));
         cx.serves(shard)
             && cx.replicas.get_mut(shard).is_some_and(|replica| {
-                let found = replica.point_read(&mut cx.store, item, time, |it| it.is_some());
+                let found =
+                    replica.point_read(&mut cx.store, item, (time, None), |it| it.is_some());
                 matches!(found, Ok(Some(true)))
             })
     }
@@ -113,8 +114,12 @@ impl Node<dyn Store> {
         self.coordinator.turn.is_open = true;
     }
 
-    /// Sends what the calls of a turn have written, and whatever else calls in place have caused.
+    /// Evicts keys to make room for what the calls of a turn have written, and sends all that, with
+    /// whatever else calls in place have caused.
     pub fn end_turn(&mut self, out: &mut Outbox) {
+        if let Some(bytes_max) = self.cx.cache.settings.bytes_max {
+            self.enforce_limit(bytes_max);
+        }
         self.coordinator.turn.is_open = false;
         self.with_outbox(out, Self::seal);
     }
@@ -288,7 +293,8 @@ impl Node<dyn Store> {
     /// Whether waiting calls can go on now. A driver with a coarse timer wakes the node at once.
     #[must_use]
     pub fn has_ready_calls(&self) -> bool {
-        self.coordinator.pipelines.next_deadline().is_some()
+        self.evictor.is_behind
+            || self.coordinator.pipelines.next_deadline().is_some()
             || self
                 .coordinator
                 .forwards

@@ -10,7 +10,9 @@ use wire::{Fitness, Rank, ShardId};
 
 use super::Node;
 use super::deferring::Deferred;
+use super::eviction::Evictor;
 use crate::anti_entropy::AntiEntropy;
+use crate::cache::Cache;
 use crate::changes::Changes;
 use crate::cluster::bootstrap::{open_replica, resume_transfers};
 use crate::cluster::gossiping::saved_membership;
@@ -23,7 +25,7 @@ use crate::cluster::topology::Topology;
 use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::freshness::Settling;
-use crate::context::{Context, Counts, Deletes};
+use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
@@ -71,7 +73,6 @@ impl<S: Store + 'static> Node<S> {
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
         let peers = membership.others(config.me).into_iter().map(|it| (it, Peer::default()));
-        let unstable = replicas.shards().collect();
         let cx = Context {
             now,
             out: Outbox::default(),
@@ -86,6 +87,7 @@ impl<S: Store + 'static> Node<S> {
             membership,
             topology,
             peers: peers.collect(),
+            unstable: replicas.shards().collect(),
             replicas,
             fallbacks,
             transfers: Transfers::default(),
@@ -93,8 +95,8 @@ impl<S: Store + 'static> Node<S> {
             settling: Settling::resumed(saved.as_ref().map_or(Millis(0), |it| it.settled_until)),
             diverged: BTreeSet::new(),
             fitness: Fitness::default(),
-            deletes: Deletes::default(),
-            unstable,
+            winning_deletes: api::Keyspaces::default(),
+            cache: Cache::default(),
             unfinished: BTreeMap::new(),
             order: Order::default(),
             handouts: Handouts::default(),
@@ -134,6 +136,7 @@ impl<S: Store + 'static> Node<S> {
             anti_entropy: AntiEntropy::default(),
             maintenance: Maintenance::default(),
             startup: Startup::new(cx.now),
+            evictor: Evictor::default(),
             deferred: Deferred::default(),
             cold_messages: super::ColdMessages::default(),
             pins: super::archiving::Pins::default(),

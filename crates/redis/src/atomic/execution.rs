@@ -86,6 +86,7 @@ impl Execution {
         session.reseed(hub.next_seed());
         session.is_atomic = true;
         session.read_keys = header.tracks_reads.then(BTreeSet::new);
+        session.no_touch = header.no_touch;
         session.only_shard = header.only_shard;
         session.set_user(Some(header.user));
         enter(&mut session, header.context);
@@ -159,6 +160,7 @@ impl Execution {
             let user = self.session.user().unwrap_or_default();
             let _ = ScriptStore::new(world).keep(user, &Sha::of(text), text);
         }
+        world.set_exemptions(self.session.exemptions());
         self.check(world);
         while self.advance(now, view, world)? {
             // A script must start before execution yields, or there would be nothing to kill.
@@ -269,6 +271,8 @@ impl Execution {
         }
         admit_effects(command, world)?;
         let session = &mut self.session;
+        session.allow_oom = !command.flags.contains(&Flag::DenyOom);
+        world.set_exemptions(session.exemptions());
         session.note(command, now.instant);
         let permissions = authorize(session, command, args, now)?;
         let writer = &mut Writer::new(&mut self.answer.reply, session.protocol());

@@ -31,6 +31,7 @@ pub(super) struct Header {
     /// The client, if it has tracking enabled.
     pub(super) origin: Option<Origin>,
     pub(super) tracks_reads: bool,
+    pub(super) no_touch: bool,
     pub(super) brought: Brought,
     pub(super) checks: Vec<Check>,
 }
@@ -44,6 +45,7 @@ coded_struct!(Header {
     only_shard,
     origin,
     tracks_reads,
+    no_touch,
     brought,
     checks,
 });
@@ -107,6 +109,7 @@ impl Header {
             only_shard,
             origin: None,
             tracks_reads: false,
+            no_touch: false,
             brought: Brought::Nothing,
             checks: Vec::new(),
         }
@@ -163,6 +166,7 @@ mod tests {
             only_shard: Some(7),
             origin: Some((causality::NodeId(2), crate::ClientId(9))),
             tracks_reads: true,
+            no_touch: true,
             brought: Brought::Library(b"l".to_vec(), b"stored".to_vec()),
             checks: vec![Check { keyspace: cells::Keyspace(4), key: b"k".to_vec(), version: -5 }],
         };

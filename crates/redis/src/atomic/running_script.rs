@@ -65,6 +65,7 @@ pub struct RunningScript {
     is_function: bool,
     /// Whether it may be given up at a call that fails, and begin anew.
     pub(super) is_repeatable: bool,
+    pub(super) allow_oom: bool,
     has_written: bool,
     calls_count: u32,
     /// The caller's database: a script may select another for itself.
@@ -83,6 +84,7 @@ impl RunningScript {
             is_readonly: options.is_readonly,
             is_function: options.by == ScriptRef::Function,
             is_repeatable: false,
+            allow_oom: false,
             has_written: false,
             calls_count: 0,
             database: session.database(),
@@ -237,6 +239,9 @@ impl RunningScript {
             }
         };
         self.note_keys(session, (command, args), now, view);
+        session.allow_oom =
+            self.allow_oom || self.has_written || !command.flags.contains(&Flag::DenyOom);
+        world.set_exemptions(session.exemptions());
         monitors::note_script_command(session, args, now);
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use api::CallError;
 use lua::{Arguments, Callee, Flags, Job, Run, Sha};
 use resp::Writer;
 
@@ -26,6 +27,7 @@ impl ScriptCommand {
         writer: &mut Writer<'_>,
     ) -> Result<Option<RunningScript>, Refusal> {
         let hub = Rc::clone(&session.hub);
+        let is_out_of_memory = world.is_out_of_memory();
         let (scripts, mut store) = (&mut *hub.scripts.borrow_mut(), ScriptStore::new(world));
         let (mut running, loading) = match self {
             Self::Manage(_, manage) => {
@@ -45,6 +47,11 @@ impl ScriptCommand {
                     by => find_script(&mut scripts.catalog, by, words[1], brought, stored),
                 }?;
                 let (mut running, run) = prepare(session, options, &found, words)?;
+                // One that declares flags is refused before it runs, not at its first write.
+                if is_out_of_memory && found.flags.is_some_and(|it| !it.allow_oom && !it.no_writes)
+                {
+                    return Err(CallError::AboveMemoryLimit.into());
+                }
                 let (Callee::Script(script), true) = (found.callee, found.is_new) else {
                     running.begin(Job::Run(run), None);
                     return Ok(Some(running));
@@ -144,6 +151,7 @@ fn prepare(
     let is_readonly = is_readonly || flags.is_some_and(|flags| flags.no_writes);
     let mut running =
         RunningScript::new(session, Some(callee.clone()), RunOptions { is_readonly, by });
+    running.allow_oom = flags.is_some_and(|flags| flags.allow_oom);
     // A function can keep variables in its library. A script that catches errors could go on until
     // it is killed, which costs its user's Lua state.
     running.is_repeatable = matches!(callee, Callee::Script(script) if !script.mentions_pcall());

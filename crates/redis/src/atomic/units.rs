@@ -71,6 +71,7 @@ impl Unit {
             only_shard: place,
             origin: session.is_caching().then_some((request.view.me, session.id)),
             tracks_reads: session.caching.is_some_and(Caching::tracks_reads),
+            no_touch: session.no_touch,
             brought: Brought::Nothing,
             checks: Vec::new(),
         };
@@ -237,10 +238,11 @@ pub(crate) fn send_if_many_keys(request: &Request<'_, '_>) -> Option<Step> {
 #[inline]
 pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step {
     let Step::Calls { calls, pending } = &step else { return step };
-    // `NOLOOP` needs the writer's client id, which only a unit carries.
+    // `NOLOOP` needs the writer's client id, which only a unit carries, as it does `NO-TOUCH`.
     let needs_client_id = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
         && request.command.flags.contains(&Flag::Write);
-    let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id;
+    let no_touch = request.session.no_touch && request.command.touches_data();
+    let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id && !no_touch;
     let reads_shard = |call: &Call| {
         matches!(call.operation, Operation::OnShard { .. }) && !call.operation.is_write()
     };
@@ -251,7 +253,10 @@ pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step 
     // The cursor of a scan stays at this node, since the owner that is asked next may be another.
     let is_sent = |place: &Place| match place {
         None => !reads_elsewhere(request.session) || !request.command.name.ends_with("scan"),
-        Some(_) => request.command.flags.contains(&Flag::Write),
+        Some(_) => {
+            request.command.flags.contains(&Flag::Write)
+                || no_touch && !request.command.name.ends_with("scan")
+        }
     };
     place_of_request(request)
         .filter(is_sent)

@@ -1,6 +1,6 @@
 //! What an execution needs of the node that it runs on.
 
-use api::{Call, Outcome};
+use api::{Call, Exemptions, Outcome};
 use cells::KeyAddress;
 
 /// The services of the executing node.
@@ -11,6 +11,16 @@ pub trait World {
     /// Whether a map surely has a field, if that can be told without copying its value.
     fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {
         let _ = (key, field);
+        false
+    }
+
+    /// Sets those of the calls that follow, until execution yields or ends.
+    fn set_exemptions(&mut self, exemptions: Exemptions) {
+        let _ = exemptions;
+    }
+
+    /// Whether `maxmemory` refuses writes.
+    fn is_out_of_memory(&self) -> bool {
         false
     }
 

@@ -49,14 +49,14 @@ pub(crate) const COMMANDS: &[Row] =
             .run(list),
         subcommand("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
             .flags(ADMIN)
-            .run(accept_on_or_off),
+            .run(no_evict),
         subcommand(
             "no-touch",
             3,
             "7.2.0",
             "Control whether commands alter the access times of keys",
         )
-        .run(accept_on_or_off),
+        .run(no_touch),
         subcommand("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
             .flags(ADMIN)
             .run(pause),
@@ -134,13 +134,20 @@ fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
 
-/// `NO-EVICT` and `NO-TOUCH` have no effect: any client can be evicted, and reads leave no trace.
-fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mode = request.first_arg();
-    if !is_keyword(mode, "on") && !is_keyword(mode, "off") {
-        return Err(Refusal::Syntax);
-    }
+/// It has no effect: any client can be evicted.
+fn no_evict(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    is_on(request.first_arg())?;
     request.ok()
+}
+
+fn no_touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.no_touch = is_on(request.first_arg())?;
+    request.ok()
+}
+
+fn is_on(mode: &[u8]) -> Result<bool, Refusal> {
+    let is_on = is_keyword(mode, "on");
+    if is_on || is_keyword(mode, "off") { Ok(is_on) } else { Err(Refusal::Syntax) }
 }
 
 fn reply(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

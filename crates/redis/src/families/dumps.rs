@@ -1,6 +1,6 @@
 //! `DUMP` and `RESTORE`: a key as bytes. `SYNC`: all keys as a dump file.
 
-use api::{ChangeKind, Operation, Outcome};
+use api::{ChangeKind, Operation, Outcome, UseOperation};
 use rdb::Dialect;
 
 use crate::args::{lowercase, next_arg, parse_unsigned};
@@ -95,18 +95,20 @@ fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key, ttl, payload], mut args) = request.split_args();
     let (mut replaces, mut form) = (false, TimeFormat::MILLIS);
+    let mut idle_ms = None;
+    let mut frequency = None;
     while let Some(word) = args.split_off_first() {
         match lowercase(word).as_slice() {
             b"replace" => replaces = true,
             b"absttl" => form = TimeFormat::UNIX_MILLIS,
-            // `IDLETIME` and `FREQ` are only validated: accesses are not tracked.
-            b"idletime" => {
+            b"idletime" if frequency.is_none() => {
                 let text = "ERR Invalid IDLETIME value, must be >= 0";
-                parse_unsigned::<u64>(next_arg(&mut args)?, text)?;
+                let seconds: u64 = parse_unsigned(next_arg(&mut args)?, text)?;
+                idle_ms = Some(seconds.saturating_mul(1_000));
             }
-            b"freq" => {
+            b"freq" if idle_ms.is_none() => {
                 let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
-                parse_unsigned::<u8>(next_arg(&mut args)?, text)?;
+                frequency = Some(parse_unsigned::<u8>(next_arg(&mut args)?, text)?.into());
             }
             _ => return Err(Refusal::Syntax),
         }
@@ -128,5 +130,9 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     });
     let mut parts = target.write(content, expiry);
     parts.push(target.part(Operation::Name(ChangeKind::Restore)));
+    if idle_ms.is_some() || frequency.is_some() {
+        let given = UseOperation::Set { idle_ms: idle_ms.unwrap_or(0), frequency };
+        parts.push(target.part(Operation::Use(given)));
+    }
     request.call(key, checked_batch(checks, parts), then)
 }

@@ -1,6 +1,6 @@
 //! Keys of any type: existence, type and expiry.
 
-use api::Operation;
+use api::{Operation, UseOperation};
 
 use crate::args::{Conditions, distinct_slices, parse_integer};
 use crate::continuation::on_each;
@@ -40,7 +40,6 @@ pub(crate) const COMMANDS: &[Row] = &[
         .flags(READ_FAST)
         .keys(Keys::rest(1, &["RO"]))
         .run(exists),
-    // `TOUCH` only counts the keys: access times are not tracked.
     summing(
         "touch",
         "3.2.1",
@@ -48,7 +47,7 @@ pub(crate) const COMMANDS: &[Row] = &[
     )
     .flags(READ_FAST)
     .keys(Keys::rest(1, &["RO"]))
-    .run(exists),
+    .run(touch),
     row("type", 2, "1.0.0", "Determine the type stored at key")
         .flags(READ_FAST)
         .key(&["RO"])
@@ -89,6 +88,11 @@ fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Counts a key as often as it is named, as Redis does.
 fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.run_round(on_each(request.args_after_name(), &Operation::Exists), ReplyShape::Sum)
+}
+
+fn touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let operation = Operation::Use(UseOperation::Touch);
+    request.run_round(on_each(request.args_after_name(), &operation), ReplyShape::Sum)
 }
 
 fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {

@@ -1,15 +1,15 @@
 //! `OBJECT` and `MEMORY`: how keys are stored.
 //!
 //! Encodings are those that Redis would choose for a key of this type and size, since programs look
-//! at them; they do not reflect Starling's storage. `OBJECT` reports neither idle time nor access
-//! frequency: neither is tracked.
+//! at them; they do not reflect Starling's storage.
 
 use std::rc::Rc;
 
 use api::bounded::BoundedOperation;
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
 use api::{
-    CallError, KeyType, ListOperation, Operation, Outcome, Paged, TextOperation, ZsetOperation,
+    CallError, EvictionPolicy, KeyType, ListOperation, Operation, Outcome, Paged, TextOperation,
+    UseOperation, ZsetOperation,
 };
 use resp::Writer;
 
@@ -197,25 +197,35 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
 }
 
 fn freq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let settings = request.session.hub.settings.borrow();
-    let is_lfu = settings.get("maxmemory-policy").is_some_and(|policy| policy.ends_with("lfu"));
-    read_summary(request, move |_, _| {
-        if is_lfu {
-            return Err(Refusal::text("ERR access frequency is not tracked: reads leave no trace"));
-        }
-        Err(Refusal::text(
-            "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please \
-             note that when switching between policies at runtime LRU and LFU data will take some \
-             time to adjust.",
-        ))
-    })
+    read_use(request, true)
 }
 
 fn idle_time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_summary(request, |_, writer| {
-        writer.integer(0);
-        Ok(Next::Answered)
-    })
+    read_use(request, false)
+}
+
+/// As in Redis, the policy decides which of the two can be asked for.
+fn read_use(request: &Request<'_, '_>, wants_frequency: bool) -> Result<Step, Refusal> {
+    let is_lfu = matches!(request.session.hub.cache().policy, Some(EvictionPolicy::Lfu { .. }));
+    let then = Then::write(move |outcomes, writer| {
+        match outcomes {
+            [Outcome::Nothing] => writer.null(),
+            _ if wants_frequency != is_lfu => {
+                let why =
+                    if is_lfu { "selected, idle time" } else { "not selected, access frequency" };
+                return Err(Refusal::generic(format!(
+                    "An LFU maxmemory policy is {why} not tracked. Please note that when switching \
+                     between policies at runtime LRU and LFU data will take some time to adjust."
+                )));
+            }
+            [Outcome::Integers(found)] if let [idle_ms, frequency] = found[..] => {
+                writer.integer(if wants_frequency { frequency } else { idle_ms / 1_000 });
+            }
+            _ => return Err(unexpected_outcome()),
+        }
+        Ok(())
+    });
+    request.call(request.first_arg(), Operation::Use(UseOperation::Get), then)
 }
 
 fn reference_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

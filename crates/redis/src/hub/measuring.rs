@@ -1,31 +1,16 @@
 //! What the driver reports of the node's use of resources, and the limit that it enforces.
 
-use api::EvictionPolicy;
+use api::CacheSettings;
 use causality::Instant;
 
 use super::ClientHub;
-use super::usage::{Eviction, ExpirySample, ProcessUsage};
+use super::usage::{ExpirySample, ProcessUsage};
 
 impl ClientHub {
-    /// Returns `maxmemory`, if it is set.
+    /// Returns `maxmemory` and its policy.
     #[must_use]
-    pub fn bytes_max(&self) -> Option<u64> {
-        let bytes_max = self.settings.borrow().number("maxmemory");
-        Some(u64::try_from(bytes_max).unwrap_or(u64::MAX)).filter(|bytes| *bytes > 0)
-    }
-
-    /// Returns the eviction settings; `None` if eviction is off.
-    #[must_use]
-    pub fn eviction(&self) -> Option<Eviction> {
-        let settings = self.settings.borrow();
-        let samples = usize::try_from(settings.number("maxmemory-samples")).unwrap_or(usize::MAX);
-        let leaving = match settings.get("maxmemory-policy")? {
-            "allkeys-random" => EvictionPolicy::Any,
-            "allkeys-lru" | "allkeys-lfu" => EvictionPolicy::Oldest(samples.min(SAMPLES_MAX)),
-            "noeviction" => return None,
-            _ => EvictionPolicy::Ending,
-        };
-        Some(Eviction { bytes_max: self.bytes_max()?, leaving })
+    pub const fn cache(&self) -> CacheSettings {
+        self.usage.cache.get()
     }
 
     /// Records the node's key counts, which are added up by keyspace, and its data size.
@@ -66,40 +51,38 @@ impl ClientHub {
         self.usage.expired_count.set(count);
     }
 
-    /// Counts an evicted key.
-    pub fn note_evicted(&self) {
-        self.usage.evicted_count.set(self.usage.evicted_count.get() + 1);
+    /// Counts evicted keys.
+    pub fn note_evicted(&self, count: u64) {
+        self.usage.evicted_count.set(self.usage.evicted_count.get() + count);
     }
 }
 
 /// How long the statistics that only `INFO` needs are cached.
 const FRESH_MS: u64 = 500;
 
-/// The cap on `maxmemory-samples`.
-const SAMPLES_MAX: usize = 64;
-
 #[cfg(test)]
 mod tests {
+    use api::EvictionPolicy;
+
     use super::*;
 
     #[test]
     fn keys_are_evicted_only_if_configured() {
         let hub = ClientHub::default();
         let set = |name, value| hub.set(name, value).expect("the parameter takes the value");
-        assert_eq!(hub.eviction(), None);
         set("maxmemory", "1mb");
-        assert_eq!(hub.eviction(), None, "the policy is noeviction");
-        for (policy, leaving) in [
-            ("allkeys-lru", EvictionPolicy::Oldest(5)),
-            ("allkeys-random", EvictionPolicy::Any),
-            ("volatile-ttl", EvictionPolicy::Ending),
-            ("volatile-lfu", EvictionPolicy::Ending),
+        assert_eq!((hub.cache().bytes_max, hub.cache().policy), (Some(1 << 20), None));
+        for (name, policy, is_volatile) in [
+            ("allkeys-lru", EvictionPolicy::Lru, false),
+            ("allkeys-random", EvictionPolicy::Random, false),
+            ("volatile-ttl", EvictionPolicy::Ttl, true),
+            ("volatile-lfu", EvictionPolicy::Lfu { log_factor: 10, decay_minutes: 1 }, true),
         ] {
-            set("maxmemory-policy", policy);
-            assert_eq!(hub.eviction(), Some(Eviction { bytes_max: 1 << 20, leaving }));
+            set("maxmemory-policy", name);
+            assert_eq!((hub.cache().policy, hub.cache().is_volatile), (Some(policy), is_volatile));
         }
         set("maxmemory", "0");
-        assert_eq!(hub.eviction(), None);
+        assert_eq!(hub.cache().bytes_max, None);
     }
 
     /// Sizes are unsigned, and reading one of 64 bits used to panic.
@@ -107,6 +90,6 @@ mod tests {
     fn the_largest_memory_limit_can_be_read() {
         let hub = ClientHub::default();
         hub.set("maxmemory", &u64::MAX.to_string()).expect("Redis takes it too");
-        assert_eq!(hub.eviction(), None);
+        assert_eq!(hub.cache().bytes_max, Some(i64::MAX.unsigned_abs()));
     }
 }

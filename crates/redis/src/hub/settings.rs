@@ -7,8 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use api::{CacheSettings, EvictionPolicy};
+
 use super::events::EventClasses;
 use crate::reply::integer;
+
+/// The cap on `maxmemory-samples`.
+const SAMPLES_MAX: u8 = 64;
 
 /// The parameters, one per line.
 const TEXT: &str = include_str!("../settings.txt");
@@ -148,6 +153,29 @@ impl Settings {
         Some(self.changed.get(name).map_or(setting.default, String::as_str))
     }
 
+    pub(super) fn cache(&self) -> CacheSettings {
+        let number = |name| self.number(name).unsigned_abs();
+        let small = |name| u32::try_from(number(name)).unwrap_or(u32::MAX);
+        let policy = self.get("maxmemory-policy").and_then(|policy| policy.split_once('-'));
+        CacheSettings {
+            bytes_max: Some(number("maxmemory")).filter(|bytes| *bytes > 0),
+            policy: policy.map(|(_, order)| match order {
+                "lru" => EvictionPolicy::Lru,
+                "lfu" => EvictionPolicy::Lfu {
+                    log_factor: small("lfu-log-factor"),
+                    decay_minutes: small("lfu-decay-time"),
+                },
+                "ttl" => EvictionPolicy::Ttl,
+                _ => EvictionPolicy::Random,
+            }),
+            is_volatile: policy.is_some_and(|(keys, _)| keys == "volatile"),
+            samples_count: number("maxmemory-samples")
+                .try_into()
+                .unwrap_or(u8::MAX)
+                .min(SAMPLES_MAX),
+        }
+    }
+
     /// Returns a numeric parameter, saturating. Panics for any other name.
     pub(crate) fn number(&self, name: &'static str) -> i64 {
         let value = self.get(name).and_then(|value| value.parse::<i128>().ok());
@@ -166,6 +194,8 @@ pub fn is_cluster_parameter(name: &str) -> bool {
                 | "maxmemory"
                 | "maxmemory-policy"
                 | "maxmemory-samples"
+                | "lfu-log-factor"
+                | "lfu-decay-time"
                 | "busy-reply-threshold"
                 | "redis-mode"
                 | "sentinel-names"

@@ -4,17 +4,8 @@
 
 use std::cell::Cell;
 
-use api::EvictionPolicy;
+use api::CacheSettings;
 use causality::Instant;
-
-/// The memory limit and eviction policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Eviction {
-    /// The limit on the size of keys and values.
-    pub bytes_max: u64,
-    /// Which keys are evicted first.
-    pub leaving: EvictionPolicy,
-}
 
 /// Expiry statistics from a sample of a keyspace.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +37,7 @@ pub(crate) struct Usage {
     pub(crate) expiries: Cell<[ExpirySample; api::KEYSPACE_COUNT as usize]>,
     pub(crate) process: Cell<Option<ProcessUsage>>,
     pub(super) measured: Cell<Option<Instant>>,
+    pub(super) cache: Cell<CacheSettings>,
     pub(crate) bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
     /// The expired keys since the start, and what that was at the last `CONFIG RESETSTAT`.

@@ -468,6 +468,7 @@ fn one_oversized_argument_rejects_the_whole_command() {
 #[test]
 fn small_commands_work_or_say_why_not() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    client.session.enter(Rc::clone(&node.hub));
     for (line, expected) in [
         ("ROLE", "master"),
         ("SAVE", "-ERR a node writes no dump file"),
@@ -486,7 +487,7 @@ fn small_commands_work_or_say_why_not() {
         ("CONFIG SET notify-keyspace-events KEm", "are not supported"),
         ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK"),
         ("SET k v", "+OK"),
-        ("OBJECT FREQ k", "reads leave no trace"),
+        ("OBJECT IDLETIME k", "idle time not tracked"),
     ] {
         let reply = client.execute(line, &mut node);
         assert!(reply.contains(expected), "{line}: {reply}");

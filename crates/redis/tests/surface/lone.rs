@@ -131,6 +131,7 @@ impl Lone {
         self.note(call.keyspace, &call.key, &call.operation);
         let request = RequestId(self.asked);
         let mut out = Outbox::default();
+        self.node.set_cache(self.hub.cache());
         self.node.handle(self.now, Event::Called { request, call }, &mut out);
         for command in std::mem::take(&mut out.commands) {
             let (now, view) = (redis::Now::at(Millis(self.now.0)), crate::client::view());

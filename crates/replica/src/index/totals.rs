@@ -104,14 +104,6 @@ impl Totals {
         }
     }
 
-    /// Picks a random non-empty client keyspace.
-    pub(crate) fn random_keyspace(&self, chance: u64) -> Option<Keyspace> {
-        let clients = self.keys.iter().filter(|(keyspace, _)| **keyspace != Keyspace::OWN);
-        let filled: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
-        let at = chance.checked_rem(filled.len() as u64)?;
-        filled.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
-    }
-
     /// Records that a cell became live or empty.
     pub(crate) fn note_cell(&mut self, address: CellAddress<'_>, listed: Listed) {
         let Some(family) = address.family() else { return };
@@ -299,6 +291,9 @@ impl Replica {
         let exists = self.is_counted(store, key, &edit.address, edit.after)?;
         if exists != did_exist {
             self.totals.note_key(edit.address.key.keyspace, Listed::when(exists));
+            if !exists {
+                self.uses.forget(key.hash);
+            }
         }
         Ok(())
     }

@@ -198,6 +198,13 @@ impl Reader<'_> {
         self.budget.elements_left()
     }
 
+    /// Whether the key has rows that have not expired, which it has if it exists.
+    #[must_use]
+    #[inline]
+    pub fn has_found_key(&self) -> bool {
+        self.families != Families::from_bits(0, 0) && !self.expiries.is_expired
+    }
+
     /// Returns the key, with what has been read of it.
     #[must_use]
     #[inline]

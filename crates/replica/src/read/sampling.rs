@@ -1,4 +1,6 @@
-//! Samples keys for eviction: at random, or the next to expire.
+//! Samples keys. They are stored in the order of their hashes, so any range is a random sample.
+
+use std::ops::RangeInclusive;
 
 use causality::Millis;
 use cells::types::deadline::NEVER;
@@ -13,31 +15,25 @@ use crate::replica::Replica;
 const SAMPLED_COUNT_MAX: usize = 128;
 
 impl Replica {
-    /// Returns existing keys of one keyspace, starting at a random hash. Keys that follow a gap in
-    /// the hashes are chosen more often.
+    /// Returns the keys of all clients' keyspaces in a range of hashes. Some may only have rows.
     ///
     /// # Errors
     /// The store failed.
-    pub fn random_keys(
+    pub fn sample_keys(
         &self,
         store: &mut dyn Store,
-        now: Millis,
-        chance: u64,
-        count_max: usize,
+        hashes: &RangeInclusive<u64>,
     ) -> Result<Vec<(Keyspace, Vec<u8>)>, ReplicaError> {
-        let Some(keyspace) = self.totals.random_keyspace(chance) else { return Ok(Vec::new()) };
         let mut found = Vec::new();
-        for from in [chance, 0] {
-            self.visit_keys(store, keyspace, from, &mut |key, _| {
-                found.push((keyspace, key.to_vec()));
-                if found.len() < count_max { ScanControl::Continue } else { ScanControl::Stop }
-            })?;
-            // A deleted or expired key may still have rows.
-            found.retain(|(keyspace, key)| {
-                self.exists(store, KeyAddress { keyspace: *keyspace, key }, now) == Ok(true)
-            });
-            if !found.is_empty() {
-                break;
+        for (keyspace, count) in self.key_counts() {
+            if keyspace != Keyspace::OWN && count > 0 {
+                self.visit_keys(store, keyspace, *hashes.start(), &mut |key, hash| {
+                    if hash > *hashes.end() {
+                        return ScanControl::Stop;
+                    }
+                    found.push((keyspace, key.to_vec()));
+                    ScanControl::Continue
+                })?;
             }
         }
         Ok(found)
@@ -67,8 +63,7 @@ impl Replica {
         listed.map_or(ScanControl::Stop, |()| ScanControl::Continue)
     }
 
-    /// Returns up to `count_max` keys that expire next, with their expiries. Stale and duplicate
-    /// index entries count toward the limit.
+    /// Returns the keys of the next `count_max` expiries, which may be those of their fields.
     ///
     /// # Errors
     /// The store failed.
@@ -77,13 +72,9 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         count_max: usize,
-    ) -> Result<Vec<(Millis, Keyspace, Vec<u8>)>, ReplicaError> {
+    ) -> Result<Vec<(Keyspace, Vec<u8>)>, ReplicaError> {
         let expirations = self.expirations(store, None, (now.plus(1), NEVER), count_max)?;
-        let shown = expirations.into_iter().take(count_max).filter(|expiration| {
-            let Ok(mut cells) = self.reader(store, expiration.key(), now) else { return false };
-            // A field's expiry is not an expiry of its key.
-            matches!(key::expiry(&mut cells), Ok(Some(_)))
-        });
-        Ok(shown.map(|it| (it.at, it.cell.keyspace, it.cell.key.into_vec())).collect())
+        let next = expirations.into_iter().take(count_max);
+        Ok(next.map(|it| (it.cell.keyspace, it.cell.key.into_vec())).collect())
     }
 }

@@ -99,6 +99,7 @@ impl Replica {
         self.state.element_count = self.state.element_count.saturating_sub(version_count);
         self.totals.note_bytes(key, bytes, 0);
         self.totals.note_key(key.keyspace, Listed::No);
+        self.uses.forget(key_hash);
         self.ranks.forget(group);
         if let Some(resize) = &mut self.resize {
             let (first, last) =

@@ -294,10 +294,8 @@ fn no_key_of_the_system_is_offered_for_eviction() {
         let key = KeyAddress { keyspace, key: b"a" };
         side.run(key, now, |cells, draft| string::set(cells, b"text", Some(now.plus(9)), draft));
     }
-    for chance in 0..20 {
-        let some = side.replica.random_keys(&mut side.store, now, chance, 4).unwrap();
-        assert_eq!(some, [(Keyspace(1), b"a".to_vec())]);
-    }
+    let all = side.replica.sample_keys(&mut side.store, &(0..=u64::MAX)).unwrap();
+    assert_eq!(all, [(Keyspace(1), b"a".to_vec())]);
     let next = side.replica.next_to_expire(&mut side.store, now, 4).unwrap();
-    assert_eq!(next, [(now.plus(9), Keyspace(1), b"a".to_vec())]);
+    assert_eq!(next, all);
 }

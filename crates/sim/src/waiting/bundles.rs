@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use node::Mutation as M;
 use storage::Crash;
 
-use super::{Checked, Load, check, few_shards};
+use super::{Checked, Load, ask, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
 use crate::mutation::Mutation;
@@ -92,16 +92,6 @@ impl Appender {
         }
         Ok(self.is_refused || self.expected.is_empty() || self.connection.is_closed())
     }
-}
-
-/// Sends a command, and returns its reply if that comes within three seconds.
-fn ask(load: &mut Load<'_>, connection: &mut Connection, line: &str) -> String {
-    load.world.send(connection, &[line]);
-    let reply = (0..600).find_map(|_| {
-        load.world.run_for(5);
-        connection.reply()
-    });
-    reply.as_ref().map_or_else(|| "-no reply".into(), show)
 }
 
 /// The primary fails, is cut off or runs out of disk, or a node joins, under overlapping pipelines.

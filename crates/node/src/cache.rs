@@ -1,0 +1,79 @@
+//! What every call knows of the memory limit: whether it counts as a use, and whether it may write.
+
+pub(crate) mod victims;
+
+use api::{CacheSettings, Call, EvictionPolicy, Exemptions};
+use causality::Millis;
+use cells::Keyspace;
+use replica::{Frequencies, Replica, UseRules};
+
+use crate::context::Context;
+
+/// What a key counts for besides its names and values: about what its row, its expiry and its use
+/// take in memory.
+const KEY_SIZE: u64 = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Cache {
+    pub(crate) settings: CacheSettings,
+    pub(crate) rules: UseRules,
+    /// Those of the call that is running.
+    pub(crate) exemptions: Exemptions,
+    /// At the end of the last turn the data was above the limit, with no prospect of room.
+    pub(crate) is_full: bool,
+}
+
+impl Cache {
+    pub(crate) fn set(&mut self, settings: CacheSettings) {
+        let frequencies = match settings.policy {
+            Some(EvictionPolicy::Lfu { log_factor, decay_minutes }) => {
+                Some(Frequencies { log_factor, decay_minutes })
+            }
+            _ => None,
+        };
+        let is_reported = frequencies.is_some() || settings.policy == Some(EvictionPolicy::Lru);
+        self.rules = UseRules { frequencies, is_reported };
+        self.settings = settings;
+    }
+
+    /// Notes that a call has found the key with a hash.
+    #[inline]
+    pub(crate) fn note_use(&self, replica: &mut Replica, hash: u64, now: Millis) {
+        if !self.exemptions.no_touch {
+            replica.uses.note(hash, now, self.rules);
+        }
+    }
+}
+
+/// Counts the clients' keys in a replica. The cluster's own keyspace has its own limits, and no
+/// eviction could shrink it.
+pub(crate) fn key_count(replica: &Replica) -> u64 {
+    replica.key_count() - replica.key_count_of(Keyspace::OWN)
+}
+
+/// The size of the clients' data in a replica.
+pub(crate) fn data_size(replica: &Replica) -> u64 {
+    replica.client_bytes() + KEY_SIZE * key_count(replica)
+}
+
+impl Context {
+    /// What is compared with the limit.
+    pub(crate) fn data_size(&self) -> u64 {
+        self.replicas.values().map(data_size).sum()
+    }
+
+    /// Whether writes are refused. A removal earlier in this turn may have made room.
+    #[inline]
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        self.cache.is_full && self.cache.settings.bytes_max.is_some_and(|it| self.data_size() > it)
+    }
+
+    /// Whether the limit refuses a call that may add data.
+    #[inline]
+    pub(crate) fn lacks_memory_for(&self, call: &Call) -> bool {
+        self.is_out_of_memory()
+            && call.keyspace != Keyspace::OWN
+            && call.operation.adds_or_removes()
+            && !self.cache.exemptions.allow_oom
+    }
+}
