@@ -67,6 +67,9 @@ impl One {
         self.data.extend_from_slice(kept);
         let flag = &mut self.data[parts.flag_at];
         *flag = *flag & !1 | u8::from(value.is_none());
+        if self.data.len() < self.data.capacity() / 2 {
+            self.data.shrink_to_fit();
+        }
     }
 
     pub(crate) fn capacity(&self) -> usize {

@@ -365,3 +365,14 @@ fn deleted_groups_leave_memory_without_a_shortage() {
     assert!(sizes[19] < sizes[4] * 5 / 4, "{sizes:?}");
     assert!(!store.has_any_rows_on_disk());
 }
+
+#[test]
+fn a_tombstone_does_not_keep_the_memory_of_its_value() {
+    let mut store = open(&SimDisk::new(0));
+    let row = Row { shard: 0, group: b"large", column: b"c" };
+    store.put(row, &vec![0; 500_000]).unwrap();
+    store.begin_checkpoint();
+    while store.maintain(1 << 20).unwrap() == Work::More {}
+    store.delete(row).unwrap();
+    assert!(store.usage().rows_bytes < 10_000, "{:?}", store.usage());
+}
