@@ -104,7 +104,7 @@ fn on_one_line(text: &[u8]) -> Vec<u8> {
     text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect()
 }
 
-/// Converts a string or number to a command argument; `None` for other types.
+/// Converts a string or number to text; `None` for other types.
 pub(crate) fn argument(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),

@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 
 use lua_ffi::Argument;
-
-use crate::number::general;
+use resp::DoubleText;
 
 /// Room for a word's size, and for any number as text.
 const WORD_SIZE: usize = 32;
@@ -41,7 +40,8 @@ impl Words {
 fn word_of(argument: Argument<'_>) -> Option<Cow<'_, [u8]>> {
     match argument {
         Argument::Text(text) => Some(text.into()),
-        Argument::Number(number) => Some(general(number, 17).into_bytes().into()),
+        // Adding zero turns -0 into 0.
+        Argument::Number(number) => Some(DoubleText::new(number + 0.0).as_bytes().to_vec().into()),
         Argument::Nil | Argument::Other => None,
     }
 }

@@ -115,7 +115,7 @@ fn arguments_reach_commands_unchanged() {
         b":1\r\n".to_vec()
     });
     let first: Vec<_> = called[0].iter().map(|word| String::from_utf8_lossy(word)).collect();
-    let expected = ["set", "k", "9007199254740991", "0.10000000000000001", "12039611435714932082"];
+    let expected = ["set", "k", "9007199254740991", "0.1", "12039611435714932082"];
     assert_eq!(first, expected);
     assert_eq!(called[1].len(), 7001);
     assert_eq!(called[1][7000], b"v7000");
