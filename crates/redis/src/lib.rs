@@ -60,7 +60,7 @@ pub use clock::Now;
 pub use cluster_view::{ClusterHealth, ClusterNode, ClusterView, Liveness, SlotRange};
 pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
 pub use continuation::{AcksWanted, Blocked, OnDoubt, Pending, finish};
-pub use dispatch::begin;
+pub use dispatch::{bears_on_messages, begin};
 pub use export::local::{LocalExport, Selection, SetAside};
 pub use glob::matches_exactly;
 pub use hub::crossings::Crossing;

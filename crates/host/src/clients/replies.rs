@@ -83,6 +83,8 @@ pub(crate) struct Replies {
     blocked: Option<Blocked>,
     /// Ticket of the front of `open`, or of `segments`.
     front: u64,
+    /// The ticket after that of the last command without calls.
+    postponed_end: u64,
     open_calls_count: usize,
     /// Measures command durations.
     timer: CommandTimer,
@@ -169,6 +171,7 @@ impl Replies {
             reply_size: REPLY_SIZE_FIRST,
             blocked: None,
             front: 0,
+            postponed_end: 0,
             open_calls_count: 0,
             timer,
             requests,
@@ -316,7 +319,15 @@ impl Replies {
         let (outcomes, behind) = (Outcomes::new(count), Output::default());
         self.open.push_back(OpenCommand { pending, timing, outcomes, behind });
         self.open_calls_count += count;
+        if count == 0 {
+            self.postponed_end = self.front + self.open.len() as u64;
+        }
         Ticket(self.front + self.open.len() as u64 - 1)
+    }
+
+    /// Whether a command, such as `PUBLISH`, takes effect only once those before it are answered.
+    pub(crate) const fn has_postponed(&self) -> bool {
+        self.front < self.postponed_end
     }
 
     pub(crate) fn class_of(&self, command: CommandRow) -> RequestClass {

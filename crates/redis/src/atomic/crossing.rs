@@ -115,7 +115,7 @@ pub(super) fn is_of_data(command: &Command) -> bool {
 }
 
 /// Whether it is `EVAL`, `FCALL` or one of their variants.
-pub(super) fn runs_script(command: &Command) -> bool {
+pub(crate) fn runs_script(command: &Command) -> bool {
     command.group == Group::Scripting && command.container.is_none()
 }
 

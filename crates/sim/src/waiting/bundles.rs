@@ -208,3 +208,17 @@ fn a_session_keeps_its_guarantees_in_a_bundle_of_one_shard() {
     let mutations = [M::BundleWithoutNeeds, M::BundleNotSeen];
     check(|seed, mutation| moving_session(true, seed, mutation), 2, &mutations);
 }
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_message_that_waits_for_a_write_is_not_overtaken_by_its_own_connection() {
+    let setup = few_shards(3, None);
+    let mut load = Load::start(0, &setup);
+    let [mut listener, client] = [0, 0].map(|at| load.connect(at).connection);
+    ask(&mut load, &mut listener, "SUBSCRIBE c");
+    load.world.send(&client, &["SET k 1", "PUBLISH c 1", "EVAL redis.call('publish','c',2) 0"]);
+    load.world.send(&client, &["SET k 2", "PUBLISH c 3", "MULTI", "INCR k", "PUBLISH c 4", "EXEC"]);
+    load.world.run_for(1_000);
+    let heard = Vec::from_iter(std::iter::from_fn(|| listener.reply()).map(|reply| show(&reply)));
+    assert_eq!(heard, [1, 2, 3, 4].map(|number| format!("[message c {number}]")));
+}
