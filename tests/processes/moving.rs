@@ -239,3 +239,18 @@ fn as_a_cluster_each_master_lists_its_own_keys() {
         (all == [300; 3]).then_some(())
     });
 }
+
+/// Libraries send a handshake's commands one by one, and retry none of them.
+#[test]
+fn a_stopping_node_ends_a_connection_behind_a_request_and_not_in_its_handshake() {
+    let cluster = start::cluster();
+    let client = &mut cluster.client(3);
+    say(client, "SET k v");
+    assert!(cluster.client(3).call(&["SHUTDOWN"]).is_err());
+    until("the port is closed", TIMEOUT, || Client::connect(cluster.redis(3)).err());
+    for line in ["HELLO 2", "CLIENT SETNAME pooled", "ROLE", "PING"] {
+        say(client, line);
+    }
+    assert_eq!(say(client, "GET k"), "v");
+    assert!(client.receive().is_err());
+}

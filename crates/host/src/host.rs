@@ -1,6 +1,7 @@
 //! A node with its clients: what a driver opens, feeds and stops.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -53,7 +54,8 @@ impl Host {
     ) -> Self {
         config.node.shard_count = node.settings().now.shard_count;
         node.set_key_lister(redis::list_keys);
-        let view = view::of(&config, (platform.process().0, platform.now()), &node);
+        let view =
+            view::of(&config, (platform.process().0, platform.now()), &node, &BTreeSet::new());
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
         let metadata = Metadata::new(&config, &caller, (&platform, &directory));
@@ -199,6 +201,7 @@ impl Host {
     /// The first step of a stop: waits, with a timeout, until other nodes have replaced this one as
     /// primary.
     pub async fn hand_over(&self) {
+        self.clients.announce_stop();
         self.node_mut().resign();
         if !self.node().is_awaited_as_primary() {
             return;

@@ -16,7 +16,7 @@ use resp::{Protocol, Writer};
 
 use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
-use crate::command::Command;
+use crate::command::{Command, Group};
 use crate::command_timer::CommandTimer;
 use crate::continuation::OnDoubt;
 use crate::hub::ClientHub;
@@ -164,10 +164,14 @@ impl Session {
         self.export.as_ref().map(|_| &b"sync"[..])
     }
 
-    /// Whether the client is inside `MULTI`, or watches keys for one.
+    /// Whether a pool will check the connection before its next command. It does not in a
+    /// transaction, nor after a handshake or a health check.
     #[must_use]
-    pub fn is_in_transaction(&self) -> bool {
-        self.transaction.is_open() || self.transaction.is_watching()
+    pub fn is_between_requests(&self) -> bool {
+        let is_preamble = |it: &Command| matches!(it.group, Group::Connection | Group::Server);
+        !self.transaction.is_open()
+            && !self.transaction.is_watching()
+            && !self.info.command.get().is_some_and(is_preamble)
     }
 
     /// Whether the client is in RESP2 subscriber mode.

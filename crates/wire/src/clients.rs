@@ -42,6 +42,8 @@ pub enum ClientMessage {
     },
     /// By shard, the keys that were used at the sender lately, as its replica has encoded them.
     Used(Vec<(u16, Vec<u8>)>),
+    /// The sender is about to close its ports, so no client should be sent to it.
+    Stopping,
 }
 coded_enum!(ClientMessage {
     1 => Published(publication),
@@ -51,6 +53,7 @@ coded_enum!(ClientMessage {
     5 => Subscribed { is_renewal },
     6 => Changed { number, read, changes },
     7 => Used(reports),
+    8 => Stopping,
 });
 
 impl ClientMessage {
@@ -62,7 +65,7 @@ impl ClientMessage {
             Self::Blocked { keys, .. } => size_of_val(&keys[..]),
             Self::Ready(((_, key), _)) => key.len(),
             Self::Busy(script, _) => script.command.len(),
-            Self::Subscribed { .. } => 0,
+            Self::Subscribed { .. } | Self::Stopping => 0,
             Self::Used(reports) => reports.iter().map(|(_, report)| report.len()).sum(),
             Self::Changed { read, changes, .. } => {
                 let read = read.iter().flat_map(|(_, keys)| keys).map(Vec::len);

@@ -181,7 +181,8 @@ impl Clients {
             ClientMessage::Used(reports) => {
                 self.shared.node.borrow_mut().merge_use_reports(&reports);
             }
-            ClientMessage::Subscribed { .. } => {}
+            // The turn has taken these, in their order with other events.
+            ClientMessage::Subscribed { .. } | ClientMessage::Stopping => {}
         }
     }
 

@@ -102,7 +102,7 @@ impl State {
     /// Takes no more commands if the node is about to stop, and the client is at a good point.
     pub(super) fn close_if_dismissed(&mut self, unread: &[u8]) {
         self.is_closing |=
-            self.is_dismissed && unread.is_empty() && !self.session.is_in_transaction();
+            self.is_dismissed && unread.is_empty() && self.session.is_between_requests();
     }
 
     /// Writes the replies that are complete; see [`Replies::settle`].

@@ -1,5 +1,7 @@
 //! The clients' view of the cluster: members, their addresses, and slot ownership.
 
+use std::collections::BTreeSet;
+
 use causality::{Instant, NodeId};
 use node::{Liveness as Seems, MemberStatus, Node};
 use placement::ShardCount;
@@ -14,8 +16,13 @@ pub(crate) fn of(
     config: &Config,
     process: (u32, Instant),
     source: &Node<DurableStore>,
+    stopping: &BTreeSet<NodeId>,
 ) -> ClusterView {
-    let view = of_members(config, process, &source.members(), &source.owners_for_clients());
+    let mut owners = source.owners_for_clients();
+    for of_shard in &mut owners {
+        of_shard.sort_by_key(|node| stopping.contains(node));
+    }
+    let view = of_members(config, process, &source.members(), &owners);
     ClusterView { has_one_primary: source.has_one_primary(), ..view }
 }
 
