@@ -7,6 +7,6 @@ ENV PATH=/usr/bin
 USER 65532:65532
 WORKDIR /var/lib/starling
 VOLUME /var/lib/starling
-EXPOSE 7001 8001 9001
+EXPOSE 7001 8001 9001 11001 12001
 ENTRYPOINT ["/usr/bin/starling"]
 CMD ["serve", "--config", "/etc/starling/starling.toml"]

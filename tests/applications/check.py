@@ -61,7 +61,7 @@ def primaries():
 def take_over():
     """Asks node 1 to become primary; false if it cannot yet."""
     with contextlib.suppress(redis.RedisError), redis.Redis("127.0.0.1", PORT) as client:
-        return client.execute_command("CLUSTER", "FAILOVER")
+        return client.execute_command("STARLING", "FAILOVER")
     return False
 
 

@@ -36,7 +36,7 @@ async function main() {
   await plain[0].rpush('ioredis-jobs', 'one')
   assert.deepEqual(await taken, ['ioredis-jobs', 'one'])
 
-  const cluster = new Redis.Cluster(ports.map((at) => ({ host: '127.0.0.1', port: at })))
+  const cluster = new Redis.Cluster(ports.map((at) => ({ host: '127.0.0.1', port: at + 5000 })))
   await everything(cluster, 'ioredis-cluster')
   for (let number = 0; number < 100; number++) await cluster.set(`spread${number}`, number)
   assert.equal(await cluster.get('spread99'), '99')

@@ -14,6 +14,7 @@ from redis.cluster import ClusterNode, RedisCluster
 PORT = int(sys.argv[1])
 STARLING, DATA = sys.argv[2:4]
 PORTS = [PORT, PORT + 1, PORT + 2]
+CLUSTER_OFFSET = 5000
 
 
 def check(got, wanted, what):
@@ -40,7 +41,7 @@ def plain(port, protocol):
 
 
 def clustered(protocol):
-    nodes = [ClusterNode("127.0.0.1", port) for port in PORTS]
+    nodes = [ClusterNode("127.0.0.1", port + CLUSTER_OFFSET) for port in PORTS]
     return RedisCluster(startup_nodes=nodes, protocol=protocol, decode_responses=True,
                         socket_timeout=15)
 

@@ -138,6 +138,12 @@ class Up:
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE)
         self.ready = json.loads(self.process.stdout.readline())
 
+    def primary(self):
+        """The number of the node that the first Sentinel names."""
+        sentinel = Client(int(self.ready["sentinel"][0].rpartition(":")[2]))
+        _, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
+        return int(port) - self.port + 1
+
     def __enter__(self):
         return self
 

@@ -230,9 +230,8 @@ def load(connect, rng):
     time.sleep(0.1)  # brief keys expire
 
 
-def kill_primary(up, cluster):
-    _, port = cluster.client().execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
-    kill_node(up, int(port) - PORT + 1)
+def kill_primary(up):
+    kill_node(up, up.primary())
 
 
 def kill_node(up, node):
@@ -269,7 +268,7 @@ def follow_through_faults(up, cluster, both, rng):
     server, running = both
     until("the import has begun", lambda: cluster.client().exists("starling:import"))
     drop_link = lambda: server.client().client_kill_filter(_type="replica")
-    faults = [running.restart] * 5 + [drop_link] * 2 + [lambda: kill_primary(up, cluster)] * 2
+    faults = [running.restart] * 5 + [drop_link] * 2 + [lambda: kill_primary(up)] * 2
     for fault in [running.restart, *rng.sample(faults, len(faults))]:
         fault()
         time.sleep(rng.random())
@@ -283,7 +282,6 @@ def sharded(_, __, rng):
         up, cluster = stack.enter_context(Up(port, "--nodes", "4")), Endpoint(port)
         server = stack.enter_context(Server("redis-server-8.8", "--repl-backlog-size", "64mb"))
         stack.enter_context(unittest.mock.patch.dict(os.environ, STARLING_NODE=f"127.0.0.1:{port}"))
-        cluster.client().config_set("redis-mode", "cluster")
         client, names = server.client(), [f"spread{number}" for number in range(50)]
         client.set("kept", 1)
         server.client(1).set("emptied", 1)
@@ -301,7 +299,6 @@ def sharded(_, __, rng):
                     fault()
             running.finish()
             assert running.output().count("copying again") == 1, running.output()
-        cluster.client().config_set("redis-mode", "standalone")
         compare("following into shards", server, cluster, True)
         cluster.client().flushall()
         with Import(up, server) as running:

@@ -58,7 +58,7 @@ fn large_keys_are_moved_and_trimmed_whole_and_without_an_election() {
     let cluster = start::cluster_with("");
     let client = &mut patient(&cluster, 2);
     fill(client, 110_000, "'RPUSH', 'l', i");
-    let primary = ask(client, "CLUSTER SLOTS");
+    let primary = ask(&mut cluster.cluster_client(2), "CLUSTER SLOTS");
     let (mut watcher, is_over) = (patient(&cluster, 3), AtomicBool::new(false));
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -74,7 +74,7 @@ fn large_keys_are_moved_and_trimmed_whole_and_without_an_election() {
         is_over.store(true, Relaxed);
         assert_eq!(replies, ["OK", "55001", "OK", "OK"]);
     });
-    assert_eq!(ask(client, "CLUSTER SLOTS"), primary);
+    assert_eq!(ask(&mut cluster.cluster_client(2), "CLUSTER SLOTS"), primary);
     for node in 1..=3 {
         let near = &mut patient(&cluster, node);
         assert_eq!(ask(near, "STARLING ORDER near"), "OK");
@@ -89,9 +89,9 @@ fn many_counters_are_deleted_without_an_election_or_a_false_alarm() {
     let cluster = start::cluster_with("");
     let client = &mut patient(&cluster, 2);
     fill(client, 200_000, "'HINCRBY', 'h', i, 1");
-    let primary = ask(client, "CLUSTER SLOTS");
+    let primary = ask(&mut cluster.cluster_client(2), "CLUSTER SLOTS");
     assert_eq!(["DEL h", "HINCRBY h 7 1", "HLEN h"].map(|command| ask(client, command)), ["1"; 3]);
-    assert_eq!(ask(client, "CLUSTER SLOTS"), primary);
+    assert_eq!(ask(&mut cluster.cluster_client(2), "CLUSTER SLOTS"), primary);
     (1..=3).for_each(|id| assert!(!cluster.log(id).contains("clock"), "{}", cluster.log(id)));
 }
 

@@ -8,7 +8,7 @@ use kit::{Client, Cluster, TIMEOUT, seconds, sleep, text, until};
 use resp::Reply;
 
 use crate::start;
-use crate::tools::say;
+use crate::tools::{flat, say};
 
 /// Runs the binary at node 1; returns its exit code and all that it has printed.
 fn run(cluster: &Cluster, args: &[&str]) -> (i32, String) {
@@ -93,7 +93,7 @@ fn an_import_goes_on_after_it_and_the_primary_were_killed() {
     });
     import.kill().and_then(|()| import.wait()).unwrap();
     until("node 2 leads", TIMEOUT, || {
-        (!cluster.client(2).call(&["CLUSTER", "FAILOVER"]).ok()?.is_error()).then_some(())
+        (!cluster.client(2).call(&["STARLING", "FAILOVER"]).ok()?.is_error()).then_some(())
     });
     cluster.kill(2);
     let (code, said) = run(&cluster, &["import", &path]);
@@ -175,25 +175,28 @@ fn a_dump_waits_for_its_reader_and_needs_all_rights() {
 fn sentinel_names_the_primary_and_announces_the_next() {
     let mut cluster = start::cluster();
     let address = |node| cluster.redis(node).to_string().replace(':', " ");
-    let (first, asked) = (address(1), &mut cluster.client(3));
+    let (first, asked) = (address(1), &mut cluster.sentinel_client(3));
     until("node 1 leads", TIMEOUT, || {
-        cluster.client(1).call(&["CLUSTER", "FAILOVER"]).ok()?;
+        cluster.client(1).call(&["STARLING", "FAILOVER"]).ok()?;
         (say(asked, "SENTINEL get-master-addr-by-name mymaster") == first).then_some(())
     });
     assert_eq!(
         asked.call(&["SENTINEL", "get-master-addr-by-name", "x"]).unwrap(),
         Reply::NullArray
     );
-    say(asked, "CONFIG SET sentinel-names cache");
+    say(&mut cluster.client(3), "CONFIG SET sentinel-names cache");
     assert!(
         say(asked, "SENTINEL masters").contains("flags master role-reported master num-slaves 2")
     );
     assert!(say(asked, "SENTINEL replicas cache").contains(&cluster.redis(2).to_string()));
-    say(asked, "SUBSCRIBE +switch-master");
+    let port = cluster.addresses_of(2).sentinel().port();
+    assert!(say(asked, "SENTINEL sentinels cache").contains(&format!("port {port}")));
+    say(asked, "PSUBSCRIBE *");
+    assert_eq!(say(&mut cluster.client(3), "PUBLISH news unheard"), "0");
     assert!(cluster.client(1).call(&["SHUTDOWN", "NOSAVE"]).is_err());
     let Reply::Array(message) = asked.receive().unwrap() else { panic!("no message") };
     assert!(
-        [2, 3].iter().any(|node| text(&message[2]) == format!("cache {first} {}", address(*node)))
+        [2, 3].iter().any(|node| text(&message[3]) == format!("cache {first} {}", address(*node)))
     );
     until("node 1 has stopped", TIMEOUT, || (!cluster.is_running(1)).then_some(()));
     assert!(cluster.log(1).trim_end().ends_with("stopped"), "{}", cluster.log(1));
@@ -205,22 +208,51 @@ fn a_node_is_a_single_redis_unless_told_otherwise() {
     let roles =
         || [1, 2, 3].map(|node| say(&mut cluster.client(node), "ROLE").starts_with("master"));
     let client = &mut cluster.client(2);
-    assert!(say(client, "INFO").contains("redis_mode:standalone"));
-    assert!(say(client, "HELLO").contains("mode standalone role master"));
-    assert!(
-        text(&client.call(&["CLUSTER", "NODES"]).unwrap()).ends_with("cluster support disabled")
-    );
-    assert!(say(client, "CLUSTER SLOTS").starts_with("0 16383"));
-    assert_eq!(say(&mut cluster.client(2), "CLUSTER NODES").lines().count(), 3);
     assert_eq!(roles(), [true; 3]);
     say(client, "CONFIG SET redis-mode replicated");
     until("one node is master", TIMEOUT, || {
         (roles().iter().filter(|it| **it).count() == 1).then_some(())
     });
     assert!([1, 2, 3].iter().all(|node| cluster.client(*node).set("k", "v")));
-    say(client, "CONFIG SET redis-mode cluster");
-    assert!(say(client, "INFO").contains("cluster_enabled:1"));
-    say(client, "CLUSTER NODES");
+}
+
+#[test]
+fn each_port_says_what_it_is_and_refuses_the_commands_of_the_others() {
+    let cluster = start::cluster();
+    let mut clients = [cluster.client(2), cluster.sentinel_client(2), cluster.cluster_client(2)];
+    let unknown = "ERR unknown command";
+    let disabled = "ERR This instance has cluster support disabled";
+    for (line, expected) in [
+        ("INFO", ["redis_mode:standalone", "redis_mode:sentinel", "redis_mode:cluster"]),
+        ("INFO", ["cluster_enabled:0", "master0:name=mymaster", "cluster_enabled:1"]),
+        ("HELLO", ["mode standalone role master", "mode sentinel modules", "mode cluster role"]),
+        ("SET k v", ["OK", unknown, "OK"]),
+        ("CLUSTER SHARDS", [disabled, unknown, "slots 0"]),
+        ("EVAL return(redis.call('cluster','keyslot','k')) 0", [disabled, unknown, "7629"]),
+        ("ASKING", [disabled, unknown, "OK"]),
+        ("SENTINEL ckquorum mymaster", [unknown, "OK 3 usable", unknown]),
+        ("SENTINEL nonsense", [unknown, "unknown subcommand", unknown]),
+        ("SELECT 1", ["OK", unknown, "not allowed in cluster mode"]),
+    ] {
+        for (client, expected) in clients.iter_mut().zip(expected) {
+            let reply = flat(&client.call(&Vec::from_iter(line.split(' '))).unwrap());
+            assert!(reply.contains(expected), "{line}: {reply}");
+        }
+    }
+    let nodes = say(&mut clients[2], "CLUSTER NODES");
+    assert!((1..=3).all(|id| nodes.contains(&cluster.addresses_of(id).cluster().to_string())));
+}
+
+#[test]
+fn a_failover_at_the_sentinel_of_the_primary_promotes_another_node() {
+    let cluster = start::cluster();
+    let sentinel = &mut cluster.sentinel_client(1);
+    let first = cluster.redis(1).to_string().replace(':', " ");
+    assert_eq!(say(&mut cluster.client(1), "STARLING FAILOVER"), "OK");
+    assert_eq!(say(sentinel, "SENTINEL failover mymaster"), "OK");
+    until("it names another", TIMEOUT, || {
+        (say(sentinel, "SENTINEL get-master-addr-by-name mymaster") != first).then_some(())
+    });
 }
 
 #[test]
@@ -228,29 +260,16 @@ fn as_a_cluster_each_master_lists_its_own_keys() {
     let cluster = start::cluster_with("primaries = \"spread\"");
     fill(&mut cluster.client(1), 300, 1);
     let counts = |line: &str, count: fn(String) -> usize| {
-        [1, 2, 3].map(|node| count(say(&mut cluster.client(node), line))).iter().sum::<usize>()
+        [1, 2, 3]
+            .map(|node| count(say(&mut cluster.cluster_client(node), line)))
+            .iter()
+            .sum::<usize>()
     };
     let (number, keys) = (|it: String| it.parse().unwrap(), |it: String| it.matches("key").count());
-    assert_eq!(counts("DBSIZE", number), 900);
-    say(&mut cluster.client(1), "CONFIG SET redis-mode cluster");
+    assert_eq!([1, 2, 3].map(|node| say(&mut cluster.client(node), "DBSIZE")), ["300"; 3]);
     until("each key is listed once", TIMEOUT, || {
         let all =
             [counts("DBSIZE", number), counts("KEYS *", keys), counts("SCAN 0 COUNT 999", keys)];
         (all == [300; 3]).then_some(())
     });
-}
-
-/// Libraries send a handshake's commands one by one, and retry none of them.
-#[test]
-fn a_stopping_node_ends_a_connection_behind_a_request_and_not_in_its_handshake() {
-    let cluster = start::cluster();
-    let client = &mut cluster.client(3);
-    say(client, "SET k v");
-    assert!(cluster.client(3).call(&["SHUTDOWN"]).is_err());
-    until("the port is closed", TIMEOUT, || Client::connect(cluster.redis(3)).err());
-    for line in ["HELLO 2", "CLIENT SETNAME pooled", "ROLE", "PING"] {
-        say(client, line);
-    }
-    assert_eq!(say(client, "GET k"), "v");
-    assert!(client.receive().is_err());
 }

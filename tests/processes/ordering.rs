@@ -73,7 +73,7 @@ fn an_application_is_correct_while_the_operator_moves_the_primary() {
     let up = start::up(&[]);
     race(&up.addresses(), Slots::Many, || {
         for node in [3, 2, 1] {
-            assert_eq!(ask(&mut up.client(node), "CLUSTER FAILOVER"), "OK");
+            assert_eq!(ask(&mut up.client(node), "STARLING FAILOVER"), "OK");
         }
     });
 }
@@ -83,9 +83,10 @@ fn every_node_names_the_primary_that_it_has_voted_for() {
     let mut cluster = start::cluster();
     assert!(cluster.client(3).set("k", "v"));
     cluster.kill(1);
-    let master =
-        |node| ask(&mut cluster.client(node), "CLUSTER SLOTS").split(' ').nth(3).map(str::to_owned);
-    let lost = Some(cluster.redis(1).port().to_string());
+    let master = |node| {
+        ask(&mut cluster.cluster_client(node), "CLUSTER SLOTS").split(' ').nth(3).map(str::to_owned)
+    };
+    let lost = Some(cluster.addresses_of(1).cluster().port().to_string());
     until("both name another", TIMEOUT, || {
         (master(2) == master(3) && master(2) != lost).then_some(())
     });

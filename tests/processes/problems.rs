@@ -26,7 +26,7 @@ fn check(cluster: &Cluster, id: usize, health: &str, kinds: &[&str]) -> Value {
     let top = run(cluster, id, &["top", "--once"]).1;
     assert!(status.starts_with(health) && top.starts_with(health), "{status}\n{top}");
     assert_eq!(get(cluster.http(id), "/v1/cluster").json()["health"], health);
-    let info = text(&cluster.client(id).call(&["CLUSTER", "INFO"]).unwrap());
+    let info = text(&cluster.cluster_client(id).call(&["CLUSTER", "INFO"]).unwrap());
     let state = if kinds.contains(&"keys-unavailable") { "state:fail" } else { "state:ok" };
     assert!(info.contains(state) && info.contains(&format!("health:{health}")), "{info}");
     let (metrics, runbook) = (get(cluster.http(id), "/metrics"), get(cluster.http(id), "/runbook"));

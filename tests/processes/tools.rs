@@ -7,15 +7,16 @@ use crate::start;
 
 /// Returns all texts and numbers of a reply that is no error, with blanks between them.
 pub(crate) fn say(client: &mut Client, line: &str) -> String {
-    fn flat(reply: &Reply) -> String {
-        match reply {
-            Reply::Array(all) => all.iter().map(flat).collect::<Vec<_>>().join(" "),
-            other => text(other),
-        }
-    }
     let reply = client.call(&line.split(' ').collect::<Vec<_>>()).unwrap();
     assert!(!reply.is_error(), "{line}: {}", flat(&reply));
     flat(&reply)
+}
+
+pub(crate) fn flat(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(all) => all.iter().map(flat).collect::<Vec<_>>().join(" "),
+        other => text(other),
+    }
 }
 
 #[test]
@@ -34,7 +35,7 @@ fn info_counts_the_keys_that_there_are_now() {
 #[test]
 fn redis_insight_commands_work() {
     let cluster = start::cluster();
-    let client = &mut cluster.client(2);
+    let client = &mut cluster.cluster_client(2);
     for line in ["SET k v EX 1000", "HSET h f v", "SADD s m", "EXPIRE s 3000", "XADD x 1 f v"] {
         say(client, line);
     }

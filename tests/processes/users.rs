@@ -350,7 +350,7 @@ fn a_user_learns_only_the_names_of_its_own_keys() {
     check(&mut admin, "ACL SETUSER shop on >p ~shop:* +@all", "OK");
     (0..300).for_each(|number| assert!(admin.set(&format!("other:{number}"), "v")));
     check(&mut admin, "SET other:{a} v", "OK");
-    let mut shop = node.client(1);
+    let mut shop = node.cluster_client(1);
     check(&mut shop, "AUTH shop p", "OK");
     assert_eq!(shop.call(&["RANDOMKEY"]).unwrap().as_bytes(), None);
     check(&mut shop, "SET shop:{a} v", "OK");

@@ -17,7 +17,9 @@ const TRANSFER: &str = "if redis.call('GET', 'a') ~= '100' then return 0 end
 
 fn open_accounts(client: &mut Client) {
     assert_eq!(ask(client, "STARLING DOUBT error"), "OK");
-    until("it is the primary", TIMEOUT, || (ask(client, "CLUSTER FAILOVER") == "OK").then_some(()));
+    until("it is the primary", TIMEOUT, || {
+        (ask(client, "STARLING FAILOVER") == "OK").then_some(())
+    });
     assert_eq!(ask(client, "MSET a 100 b 0 c 0"), "OK");
     assert_eq!(client.call(&["WAIT", "2", "0"]).unwrap(), Reply::Integer(2));
 }

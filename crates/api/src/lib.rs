@@ -21,6 +21,7 @@ mod notices;
 mod operation;
 mod outcome;
 mod point;
+mod roles;
 mod session;
 mod shard;
 mod siblings;
@@ -47,6 +48,7 @@ pub use notices::{BlockedKey, BusyScript, ChannelKind, KeyHash, Publication, Rea
 pub use operation::{Commands, Operation, Paged, Reads, last_of_each};
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};
+pub use roles::{PortRole, RolePorts};
 pub use session::{SessionId, Staleness, Token, TokenError, UserTag};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};

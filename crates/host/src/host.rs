@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{Call, Keyspaces};
+use api::{Call, Keyspaces, PortRole};
 use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
@@ -126,7 +126,17 @@ impl Host {
 
     /// Serves a new connection to the Redis port, or rejects it.
     pub fn accept_redis(&self, stream: Box<dyn Stream>) {
-        self.clients.admit(stream);
+        self.clients.admit(stream, PortRole::Standalone);
+    }
+
+    /// The same for the Sentinel port.
+    pub fn accept_sentinel(&self, stream: Box<dyn Stream>) {
+        self.clients.admit(stream, PortRole::Sentinel);
+    }
+
+    /// The same for the cluster port.
+    pub fn accept_cluster(&self, stream: Box<dyn Stream>) {
+        self.clients.admit(stream, PortRole::Cluster);
     }
 
     /// Serves a new connection to the HTTP port, or rejects it.

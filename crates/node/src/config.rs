@@ -24,6 +24,8 @@ pub struct GossipConfig {
     pub fanout: usize,
     /// Where members are reached: id, address for clients, address for peers.
     pub contacts: Vec<(NodeId, String, String)>,
+    /// This node's other ports for clients.
+    pub ports: api::RolePorts,
     /// How the node came to be a member. Saved membership state takes precedence.
     pub origin: Origin,
     /// Whether a founder waits for [`Node::found`](crate::Node::found) before it serves an empty
@@ -48,6 +50,7 @@ impl Default for GossipConfig {
             interval_ms: 1_000,
             fanout: 3,
             contacts: Vec::new(),
+            ports: api::RolePorts::default(),
             origin: Origin::Founder,
             awaits_init: false,
         }

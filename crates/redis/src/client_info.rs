@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use api::Consistency;
+use api::{Consistency, PortRole};
 use causality::Instant;
 use cells::Keyspace;
 use resp::Protocol;
@@ -36,6 +36,7 @@ pub(crate) struct ClientInfo {
     pub(crate) peer: String,
     /// Address and port of the listener.
     pub(crate) local: String,
+    pub(crate) role: Cell<PortRole>,
     pub(crate) since: Instant,
     pub(crate) name: RefCell<Vec<u8>>,
     /// The user; `None` until a required login succeeds.
@@ -60,6 +61,7 @@ impl ClientInfo {
             id,
             peer,
             local,
+            role: Cell::default(),
             since,
             name: RefCell::default(),
             user: RefCell::default(),

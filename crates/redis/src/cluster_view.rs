@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use api::{PortRole, RolePorts};
 use causality::{Instant, NodeId};
 
 /// The cluster as this node sees it, replaced as a whole when it changes.
@@ -45,8 +46,10 @@ pub struct ClusterNode {
     pub id: NodeId,
     /// The address that clients can reach it by.
     pub host: String,
-    /// Its Redis port.
+    /// Its standalone port.
     pub port: u16,
+    /// Its other ports for clients.
+    pub ports: RolePorts,
     /// Its port for other nodes.
     pub peer_port: u16,
     /// Whether it can be reached.
@@ -87,7 +90,22 @@ impl fmt::Display for NodeName {
     }
 }
 
+impl ClusterNode {
+    /// The port to which clients of a role are sent. The standalone one serves every key too.
+    pub(crate) fn port_for(&self, role: PortRole) -> u16 {
+        match role {
+            PortRole::Standalone => self.port,
+            PortRole::Sentinel => self.ports.sentinel.unwrap_or(self.port),
+            PortRole::Cluster => self.ports.cluster.unwrap_or(self.port),
+        }
+    }
+}
+
 impl ClusterView {
+    pub(crate) fn own_port(&self, role: PortRole) -> u16 {
+        self.node(self.me).map_or(0, |node| node.port_for(role))
+    }
+
     pub(crate) fn node(&self, id: NodeId) -> Option<&ClusterNode> {
         self.nodes.iter().find(|node| node.id == id)
     }

@@ -119,6 +119,7 @@ pub struct ClientHub {
     pub(crate) settings: RefCell<Settings>,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
+    sentinel_channels: RefCell<Channels>,
     delivery: RefCell<delivery::Delivery>,
     pub(crate) waiters: RefCell<Waiters>,
     pub(crate) tracking: RefCell<tracking::Tracking>,
@@ -207,8 +208,9 @@ impl ClientHub {
     }
 
     /// Counts a client's subscriptions of all kinds.
-    pub(crate) fn subscription_count(&self, client: ClientId) -> usize {
-        self.channels.borrow().count(client, &[Kind::Channel, Kind::Pattern, Kind::Shard])
+    pub(crate) fn subscription_count(&self, client: &ClientInfo) -> usize {
+        let channels = self.channels_at(client.role.get()).borrow();
+        channels.count(client.id, &[Kind::Channel, Kind::Pattern, Kind::Shard])
     }
 
     /// Implements `CONFIG RESETSTAT`.
@@ -237,6 +239,7 @@ impl ClientHub {
     /// Ends a client's subscriptions and its `MONITOR`.
     pub(crate) fn unsubscribe_all(&self, client: ClientId) {
         self.channels.borrow_mut().leave(client);
+        self.sentinel_channels.borrow_mut().leave(client);
         self.monitors.borrow_mut().remove(&client);
     }
 

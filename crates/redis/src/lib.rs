@@ -41,6 +41,7 @@ mod refusal;
 mod reply;
 mod request;
 mod request_class;
+mod roles;
 mod row;
 mod session;
 mod slot;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use api::{
     Call, CallOrder, Commands, Consistency, Level, Operation, PointCall, PointOperation,
-    PointResult, SessionId,
+    PointResult, PortRole, SessionId,
 };
 use causality::Instant;
 use cells::types::Item;
@@ -283,6 +283,7 @@ impl Session {
     #[must_use]
     pub fn plain_rules(&self) -> Option<PlainRules> {
         let is_usual = self.reply_mode == ReplyMode::On
+            && self.role() != PortRole::Sentinel
             && self.export.is_none()
             && !self.no_touch
             && !self.is_caching()

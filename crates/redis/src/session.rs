@@ -9,7 +9,7 @@ use std::cell::Ref;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use api::{CallOrder, Consistency, Exemptions, SessionId};
+use api::{CallOrder, Consistency, Exemptions, PortRole, SessionId};
 use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
@@ -81,8 +81,6 @@ pub struct Session {
     pub(crate) kept_user: Option<Rc<User>>,
     /// The login whose password the driver is verifying.
     pub(crate) login: Option<Login>,
-    /// True if `INFO` has said so before the client asked for `CLUSTER NODES`.
-    pub(crate) was_told_standalone: Option<bool>,
     pub(crate) export_options: ExportOptions,
     pub(crate) export: Option<ExportSteps>,
     /// Seeds commands with random results.
@@ -124,9 +122,19 @@ impl Session {
             login: None,
             export_options: ExportOptions::default(),
             export: None,
-            was_told_standalone: None,
             rng: fastrand::Rng::with_seed(id.0 ^ now.0),
         }
+    }
+
+    /// Says at which port the client has connected.
+    #[must_use]
+    pub fn at_port(self, role: PortRole) -> Self {
+        self.info.role.set(role);
+        self
+    }
+
+    pub(crate) fn role(&self) -> PortRole {
+        self.info.role.get()
     }
 
     /// Returns the hub that the session uses.
@@ -176,7 +184,7 @@ impl Session {
 
     /// Whether the client is in RESP2 subscriber mode.
     pub(crate) fn is_in_subscriber_mode(&self) -> bool {
-        self.protocol() == Protocol::Resp2 && self.hub.subscription_count(self.id) > 0
+        self.protocol() == Protocol::Resp2 && self.hub.subscription_count(&self.info) > 0
     }
 
     /// Returns the selected keyspace.

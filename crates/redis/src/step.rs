@@ -4,6 +4,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use api::{Call, Token};
+use causality::NodeId;
 use cells::Keyspace;
 use resp::Writer;
 
@@ -135,8 +136,8 @@ pub enum Query {
         /// True for `FUNCTION KILL`, false for `SCRIPT KILL`.
         is_function: bool,
     },
-    /// Make this node the primary: `OK` once it is, or an error.
-    TakeOver,
+    /// Make a node of this datacenter the primary: `OK` once it is, or an error.
+    Promote(NodeId),
     /// Generate a random password: a bulk string.
     Password {
         /// Its length in hexadecimal digits.

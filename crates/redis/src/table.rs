@@ -1,7 +1,10 @@
 //! The command table: lookup by name, and the errors for unknown and unsupported commands.
 
+use api::PortRole;
+
 use crate::command::Command;
 use crate::refusal::Refusal;
+use crate::roles::is_known;
 
 const BUCKETS_COUNT: usize = 1 << 10;
 
@@ -50,6 +53,21 @@ impl Table {
             Some(at) => subcommand(self.command(name.get(..at)?)?, name.get(at + 1..)?),
             None => self.command(name),
         }
+    }
+
+    /// Like [`Self::find`], among the commands of one port.
+    #[inline]
+    pub(crate) fn find_at(
+        &self,
+        role: PortRole,
+        args: &[&[u8]],
+    ) -> Result<&'static Command, Refusal> {
+        let found = self.find(args);
+        let command = found.as_ref().ok().copied().or_else(|| self.command(args[0]));
+        if command.is_some_and(|command| !is_known(command, role)) {
+            return Err(unknown(args[0], &args[1..]));
+        }
+        found
     }
 
     /// Finds the command or subcommand for an argument list.

@@ -124,10 +124,27 @@ pub struct Config {
 pub struct Listen {
     /// For clients.
     pub redis: SocketAddr,
+    /// For clients of Sentinel, if enabled.
+    pub sentinel: Option<SocketAddr>,
+    /// For clients of Redis Cluster, if enabled.
+    pub cluster: Option<SocketAddr>,
     /// For HTTP, if enabled.
     pub http: Option<SocketAddr>,
     /// For peers.
     pub peers: SocketAddr,
+}
+
+impl Listen {
+    /// The open ports for clients, each with the name of its setting.
+    fn for_clients(self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
+        let all = [
+            ("redis_address", Some(self.redis)),
+            ("sentinel_address", self.sentinel),
+            ("cluster_address", self.cluster),
+            ("http_address", self.http),
+        ];
+        all.into_iter().filter_map(|(key, address)| Some((key, address?)))
+    }
 }
 
 /// When bytes are made durable.
@@ -163,8 +180,8 @@ impl Config {
     /// Whether the node listens only on loopback addresses.
     #[must_use]
     pub fn is_on_loopback(&self) -> bool {
-        let addresses = [Some(self.listen.redis), self.listen.http, Some(self.listen.peers)];
-        addresses.into_iter().flatten().all(|address| address.ip().is_loopback())
+        let addresses = self.listen.for_clients().map(|(_, address)| address);
+        addresses.chain([self.listen.peers]).all(|address| address.ip().is_loopback())
     }
 
     /// Returns the configuration of the host around a node.
@@ -226,6 +243,10 @@ impl Config {
                 interval_ms: self.gossip_interval_ms,
                 fanout: self.gossip_fanout,
                 contacts: contacts.collect(),
+                ports: api::RolePorts {
+                    sentinel: self.listen.sentinel.map(|it| it.port()),
+                    cluster: self.listen.cluster.map(|it| it.port()),
+                },
                 origin,
                 // A single node begins empty, as Redis does.
                 awaits_init: self.members.len() > 1,

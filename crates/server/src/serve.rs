@@ -187,6 +187,8 @@ async fn run_until_stopped(
     ready: impl FnOnce(&str),
 ) -> Result<Rc<Host>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
+    let sentinel_port = ports.sentinel.map(Port::listen).transpose()?;
+    let cluster_port = ports.cluster.map(Port::listen).transpose()?;
     let http_port = ports.http.map(Port::listen).transpose()?;
     let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
     let tls = tls.transpose()?.map(Rc::new);
@@ -201,19 +203,20 @@ async fn run_until_stopped(
         let serve = move |one| accept(&host, one);
         spawn_local(client::listen(port, (tls.clone(), config.log), threads, serve))
     };
-    let mut accepting = vec![listen(redis, io_threads(config.io_threads)?, Host::accept_redis)];
+    let threads = io_threads(config.io_threads)?;
+    let mut accepting = vec![listen(redis, threads.clone(), Host::accept_redis)];
+    if let Some(port) = sentinel_port {
+        accepting.push(listen(port, io_threads(Some(0))?, Host::accept_sentinel));
+    }
+    if let Some(port) = cluster_port {
+        accepting.push(listen(port, threads, Host::accept_cluster));
+    }
     if let Some(port) = http_port {
         host.keep_history();
         accepting.push(listen(port, io_threads(Some(0))?, Host::accept_http));
     }
-    config.log.info(format_args!("the cluster is {}", sharding(host.node().settings().now)));
-    if let Some(text) = idle_sloppy_quorums(config).filter(|_| !host.node().is_founded()) {
-        config.log.warn(text);
-    }
+    log_settings(config, &host);
     let members = host.node().members();
-    if let Some(address) = config.unguarded_address() {
-        config.log.warn(format_args!("no `password_file` guards {address}: `auth` is \"off\""));
-    }
     let line = ready_line(config, members.iter().filter(|member| !member.state.is_out()).count());
     let signalled = stop_signal()?;
     ready(&line);
@@ -245,15 +248,25 @@ async fn run_until_stopped(
     }
 }
 
+fn log_settings(config: &Config, host: &Host) {
+    config.log.info(format_args!("the cluster is {}", sharding(host.node().settings().now)));
+    if let Some(text) = idle_sloppy_quorums(config).filter(|_| !host.node().is_founded()) {
+        config.log.warn(text);
+    }
+    if let Some(address) = config.unguarded_address() {
+        config.log.warn(format_args!("no `password_file` guards {address}: `auth` is \"off\""));
+    }
+}
+
 /// Starts the IO threads of a port, and says how many connections do without them.
-fn io_threads(configured: Option<usize>) -> io::Result<(IoThreads, usize)> {
+fn io_threads(configured: Option<usize>) -> io::Result<(Rc<IoThreads>, usize)> {
     // One core executes, and one flushes the log and runs the kernel's share.
     let spare_count = std::thread::available_parallelism().map_or(0, |it| it.get().max(2) - 2);
     let (count, direct_count_max) = match configured {
         Some(count) => (count, 0),
         None => (spare_count.min(IO_THREADS_COUNT_USUAL), DIRECT_COUNT_MAX),
     };
-    Ok((IoThreads::start(count)?, direct_count_max))
+    Ok((Rc::new(IoThreads::start(count)?), direct_count_max))
 }
 
 fn ready_line(config: &Config, count: usize) -> String {
@@ -301,6 +314,8 @@ fn open(
 /// The ports of a node. They are bound before any connection is accepted.
 struct Ports {
     redis: Port,
+    sentinel: Option<Port>,
+    cluster: Option<Port>,
     peers: Port,
     http: Option<Port>,
 }
@@ -314,6 +329,8 @@ impl Ports {
     fn bind(config: &Config) -> Result<Self, ServeError> {
         Ok(Self {
             redis: Port::bind(config.listen.redis)?,
+            sentinel: config.listen.sentinel.map(Port::bind).transpose()?,
+            cluster: config.listen.cluster.map(Port::bind).transpose()?,
             peers: Port::bind(config.listen.peers)?,
             http: config.listen.http.map(Port::bind).transpose()?,
         })

@@ -265,7 +265,7 @@ fn moves(seed: u64, mutation: Option<M>) -> Checked {
     load.add_clients(1..count.into());
     let move_to = |load: &mut Load<'_>, at: usize| {
         let mut operator = load.connect(at);
-        load.ask(&mut operator, "CLUSTER FAILOVER");
+        load.ask(&mut operator, "STARLING FAILOVER");
         load.run_for(5_500)?;
         Ok::<_, String>(operator.connection.reply().is_some_and(|reply| !reply.is_error()))
     };

@@ -41,7 +41,8 @@ pub(crate) struct Up {
     /// Datacenters
     #[arg(long, default_value_t = 1)]
     dcs: u16,
-    /// Port of the first node for clients; HTTP is 1000 above, peers are 2000 above
+    /// Port of the first node for clients; HTTP is 1000 above, peers 2000, Sentinel 4000 and
+    /// Redis Cluster 5000
     #[arg(long, default_value_t = 7001)]
     port: u16,
     /// Delay messages between datacenters
@@ -276,17 +277,22 @@ fn announce(layout: &Layout, is_json: bool) -> anyhow::Result<()> {
             "ready": true,
             "redis": redis,
             "http": http,
+            "sentinel": texts(Layout::sentinel),
+            "cluster": texts(Layout::cluster),
             "peers": texts(Layout::peers),
             "data": layout.root,
             "tls_ca": ca,
         })
         .to_string(),
         false => format!(
-            "ready: {} node(s) in {} datacenter(s); redis {}; http {}; {}data {}; Ctrl-C stops",
+            "ready: {} node(s) in {} datacenter(s); redis {}; http {}; sentinel {}; cluster {}; \
+             {}data {}; Ctrl-C stops",
             layout.nodes_count,
             layout.datacenters_count,
             redis.join(" "),
             http.join(" "),
+            layout.sentinel(1),
+            layout.cluster(1),
             ca.as_ref().map(|ca| format!("--tls-ca {}; ", ca.display())).unwrap_or_default(),
             layout.root.display(),
         ),

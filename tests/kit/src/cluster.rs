@@ -232,6 +232,11 @@ impl Cluster {
         let mut words = wrapper.chain([self.nodes[id - 1].binary.as_path()]);
         let mut command = Command::new(words.next().unwrap());
         command.args(words).args(["serve", "--config"]).arg(config).args(args);
+        // Not in the file, which an old release must be able to read.
+        if config == self.file(id, "toml") {
+            command.env("STARLING_SENTINEL_ADDRESS", self.addresses_of(id).sentinel().to_string());
+            command.env("STARLING_CLUSTER_ADDRESS", self.addresses_of(id).cluster().to_string());
+        }
         let log = fs::File::options().create(true).append(true).open(config.with_extension("log"));
         let output = fs::File::create(config.with_extension("out"));
         Process(command.stdout(output.unwrap()).stderr(log.unwrap()).spawn().unwrap())
@@ -311,6 +316,16 @@ impl Cluster {
     /// Connects to a node, as soon as it listens.
     pub fn client(&self, id: usize) -> Client {
         self.wait(id, "listens", || Client::connect(self.redis(id)).ok())
+    }
+
+    /// Connects to a node's Sentinel port.
+    pub fn sentinel_client(&self, id: usize) -> Client {
+        self.wait(id, "listens", || Client::connect(self.addresses_of(id).sentinel()).ok())
+    }
+
+    /// Connects to a node's cluster port.
+    pub fn cluster_client(&self, id: usize) -> Client {
+        self.wait(id, "listens", || Client::connect(self.addresses_of(id).cluster()).ok())
     }
 
     /// A node's status, if it answers.

@@ -33,7 +33,17 @@ impl Addresses {
         Self { redis, http, peers }
     }
 
-    /// All three.
+    /// For clients of Sentinel.
+    pub fn sentinel(self) -> SocketAddr {
+        (self.redis.ip(), self.redis.port() + 4 * OFFSET).into()
+    }
+
+    /// For clients of Redis Cluster.
+    pub fn cluster(self) -> SocketAddr {
+        (self.redis.ip(), self.redis.port() + 5 * OFFSET).into()
+    }
+
+    /// The three that a member list names.
     pub fn all(self) -> [SocketAddr; 3] {
         [self.redis, self.http, self.peers]
     }
@@ -45,12 +55,14 @@ pub(crate) fn free_port(count: u16) -> u16 {
     until("ports are free", TIMEOUT, || {
         // Processes that were started one after the other begin far apart.
         let taken_count = TAKEN_COUNT.fetch_add(count.into(), Ordering::Relaxed);
-        let number = u16::try_from((std::process::id() * 613 + taken_count) % 7_000).unwrap();
-        // Seven bands, from 10,000 to 31,000; each has its Redis, HTTP and peer ports.
+        let number = u16::try_from((std::process::id() * 613 + taken_count) % 3_000).unwrap();
+        // Three bands, from 14,000 to 32,000; each has six kinds of ports.
         let (band, index) = (number / OFFSET, number % OFFSET);
-        let first = 10_000 + band * 3 * OFFSET + index;
+        let first = 14_000 + band * 6 * OFFSET + index;
         let nodes = (first..first + count).map(|at| Addresses::at(Ipv4Addr::LOCALHOST.into(), at));
-        let is_free = nodes.flat_map(Addresses::all).all(|one| TcpListener::bind(one).is_ok());
+        let mut all =
+            nodes.flat_map(|it| it.all().into_iter().chain([it.sentinel(), it.cluster()]));
+        let is_free = all.all(|one| TcpListener::bind(one).is_ok());
         (is_free && index + count <= OFFSET).then_some(first)
     })
 }

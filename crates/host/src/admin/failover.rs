@@ -1,7 +1,11 @@
-//! `CLUSTER FAILOVER`: the operator makes this node the primary of its datacenter.
+//! `FAILOVER` at any port: the operator makes a node the primary of its datacenter.
 
 use std::time::Duration;
 
+use causality::NodeId;
+use serde_json::{Value, json};
+
+use crate::admin::peer_queries::REPORT_TIMEOUT;
 use crate::shared::Shared;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -9,17 +13,31 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 impl Shared {
     /// Waits until the primary has handed all shards over. An error is the text of a reply.
-    pub(crate) async fn take_over(&self) -> Result<(), String> {
+    pub(crate) async fn promote(&self, node: NodeId) -> Result<(), String> {
         if !self.node.borrow().has_one_primary() {
             return Err("ERR the cluster is sharded: each shard has its own primary".into());
         }
-        let taken_over = async {
-            while !self.node.borrow_mut().take_over(self.platform.now()) {
-                self.platform.sleep(PAUSE).await;
+        let query = json!({ "what": "promote", "node": node.0 });
+        let leads = async || {
+            if node == self.config.node.me {
+                return self.answer_promotion(&query);
             }
+            let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, |it| it.contains_key(&node));
+            answers.await.get(&node) == Some(&Value::Bool(true))
         };
-        self.platform.timeout(TIMEOUT, taken_over).await.ok_or_else(|| {
-            "TRYAGAIN this node is behind the primary, or cannot reach it".to_owned()
-        })
+        let deadline = self.platform.steady() + TIMEOUT;
+        while !leads().await {
+            if self.platform.steady() >= deadline {
+                return Err("TRYAGAIN the node is behind the primary, or cannot reach it".into());
+            }
+            self.platform.sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Asks for the primary's role if the query names this node; returns whether it has it.
+    pub(crate) fn answer_promotion(&self, query: &Value) -> bool {
+        query["node"] == self.config.node.me.0
+            && self.node.borrow_mut().take_over(self.platform.now())
     }
 }

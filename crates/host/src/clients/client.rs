@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 
-use api::{Call, Outcome, SessionId, UserTag};
+use api::{Call, Outcome, PortRole, SessionId, UserTag};
 use node::{Confirmation, Micros};
 use redis::{Account, ClientHub, ClientId, Push, Session, UnblockReason};
 
@@ -51,12 +51,13 @@ impl Client {
     pub(crate) fn new(
         id: ClientId,
         socket: Box<Socket>,
+        role: PortRole,
         shared: &Shared,
         hub: &Rc<ClientHub>,
     ) -> io::Result<Self> {
         let Shared { config, metadata, platform, .. } = shared;
         let ((peer, local), certified) = (socket.ends()?, socket.certified_user());
-        let session = Session::new(id, peer, local, platform.now());
+        let session = Session::new(id, peer, local, platform.now()).at_port(role);
         let mut session = session.guarded(metadata.accounts.guard(), certified);
         session.enter(Rc::clone(hub));
         let changed = Rc::new(Signal::default());

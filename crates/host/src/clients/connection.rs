@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use api::PortRole;
 use futures_lite::FutureExt as _;
 use redis::{ClientId, OverBudget, Query};
 
@@ -49,15 +50,15 @@ enum Woken {
 
 impl Clients {
     /// Serves a new connection, if there is room for it.
-    pub(crate) fn admit(self: &Rc<Self>, socket: Box<Socket>) {
+    pub(crate) fn admit(self: &Rc<Self>, socket: Box<Socket>, role: PortRole) {
         let is_full =
             self.count() + self.handshakes.count() >= self.shared.config.clients_count_max;
         if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
             socket.reject(b"-ERR max number of clients reached\r\n");
         } else if socket.handshake().is_some() {
-            self.shared.platform.spawn(Box::pin(Rc::clone(self).handshake(socket)));
+            self.shared.platform.spawn(Box::pin(Rc::clone(self).handshake(socket, role)));
         } else {
-            self.begin(socket);
+            self.begin(socket, role);
         }
     }
 
@@ -69,7 +70,7 @@ impl Clients {
     }
 
     /// Runs the TLS handshake, then serves the client.
-    async fn handshake(self: Rc<Self>, socket: Box<Socket>) {
+    async fn handshake(self: Rc<Self>, socket: Box<Socket>, role: PortRole) {
         let (platform, registration) =
             (&self.shared.platform, self.handshakes.enter(socket.address()));
         let Some(handshake) = socket.handshake() else { return };
@@ -77,7 +78,7 @@ impl Clients {
             unless(platform.timeout(HANDSHAKE_TIMEOUT, handshake), registration.evicted()).await;
         drop(registration);
         match established {
-            Some(Some(Ok(()))) => self.begin(socket),
+            Some(Some(Ok(()))) => self.begin(socket, role),
             Some(Some(Err(error))) => {
                 platform.debug(format_args!("a client was rejected: {error}"));
             }
@@ -86,11 +87,11 @@ impl Clients {
         }
     }
 
-    fn begin(self: &Rc<Self>, socket: Box<Socket>) {
+    fn begin(self: &Rc<Self>, socket: Box<Socket>, role: PortRole) {
         let id = ClientId(self.last_id.get() + 1);
         self.last_id.set(id.0);
         // `Client::new` fails if the client has already disconnected.
-        let Ok(client) = Client::new(id, socket, &self.shared, &self.hub).map(Rc::new) else {
+        let Ok(client) = Client::new(id, socket, role, &self.shared, &self.hub).map(Rc::new) else {
             return;
         };
         self.connected.borrow_mut().insert(id, Rc::clone(&client));

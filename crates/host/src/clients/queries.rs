@@ -72,7 +72,7 @@ pub(super) async fn answer_later(
         Query::KillScript { is_function } => {
             clients.kill_script(is_function).await.map(|()| Answer::Done)
         }
-        Query::TakeOver => shared.take_over().await.map(|()| Answer::Done),
+        Query::Promote(node) => shared.promote(node).await.map(|()| Answer::Done),
         Query::Login { user, password } => {
             let connection = (from, last_login);
             Ok(Answer::Login(accounts.log_in(connection, &user, password.bytes()).await))
@@ -140,6 +140,7 @@ impl Clients {
                 let names = Vec::deserialize(&query["users"]).unwrap_or_default();
                 return self.shared.metadata.accounts.revoke(&names).into();
             }
+            Some("promote") => return self.shared.answer_promotion(query).into(),
             Some("end_script") => {}
             _ => return self.shared.answer_query(query),
         }

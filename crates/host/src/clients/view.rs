@@ -62,6 +62,7 @@ fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
         id: member.id,
         host: redis.host().to_owned(),
         port: redis.port(),
+        ports: member.ports,
         peer_port: peers.port(),
         liveness: if is_up { Liveness::Up } else { Liveness::Down },
         is_near: member.datacenter == config.own().datacenter,
@@ -113,6 +114,7 @@ mod tests {
             rack: format!("r{id}"),
             redis: format!("127.0.0.1:{}", 7000 + id),
             peers: format!("127.0.0.1:{}", 9000 + id),
+            ports: api::RolePorts::default(),
             liveness: Seems::Down,
             agrees: true,
         }

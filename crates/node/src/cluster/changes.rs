@@ -287,7 +287,13 @@ fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(),
         roster.view.admit(member)?;
     }
     let (redis, peers) = (admission.redis.clone(), admission.peers.clone());
-    let contact = Contact { stamp: 1, incarnation: admission.incarnation, redis, peers };
+    let contact = Contact {
+        stamp: 1,
+        incarnation: admission.incarnation,
+        redis,
+        peers,
+        ..Contact::default()
+    };
     let _ = put_contact(roster, id, contact);
     Ok(())
 }

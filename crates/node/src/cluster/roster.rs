@@ -140,13 +140,14 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
     let own = config.gossip.contacts.iter().find(|(id, ..)| *id == config.me);
     let (redis, peers) =
         own.map(|(_, redis, peers)| (redis.clone(), peers.clone())).unwrap_or_default();
+    let ports = config.gossip.ports;
     let known = roster.contacts.get(&config.me);
     let is_known = known.is_some_and(|one| {
-        (one.incarnation, &one.redis, &one.peers) == (incarnation, &redis, &peers)
+        (one.incarnation, &one.redis, &one.peers, one.ports) == (incarnation, &redis, &peers, ports)
     });
     if !is_known {
         let after = known.map_or(0, |known| known.stamp + 1);
-        let contact = Contact { stamp: now.0.max(after), incarnation, redis, peers };
+        let contact = Contact { stamp: now.0.max(after), incarnation, redis, peers, ports };
         let _ = put_contact(roster, config.me, contact);
     }
     for (id, redis, peers) in &config.gossip.contacts {

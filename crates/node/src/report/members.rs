@@ -25,6 +25,8 @@ pub struct MemberStatus {
     pub redis: String,
     /// Where peers connect, if known.
     pub peers: String,
+    /// Its other ports for clients.
+    pub ports: api::RolePorts,
     /// Its liveness.
     pub liveness: Liveness,
     /// Whether it uses the view of this node.
@@ -46,6 +48,7 @@ impl Node<dyn Store> {
                 rack: one.rack.clone(),
                 redis: contact.redis,
                 peers: contact.peers,
+                ports: contact.ports,
                 liveness: self.cx.liveness(id),
                 agrees: has_view(&self.cx, id),
             }

@@ -81,6 +81,7 @@ impl Execution {
         let header = header.unwrap_or_else(|_| Header::plain(Database(0), [Level::One; 2], None));
         let wants_answer = header.wants_answer();
         let info = ClientInfo::new(ClientId(0), header.address, String::new(), now.instant);
+        info.role.set(header.role);
         let mut session = Session::with_hub(Rc::clone(hub), Rc::clone(guard), info);
         session.script_lines = header.is_monitored.then(ScriptLines::default);
         session.reseed(hub.next_seed());

@@ -22,6 +22,7 @@ pub(super) struct Header {
     pub(super) user: String,
     /// The client's address, for `ACL LOG`.
     pub(super) address: String,
+    pub(super) role: api::PortRole,
     /// The client's node has monitors, which want the commands that scripts call.
     pub(super) is_monitored: bool,
     pub(super) context: Context,
@@ -39,6 +40,7 @@ coded_struct!(Header {
     form,
     user,
     address,
+    role,
     is_monitored,
     context,
     levels,
@@ -103,6 +105,7 @@ impl Header {
             form: Form::Single,
             user: DEFAULT_USER.into(),
             address: String::new(),
+            role: api::PortRole::Standalone,
             is_monitored: false,
             context: (database, false),
             levels: levels.into(),
@@ -160,6 +163,7 @@ mod tests {
             form: Form::Array(2),
             user: "ann".into(),
             address: "10.0.0.9:5000".into(),
+            role: api::PortRole::Cluster,
             is_monitored: true,
             context: (Database(3), true),
             levels: (Level::One, Level::All),

@@ -65,6 +65,7 @@ impl Unit {
             form: Form::Single,
             user: session.user().unwrap_or_default().to_owned(),
             address: session.info.peer.clone(),
+            role: session.role(),
             is_monitored: !session.hub.monitors.borrow().is_empty(),
             context,
             levels: (caller.consistency.read, caller.consistency.write),

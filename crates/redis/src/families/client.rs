@@ -168,8 +168,8 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Whether a client matches a `TYPE` filter.
 fn is_of_type(info: &ClientInfo, hub: &ClientHub, kind: &[u8]) -> Result<bool, Refusal> {
     match () {
-        () if is_keyword(kind, "normal") => Ok(hub.subscription_count(info.id) == 0),
-        () if is_keyword(kind, "pubsub") => Ok(hub.subscription_count(info.id) > 0),
+        () if is_keyword(kind, "normal") => Ok(hub.subscription_count(info) == 0),
+        () if is_keyword(kind, "pubsub") => Ok(hub.subscription_count(info) > 0),
         () if ["master", "replica", "slave"].iter().any(|one| is_keyword(kind, one)) => Ok(false),
         () => Err(Refusal::quoting("ERR Unknown client type '", kind, "'")),
     }

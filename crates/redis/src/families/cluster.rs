@@ -4,6 +4,7 @@
 //! range is reported as its master and the others as replicas. Clients are never redirected, so a
 //! stale map only costs a hop.
 
+use api::PortRole;
 use causality::NodeId;
 use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
@@ -12,7 +13,6 @@ use crate::cluster_view::{ClusterHealth, ClusterNode, ClusterView, Liveness, Nod
 use crate::command::{Category, Flag};
 use crate::families::command_info::HELP;
 use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
-use crate::hub::appearance::Appearance;
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ANYTIME, ANYTIME_FAST, Row, row};
@@ -103,7 +103,7 @@ fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn failover(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if request.args_after_name().is_empty() {
-        return Ok(Step::Query(Query::TakeOver));
+        return Ok(Step::Query(Query::Promote(request.view.me)));
     }
     request
         .writer
@@ -117,7 +117,7 @@ fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-fn my_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+pub(super) fn my_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.writer.bulk(NodeName(request.view.me).to_string().as_bytes());
     Ok(Step::Reply)
 }
@@ -178,11 +178,6 @@ fn links(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    // StackExchange.Redis asks this after `INFO`, and takes any answer for proof of a cluster.
-    let is_standalone = *request.session.was_told_standalone.get_or_insert(false);
-    if is_standalone && request.session.hub.appearance() != Appearance::Cluster {
-        return Err(Refusal::text("ERR This instance has cluster support disabled"));
-    }
     let text: String =
         request.view.nodes.iter().map(|node| node_line(request.view, node)).collect();
     request.writer.verbatim(*b"txt", text.as_bytes());
@@ -197,7 +192,8 @@ fn node_line(view: &ClusterView, node: &ClusterNode) -> String {
         Liveness::Up => ("", "connected"),
         Liveness::Down => (",fail", "disconnected"),
     };
-    let ClusterNode { id, host, port, peer_port, .. } = node;
+    let ClusterNode { id, host, peer_port, .. } = node;
+    let port = node.port_for(PortRole::Cluster);
     let name = NodeName(*id);
     let holds = |range: &&SlotRange| range.owners.contains(id);
     let master = view.ranges.iter().find(holds).and_then(|range| view.owners(range).next());
@@ -222,7 +218,7 @@ fn slots(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         for node in owners {
             writer.array(4);
             writer.bulk(node.host.as_bytes());
-            writer.integer(i64::from(node.port));
+            writer.integer(i64::from(node.port_for(PortRole::Cluster)));
             writer.bulk(NodeName(node.id).to_string().as_bytes());
             writer.map(0);
         }
@@ -266,7 +262,7 @@ fn write_shard_node(node: &ClusterNode, role: &str, writer: &mut Writer<'_>) {
     };
     writer.map(7);
     writer.field("id").bulk(NodeName(node.id).to_string().as_bytes());
-    writer.field("port").integer(i64::from(node.port));
+    writer.field("port").integer(i64::from(node.port_for(PortRole::Cluster)));
     writer.field("ip").bulk(node.host.as_bytes());
     writer.field("endpoint").bulk(node.host.as_bytes());
     writer.field("role").bulk(role.as_bytes());

@@ -1,6 +1,6 @@
 //! `CONFIG`: Redis's parameters by name. Some hold for the cluster, the others for this node.
 
-use api::KEYSPACE_COUNT;
+use api::{KEYSPACE_COUNT, PortRole};
 
 use crate::args::{is_keyword, parse_name};
 use crate::families::command_info::HELP;
@@ -41,12 +41,13 @@ pub(crate) const COMMANDS: &[Row] =
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let patterns = request.command_names()?;
     patterns.iter().try_for_each(|pattern| parse_name(pattern).map(drop))?;
-    let port = request.view.node(request.view.me).map_or(0, |node| node.port);
+    let role = request.session.role();
     let shown = |name: &'static str| patterns.iter().find_map(|pattern| show(name, pattern));
     let settings = request.session.hub.settings.borrow();
     let value = |name: &'static str| match name {
         "databases" => KEYSPACE_COUNT.to_string(),
-        "port" => port.to_string(),
+        "port" => request.view.own_port(role).to_string(),
+        "cluster-enabled" if role == PortRole::Cluster => "yes".to_owned(),
         name => settings.get(name).unwrap_or_default().to_owned(),
     };
     let found: Vec<_> =

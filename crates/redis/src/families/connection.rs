@@ -140,6 +140,9 @@ fn select(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     i32::try_from(parse_integer(number)?).map_err(|_| {
         Refusal::text("ERR value is out of range, value must between -2147483648 and 2147483647")
     })?;
+    if request.session.role() == api::PortRole::Cluster && number != b"0" {
+        return Err(Refusal::text("ERR SELECT is not allowed in cluster mode"));
+    }
     request.session.set_database(parse_database(number)?);
     request.ok()
 }

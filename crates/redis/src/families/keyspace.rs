@@ -66,11 +66,11 @@ pub(crate) const SERVER_COMMANDS: &[Row] = &[
         .run(|request| flush(request, api::keyspaces().map(|(one, _)| one).collect())),
 ];
 
-/// The shards whose keys a node lists and counts: all, unless `redis-mode` is `cluster`. Cluster
+/// The shards whose keys a node lists and counts: all, except at the cluster port. Cluster
 /// clients ask every master, so each then answers for its own.
 fn shards_of(request: &Request<'_, '_>) -> impl Iterator<Item = u16> + use<> {
     let view = request.view;
-    let is_cluster = request.session.hub.settings.borrow().get("redis-mode") == Some("cluster");
+    let is_cluster = request.session.role() == api::PortRole::Cluster;
     let is_own = |range: &&SlotRange| view.owners(range).next().is_some_and(|it| it.id == view.me);
     let own: Vec<_> = view.ranges.iter().filter(|_| is_cluster).filter(is_own).cloned().collect();
     let slots_count = SLOT_COUNT / view.shard_count.max(1);

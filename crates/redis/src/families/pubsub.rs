@@ -112,13 +112,13 @@ fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, 
     if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR SUBSCRIBE isn't allowed in a transaction"));
     }
-    let count = request.session.hub.subscription_count(request.session.id);
+    let count = request.session.hub.subscription_count(&request.session.info);
     if count + names.len() > COUNT_MAX {
         return Err(Refusal::text("ERR too many channels for one connection"));
     }
     names.iter().try_for_each(|name| parse_pattern(name).map(drop))?;
     let (session, writer) = (&*request.session, &mut *request.writer);
-    let mut channels = session.hub.channels.borrow_mut();
+    let mut channels = session.hub.channels_at(session.role()).borrow_mut();
     channels.subscribe((session.id, &session.account()), kind, names, |channels, name| {
         confirm((request.command, session), (channels, kind), Some(name), writer);
     })?;
@@ -127,7 +127,7 @@ fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, 
 
 fn remove_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let (named, session) = (request.args_after_name(), &*request.session);
-    let mut channels = session.hub.channels.borrow_mut();
+    let mut channels = session.hub.channels_at(session.role()).borrow_mut();
     let all = if named.is_empty() { channels.names(session.id, kind) } else { Vec::new() };
     if named.is_empty() && all.is_empty() {
         confirm((request.command, session), (&channels, kind), None, request.writer);

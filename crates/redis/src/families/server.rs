@@ -2,6 +2,8 @@
 //!
 //! Fields that have no real value here are omitted. Most statistics are in the node's metrics.
 
+use api::PortRole;
+
 use crate::args::is_keyword;
 use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName};
 use crate::command::{Category, Flag};
@@ -72,12 +74,19 @@ fn version(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// There are no offsets in a stream of replication; they are all 0.
 fn role(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (appearance, writer) = (request.session.hub.appearance(), &mut *request.writer);
+    let role = request.session.role();
+    let appearance = request.session.hub.appearance(role);
+    let writer = &mut *request.writer;
+    if role == PortRole::Sentinel {
+        writer.array(2);
+        writer.field("sentinel").bulks(request.session.hub.sentinel_names());
+        return Ok(Step::Reply);
+    }
     if let Appearance::Replica(primary) = appearance {
         writer.array(5);
         writer.bulk(b"slave");
         writer.bulk(primary.host.as_bytes());
-        writer.count(primary.port);
+        writer.count(primary.port_for(role));
         writer.bulk(b"connected");
         writer.integer(0);
         return Ok(Step::Reply);
@@ -87,7 +96,9 @@ fn role(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     writer.bulk(b"master");
     writer.integer(0);
     writer.array(replicas.len());
-    replicas.iter().for_each(|node| writer.bulks([&node.host, &node.port.to_string(), "0"]));
+    replicas
+        .iter()
+        .for_each(|node| writer.bulks([&node.host, &node.port_for(role).to_string(), "0"]));
     Ok(Step::Reply)
 }
 
@@ -127,7 +138,7 @@ type Lines = Vec<String>;
 type Section = (&'static str, fn(&Request<'_, '_>) -> Lines);
 
 /// The supported sections of `INFO`, in order.
-const SECTIONS: [Section; 11] = [
+const SECTIONS: &[Section] = &[
     ("Server", server_lines),
     ("Clients", client_lines),
     ("Memory", memory_lines),
@@ -142,16 +153,24 @@ const SECTIONS: [Section; 11] = [
     ("Keyspace", keyspace_lines),
 ];
 
+const SENTINEL_SECTIONS: &[Section] = &[
+    ("Server", server_lines),
+    ("Clients", client_lines),
+    ("Stats", statistics_lines),
+    ("CPU", cpu_lines),
+    ("Sentinel", super::sentinel::info_lines),
+];
+
 fn server_lines(request: &Request<'_, '_>) -> Lines {
     let uptime_seconds = request.now.instant.since(request.view.started) / 1000;
     vec![
         format!("redis_version:{REDIS_VERSION}"),
-        format!("redis_mode:{}", request.session.hub.appearance().mode()),
+        format!("redis_mode:{}", request.session.role().name()),
         format!("starling_version:{}", env!("CARGO_PKG_VERSION")),
         format!("arch_bits:{}", usize::BITS),
         format!("process_id:{}", request.view.process),
         format!("run_id:{}", NodeName(request.view.me)),
-        format!("tcp_port:{}", request.view.node(request.view.me).map_or(0, |node| node.port)),
+        format!("tcp_port:{}", request.view.own_port(request.session.role())),
         format!("server_time_usec:{}", u128::from(request.now.date.0) * 1000),
         format!("uptime_in_seconds:{uptime_seconds}"),
         format!("uptime_in_days:{}", uptime_seconds / 86_400),
@@ -159,17 +178,18 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
 }
 
 fn cluster_lines(request: &Request<'_, '_>) -> Lines {
-    let is_enabled = request.session.hub.appearance() == Appearance::Cluster;
+    let is_enabled = request.session.role() == PortRole::Cluster;
     vec![format!("cluster_enabled:{}", u8::from(is_enabled))]
 }
 
 fn replication_lines(request: &Request<'_, '_>) -> Lines {
-    let appearance = request.session.hub.appearance();
+    let role = request.session.role();
+    let appearance = request.session.hub.appearance(role);
     let mut lines = match &appearance {
         Appearance::Replica(primary) => vec![
             "role:slave".into(),
             format!("master_host:{}", primary.host),
-            format!("master_port:{}", primary.port),
+            format!("master_port:{}", primary.port_for(role)),
             "master_link_status:up".into(),
             "slave_read_only:0".into(),
         ],
@@ -177,7 +197,9 @@ fn replication_lines(request: &Request<'_, '_>) -> Lines {
     };
     let replicas = replicas(request.view, &appearance);
     lines.push(format!("connected_slaves:{}", replicas.len()));
-    for (index, ClusterNode { host, port, .. }) in replicas.into_iter().enumerate() {
+    for (index, node) in replicas.into_iter().enumerate() {
+        let host = &node.host;
+        let port = node.port_for(role);
         lines.push(format!("slave{index}:ip={host},port={port},state=online,offset=0,lag=0"));
     }
     lines.push(format!("causal_order:{}", request.session.hub.causal_order.get()));
@@ -288,14 +310,11 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let is_named = |word| names.iter().any(|name| is_keyword(name, word));
     let (is_all, is_default) = (is_named("all") || is_named("everything"), is_named("default"));
     let mut sections = Vec::new();
-    for (name, lines) in SECTIONS {
+    let is_sentinel = request.session.role() == PortRole::Sentinel;
+    for &(name, lines) in if is_sentinel { SENTINEL_SECTIONS } else { SECTIONS } {
         // Command statistics are included only on request.
         if is_all || is_named(name) || (is_default || names.is_empty()) && name != "Commandstats" {
             let lines: String = lines(request).into_iter().map(|line| line + "\r\n").collect();
-            if matches!(name, "Server" | "Cluster") {
-                let is_standalone = request.session.hub.appearance() != Appearance::Cluster;
-                request.session.was_told_standalone.get_or_insert(is_standalone);
-            }
             sections.push(format!("# {name}\r\n{lines}"));
         }
     }

@@ -42,6 +42,9 @@ pub(crate) const COMMANDS: &[Row] =
         )
         .flags(ANYTIME_FAST)
         .run(doubt),
+        subcommand("failover", 2, "Make this node the primary of its datacenter")
+            .flags(&[Flag::Admin, Flag::NoScript, Flag::Stale, Flag::NoMulti])
+            .run(|request| Ok(Step::Query(Query::Promote(request.view.me)))),
         subcommand("keyspace", -2, "Get or set the default consistency settings of a keyspace")
             .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
             .run(keyspace),

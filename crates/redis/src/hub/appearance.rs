@@ -1,28 +1,23 @@
-//! What kind of Redis a node says it is, and the announcement of a new primary to Sentinel's
-//! clients.
+//! Whether a node says that it is a master or a replica, and Sentinel's news of a failover.
 
-use api::{ChannelKind, Publication};
+use std::cell::RefCell;
+use std::rc::Rc;
 
-use super::ClientHub;
+use api::{ChannelKind, PortRole, Publication};
+
+use super::{Channels, ClientHub, Message};
 use crate::cluster_view::{ClusterNode, ClusterView};
+use crate::glob;
 
-/// What a node says it is. It serves every command as any of them.
+/// What a node says about replication. It takes writes as any of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Appearance {
-    /// A single Redis.
-    Standalone,
+    /// A master without replicas.
+    Alone,
     /// The master of the datacenter's other nodes.
     Master,
     /// A replica of this node.
     Replica(ClusterNode),
-    /// A node of Redis Cluster.
-    Cluster,
-}
-
-impl Appearance {
-    pub(crate) const fn mode(&self) -> &'static str {
-        if matches!(self, Self::Cluster) { "cluster" } else { "standalone" }
-    }
 }
 
 impl ClientHub {
@@ -34,18 +29,36 @@ impl ClientHub {
         };
         for name in self.sentinel_names().iter().filter(|_| old.id != new.id) {
             let payload = format!("{name} {} {} {} {}", old.host, old.port, new.host, new.port);
-            let (channel, payload) = (b"+switch-master".to_vec(), payload.into_bytes());
-            self.deliver_locally(Publication { kind: ChannelKind::Channel, channel, payload });
+            self.publish_as_sentinel(b"+switch-master", payload.into_bytes());
         }
     }
 
-    /// A sharded cluster is a cluster, whatever `redis-mode` says.
-    pub(crate) fn appearance(&self) -> Appearance {
-        match (&*self.primary.borrow(), self.settings.borrow().get("redis-mode")) {
-            (None, _) | (_, Some("cluster")) => Appearance::Cluster,
-            (Some((_, true)), Some("replicated")) => Appearance::Master,
-            (Some((primary, false)), Some("replicated")) => Appearance::Replica(primary.clone()),
-            _ => Appearance::Standalone,
+    fn publish_as_sentinel(&self, channel: &[u8], payload: Vec<u8>) {
+        let kind = ChannelKind::Channel;
+        let message =
+            Rc::new(Message::from(Publication { kind, channel: channel.into(), payload }));
+        let channels = self.sentinel_channels.borrow();
+        self.push_to(channels.subscribers(kind, channel), &message, None);
+        for pattern in channels.active(ChannelKind::Pattern) {
+            if glob::matches_counted(pattern, channel, &self.work) {
+                let clients = channels.subscribers(ChannelKind::Pattern, pattern);
+                self.push_to(clients, &message, Some(pattern));
+            }
+        }
+    }
+
+    /// The subscriptions at a port. A Sentinel has its own: its clients often subscribe to `*`.
+    pub(crate) fn channels_at(&self, role: PortRole) -> &RefCell<Channels> {
+        if role == PortRole::Sentinel { &self.sentinel_channels } else { &self.channels }
+    }
+
+    pub(crate) fn appearance(&self, role: PortRole) -> Appearance {
+        let has_replicas = role == PortRole::Cluster
+            || self.settings.borrow().get("redis-mode") == Some("replicated");
+        match &*self.primary.borrow() {
+            Some((_, true)) if has_replicas => Appearance::Master,
+            Some((primary, false)) if has_replicas => Appearance::Replica(primary.clone()),
+            _ => Appearance::Alone,
         }
     }
 

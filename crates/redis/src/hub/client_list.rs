@@ -14,7 +14,7 @@ const UNTRACKED: &str = "qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 o
 /// Formats one line of `CLIENT LIST`.
 pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> String {
     let text = |bytes: &RefCell<Vec<u8>>| String::from_utf8_lossy(&bytes.borrow()).into_owned();
-    let subscriptions = |kind| hub.channels.borrow().count(info.id, &[kind]);
+    let subscriptions = |kind| hub.channels_at(info.role.get()).borrow().count(info.id, &[kind]);
     let fields = [
         format!("id={}", info.id.0),
         format!("addr={}", info.peer),
@@ -43,7 +43,7 @@ fn flags_of(info: &ClientInfo, hub: &ClientHub) -> String {
     let is_blocked = hub.waiters.borrow().is_waiting(info.id);
     let flags = [
         ('O', hub.monitors.borrow().contains(&info.id)),
-        ('P', hub.subscription_count(info.id) > 0),
+        ('P', hub.subscription_count(info) > 0),
         ('x', info.multi.get() >= 0),
         ('b', is_blocked),
         ('t', hub.tracking.borrow().trackers.contains_key(&info.id)),

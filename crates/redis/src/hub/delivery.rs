@@ -194,7 +194,7 @@ impl ClientHub {
         }
     }
 
-    fn push_to<'a>(
+    pub(super) fn push_to<'a>(
         &self,
         clients: impl IntoIterator<Item = &'a ClientId>,
         message: &Rc<Message>,

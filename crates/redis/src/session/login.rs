@@ -1,5 +1,6 @@
 //! Completes `AUTH` and `HELLO` once the password is verified.
 
+use api::PortRole;
 use resp::{Protocol, Writer};
 
 use crate::client_info::protocol_number;
@@ -62,15 +63,17 @@ pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: 
 }
 
 fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
-    writer.map(7);
+    let has_role = session.role() != PortRole::Sentinel;
+    writer.map(6 + usize::from(has_role));
     writer.field("server").bulk(b"redis");
     writer.field("version").bulk(REDIS_VERSION.as_bytes());
     writer.field("proto").integer(protocol_number(session.protocol()));
     writer.field("id").count(session.id.0);
-    let appearance = session.hub.appearance();
-    writer.field("mode").bulk(appearance.mode().as_bytes());
-    let is_replica = matches!(appearance, Appearance::Replica(_));
-    writer.field("role").bulk(if is_replica { b"replica" } else { b"master" });
+    writer.field("mode").bulk(session.role().name().as_bytes());
+    if has_role {
+        let is_replica = matches!(session.hub.appearance(session.role()), Appearance::Replica(_));
+        writer.field("role").bulk(if is_replica { b"replica" } else { b"master" });
+    }
     writer.field("modules").array(0);
 }
 

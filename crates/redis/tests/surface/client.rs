@@ -39,6 +39,11 @@ impl Client {
         Self { session, view: view(), now: NOW }
     }
 
+    pub(crate) fn of_cluster() -> Self {
+        let client = Self::new();
+        Self { session: client.session.at_port(api::PortRole::Cluster), ..client }
+    }
+
     pub(crate) fn begin(&mut self, line: &str) -> Begun {
         self.begin_args(line, &words(line))
     }
@@ -258,6 +263,7 @@ pub(crate) fn view() -> ClusterView {
         id: NodeId(id),
         host: format!("10.0.0.{id}"),
         port: 7001,
+        ports: api::RolePorts { sentinel: None, cluster: Some(7001) },
         peer_port: 9001,
         liveness,
     };

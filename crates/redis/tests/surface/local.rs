@@ -14,7 +14,7 @@ const NODE_2: &str = "0000000200000002000000020000000200000002";
 const NODE_3: &str = "0000000300000003000000030000000300000003";
 
 fn check(line: &str, resp2: &str, resp3: &str) {
-    let mut client = Client::new();
+    let mut client = Client::of_cluster();
     assert_eq!(client.local(line), resp2, "{line}");
     client.local("HELLO 3");
     assert_eq!(client.local(line), resp3, "{line}");
@@ -44,7 +44,7 @@ fn hello_replies_in_the_negotiated_protocol() {
              $7\\r\\nmodules\\r\\n*0\\r\\n"
         )
     };
-    let mut client = Client::new();
+    let mut client = Client::of_cluster();
     assert_eq!(client.local("HELLO"), format!("*14\\r\\n{}", facts(2)));
     assert_eq!(client.local("HELLO 3"), format!("%7\\r\\n{}", facts(3)));
     assert_eq!(client.local("HELLO"), format!("%7\\r\\n{}", facts(3)));
@@ -157,7 +157,7 @@ fn slots_are_reported_in_three_formats() {
              {NODE_3} 10.0.0.3:7001@9001 slave,fail {NODE_1} 0 0 0 disconnected\n"
         ),
     );
-    let mut client = Client::new();
+    let mut client = Client::of_cluster();
     let shards = client.local("CLUSTER SHARDS");
     let slots = ":0\\r\\n:8191\\r\\n:8193\\r\\n:16383\\r\\n";
     let left = format!(
@@ -183,7 +183,7 @@ fn cluster_state_shows_whether_every_slot_has_a_live_owner() {
         )
     };
     check_text("CLUSTER INFO", &text("ok", 16384));
-    let mut client = Client::new();
+    let mut client = Client::of_cluster();
     client.view.ranges[1].owners.truncate(1);
     let expected = escape(text("fail", 16383).as_bytes());
     assert!(client.local("CLUSTER INFO").contains(&expected));
@@ -196,7 +196,7 @@ fn cluster_state_shows_whether_every_slot_has_a_live_owner() {
 /// Clients compute slots themselves, and placement computes them again.
 #[test]
 fn slots_of_keys_are_those_of_placement() {
-    let mut client = Client::new();
+    let mut client = Client::of_cluster();
     let mut rng = fastrand::Rng::with_seed(2);
     for seed in 0..5_000 {
         let pick = |rng: &mut fastrand::Rng| char::from(b"{}abc0"[rng.usize(..6)]);
@@ -385,7 +385,7 @@ fn container_commands_have_help() {
          +    Show helpful text about the different subcommands\\r\\n",
     );
     for container in ["CLIENT", "COMMAND", "CLUSTER", "STARLING"] {
-        let help = Client::new().local(&format!("{container} HELP"));
+        let help = Client::of_cluster().local(&format!("{container} HELP"));
         assert!(help.contains(&format!("+{container} <subcommand>")), "{help}");
     }
 }
@@ -526,4 +526,18 @@ fn an_aborted_transaction_leaves_the_connection_as_it_was() {
         assert!(run("EXEC").starts_with("-EXECABORT"), "{line}");
     }
     assert_eq!(run("MULTI;CLIENT SETNAME x;EXEC"), "*1\\r\\n+OK\\r\\n");
+}
+
+/// A stopping node closes a connection only where a pool will notice that before its next command.
+#[test]
+fn a_handshake_or_a_transaction_is_no_place_to_end_a_connection() {
+    let mut client = Client::new();
+    for line in ["HELLO 3", "CLIENT SETNAME pooled", "ROLE", "SELECT 1", "PING", "MULTI", "GET k"] {
+        client.local(line);
+        assert!(!client.session.is_between_requests(), "{line}");
+    }
+    for line in ["DISCARD", "GET k"] {
+        client.begin(line);
+        assert!(client.session.is_between_requests(), "{line}");
+    }
 }

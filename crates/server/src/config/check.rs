@@ -374,12 +374,12 @@ fn unlisted(settings: &Settings, me: NodeId) -> Result<Member, ConfigError> {
         rack: settings.rack.clone().unwrap_or_else(|| "r1".into()),
         redis: advertised(address("redis_address", redis)?)?,
         peers: advertised(address("peer_address", peers)?)?,
-        http: http_address(http)?.map(advertised).transpose()?,
+        http: address_or_off("http_address", http)?.map(advertised).transpose()?,
     })
 }
 
-fn http_address(text: &str) -> Result<Option<SocketAddr>, ConfigError> {
-    if text == "off" { Ok(None) } else { address("http_address", text).map(Some) }
+fn address_or_off(key: &'static str, text: &str) -> Result<Option<SocketAddr>, ConfigError> {
+    if text == "off" { Ok(None) } else { address(key, text).map(Some) }
 }
 
 /// Returns the listen addresses, which default to the advertised ones. A default must be an IP
@@ -390,14 +390,18 @@ fn listen(settings: &Settings, own: &mut Member) -> Result<Listen, ConfigError> 
         None => reached.socket().ok_or_else(|| ConfigError::Nowhere { key, name: reached.clone() }),
     };
     let http = match (&settings.http_address, &own.http) {
-        (Some(text), _) => http_address(text)?,
+        (Some(text), _) => address_or_off("http_address", text)?,
         (None, None) => None,
         (None, Some(reached)) => Some(one("http_address", None, reached)?),
     };
     // A node advertises an HTTP address only if it serves HTTP.
     own.http = http.map(|http| own.http.take().unwrap_or_else(|| http.into()));
+    let optional =
+        |key, text: &Option<String>| address_or_off(key, text.as_deref().unwrap_or("off"));
     Ok(Listen {
         redis: one("redis_address", settings.redis_address.as_ref(), &own.redis)?,
+        sentinel: optional("sentinel_address", &settings.sentinel_address)?,
+        cluster: optional("cluster_address", &settings.cluster_address)?,
         http,
         peers: one("peer_address", settings.peer_address.as_ref(), &own.peers)?,
     })
@@ -434,7 +438,5 @@ fn unencrypted_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
 
 /// The first client port that listens beyond loopback, with the name of its setting.
 fn public_client_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
-    let http = config.listen.http.map(|address| ("http_address", address));
-    let mut ports = [("redis_address", config.listen.redis)].into_iter().chain(http);
-    ports.find(|(_, address)| !address.ip().is_loopback())
+    config.listen.for_clients().find(|(_, address)| !address.ip().is_loopback())
 }

@@ -68,6 +68,10 @@ settings! {
     redis_address: String, "ADDRESS", "STARLING_REDIS_ADDRESS";
     /// The address of the HTTP API, the metrics and the dashboard; or off
     http_address: String, "ADDRESS", "STARLING_HTTP_ADDRESS";
+    /// Where clients of Redis Sentinel connect; or off
+    sentinel_address: String, "ADDRESS", "STARLING_SENTINEL_ADDRESS";
+    /// Where clients of Redis Cluster connect; or off
+    cluster_address: String, "ADDRESS", "STARLING_CLUSTER_ADDRESS";
     /// Origins of web pages that may send requests, besides the node's own
     http_origins: Vec<String>, "ORIGIN", "STARLING_HTTP_ORIGINS";
     /// Where peers connect

@@ -29,7 +29,7 @@ struct ClientStream {
 pub(crate) async fn listen(
     listener: TcpListener,
     (tls, log): (Option<Rc<Tls>>, Log),
-    (threads, direct_count_max): (IoThreads, usize),
+    (threads, direct_count_max): (Rc<IoThreads>, usize),
     serve: impl Fn(Box<dyn Stream>),
 ) {
     let (names_user, direct) = (tls.as_ref().is_some_and(|tls| tls.names_user()), Rc::new(()));

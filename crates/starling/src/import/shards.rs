@@ -33,12 +33,11 @@ pub(super) enum Route<'a> {
 impl Shards {
     /// Returns `None` if the cluster is not sharded.
     pub(super) fn of(target: &mut Target) -> anyhow::Result<Option<Self>> {
-        match target.ask(0, &[b"SENTINEL", b"MASTERS"]) {
-            Err(error) if error.to_string().contains("sharded") => {}
-            _ => return Ok(None),
-        }
         let status = target.ask(0, &[b"STARLING", b"STATUS"])?;
         let status: Value = serde_json::from_slice(status.as_bytes().unwrap_or_default())?;
+        if status["settings"]["primaries"] == "one" {
+            return Ok(None);
+        }
         let count = status["coverage"]["shards"].as_u64();
         let count = count.context("the node's status names no shards")?;
         Ok(Some(Self::new(ShardCount::new(count.try_into()?)?)))

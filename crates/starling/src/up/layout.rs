@@ -32,6 +32,9 @@ const HTTP_PORT_OFFSET: u16 = 1000;
 const PEER_PORT_OFFSET: u16 = 2000;
 /// The offset of the feed's port from the first node's Redis port.
 const FEED_PORT_OFFSET: u16 = 3000;
+/// The offsets of a node's Sentinel port and cluster port from its Redis port.
+const SENTINEL_PORT_OFFSET: u16 = 4000;
+const CLUSTER_PORT_OFFSET: u16 = 5000;
 /// The name of a cluster that is not restored.
 pub(super) const NAME: &str = "up";
 /// The file that is there while `--restore` writes the nodes' directories.
@@ -66,7 +69,7 @@ impl Layout {
         let Self { nodes_count: nodes, datacenters_count: datacenters, port, .. } = *self;
         ensure!((1..=NODES_COUNT_MAX).contains(&nodes), "--nodes must be from 1 to 64");
         ensure!((1..=nodes).contains(&datacenters), "--dcs must be from 1 to the number of nodes");
-        let ports_end = u32::from(port) + u32::from(PEER_PORT_OFFSET) + u32::from(nodes);
+        let ports_end = u32::from(port) + u32::from(CLUSTER_PORT_OFFSET) + u32::from(nodes);
         ensure!(port > 0 && ports_end <= 65_536, "--port is too high or zero: try 7001");
         Ok(())
     }
@@ -146,9 +149,17 @@ impl Layout {
         (Ipv4Addr::LOCALHOST, self.port + PEER_PORT_OFFSET + node - 1).into()
     }
 
-    /// Where the archiver serves the feed of changes; any port if the usual one is too high.
+    pub(super) fn sentinel(&self, node: u16) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.redis(node).port() + SENTINEL_PORT_OFFSET).into()
+    }
+
+    pub(super) fn cluster(&self, node: u16) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.redis(node).port() + CLUSTER_PORT_OFFSET).into()
+    }
+
+    /// Where the archiver serves the feed of changes.
     pub(super) fn feed(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.port.checked_add(FEED_PORT_OFFSET).unwrap_or(0)).into()
+        (Ipv4Addr::LOCALHOST, self.port + FEED_PORT_OFFSET).into()
     }
 
     pub(super) fn certificates(&self) -> PathBuf {
@@ -259,12 +270,14 @@ impl Layout {
             "# Written by `starling up`; it will write it again.\n\
              node_id = {node}\ncluster_id = \"{}\"\ncluster_secret = \"{secret:016x}\"\n\
              data_directory = {}\nsimulated_cuts = {}\nsimulated_latency_ms = {}\n\
-             store_memory_max = \"{}mb\"\n",
+             store_memory_max = \"{}mb\"\nsentinel_address = \"{}\"\ncluster_address = \"{}\"\n",
             self.name,
             text(&directory.join("data")),
             text(&directory.join("cut")),
             self.latency_ms,
             server::config::store_memory(self.nodes_count) >> 20,
+            self.sentinel(node),
+            self.cluster(node),
         );
         if self.is_tls {
             let certificate = |name: &str| text(&self.certificates().join(name));
@@ -393,6 +406,6 @@ mod tests {
         assert!(Layout { nodes_count: 0, ..layout.clone() }.check().is_err());
         assert!(Layout { datacenters_count: 6, ..layout.clone() }.check().is_err());
         assert!(Layout { port: 65_000, ..layout.clone() }.check().is_err());
-        Layout { port: 63_531, ..layout }.check().unwrap();
+        Layout { port: 60_531, ..layout }.check().unwrap();
     }
 }

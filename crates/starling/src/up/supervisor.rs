@@ -74,6 +74,8 @@ impl Supervisor {
             check_free(self.layout.redis(process.node))?;
             check_free(self.layout.http(process.node))?;
             check_free(self.layout.peers(process.node))?;
+            check_free(self.layout.sentinel(process.node))?;
+            check_free(self.layout.cluster(process.node))?;
         }
         // Write only now: a refused run must not touch the files of a running cluster.
         self.layout.write()?;

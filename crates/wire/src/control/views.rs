@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::RolePorts;
 use causality::{Clock, Incarnation, Millis, NodeId};
 use cells::Keyspace;
 use codec::{Coded, DecodeError, Reader, coded_fixed, coded_struct};
@@ -24,6 +25,8 @@ pub struct Contact {
     pub redis: String,
     /// Where peers connect.
     pub peers: String,
+    /// Its other ports for clients.
+    pub ports: RolePorts,
 }
 
 /// Everything that is known of the members.
@@ -163,7 +166,7 @@ coded_fixed!(RosterHash);
 coded_struct!(Past { is_founded, ranked, losses });
 coded_struct!(Fitness { has_room, datacenter_count, node_count });
 coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful, unlinked });
-coded_struct!(Contact { stamp, incarnation, redis, peers });
+coded_struct!(Contact { stamp, incarnation, redis, peers, ports });
 coded_struct!(ShardReport { shard, status, rank, clock, element_count });
 coded_struct!(MintedIn { shard, clock });
 
@@ -208,6 +211,7 @@ mod tests {
             stamp: 9,
             incarnation: Incarnation(2),
             redis: "h:1".into(),
+            ports: RolePorts { sentinel: Some(3), cluster: None },
             peers: "h:2".into(),
         };
         let view = View::restore(members, PlacementVersion::V1, Epoch(4));

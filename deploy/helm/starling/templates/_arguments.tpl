@@ -31,6 +31,8 @@
 - {{ print "--cluster-id=" .Values.clusterId | quote }}
 - "--data-directory=/var/lib/starling/data"
 - "--redis-address=0.0.0.0:7001"
+- "--sentinel-address=0.0.0.0:11001"
+- "--cluster-address=0.0.0.0:12001"
 - "--http-address=0.0.0.0:8001"
 - "--peer-address=0.0.0.0:9001"
 - "--cluster-secret-file=/etc/starling/secret/cluster-secret"

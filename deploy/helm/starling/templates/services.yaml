@@ -10,6 +10,8 @@ spec:
   selector: {{- include "starling.selector" . | nindent 4 }}
   ports:
     - { name: redis, port: 7001 }
+    - { name: sentinel, port: 11001 }
+    - { name: cluster, port: 12001 }
     - { name: http, port: 8001 }
     - { name: peers, port: 9001 }
 ---
@@ -22,4 +24,6 @@ spec:
   selector: {{- include "starling.selector" . | nindent 4 }}
   ports:
     - { name: redis, port: 7001 }
+    - { name: sentinel, port: 11001 }
+    - { name: cluster, port: 12001 }
     - { name: http, port: 8001 }

@@ -51,6 +51,8 @@ spec:
             - { name: STARLING_PASSWORD_FILE, value: /etc/starling/secret/password }
           ports:
             - { name: redis, containerPort: 7001 }
+            - { name: sentinel, containerPort: 11001 }
+            - { name: cluster, containerPort: 12001 }
             - { name: http, containerPort: 8001 }
             - { name: peers, containerPort: 9001 }
           # A pod may wait to be admitted, or replay its log.

@@ -9,6 +9,9 @@ use redis::cluster::{ClusterClient, cluster_pipe};
 use redis::{Client, Commands, ConnectionLike, RedisResult};
 
 /// Checks shared by all modes and protocols; keys share a slot for pipelines.
+/// Where the nodes are a Redis Cluster, counted from PORT.
+const CLUSTER_PORTS: std::ops::Range<u16> = 5000..5003;
+
 fn everything(connection: &mut impl ConnectionLike, name: &str) -> RedisResult<()> {
     let key = |what: &str| format!("{{rs:{name}}}:{what}");
     connection.set::<_, _, ()>(key("s"), "value")?;
@@ -51,7 +54,7 @@ fn main() -> RedisResult<()> {
             let piped: (i64, i64) = pipeline.query(&mut connection)?;
             assert_eq!(piped, (42, 42), "a transaction");
         }
-        let nodes: Vec<String> = (0..3).map(|node| url(node, protocol)).collect();
+        let nodes: Vec<String> = CLUSTER_PORTS.map(|node| url(node, protocol)).collect();
         let mut connection = ClusterClient::new(nodes)?.get_connection()?;
         everything(&mut connection, &format!("cluster{protocol}"))?;
         let mut pipeline = cluster_pipe();
@@ -62,7 +65,7 @@ fn main() -> RedisResult<()> {
     }
 
     // A cluster client keeps working while a node is down, and no write is lost.
-    let client = ClusterClient::new((0..3).map(|node| url(node, 3)).collect::<Vec<_>>())?;
+    let client = ClusterClient::new(CLUSTER_PORTS.map(|node| url(node, 3)).collect::<Vec<_>>())?;
     let mut connection = client.get_connection()?;
     let order = |verb: &str| {
         let up = Command::new(starling).args(["up", verb, "2", "--data", data]).status();

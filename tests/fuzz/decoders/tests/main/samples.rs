@@ -223,8 +223,13 @@ fn roster(rng: &mut Rng) -> Roster {
         weight: Weight::default(),
     };
     let members: Vec<Member> = (1..rng.u32(2..6)).map(member).collect();
-    let contact =
-        Contact { stamp: 1, incarnation: Incarnation(3), redis: "a:1".into(), peers: "a:2".into() };
+    let contact = Contact {
+        stamp: 1,
+        incarnation: Incarnation(3),
+        redis: "a:1".into(),
+        peers: "a:2".into(),
+        ports: api::RolePorts { sentinel: Some(3), cluster: None },
+    };
     let contacts = members.iter().map(|member| (member.id, contact.clone())).collect();
     let home = Some(api::Home {
         datacenter: "dc".into(),
