@@ -44,7 +44,9 @@ pub use keyspace::{
 };
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};
-pub use notices::{BlockedKey, BusyScript, ChannelKind, KeyHash, Publication, ReadyKey, Wakes};
+pub use notices::{
+    BlockedKey, BusyScript, ChannelKind, KeyHash, Publication, ReadyKey, SubscriberCount, Wakes,
+};
 pub use operation::{Commands, Operation, Paged, Reads, last_of_each};
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};

@@ -27,6 +27,18 @@ pub struct Publication {
 }
 coded_struct!(Publication { kind, channel, payload });
 
+/// How many clients of a node have a subscription.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SubscriberCount {
+    /// What the name means.
+    pub kind: ChannelKind,
+    /// The channel or the pattern.
+    pub name: Vec<u8>,
+    /// 0 once the last has left.
+    pub count: usize,
+}
+coded_struct!(SubscriberCount { kind, name, count });
+
 /// A key that a client is blocked on.
 pub type BlockedKey = (Keyspace, Vec<u8>);
 

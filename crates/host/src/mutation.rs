@@ -30,6 +30,10 @@ pub enum Mutation {
     BlockedAfterHangUp,
     /// A waiter that a peer has woken in vain is not announced to it again.
     NotAnnouncedAgain,
+    /// A subscription is confirmed before other nodes count it.
+    SubscribedBeforePeersKnow,
+    /// A peer that has missed counts of subscribers does not get them again.
+    SubscriberGapIgnored,
     /// A wrong rule of the Redis layer.
     #[cfg(feature = "mutation")]
     Redis(redis::Mutation),

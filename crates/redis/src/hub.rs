@@ -17,6 +17,7 @@ mod measuring;
 pub(crate) mod outage;
 mod publishing;
 pub(crate) mod settings;
+mod subscribers;
 pub(crate) mod tracking;
 mod usage;
 mod waiters;
@@ -34,7 +35,7 @@ use crate::client_info::{ClientId, ClientInfo};
 use crate::memory::MemoryBudget;
 use crate::mutation::Mutation;
 use crate::work::Work;
-pub(crate) use channels::{Channels, Name};
+pub(crate) use channels::Channels;
 pub use channels::{Message, Push};
 use command_stats::{Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursors_of};
@@ -120,6 +121,7 @@ pub struct ClientHub {
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
     sentinel_channels: RefCell<Channels>,
+    peer_subscribers: RefCell<BTreeMap<NodeId, channels::PeerSubscribers>>,
     delivery: RefCell<delivery::Delivery>,
     pub(crate) waiters: RefCell<Waiters>,
     pub(crate) tracking: RefCell<tracking::Tracking>,

@@ -64,6 +64,7 @@ pub use continuation::{AcksWanted, Blocked, OnDoubt, Pending, finish};
 pub use dispatch::{bears_on_messages, begin};
 pub use export::local::{LocalExport, Selection, SetAside};
 pub use glob::matches_exactly;
+pub use hub::channels::Topic;
 pub use hub::crossings::Crossing;
 pub use hub::outage::Outage;
 pub use hub::settings::parse_memory;

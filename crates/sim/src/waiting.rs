@@ -3,6 +3,7 @@
 
 mod bundles;
 mod cache;
+mod one_server;
 
 use std::fmt::Debug;
 
@@ -169,6 +170,20 @@ fn ask(load: &mut Load<'_>, connection: &mut Connection, line: &str) -> String {
         connection.reply()
     });
     reply.as_ref().map_or_else(|| "-no reply".into(), show)
+}
+
+/// Sends a pipeline, and returns its replies.
+fn ask_all(load: &mut Load<'_>, client: &mut Connection, lines: &[String]) -> Vec<String> {
+    load.world.send(client, lines);
+    let mut replies = Vec::new();
+    for _ in 0..6_000 {
+        load.world.run_for(10);
+        replies.extend(std::iter::from_fn(|| client.reply()).map(|reply| show(&reply)));
+        if replies.len() == lines.len() {
+            return replies;
+        }
+    }
+    panic!("{} of {} were answered: {:?}", replies.len(), lines.len(), replies.last());
 }
 
 /// The defaults, on nodes that all own everything and notice a silent link only late.

@@ -3,7 +3,7 @@
 //! None is answered. A lost one is covered by a retry or by a gap in a sequence, or is missed by
 //! subscribers.
 
-use api::{BusyScript, KeyChange, KeyHash, Publication, ReadyKey};
+use api::{BusyScript, KeyChange, KeyHash, Publication, ReadyKey, SubscriberCount};
 use causality::Millis;
 use codec::coded_enum;
 
@@ -44,6 +44,22 @@ pub enum ClientMessage {
     Used(Vec<(u16, Vec<u8>)>),
     /// The sender is about to close its ports, so no client should be sent to it.
     Stopping,
+    /// Changes to the sender's counts of subscribers.
+    Subscribers {
+        /// Names this message.
+        number: u64,
+        /// The message that it follows; `None` if all earlier counts are void.
+        previous: Option<u64>,
+        /// The new counts.
+        counts: Vec<SubscriberCount>,
+    },
+    /// Answers [`Self::Subscribers`].
+    SubscribersTaken {
+        /// That message's number.
+        number: u64,
+        /// Whether one before it is missing, so that all counts must be sent again.
+        has_gap: bool,
+    },
 }
 coded_enum!(ClientMessage {
     1 => Published(publication),
@@ -54,6 +70,8 @@ coded_enum!(ClientMessage {
     6 => Changed { number, read, changes },
     7 => Used(reports),
     8 => Stopping,
+    9 => Subscribers { number, previous, counts },
+    10 => SubscribersTaken { number, has_gap },
 });
 
 impl ClientMessage {
@@ -65,7 +83,8 @@ impl ClientMessage {
             Self::Blocked { keys, .. } => size_of_val(&keys[..]),
             Self::Ready(((_, key), _)) => key.len(),
             Self::Busy(script, _) => script.command.len(),
-            Self::Subscribed { .. } | Self::Stopping => 0,
+            Self::Subscribed { .. } | Self::Stopping | Self::SubscribersTaken { .. } => 0,
+            Self::Subscribers { counts, .. } => counts.iter().map(|one| one.name.len()).sum(),
             Self::Used(reports) => reports.iter().map(|(_, report)| report.len()).sum(),
             Self::Changed { read, changes, .. } => {
                 let read = read.iter().flat_map(|(_, keys)| keys).map(Vec::len);

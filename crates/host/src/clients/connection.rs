@@ -105,6 +105,7 @@ impl Clients {
             clients.connected.borrow_mut().remove(&id);
             clients.shared.clients_count.set(clients.count());
             clients.shared.node.borrow_mut().end_session(client.session());
+            clients.share_changed_subscribers();
             clients.left.notify();
         }));
     }

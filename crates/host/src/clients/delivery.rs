@@ -83,6 +83,7 @@ impl Clients {
         for client in touched.values() {
             client.flush();
         }
+        self.share_changed_subscribers();
         if self.hub.has_undelivered() {
             self.shared.inbox.arrived.notify();
         }
@@ -181,6 +182,16 @@ impl Clients {
             ClientMessage::Used(reports) => {
                 self.shared.node.borrow_mut().merge_use_reports(&reports);
             }
+            ClientMessage::Subscribers { number, previous, counts } => {
+                let has_gap = !self.hub.copy_subscribers(from, previous, number, counts);
+                self.send_to_peers(
+                    Some(from),
+                    &ClientMessage::SubscribersTaken { number, has_gap },
+                );
+            }
+            ClientMessage::SubscribersTaken { number, has_gap } => {
+                self.on_subscribers_taken(from, number, has_gap);
+            }
             // The turn has taken these, in their order with other events.
             ClientMessage::Subscribed { .. } | ClientMessage::Stopping => {}
         }
@@ -194,6 +205,7 @@ impl Clients {
         self.hub.recheck_all();
         self.hub.follow_primary(&view);
         *self.view.borrow_mut() = Rc::new(view);
+        self.maintain_subscribers(self.shared.platform.now());
         if self.hub.is_tracking() {
             self.subscribe();
             self.hub.invalidate_all();

@@ -70,6 +70,8 @@ pub(crate) struct Replies {
     outcomes_size: usize,
     /// For each unreleased turn, its number and the offset of its output.
     held: VecDeque<(u64, usize)>,
+    /// The offsets of the subscriptions that other nodes do not count yet.
+    subscribing: VecDeque<usize>,
     /// The writes among the output that other owners do not have yet. All open commands are later.
     unconfirmed: VecDeque<Unconfirmed>,
     open: VecDeque<OpenCommand>,
@@ -164,6 +166,7 @@ impl Replies {
             payloads: account.share(),
             outcomes_size: 0,
             held: VecDeque::new(),
+            subscribing: VecDeque::new(),
             unconfirmed: VecDeque::new(),
             open: VecDeque::new(),
             segments: Segments::default(),
@@ -456,6 +459,20 @@ impl Replies {
         while self.held.pop_front_if(|(held, _)| *held <= turn).is_some() {}
     }
 
+    /// The offset at which the next reply begins, or an earlier one.
+    pub(super) const fn end(&self) -> usize {
+        self.output.bytes.len()
+    }
+
+    /// Holds the output from an offset on, until [`Self::release_subscription`].
+    pub(super) fn hold_subscription(&mut self, start: usize) {
+        self.subscribing.push_back(start.min(self.end()));
+    }
+
+    pub(super) fn release_subscription(&mut self) {
+        self.subscribing.pop_front();
+    }
+
     /// Whether a command may need another round of calls, so that no other one may start.
     pub(crate) fn is_in_rounds(&self) -> bool {
         self.blocked.is_some() || self.open.back().is_some_and(|open| !open.pending.is_last_round())
@@ -474,7 +491,8 @@ impl Replies {
     /// The bytes to be sent next.
     pub(crate) fn output(&self) -> &[u8] {
         let flushed = self.held.front().map_or(self.output.bytes.len(), |(_, start)| *start);
-        self.output.next(self.unconfirmed.front().map_or(flushed, |it| flushed.min(it.reply.start)))
+        let end = self.subscribing.front().map_or(flushed, |start| flushed.min(*start));
+        self.output.next(self.unconfirmed.front().map_or(end, |it| end.min(it.reply.start)))
     }
 
     /// Whether every reply was sent.

@@ -12,7 +12,7 @@ use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::families::command_info::HELP;
 use crate::families::matching::Filter;
-use crate::hub::{Channels, Kind, Name, Publication};
+use crate::hub::{Channels, Kind, Publication};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{Row, row};
@@ -145,7 +145,11 @@ fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let channel = parse_pattern(channel)?.to_vec();
     let publication = Publication { kind, channel, payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
-    let act = move |writer: &mut Writer<'_>| writer.count(hub.publish(publication));
+    let role = request.session.role();
+    let act = move |writer: &mut Writer<'_>| {
+        let elsewhere = hub.recipients_elsewhere(role, kind, &publication.channel);
+        writer.count(hub.publish(publication) + elsewhere);
+    };
     request.run_round(Vec::new(), Then::act(act))
 }
 
@@ -156,7 +160,7 @@ fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
         _ => return Err(request.subcommand_syntax()),
     };
     let filter = Filter::new(request, pattern)?;
-    let names: Vec<Name> = request.session.hub.channels.borrow().active(kind).cloned().collect();
+    let names = Vec::from_iter(request.session.hub.active_names(request.session.role(), kind));
     let next = filter.keep(names, request.writer, |names, writer| {
         writer.bulks(names);
         Ok(Next::Answered)
@@ -169,13 +173,15 @@ fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal
     request.writer.array(2 * names.len());
     for name in names {
         request.writer.bulk(name);
-        request.writer.count(request.session.hub.channels.borrow().subscribers(kind, name).len());
+        let hub = &request.session.hub;
+        let here = hub.channels.borrow().subscribers(kind, name).len();
+        request.writer.count(here + hub.count_elsewhere(request.session.role(), kind, name));
     }
     Ok(Step::Reply)
 }
 
 fn pattern_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let count = request.session.hub.channels.borrow().active(Kind::Pattern).len();
+    let count = request.session.hub.active_names(request.session.role(), Kind::Pattern).len();
     request.writer.count(count);
     Ok(Step::Reply)
 }

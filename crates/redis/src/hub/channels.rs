@@ -106,6 +106,9 @@ impl Push {
 /// A channel or a pattern.
 pub(crate) type Name = Rc<[u8]>;
 
+/// What a client can subscribe to.
+pub type Topic = (Kind, Rc<[u8]>);
+
 /// The subscriptions on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
@@ -114,6 +117,19 @@ pub(crate) struct Channels {
     /// The patterns once more, by user.
     patterns: BTreeMap<Rc<str>, BTreeMap<Name, BTreeSet<ClientId>>>,
     of_client: BTreeMap<(ClientId, Kind), Subscriptions>,
+    /// Counts the changes, and names those that the driver has not taken yet.
+    pub(super) version: u64,
+    pub(super) changed: Vec<Topic>,
+}
+
+/// The copy of one peer's counts of subscribers.
+#[derive(Debug, Default)]
+pub(super) struct PeerSubscribers {
+    /// The number of the last message that is in it.
+    pub(super) last: Option<u64>,
+    /// One map for each [`Kind`].
+    pub(super) counts: [BTreeMap<Name, usize>; 3],
+    pub(super) charge: Charge,
 }
 
 /// One client's subscriptions of one kind.
@@ -158,6 +174,7 @@ impl Channels {
                 let patterns = self.patterns.entry(Rc::clone(&own.user)).or_default();
                 patterns.entry(Rc::clone(&shared)).or_default().insert(client);
             }
+            self.note_change(kind, Rc::clone(&shared));
             self.subscribers[kind as usize].entry(shared).or_default().insert(client);
             confirm(self, name);
         }
@@ -166,9 +183,7 @@ impl Channels {
 
     pub(crate) fn unsubscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
         let Some(own) = self.of_client.get_mut(&(client, kind)) else { return };
-        if !own.names.remove(name) {
-            return;
-        }
+        let Some(shared) = own.names.take(name) else { return };
         own.charge.shrink(SUBSCRIPTION_SIZE + name.len());
         remove(&mut self.subscribers[kind as usize], name, client);
         if kind == Kind::Pattern {
@@ -178,6 +193,12 @@ impl Channels {
                 self.patterns.remove(&own.user);
             }
         }
+        self.note_change(kind, shared);
+    }
+
+    fn note_change(&mut self, kind: Kind, name: Name) {
+        self.version += 1;
+        self.changed.push((kind, name));
     }
 
     /// Removes all subscriptions of a client.

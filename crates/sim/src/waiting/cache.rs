@@ -3,28 +3,14 @@
 use node::Mutation as M;
 use storage::Crash;
 
-use super::{Checked, Load, ask, check, few_shards};
-use crate::connections::connection::{Connection, show};
+use super::{Checked, Load, ask, ask_all, check, few_shards};
+use crate::connections::connection::Connection;
 use crate::faults::Fault;
 use crate::setup::Setup;
 
 /// Room for about 400 keys.
 const LIMIT: u64 = 150_000;
 const HOT_COUNT: usize = 40;
-
-/// Sends a pipeline, and returns its replies.
-fn ask_all(load: &mut Load<'_>, client: &mut Connection, lines: &[String]) -> Vec<String> {
-    load.world.send(client, lines);
-    let mut replies = Vec::new();
-    for _ in 0..6_000 {
-        load.world.run_for(10);
-        replies.extend(std::iter::from_fn(|| client.reply()).map(|reply| show(&reply)));
-        if replies.len() == lines.len() {
-            return replies;
-        }
-    }
-    panic!("{} of {} were answered: {:?}", replies.len(), lines.len(), replies.last());
-}
 
 /// Writes new keys of 100 bytes.
 fn fill(load: &mut Load<'_>, client: &mut Connection, prefix: &str, count: usize, options: &str) {

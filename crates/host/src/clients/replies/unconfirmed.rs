@@ -80,6 +80,7 @@ impl Replies {
     /// Follows a change of the output.
     pub(super) fn move_offsets(&mut self, moved: impl Fn(usize) -> usize) {
         self.held.iter_mut().for_each(|(_, start)| *start = moved(*start));
+        self.subscribing.iter_mut().for_each(|start| *start = moved(*start));
         for Unconfirmed { reply, .. } in &mut self.unconfirmed {
             *reply = moved(reply.start)..moved(reply.end);
         }

@@ -1,0 +1,75 @@
+//! How far each peer has been told of this node's subscribers.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use causality::{Instant, NodeId};
+use redis::{ClientHub, ClientId, Topic};
+use wire::ClientMessage;
+
+/// How often a message is sent without news. That finds a lost one, and a copy that was dropped.
+const PROBE_MS: u64 = 1_000;
+const COUNTS_MAX: usize = 512;
+
+/// What the peers have been told, and who waits for that.
+#[derive(Debug, Default)]
+pub(super) struct SubscriberSync {
+    pub(super) peers: BTreeMap<NodeId, Peer>,
+    /// The version of the subscriptions whose changes are with the peers above.
+    pub(super) version: u64,
+    pub(super) last_number: u64,
+    pub(super) waiting: VecDeque<Waiting>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    pub(super) unsent: BTreeSet<Topic>,
+    /// The last message; `None` if the next one begins a new copy.
+    pub(super) last_number: Option<u64>,
+    sent_at: Instant,
+    pub(super) silent_since: Option<Instant>,
+    /// The last version that was sent whole, and the last that the peer is known to have.
+    pub(super) sent_version: u64,
+    pub(super) taken_version: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Waiting {
+    pub(super) client: ClientId,
+    pub(super) version: u64,
+    pub(super) since: Instant,
+}
+
+impl Peer {
+    pub(super) fn new(hub: &ClientHub) -> Self {
+        Self { unsent: hub.topics(), ..Self::default() }
+    }
+
+    pub(super) fn is_silent_for(&self, span_ms: u64, now: Instant) -> bool {
+        self.silent_since.is_some_and(|since| now.since(since) >= span_ms)
+    }
+
+    pub(super) fn next_message(
+        &mut self,
+        hub: &ClientHub,
+        number: u64,
+        now: Instant,
+    ) -> Option<ClientMessage> {
+        let version = hub.subscriptions_version();
+        let is_free = self.silent_since.is_none();
+        let has_news = !self.unsent.is_empty() || self.last_number.is_none();
+        let is_probe_due = now.since(self.sent_at) >= PROBE_MS && (version > 0 || !is_free);
+        if !(is_free && has_news || is_probe_due) {
+            return None;
+        }
+        let topics = std::iter::from_fn(|| self.unsent.pop_first());
+        let topics = topics.take(if is_free { COUNTS_MAX } else { 0 });
+        let counts = topics.map(|topic| hub.count_topic(topic)).collect();
+        if self.unsent.is_empty() {
+            self.sent_version = version;
+        }
+        self.sent_at = now;
+        self.silent_since.get_or_insert(now);
+        let previous = self.last_number.replace(number);
+        Some(ClientMessage::Subscribers { number, previous, counts })
+    }
+}

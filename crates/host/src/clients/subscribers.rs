@@ -1,0 +1,96 @@
+//! Keeps every peer's copy of this node's counts of subscribers up to date.
+//!
+//! One message to a peer is under way at a time, and changes gather behind it. Each names the one
+//! before it. A peer that lacks that one says so, and gets all counts again.
+//!
+//! Invariant: a client gets the confirmation of a subscription only when the nodes of its
+//! datacenter count it, except those that are late.
+
+use std::collections::BTreeSet;
+
+use causality::{Instant, NodeId};
+use redis::{ClientId, Liveness};
+
+use super::Clients;
+use super::subscriber_sync::{Peer, Waiting};
+use crate::mutation::Mutation;
+
+/// No client waits longer for a peer, or for one that has been silent for so long.
+const LATE_MS: u64 = 500;
+/// After this long without an answer the changes for a peer are dropped, and it starts over.
+const SILENT_MS: u64 = 10_000;
+
+impl Clients {
+    /// Notes that a client's output is held until the peers have a version of the subscriptions.
+    pub(super) fn await_peers(&self, client: ClientId, version: u64, since: Instant) {
+        self.subscriber_sync.borrow_mut().waiting.push_back(Waiting { client, version, since });
+    }
+
+    #[inline]
+    pub(super) fn share_changed_subscribers(&self) {
+        if self.subscriber_sync.borrow().version != self.hub.subscriptions_version() {
+            self.share_subscribers();
+        }
+    }
+
+    /// Follows the links, and does what time has made due.
+    pub(super) fn maintain_subscribers(&self, now: Instant) {
+        let view = self.view();
+        let up = view.nodes.iter().filter(|it| it.id != view.me && it.liveness == Liveness::Up);
+        let reached = up.map(|it| it.id).filter(|id| self.shared.peers.state(*id).is_up);
+        let reached = BTreeSet::from_iter(reached);
+        self.hub.keep_subscribers_of(|id| reached.contains(&id));
+        let mut sync = self.subscriber_sync.borrow_mut();
+        sync.peers.retain(|id, peer| reached.contains(id) && !peer.is_silent_for(SILENT_MS, now));
+        for id in reached {
+            sync.peers.entry(id).or_insert_with(|| Peer::new(&self.hub));
+        }
+        drop(sync);
+        self.share_subscribers();
+    }
+
+    pub(super) fn on_subscribers_taken(&self, from: NodeId, number: u64, has_gap: bool) {
+        if let Some(peer) = self.subscriber_sync.borrow_mut().peers.get_mut(&from)
+            && peer.last_number == Some(number)
+        {
+            peer.silent_since = None;
+            peer.taken_version = peer.sent_version;
+            if has_gap && !self.shared.platform.is_mutated(Mutation::SubscriberGapIgnored) {
+                *peer = Peer::new(&self.hub);
+            }
+        }
+        self.share_subscribers();
+    }
+
+    /// Sends what is due, and releases the confirmations that need wait no longer.
+    fn share_subscribers(&self) {
+        let now = self.shared.platform.now();
+        let sync = &mut *self.subscriber_sync.borrow_mut();
+        let changed = self.hub.take_changed_topics();
+        sync.version = self.hub.subscriptions_version();
+        sync.last_number += 1;
+        let mut common_version = sync.version;
+        for (id, peer) in &mut sync.peers {
+            self.work().spend_step(0, changed.len() as u64);
+            peer.unsent.extend(changed.iter().cloned());
+            if let Some(message) = peer.next_message(&self.hub, sync.last_number, now) {
+                self.shared.peers.send([(*id, message.into())]);
+            }
+            if peer.taken_version < common_version
+                && self.view().is_near(*id)
+                && !peer.is_silent_for(LATE_MS, now)
+                && !self.shared.platform.is_mutated(Mutation::SubscribedBeforePeersKnow)
+            {
+                common_version = peer.taken_version;
+            }
+        }
+        let is_over =
+            |it: &mut Waiting| it.version <= common_version || now.since(it.since) >= LATE_MS;
+        while let Some(Waiting { client, .. }) = sync.waiting.pop_front_if(is_over) {
+            if let Some(client) = self.connected.borrow().get(&client) {
+                client.state.borrow_mut().replies.release_subscription();
+                client.changed.notify();
+            }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Clients at different nodes, which take them all for one Redis.
+
+use host::{Host, Mutation as H};
+use storage::Crash;
+
+use super::{Checked, Load, ask, ask_all, check, few_shards};
+use crate::connections::connection::Connection;
+use crate::faults::Fault;
+use crate::mutation::Mutation;
+use crate::setup::Setup;
+
+/// Three nodes, four, or two datacenters.
+fn setup(seed: u64, mutation: Option<H>) -> Setup {
+    let datacenters = [&[3][..], &[4], &[3, 3]][(seed % 3) as usize].to_vec();
+    Setup { datacenters, mutation: mutation.map(Mutation::Host), ..few_shards(3, None) }
+}
+
+fn expect(load: &mut Load<'_>, client: &mut Connection, line: &str, expected: &str) -> Checked {
+    let reply = ask(load, client, line);
+    if reply == expected { Ok(()) } else { Err(format!("`{line}` gives {reply}, not {expected}")) }
+}
+
+fn subscribers(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut Load::start(seed, &setup);
+    let last = load.world.machines.len() - 1;
+    let [asking, near, far] = &mut [0, 1, last].map(|at| load.connect(at).connection);
+    load.world.inject(Fault::Slow { ways: vec![(1, 0)], by_ms: 30, span_ms: 1_000 }.into());
+    for (line, count) in [("SUBSCRIBE a", "1"), ("PSUBSCRIBE a*", "2"), ("UNSUBSCRIBE a", "1")] {
+        ask(load, near, line);
+        expect(load, asking, "PUBLISH a 1", count)?;
+        load.run_for(60)?;
+        while near.reply().is_some() {}
+    }
+    ask_all(load, far, &Vec::from_iter((0..1_200).map(|it| format!("SUBSCRIBE a{it}"))));
+    load.run_for(1_500)?;
+    expect(load, asking, "EVAL return(redis.call('publish','a999',1)) 0", "2")?;
+    expect(load, asking, "PUBSUB CHANNELS a99[89]", "[a998 a999]")?;
+    let of_cluster = &mut load.world.connect_to(0, Host::accept_cluster).expect("it is up");
+    expect(load, of_cluster, "PUBSUB NUMPAT", "0")?;
+
+    // Meanwhile a subscription changes, and the asked node loses a message or its whole copy.
+    match seed / 3 % 3 {
+        0 => load.world.inject(Fault::Clog { from: last, to: 0, span_ms: 400 }.into()),
+        1 => load.world.inject(Fault::Cut { ways: vec![(last, 0)], span_ms: 400 }.into()),
+        _ => load.crash(&[0], Crash::Power, 400),
+    }
+    load.world.send(far, &["UNSUBSCRIBE a1"]);
+    load.run_for(6_000)?;
+    let asking = &mut load.connect(0).connection;
+    expect(load, asking, "PUBSUB NUMSUB a1 a999", "[a1 0 a999 1]")?;
+
+    load.world.inject(Fault::Pause { node: 1, span_ms: 1_000_000 }.into());
+    let late = &mut load.connect(2).connection;
+    for (channel, limit_ms) in [("b", 700), ("c", 50)] {
+        let since = load.world.now;
+        ask(load, late, &format!("SUBSCRIBE {channel}"));
+        assert!(load.world.now <= since.plus(limit_ms), "{channel} waits for a frozen node");
+    }
+    load.run_for(15_000)?;
+    expect(load, asking, "PUBSUB NUMPAT", "0")
+}
+
+#[test]
+fn every_node_counts_the_subscribers_of_all_that_it_reaches() {
+    check(subscribers, 9, &[H::SubscribedBeforePeersKnow, H::SubscriberGapIgnored]);
+}
