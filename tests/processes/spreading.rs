@@ -244,7 +244,8 @@ fn a_blocked_client_pops_nothing_while_writes_are_paused() {
     let (mut operator, mut blocked) = (cluster.client(1), cluster.client(1));
     blocked.send(&["BLPOP", "jobs", "0"]).unwrap();
     until_blocked(&mut operator, 1);
-    operator.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+    // At the cluster port it pauses only this node, so that another can push.
+    cluster.cluster_client(1).call(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
     cluster.client(2).call(&["RPUSH", "jobs", "one"]).unwrap();
     sleep(Duration::from_millis(200));
     assert_eq!(operator.call(&["LLEN", "jobs"]).unwrap(), Reply::Integer(1));

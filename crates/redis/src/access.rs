@@ -57,7 +57,7 @@ impl Session {
             return None;
         }
         let command = table().find(args).ok()?;
-        if command.full_name() == "client|unpause" {
+        if command.full_name() == "client|unpause" || self.role() == api::PortRole::Sentinel {
             return None;
         }
         self.hub.paused(self.transaction.would_write(command), now)

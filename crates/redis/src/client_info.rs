@@ -3,17 +3,35 @@
 use std::cell::{Cell, RefCell};
 
 use api::{Consistency, PortRole};
-use causality::Instant;
+use causality::{Instant, NodeId};
 use cells::Keyspace;
 use resp::Protocol;
 
 use crate::command::Command;
 use crate::memory::Account;
 
-/// Identifies a connection to this node; never reused while the node runs.
+/// Identifies a connection in the cluster; never reused while its node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
 codec::coded_struct!(ClientId { 0 });
+
+impl ClientId {
+    /// The last five digits are the node's id.
+    const STEP: u64 = 100_000;
+
+    /// Returns the id of a node's connection number `serial`.
+    #[must_use]
+    pub const fn new(node: NodeId, serial: u64) -> Self {
+        const { assert!((NodeId::MAX.0 as u64) < Self::STEP) };
+        Self(serial * Self::STEP + node.0 as u64)
+    }
+
+    /// Returns its number among the connections of its node.
+    #[must_use]
+    pub const fn serial(self) -> u64 {
+        self.0 / Self::STEP
+    }
+}
 
 /// A database number, as in `SELECT`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ mod cursors;
 mod delivery;
 mod events;
 mod measuring;
+pub(crate) mod orders;
 pub(crate) mod outage;
 mod publishing;
 pub(crate) mod settings;

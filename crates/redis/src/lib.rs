@@ -66,6 +66,7 @@ pub use export::local::{LocalExport, Selection, SetAside};
 pub use glob::matches_exactly;
 pub use hub::channels::Topic;
 pub use hub::crossings::Crossing;
+pub use hub::orders::{ClientFilter, ClientOrder, FoundClients};
 pub use hub::outage::Outage;
 pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;

@@ -27,7 +27,8 @@ const SHARED_WITH_SENTINEL: [&str; 13] = [
 pub(crate) fn is_known(command: &Command, role: PortRole) -> bool {
     let name = command.container.unwrap_or(command.name);
     if role == PortRole::Sentinel {
-        name == "sentinel" || SHARED_WITH_SENTINEL.contains(&name)
+        let is_of_data = matches!(command.name, "pause" | "unpause" | "tracking");
+        name == "sentinel" || SHARED_WITH_SENTINEL.contains(&name) && !is_of_data
     } else {
         name != "sentinel"
     }

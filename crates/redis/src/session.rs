@@ -70,6 +70,7 @@ pub struct Session {
     pub(crate) allow_oom: bool,
     pub(crate) on_doubt: OnDoubt,
     pub(crate) reply_mode: ReplyMode,
+    pub(crate) is_query_silent: bool,
     pub(crate) transaction: Transaction,
     pub(crate) hub: Rc<ClientHub>,
     /// Replies that involved fallback nodes, since the last `STARLING LAST`.
@@ -112,6 +113,7 @@ impl Session {
             allow_oom: false,
             on_doubt: OnDoubt::Close,
             reply_mode: ReplyMode::On,
+            is_query_silent: false,
             transaction: Transaction::new(Rc::clone(&info)),
             info,
             hub,
@@ -170,6 +172,21 @@ impl Session {
     #[inline]
     pub fn next_command(&self) -> Option<&'static [u8]> {
         self.export.as_ref().map(|_| &b"sync"[..])
+    }
+
+    /// Writes the answer to a query, unless `CLIENT REPLY` has turned it off. `write` returns
+    /// whether it had one.
+    pub fn answer_query(
+        &mut self,
+        writer: &mut Writer<'_>,
+        write: impl FnOnce(&mut Self, &mut Writer<'_>) -> bool,
+    ) -> bool {
+        if !self.is_query_silent {
+            return write(self, writer);
+        }
+        let is_answered = write(self, &mut Writer::new(&mut Vec::new(), writer.protocol()));
+        self.is_query_silent = !is_answered;
+        is_answered
     }
 
     /// Whether a pool will check the connection before its next command. It does not in a

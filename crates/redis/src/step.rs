@@ -10,6 +10,7 @@ use resp::Writer;
 
 use crate::command::Command;
 use crate::continuation::{Blocked, Pending};
+use crate::hub::orders::ClientOrder;
 use crate::memory::Charge;
 use crate::refusal::Refusal;
 
@@ -131,6 +132,8 @@ pub enum Query {
     SetParameters(Vec<(String, String)>),
     /// Change the users: `OK` or a number, or an error.
     ChangeUsers(UsersChange),
+    /// Run a `CLIENT` command at every node in reach.
+    Clients(Box<ClientOrder>),
     /// Kill the busy script or function, on whichever node it runs: `OK`, or an error.
     KillScript {
         /// True for `FUNCTION KILL`, false for `SCRIPT KILL`.

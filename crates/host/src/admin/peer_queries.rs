@@ -21,7 +21,7 @@ use crate::signal::{Signal, Waiters};
 /// The most requests in flight; further ones get an empty answer.
 const OPEN_COUNT_MAX: usize = 256;
 /// The largest reply that is accepted.
-const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
+pub(crate) const ANSWER_SIZE_MAX: usize = 32 * 1024 * 1024;
 /// The timeout of a report; shorter than `REPORT_INTERVAL`.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long an operator's question waits for a peer: long enough to tell hanging from slow.
@@ -126,6 +126,13 @@ impl Shared {
         let pairs = self.metadata.parameters.set(pairs).await?;
         self.ask_peers(&json!({ "what": "parameters", "pairs": pairs }), REPORT_TIMEOUT).await;
         Ok(())
+    }
+
+    /// Waits until a client's query is sure to be sent, and leaves room for those of operators.
+    pub(crate) async fn room_for_client_query(&self) {
+        while self.peer_queries.open.borrow().len() >= OPEN_COUNT_MAX / 8 {
+            self.platform.sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Sends a query to every linked peer, and ignores the replies.

@@ -52,7 +52,8 @@ impl Client {
     /// Brings a blocked client's next look at its keys forward.
     pub(super) fn recheck_soon(&self, now: Micros) {
         if let Some(waiting) = &mut self.state.borrow_mut().waiting {
-            let delay = Duration::from_millis(RECHECK_DELAY_MS + self.id.0 % RECHECK_DELAY_MS);
+            let delay =
+                Duration::from_millis(RECHECK_DELAY_MS + self.id.serial() % RECHECK_DELAY_MS);
             waiting.retry_at = waiting.retry_at.min(now + delay);
             self.changed.notify();
         }

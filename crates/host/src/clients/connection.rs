@@ -88,8 +88,8 @@ impl Clients {
     }
 
     fn begin(self: &Rc<Self>, socket: Box<Socket>, role: PortRole) {
-        let id = ClientId(self.last_id.get() + 1);
-        self.last_id.set(id.0);
+        let id = ClientId::new(self.shared.config.node.me, self.last_serial.get() + 1);
+        self.last_serial.set(id.serial());
         // `Client::new` fails if the client has already disconnected.
         let Ok(client) = Client::new(id, socket, role, &self.shared, &self.hub).map(Rc::new) else {
             return;
@@ -304,8 +304,12 @@ impl Client {
             {
                 let State { session, replies, has_slow_request, .. } =
                     &mut *client.state.borrow_mut();
-                replies
-                    .write(|writer| queries::write_answer(answer, session, shared.now(), writer));
+                replies.write(|writer| {
+                    session.answer_query(writer, |session, writer| {
+                        queries::write_answer(answer, session, shared.now(), writer);
+                        true
+                    })
+                });
                 *has_slow_request = false;
             }
             drop(charge);

@@ -4,13 +4,14 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use redis::{Now, Query, Session, UsersChange};
+use codec::Coded as _;
+use redis::{ClientOrder, FoundClients, Liveness, Now, Query, Session, UsersChange};
 use resp::Writer;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Clients;
-use crate::admin::peer_queries::REPORT_TIMEOUT;
+use crate::admin::peer_queries::{ANSWER_SIZE_MAX, REPORT_TIMEOUT};
 use crate::admin::trace;
 use crate::metadata::logins::LastLogin;
 use crate::metadata::passwords;
@@ -24,6 +25,7 @@ pub(super) enum Answer {
     Done,
     Count(i64),
     Text(String),
+    Clients(Box<ClientOrder>, FoundClients),
 }
 
 /// Answers a query that needs only this node; false if it needs [`answer_later`].
@@ -72,6 +74,9 @@ pub(super) async fn answer_later(
         Query::KillScript { is_function } => {
             clients.kill_script(is_function).await.map(|()| Answer::Done)
         }
+        Query::Clients(order) => {
+            clients.run_everywhere(&order).await.map(|found| Answer::Clients(order, found))
+        }
         Query::Promote(node) => shared.promote(node).await.map(|()| Answer::Done),
         Query::Login { user, password } => {
             let connection = (from, last_login);
@@ -119,6 +124,7 @@ pub(super) fn write_answer(
         Ok(Answer::Login(is_right)) => redis::finish_login(session, is_right, now, writer),
         Ok(Answer::Done) => writer.ok(),
         Ok(Answer::Count(count)) => writer.integer(count),
+        Ok(Answer::Clients(order, found)) => order.write_reply(&found, writer),
         Ok(Answer::Text(text)) => writer.bulk(text.as_bytes()),
         Err(text) => writer.error(text),
     }
@@ -140,6 +146,7 @@ impl Clients {
                 let names = Vec::deserialize(&query["users"]).unwrap_or_default();
                 return self.shared.metadata.accounts.revoke(&names).into();
             }
+            Some("clients") => return self.run_for_peer(query).unwrap_or_default(),
             Some("promote") => return self.shared.answer_promotion(query).into(),
             Some("end_script") => {}
             _ => return self.shared.answer_query(query),
@@ -149,6 +156,36 @@ impl Clients {
             Some(Err(text)) => text.into(),
             None => Value::Null,
         }
+    }
+
+    /// Runs a `CLIENT` command here and at the peers. One that is down or does not answer is left
+    /// out, as if its connections had ended.
+    async fn run_everywhere(&self, order: &ClientOrder) -> Result<FoundClients, String> {
+        self.shared.room_for_client_query().await;
+        let mut found = order.run(&self.hub, self.shared.platform.now());
+        self.deliver();
+        let query = json!({ "what": "clients", "order": order.to_bytes() });
+        let have_all_answered = |answers: &BTreeMap<_, _>| {
+            let view = self.view();
+            let mut up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
+            up.all(|node| node.id == view.me || answers.contains_key(&node.id))
+        };
+        let answers = self.shared.ask_peers_until(&query, REPORT_TIMEOUT, have_all_answered).await;
+        for (node, answer) in answers {
+            let (count, lines) = <(usize, String)>::deserialize(answer).map_err(|_| {
+                format!("ERR node {} has too many clients to list: use a filter", node.0)
+            })?;
+            found.count += count;
+            found.lines += &lines;
+        }
+        Ok(found)
+    }
+
+    fn run_for_peer(&self, query: &Value) -> Option<Value> {
+        let order = ClientOrder::from_bytes(&Vec::deserialize(&query["order"]).ok()?).ok()?;
+        let FoundClients { count, lines } = order.run(&self.hub, self.shared.platform.now());
+        // Escapes can double its size.
+        (lines.len() < ANSWER_SIZE_MAX / 2).then(|| json!([count, lines]))
     }
 
     /// Kills the running script, on whichever node it runs.

@@ -1,24 +1,22 @@
 //! `CLIENT`: inspects and configures connections.
 
-use std::collections::BTreeSet;
-use std::rc::Rc;
-
-use causality::Instant;
+use api::PortRole;
 
 use crate::args::{
     integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_name,
     parse_timeout_ms,
 };
-use crate::client_info::{ClientId, ClientInfo};
+use crate::client_info::ClientId;
 use crate::families::command_info::HELP;
 use crate::families::tracking;
+use crate::hub::UnblockReason;
 use crate::hub::client_list::client_line;
-use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
+use crate::hub::orders::{ClientFilter, ClientOrder, ClientType};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ADMIN, ADMIN_EVEN_IF_BUSY, ANYTIME_NO_SCRIPT, Row, row};
 use crate::session::ReplyMode;
-use crate::step::Step;
+use crate::step::{Query, Step};
 
 const fn subcommand(
     name: &'static str,
@@ -165,120 +163,78 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Whether a client matches a `TYPE` filter.
-fn is_of_type(info: &ClientInfo, hub: &ClientHub, kind: &[u8]) -> Result<bool, Refusal> {
-    match () {
-        () if is_keyword(kind, "normal") => Ok(hub.subscription_count(info) == 0),
-        () if is_keyword(kind, "pubsub") => Ok(hub.subscription_count(info) > 0),
-        () if ["master", "replica", "slave"].iter().any(|one| is_keyword(kind, one)) => Ok(false),
-        () => Err(Refusal::quoting("ERR Unknown client type '", kind, "'")),
+/// Runs an order here, or has the driver run it at all nodes. A cluster client asks each itself.
+fn run_order(request: &mut Request<'_, '_>, order: ClientOrder) -> Result<Step, Refusal> {
+    let hub = &request.session.hub;
+    let is_one_of_many =
+        request.session.role() == PortRole::Standalone && request.view.nodes.len() > 1;
+    if is_one_of_many && !order.names_only_clients_of(hub) {
+        return Ok(Step::Query(Query::Clients(Box::new(order))));
+    }
+    order.write_reply(&order.run(hub, request.now.instant), request.writer);
+    Ok(Step::Reply)
+}
+
+fn everyone(request: &Request<'_, '_>) -> ClientFilter {
+    let at_sentinel = request.session.role() == PortRole::Sentinel;
+    ClientFilter { at_sentinel, ..ClientFilter::default() }
+}
+
+fn parse_type(word: &[u8]) -> Result<ClientType, Refusal> {
+    match lowercase(word).as_slice() {
+        b"normal" => Ok(ClientType::Normal),
+        b"pubsub" => Ok(ClientType::PubSub),
+        b"master" | b"replica" | b"slave" => Ok(ClientType::Replication),
+        _ => Err(Refusal::quoting("ERR Unknown client type '", word, "'")),
     }
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let hub = Rc::clone(&request.session.hub);
-    let mut wanted: Vec<Rc<ClientInfo>> = hub.clients.borrow().values().cloned().collect();
+    let mut filter = everyone(request);
     match request.args_after_name() {
         [] => {}
-        [word, kind] if is_keyword(word, "type") => {
-            is_of_type(&request.session.info, &hub, kind)?;
-            wanted.retain(|info| is_of_type(info, &hub, kind) == Ok(true));
-        }
+        [word, kind] if is_keyword(word, "type") => filter.kind = Some(parse_type(kind)?),
         [word, ids @ ..] if is_keyword(word, "id") && !ids.is_empty() => {
-            let ids: Option<BTreeSet<u64>> = ids.iter().map(|id| integer_in(id, 1..)).collect();
-            let ids = ids.ok_or(Refusal::text("ERR Invalid client ID"))?;
-            wanted.retain(|info| ids.contains(&info.id.0));
+            let ids: Option<_> = ids.iter().map(|id| integer_in(id, 1..).map(ClientId)).collect();
+            filter.ids = ids.ok_or(Refusal::text("ERR Invalid client ID"))?;
+            filter.ids.sort_unstable();
         }
         _ => return Err(Refusal::Syntax),
     }
-    let text: String =
-        wanted.iter().map(|info| client_line(info, &hub, request.now.instant)).collect();
-    request.writer.verbatim(*b"txt", text.as_bytes());
-    Ok(Step::Reply)
-}
-
-/// The filters of `CLIENT KILL`.
-#[derive(Default)]
-struct KillFilter<'a> {
-    id: Option<ClientId>,
-    peer: Option<&'a [u8]>,
-    local: Option<&'a [u8]>,
-    kind: Option<&'a [u8]>,
-    user: Option<&'a [u8]>,
-    /// Only connections that are older, in seconds.
-    age: Option<u64>,
-    skips_me: bool,
-}
-
-impl<'a> KillFilter<'a> {
-    fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let mut filter = Self { skips_me: true, ..Self::default() };
-        while !args.is_empty() {
-            let [word, value] = next_args(&mut args)?;
-            match lowercase(word).as_slice() {
-                b"id" => {
-                    let refusal = Refusal::text("ERR client-id should be greater than 0");
-                    filter.id = Some(ClientId(integer_in(value, 1..).ok_or(refusal)?));
-                }
-                b"maxage" => {
-                    let refusal = Refusal::text("ERR maxage should be greater than 0");
-                    filter.age = Some(integer_in(value, 1..).ok_or(refusal)?);
-                }
-                b"addr" => filter.peer = Some(value),
-                b"laddr" => filter.local = Some(value),
-                b"type" => filter.kind = Some(value),
-                b"user" => filter.user = Some(value),
-                b"skipme" if is_keyword(value, "yes") => filter.skips_me = true,
-                b"skipme" if is_keyword(value, "no") => filter.skips_me = false,
-                _ => return Err(Refusal::Syntax),
-            }
-        }
-        Ok(filter)
-    }
-
-    fn matches(&self, info: &ClientInfo, hub: &ClientHub, now: Instant) -> Result<bool, Refusal> {
-        let is_type = self.kind.map_or(Ok(true), |kind| is_of_type(info, hub, kind))?;
-        Ok(is_type
-            && self.age.is_none_or(|age| now.since(info.since) / 1000 >= age)
-            && self.id.is_none_or(|id| id == info.id)
-            && self.peer.is_none_or(|peer| peer == info.peer.as_bytes())
-            && self.local.is_none_or(|local| local == info.local.as_bytes())
-            && self.user.is_none_or(|user| info.is_user(user)))
-    }
+    run_order(request, ClientOrder::List(filter))
 }
 
 fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args_after_name();
+    let mut filter = everyone(request);
+    let mut args = request.args_after_name();
     // The old form names an address and may match the caller.
-    let (filter, is_old) = match args {
-        [address] => (KillFilter { peer: Some(address), ..KillFilter::default() }, true),
-        args => (KillFilter::parse(args)?, false),
-    };
-    if let Some(user) = filter.user.filter(|user| !request.session.guard.knows(user)) {
-        return Err(Refusal::quoting("ERR No such user '", user, "'"));
+    if let [address] = args {
+        filter.peer = Some(parse_name(address)?.to_vec());
+        return run_order(request, ClientOrder::Kill { filter, is_old_form: true });
     }
-    let hub = Rc::clone(&request.session.hub);
-    if let Some(kind) = filter.kind {
-        is_of_type(&request.session.info, &hub, kind)?;
-    }
-    let mut matched = Vec::new();
-    for info in hub.clients.borrow().values() {
-        let is_me = info.id == request.session.id;
-        if filter.matches(info, &hub, request.now.instant)? && !(is_me && filter.skips_me) {
-            matched.push(info.id);
+    filter.skipped = Some(request.session.id);
+    while !args.is_empty() {
+        let [word, value] = next_args(&mut args)?;
+        match lowercase(word).as_slice() {
+            b"id" => {
+                let refusal = Refusal::text("ERR client-id should be greater than 0");
+                filter.ids = vec![ClientId(integer_in(value, 1..).ok_or(refusal)?)];
+            }
+            b"maxage" => {
+                let refusal = Refusal::text("ERR maxage should be greater than 0");
+                filter.age_min = integer_in(value, 1..).ok_or(refusal)?;
+            }
+            b"addr" => filter.peer = Some(parse_name(value)?.to_vec()),
+            b"laddr" => filter.local = Some(parse_name(value)?.to_vec()),
+            b"type" => filter.kind = Some(parse_type(value)?),
+            b"user" if request.session.guard.knows(value) => filter.user = Some(value.to_vec()),
+            b"user" => return Err(Refusal::quoting("ERR No such user '", value, "'")),
+            b"skipme" if is_keyword(value, "yes") => filter.skipped = Some(request.session.id),
+            b"skipme" if is_keyword(value, "no") => filter.skipped = None,
+            _ => return Err(Refusal::Syntax),
         }
     }
-    if is_old && matched.is_empty() {
-        return Err(Refusal::text("ERR No such client"));
-    }
-    for id in &matched {
-        hub.add_action(ClientAction::Close(*id));
-    }
-    if is_old {
-        return request.ok();
-    }
-    request.writer.count(matched.len());
-    Ok(Step::Reply)
+    run_order(request, ClientOrder::Kill { filter, is_old_form: false })
 }
 
 fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -292,12 +248,7 @@ fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
     };
     let id = ClientId(u64::try_from(parse_integer(id)?).unwrap_or(0));
-    let is_blocked = request.session.hub.waiters.borrow().is_waiting(id);
-    if is_blocked {
-        request.session.hub.add_action(ClientAction::Unblock(id, how));
-    }
-    request.writer.integer(i64::from(is_blocked));
-    Ok(Step::Reply)
+    run_order(request, ClientOrder::Unblock(id, how))
 }
 
 fn pause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -313,13 +264,9 @@ fn pause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             return Err(Refusal::text(text));
         }
     };
-    let timeout = parse_timeout_ms(timeout)?;
-    let now = request.now.instant;
-    request.session.hub.pause(Pause { until: now.plus(timeout), is_write_only }, now);
-    request.ok()
+    run_order(request, ClientOrder::Pause { span_ms: parse_timeout_ms(timeout)?, is_write_only })
 }
 
 fn unpause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.session.hub.unpause();
-    request.ok()
+    run_order(request, ClientOrder::Unpause)
 }

@@ -70,6 +70,11 @@ impl Client {
                 }
                 Begun::Replied(b"+OK\r\n".to_vec())
             }
+            Step::Query(Query::Clients(order)) => {
+                let found = order.run(self.session.hub(), Now::at(self.now).instant);
+                order.write_reply(&found, &mut Writer::new(&mut out, protocol));
+                Begun::Replied(out)
+            }
             Step::Query(question) => Begun::Asked(question),
             Step::Wait(blocked) => {
                 // There is no other client that could supply data.

@@ -4,7 +4,7 @@ use host::{Host, Mutation as H};
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
-use crate::connections::connection::Connection;
+use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
 use crate::mutation::Mutation;
 use crate::setup::Setup;
@@ -64,4 +64,42 @@ fn subscribers(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 fn every_node_counts_the_subscribers_of_all_that_it_reaches() {
     check(subscribers, 9, &[H::SubscribedBeforePeersKnow, H::SubscriberGapIgnored]);
+}
+
+fn next_reply(client: &mut Connection) -> Option<String> {
+    client.reply().as_ref().map(show)
+}
+
+fn clients(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut Load::start(seed, &setup);
+    let last = load.world.machines.len() - 1;
+    let [admin, near, far] = &mut [0, 1, last].map(|at| load.connect(at).connection);
+    let id = ask(load, far, "CLIENT ID");
+    assert_eq!(ask(load, admin, "CLIENT LIST").lines().count(), 3);
+    assert_eq!(ask(load, admin, &format!("CLIENT LIST ID {id}")).lines().count(), 1);
+    expect(load, far, "BLPOP jobs 0", "-no reply")?;
+    expect(load, admin, &format!("CLIENT UNBLOCK {id}"), "1")?;
+    assert_eq!(next_reply(far).as_deref(), Some("nil"));
+
+    expect(load, admin, "CLIENT PAUSE 60000 WRITE", "OK")?;
+    expect(load, near, "INCR n", "-no reply")?;
+    load.world.send(far, &["GET other", "CLIENT REPLY SKIP", "CLIENT UNPAUSE", "PING"]);
+    load.run_for(1_000)?;
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| next_reply(far))), ["nil", "PONG"]);
+    assert_eq!(next_reply(near).as_deref(), Some("1"));
+
+    load.world.inject(Fault::Pause { node: 1, span_ms: 1_000_000 }.into());
+    expect(load, admin, "CLIENT KILL USER default", "1")?;
+    assert!(far.is_closed());
+    load.run_for(15_000)?;
+    let since = load.world.now;
+    assert_eq!(ask(load, admin, "CLIENT LIST").lines().count(), 1);
+    assert!(load.world.now < since.plus(400), "it waits for a node that is down");
+    Ok(())
+}
+
+#[test]
+fn client_commands_reach_the_connections_of_all_nodes() {
+    check(clients, 3, &[]);
 }
