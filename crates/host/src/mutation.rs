@@ -34,6 +34,8 @@ pub enum Mutation {
     SubscribedBeforePeersKnow,
     /// A peer that has missed counts of subscribers does not get them again.
     SubscriberGapIgnored,
+    /// An invalidation waits for the commands that follow the write which has caused it.
+    InvalidatedAfterAllReplies,
     /// A wrong rule of the Redis layer.
     #[cfg(feature = "mutation")]
     Redis(redis::Mutation),

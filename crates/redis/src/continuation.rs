@@ -377,13 +377,18 @@ impl Pending {
     /// may have taken effect, and libraries take an error for proof that it has not.
     #[must_use]
     pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
-        let may_write = || !self.caller.command.flags.contains(&Flag::Readonly);
         let is_lost = |outcome: &Outcome| match outcome {
-            Outcome::Failed(CallError::AnswerNotKept) => may_write(),
+            Outcome::Failed(CallError::AnswerNotKept) => self.may_write(),
             Outcome::Failed(error) => error.is_in_doubt(),
             _ => false,
         };
         self.caller.on_doubt == OnDoubt::Close && outcomes.iter().any(is_lost)
+    }
+
+    /// Returns false if the command is known only to read.
+    #[must_use]
+    pub fn may_write(&self) -> bool {
+        !self.caller.command.flags.contains(&Flag::Readonly)
     }
 
     /// Returns the command's table row.

@@ -28,6 +28,8 @@ impl Clients {
     ) {
         let put_off = self.put_off.take().into_iter().flatten();
         let mut touched = Vec::from_iter(put_off.filter_map(|action| self.run(action)));
+        // An invalidation must find the write that has caused it still open.
+        self.deliver();
         let now = self.shared.platform.steady();
         let slice = self.slice_at(ANSWERS_WORK, now);
         for Served { turn, clients, .. } in served {

@@ -394,6 +394,11 @@ impl Replies {
         if self.is_cut_off {
             return;
         }
+        if let Push::Invalidate(_) = push
+            && !self.platform.is_mutated(Mutation::InvalidatedAfterAllReplies)
+        {
+            self.push_behind_first_write(push, protocol);
+        }
         let (left_out, _) = self.write_from(|writer| {
             writer.set_protocol(protocol);
             push.write(writer)
@@ -408,6 +413,18 @@ impl Replies {
             self.cut_off();
         }
         self.charge_or_cut_off();
+    }
+
+    /// An invalidation must follow every open read, which may bring the old value. But it must also
+    /// leave with the reply of the client's own write. If those are two places, it is sent twice.
+    fn push_behind_first_write(&mut self, push: &Push, protocol: Protocol) {
+        let earlier_count = self.open.len().saturating_sub(1);
+        let mut earlier = self.open.iter_mut().take(earlier_count);
+        if let Some(OpenCommand { behind, .. }) = earlier.find(|open| open.pending.may_write()) {
+            let before = behind.bytes.len();
+            let _ = push.write(&mut Writer::new(&mut behind.bytes, protocol));
+            self.behind_size += behind.bytes.len() - before;
+        }
     }
 
     /// Stores the outcome of one call of a command; duplicates are ignored. [`Self::settle`]

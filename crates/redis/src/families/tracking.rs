@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use api::{ChangeKind, KeyChange};
+
 use crate::args::{is_keyword, lowercase, parse_integer, parse_pattern};
 use crate::client_info::ClientId;
 use crate::command::{Flag, Group};
@@ -27,6 +29,23 @@ pub(crate) fn track_reads(request: &mut Request<'_, '_>) {
             Some(read) => read.extend(keys.map(<[u8]>::to_vec)),
             None => keys.for_each(|key| session.hub.track(session.id, key)),
         }
+    }
+}
+
+/// Invalidates the keys that a caching client writes in a keyspace with a home. The reply comes
+/// from there, and may be here before the change is.
+#[inline]
+pub(crate) fn invalidate_own_writes(request: &Request<'_, '_>) {
+    let Request { session, command, args, view, .. } = request;
+    if session.is_caching()
+        && !command.flags.contains(&Flag::Readonly)
+        && session.hub.homes.borrow().contains_key(&session.keyspace())
+    {
+        let keyspace = session.keyspace();
+        let origin = Some((view.me, session.id.0));
+        let change =
+            |key: &[u8]| KeyChange { keyspace, key: key.into(), kind: ChangeKind::Other, origin };
+        session.hub.invalidate(view.me, &Vec::from_iter(command.keys_in(args).map(change)));
     }
 }
 

@@ -103,3 +103,39 @@ fn clients(seed: u64, mutation: Option<H>) -> Checked {
 fn client_commands_reach_the_connections_of_all_nodes() {
     check(clients, 3, &[]);
 }
+
+fn own_writes(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut Load::start(seed, &setup);
+    let client = &mut load.connect(load.world.machines.len() - 1).connection;
+    if seed % 6 == 2 {
+        let home = load.world.processes().next().expect("it runs").members().remove(0).datacenter;
+        assert_eq!(ask_all(load, client, &[format!("STARLING KEYSPACE db0 HOME {home}")]), ["OK"]);
+    }
+    for line in ["HELLO 3", "CLIENT TRACKING ON"] {
+        ask(load, client, line);
+    }
+    for round in 0..20 {
+        load.world.send(client, &["GET k"]);
+        load.run_for(600)?;
+        while client.reply().is_some() {}
+        // A later command is still open when the write is answered.
+        load.world.send(client, &["SET k v", "BLPOP a b 0.01"][..1 + round % 2]);
+        let mut told = Vec::new();
+        while !told.iter().any(|reply| reply == "OK") {
+            load.world.run_for(1);
+            told.extend(std::iter::from_fn(|| next_reply(client)));
+            assert!(told.iter().all(|it| !it.starts_with('-')) && !client.is_closed(), "{told:?}");
+        }
+        if !told.iter().any(|reply| reply.starts_with("[invalidate")) {
+            return Err(format!("round {round}: {told:?}"));
+        }
+        load.run_for(1_000)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_invalidation_is_not_later_than_the_reply_to_its_write() {
+    check(own_writes, 6, &[H::InvalidatedAfterAllReplies]);
+}
