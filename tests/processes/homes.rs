@@ -192,6 +192,37 @@ fn a_job_that_two_datacenters_have_taken_is_noticed() {
     up.stop();
 }
 
+#[test]
+fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let script = "EVAL return(redis.call('hset','job:'..redis.call('incr','id'),'at',ARGV[1])) 0";
+    ask(&mut up.client(1), "SET done 1");
+    expect_soon(&up, 2, "GET done", "1");
+    up.order(&["cut", "dc1", "dc2"]);
+    for node in [1, 2] {
+        let client = &mut up.client(node);
+        // Numbered pages beside counters: one behind, and in an order that meets it at 25.
+        for counter in ["hits", "views"] {
+            for request in 0..50 {
+                ask(client, &format!("INCR {counter}"));
+                let page = if counter == "hits" { request } else { 25 + (request + 26) % 50 * 100 };
+                ask(client, &format!("SET {counter}:{page} from{node} EX 600"));
+            }
+        }
+        for line in ["SELECT 1", &format!("{script} {node}"), "SELECT 2"] {
+            ask(client, line);
+        }
+        let id = ask(client, "HINCRBY ids order 1");
+        ask(client, &format!("SET order:{id}:buyer {node}"));
+    }
+    up.order(&["heal"]);
+    let said = until("both keyspaces are named", TIMEOUT, || {
+        Some(status(&up)).filter(|it| it.contains("db1 HOME") && it.contains("db2 HOME"))
+    });
+    assert!(!said.contains("db0 HOME"), "{said}");
+    up.stop();
+}
+
 /// Starts three datacenters that are 20 ms of round trip apart, with a linearizable `db0`.
 fn start_linearizable() -> Up {
     let up = start::up(&["--nodes", "3", "--dcs", "3", "--dc-latency", "10ms"]);

@@ -37,7 +37,7 @@ use storage::ByShard;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{Fallbacks, ReplicaKind};
-use crate::handouts::note_handouts;
+use crate::handouts::{note_handouts, note_queue};
 use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
@@ -64,6 +64,7 @@ pub(crate) fn execute(
 ) -> Result<Executed, CallError> {
     let is_unit = call.operation.is_write() && !cx.is_mutated(Mutation::TimePerOperation);
     if is_unit {
+        note_queue(cx, call);
         let time = cx.order.transaction_time.unwrap_or_else(|| cx.unit_time(shard..shard + 1));
         cx.replicas.get_mut(shard).into_iter().for_each(|it| it.set_unit_time(Some(time)));
     }
@@ -264,7 +265,7 @@ fn execute_on_key(
         // If that fails, the reaper finds them.
         ops.extend(remove_settings(cx, (shard, kind), key, read_time).into_iter().flatten());
     }
-    note_handouts(cx, shard, &call.operation, &ops);
+    note_handouts(cx, shard, call, &outcome, &ops);
     let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
     Ok((if is_resolved { next_context(cx, shard, key, &ops, outcome) } else { outcome }, ops))
 }

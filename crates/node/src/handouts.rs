@@ -1,22 +1,27 @@
 //! Notices a keyspace that needs a home: an element that was popped here, and that another
-//! datacenter has taken too.
+//! datacenter has taken too; or an [id](ids) that both have given out.
 //!
 //! A node remembers what it has popped until every owner has been found equal since. A removal of
 //! the same version that arrives from afar was made without knowing of the pop. Memory is bounded,
 //! so the count is of a sample. The oldest are kept: in a cut, those are what both sides have.
 
+mod ids;
+
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{ListOperation, Operation, ZsetOperation};
+use api::streams::StreamOperation;
+use api::{Call, Keyspaces, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::{Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
-use cells::{Family, Keyspace, OwnedBody, OwnedOp};
+use cells::types::History;
+use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use hashbrown::HashSet;
 
-use crate::cluster::notice::ClusterNotice;
+use crate::cluster::notice::{ClusterNotice, Handout};
 use crate::cluster::topology::Topology;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
+use ids::{Collision, Ids};
 
 const COUNT_MAX: usize = 16_384;
 
@@ -29,14 +34,17 @@ pub(crate) struct Handouts {
     /// Never iterated.
     popped: HashSet<(u16, Dot)>,
     by_time: VecDeque<(Millis, u16, Dot)>,
+    ids: Ids,
     twice: BTreeMap<Keyspace, Twice>,
+    /// Where clients have asked for the next job since the start, with however many datacenters.
+    pub(crate) queues: Keyspaces,
 }
 
 #[derive(Debug, Default)]
 struct Twice {
     count: u64,
     /// The last key, and who else took from it, until the operator is told.
-    unsaid: Option<(Vec<u8>, NodeId)>,
+    unsaid: Option<(Handout, Vec<u8>, NodeId)>,
     quiet_until: Instant,
 }
 
@@ -44,6 +52,9 @@ impl Handouts {
     /// Looks at an operation of another node that has just been applied.
     #[inline]
     pub(crate) fn note_applied(&mut self, topology: &Topology, shard: u16, op: &OwnedOp) {
+        if !self.ids.is_empty() && !topology.is_near(op.dot.actor.node()) {
+            self.ids.note_remote(op);
+        }
         if self.popped.is_empty() || op.body != OwnedBody::Remove {
             return;
         }
@@ -51,13 +62,17 @@ impl Handouts {
         if op.removed.iter().any(|dot| self.popped.remove(&(shard, *dot)))
             && !topology.is_near(minter)
         {
-            let twice = self.twice.entry(op.cell.keyspace).or_default();
-            twice.count += 1;
-            twice.unsaid = Some((op.cell.key.iter().copied().take(KEY_SIZE_MAX).collect(), minter));
+            self.note_twice(Handout::Element, &op.cell, minter, 1);
         }
     }
 
-    /// How many elements of a keyspace were seen to be taken twice.
+    fn note_twice(&mut self, what: Handout, cell: &OwnedCellAddress, other: NodeId, count: u64) {
+        let twice = self.twice.entry(cell.keyspace).or_default();
+        twice.count += count;
+        twice.unsaid = Some((what, cell.key.iter().copied().take(KEY_SIZE_MAX).collect(), other));
+    }
+
+    /// How many elements and ids of a keyspace were seen to be taken twice.
     pub(crate) fn count(&self, keyspace: Keyspace) -> u64 {
         self.twice.get(&keyspace).map_or(0, |twice| twice.count)
     }
@@ -65,16 +80,56 @@ impl Handouts {
 
 /// Remembers what an operation has handed to its client, if another datacenter may do the same.
 #[inline]
-pub(crate) fn note_handouts(cx: &mut Context, shard: u16, operation: &Operation, ops: &[OwnedOp]) {
-    let is_pop = matches!(
+pub(crate) fn note_handouts(
+    cx: &mut Context,
+    shard: u16,
+    call: &Call,
+    outcome: &Outcome,
+    ops: &[OwnedOp],
+) {
+    if cx.topology.history() != History::Remote {
+        return;
+    }
+    if is_pop(&call.operation) || cx.is_mutated(Mutation::AlarmOnAnyRemoval) {
+        note_popped(cx, shard, ops);
+    }
+    let sum = match (&call.operation, outcome) {
+        (Operation::Increment { .. } | Operation::MapIncrement { .. }, Outcome::Integer(sum)) => {
+            Some(*sum)
+        }
+        _ => None,
+    };
+    note_ids(cx, sum, ops);
+}
+
+/// Notes a write, and the sum that it has returned if it is an increment.
+#[inline]
+pub(crate) fn note_ids(cx: &mut Context, sum: Option<i64>, ops: &[OwnedOp]) {
+    if cx.topology.history() != History::Remote {
+        return;
+    }
+    match sum.and_then(|sum| Some((ops.iter().find(|op| ids::is_increment(op))?, sum))) {
+        Some((increment, sum)) => cx.handouts.ids.note_sum(increment, sum.unsigned_abs()),
+        None => cx.handouts.ids.note_write(ops),
+    }
+}
+
+/// Notes a call that asks for the next job, whether or not there is one.
+#[inline]
+pub(crate) fn note_queue(cx: &mut Context, call: &Call) {
+    let is_group_read = matches!(call.operation.on_stream(), Some(StreamOperation::Deliver { .. }));
+    if is_pop(&call.operation) || is_group_read {
+        cx.handouts.queues.insert(call.keyspace);
+    }
+}
+
+const fn is_pop(operation: &Operation) -> bool {
+    matches!(
         operation,
         Operation::List(ListOperation::Pop { .. })
             | Operation::Zset(ZsetOperation::Pop { .. })
             | Operation::SetPop { .. }
-    ) || cx.is_mutated(Mutation::AlarmOnAnyRemoval);
-    if is_pop && !cx.topology.all_owners(shard).iter().all(|owner| owner.is_local) {
-        note_popped(cx, shard, ops);
-    }
+    )
 }
 
 #[inline(never)]
@@ -95,10 +150,14 @@ fn note_popped(cx: &mut Context, shard: u16, ops: &[OwnedOp]) {
 
 /// Forgets the pops that every owner has, and tells the operator of those that were made twice.
 pub(crate) fn review_handouts(cx: &mut Context) {
-    if !cx.handouts.by_time.is_empty() {
+    for Collision { cell, other, count } in cx.handouts.ids.take_collisions() {
+        cx.handouts.note_twice(Handout::Id, &cell, other, count);
+    }
+    if !cx.handouts.by_time.is_empty() || cx.handouts.ids.has_keys() {
         let until = cx.replicas.shards().map(|shard| cx.complete_until(cx.now, shard)).min();
         let is_known = |time: Millis| until.is_none_or(|until| time.plus(SKEW_BOUND_MS) < until);
-        let Handouts { popped, by_time, .. } = &mut cx.handouts;
+        let Handouts { popped, by_time, ids, .. } = &mut cx.handouts;
+        ids.forget_keys(is_known);
         while let Some((_, shard, dot)) = by_time.pop_front_if(|(time, ..)| is_known(*time)) {
             popped.remove(&(shard, dot));
         }
@@ -106,10 +165,11 @@ pub(crate) fn review_handouts(cx: &mut Context) {
     let homed = cx.membership.homes.homed;
     cx.handouts.twice.retain(|keyspace, _| !homed.contains(*keyspace));
     for (keyspace, twice) in &mut cx.handouts.twice {
-        if let Some((key, other)) = twice.unsaid.take_if(|_| twice.quiet_until <= cx.now) {
+        if let Some((what, key, other)) = twice.unsaid.take_if(|_| twice.quiet_until <= cx.now) {
             twice.quiet_until = cx.now.plus(NOTICE_EVERY_MS);
             let datacenter = cx.config.datacenter.clone();
-            let notice = ClusterNotice::HomeNeeded { keyspace: *keyspace, key, other, datacenter };
+            let notice =
+                ClusterNotice::HomeNeeded { keyspace: *keyspace, what, key, other, datacenter };
             cx.out.notices.push(Notice::Cluster(notice));
         }
     }

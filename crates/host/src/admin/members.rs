@@ -108,13 +108,39 @@ impl Shared {
         let change = self.change(from, if is_plan { rest } else { &args }).await?;
         let before = self.node.borrow().settings().now;
         let after = if let MemberChange::Set(after) = change { after } else { before };
+        let warnings = self.warn_of_queues(&change).await;
         let mut answer = if is_plan { self.plan(&change) } else { self.begin(&change) }?;
+        warnings.iter().filter(|_| !is_plan).for_each(|text| self.platform.warn(text));
+        answer["warnings"] = json!(warnings);
         answer["settings_before"] = settings::describe(&before);
         answer["settings_after"] = settings::describe(&after);
         if (before.primaries, after.primaries) == (PrimaryMode::One, PrimaryMode::Spread) {
             answer["refused"] = self.crossings(hub).await;
         }
         Ok(answer)
+    }
+
+    /// If a change adds a datacenter, a warning for each keyspace that will need a home.
+    async fn warn_of_queues(&self, change: &MemberChange) -> Vec<String> {
+        let MemberChange::Admit(Admission { datacenter, .. }) = change else { return Vec::new() };
+        if self.active_members().iter().any(|member| member.datacenter == *datacenter) {
+            return Vec::new();
+        }
+        let mut names = self.node.borrow().queues_without_home();
+        for answer in self.ask_peers(&json!({ "what": "queues" }), REPORT_TIMEOUT).await.values() {
+            names.extend(Vec::<String>::deserialize(answer).unwrap_or_default());
+        }
+        names.sort_unstable();
+        names.dedup();
+        let here = &self.config.own().datacenter;
+        let warning = |name| {
+            format!(
+                "{name} is used as a queue, and has no home: with clients in {datacenter} too, \
+                 jobs can run twice or be lost. Before they connect, run `starling keyspace {name} \
+                 --home {here}`"
+            )
+        };
+        names.into_iter().map(warning).collect()
     }
 
     fn init(&self) -> Value {

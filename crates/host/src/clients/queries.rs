@@ -147,6 +147,7 @@ impl Clients {
                 return self.shared.metadata.accounts.revoke(&names).into();
             }
             Some("clients") => return self.run_for_peer(query).unwrap_or_default(),
+            Some("queues") => return json!(self.shared.node.borrow().queues_without_home()),
             Some("promote") => return self.shared.answer_promotion(query).into(),
             Some("end_script") => {}
             _ => return self.shared.answer_query(query),

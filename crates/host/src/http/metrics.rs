@@ -146,7 +146,7 @@ families! { |it|
         "1 while the home of a keyspace is out of this primary's reach, or is being changed."
         => it.by_keyspace(|one| matches!(one.state, HomeState::Away | HomeState::Moving).into());
     Counter "starling_taken_twice"
-        "Elements popped here that another datacenter took too: the keyspace needs a home."
+        "Elements and ids that another datacenter took too: the keyspace needs a home."
         => it.by_keyspace(|one| one.taken_twice_count);
     Counter "starling_late_requests" "Requests of peers dropped because they had already timed out."
         => count(it.status.late_count);

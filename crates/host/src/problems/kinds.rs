@@ -82,7 +82,7 @@ kinds! {
         "Both sides run its commands: ids and jobs may repeat."
         "Repair the network. If the home is lost for good, move it with FORCE.";
     HOME_NEEDED "home-needed" Warning 0
-        "Jobs run twice, and ids or locks may be given twice."
+        "Jobs run twice or are lost, and ids or locks may be given twice."
         "Queues, ids and locks need one order: give the keyspace a home.";
     NODE_STARTING "node-starting" Warning 0
         "Its clients wait."

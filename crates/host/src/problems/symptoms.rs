@@ -382,7 +382,8 @@ impl Found<'_> {
                 (kind, format!("{name} in {here}"), what, Some(action))
             }
             (_, None) => {
-                let what = format!("Two datacenters have taken the same element in {name}");
+                let what =
+                    format!("Two datacenters have given out the same element or INCR id in {name}");
                 let action = format!(
                     "Queues, ids and locks need one order: `STARLING KEYSPACE {name} HOME {here}`"
                 );

@@ -32,10 +32,12 @@ pub enum ClusterNotice {
     FileOutdated(Disagreement),
     /// This node is no longer a member.
     Removed,
-    /// An element that was popped here has been taken in another datacenter too.
+    /// Another datacenter has handed out what this node has.
     HomeNeeded {
         /// The keyspace.
         keyspace: Keyspace,
+        /// What it was.
+        what: Handout,
         /// The start of the key.
         key: Vec<u8>,
         /// The node that has taken it there.
@@ -43,6 +45,15 @@ pub enum ClusterNotice {
         /// This node's datacenter.
         datacenter: String,
     },
+}
+
+/// What only one client should get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handout {
+    /// One that is popped from a list, a set or a sorted set.
+    Element,
+    /// The sum of a counter, which becomes part of a key's name.
+    Id,
 }
 
 const OUTDATED: &str = "take it out of the configuration, or the next start will be refused";
@@ -64,13 +75,16 @@ impl fmt::Display for ClusterNotice {
                 write!(f, "{conflict} at node {}, which is ignored until they agree", peer.0)
             }
             Self::FileOutdated(stated) => write!(f, "{stated} in the cluster now: {OUTDATED}"),
-            Self::HomeNeeded { keyspace, key, other: NodeId(other), datacenter } => {
+            Self::HomeNeeded { keyspace, what, key, other: NodeId(other), datacenter } => {
                 let (name, key) = (keyspace_name(*keyspace), key.escape_ascii());
+                match what {
+                    Handout::Element => write!(f, "an element of \"{key}\" in {name} was popped")?,
+                    Handout::Id => write!(f, "the id in \"{key}\" of {name} came from INCR")?,
+                }
                 write!(
                     f,
-                    "an element of \"{key}\" in {name} was popped here, and node {other} in \
-                     another datacenter has taken it too. Queues, ids and locks need one order: \
-                     `STARLING KEYSPACE {name} HOME {datacenter}`"
+                    " here, and node {other} in another datacenter has taken it too. Queues, ids \
+                     and locks need one order: `STARLING KEYSPACE {name} HOME {datacenter}`"
                 )
             }
             Self::Removed => f.write_str(

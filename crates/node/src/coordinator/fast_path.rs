@@ -25,6 +25,7 @@ use crate::execute::execute;
 use crate::execute::outcomes::Executed;
 use crate::execute::said::{Before, say};
 use crate::fallbacks::ReplicaKind;
+use crate::handouts::note_ids;
 use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::calls::call_time;
 use crate::primaries::Primaries;
@@ -130,6 +131,7 @@ impl Coordinator {
         let result = tentatively(cx, shard, admission.is_tentative(), |cx| {
             mint_point(cx, &self.primaries, (shard, key), operation, keep)
         })?;
+        note_point(cx, result, &ops);
         Some((result, self.note_written(cx, (shard, session), admission, ops, count)))
     }
 
@@ -284,9 +286,16 @@ pub(super) fn execute_point(
         read_local(cx, shard, (key, item), see)?
     } else {
         let keep = &mut |op: &Op<'_>| ops = vec![OwnedOp::from(op)];
-        operation.outcome(mint_point(cx, primaries, (shard, key), operation, keep)?)
+        let result = mint_point(cx, primaries, (shard, key), operation, keep)?;
+        note_point(cx, result, &ops);
+        operation.outcome(result)
     };
     Some((outcome, ops))
+}
+
+#[inline]
+fn note_point(cx: &mut Context, result: PointResult<'_>, ops: &[OwnedOp]) {
+    note_ids(cx, if let PointResult::Sum(sum) = result { Some(sum) } else { None }, ops);
 }
 
 /// Reads one value of a plain key.

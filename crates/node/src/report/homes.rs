@@ -20,7 +20,7 @@ pub struct KeyspaceStatus {
     pub state: HomeState,
     /// The members that a change of home waits for.
     pub awaited: Vec<NodeId>,
-    /// How many elements that this node has popped were seen to be taken in another datacenter too.
+    /// How many elements and ids of this node's clients another datacenter has handed out too.
     pub taken_twice_count: u64,
 }
 
@@ -72,6 +72,15 @@ impl Node<dyn Store> {
         let membership = &self.cx.membership;
         let choice = membership.roster.homes.get(&keyspace).map(|record| record.choice.clone());
         (!membership.homes.moving.contains(keyspace)).then(|| choice.unwrap_or_default())
+    }
+
+    /// The names of the keyspaces without a home that this node has seen used as queues.
+    #[must_use]
+    pub fn queues_without_home(&self) -> Vec<String> {
+        let is_listed = |one| {
+            self.cx.handouts.queues.contains(one) && !self.cx.membership.homes.homed.contains(one)
+        };
+        keyspaces().filter_map(|(one, name)| is_listed(one).then_some(name)).collect()
     }
 
     /// The keyspaces that have a home, or seem to need one.

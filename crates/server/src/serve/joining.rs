@@ -115,7 +115,7 @@ pub(crate) fn ask(
         pause();
         reply = call(&join.address, tls.as_ref(), &args);
     }
-    roster_in(reply, &join.address)
+    roster_in(config, reply, &join.address)
 }
 
 /// Asks the seeds until one admits this node. Any failure may pass: a seed's name may not resolve
@@ -149,7 +149,7 @@ pub(crate) fn ask_seeds(
     let tls = client_tls(config)?;
     let mut last_error = None;
     for seed in config.seeds.iter().map(ToString::to_string) {
-        match roster_in(call(&seed, tls.as_ref(), &admit(&request, &proof)), &seed) {
+        match roster_in(config, call(&seed, tls.as_ref(), &admit(&request, &proof)), &seed) {
             Ok(roster) => return Ok(roster),
             Err(error) => failed(last_error.insert(error).to_string()),
         }
@@ -167,7 +167,11 @@ fn pause() {
 }
 
 /// Reads the reply to a join request.
-fn roster_in(reply: io::Result<Option<Reply>>, address: &str) -> Result<Roster, JoinError> {
+fn roster_in(
+    config: &Config,
+    reply: io::Result<Option<Reply>>,
+    address: &str,
+) -> Result<Roster, JoinError> {
     let unexpected = || JoinError::Unexpected(address.into());
     let unreachable = |cause| JoinError::Unreachable { address: address.into(), cause };
     let text = match reply.map_err(unreachable)? {
@@ -179,6 +183,8 @@ fn roster_in(reply: io::Result<Option<Reply>>, address: &str) -> Result<Roster, 
         None => return Err(unexpected()),
     };
     let answer: Value = serde_json::from_slice(&text).unwrap_or_default();
+    let warnings = answer["warnings"].as_array().into_iter().flatten();
+    warnings.filter_map(Value::as_str).for_each(|text| config.log.warn(text));
     let roster = answer["roster"].as_str().and_then(hexadecimal::parse);
     let roster = roster.and_then(|bytes| Roster::from_bytes(&bytes).ok());
     roster.ok_or_else(unexpected)

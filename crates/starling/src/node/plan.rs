@@ -31,6 +31,9 @@ pub(super) fn show(
     for line in consequences(forecast).into_iter().chain(warnings).chain(outgrown(forecast)) {
         output::line(line)?;
     }
+    for warning in forecast["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        output::line(format!("WARNING: {warning}"))?;
+    }
     let is_risky =
         forecast["endangered_shards"].as_u64() > Some(0) || !lost_homes(forecast).is_empty();
     output::line(if is_begun {

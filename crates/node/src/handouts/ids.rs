@@ -1,0 +1,165 @@
+//! Notices that two datacenters have drawn the same id from a counter, and made a key of it.
+//!
+//! No command says that a sum is an id, and a cache has numbers in its keys too. So all of this
+//! must hold:
+//!
+//! - most of the counter's sums here soon appear in the name of a new key;
+//! - another datacenter increments it too;
+//! - that one has put something else into such a key, without knowing that it was created here.
+
+use std::collections::BTreeMap;
+
+use causality::{HybridTime, Millis, NodeId};
+use cells::types::counter;
+use cells::{OwnedBody, OwnedCellAddress, OwnedOp};
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// For how many sums a key is expected at a time.
+const SUMS_COUNT: usize = 256;
+const COUNTERS_COUNT_MAX: usize = 4_096;
+const KEYS_COUNT_MAX: usize = 4_096;
+/// A counter with fewer sums, and no key, is the first to be forgotten.
+const FEW_COUNT: u64 = 16;
+/// How many cells of a new key are compared.
+const CELLS_COUNT: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Ids {
+    /// Recent sums that no key has yet, each at its [`slot_of`].
+    sums: Vec<Option<Sum>>,
+    /// By the hash of the cell.
+    counters: BTreeMap<u64, Counter>,
+    /// By the hash of the key.
+    created: BTreeMap<u64, Created>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sum {
+    value: u64,
+    counter: u64,
+}
+
+#[derive(Debug, Default)]
+struct Counter {
+    last_sum: u64,
+    sums_count: u64,
+    keys_count: u64,
+    is_shared: bool,
+    /// It may arrive before the increment, if that is of another shard.
+    collision: Option<Box<Collision>>,
+}
+
+#[derive(Debug)]
+struct Created {
+    counter: u64,
+    time: HybridTime,
+    contents: SmallVec<[u64; CELLS_COUNT]>,
+}
+
+/// The last of some keys that another node has created too.
+#[derive(Debug)]
+pub(super) struct Collision {
+    pub(super) cell: OwnedCellAddress,
+    pub(super) other: NodeId,
+    pub(super) count: u64,
+}
+
+impl Ids {
+    pub(super) fn is_empty(&self) -> bool {
+        self.counters.is_empty()
+    }
+
+    /// Notes the sum that an increment here has returned.
+    pub(super) fn note_sum(&mut self, increment: &OwnedOp, value: u64) {
+        if self.counters.len() >= COUNTERS_COUNT_MAX {
+            // Rate limiters come and go.
+            self.counters.retain(|_, it| it.keys_count > 0 || it.sums_count >= FEW_COUNT);
+            if self.counters.len() > COUNTERS_COUNT_MAX / 2 {
+                self.counters.clear();
+            }
+        }
+        let hash = hash_of_cell(increment);
+        let counter = self.counters.entry(hash).or_default();
+        counter.last_sum = value;
+        counter.sums_count += 1;
+        self.sums.resize(SUMS_COUNT, None);
+        self.sums[slot_of(value)] = Some(Sum { value, counter: hash });
+    }
+
+    /// Looks at the operations of any other write here.
+    pub(super) fn note_write(&mut self, ops: &[OwnedOp]) {
+        let is_new = |op: &OwnedOp| op.removed.is_empty();
+        let Some(first) = ops.first().filter(|_| !self.is_empty() && ops.iter().all(is_new)) else {
+            return;
+        };
+        let words = first.cell.key.split(|byte| !byte.is_ascii_digit());
+        for number in words.filter_map(|word| str::from_utf8(word).ok()?.parse().ok()) {
+            let Some(sum) = self.sums[slot_of(number)].take_if(|it| it.value == number) else {
+                continue;
+            };
+            let Some(counter) = self.counters.get_mut(&sum.counter) else { continue };
+            counter.keys_count += 1;
+            // A loop over numbered keys may trail a counter of its requests, and never catches up.
+            if counter.last_sum == number && self.created.len() < KEYS_COUNT_MAX {
+                let contents = ops.iter().filter_map(hash_of_content).take(CELLS_COUNT).collect();
+                let created = Created { counter: sum.counter, time: first.time, contents };
+                self.created.insert(first.cell.borrow().key.hash(), created);
+            }
+        }
+    }
+
+    /// Looks at an operation of another datacenter.
+    pub(super) fn note_remote(&mut self, op: &OwnedOp) {
+        if is_increment(op) {
+            self.counters.entry(hash_of_cell(op)).and_modify(|it| it.is_shared = true);
+            return;
+        }
+        let key = op.cell.borrow().key.hash();
+        // One that knew of the key would have a later time. So the later of two creators notices.
+        if let Some(created) = self.created.get(&key)
+            && op.time <= created.time
+            && hash_of_content(op).is_some_and(|content| !created.contents.contains(&content))
+            && let Some(counter) = self.counters.get_mut(&created.counter)
+        {
+            let count = counter.collision.as_ref().map_or(0, |it| it.count) + 1;
+            let collision = Collision { cell: op.cell.clone(), other: op.dot.actor.node(), count };
+            counter.collision = Some(collision.into());
+            self.created.remove(&key);
+        }
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        !self.created.is_empty()
+    }
+
+    pub(super) fn forget_keys(&mut self, is_known_everywhere: impl Fn(Millis) -> bool) {
+        self.created.retain(|_, it| !is_known_everywhere(it.time.millis()));
+    }
+
+    /// Takes the collisions of the counters that give out ids.
+    pub(super) fn take_collisions(&mut self) -> Vec<Collision> {
+        let shared = self.counters.values_mut().filter(|it| it.is_shared);
+        let of_ids = shared.filter(|it| 2 * it.keys_count > it.sums_count);
+        of_ids.filter_map(|it| Some(*it.collision.take()?)).collect()
+    }
+}
+
+pub(super) fn is_increment(op: &OwnedOp) -> bool {
+    op.cell.borrow().family().is_some_and(cells::Family::has_counters)
+        && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_entry(payload))
+}
+
+const fn slot_of(sum: u64) -> usize {
+    sum.to_le_bytes()[0] as usize
+}
+
+fn hash_of_cell(op: &OwnedOp) -> u64 {
+    xxh3_64_with_seed(&op.cell.column, op.cell.borrow().key.hash())
+}
+
+fn hash_of_content(op: &OwnedOp) -> Option<u64> {
+    let OwnedBody::Insert { payload, .. } = &op.body else { return None };
+    let is_data = op.cell.borrow().family() != Some(cells::Family::KeyExpiry);
+    is_data.then(|| xxh3_64_with_seed(payload, xxh3_64(&op.cell.column)))
+}
