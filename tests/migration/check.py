@@ -391,7 +391,7 @@ def spooled(up, cluster, _):
         until("the import follows", lambda: "following" in running.output())
         ours.client_pause(60_000, all=False)
         client.set("a", 1)
-        client.execute_command("BITOP", "DIFF", "left-out", "a", "b")
+        client.execute_command("VADD", "left-out", "VALUES", 1, 1, "a")
         writes = lambda: pathlib.Path(running.spool).rglob("*.writes")
         until("it is spooled", lambda: any(b"left-out" in it.read_bytes() for it in writes()))
         running.kill()
@@ -399,8 +399,27 @@ def spooled(up, cluster, _):
         ours.client_kill_filter(_type="normal", skipme=True)
         ours.client_unpause()
         said = starling("import", "finish", "--no-compare")
-        assert ours.get("a") == b"1" and "not applied: BITOP DIFF" in said, said
+        assert ours.get("a") == b"1" and "not applied: VADD" in said, said
         ours.flushall()
+
+
+def unsupported(up, cluster, _):
+    """No way of importing succeeds without a key, unless it is told to."""
+    flag = "--drop-unsupported"
+    with Server("redis-server-8.8") as server:
+        source = [f"redis://127.0.0.1:{server.port}", "--spool", f"{up.folder}/spool"]
+        server.client().set("kept", 1)
+        with Import(up, server) as running:
+            until("the import follows", lambda: "following" in running.output())
+            server.client().execute_command("VADD", "vectors", "VALUES", 1, 1, "a")
+            assert flag in starling("import", "finish", code=5)
+            starling("import", "finish", flag)
+        for words, code in [(["compare", *source], 5), ([*source, "--once"], 1)]:
+            assert flag in starling("import", *words, code=code)
+            starling("import", *words, flag)
+        cluster.client().flushall()
+        assert flag in starling("import", *source, code=1)
+        cluster.client().flushall()
 
 
 def once(up, cluster, rng):
@@ -421,6 +440,7 @@ def once(up, cluster, rng):
 
 CHECKS = {
     "files": files, "live": live, "cluster": redis_cluster, "sharded": sharded, "edges": edges,
+    "unsupported": unsupported,
     "spooled": spooled, "once": once,
 }
 

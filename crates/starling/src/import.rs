@@ -34,6 +34,7 @@ use redis::SetAside;
 use crate::address::{Endpoint, NodeAddress};
 use crate::{Exit, output};
 use commands::Expiries;
+use load::Unsupported;
 use progress::Progress;
 use source::Source;
 use target::{Batch, Target};
@@ -73,6 +74,8 @@ enum Step {
         #[arg(long)]
         no_compare: bool,
         #[command(flatten)]
+        unsupported: Unsupported,
+        #[command(flatten)]
         node: NodeAddress,
     },
     /// Compare the cluster with a dump file or a server, key by key; exits with 5 if they differ
@@ -94,14 +97,16 @@ struct Options {
     #[arg(long, value_name = "FILE", default_value = "/etc/ssl/certs/ca-certificates.crt")]
     source_tls_ca: PathBuf,
     #[command(flatten)]
+    unsupported: Unsupported,
+    #[command(flatten)]
     node: NodeAddress,
 }
 
 impl Import {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.step {
-            Some(Step::Finish { no_compare, node }) => {
-                finish::run(&mut Target::connect(node.endpoint()?)?, !no_compare)
+            Some(Step::Finish { no_compare, unsupported, node }) => {
+                finish::run(&mut Target::connect(node.endpoint()?)?, !no_compare, unsupported)
             }
             Some(Step::Compare { source, options }) => options.compare(&source),
             None => self.options.import(&self.source.expect("it is required"), self.once),
@@ -114,11 +119,11 @@ impl Options {
         let source = Source::named(named, &self.source_tls_ca)?;
         let target = &mut Target::connect(self.node.endpoint()?)?;
         match source {
-            None => import_files(target, &[named.into()]),
-            Some(source) if is_once => {
-                spool::with_scratch(&self.spool, |it| import_files(target, &source.dump_into(it)?))
-            }
-            Some(source) => follow::run(target, source, &self.spool),
+            None => import_files(target, &[named.into()], self.unsupported),
+            Some(source) if is_once => spool::with_scratch(&self.spool, |it| {
+                import_files(target, &source.dump_into(it)?, self.unsupported)
+            }),
+            Some(source) => follow::run(target, source, &self.spool, self.unsupported),
         }
     }
 
@@ -128,7 +133,7 @@ impl Options {
         spool::with_scratch(&self.spool, |scratch| {
             let dumps =
                 source.map_or_else(|| Ok(vec![named.into()]), |it| it.dump_into(scratch))?;
-            let comparison = compare::with_cluster(&dumps, &endpoint, scratch)?;
+            let comparison = compare::with_cluster(&dumps, &endpoint, scratch, self.unsupported)?;
             output::line(comparison.to_string())?;
             Ok(if comparison.is_equal() { Exit::Done } else { Exit::Broken })
         })
@@ -146,7 +151,7 @@ pub(crate) fn replace_keys(
     dump: &Path,
     others: &[SetAside],
 ) -> anyhow::Result<Exit> {
-    import_files(target, &[dump.into()])?;
+    import_files(target, &[dump.into()], Unsupported::default())?;
     let now = crate::clock::date();
     let living: Vec<_> = others.iter().filter(|it| it.0.expiry.is_none_or(|at| at > now)).collect();
     for (Key { database, name, expiry }, kind, value) in living.iter().copied() {
@@ -174,7 +179,11 @@ pub(crate) fn replace_keys(
 }
 
 /// Loads dumps, from where an earlier run on the same ones has come.
-fn import_files(target: &mut Target, dumps: &[PathBuf]) -> anyhow::Result<Exit> {
+fn import_files(
+    target: &mut Target,
+    dumps: &[PathBuf],
+    unsupported: Unsupported,
+) -> anyhow::Result<Exit> {
     let ids = dumps.iter().map(|path| identify(path)).collect::<anyhow::Result<Vec<_>>>()?;
     let earlier = target.progress()?;
     ensure!(
@@ -192,6 +201,7 @@ fn import_files(target: &mut Target, dumps: &[PathBuf]) -> anyhow::Result<Exit> 
     output::line(counts.to_string())?;
     loaded?;
     ensure!(!counts.has_refusals(), "not everything could be imported");
+    unsupported.check(&counts.foreign)?;
     Ok(Exit::Done)
 }
 

@@ -39,12 +39,13 @@ pub(super) struct Comparison {
     equal_count: u64,
     different_count: u64,
     foreign: BTreeMap<String, u64>,
+    unsupported: load::Unsupported,
     examples: Vec<String>,
 }
 
 impl Comparison {
-    pub(super) const fn is_equal(&self) -> bool {
-        self.different_count == 0
+    pub(super) fn is_equal(&self) -> bool {
+        self.different_count == 0 && self.unsupported.check(&self.foreign).is_ok()
     }
 
     fn differs(&mut self, (database, name): &Name, how: &str) {
@@ -63,7 +64,8 @@ impl fmt::Display for Comparison {
         self.examples.iter().try_for_each(|example| write!(f, "\n  {example}"))?;
         self.foreign.iter().try_for_each(|(name, count)| {
             write!(f, "\nleft out {count} keys of the type {name}, which Starling does not have")
-        })
+        })?;
+        self.unsupported.check(&self.foreign).or_else(|error| write!(f, "\n{error}"))
     }
 }
 
@@ -78,6 +80,7 @@ pub(super) fn with_cluster(
     dumps: &[PathBuf],
     cluster: &Endpoint,
     scratch: &Path,
+    unsupported: load::Unsupported,
 ) -> anyhow::Result<Comparison> {
     let own = [scratch.join("cluster.rdb")];
     export::dump(cluster, &[], &own[0])?;
@@ -85,7 +88,8 @@ pub(super) fn with_cluster(
     let files =
         |side| (0..count).map(|it| scratch.join(format!("{side}-{it}"))).collect::<Vec<_>>();
     // What has expired by now may be missing from either side.
-    let (now, mut comparison) = (clock::date() + EXPIRY_TOLERANCE_MS, Comparison::default());
+    let now = clock::date() + EXPIRY_TOLERANCE_MS;
+    let mut comparison = Comparison { unsupported, ..Comparison::default() };
     let (theirs, ours) = (files("source"), files("cluster"));
     comparison.foreign = digest_all(dumps, &theirs, now)?;
     digest_all(&own, &ours, now)?;

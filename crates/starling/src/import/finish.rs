@@ -25,7 +25,11 @@ use crate::{Exit, clock, export, output};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const GO_ON: &str = "nothing is lost: the same `starling import` goes on following";
 
-pub(super) fn run(target: &mut Target, compares: bool) -> anyhow::Result<Exit> {
+pub(super) fn run(
+    target: &mut Target,
+    compares: bool,
+    unsupported: load::Unsupported,
+) -> anyhow::Result<Exit> {
     let progress = target.progress()?;
     let directory = progress.as_ref().and_then(|progress| progress.spool.clone());
     let directory = directory.context("no server is being imported into this cluster")?;
@@ -38,7 +42,7 @@ pub(super) fn run(target: &mut Target, compares: bool) -> anyhow::Result<Exit> {
     let progress = progress.context(loading)?;
     let parent = spool.as_ref().map_or(Path::new("starling-import"), |spool| &spool.directory);
     let exit = spool::with_scratch(parent, |scratch| match spool.as_ref().filter(|_| compares) {
-        Some(spool) => match verify(target, (spool, scratch), progress) {
+        Some(spool) => match verify(target, (spool, scratch), progress, unsupported) {
             Ok(Some(dumps)) => set_expiries(target, &dumps, Some).map(|()| Exit::Done),
             Ok(None) => Ok(Exit::Broken),
             Err(error) => bail!("{error:#}; {GO_ON}"),
@@ -73,6 +77,7 @@ fn verify(
     target: &mut Target,
     (spool, scratch): (&Spool, &Path),
     progress: Progress,
+    unsupported: load::Unsupported,
 ) -> anyhow::Result<Option<Vec<PathBuf>>> {
     let source = Arc::new(spool.source()?);
     let receivers = follow::resume(spool, &source, &progress)?;
@@ -99,7 +104,7 @@ fn verify(
     catch_up(&mut replay, &offsets)?;
     let followed = receivers.iter().map(|receiver| receiver.feed.master().id);
     ensure!(followed.eq(ids), "the source has restarted or failed over");
-    let comparison = compare::with_cluster(&dumps, &replay.target.endpoint, scratch)?;
+    let comparison = compare::with_cluster(&dumps, &replay.target.endpoint, scratch, unsupported)?;
     output::line(comparison.to_string())?;
     replay.client_writes_count = 0;
     catch_up(&mut replay, &offsets_now(&source)?)?;

@@ -32,7 +32,12 @@ const IDLE_PAUSE: Duration = Duration::from_millis(5);
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn run(target: &mut Target, source: Source, directory: &Path) -> anyhow::Result<Exit> {
+pub(super) fn run(
+    target: &mut Target,
+    source: Source,
+    directory: &Path,
+    unsupported: load::Unsupported,
+) -> anyhow::Result<Exit> {
     source.masters()?;
     check_target(target, directory)?;
     let spool = Spool::create(directory, &source)?;
@@ -48,7 +53,7 @@ pub(super) fn run(target: &mut Target, source: Source, directory: &Path) -> anyh
             None => copy(target, &spool, &source)?,
         };
         if progress.positions.is_none() {
-            load_dumps(target, &receivers, &mut progress)?;
+            load_dumps(target, &receivers, &mut progress, unsupported)?;
         }
         let mut replay = Replay::new(target, &receivers, progress)?;
         match follow(&mut replay, &spool, &source) {
@@ -189,11 +194,13 @@ fn load_dumps(
     target: &mut Target,
     receivers: &[Receiver],
     progress: &mut Progress,
+    unsupported: load::Unsupported,
 ) -> anyhow::Result<()> {
     let dumps: Vec<_> = receivers.iter().map(|receiver| receiver.feed.dump()).collect();
     let mut counts = load::Counts::default();
     let databases = load::run(target, &dumps, Expiries::Postponed, (progress, &mut counts))?;
     output::line(counts.to_string())?;
+    unsupported.check(&counts.foreign)?;
     let start =
         |(it, database): (&Receiver, _)| Position { offset: it.feed.master().start, database };
     progress.positions = Some(receivers.iter().zip(databases).map(start).collect());

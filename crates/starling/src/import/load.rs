@@ -22,6 +22,26 @@ const OPEN_BATCHES_COUNT: usize = 2;
 /// So many refusals are quoted.
 const EXAMPLES_COUNT: usize = 10;
 
+/// What becomes of the keys of types that Starling does not have.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(super) struct Unsupported {
+    /// Go without the keys of types that Starling does not have, instead of failing
+    #[arg(long)]
+    drop_unsupported: bool,
+}
+
+impl Unsupported {
+    /// Fails if there are any, unless they may be dropped.
+    pub(super) fn check(self, by_type: &BTreeMap<String, u64>) -> anyhow::Result<()> {
+        let count: u64 = by_type.values().sum();
+        anyhow::ensure!(
+            count == 0 || self.drop_unsupported,
+            "{count} key(s) of the source cannot be imported: --drop-unsupported accepts that"
+        );
+        Ok(())
+    }
+}
+
 /// What a load has done.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
@@ -29,7 +49,7 @@ pub(super) struct Counts {
     libraries: u64,
     expired: u64,
     /// Keys that were left out, by their type.
-    foreign: BTreeMap<String, u64>,
+    pub(super) foreign: BTreeMap<String, u64>,
     refused: u64,
     pub(super) examples: Vec<String>,
     took: Duration,
