@@ -371,3 +371,42 @@ fn a_user_learns_only_the_names_of_its_own_keys() {
     let page = ask(node.http(1), line, who, b"").text();
     assert!(page.contains("shop:{a}") && !page.contains("other:"), "{page}");
 }
+
+#[test]
+fn an_acl_file_loads_and_one_selector_must_allow_the_whole_command() {
+    let node = start::lone("");
+    let import = |text: &str| {
+        let path = node.file(1, "acl");
+        fs::write(&path, text).unwrap();
+        let mut command = starling();
+        command.args(["import", "users", "--node", &node.redis(1).to_string()]).arg(path);
+        String::from_utf8(command.output().unwrap().stderr).unwrap()
+    };
+    let file = "user default off\n\
+                user app on >p ~a* +get +mget +select|1 -swapdb (~b* +set +mget +@bloom)\n";
+    assert!(import(&format!("{file}user odd +nonsense")).contains("line 3"));
+    assert_eq!(import(file), "");
+    let client = &mut node.client(1);
+    for (line, is_allowed) in [
+        ("GET a", false),
+        ("AUTH app p", true),
+        ("GET a", true),
+        ("SET b v", true),
+        ("SET b v EX 9", true),
+        ("BF.ADD bloom v", true),
+        ("SET a v", false),
+        ("GET b", false),
+        ("MGET b b", true),
+        ("MGET a b", false),
+        ("SELECT 2", false),
+        ("SELECT 1", true),
+    ] {
+        let reply = client.call(&Vec::from_iter(line.split(' '))).unwrap();
+        assert_eq!(!reply.is_error(), is_allowed, "{line}");
+    }
+    for (request, is_allowed) in [("PUT b", true), ("PUT a", false), ("GET b", false)] {
+        let line = request.replace(' ', " /v1/keyspaces/db0/keys/");
+        let answer = ask(node.http(1), &line, "Authorization: Bearer app:p\r\n", b"");
+        assert_eq!(answer.status != 403, is_allowed, "{request}");
+    }
+}

@@ -7,7 +7,7 @@ use crate::continuation::Blocked;
 use crate::families::table;
 use crate::hub::Push;
 use crate::session::Session;
-use crate::users::{AccessRequest, Denial, RuleError, User};
+use crate::users::{AccessRequest, Denial, RuleError, Selector, User, join_selectors};
 
 impl User {
     /// Applies one rule. Passwords must already be hashed, and prefixed with `#` or `!`.
@@ -24,10 +24,13 @@ impl User {
     /// A rule is invalid, or from a newer release.
     pub fn parse(text: &str) -> Result<Self, RuleError> {
         let mut user = Self::default();
-        text.split(' ').filter(|word| !word.is_empty()).try_for_each(|word| user.apply(word))?;
+        let words = join_selectors(text.split_whitespace()).map_err(|_| RuleError::Syntax)?;
+        words.iter().try_for_each(|word| user.apply(word))?;
         Ok(user)
     }
+}
 
+impl Selector {
     /// Checks a request from another API.
     ///
     /// # Errors
@@ -38,7 +41,7 @@ impl User {
     pub fn check_access(&self, access_request: AccessRequest<'_>) -> Result<(), Denial> {
         let command = table().by_full_name(access_request.command.as_bytes());
         let command = command.expect("surfaces name commands that there are");
-        if !self.may_run(command) {
+        if !self.may_run(command, None) {
             return Err(Denial::Command(command.full_name()));
         }
         self.check_database(access_request.database)?;
@@ -72,7 +75,8 @@ impl Session {
     /// Returns whether the user is still permitted to receive a push message.
     #[must_use]
     pub fn may_receive(&self, push: &Push) -> bool {
-        self.active_user().is_some_and(|user| user.may_receive(push, table()))
+        self.active_user()
+            .is_some_and(|user| user.all_selectors().any(|it| it.may_receive(push, table())))
     }
 
     /// Returns whether the user is still permitted to run its blocked command.
@@ -80,10 +84,12 @@ impl Session {
     pub fn may_resume(&self, blocked: &Blocked) -> bool {
         let command = blocked.caller.command;
         let is_write = command.flags.contains(&Flag::Write);
-        self.active_user().is_some_and(|user| {
-            user.may_run(command)
-                && user.check_database(self.database().0).is_ok()
-                && blocked.keys().iter().all(|(_, key)| user.check_key(key, true, is_write).is_ok())
-        })
+        let first = blocked.keys().first().map(|(_, key)| &key[..]);
+        let allows = |it: &Selector| {
+            it.may_run(command, first)
+                && it.check_database(self.database().0).is_ok()
+                && blocked.keys().iter().all(|(_, key)| it.check_key(key, true, is_write).is_ok())
+        };
+        self.active_user().is_some_and(|user| user.all_selectors().any(allows))
     }
 }

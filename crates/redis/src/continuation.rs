@@ -400,7 +400,11 @@ impl Pending {
     fn resume(self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
         let command = self.caller.command;
         writer.set_protocol(self.caller.protocol);
-        let shown = self.caller.permissions.as_ref().map(|one| one.hide_keys(outcomes));
+        let shown = self
+            .caller
+            .permissions
+            .as_ref()
+            .map(|one| one.hide_keys(self.caller.keyspace, outcomes));
         let outcomes = shown.as_deref().unwrap_or(outcomes);
         let step = match self.then.run(outcomes, writer) {
             Ok(Next::Answered) => return Step::Reply,

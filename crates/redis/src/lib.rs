@@ -83,5 +83,7 @@ pub use request_class::{Ending, RequestClass};
 pub use session::Session;
 pub use session::login::finish_login;
 pub use step::{Query, Secret, Step, UsersChange};
-pub use users::{AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, User, Users};
+pub use users::{
+    AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, Selector, User, Users, join_selectors,
+};
 pub use work::{Share, Work};

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::rc::Rc;
 
 use api::{Call, Outcome};
+use cells::Keyspace;
 
 use crate::client_info::ClientInfo;
 use crate::clock::Now;
@@ -19,6 +20,8 @@ use crate::users::{Denial, Entry, Guard, User};
 #[derive(Debug)]
 pub(crate) struct Permissions {
     pub(crate) user: Rc<User>,
+    /// The one that has allowed the command.
+    pub(crate) selector: usize,
     pub(crate) denials: Denials,
 }
 
@@ -35,20 +38,25 @@ pub(crate) struct Denials {
 impl Permissions {
     /// Checks calls against the user's permissions.
     pub(crate) fn admit(&self, calls: &[Call]) -> Result<(), Refusal> {
-        let checked = calls.iter().try_for_each(|call| self.user.check_call(call));
+        let checked =
+            calls.iter().try_for_each(|call| self.user.selector(self.selector).check_call(call));
         checked
             .inspect_err(|denial| self.log(denial))
             .map_err(|denial| denial.refusal(&self.name()))
     }
 
     /// Removes the names that the user may not learn from pages of keys.
-    pub(crate) fn hide_keys<'a>(&self, outcomes: &'a [Outcome]) -> Cow<'a, [Outcome]> {
+    pub(crate) fn hide_keys<'a>(
+        &self,
+        keyspace: Keyspace,
+        outcomes: &'a [Outcome],
+    ) -> Cow<'a, [Outcome]> {
         let is_page = |outcome: &Outcome| matches!(outcome, Outcome::Keys { .. });
         let mut shown = Cow::Borrowed(outcomes);
         if outcomes.iter().any(is_page) {
             for outcome in shown.to_mut() {
                 if let Outcome::Keys { keys, .. } = outcome {
-                    keys.retain(|(key, _)| self.user.may_name(key));
+                    keys.retain(|(key, _)| self.user.may_name(keyspace, key));
                 }
             }
         }

@@ -144,7 +144,12 @@ impl PlainRules {
         let Ok(Step::Calls { calls, pending }) = run(&mut request) else { return None };
         let [call] = &calls[..] else { return None };
         if let Some(user) = &self.restricted {
-            user.check_call(call).ok()?;
+            let selector = if user.selectors.is_empty() {
+                0
+            } else {
+                user.check(command, args, self.database.0).ok()?
+            };
+            user.selector(selector).check_call(call).ok()?;
         }
         pending.is_last_round().then_some((calls, pending))
     }

@@ -323,9 +323,9 @@ impl Session {
         if user.is_unrestricted() {
             return Ok(None);
         }
-        let permissions = Permissions { user, denials: self.denials(now) };
+        let mut permissions = Permissions { user, selector: 0, denials: self.denials(now) };
         let checked = permissions.user.check(command, args, self.database().0);
-        checked.inspect_err(|denial| permissions.log(denial))?;
+        permissions.selector = checked.inspect_err(|denial| permissions.log(denial))?;
         Ok(Some(Rc::new(permissions)))
     }
 

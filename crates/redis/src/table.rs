@@ -107,6 +107,11 @@ fn absent() -> impl Iterator<Item = (&'static str, &'static str)> {
     ABSENT.lines().map(|line| line.split_once(' ').unwrap_or((line, "")))
 }
 
+/// Whether Redis has a command or a subcommand of this full name, and this release does not.
+pub(crate) fn is_absent(name: &str) -> bool {
+    absent().any(|(one, _)| one == name)
+}
+
 fn unknown(name: &[u8], rest: &[&[u8]]) -> Refusal {
     let shown = &name[..name.len().min(QUOTED_SIZE_MAX)];
     if let Some((_, reason)) = absent().find(|(one, _)| one.as_bytes().eq_ignore_ascii_case(name)) {
@@ -132,6 +137,10 @@ fn unknown(name: &[u8], rest: &[&[u8]]) -> Refusal {
 
 fn unknown_subcommand(container: &Command, word: &[u8]) -> Refusal {
     let shown = &word[..word.len().min(QUOTED_SIZE_MAX)];
+    let name = format!("{}|{}", container.name, shown.to_ascii_lowercase().escape_ascii());
+    if let Some((_, reason)) = absent().find(|(one, reason)| *one == name && !reason.is_empty()) {
+        return Refusal::quoting("ERR unknown subcommand '", shown, &format!("': {reason}"));
+    }
     let after = format!("'. Try {} HELP.", container.name.to_ascii_uppercase());
     Refusal::quoting("ERR unknown subcommand '", shown, &after)
 }

@@ -16,8 +16,8 @@ use std::rc::Rc;
 
 pub use checks::{AccessRequest, Denial};
 pub(crate) use log::{Entry, Log};
-pub use rules::RuleError;
-pub use user::User;
+pub use rules::{RuleError, join_selectors};
+pub use user::{Selector, User};
 
 /// The user of unauthenticated connections.
 pub const DEFAULT_USER: &str = "default";

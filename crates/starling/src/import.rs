@@ -22,6 +22,7 @@ mod source;
 mod spool;
 mod target;
 mod translate;
+mod users;
 
 use std::path::{Path, PathBuf};
 
@@ -78,6 +79,13 @@ enum Step {
         #[command(flatten)]
         node: NodeAddress,
     },
+    /// Load an ACL file: its users replace those of the same names, and others stay
+    Users {
+        /// The file, or the output of ACL LIST
+        file: PathBuf,
+        #[command(flatten)]
+        node: NodeAddress,
+    },
     /// Compare the cluster with a dump file or a server, key by key; exits with 5 if they differ
     Compare {
         /// A dump file, or the URL of a server
@@ -107,6 +115,9 @@ impl Import {
         match self.step {
             Some(Step::Finish { no_compare, unsupported, node }) => {
                 finish::run(&mut Target::connect(node.endpoint()?)?, !no_compare, unsupported)
+            }
+            Some(Step::Users { file, node }) => {
+                users::run(&mut Target::connect(node.endpoint()?)?, &file)
             }
             Some(Step::Compare { source, options }) => options.compare(&source),
             None => self.options.import(&self.source.expect("it is required"), self.once),

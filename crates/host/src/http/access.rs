@@ -47,7 +47,8 @@ impl Http {
         let name = name.ok_or_else(anonymous)?;
         let user = self.active_user(name)?;
         let check = |request: AccessRequest<'_>| {
-            user.check_access(request).map_err(|denial| Problem::forbidden(&denial.text(name)))
+            let checked = user.select(|selector| selector.check_access(request));
+            checked.map(drop).map_err(|denial| Problem::forbidden(&denial.text(name)))
         };
         match step {
             Step::Calls { calls, pending, .. } => {
@@ -131,15 +132,18 @@ impl Http {
 }
 
 fn check_call(user: &User, name: &str, call: &Call) -> Result<(), Problem> {
-    let may_run = |operation, keyspace| user.check_access(access(command(operation), keyspace));
-    let checked = match &call.operation {
-        Operation::Batch(Batch { parts, .. }) => {
-            parts.iter().try_for_each(|part| may_run(&part.operation, part.keyspace))
+    let checked = user.select(|selector| {
+        let may_run =
+            |operation, keyspace| selector.check_access(access(command(operation), keyspace));
+        match &call.operation {
+            Operation::Batch(Batch { parts, .. }) => {
+                parts.iter().try_for_each(|part| may_run(&part.operation, part.keyspace))?;
+            }
+            operation => may_run(operation, call.keyspace)?,
         }
-        operation => may_run(operation, call.keyspace),
-    };
-    let checked = checked.and_then(|()| user.check_call(call));
-    checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
+        selector.check_call(call)
+    });
+    checked.map(drop).map_err(|denial| Problem::forbidden(&denial.text(name)))
 }
 
 fn anonymous() -> Problem {

@@ -28,16 +28,18 @@ impl Http {
     ) -> Result<Response, Problem> {
         let user = self.shared.metadata.accounts.guard().active(name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
+        // The feed takes one list of types and one of keys, which selectors do not add up to.
+        let root = user.all_selectors().next().expect("a user has root permissions");
         let check = |command| {
             let database = query.keyspace.0.saturating_sub(1);
-            user.check_access(AccessRequest { command, database, key: None, is_write: false })
+            root.check_access(AccessRequest { command, database, key: None, is_write: false })
         };
         let allowed = READS.iter().filter(|(_, command)| check(command).is_ok());
         let types: Vec<String> = allowed.map(|(kind, _)| (*kind).into()).collect();
         if types.is_empty() {
             check("get").map_err(|denial| Problem::forbidden(&denial.text(name)))?;
         }
-        let keys: Vec<_> = user.readable_patterns().map(|one| one.to_vec().into()).collect();
+        let keys: Vec<_> = root.readable_patterns().map(|one| one.to_vec().into()).collect();
         if keys.is_empty() {
             return Err(Problem::forbidden(&format!("User {name} may read no key")));
         }

@@ -34,7 +34,8 @@ impl Http {
             asked_count += 1;
         }
         let user = self.shared.metadata.accounts.guard().active(user);
-        found.retain(|(key, _)| user.as_ref().is_some_and(|user| user.may_name(key)));
+        found
+            .retain(|(key, _)| user.as_ref().is_some_and(|user| user.may_name(scan.keyspace, key)));
         if let Some(pattern) = &scan.pattern {
             found.retain(|(key, _)| redis::matches_exactly(pattern, key));
         }

@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ADMIN, ADMIN_EVEN_IF_BUSY, ANYTIME_NO_SCRIPT, Row, row};
 use crate::step::{Query, Step, UsersChange};
-use crate::users::{Entry, User, is_name};
+use crate::users::{Entry, Selector, User, is_name, join_selectors};
 
 /// The default and maximum bits of `ACL GENPASS`.
 const BITS: usize = 256;
@@ -83,11 +83,19 @@ fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     writer.set(flags.len());
     flags.iter().for_each(|flag| writer.bulk(flag.as_bytes()));
     writer.field("passwords").bulks(user.passwords());
-    writer.field("commands").bulk(user.command_words().as_bytes());
-    writer.field("keys").bulk(user.key_words().join(" ").as_bytes());
-    writer.field("channels").bulk(user.channel_words().join(" ").as_bytes());
-    writer.field("selectors").array(0);
+    write_selector(&user.root, writer);
+    writer.field("selectors").array(user.selectors.len());
+    for selector in &user.selectors {
+        writer.map(3);
+        write_selector(selector, writer);
+    }
     Ok(Step::Reply)
+}
+
+fn write_selector(selector: &Selector, writer: &mut Writer<'_>) {
+    writer.field("commands").bulk(selector.command_words().as_bytes());
+    writer.field("keys").bulk(selector.key_words().join(" ").as_bytes());
+    writer.field("channels").bulk(selector.channel_words().join(" ").as_bytes());
 }
 
 fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -99,6 +107,9 @@ fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let known = request.session.guard.users().get(name).map(|user| User::clone(user));
     let mut user = known.unwrap_or_default();
     let words = words.iter().map(|word| text(word)).collect::<Result<Vec<_>, _>>()?;
+    let words = join_selectors(words).map_err(|first| {
+        Refusal::owned(format!("ERR Unmatched parenthesis in acl selector starting at '{first}'."))
+    })?;
     for word in &words {
         // Password rules are applied by the driver, which hashes them.
         let is_password = word.starts_with(['>', '<']);
@@ -107,7 +118,6 @@ fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             Refusal::owned(format!("ERR Error in ACL SETUSER modifier '{word}': {error}"))
         })?;
     }
-    let words = words.into_iter().map(str::to_owned).collect();
     Ok(Step::Query(Query::ChangeUsers(UsersChange::Set { name: name.into(), words })))
 }
 
@@ -163,7 +173,7 @@ fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::owned(text));
     }
     match user.check(command, args, request.session.database().0) {
-        Ok(()) => request.writer.ok(),
+        Ok(_) => request.writer.ok(),
         Err(denial) => request.writer.bulk(denial.text(name).as_bytes()),
     }
     Ok(Step::Reply)

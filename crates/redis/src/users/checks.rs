@@ -3,7 +3,7 @@
 use api::{Call, Operation, ShardOperation};
 use cells::Keyspace;
 
-use super::user::{Databases, User};
+use super::user::{Databases, Selector, User};
 use crate::args::is_keyword;
 use crate::command::Command;
 use crate::glob;
@@ -38,18 +38,52 @@ pub struct AccessRequest<'a> {
 }
 
 impl User {
-    /// Checks a command with its keys, channels and database. `args` includes the name.
+    /// Returns the index of the first selector that passes a check.
+    ///
+    /// # Errors
+    /// None does. As in Redis, a denied key or channel says more than a denied command.
+    pub fn select(&self, check: impl Fn(&Selector) -> Result<(), Denial>) -> Result<usize, Denial> {
+        let Err(mut told) = check(&self.root) else { return Ok(0) };
+        for (index, selector) in (1..).zip(&self.selectors) {
+            match check(selector) {
+                Ok(()) => return Ok(index),
+                Err(denial) if matches!(told, Denial::Command(_)) => told = denial,
+                Err(_) => {}
+            }
+        }
+        Err(told)
+    }
+
+    /// Checks a command with its keys, channels and database. `args` includes the name. Returns the
+    /// selector that must allow its calls too.
     pub(crate) fn check(
         &self,
         command: &Command,
         args: &[&[u8]],
         database: u32,
-    ) -> Result<(), Denial> {
-        if self.is_unrestricted() {
-            return Ok(());
-        }
+    ) -> Result<usize, Denial> {
+        self.select(|selector| selector.check(command, args, database))
+    }
+
+    pub(crate) fn selector(&self, index: usize) -> &Selector {
+        index.checked_sub(1).map_or(&self.root, |index| &self.selectors[index])
+    }
+
+    /// Whether the user may learn a key's name: one of its patterns for that keyspace matches it.
+    #[must_use]
+    pub fn may_name(&self, keyspace: Keyspace, key: &[u8]) -> bool {
+        self.select(|it| it.check_operation(keyspace, key, &Operation::Exists)).is_ok()
+    }
+
+    pub(crate) fn may_read(&self, keyspace: Keyspace, key: &[u8]) -> bool {
+        self.select(|it| it.check_operation(keyspace, key, &Operation::Get)).is_ok()
+    }
+}
+
+impl Selector {
+    fn check(&self, command: &Command, args: &[&[u8]], database: u32) -> Result<(), Denial> {
         // Every user may authenticate and quit.
-        if !command.is_allowed_without_auth() && !self.may_run(command) {
+        if !command.is_allowed_without_auth() && !self.may_run(command, args.get(1).copied()) {
             return Err(Denial::Command(command.full_name()));
         }
         self.check_databases(command, args, database)?;
@@ -114,7 +148,7 @@ impl User {
                 self.may_use_channel(&message.publication.channel)
             }
             Push::Invalidate(_) | Push::RedirectBroken(_) => true,
-            Push::Command(_) => table.command(b"monitor").is_some_and(|it| self.may_run(it)),
+            Push::Command(_) => table.command(b"monitor").is_some_and(|it| self.may_run(it, None)),
         }
     }
 
@@ -143,25 +177,13 @@ impl User {
     pub(crate) fn check_database(&self, number: u32) -> Result<(), Denial> {
         if self.may_use_database(number) { Ok(()) } else { Err(Denial::Database(number)) }
     }
-}
 
-impl User {
     /// Checks the keys and databases of a call.
     ///
     /// # Errors
     /// A key or database is denied.
     pub fn check_call(&self, call: &Call) -> Result<(), Denial> {
         self.check_operation(call.keyspace, &call.key, &call.operation)
-    }
-
-    /// Whether the user may learn a key's name: one of its patterns matches it.
-    #[must_use]
-    pub fn may_name(&self, key: &[u8]) -> bool {
-        self.check_key(key, false, false).is_ok()
-    }
-
-    pub(crate) fn may_read(&self, keyspace: Keyspace, key: &[u8]) -> bool {
-        self.check_operation(keyspace, key, &Operation::Get).is_ok()
     }
 
     fn check_operation(

@@ -8,12 +8,11 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::user::{Commands, Databases, KeyPattern, Target, User, Verdict};
-use crate::command::Category;
-use crate::table::Table;
+use super::user::{Commands, Databases, KeyPattern, MODULES, Selector, Target, User, Verdict};
+use crate::command::{Category, Command};
+use crate::table::{Table, is_absent};
 
-/// The limit on a user's key patterns, channel patterns and passwords, each counted separately.
-/// Command rules need no limit: there is at most one for each command and category.
+/// The limit on a user's passwords and selectors, and on each kind of rule in a selector.
 const RULES_COUNT_MAX: usize = 1024;
 
 /// Why an ACL rule is invalid. The texts match Redis.
@@ -46,9 +45,6 @@ pub enum RuleError {
     /// The user does not have the password to be removed.
     #[error("The password you are trying to remove from the user does not exist")]
     NoSuchPassword,
-    /// Selectors are not supported.
-    #[error("Selectors are not supported by this release of Starling")]
-    Selector,
     /// The user has too many rules, patterns or passwords.
     #[error("A user can have no more rules, patterns or passwords")]
     TooMany,
@@ -57,12 +53,8 @@ pub enum RuleError {
 impl User {
     /// Applies one rule. Passwords must already be hashed, and prefixed with `#` or `!`.
     pub(crate) fn apply_rule(&mut self, word: &str, table: &Table) -> Result<(), RuleError> {
-        // Rules are stored separated by spaces, so they cannot contain any.
-        let is_selector = word.starts_with('(');
-        if !is_selector
-            && word.contains(|symbol: char| symbol.is_whitespace() || symbol.is_control())
-        {
-            return Err(RuleError::Syntax);
+        if let Some(inner) = word.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+            return self.add_selector(inner, table);
         }
         match word.to_ascii_lowercase().as_str() {
             "on" => self.is_on = true,
@@ -75,44 +67,30 @@ impl User {
                 self.is_open = false;
                 self.passwords.clear();
             }
-            "allkeys" => self.add_key("~*")?,
-            "resetkeys" => self.keys.clear(),
-            "allchannels" => self.channels = vec![b"*".to_vec()],
-            "resetchannels" => self.channels.clear(),
-            "alldbs" => self.databases = Databases::All,
-            "resetdbs" => self.databases = Databases::Only(BTreeSet::new()),
-            "allcommands" => self.commands = Commands { all: true, rules: Vec::new() },
-            "nocommands" => self.commands = Commands::default(),
             "reset" => *self = Self::default(),
-            // Payloads are always checked; there are never selectors.
-            "sanitize-payload" | "skip-sanitize-payload" | "clearselectors" => {}
-            _ => self.apply_marked(word, table)?,
+            "clearselectors" => self.selectors.clear(),
+            // Payloads are always checked.
+            "sanitize-payload" | "skip-sanitize-payload" => {}
+            _ if let Some(stored) = word.strip_prefix('#') => self.add_password(stored)?,
+            _ if let Some(stored) = word.strip_prefix('!') => {
+                let at = self.passwords.iter().position(|one| one == stored);
+                self.passwords.remove(at.ok_or(RuleError::NoSuchPassword)?);
+            }
+            _ => self.root.apply_rule(word, table)?,
         }
         Ok(())
     }
 
-    /// Applies a rule that is identified by its prefix.
-    fn apply_marked(&mut self, word: &str, table: &Table) -> Result<(), RuleError> {
-        let mut symbols = word.chars();
-        let mark = symbols.next().ok_or(RuleError::Syntax)?;
-        let rest = symbols.as_str();
-        match mark {
-            '~' | '%' => self.add_key(word),
-            '&' => self.add_channel(rest),
-            '+' => self.rule(Verdict::Allow, rest, table),
-            '-' => self.rule(Verdict::Deny, rest, table),
-            '#' => self.add_password(rest),
-            '!' => {
-                let at = self.passwords.iter().position(|one| one == rest);
-                self.passwords.remove(at.ok_or(RuleError::NoSuchPassword)?);
-                Ok(())
+    fn add_selector(&mut self, words: &str, table: &Table) -> Result<(), RuleError> {
+        let mut selector = Selector::default();
+        for word in words.split_ascii_whitespace() {
+            // Read back, it would end the selector, and give the rules after it to the root.
+            if word.ends_with(')') {
+                return Err(RuleError::Syntax);
             }
-            '(' => Err(RuleError::Selector),
-            _ => match word.split_once('=') {
-                Some((key, numbers)) if key.eq_ignore_ascii_case("db") => self.databases(numbers),
-                _ => Err(RuleError::Syntax),
-            },
+            selector.apply_rule(word, table)?;
         }
+        add_once(&mut self.selectors, selector)
     }
 
     fn add_password(&mut self, stored: &str) -> Result<(), RuleError> {
@@ -121,6 +99,85 @@ impl User {
         }
         add_once(&mut self.passwords, stored.into())?;
         self.is_open = false;
+        Ok(())
+    }
+
+    /// Returns the rules that recreate this user.
+    #[must_use]
+    pub fn rules(&self) -> String {
+        let mut words = vec![if self.is_on { "on" } else { "off" }.to_owned()];
+        if self.is_open {
+            words.push("nopass".into());
+        }
+        words.push("sanitize-payload".into());
+        words.extend(self.passwords.iter().map(|stored| format!("#{stored}")));
+        words.push(self.root.rules());
+        words.extend(self.selectors.iter().map(|selector| format!("({})", selector.rules())));
+        words.join(" ")
+    }
+}
+
+/// Makes one rule of the words from an opening parenthesis to its closing one.
+///
+/// # Errors
+/// The word whose parenthesis is not closed.
+pub fn join_selectors<'a>(
+    words: impl IntoIterator<Item = &'a str>,
+) -> Result<Vec<String>, &'a str> {
+    let mut words = words.into_iter();
+    let mut rules = Vec::new();
+    while let Some(first) = words.next() {
+        let mut rule = first.to_owned();
+        while rule.starts_with('(') && !rule.ends_with(')') {
+            rule.push(' ');
+            rule.push_str(words.next().ok_or(first)?);
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}
+
+/// Whether Redis 8 has a command. A rule may name one that is missing here, and has no effect.
+fn is_of_redis(name: &str, verdict: Verdict, table: &Table) -> bool {
+    let is_of_module =
+        |(_, prefix): &(&str, &str)| prefix.ends_with('.') && name.starts_with(prefix);
+    let is_first_argument = name.split_once('|').is_some_and(|(command, word)| {
+        let takes_any = |it: &Command| it.subcommands.is_empty() || it.name == "debug";
+        verdict == Verdict::Allow
+            && !word.is_empty()
+            && !word.contains('|')
+            && table.command(command.as_bytes()).is_some_and(takes_any)
+    });
+    table.by_full_name(name.as_bytes()).is_some()
+        || is_absent(name)
+        || is_first_argument
+        || MODULES.iter().any(is_of_module)
+}
+
+impl Selector {
+    fn apply_rule(&mut self, word: &str, table: &Table) -> Result<(), RuleError> {
+        // Rules are stored separated by spaces, so they cannot contain any.
+        if word.contains(|symbol: char| symbol.is_whitespace() || symbol.is_control()) {
+            return Err(RuleError::Syntax);
+        }
+        match word.to_ascii_lowercase().as_str() {
+            "allkeys" => self.add_key("~*")?,
+            "resetkeys" => self.keys.clear(),
+            "allchannels" => self.channels = vec![b"*".to_vec()],
+            "resetchannels" => self.channels.clear(),
+            "alldbs" => self.databases = Databases::All,
+            "resetdbs" => self.databases = Databases::Only(BTreeSet::new()),
+            "allcommands" => self.commands = Commands { all: true, rules: Vec::new() },
+            "nocommands" => self.commands = Commands::default(),
+            lower if let Some(numbers) = lower.strip_prefix("db=") => self.databases(numbers)?,
+            _ => match word.split_at_checked(1) {
+                Some(("~" | "%", _)) => self.add_key(word)?,
+                Some(("&", pattern)) => self.add_channel(pattern)?,
+                Some(("+", name)) => self.rule(Verdict::Allow, name, table)?,
+                Some(("-", name)) => self.rule(Verdict::Deny, name, table)?,
+                _ => return Err(RuleError::Syntax),
+            },
+        }
         Ok(())
     }
 
@@ -165,30 +222,24 @@ impl User {
                 self.commands = Commands { all: verdict == Verdict::Allow, rules: Vec::new() };
                 return Ok(());
             }
+            Some(name)
+                if let Some(&(category, prefix)) = MODULES.iter().find(|it| it.0 == name) =>
+            {
+                Target::Module { category, prefix }
+            }
             Some(category) => {
                 Target::Category(Category::find(category.as_bytes()).ok_or(RuleError::Unknown)?)
             }
-            None => {
-                table.by_full_name(name.as_bytes()).ok_or(RuleError::Unknown)?;
-                Target::Command(name)
-            }
+            None if is_of_redis(&name, verdict, table) => Target::Command(name),
+            None => return Err(RuleError::Unknown),
         };
         let rules = &mut self.commands.rules;
         rules.retain(|(_, other)| *other != target);
-        rules.push((verdict, target));
-        Ok(())
+        add_once(rules, (verdict, target))
     }
 
-    /// Returns the rules that recreate this user.
-    #[must_use]
-    pub fn rules(&self) -> String {
-        let mut words = vec![if self.is_on { "on" } else { "off" }.to_owned()];
-        if self.is_open {
-            words.push("nopass".into());
-        }
-        words.push("sanitize-payload".into());
-        words.extend(self.passwords.iter().map(|stored| format!("#{stored}")));
-        words.extend(self.key_words());
+    fn rules(&self) -> String {
+        let mut words = self.key_words();
         if self.channels.is_empty() {
             words.push("resetchannels".into());
         }
@@ -219,6 +270,7 @@ impl User {
             let mark = if *verdict == Verdict::Allow { '+' } else { '-' };
             match target {
                 Target::Category(category) => format!("{mark}@{}", category.name()),
+                Target::Module { category, .. } => format!("{mark}@{category}"),
                 Target::Command(name) => format!("{mark}{name}"),
             }
         });
@@ -284,6 +336,12 @@ mod tests {
         );
         check("+get -get +@all", "off sanitize-payload resetchannels +@all");
         check("+get +set +get", "off sanitize-payload resetchannels -@all +set +get");
+        check(
+            "( +get ~a ) -replicaof -module|load +@json +select|0 (&b)",
+            "off sanitize-payload resetchannels -@all -replicaof -module|load +@json +select|0 \
+             (~a resetchannels -@all +get) (&b -@all)",
+        );
+        check("(+get) clearselectors", nothing);
         check("resetdbs", "off sanitize-payload resetchannels resetdbs -@all");
         for stored in [HASH, "pbkdf2-sha512:10:ab:cd"] {
             let expected = format!("off sanitize-payload #{stored} resetchannels -@all");
@@ -308,7 +366,9 @@ mod tests {
             ("&more", RuleError::AllChannels),
             ("#short", RuleError::Hash),
             ("!short", RuleError::NoSuchPassword),
-            ("(+get ~a)", RuleError::Selector),
+            ("(+get on)", RuleError::Syntax),
+            ("(~a) ~* +@all)", RuleError::Syntax),
+            ("-select|0", RuleError::Unknown),
         ] {
             let mut user = User::unrestricted();
             assert_eq!(user.apply(word), Err(error), "{word}");

@@ -4,6 +4,19 @@ use std::collections::BTreeSet;
 
 use crate::command::{Category, Command};
 
+/// The categories that Redis 8's modules and later types add, and how their commands begin.
+pub(super) const MODULES: [(&str, &str); 9] = [
+    ("array", "ar"),
+    ("bloom", "bf."),
+    ("cms", "cms."),
+    ("cuckoo", "cf."),
+    ("json", "json."),
+    ("search", "ft."),
+    ("tdigest", "tdigest."),
+    ("timeseries", "ts."),
+    ("topk", "topk."),
+];
+
 /// An ACL user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
@@ -12,6 +25,14 @@ pub struct User {
     pub(super) is_open: bool,
     /// Password hashes.
     pub(super) passwords: Vec<String>,
+    pub(crate) root: Selector,
+    /// Those in parentheses.
+    pub(crate) selectors: Vec<Selector>,
+}
+
+/// A set of permissions. One of a user's must allow a command with all its keys and channels.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selector {
     pub(super) commands: Commands,
     pub(super) keys: Vec<KeyPattern>,
     pub(super) channels: Vec<Vec<u8>>,
@@ -36,8 +57,13 @@ pub(super) enum Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     Category(Category),
-    /// A command with all its subcommands, or one subcommand by its full name.
+    /// A command with all its subcommands, or one with a subcommand or a first argument after `|`.
     Command(String),
+    /// One of [`MODULES`].
+    Module {
+        category: &'static str,
+        prefix: &'static str,
+    },
 }
 
 /// A key pattern with its permissions.
@@ -63,10 +89,13 @@ impl User {
             is_on: true,
             is_open: true,
             passwords: Vec::new(),
-            commands: Commands { all: true, rules: Vec::new() },
-            keys: vec![KeyPattern { may_read: true, may_write: true, pattern: b"*".to_vec() }],
-            channels: vec![b"*".to_vec()],
-            databases: Databases::All,
+            root: Selector {
+                commands: Commands { all: true, rules: Vec::new() },
+                keys: vec![KeyPattern { may_read: true, may_write: true, pattern: b"*".to_vec() }],
+                channels: vec![b"*".to_vec()],
+                databases: Databases::All,
+            },
+            selectors: Vec::new(),
         }
     }
 
@@ -94,13 +123,24 @@ impl User {
         &self.passwords
     }
 
-    /// The patterns of the keys that the user may read.
+    /// Whether the user has all permissions, so that checks can be skipped.
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.root.is_unrestricted()
+    }
+
+    /// The root permissions, and then the others.
+    pub fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
+        std::iter::once(&self.root).chain(&self.selectors)
+    }
+}
+
+impl Selector {
+    /// The patterns of the keys that may be read.
     pub fn readable_patterns(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.iter().filter(|one| one.may_read).map(|one| &one.pattern[..])
     }
 
-    /// Whether the user has all permissions, so that checks can be skipped.
-    pub(crate) fn is_unrestricted(&self) -> bool {
+    fn is_unrestricted(&self) -> bool {
         self.commands.all
             && self.commands.rules.is_empty()
             && self.databases == Databases::All
@@ -112,10 +152,10 @@ impl User {
         self.keys.iter().any(|one| one.pattern == b"*" && one.may_read && one.may_write)
     }
 
-    /// Whether a command may be run, whatever its arguments.
-    pub(crate) fn may_run(&self, command: &Command) -> bool {
+    /// Whether a command may be run: with this first argument, or else with any.
+    pub(crate) fn may_run(&self, command: &Command, first: Option<&[u8]>) -> bool {
         let rules = self.commands.rules.iter().rev();
-        let mut deciding = rules.filter(|(_, target)| target.names(command));
+        let mut deciding = rules.filter(|(_, target)| target.names(command, first));
         match deciding.next() {
             Some((verdict, _)) => *verdict == Verdict::Allow,
             None => self.commands.all,
@@ -131,12 +171,19 @@ impl User {
 }
 
 impl Target {
-    fn names(&self, command: &Command) -> bool {
+    fn names(&self, command: &Command, first: Option<&[u8]>) -> bool {
         match self {
             Self::Category(category) => command.is_in(*category),
+            Self::Module { prefix, .. } => {
+                command.container.is_none() && command.name.starts_with(prefix)
+            }
             Self::Command(name) => match (name.split_once('|'), command.container) {
                 (None, None) => name == command.name,
                 (None, Some(container)) => name == container,
+                (Some((name, word)), None) => {
+                    name == command.name
+                        && first.is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+                }
                 (Some((container, name)), _) => {
                     command.container == Some(container) && name == command.name
                 }

@@ -481,7 +481,7 @@ fn small_commands_work_or_say_why_not() {
         ("REPLICAOF NO ONE", "does not: every node takes writes"),
         ("SWAPDB 0 1", "does not: no moment is shared"),
         ("BGREWRITEAOF", "does not: checkpoints truncate the log"),
-        ("ACL SETUSER u (+get ~a)", "Selectors are not supported"),
+        ("ACL LOAD", "import users"),
         ("CONFIG SET requirepass p", "use ACL SETUSER default"),
         ("CONFIG SET notify-keyspace-events nKE", "+OK"),
         ("CONFIG SET notify-keyspace-events KEm", "are not supported"),
