@@ -106,6 +106,14 @@ enum Operator {
     Or,
     Xor,
     Not,
+    /// The bits of the first that no other has.
+    Diff,
+    /// The bits of the others that the first lacks.
+    Diff1,
+    /// The bits of the first that another has too.
+    AndOr,
+    /// The bits that exactly one has.
+    One,
 }
 
 fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -115,10 +123,18 @@ fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         ("or", Operator::Or),
         ("xor", Operator::Xor),
         ("not", Operator::Not),
+        ("diff", Operator::Diff),
+        ("diff1", Operator::Diff1),
+        ("andor", Operator::AndOr),
+        ("one", Operator::One),
     ];
     let operator = keyword(word, &operators).ok_or(Refusal::Syntax)?;
     if operator == Operator::Not && sources.len() != 1 {
         return Err(Refusal::text("ERR BITOP NOT must be called with a single source key."));
+    }
+    if matches!(operator, Operator::Diff | Operator::Diff1 | Operator::AndOr) && sources.len() < 2 {
+        let after = " must be called with at least two source keys.";
+        return Err(Refusal::quoting("ERR BITOP ", &word.to_ascii_uppercase(), after));
     }
     let target = target.to_vec();
     let then = Then::next(move |outcomes, _| Ok(store(target, combine(operator, outcomes)?)));
@@ -138,25 +154,41 @@ fn combine(operator: Operator, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal>
     let (first, rest) = strings.split_first().ok_or_else(unexpected_outcome)?;
     let mut result = first.to_vec();
     result.resize(size, 0);
-    if operator == Operator::Not {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-    }
-    for string in rest {
-        // Truncating instead of zeroing keeps the work proportional to this string's size.
-        if operator == Operator::And {
-            result.truncate(string.len());
+    let union = || {
+        let mut union = vec![0; size];
+        fold(&mut union, rest, |all, other| all | other);
+        union
+    };
+    match operator {
+        Operator::And => {
+            result.truncate(strings.iter().map(|string| string.len()).min().unwrap_or(0));
+            fold(&mut result, rest, |all, other| all & other);
+            result.resize(size, 0);
         }
-        for (byte, other) in result.iter_mut().zip(*string) {
-            match operator {
-                Operator::And => *byte &= other,
-                Operator::Or => *byte |= other,
-                Operator::Xor => *byte ^= other,
-                Operator::Not => {}
+        Operator::Or => fold(&mut result, rest, |all, other| all | other),
+        Operator::Xor => fold(&mut result, rest, |all, other| all ^ other),
+        Operator::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
+        Operator::Diff => fold(&mut result, rest, |first, other| first & !other),
+        Operator::Diff1 => fold(&mut result, &[&union()], |first, others| !first & others),
+        Operator::AndOr => fold(&mut result, &[&union()], |first, others| first & others),
+        Operator::One => {
+            let mut seen = result.clone();
+            for string in rest {
+                for ((once, seen), other) in result.iter_mut().zip(&mut seen).zip(*string) {
+                    *once = *once & !other | other & !*seen;
+                    *seen |= other;
+                }
             }
         }
     }
-    result.resize(size, 0);
     Ok(result)
+}
+
+/// Combines each string into as many bytes of the result as it has.
+fn fold(result: &mut [u8], strings: &[&[u8]], combine: impl Fn(u8, u8) -> u8) {
+    for string in strings {
+        result.iter_mut().zip(*string).for_each(|(byte, other)| *byte = combine(*byte, *other));
+    }
 }
 
 /// Stores the result, or deletes the target if it is empty; replies with the size.
