@@ -77,13 +77,16 @@ struct Trimming {
     keep: Option<Keep>,
     is_approximate: bool,
     limit: Option<u64>,
+    references: Option<References>,
 }
 
 impl Trimming {
     /// Consumes one trimming option; returns false if the next argument is not one.
     fn take(&mut self, args: &mut &[&[u8]]) -> Result<bool, Refusal> {
-        // The default of Redis 8.2, and all that earlier releases do.
-        if args.first().is_some_and(|word| is_keyword(word, "keepref")) {
+        if self.references.is_none()
+            && let Some(named) = args.first().and_then(|word| keyword(word, &REFERENCES))
+        {
+            self.references = Some(named);
             return Ok(args.split_off_first().is_some());
         }
         let [option, value, rest @ ..] = *args else { return Ok(false) };
@@ -132,7 +135,8 @@ impl Trimming {
             }
         };
         let limit = if limit == 0 { u64::MAX } else { limit };
-        Ok(self.keep.map(|keep| Trim { keep, step, limit }))
+        let references = self.references.unwrap_or(References::Keep);
+        Ok(self.keep.map(|keep| Trim { keep, step, limit, references }))
     }
 }
 

@@ -146,15 +146,27 @@ impl<R: ReadCells> Stream<'_, R> {
     pub fn delete(&mut self, ids: &[StreamId], draft: &mut Draft) -> Result<u64, TypeError> {
         let mut count = 0;
         for id in ids {
-            for place in self.starts(|_| Some(*id)) {
-                if place.id == *id && self.remove(&place.column(), draft)? {
-                    self.header.max_deleted = self.header.max_deleted.max(*id);
-                    count += 1;
-                }
+            let removed_count = self.remove_entry(*id, draft)?;
+            if removed_count > 0 {
+                self.header.max_deleted = self.header.max_deleted.max(*id);
+                count += removed_count;
             }
         }
         if count > 0 {
             self.write_header(count, draft)?;
+        }
+        Ok(count)
+    }
+
+    /// Removes an id from every partition; returns how many had it.
+    pub(super) fn remove_entry(
+        &mut self,
+        id: StreamId,
+        draft: &mut Draft,
+    ) -> Result<u64, TypeError> {
+        let mut count = 0;
+        for place in self.starts(|_| Some(id)) {
+            count += u64::from(place.id == id && self.remove(&place.column(), draft)?);
         }
         Ok(count)
     }

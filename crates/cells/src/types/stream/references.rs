@@ -1,4 +1,4 @@
-//! `XDELEX` and `XACKDEL`: deletes entries with regard to the groups that have yet to process them.
+//! Deletes and trims entries with regard to the groups that have yet to process them.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,10 @@ use codec::coded_enum;
 
 use super::groups::Position;
 use super::pending::{FIRST, column};
-use super::{GROUPS, Pending, Stream, StreamId};
-use crate::ReadCells;
+use super::{GROUPS, Keep, Pending, Stream, StreamId};
+use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
+use crate::{ReadCells, ReadControl};
 
 /// What a deletion does about the groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,9 @@ pub enum References {
     Acknowledged,
 }
 coded_enum!(References { 0 => Keep, 1 => Delete, 2 => Acknowledged });
+
+/// How many entries a trim looks up at a time.
+const PAGE_COUNT: usize = 16;
 
 /// The replies for an id.
 const ABSENT: i64 = -1;
@@ -51,6 +55,52 @@ impl<R: ReadCells> Stream<'_, R> {
             replies.push(reply);
         }
         Ok((replies, self.delete(&deleted, draft)?))
+    }
+
+    /// Removes up to `wanted` of the oldest entries one by one, as far as the groups allow. `None`
+    /// if there is no group.
+    pub(super) fn trim_for_groups(
+        &mut self,
+        keep: Keep,
+        references: References,
+        wanted: u64,
+        added: Option<StreamId>,
+        draft: &mut Draft,
+    ) -> Result<Option<u64>, TypeError> {
+        let groups = if self.exists { self.get_all::<Position>(&GROUPS)? } else { Vec::new() };
+        let Some(read_by_all) = groups.iter().map(|(_, position)| position.last).min() else {
+            return Ok(None);
+        };
+        let is_candidate = |id| {
+            !matches!(keep, Keep::From(kept) if id >= kept)
+                && (references == References::Delete || id <= read_by_all)
+        };
+        let mut count = 0;
+        let mut next = Some(StreamId::ZERO);
+        while next.is_some() && count < wanted {
+            let mut page = Vec::new();
+            self.visit(self.starts(|_| next), Toward::Up, &mut |place, _| {
+                page.extend(Some(place.id).filter(|id| is_candidate(*id)));
+                let goes_on = is_candidate(place.id) && page.len() < PAGE_COUNT;
+                Ok(if goes_on { ReadControl::Continue } else { ReadControl::Stop })
+            })?;
+            page.dedup();
+            next = page.last().and_then(|id| id.next());
+            for id in page {
+                if count < wanted
+                    && self.release(id, &groups, (references, None), draft)? == DELETED
+                {
+                    count += self.remove_entry(id, draft)?;
+                }
+            }
+        }
+        if count < wanted && count == self.length()? && added.is_some_and(is_candidate) {
+            count += 1;
+        }
+        if count > 0 {
+            self.write_header(count, draft)?;
+        }
+        Ok(Some(count))
     }
 
     /// Takes an entry from the groups as far as asked, and returns the reply for it.

@@ -10,7 +10,7 @@ use causality::{Clock, NodeId};
 use codec::{coded_enum, coded_struct};
 
 use super::entries::EntryAddress;
-use super::{Merge, Offsets, Stream, StreamId, TRIMMED, raise};
+use super::{Merge, Offsets, References, Stream, StreamId, TRIMMED, raise};
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 use crate::{ReadCells, ReadControl};
@@ -40,8 +40,10 @@ pub struct Trim {
     pub step: u64,
     /// The most entries to remove.
     pub limit: u64,
+    /// What is done about the groups.
+    pub references: References,
 }
-coded_struct!(Trim { keep, step, limit });
+coded_struct!(Trim { keep, step, limit, references });
 
 /// Entries that are trimmed and still stored.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +81,7 @@ impl<R: ReadCells> Stream<'_, R> {
     /// Trims as if the entry `added` were already appended; returns how many are removed.
     pub fn trim(
         &mut self,
-        Trim { keep, step, limit }: Trim,
+        Trim { keep, step, limit, references }: Trim,
         added: Option<StreamId>,
         draft: &mut Draft,
     ) -> Result<u64, TypeError> {
@@ -91,6 +93,11 @@ impl<R: ReadCells> Stream<'_, R> {
             Keep::From(id) => self.count_below(id, stored, limit)?,
         };
         let count = excess.min(limit);
+        if references != References::Keep
+            && let Some(count) = self.trim_for_groups(keep, references, count, added, draft)?
+        {
+            return Ok(count);
+        }
         let beyond_step = self.header.removed_count.wrapping_add(count) % step.max(1);
         let count = if count == length { count } else { count.saturating_sub(beyond_step) };
         match count.min(stored) {
