@@ -5,6 +5,7 @@ use resp::Reply;
 
 use crate::races::{ask, cut_datacenters, sides};
 use crate::start;
+use crate::tools::say;
 
 #[test]
 fn readers_and_groups_miss_no_entry_that_comes_late_with_a_lower_id() {
@@ -45,4 +46,22 @@ fn the_rows_of_a_long_trim_are_reclaimed_at_every_owner() {
         let trace = ask(&mut client, "STARLING TRACE s");
         (trace.matches("\"entry ").count() == 1 && !trace.contains("trimmed")).then_some(())
     });
+}
+
+#[test]
+fn a_read_with_claim_waits_for_an_entry_to_be_idle_or_released() {
+    let cluster = start::cluster();
+    let [first, second] = &mut [2, 3].map(|node| cluster.client(node));
+    for line in ["XADD s 1 a 1", "XGROUP CREATE s g 0", "XREADGROUP GROUP g one STREAMS s >"] {
+        say(first, line);
+    }
+    let claimed = say(second, "XREADGROUP GROUP g two BLOCK 0 CLAIM 300 STREAMS s >");
+    let idle_ms = claimed.strip_prefix("s 1-0 a 1 ").and_then(|rest| rest.strip_suffix(" 1"));
+    assert!(idle_ms.unwrap().parse::<u64>().unwrap() >= 300, "{claimed}");
+    for line in ["XNACK s g FAIL IDS 1 1", "XADD s 2 a 2", "XADD s 3 a 3"] {
+        say(second, line);
+    }
+    let both = say(first, "XREADGROUP GROUP g one COUNT 2 CLAIM 600000 STREAMS s >");
+    assert!(both.starts_with("s 1-0 a 1 ") && both.ends_with(" 2 2-0 a 2 0 0"), "{both}");
+    assert_eq!(say(second, "XPENDING s g"), "2 1-0 2-0 one 2");
 }

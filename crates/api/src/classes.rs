@@ -309,6 +309,7 @@ const fn of_stream(operation: &StreamOperation) -> Class {
         | O::MoveGroup { .. }
         | O::DestroyGroup(_)
         | O::RemoveConsumer(_)
+        | O::Release { .. }
         | O::Acknowledge { .. } => (Removal, Metadata),
         O::Add { .. } | O::CreateGroup { .. } | O::CreateConsumer(_) | O::Replace(_) => {
             (Write, Metadata)

@@ -2,9 +2,9 @@
 
 use causality::{Clock, NodeId};
 pub use cells::types::stream::{
-    Claim, Claimed, Consumer, ConsumerInfo, Deliveries, Entry, GroupInfo, GroupStart, IdRange,
-    Keep, NAME_SIZE_MAX, NewId, Pending, PendingFilter, References, StreamCopy, StreamError,
-    StreamId, StreamInfo, Trim, Watermark,
+    Claim, Claimed, Consumer, ConsumerInfo, Deliveries, EarlierDeliveries, Entry, GroupInfo,
+    GroupStart, IdRange, Keep, NAME_SIZE_MAX, NewId, Pending, PendingFilter, References,
+    StreamCopy, StreamError, StreamId, StreamInfo, Trim, Watermark,
 };
 use codec::{coded_enum, coded_struct};
 
@@ -45,12 +45,15 @@ pub enum StreamOperation {
     CreateConsumer(Consumer),
     /// Removes a consumer. Returns the number of its pending entries as `Integer`.
     RemoveConsumer(Consumer),
-    /// Delivers entries that the group has not delivered yet. Returns `Entries`.
-    Deliver { by: Consumer, limit: u64, needs_acknowledgement: bool },
+    /// Delivers entries that the group has not delivered yet, after those that have been pending
+    /// for `idle_ms`. Returns `Entries`, or with that option `Delivered`.
+    Deliver { by: Consumer, limit: u64, needs_acknowledgement: bool, idle_ms: Option<u64> },
     /// Redelivers a consumer's pending entries. Returns `Entries`.
     DeliverAgain { by: Consumer, after: StreamId, limit: u64 },
     /// Acknowledges entries. Returns the number that were pending as `Integer`.
     Acknowledge { group: Vec<u8>, ids: Vec<StreamId> },
+    /// Takes pending entries from their consumers. Returns their number as `Integer`.
+    Release { group: Vec<u8>, ids: Vec<StreamId>, deliveries: Deliveries, is_forced: bool },
     /// Returns a group's pending entries as `Pending`.
     Pending { group: Vec<u8>, filter: PendingFilter },
     /// Claims entries by id. Returns `Claimed`.
@@ -82,7 +85,7 @@ coded_enum!(StreamOperation {
     12 => ExpectGroup(group),
     13 => CreateConsumer(by),
     14 => RemoveConsumer(by),
-    15 => Deliver { by, limit, needs_acknowledgement },
+    15 => Deliver { by, limit, needs_acknowledgement, idle_ms },
     16 => DeliverAgain { by, after, limit },
     17 => Acknowledge { group, ids },
     18 => Pending { group, filter },
@@ -93,6 +96,7 @@ coded_enum!(StreamOperation {
     23 => Copy,
     24 => Replace(copy),
     25 => DeleteWith { ids, references, group },
+    26 => Release { group, ids, deliveries, is_forced },
 });
 
 /// Where a read starts.
@@ -143,6 +147,7 @@ pub enum StreamOutcome {
     Info(StreamInfo),
     Groups(Vec<GroupInfo>),
     Copy(StreamCopy),
+    Delivered { entries: Vec<Entry>, claims: Vec<EarlierDeliveries> },
 }
 coded_enum!(StreamOutcome {
     0 => Added { id, trimmed_count },
@@ -154,6 +159,7 @@ coded_enum!(StreamOutcome {
     6 => Info(info),
     7 => Groups(groups),
     8 => Copy(copy),
+    9 => Delivered { entries, claims },
 });
 
 impl StreamReads {
@@ -192,6 +198,7 @@ impl StreamOutcome {
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Entries(entries)
+            | Self::Delivered { entries, .. }
             | Self::Read { entries, .. }
             | Self::Claimed(Claimed { entries, .. }) => entries.iter().map(Entry::size).sum(),
             Self::Copy(copy) => copy.entries().map(Entry::size).sum(),

@@ -82,6 +82,8 @@ pub(crate) struct Wait {
     pub(crate) until: Option<Instant>,
     /// Retries the command; `None` if there is nothing to retry.
     pub(crate) retry: Option<Box<dyn FnOnce() -> Next>>,
+    /// How often it must be retried, if time alone can end the wait.
+    pub(crate) poll_ms: Option<u64>,
     /// Writes the timeout reply.
     pub(crate) on_timeout: Act,
     /// Set by `WAIT` and `WAITAOF`, which the driver completes.
@@ -96,7 +98,15 @@ impl Wait {
         on_timeout: impl FnOnce(&mut Writer<'_>) + 'static,
     ) -> Self {
         let on_timeout = Box::new(on_timeout);
-        Self { keys: Vec::new(), since, until, retry: None, on_timeout, acks_wanted: None }
+        Self {
+            keys: Vec::new(),
+            since,
+            until,
+            retry: None,
+            poll_ms: None,
+            on_timeout,
+            acks_wanted: None,
+        }
     }
 }
 
@@ -137,6 +147,12 @@ impl Blocked {
     #[must_use]
     pub const fn until(&self) -> Option<Instant> {
         self.wait.until
+    }
+
+    /// Returns how often it must be retried, if time alone can end the wait.
+    #[must_use]
+    pub const fn poll_ms(&self) -> Option<u64> {
+        self.wait.poll_ms
     }
 
     /// Returns the acknowledgements that `WAIT` or `WAITAOF` requires.

@@ -81,10 +81,16 @@ pub(crate) fn decode(
 
 /// Returns the date of a moment in cluster time.
 pub(crate) fn date_of(time: Millis, now: Now) -> u64 {
-    TimeFormat::UNIX_MILLIS.to_reply(time, now).unsigned_abs()
+    if time == NEVER { 0 } else { TimeFormat::UNIX_MILLIS.to_reply(time, now).unsigned_abs() }
 }
 
+/// The delivery time of a released entry, by any clock.
+const NEVER: Millis = Millis(0);
+
 fn time_of(date: u64, now: Now) -> Option<Millis> {
+    if date == 0 {
+        return Some(NEVER);
+    }
     TimeFormat::UNIX_MILLIS.to_cluster_time(date.try_into().ok()?, now).ok()
 }
 

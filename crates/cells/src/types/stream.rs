@@ -44,7 +44,7 @@ pub use entries::{Entry, IdRange};
 pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX};
 pub use id::{NewId, StreamId, Writers};
 pub use info::{ConsumerInfo, GroupInfo, StreamInfo};
-pub use pending::{Claim, Claimed, Deliveries, Pending, PendingFilter};
+pub use pending::{Claim, Claimed, Deliveries, EarlierDeliveries, Pending, PendingFilter};
 pub use references::References;
 pub use tracing::{name_cell, show_version};
 use trimming::Trimmed;

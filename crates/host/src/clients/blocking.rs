@@ -161,8 +161,9 @@ impl Clients {
 
 /// When a blocked client next looks at its keys unasked.
 fn next_retry(clients: &Clients, blocked: &Blocked) -> Micros {
-    clients.shared.platform.steady()
-        + Duration::from_millis(clients.hub.recheck_interval_ms(blocked.keys().len()))
+    let usual_ms = clients.hub.recheck_interval_ms(blocked.keys().len());
+    let interval_ms = blocked.poll_ms().map_or(usual_ms, |poll_ms| poll_ms.min(usual_ms));
+    clients.shared.platform.steady() + Duration::from_millis(interval_ms)
 }
 
 /// The state of a blocked client that is being announced to the other nodes.

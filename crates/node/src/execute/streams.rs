@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::streams::{
-    Fences, ReadFrom, StreamError, StreamId, StreamOperation, StreamOutcome, StreamReads,
+    Consumer, Fences, ReadFrom, StreamError, StreamId, StreamOperation, StreamOutcome, StreamReads,
 };
 use api::{CallError, ChangeKind, Outcome};
 use causality::NodeId;
@@ -193,12 +193,12 @@ fn run_on_group(
             said.extend((!draft.is_empty()).then_some(ChangeKind::ConsumerRemove));
             count(pending_count)
         }
-        StreamOperation::Deliver { by, limit, needs_acknowledgement } => {
-            let entries = stream.deliver(by, *limit, draft)?;
-            if *needs_acknowledgement {
-                stream.add_pending(by, &entries, draft)?;
-            }
-            StreamOutcome::Entries(entries).into()
+        StreamOperation::Deliver { by, limit, needs_acknowledgement, idle_ms } => {
+            deliver(stream, by, *limit, *needs_acknowledgement, *idle_ms, draft)?.into()
+        }
+        StreamOperation::Release { group, ids, deliveries, is_forced } => {
+            let count = stream.release_pending(group, ids, *deliveries, *is_forced, draft)?;
+            removed(count, ChangeKind::Entries, said)
         }
         StreamOperation::DeliverAgain { by, after, limit } => {
             StreamOutcome::Entries(stream.deliver_again(by, *after, *limit, draft)?).into()
@@ -226,6 +226,27 @@ fn run_on_group(
         }
         _ => unreachable!("every other operation is about the stream itself"),
     })
+}
+
+fn deliver(
+    stream: &mut Stream<'_, Reader<'_>>,
+    by: &Consumer,
+    limit: u64,
+    needs_acknowledgement: bool,
+    idle_ms: Option<u64>,
+    draft: &mut Draft,
+) -> Result<StreamOutcome, TypeError> {
+    let claimed = idle_ms.map(|idle_ms| stream.claim_oldest(by, idle_ms, limit, draft));
+    let (mut entries, claims) = claimed.transpose()?.unwrap_or_default();
+    let new = stream.deliver(by, limit, &entries, draft)?;
+    if needs_acknowledgement {
+        stream.add_pending(by, &new, &entries, draft)?;
+    }
+    if idle_ms.is_none() {
+        return Ok(StreamOutcome::Entries(new));
+    }
+    entries.extend(new);
+    Ok(StreamOutcome::Delivered { entries, claims })
 }
 
 /// The outcome of a removal, which is a change if it has removed anything.

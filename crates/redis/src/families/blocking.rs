@@ -151,6 +151,8 @@ impl PopKind {
 pub(crate) struct Blocking {
     pub(crate) since: Millis,
     pub(crate) until: Option<Instant>,
+    /// See [`Wait::poll_ms`].
+    pub(crate) poll_ms: Option<u64>,
     pub(crate) hub: Rc<ClientHub>,
     /// In a transaction or script a wait ends at once, and would hide a failure.
     is_atomic: bool,
@@ -170,7 +172,14 @@ impl Blocking {
     pub(crate) fn of(request: &Request<'_, '_>, millis: u64) -> Self {
         let until = (millis > 0).then(|| request.now.instant.plus(millis));
         let (hub, is_atomic) = (Rc::clone(&request.session.hub), request.session.is_atomic);
-        Self { since: request.now.time, until, hub, is_atomic, telling: request.telling() }
+        Self {
+            since: request.now.time,
+            until,
+            poll_ms: None,
+            hub,
+            is_atomic,
+            telling: request.telling(),
+        }
     }
 
     /// If the command waits on after these outcomes, returns its reply at the timeout. That is the
@@ -202,7 +211,7 @@ impl Blocking {
             None => writer.null_array(),
         };
         let wait = Wait::new(self.since, self.until, on_timeout);
-        Next::Wait(Wait { keys, retry: Some(Box::new(retry)), ..wait })
+        Next::Wait(Wait { keys, retry: Some(Box::new(retry)), poll_ms: self.poll_ms, ..wait })
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.

@@ -102,7 +102,9 @@ fn extreme_numbers_do_not_stall_a_node() {
             let begun = Instant::now();
             let reply = client.reply_to(&line, &mut node);
             // As in Redis, one bit can make a string long, and a client may read that.
-            let is_bitmap = words[0].starts_with("GET") && reply.len() < api::ANSWER_SIZE_MAX;
+            let is_get =
+                words[0].starts_with("GET") || (words[0] == "SET" && line.contains(" GET"));
+            let is_bitmap = is_get && reply.len() < api::ANSWER_SIZE_MAX;
             let (took, size) = (begun.elapsed(), reply.len());
             let shares = u32::try_from(1 + size / REPLY_SIZE_MAX).unwrap();
             assert!(took < TIMEOUT * shares, "seed {seed}: {line} took {took:?}");

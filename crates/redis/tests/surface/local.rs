@@ -118,7 +118,7 @@ fn handshakes_survive_unsupported_commands() {
 
 #[test]
 fn unsupported_commands_differ_from_unknown_ones() {
-    for name in ["XNACK", "vadd", "Failover"] {
+    for name in ["XCFGSET", "vadd", "Failover"] {
         let expected = format!(
             "-ERR unknown command '{name}': Redis has it, this release of Starling does not"
         );

@@ -42,6 +42,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("config", include_str!("transcripts/config.txt")),
     ("blocking", include_str!("transcripts/blocking.txt")),
     ("pubsub", include_str!("transcripts/pubsub.txt")),
+    ("releases", include_str!("transcripts/releases.txt")),
     ("watching", include_str!("transcripts/watching.txt")),
     ("documents", include_str!("transcripts/documents.txt")),
     ("scripts", include_str!("transcripts/scripts.txt")),

@@ -194,15 +194,18 @@ impl<R: ReadCells> Stream<'_, R> {
     }
 
     /// Delivers new entries and advances the group. [`Stream::add_pending`] makes them pending.
+    /// What the same read has `claimed` counts against the limit.
     pub fn deliver(
         &mut self,
         by: &Consumer,
         limit: u64,
+        claimed: &[Entry],
         draft: &mut Draft,
     ) -> Result<Vec<Entry>, TypeError> {
         let mut position = self.position(&by.group)?;
-        let next = self.undelivered(&position, limit)?;
-        self.note_seen(by, !next.is_empty(), draft)?;
+        let room = limit.saturating_sub(claimed.len() as u64);
+        let next = if room == 0 { Vec::new() } else { self.undelivered(&position, room)? };
+        self.note_seen(by, !next.is_empty() || !claimed.is_empty(), draft)?;
         if next.is_empty() {
             return Ok(Vec::new());
         }

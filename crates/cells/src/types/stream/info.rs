@@ -44,7 +44,7 @@ pub struct GroupInfo {
     pub pending_range: Option<IdRange>,
     /// Its first pending entries.
     pub pending: Vec<Pending>,
-    /// Its consumers, by name.
+    /// Its consumers, by name. Released entries are with a nameless one that was never seen.
     pub consumers: BTreeMap<Vec<u8>, ConsumerInfo>,
 }
 coded_struct!(GroupInfo { name, last, read_count, lag, pending_range, pending, consumers });
@@ -73,6 +73,11 @@ pub(super) struct Extent {
 }
 
 impl GroupInfo {
+    /// Returns the consumers, without the one that stands for released entries.
+    pub fn real_consumers(&self) -> impl Iterator<Item = (&Vec<u8>, &ConsumerInfo)> + Clone {
+        self.consumers.iter().filter(|(name, one)| !name.is_empty() || one.seen > Millis(0))
+    }
+
     /// Counts its pending entries.
     #[must_use]
     pub fn pending_count(&self) -> u64 {

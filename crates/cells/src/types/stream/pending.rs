@@ -4,6 +4,8 @@
 //! written to a second cell, which is ignored without the first. So an acknowledgement wins over a
 //! concurrent claim, and needs no tombstone.
 
+use std::collections::BTreeSet;
+
 use causality::Millis;
 use codec::{coded_enum, coded_struct};
 
@@ -33,6 +35,14 @@ pub struct Pending {
 }
 coded_struct!(Pending { id, delivered, count, consumer });
 
+impl Pending {
+    /// Whether `XNACK` has taken it from its consumer. It is idle enough for any claim then.
+    #[must_use]
+    pub const fn is_released(&self) -> bool {
+        self.consumer.is_empty() && self.delivered.0 == 0
+    }
+}
+
 /// Selects pending entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingFilter {
@@ -54,8 +64,23 @@ pub enum Deliveries {
     Add(u64),
     /// Sets the count.
     Set(u64),
+    /// Takes the last delivery back.
+    Undo,
 }
-coded_enum!(Deliveries { 0 => Add(count), 1 => Set(count) });
+coded_enum!(Deliveries { 0 => Add(count), 1 => Set(count), 2 => Undo });
+
+impl Deliveries {
+    /// The highest count, with which an entry is marked as one that always fails.
+    pub const FATAL: u64 = i64::MAX.unsigned_abs();
+
+    fn of(self, count: u64) -> u64 {
+        match self {
+            Self::Add(more) => count.saturating_add(more).min(Self::FATAL),
+            Self::Set(count) => count,
+            Self::Undo => count.saturating_sub(1),
+        }
+    }
+}
 
 /// The options of `XCLAIM` and `XAUTOCLAIM`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +99,16 @@ pub struct Claim {
     pub last: StreamId,
 }
 coded_struct!(Claim { by, idle_ms, delivered, deliveries, is_forced, last });
+
+/// What an entry had been through when a read claimed it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EarlierDeliveries {
+    /// The time since the last.
+    pub idle_ms: u64,
+    /// How many there were.
+    pub count: u64,
+}
+coded_struct!(EarlierDeliveries { idle_ms, count });
 
 /// The result of a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,14 +136,18 @@ pub(super) fn column(group: &[u8], id: StreamId, which: u8) -> Vec<u8> {
 }
 
 impl<R: ReadCells> Stream<'_, R> {
-    /// Records that entries were delivered to a consumer for the first time.
+    /// Records that entries were delivered to a consumer for the first time. Those that this
+    /// draft has `claimed` for it are pending already.
     pub fn add_pending(
         &mut self,
         by: &Consumer,
         entries: &[Entry],
+        claimed: &[Entry],
         draft: &mut Draft,
     ) -> Result<(), TypeError> {
-        for twins in entries.chunk_by(|one, other| one.id == other.id) {
+        let claimed = BTreeSet::from_iter(claimed.iter().map(|entry| entry.id));
+        let all = entries.chunk_by(|one, other| one.id == other.id);
+        for twins in all.filter(|twins| !claimed.contains(&twins[0].id)) {
             let (delivered, consumer) = (self.cells.now(), by.name.clone());
             let pending = Pending { id: twins[0].id, delivered, count: 1, consumer };
             self.put_first(&by.group, &pending, draft)?;
@@ -136,7 +175,7 @@ impl<R: ReadCells> Stream<'_, R> {
             }
             found.iter().try_for_each(|entry| grow(&mut size, entry))?;
             entries.extend(found);
-            let (delivered, count) = (self.cells.now(), pending.count.saturating_add(1));
+            let (delivered, count) = (self.cells.now(), Deliveries::Add(1).of(pending.count));
             self.put(
                 column(&by.group, id, LATER),
                 &Pending { delivered, count, ..pending },
@@ -175,9 +214,7 @@ impl<R: ReadCells> Stream<'_, R> {
         }
         let (mut claimed, mut size) = (Claimed::default(), 0);
         for id in ids {
-            let first = self.get(&column(group, *id, FIRST))?;
-            let later = self.get(&column(group, *id, LATER))?;
-            let pending = first.map(|first| later.unwrap_or(first));
+            let pending = self.last_delivery(group, *id)?;
             self.claim_one(claim, (*id, pending), (&mut claimed, &mut size), draft)?;
         }
         self.note_seen(&claim.by, !claimed.entries.is_empty(), draft)?;
@@ -208,6 +245,82 @@ impl<R: ReadCells> Stream<'_, R> {
         Ok(claimed)
     }
 
+    /// Gives a consumer the entries that have been idle longest, for at least `idle_ms`.
+    /// [`Stream::deliver`] notes the consumer.
+    pub fn claim_oldest(
+        &mut self,
+        by: &Consumer,
+        idle_ms: u64,
+        limit: u64,
+        draft: &mut Draft,
+    ) -> Result<(Vec<Entry>, Vec<EarlierDeliveries>), TypeError> {
+        let filter =
+            PendingFilter { range: IdRange::ALL, limit: u64::MAX, idle_ms, consumer: None };
+        let mut idle = self.pending(&by.group, &filter)?;
+        idle.sort_by_key(|pending| pending.delivered);
+        let mut entries = Vec::new();
+        let mut earlier = Vec::new();
+        let mut size = 0;
+        for before in idle {
+            if entries.len() as u64 >= limit {
+                break;
+            }
+            let found = self.find(before.id)?;
+            if !found.is_empty() {
+                found.iter().try_for_each(|entry| grow(&mut size, entry))?;
+                let count = Deliveries::Add(1).of(before.count);
+                let pending = Pending {
+                    id: before.id,
+                    delivered: self.cells.now(),
+                    count,
+                    consumer: by.name.clone(),
+                };
+                self.put(column(&by.group, before.id, LATER), &pending, draft)?;
+                entries.extend(found);
+                let idle_ms = self.cells.now().minus(before.delivered.0).0;
+                earlier.resize(entries.len(), EarlierDeliveries { idle_ms, count: before.count });
+            }
+        }
+        Ok((entries, earlier))
+    }
+
+    /// Takes entries from their consumers, and leaves them pending. Returns for how many of the ids
+    /// it did.
+    pub fn release_pending(
+        &mut self,
+        group: &[u8],
+        ids: &[StreamId],
+        deliveries: Deliveries,
+        is_forced: bool,
+        draft: &mut Draft,
+    ) -> Result<u64, TypeError> {
+        self.expect_group(group)?;
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        let mut released_count = 0;
+        for same in ids.chunk_by(PartialEq::eq) {
+            let id = same[0];
+            let before = self.last_delivery(group, id)?.map(|before| before.count);
+            let count = same.iter().fold(before.unwrap_or(0), |count, _| deliveries.of(count));
+            let pending = Pending { id, delivered: Millis(0), count, consumer: Vec::new() };
+            if before.is_some() {
+                self.put(column(group, id, LATER), &pending, draft)?;
+            } else if is_forced && !self.find(id)?.is_empty() {
+                self.put_first(group, &pending, draft)?;
+            } else {
+                continue;
+            }
+            released_count += same.len() as u64;
+        }
+        Ok(released_count)
+    }
+
+    fn last_delivery(&mut self, group: &[u8], id: StreamId) -> Result<Option<Pending>, TypeError> {
+        let first = self.get(&column(group, id, FIRST))?;
+        let later = self.get(&column(group, id, LATER))?;
+        Ok(first.map(|first| later.unwrap_or(first)))
+    }
+
     /// Returns pending entries of a group.
     pub fn pending(
         &mut self,
@@ -220,7 +333,10 @@ impl<R: ReadCells> Stream<'_, R> {
             if pending.id > filter.range.last || found.len() as u64 == filter.limit {
                 return ReadControl::Stop;
             }
-            let is_own = filter.consumer.as_ref().is_none_or(|name| *name == pending.consumer);
+            let is_own = filter
+                .consumer
+                .as_ref()
+                .is_none_or(|name| *name == pending.consumer && !pending.is_released());
             if is_own && now.minus(pending.delivered.0).0 >= filter.idle_ms {
                 found.push(pending);
             }
@@ -282,12 +398,7 @@ impl<R: ReadCells> Stream<'_, R> {
         }
         found.iter().try_for_each(|entry| grow(size, entry))?;
         claimed.entries.extend(found);
-        let count = match claim.deliveries {
-            Deliveries::Add(more) => {
-                before.as_ref().map_or(1, |one| one.count).saturating_add(more)
-            }
-            Deliveries::Set(count) => count,
-        };
+        let count = claim.deliveries.of(before.as_ref().map_or(1, |one| one.count));
         let delivered = claim.delivered.map_or(now, |at| at.min(now));
         let pending = Pending { id, delivered, count, consumer: claim.by.name.clone() };
         match before {

@@ -1,6 +1,6 @@
 //! How ids and entries are read from arguments and written to replies.
 
-use api::streams::{Entry, IdRange, StreamError, StreamId, StreamOutcome};
+use api::streams::{EarlierDeliveries, Entry, IdRange, StreamError, StreamId, StreamOutcome};
 use api::{CallError, Outcome};
 use resp::Writer;
 
@@ -71,13 +71,6 @@ impl Missing {
         Self { stream: Refusal::text(stream), group: Refusal::owned(parts.concat()) }
     }
 
-    /// The errors for a client that was blocked.
-    pub(super) const fn meanwhile() -> Self {
-        let group = "NOGROUP the consumer group this client was blocked on no longer exists";
-        let stream = Refusal::text("UNBLOCKED the stream key no longer exists");
-        Self { stream, group: Refusal::text(group) }
-    }
-
     pub(super) fn refusal(self, error: &CallError) -> Refusal {
         match error {
             CallError::Stream(StreamError::NoStream) => self.stream,
@@ -116,4 +109,20 @@ pub(super) fn write_entry(entry: &Entry, writer: &mut Writer<'_>) {
 pub(super) fn write_entries(entries: &[Entry], writer: &mut Writer<'_>) {
     writer.array(entries.len());
     entries.iter().for_each(|entry| write_entry(entry, writer));
+}
+
+pub(super) fn write_claimed(
+    entries: &[Entry],
+    claims: &[EarlierDeliveries],
+    writer: &mut Writer<'_>,
+) {
+    writer.array(entries.len());
+    for (index, entry) in entries.iter().enumerate() {
+        let EarlierDeliveries { idle_ms, count } = claims.get(index).copied().unwrap_or_default();
+        writer.array(4);
+        write_id(entry.id, writer);
+        writer.bulks(&entry.fields);
+        writer.count(idle_ms);
+        writer.count(count);
+    }
 }

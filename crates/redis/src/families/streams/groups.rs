@@ -1,4 +1,4 @@
-//! Consumer groups: `XGROUP`, `XACK`, `XCLAIM`, `XAUTOCLAIM`.
+//! Consumer groups: `XGROUP`, `XACK`, `XNACK`, `XCLAIM`, `XAUTOCLAIM`.
 
 use api::Outcome;
 use api::streams::{
@@ -10,7 +10,9 @@ use resp::Writer;
 use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
 };
-use crate::args::{integer_in, is_keyword, lowercase, parse_integer, parse_name};
+use crate::args::{
+    integer_in, is_keyword, keyword, lowercase, parse_integer, parse_name, parse_unsigned,
+};
 use crate::expiry::TimeFormat;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
@@ -58,6 +60,10 @@ pub(crate) const COMMANDS: &[Row] = &[
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
         .run(xack),
+    row("xnack", -7, "8.8.0", "Release pending entries, for any consumer to claim")
+        .flags(WRITE_FAST)
+        .key(&["RW", "update"])
+        .run(xnack),
     row("xclaim", -6, "5.0.0", "Give pending entries to another consumer")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
@@ -134,6 +140,44 @@ fn xack(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (group, ids) = (parse_name(request.args[2])?.to_vec(), parse_ids(&request.args[3..])?);
     let operation = StreamOperation::Acknowledge { group, ids };
     request.call(request.args[1], operation.into(), ReplyShape::Sum)
+}
+
+fn xnack(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let ([key, group, mode], mut args) = request.split_args();
+    let modes = [
+        ("silent", Deliveries::Undo),
+        ("fail", Deliveries::Add(0)),
+        ("fatal", Deliveries::Set(Deliveries::FATAL)),
+    ];
+    let mut deliveries =
+        keyword(mode, &modes).ok_or(Refusal::text("ERR mode must be SILENT, FAIL, or FATAL"))?;
+    let mut ids = None;
+    let mut is_forced = false;
+    while let Some(word) = args.split_off_first() {
+        let unknown = || Refusal::quoting("ERR Unrecognized XNACK option '", word, "'");
+        match lowercase(word).as_slice() {
+            b"force" => is_forced = true,
+            b"retrycount" => {
+                let count = args.split_off_first().ok_or_else(unknown)?;
+                let negative = "ERR Invalid RETRYCOUNT value, must be >= 0";
+                deliveries = Deliveries::Set(parse_unsigned(count, negative)?);
+            }
+            b"ids" => {
+                let count = integer_in(args.split_off_first().ok_or_else(unknown)?, 1_usize..);
+                let count = count.ok_or(Refusal::text("ERR numids must be a positive integer"))?;
+                let too_few = Refusal::text("ERR number of IDs doesn't match numids");
+                ids = Some(args.split_off(..count).ok_or(too_few)?);
+            }
+            _ => return Err(unknown()),
+        }
+    }
+    let ids = parse_ids(ids.ok_or(Refusal::text("ERR syntax error, expected IDS keyword"))?)?;
+    let by = consumer(&[group, b""])?;
+    if ids.len() > copies_max(&by) {
+        return Err(TOO_MANY_COPIES);
+    }
+    let operation = StreamOperation::Release { group: by.group, ids, deliveries, is_forced };
+    request.call(key, operation.into(), Missing::either(key, group, "").or(write_ok_or_count))
 }
 
 /// Parses a numeric option of `XCLAIM` or `XAUTOCLAIM`; `None` if it is negative.

@@ -74,7 +74,8 @@ fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             writer.array(4);
             write_id(pending.id, writer);
             writer.bulk(&pending.consumer);
-            writer.count(now.minus(pending.delivered.0).0);
+            let idle_ms = integer(now.minus(pending.delivered.0).0);
+            writer.integer(if pending.is_released() { -1 } else { idle_ms });
             writer.count(pending.count);
         }
         Ok(())
@@ -94,7 +95,7 @@ fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Re
     };
     write_id(first, writer);
     write_id(last, writer);
-    let busy = group.consumers.iter().filter(|(_, consumer)| consumer.pending_count > 0);
+    let busy = group.real_consumers().filter(|(_, consumer)| consumer.pending_count > 0);
     writer.array(busy.clone().count());
     for (name, consumer) in busy {
         writer.bulks([name, consumer.pending_count.to_string().as_bytes()]);
@@ -106,8 +107,8 @@ fn consumers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (key, group, now) = (request.args[2], request.args[3], request.now.time);
     let then = Missing::each("ERR no such key", key, group).or(move |outcomes, writer| {
         let [group] = groups_of(outcomes)? else { return Err(unexpected_outcome()) };
-        writer.array(group.consumers.len());
-        for (name, consumer) in &group.consumers {
+        writer.array(group.real_consumers().count());
+        for (name, consumer) in group.real_consumers() {
             writer.map(4);
             writer.field("name").bulk(name);
             writer.field("pending").count(consumer.pending_count);
@@ -128,7 +129,7 @@ fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         for group in groups {
             writer.map(6);
             writer.field("name").bulk(&group.name);
-            writer.field("consumers").count(group.consumers.len());
+            writer.field("consumers").count(group.real_consumers().count());
             writer.field("pending").count(group.pending_count());
             write_position(group, writer);
         }
@@ -228,8 +229,8 @@ fn write_full_group(group: &GroupInfo, writer: &mut Writer<'_>) {
         writer.count(pending.delivered.0);
         writer.count(pending.count);
     }
-    writer.field("consumers").array(group.consumers.len());
-    for (name, consumer) in &group.consumers {
+    writer.field("consumers").array(group.real_consumers().count());
+    for (name, consumer) in group.real_consumers() {
         writer.map(5);
         writer.field("name").bulk(name);
         writer.field("seen-time").count(consumer.seen.0);

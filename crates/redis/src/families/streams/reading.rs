@@ -13,15 +13,17 @@
 use std::borrow::Cow;
 
 use api::streams::{
-    Consumer, Entry, Fences, ReadFrom, StreamError, StreamOperation, StreamOutcome, StreamReads,
-    Watermark,
+    Consumer, EarlierDeliveries, Entry, Fences, ReadFrom, StreamOperation, StreamOutcome,
+    StreamReads, Watermark,
 };
 use api::{Call, CallError, CallOrder, Level, Outcome};
 use resp::{Protocol, Writer};
 
-use super::format::{Missing, of_stream, parse_id, write_entries};
+use super::format::{Missing, of_stream, parse_id, write_claimed, write_entries};
 use super::groups::{TOO_MANY_COPIES, consumer, copies_max};
-use crate::args::{lowercase, next_arg, next_args, parse_integer, parse_timeout_ms};
+use crate::args::{
+    lowercase, next_arg, next_args, parse_integer, parse_timeout_ms, parse_unsigned,
+};
 use crate::command::Flag;
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
@@ -34,6 +36,8 @@ use crate::step::Step;
 
 /// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;
+
+const POLL_MS_MIN: u64 = 50;
 
 pub(crate) const COMMANDS: &[Row] = &[
     row("xread", -4, "5.0.0", "Get the entries of streams after given ids, or wait for some")
@@ -59,6 +63,8 @@ struct Reading {
     reads: StreamReads,
     consumer: Option<Consumer>,
     needs_acknowledgement: bool,
+    /// `CLAIM`.
+    idle_ms: Option<u64>,
     blocking: Option<Blocking>,
     has_waited: bool,
 }
@@ -68,6 +74,8 @@ struct Source {
     /// For a group, `End` means `>`: the entries not yet delivered.
     from: ReadFrom,
     fences: Option<Fences>,
+    /// With `CLAIM`, those of the first entries that were found; the others are new.
+    claims: Option<Vec<EarlierDeliveries>>,
 }
 
 /// The entries of each source; `None` if it is left out of the reply. They may be large, so they
@@ -86,6 +94,7 @@ fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         reads,
         consumer: None,
         needs_acknowledgement: true,
+        idle_ms: None,
         blocking: None,
         has_waited: false,
     };
@@ -109,7 +118,11 @@ fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     for (key, id) in keys.iter().zip(ids) {
         let from = reading.parse_from(id)?;
-        reading.sources.push(Source { key: key.to_vec(), from, fences: None });
+        reading.sources.push(Source { key: key.to_vec(), from, fences: None, claims: None });
+    }
+    if let (Some(blocking), Some(idle_ms)) = (&mut reading.blocking, reading.idle_ms) {
+        // No write tells when an entry has been idle for long enough.
+        blocking.poll_ms = Some((idle_ms / 8).max(POLL_MS_MIN));
     }
     request.start(reading.check_groups())
 }
@@ -139,6 +152,14 @@ impl Reading {
                     let names: [_; 2] = next_args(&mut args)?;
                     for_groups("GROUP")?;
                     self.consumer = Some(consumer(&names)?);
+                }
+                b"claim" => {
+                    let idle = next_arg(&mut args)?;
+                    for_groups("CLAIM")?;
+                    let invalid = "ERR min-idle-time is not an integer or out of range";
+                    resp::parse_integer(idle).ok_or(Refusal::text(invalid))?;
+                    let negative = "ERR min-idle-time must be a positive integer";
+                    self.idle_ms = Some(parse_unsigned(idle, negative)?);
                 }
                 b"noack" => {
                     for_groups("NOACK")?;
@@ -205,13 +226,13 @@ impl Reading {
     }
 
     fn operation(&self, source: &Source) -> StreamOperation {
-        let Self { limit, reads, needs_acknowledgement, .. } = *self;
+        let Self { limit, reads, needs_acknowledgement, idle_ms, .. } = *self;
         match (self.consumer.clone(), source.from) {
             (None, from) => StreamOperation::Read { from, limit, reads },
             (Some(by), ReadFrom::After(after)) => {
                 StreamOperation::DeliverAgain { by, after, limit }
             }
-            (Some(by), _) => StreamOperation::Deliver { by, limit, needs_acknowledgement },
+            (Some(by), _) => StreamOperation::Deliver { by, limit, needs_acknowledgement, idle_ms },
         }
     }
 
@@ -236,11 +257,7 @@ impl Reading {
             return Err(match (&self.consumer, self.has_waited, error) {
                 (None, true, CallError::WrongType) => continue,
                 (None, ..) => error.clone().into(),
-                (Some(_), true, CallError::WrongType) => {
-                    Missing::meanwhile().refusal(&CallError::Stream(StreamError::NoStream))
-                }
-                (Some(_), true, _) => Missing::meanwhile().refusal(error),
-                (Some(by), false, _) => {
+                (Some(by), ..) => {
                     let suffix = " in XREADGROUP with GROUP option";
                     Missing::either(&source.key, &by.group, suffix).refusal(error)
                 }
@@ -310,7 +327,7 @@ impl Reading {
 
     fn answer(mut self, found: &Found<'_>, writer: &mut Writer<'_>) -> Next {
         let each = self.sources.iter().zip(found);
-        let found = each.filter_map(|(source, entries)| Some((&source.key, entries.as_ref()?)));
+        let found = each.filter_map(|(source, entries)| Some((source, entries.as_ref()?)));
         let is_map = writer.protocol() == Protocol::Resp3;
         let held_back = self.sources.iter().find_map(|one| one.fences.as_ref().map(held_back));
         let held_back = held_back.map(|text| format!("{}{text}", self.caller.telling.prefix()));
@@ -326,12 +343,15 @@ impl Reading {
             (count, _) if is_map => writer.map(count),
             (count, _) => writer.array(count),
         }
-        for (key, entries) in found {
+        for (source, entries) in found {
             if !is_map {
                 writer.array(2);
             }
-            writer.bulk(key);
-            write_entries(entries, writer);
+            writer.bulk(&source.key);
+            match &source.claims {
+                Some(claims) => write_claimed(entries, claims, writer),
+                None => write_entries(entries, writer),
+            }
         }
         Next::Answered
     }
@@ -345,6 +365,10 @@ impl Source {
             Some(StreamOutcome::Read { after, entries, fences }) => {
                 (self.from, self.fences) = (ReadFrom::After(*after), fences.clone());
                 (!entries.is_empty()).then(|| entries.into())
+            }
+            Some(StreamOutcome::Delivered { entries, claims }) if !entries.is_empty() => {
+                self.claims = Some(claims.clone());
+                Some(entries.into())
             }
             // A consumer's history is returned even when it is empty.
             Some(StreamOutcome::Entries(entries))
