@@ -27,6 +27,7 @@ const ALLOWED: &[(&str, Origin, &str)] = &[
     ("math", Stock, "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp"),
     ("math", Stock, "log log10 mod modf pi pow rad sin sinh sqrt tan tanh"),
     ("math", Own, "max min random randomseed"),
+    ("os", Own, "clock"),
     ("string", Stock, "byte len sub"),
     ("string", Own, "char dump find format gfind gmatch gsub lower match rep reverse upper"),
     ("table", Stock, "getn setn"),

@@ -145,6 +145,10 @@ fn add_suspending_functions(lua: &Lua, shared: &Rc<Shared>, redis: &Table) -> ml
     let budget = Rc::clone(&shared.budget);
     let may_run = move |call: &Call<'_>| ask(&budget, call, Step::AclCheck, OnError::Raise);
     redis.set("acl_check_cmd", create_function(lua, may_run)?)?;
+    // For `os.clock`: a script cannot see it under this name.
+    let budget = Rc::clone(&shared.budget);
+    let micros = move |call: &Call<'_>| ask(&budget, call, |_| Step::ReadsClock, OnError::Raise);
+    redis.set("micros", create_function(lua, micros)?)?;
     let budget = Rc::clone(&shared.budget);
     redis.set("log", lua.create_function(move |lua, args| log(lua, &budget, &args))?)
 }

@@ -26,6 +26,8 @@ pub enum Step {
     },
     /// It calls `redis.acl_check_cmd`. Pass a RESP3 boolean or an error to [`Interpreter::answer`].
     AclCheck(Words),
+    /// It calls `os.clock`. Pass microseconds, as a RESP integer, to [`Interpreter::answer`].
+    ReadsClock,
     /// It calls `redis.log`. Continue with [`Interpreter::proceed`].
     Logged {
         /// 0 for debugging to 3 for warnings.

@@ -127,6 +127,11 @@ function own.math.random(...)
 end
 own.math.randomseed = host.seed
 
+own.os = {}
+function own.os.clock()
+  return own.redis.micros("clock") / 1e6
+end
+
 local redis, registering = own.redis, {log = own.redis.log}
 own.loading = registering
 

@@ -116,6 +116,11 @@ impl World for NodeWorld<'_> {
         should_yield
     }
 
+    fn micros(&self) -> u64 {
+        let shared = &self.clients.shared;
+        shared.platform.steady().since(Micros::from_millis(shared.started))
+    }
+
     fn begin_side_effect(&mut self) -> bool {
         self.node.begin_side_effect()
     }

@@ -82,7 +82,9 @@ fn one_kill_ends_any_script_at_any_pause() {
         let mut step = interpreter.begin("ann", job(script(&body)));
         for _ in 0..pauses_count {
             step = match step {
-                Step::Called { .. } | Step::AclCheck(_) => interpreter.answer(b":1\r\n".to_vec()),
+                Step::Called { .. } | Step::AclCheck(_) | Step::ReadsClock => {
+                    interpreter.answer(b":1\r\n".to_vec())
+                }
                 Step::Paused | Step::Logged { .. } => interpreter.proceed(),
                 other => panic!("{body}: {other:?}"),
             };

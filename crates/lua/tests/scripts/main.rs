@@ -36,6 +36,7 @@ fn finish(
             Step::Called { words, .. } => {
                 interpreter.answer(reply(&Vec::from_iter(words.iter().map(Vec::from))))
             }
+            Step::ReadsClock => interpreter.answer(b":0\r\n".to_vec()),
             Step::AclCheck(_) => interpreter.answer(b"#t\r\n".to_vec()),
             Step::Logged { .. } | Step::Paused => interpreter.proceed(),
             Step::Done(reply) => return String::from_utf8_lossy(&reply).into_owned(),

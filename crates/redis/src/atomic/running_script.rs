@@ -167,6 +167,7 @@ impl RunningScript {
                     let reply = may_run(session, &words);
                     interpreter().answer(reply)
                 }
+                Step::ReadsClock => interpreter().answer(format!(":{}\r\n", world.micros()).into()),
                 Step::Logged { level, text } => {
                     world.log(level, &text);
                     Step::Paused

@@ -32,6 +32,11 @@ pub trait World {
     /// Whether execution should yield. True once per share of work.
     fn should_yield(&mut self) -> bool;
 
+    /// Reads a clock that goes on while a script runs, unlike that of its commands.
+    fn micros(&self) -> u64 {
+        0
+    }
+
     /// Announces an effect besides calls, such as a message to subscribers. Up to the first effect
     /// or write, the node may give an execution up and begin it anew; false if it has.
     fn begin_side_effect(&mut self) -> bool {
