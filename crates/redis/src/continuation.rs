@@ -269,6 +269,17 @@ impl Then {
         Self::Continue(Receives::All, Box::new(next))
     }
 
+    /// Runs `last` when this and its further rounds of prebuilt calls are over.
+    pub(crate) fn finally(self, last: Box<dyn FnOnce()>) -> Self {
+        Self::Later(Box::new(move |outcomes, writer| match self.run(outcomes, writer) {
+            Ok(Next::Call(calls, then)) => Ok(Next::Call(calls, then.finally(last))),
+            end => {
+                last();
+                end
+            }
+        }))
+    }
+
     /// Returns whether no other round can follow.
     pub(crate) const fn is_last(&self) -> bool {
         !matches!(self, Self::Continue(..) | Self::Later(_))

@@ -8,22 +8,22 @@ use crate::command_timer::has_secret;
 use crate::hub::{ClientAction, ClientHub, Push};
 use crate::session::Session;
 
-/// Reports a command to `MONITOR` clients, unless it holds passwords.
-pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
-    let is_monitor = || args.first().is_some_and(|name| is_keyword(name, "monitor"));
-    if !(session.hub.monitors.borrow().is_empty() || has_secret(args) || is_monitor()) {
-        show(&session.hub, &monitor_line(session, &session.info.peer, args, now));
-    }
+/// The line for a client's command, unless it holds passwords.
+pub(crate) fn line_of(session: &Session, args: &[&[u8]], now: Now) -> Option<Vec<u8>> {
+    let is_hidden = has_secret(args) || is_keyword(args[0], "monitor");
+    (!is_hidden).then(|| monitor_line(session, &session.info.peer, args, now))
 }
 
-/// Notes a command of a script for the monitors of its client's node, up to a megabyte of them.
-pub(crate) fn note_script_command(session: &mut Session, args: &[&[u8]], now: Now) {
+/// Notes a command of a script or a transaction for the monitors of its client's node, up to a
+/// megabyte of them.
+pub(crate) fn note_executed(session: &mut Session, is_of_script: bool, args: &[&[u8]], now: Now) {
     const SIZE_MAX: usize = 1024 * 1024;
     let Some(mut noted) = session.script_lines.take() else { return };
     if noted.size <= SIZE_MAX && !has_secret(args) {
         noted.size += args.iter().map(|arg| arg.len() + 16).sum::<usize>();
         let shown: &[&[u8]] = if noted.size <= SIZE_MAX { args } else { &[b"..."] };
-        noted.lines.push(monitor_line(session, "lua", shown, now));
+        let peer = if is_of_script { "lua" } else { &session.info.peer };
+        noted.lines.push(monitor_line(session, peer, shown, now));
     }
     session.script_lines = Some(noted);
 }

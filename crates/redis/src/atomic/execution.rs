@@ -24,6 +24,7 @@ use crate::families::{handler, table};
 use crate::hub::tracking::Origin;
 use crate::hub::{BusyScript, ClientHub};
 use crate::keyspec::Keys;
+use crate::monitors::note_executed;
 use crate::refusal::{Refusal, write_failure};
 use crate::reply::bound_reply;
 use crate::request::Request;
@@ -276,6 +277,9 @@ impl Execution {
         world.set_exemptions(session.exemptions());
         session.note(command, now.instant);
         let permissions = authorize(session, command, args, now)?;
+        if self.form != Form::Single {
+            note_executed(session, false, args, now);
+        }
         let writer = &mut Writer::new(&mut self.answer.reply, session.protocol());
         match handler(command, args.len()) {
             Some(Handler::Script(script) | Handler::ScriptUnlessBusy(script, _)) => {

@@ -243,7 +243,7 @@ impl RunningScript {
         session.allow_oom =
             self.allow_oom || self.has_written || !command.flags.contains(&Flag::DenyOom);
         world.set_exemptions(session.exemptions());
-        monitors::note_script_command(session, args, now);
+        monitors::note_executed(session, true, args, now);
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());
         session.note(command, now.instant);
