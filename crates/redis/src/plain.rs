@@ -291,6 +291,7 @@ impl Session {
             && self.role() != PortRole::Sentinel
             && self.export.is_none()
             && !self.no_touch
+            && !self.hub.publishes_misses()
             && !self.is_caching()
             && !self.transaction.is_open()
             && !self.is_in_subscriber_mode()

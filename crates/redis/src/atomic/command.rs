@@ -1,14 +1,16 @@
 //! One command of a transaction or a script. Its calls run one after another, and it can pause
 //! between two of them.
 
-use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
+use api::{ANSWER_SIZE_MAX, Call, CallError, Operation, Outcome};
 use resp::Writer;
 use smallvec::SmallVec;
 
 use super::world::World;
 use crate::command::{Command, Flag};
 use crate::continuation::{Pending, finish};
+use crate::dispatch::run_executed;
 use crate::refusal::Refusal;
+use crate::request::Request;
 use crate::step::Step;
 
 /// How many calls are prefetched at once.
@@ -78,6 +80,24 @@ pub(super) fn admit_effects(command: &Command, world: &mut dyn World) -> Result<
     let makes_only_calls = command.container.is_none()
         && (is_data || command.name.starts_with("eval") || command.name == "time");
     if makes_only_calls || world.begin_side_effect() { Ok(()) } else { Err(CallError::Busy.into()) }
+}
+
+/// Runs a command's handler, after the events for the keys that it will not find.
+#[inline]
+pub(super) fn run_handler(request: Request<'_, '_>, world: &mut dyn World) -> Step {
+    let Request { session, command, args, .. } = &request;
+    if session.hub.publishes_misses()
+        && command.flags.contains(&Flag::Readonly)
+        && command.container.is_none()
+    {
+        for key in command.keys_in(args) {
+            let exists = world.call(request.caller().make(key.to_vec(), Operation::Exists));
+            if exists == Outcome::Integer(0) && world.begin_side_effect() {
+                session.hub.publish_miss(session.database(), key);
+            }
+        }
+    }
+    run_executed(request)
 }
 
 /// The error of a read for which the reply has no room left.

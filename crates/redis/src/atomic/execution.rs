@@ -8,7 +8,7 @@ use codec::{Coded, Reader};
 use lua::Sha;
 use resp::{Protocol, Writer};
 
-use super::command::{RunningCommand, admit_effects, too_large};
+use super::command::{RunningCommand, admit_effects, run_handler, too_large};
 use super::format::{Answer, Context, Form, Header, Item};
 use super::running_script::RunningScript;
 use super::script_store::ScriptStore;
@@ -19,7 +19,7 @@ use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
-use crate::dispatch::{authorize, run_executed};
+use crate::dispatch::authorize;
 use crate::families::{handler, table};
 use crate::hub::tracking::Origin;
 use crate::hub::{BusyScript, ClientHub};
@@ -298,7 +298,7 @@ impl Execution {
             _ => {
                 let request =
                     Request { session, command, args, now, view, table, writer, permissions };
-                let step = run_executed(request);
+                let step = run_handler(request, world);
                 self.paused = RunningCommand::start(step, world, writer);
             }
         }

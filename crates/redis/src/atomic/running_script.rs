@@ -7,7 +7,7 @@ use lua::{Callee, Job, Library, Script, Step, Words};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::command::{RunningCommand, admit_effects};
+use super::command::{RunningCommand, admit_effects, run_handler};
 use super::crossing::Span;
 use super::loading::{Loader, Loading, Sequel};
 use super::script_store::{SCRIPTS, ScriptStore};
@@ -17,7 +17,6 @@ use crate::client_info::Database;
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
-use crate::dispatch::run_executed;
 use crate::families::table;
 use crate::hub::crossings::example;
 use crate::monitors;
@@ -247,16 +246,10 @@ impl RunningScript {
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());
         session.note(command, now.instant);
-        let step = run_executed(Request {
-            session,
-            command,
-            args,
-            now,
-            view,
-            table: table(),
-            writer,
-            permissions,
-        });
+        let step = run_handler(
+            Request { session, command, args, now, view, table: table(), writer, permissions },
+            world,
+        );
         session.set_protocol(client_protocol);
         (step, command.flags.contains(&Flag::Write))
     }

@@ -242,8 +242,10 @@ pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step 
     // `NOLOOP` needs the writer's client id, which only a unit carries, as it does `NO-TOUCH`.
     let needs_client_id = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
         && request.command.flags.contains(&Flag::Write);
-    let no_touch = request.session.no_touch && request.command.touches_data();
-    let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id && !no_touch;
+    let is_observed = request.session.no_touch && request.command.touches_data()
+        || request.session.hub.publishes_misses()
+            && request.command.flags.contains(&Flag::Readonly);
+    let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id && !is_observed;
     let reads_shard = |call: &Call| {
         matches!(call.operation, Operation::OnShard { .. }) && !call.operation.is_write()
     };
@@ -256,7 +258,7 @@ pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step 
         None => !reads_elsewhere(request.session) || !request.command.name.ends_with("scan"),
         Some(_) => {
             request.command.flags.contains(&Flag::Write)
-                || no_touch && !request.command.name.ends_with("scan")
+                || is_observed && !request.command.name.ends_with("scan")
         }
     };
     place_of_request(request)

@@ -46,6 +46,10 @@ impl EventClasses {
         CLASSES.find(letter).is_some_and(|at| self.0 >> at & 1 == 1)
     }
 
+    pub(crate) const fn has_misses(self) -> bool {
+        self.0 & const { bit(b'm') } != 0 && self.0 & CHANNELS != 0
+    }
+
     /// Whether at least one event class and one channel kind are enabled.
     pub(crate) fn is_enabled(self) -> bool {
         self.0 & CHANNELS != 0 && self.0 & (ALL | bit(b'n')) != 0

@@ -17,22 +17,37 @@ impl ClientHub {
 
     /// Publishes the keyspace events of changes to the subscribers of this node.
     pub fn publish_events(&self, changes: &[KeyChange]) {
-        let classes = self.classes.get();
         for KeyChange { keyspace, key, kind, .. } in
             changes.iter().filter(|it| self.is_published(it))
         {
             let database = (0..KEYSPACE_COUNT).find(|at| Database(*at).keyspace() == *keyspace);
             let (Some(database), Some((_, name))) = (database, kind.event()) else { continue };
-            let (key, name) = (&key[..], name.as_bytes());
-            for (class, word, rest, payload) in
-                [('K', "keyspace", key, name), ('E', "keyevent", name, key)]
-            {
-                if classes.has(class) {
-                    let channel = [format!("__{word}@{database}__:").as_bytes(), rest].concat();
-                    let payload = payload.to_vec();
-                    self.deliver_locally(Publication { kind: Kind::Channel, channel, payload });
-                }
-            }
+            self.messages_of(database, key, name)
+                .into_iter()
+                .for_each(|one| self.deliver_locally(one));
         }
+    }
+
+    /// Whether reads of absent keys are published. They change nothing, so they are not among the
+    /// node's changes: reads then run as executions, which look for their keys first.
+    pub(crate) const fn publishes_misses(&self) -> bool {
+        self.classes.get().has_misses()
+    }
+
+    pub(crate) fn publish_miss(&self, Database(database): Database, key: &[u8]) {
+        self.messages_of(database, key, "keymiss")
+            .into_iter()
+            .for_each(|one| _ = self.publish(one));
+    }
+
+    fn messages_of(&self, database: u32, key: &[u8], event: &str) -> Vec<Publication> {
+        let event = event.as_bytes();
+        let all = [('K', "keyspace", key, event), ('E', "keyevent", event, key)];
+        let wanted = all.into_iter().filter(|(class, ..)| self.classes.get().has(*class));
+        let messages = wanted.map(|(_, word, rest, payload)| {
+            let channel = [format!("__{word}@{database}__:").as_bytes(), rest].concat();
+            Publication { kind: Kind::Channel, channel, payload: payload.to_vec() }
+        });
+        messages.collect()
     }
 }

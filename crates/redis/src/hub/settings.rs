@@ -105,9 +105,6 @@ impl Kind {
                 let bytes = parse_memory(value).ok_or("argument must be a memory value")?;
                 Ok(bytes.to_string())
             }
-            Self::Events if value.contains('m') => {
-                Err("key misses ('m') are not supported by this release".to_owned())
-            }
             Self::Events => {
                 let text = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
                 EventClasses::parse(value).map(EventClasses::show).ok_or(text.to_owned())

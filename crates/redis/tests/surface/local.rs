@@ -484,7 +484,7 @@ fn small_commands_work_or_say_why_not() {
         ("ACL LOAD", "import users"),
         ("CONFIG SET requirepass p", "use ACL SETUSER default"),
         ("CONFIG SET notify-keyspace-events nKE", "+OK"),
-        ("CONFIG SET notify-keyspace-events KEm", "are not supported"),
+        ("CONFIG SET notify-keyspace-events KEm", "+OK"),
         ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK"),
         ("SET k v", "+OK"),
         ("OBJECT IDLETIME k", "idle time not tracked"),
