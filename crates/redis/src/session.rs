@@ -70,6 +70,8 @@ pub struct Session {
     pub(crate) allow_oom: bool,
     pub(crate) on_doubt: OnDoubt,
     pub(crate) reply_mode: ReplyMode,
+    /// The command before the one that is being dispatched.
+    pub(crate) previous: Option<&'static Command>,
     pub(crate) is_query_silent: bool,
     pub(crate) transaction: Transaction,
     pub(crate) hub: Rc<ClientHub>,
@@ -113,6 +115,7 @@ impl Session {
             allow_oom: false,
             on_doubt: OnDoubt::Close,
             reply_mode: ReplyMode::On,
+            previous: None,
             is_query_silent: false,
             transaction: Transaction::new(Rc::clone(&info)),
             info,

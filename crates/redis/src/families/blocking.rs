@@ -14,7 +14,7 @@ use resp::Writer;
 
 use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
 use crate::atomic::units::needs_only_primary;
-use crate::command::Flag;
+use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::outage::{Telling, are_put_off};
@@ -35,6 +35,9 @@ const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 /// keys it first asks for the lengths, so many in each round.
 const TRIED_COUNT_MAX: usize = 8;
 const PROBED_COUNT_MAX: usize = 1_024;
+
+/// A pop with a shorter timeout does not queue: it could end before its first attempt.
+const QUEUED_MS_MIN: u64 = 1_000;
 
 /// The keys of the commands that take keys and then a timeout.
 const KEYS_BEFORE_TIMEOUT: Keys = Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS };
@@ -214,6 +217,22 @@ impl Blocking {
         Next::Wait(Wait { keys, retry: Some(Box::new(retry)), poll_ms: self.poll_ms, ..wait })
     }
 
+    /// Whether a pop begins as a waiter, because it would take what its client has just pushed from
+    /// those who have waited for it. Other pops do not queue: waiters are served one at a time, and
+    /// busy workers would never leave the line.
+    fn must_queue(&self, request: &Request<'_, '_>, keys: &[BlockedKey]) -> bool {
+        let now = request.now.instant;
+        let is_push =
+            |it: &Command| it.group == request.command.group && it.flags.contains(&Flag::DenyOom);
+        let waiters = self.hub.waiters.borrow();
+        let is_awaited =
+            |key| waiters.local(key).next().is_some() || waiters.remote(key, now).next().is_some();
+        request.session.previous.is_some_and(is_push)
+            && !self.is_atomic
+            && self.until.is_none_or(|until| until.since(now) >= QUEUED_MS_MIN)
+            && keys.iter().any(is_awaited)
+    }
+
     /// Wakes the next waiter after a pop, because the key may have more elements.
     pub(crate) fn wake_next(&self, key: BlockedKey) {
         self.hub.wake_later((key, Wakes::First));
@@ -253,7 +272,13 @@ impl Pop {
         let keyspace = request.session.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
         let pop = Rc::new(Self { keys, kind, blocking, may_probe: needs_only_primary(request) });
-        request.start(pop.attempt(0, Attempt::First))
+        match pop.blocking.clone().filter(|it| it.must_queue(request, &pop.keys)) {
+            Some(blocking) => {
+                let wait = blocking.wait(pop.keys.clone(), move || pop.attempt(0, Attempt::First));
+                request.run_round(Vec::new(), Then::Later(Box::new(|_, _| Ok(wait))))
+            }
+            None => request.start(pop.attempt(0, Attempt::First)),
+        }
     }
 
     fn attempt(self: Rc<Self>, at: usize, attempt: Attempt) -> Next {

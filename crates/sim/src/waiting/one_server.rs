@@ -7,7 +7,7 @@ use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
 use crate::mutation::Mutation;
-use crate::setup::Setup;
+use crate::setup::{Delay, Setup};
 
 /// Three nodes, four, or two datacenters.
 fn setup(seed: u64, mutation: Option<H>) -> Setup {
@@ -138,4 +138,23 @@ fn own_writes(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 fn an_invalidation_is_not_later_than_the_reply_to_its_write() {
     check(own_writes, 6, &[H::InvalidatedAfterAllReplies]);
+}
+
+fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = Setup { near: Delay::between(1, 2), ..setup(0, mutation) };
+    let load = &mut Load::start(seed, &setup);
+    let [first, second] =
+        &mut [(seed % 2) as usize, (seed / 2 % 3) as usize].map(|at| load.connect(at).connection);
+    load.world.send(first, &["BLPOP jobs 0"]);
+    load.run_for(200)?;
+    load.world.send(second, &["RPUSH jobs a b", "BLPOP jobs 0"]);
+    load.run_for(200)?;
+    assert_eq!(next_reply(first).as_deref(), Some("[jobs a]"), "seed {seed}");
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| next_reply(second))), ["2", "[jobs b]"]);
+    Ok(())
+}
+
+#[test]
+fn a_pop_behind_its_own_push_does_not_overtake_a_waiter() {
+    check(pipelined_pop, 6, &[]);
 }
