@@ -28,6 +28,7 @@ use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
 use crate::order::Order;
+use crate::rewrites::Rewrites;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
 use crate::withdrawn::Withdrawn;
@@ -79,6 +80,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) order: Order,
     pub(crate) changes: Changes,
     pub(crate) handouts: Handouts,
+    pub(crate) rewrites: Rewrites,
     pub(crate) ledger: Ledger,
     pub(crate) withdrawn: Withdrawn,
     /// While a call runs on a trial: the rows that it has changed, and the earliest time.

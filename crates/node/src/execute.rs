@@ -102,6 +102,7 @@ fn read_version(
     call: &Call,
 ) -> Result<Executed, CallError> {
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    cx.rewrites.note_watch(cx.now);
     let version = match (version(cx, shard, kind, key)?, cx.replicas.get_mut(shard)) {
         (0, Some(replica)) if call.operation == Operation::Watch => replica.watch_absent(key),
         (version, _) => version,
@@ -247,10 +248,7 @@ fn execute_on_key(
         return Err(CallError::Busy);
     }
     is_use.then(|| cx.cache.note_use(replica, open.hash(), read_time));
-    if is_uneven {
-        cold_path();
-        cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
-    }
+    is_uneven.then(|| cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone()))));
     if is_pretended || draft.is_empty() && said.is_empty() {
         replica.release_key(open);
         unearned_event(cx, &call.operation).inspect(|kind| cx.changes.say(key, *kind));
@@ -260,7 +258,9 @@ fn execute_on_key(
         cold_path();
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
+    let is_rewrite = said.is_empty() && may_rewrite(cx, &call.operation);
     let mut ops = commit(cx, primaries, (shard, kind), (key, open), draft, said)?;
+    is_rewrite.then(|| cx.rewrites.note(cx.now, &ops));
     if may_be_emptied {
         // If that fails, the reaper finds them.
         ops.extend(remove_settings(cx, (shard, kind), key, read_time).into_iter().flatten());
@@ -268,6 +268,12 @@ fn execute_on_key(
     note_handouts(cx, shard, call, &outcome, &ops);
     let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
     Ok((if is_resolved { next_context(cx, shard, key, &ops, outcome) } else { outcome }, ops))
+}
+
+/// Not in a trial: if that fails, other operations get its dots.
+const fn may_rewrite(cx: &Context, operation: &Operation) -> bool {
+    matches!(operation, Operation::SetAdd { .. } | Operation::Zset(api::ZsetOperation::Add { .. }))
+        && cx.overlay.is_none()
 }
 
 /// Returns the context that a client continues with after it has resolved siblings.

@@ -131,7 +131,7 @@ impl Coordinator {
         let result = tentatively(cx, shard, admission.is_tentative(), |cx| {
             mint_point(cx, &self.primaries, (shard, key), operation, keep)
         })?;
-        note_point(cx, result, &ops);
+        note_point(cx, operation, result, &ops);
         Some((result, self.note_written(cx, (shard, session), admission, ops, count)))
     }
 
@@ -287,14 +287,22 @@ pub(super) fn execute_point(
     } else {
         let keep = &mut |op: &Op<'_>| ops = vec![OwnedOp::from(op)];
         let result = mint_point(cx, primaries, (shard, key), operation, keep)?;
-        note_point(cx, result, &ops);
+        note_point(cx, operation, result, &ops);
         operation.outcome(result)
     };
     Some((outcome, ops))
 }
 
 #[inline]
-fn note_point(cx: &mut Context, result: PointResult<'_>, ops: &[OwnedOp]) {
+fn note_point(
+    cx: &mut Context,
+    operation: PointOperation<'_>,
+    result: PointResult<'_>,
+    ops: &[OwnedOp],
+) {
+    if kind_of(operation, result) == ChangeKind::Other {
+        cx.rewrites.note(cx.now, ops);
+    }
     note_ids(cx, if let PointResult::Sum(sum) = result { Some(sum) } else { None }, ops);
 }
 

@@ -15,6 +15,7 @@ use super::outcomes::{Executed, stored_count};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
+use crate::rewrites::{term_of, version_of};
 use crate::trial::{Rows, is_group_actor};
 
 /// The most cells hashed into a key's version; a larger key uses the hash of the shard's clock.
@@ -107,7 +108,7 @@ fn is_unchanged(
             0 if check.version < 0 => {
                 cx.replicas.get(shard).is_none_or(|one| !one.was_written_since(key, check.version))
             }
-            version => version == check.version,
+            version => version == check.version || cx.rewrites.explain(key, check.version, version),
         };
         if !is_unchanged {
             return Ok(false);
@@ -163,7 +164,7 @@ pub(super) fn version(
         return Ok(0);
     }
     let (mut sum, mut count) = (0_u64, 0);
-    let mut add = |bytes: &[u8]| sum = sum.wrapping_add(xxh3_64(bytes));
+    let mut add = |term: u64| sum = sum.wrapping_add(term);
     reader.scan_prefix(&[], |column, cell| {
         let family = Family::of_column(column);
         // Stream reads write these marks, which must not change the version.
@@ -174,11 +175,11 @@ pub(super) fn version(
         let has_counter = family.is_some_and(Family::has_counters);
         let is_floor = |version: &&Version<'_>| has_counter && counter::is_floor(version.payload);
         for Version { dot, .. } in cell.live.iter().filter(|version| !is_floor(version)) {
-            add([dot.counter, dot.actor.bits()].map(u64::to_le_bytes).as_flattened());
+            add(term_of(*dot));
         }
         if cell.live.iter().any(|version| is_floor(&version)) {
             let total = Tally::of(cell)?.total().unwrap_or_default();
-            add(&[column, total.to_string().as_bytes()].concat());
+            add(xxh3_64(&[column, total.to_string().as_bytes()].concat()));
         }
         count += 1;
         Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
@@ -190,5 +191,5 @@ pub(super) fn version(
     if count >= CELLS_MAX {
         return Ok((replica::clock_hash(&replica.whole_clock()) >> 1).max(1).cast_signed());
     }
-    Ok((sum >> 1).max(1).cast_signed())
+    Ok(version_of(sum))
 }

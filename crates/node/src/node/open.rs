@@ -37,6 +37,7 @@ use crate::maintenance::Maintenance;
 use crate::mutation::Mutation;
 use crate::order::Order;
 use crate::replication::Replication;
+use crate::rewrites::Rewrites;
 use crate::startup::Startup;
 use crate::time::Clocks;
 use crate::time::cluster_clock::ClusterClock;
@@ -72,7 +73,6 @@ impl<S: Store + 'static> Node<S> {
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
-        let peers = membership.others(config.me).into_iter().map(|it| (it, Peer::default()));
         let cx = Context {
             now,
             out: Outbox::default(),
@@ -84,9 +84,9 @@ impl<S: Store + 'static> Node<S> {
             busy_since: Instant(0),
             next_round: now,
             next_request: first_request(started),
+            peers: unlinked_peers(&membership, &config),
             membership,
             topology,
-            peers: peers.collect(),
             unstable: replicas.shards().collect(),
             replicas,
             fallbacks,
@@ -100,6 +100,7 @@ impl<S: Store + 'static> Node<S> {
             unfinished: BTreeMap::new(),
             order: Order::default(),
             handouts: Handouts::default(),
+            rewrites: Rewrites::default(),
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),
@@ -274,4 +275,8 @@ fn latest(replicas: &ByShard<Replica>) -> Option<Millis> {
 /// bytes for the first hours.
 const fn first_request(started: Millis) -> u64 {
     (started.0 % (1 << 25)) << 10
+}
+
+fn unlinked_peers(membership: &Membership, config: &Config) -> BTreeMap<NodeId, Peer> {
+    membership.others(config.me).into_iter().map(|id| (id, Peer::default())).collect()
 }

@@ -494,11 +494,10 @@ fn small_commands_work_or_say_why_not() {
     }
 }
 
-/// The first differs from Redis, as `docs/redis/` says.
 #[test]
 fn a_watch_compares_versions() {
     for (lines, expected) in [
-        ("ZADD k 1 m;WATCH k;ZADD k 1 m;MULTI", "*-1\\r\\n"),
+        ("ZADD k 1 m;WATCH k;ZADD k 1 m;MULTI", "*0\\r\\n"),
         ("SETBIT k 1 1;WATCH k;SETBIT k 1 1;MULTI", "*0\\r\\n"),
         ("WATCH k;SET k 1;DEL k;MULTI", "*-1\\r\\n"),
         ("WATCH k;SET k 1;DEL k;UNWATCH;WATCH k;SET other 1;MULTI", "*0\\r\\n"),

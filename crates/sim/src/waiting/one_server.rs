@@ -158,3 +158,28 @@ fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
 fn a_pop_behind_its_own_push_does_not_overtake_a_waiter() {
     check(pipelined_pop, 6, &[]);
 }
+
+fn watched_members(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut Load::start(seed, &setup);
+    let [watcher, writer] = &mut [0, 1].map(|at| load.connect(at).connection);
+    for (key, writes, expected) in [
+        ("z", &["ZADD z 1 a 2 b"][..], "nil"),
+        ("z", &["ZADD z 1 a", "ZADD z 1 a 2 b"], "[PONG]"),
+        ("z", &["ZADD z 1 a", "ZADD z 5 a", "ZADD z 1 a", "ZADD z 1 a"], "nil"),
+        ("s", &["SADD s a b"], "nil"),
+        ("s", &["SADD s a", "SADD s a b"], "[PONG]"),
+        ("s", &["SREM s a", "SADD s a", "SADD s a"], "nil"),
+    ] {
+        expect(load, watcher, &format!("WATCH {key}"), "OK")?;
+        writes.iter().for_each(|line| drop(ask(load, writer, line)));
+        ask_all(load, watcher, &["MULTI".into(), "PING".into()]);
+        expect(load, watcher, "EXEC", expected).map_err(|text| format!("{writes:?}: {text}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn adding_a_member_as_it_is_aborts_no_transaction() {
+    check(watched_members, 3, &[]);
+}
