@@ -97,3 +97,55 @@ fn waiters_for_two_keys_are_served_in_order_and_named_in_the_slow_log() {
     }
     assert!(say(client, "SLOWLOG GET 3").contains("bzmpop"));
 }
+
+#[test]
+fn a_parameter_takes_effect_or_is_refused() {
+    let node = start::lone("flush = 'periodic'");
+    let [admin, idle, listener] = &mut [1; 3].map(|id| node.client(id));
+    assert_eq!(say(admin, "CONFIG GET appendfsync"), "appendfsync everysec");
+    say(admin, "CONFIG SET appendonly yes lazyfree-lazy-expire yes");
+    for pair in [["appendfsync", "always"], ["min-slaves-to-write", "1"], ["maxclients", "999999"]]
+    {
+        let reply = admin.call(&[["CONFIG", "SET"], pair].concat()).unwrap();
+        assert!(reply.is_error() && text(&reply).contains('`'), "{pair:?}: {}", text(&reply));
+    }
+    say(listener, "SUBSCRIBE news");
+    say(admin, "CONFIG SET maxclients 3");
+    assert!(text(&node.client(1).receive().unwrap()).contains("max number of clients"));
+    say(admin, "CONFIG SET timeout 2");
+    until("one has gone", TIMEOUT, || {
+        say(admin, "INFO").contains("connected_clients:2").then_some(())
+    });
+    assert!(idle.receive().is_err());
+    assert_eq!(say(admin, "PUBLISH news hello"), "1");
+}
+
+#[test]
+fn monitors_see_the_transactions_that_run_and_subscribers_the_reads_that_miss() {
+    let cluster = start::cluster();
+    let [client, monitor, listener] = &mut [2, 2, 3].map(|id| cluster.client(id));
+    say(client, "CONFIG SET notify-keyspace-events Em");
+    say(listener, "SUBSCRIBE __keyevent@0__:keymiss");
+    for line in
+        ["HSET h f v", "HGET h g", "GET a", "DEL x", "MGET h b", "EVAL redis.call('ttl','c') 0"]
+    {
+        say(client, line);
+    }
+    for key in ["a", "b", "c"] {
+        assert_eq!(
+            flat(&listener.receive().unwrap()),
+            format!("message __keyevent@0__:keymiss {key}")
+        );
+    }
+    say(monitor, "MONITOR");
+    for line in
+        "MULTI,DECR n,DISCARD,WATCH n,SET n 1,MULTI,DECR n,EXEC,MULTI,INCR n,EXEC".split(',')
+    {
+        say(client, line);
+    }
+    for name in "MULTI DISCARD WATCH SET MULTI EXEC MULTI INCR EXEC".split(' ') {
+        assert_eq!(text(&monitor.receive().unwrap()).split('"').nth(1), Some(name));
+    }
+    let spin = "local from = os.clock() while os.clock() - from < 0.05 do end return 1";
+    assert_eq!(text(&client.call(&["EVAL", spin, "0"]).unwrap()), "1");
+}

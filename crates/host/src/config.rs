@@ -18,6 +18,8 @@ pub struct Config {
     pub password: Option<Secret>,
     /// Redis parameters and their values, set at startup.
     pub redis_parameters: Vec<(String, String)>,
+    /// The flush policy, as Redis's `appendfsync` names it.
+    pub appendfsync: &'static str,
     /// How many Redis clients may be connected.
     pub clients_count_max: usize,
     /// How many HTTP connections may be open.
@@ -55,6 +57,7 @@ impl Config {
             members,
             password: None,
             redis_parameters: Vec::new(),
+            appendfsync: "always",
             clients_count_max: 10_000,
             http_count_max: 1_024,
             request_size_max: 64 << 20,
@@ -67,6 +70,17 @@ impl Config {
             log_history_size: Self::LOG_HISTORY_SIZE,
             work_divisor: 1,
         }
+    }
+
+    /// The settings that Redis has too, by its names.
+    pub(crate) fn as_redis_parameters(&self) -> [(&'static str, String); 5] {
+        [
+            ("appendfsync", self.appendfsync.into()),
+            ("client-query-buffer-limit", self.clients_memory.client.to_string()),
+            ("maxclients", self.clients_count_max.to_string()),
+            ("maxmemory-clients", self.clients_memory.all.to_string()),
+            ("proto-max-bulk-len", self.request_size_max.to_string()),
+        ]
     }
 
     pub(crate) fn member(&self, id: NodeId) -> Option<&Member> {

@@ -119,6 +119,8 @@ pub struct ClientHub {
     #[cfg(feature = "mutation")]
     pub mutation: Cell<Option<Mutation>>,
     pub(crate) settings: RefCell<Settings>,
+    /// How many clients the node has room for.
+    pub(crate) clients_limit: Cell<Option<usize>>,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
     sentinel_channels: RefCell<Channels>,
@@ -255,8 +257,40 @@ impl ClientHub {
             SetError::Unknown => "unknown parameter".to_owned(),
             SetError::Refused(why) => why,
         })?;
+        Settings::check_effect(checked.0)?;
         self.apply_settings([checked]);
         Ok(())
+    }
+
+    /// Has parameters show what the node's own settings amount to. `maxclients` cannot exceed that.
+    pub fn show_settings(&self, values: impl IntoIterator<Item = (&'static str, String)>) {
+        self.apply_settings(values);
+        self.clients_limit.set(Some(self.clients_max()));
+    }
+
+    /// Returns how many clients may be connected.
+    #[must_use]
+    pub fn clients_max(&self) -> usize {
+        let set =
+            usize::try_from(self.settings.borrow().number("maxclients")).unwrap_or(usize::MAX);
+        set.min(self.clients_limit.get().unwrap_or(usize::MAX))
+    }
+
+    /// Closes the connections that have been idle for longer than `timeout`, unless they wait.
+    pub fn close_idle(&self, now: Instant) {
+        let timeout_ms = 1_000 * self.settings.borrow().number("timeout").unsigned_abs();
+        if timeout_ms == 0 {
+            return;
+        }
+        for info in self.clients.borrow().values() {
+            if now.since(info.active.get()) > timeout_ms
+                && self.subscription_count(info) == 0
+                && !self.monitors.borrow().contains(&info.id)
+                && !self.waiters.borrow().is_waiting(info.id)
+            {
+                self.add_action(ClientAction::Close(info.id));
+            }
+        }
     }
 
     /// Stores checked parameters, and refreshes the cached values that every command reads.

@@ -67,6 +67,7 @@ struct Holder {
     /// The budget's clock when the connection was last small.
     since: Cell<u64>,
     is_evicted: Cell<bool>,
+    is_spared: Cell<bool>,
     on_evicted: Box<dyn Fn()>,
 }
 
@@ -118,6 +119,7 @@ impl MemoryBudget {
             size: Cell::new(0),
             since: Cell::new(0),
             is_evicted: Cell::new(false),
+            is_spared: Cell::new(false),
             on_evicted: Box::new(on_evicted),
         });
         self.holders.borrow_mut().insert(holder.id, Rc::downgrade(&holder));
@@ -169,7 +171,9 @@ impl MemoryBudget {
     fn victim(&self, asking: &Holder, more: usize) -> Option<Rc<Holder>> {
         let size_of = |one: &Holder| one.size.get() + if one.id == asking.id { more } else { 0 };
         let mut large: Vec<_> = self.holders.borrow().values().filter_map(Weak::upgrade).collect();
-        large.retain(|one| !one.is_evicted.get() && size_of(one) > SMALL_SIZE_MAX);
+        large.retain(|one| {
+            !one.is_evicted.get() && !one.is_spared.get() && size_of(one) > SMALL_SIZE_MAX
+        });
         let mut by_user: BTreeMap<Option<Rc<str>>, usize> = BTreeMap::new();
         for one in &large {
             *by_user.entry(one.user.borrow().clone()).or_default() += size_of(one);
@@ -184,6 +188,11 @@ impl MemoryBudget {
 }
 
 impl Account {
+    /// `CLIENT NO-EVICT`: others make room in its place. Its own limit holds.
+    pub(crate) fn spare(&self, is_spared: bool) {
+        self.0.iter().for_each(|holder| holder.is_spared.set(is_spared));
+    }
+
     /// Raises the limit to that of a user's connection. It stays so after a logout.
     pub fn log_in(&self, user: &str) {
         if let Some(holder) = &self.0 {

@@ -87,6 +87,7 @@ impl Denials {
             created: self.now.date,
             updated: self.now.date,
         };
-        self.guard.log.borrow_mut().add(entry);
+        let count_max = self.hub.settings.borrow().number("acllog-max-len");
+        self.guard.log.borrow_mut().add(entry, count_max.try_into().unwrap_or(usize::MAX));
     }
 }

@@ -256,6 +256,11 @@ impl Session {
         CommandTimer { info: Rc::clone(&self.info), hub: Rc::clone(&self.hub) }
     }
 
+    /// Notes that a wait has ended, so that the connection is not idle since its start.
+    pub fn note_active(&self, now: Instant) {
+        self.info.active.set(now);
+    }
+
     /// Records the start of a command.
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
         self.info.command.set(Some(command));
@@ -349,6 +354,7 @@ impl Session {
         self.info.consistency.set(None);
         self.reads_near = false;
         self.no_touch = false;
+        self.account().spare(false);
         self.on_doubt = OnDoubt::Close;
         self.set_name(&[]);
         self.reply_mode = ReplyMode::On;

@@ -189,6 +189,11 @@ impl Config {
         host::Config {
             password: self.password.clone(),
             redis_parameters: self.redis_parameters.clone(),
+            appendfsync: match self.flush {
+                Flush::Always => "always",
+                Flush::Periodic => "everysec",
+                Flush::Never => "no",
+            },
             clients_count_max: self.clients_count_max,
             request_size_max: self.request_size_max,
             clients_memory: self.clients_memory,

@@ -90,6 +90,7 @@ impl Client {
             // While a retry is in flight, the client keeps its place in the hub.
             (None, Some(_)) if !state.replies.is_in_rounds() => {
                 state.waiting = None;
+                state.session.note_active(clients.shared.platform.now());
                 clients.hub.stop_waiting(self.id);
                 state.end_wait(&clients.shared);
             }

@@ -51,8 +51,7 @@ enum Woken {
 impl Clients {
     /// Serves a new connection, if there is room for it.
     pub(crate) fn admit(self: &Rc<Self>, socket: Box<Socket>, role: PortRole) {
-        let is_full =
-            self.count() + self.handshakes.count() >= self.shared.config.clients_count_max;
+        let is_full = self.count() + self.handshakes.count() >= self.hub.clients_max();
         if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
             socket.reject(b"-ERR max number of clients reached\r\n");
         } else if socket.handshake().is_some() {

@@ -28,6 +28,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
         let now = clients.shared.platform.now();
         clients.maintain_subscriptions(now);
         clients.maintain_subscribers(now);
+        clients.hub.close_idle(now);
         clients.hub.recheck_changed(clients.view().me, now);
         clients.record_usage();
         clients.maintain_cache(&mut clients.shared.node.borrow_mut());

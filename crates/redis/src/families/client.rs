@@ -132,9 +132,8 @@ fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
 
-/// It has no effect: any client can be evicted.
 fn no_evict(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    is_on(request.first_arg())?;
+    request.session.account().spare(is_on(request.first_arg())?);
     request.ok()
 }
 

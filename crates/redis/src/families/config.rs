@@ -5,7 +5,7 @@ use api::{KEYSPACE_COUNT, PortRole};
 use crate::args::{is_keyword, parse_name};
 use crate::families::command_info::HELP;
 use crate::glob;
-use crate::hub::{SetError, Settings, is_cluster_parameter};
+use crate::hub::{ClientHub, SetError, Settings, is_cluster_parameter};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ADMIN, Row, row};
@@ -92,7 +92,11 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             Ok(one) if checked.iter().any(|other| other.0 == one.0) => {
                 refused = refused.or(Some(refuse("duplicate parameter")));
             }
-            Ok(one) => checked.push(one),
+            Ok(one) => {
+                let why = check_change(&request.session.hub, one.0, &one.1).err();
+                refused = refused.or(why.map(|why| refuse(&why)));
+                checked.push(one);
+            }
         }
     }
     if let Some(refusal) = refused {
@@ -104,6 +108,19 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     request.session.hub.apply_settings(checked);
     request.ok()
+}
+
+fn check_change(hub: &ClientHub, name: &str, value: &str) -> Result<(), String> {
+    if let Some(limit) = hub.clients_limit.get().filter(|_| name == "maxclients")
+        && value.parse().is_ok_and(|count: usize| count > limit)
+    {
+        return Err(format!("the setting `clients_count_max` allows {limit}"));
+    }
+    if hub.settings.borrow().get(name) == Some(value) {
+        Ok(())
+    } else {
+        Settings::check_effect(name)
+    }
 }
 
 fn reset_statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

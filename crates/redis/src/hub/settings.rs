@@ -1,8 +1,8 @@
 //! Redis's configuration parameters, for `CONFIG GET` and `CONFIG SET`.
 //!
 //! Each is one line of `settings.txt`: name, kind, default. Values are validated as in Redis and
-//! stored in the form that Redis shows. A parameter's effect, if any, is documented where it is
-//! read; `docs/redis/server.md` lists the parameters that have one.
+//! stored in the form that Redis shows. A parameter that has no effect here cannot be changed,
+//! unless it only tunes Redis's insides; `docs/redis/server.md` lists both kinds.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -17,6 +17,46 @@ const SAMPLES_MAX: u8 = 64;
 
 /// The parameters, one per line.
 const TEXT: &str = include_str!("../settings.txt");
+
+/// The parameters that have an effect at the node that is asked.
+const OF_NODE: [&str; 7] = [
+    "acllog-max-len",
+    "latency-monitor-threshold",
+    "maxclients",
+    "replica-serve-stale-data",
+    "slowlog-log-slower-than",
+    "slowlog-max-len",
+    "tracking-table-max-keys",
+];
+
+/// How the names begin of those that promise a client nothing, whatever their values.
+const TUNING: [&str; 12] = [
+    "active",
+    "aof-",
+    "auto-aof-",
+    "dynamic-hz",
+    "hll-sparse-",
+    "hz",
+    "jemalloc-",
+    "lazyfree-",
+    "list-compress-",
+    "maxmemory-eviction-",
+    "rdb",
+    "sanitize-",
+];
+
+/// What takes the place of others, by how their names begin.
+const REPLACED: [(&str, &str); 9] = [
+    ("append", "the setting `flush`"),
+    ("client-", "the setting `client_memory_max`"),
+    ("loglevel", "the setting `log_level`"),
+    ("maxmemory-clients", "the setting `all_clients_memory_max`"),
+    ("min-replicas-", "`starling keyspace --write LEVEL`"),
+    ("protected-mode", "the setting `auth`"),
+    ("proto-max-", "the setting `request_size_max`"),
+    ("save", "`starling backup`"),
+    ("tls-", "the settings `tls_*`"),
+];
 
 static TABLE: LazyLock<BTreeMap<&'static str, Setting>> = LazyLock::new(|| {
     let all = TEXT.lines().map(|line| {
@@ -140,6 +180,17 @@ impl Settings {
         Ok((name, setting.kind.validate(value).map_err(SetError::Refused)?))
     }
 
+    /// Refuses to change a parameter, by its own name, that would not mean what it does in Redis.
+    pub(crate) fn check_effect(name: &str) -> Result<(), String> {
+        let is_tuning = TUNING.iter().any(|start| name.starts_with(start));
+        if is_cluster_parameter(name) || OF_NODE.contains(&name) || is_tuning {
+            return Ok(());
+        }
+        let other = REPLACED.iter().find(|(start, _)| name.starts_with(start));
+        let hint = other.map(|(_, other)| format!(": use {other}")).unwrap_or_default();
+        Err(format!("it would have no effect in Starling{hint}"))
+    }
+
     /// Stores the result of [`Settings::check`].
     pub(crate) fn keep(&mut self, (name, value): (&'static str, String)) {
         self.changed.insert(name, value);
@@ -181,7 +232,7 @@ impl Settings {
 }
 
 /// Returns whether a parameter, by its own name, holds for the whole cluster: those that decide
-/// what becomes of keys, at whichever node that happens.
+/// what becomes of keys and idle clients, at whichever node that happens.
 #[must_use]
 pub fn is_cluster_parameter(name: &str) -> bool {
     name.contains("-max-listpack-")
@@ -194,6 +245,7 @@ pub fn is_cluster_parameter(name: &str) -> bool {
                 | "lfu-log-factor"
                 | "lfu-decay-time"
                 | "busy-reply-threshold"
+                | "timeout"
                 | "redis-mode"
                 | "sentinel-names"
                 | "set-max-intset-entries"

@@ -6,7 +6,6 @@ use std::collections::VecDeque;
 
 use causality::Millis;
 
-const ENTRIES_COUNT_MAX: usize = 128;
 const TEXT_SIZE_MAX: usize = 1024;
 /// Equal denials within this time are merged.
 const SAME_MS: u64 = 60_000;
@@ -34,7 +33,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(crate) fn add(&mut self, mut entry: Entry) {
+    pub(crate) fn add(&mut self, mut entry: Entry, count_max: usize) {
         // A denied key, or the name of a user that does not exist, can be as long as a request.
         entry.object = entry.object[..entry.object.len().min(TEXT_SIZE_MAX)].to_vec();
         entry.user = entry.user[..entry.user.floor_char_boundary(TEXT_SIZE_MAX)].to_owned();
@@ -52,7 +51,7 @@ impl Log {
         entry.id = self.last_id;
         self.last_id += 1;
         self.entries.push_front(entry);
-        self.entries.truncate(ENTRIES_COUNT_MAX);
+        self.entries.truncate(count_max);
     }
 
     pub(crate) fn clear(&mut self) {

@@ -337,7 +337,7 @@ fn config_answers_patterns() {
     assert!(client.local("CONFIG GET *").starts_with("%196\\r\\n"));
     assert_eq!(
         client.local("CONFIG GET save appendonly"),
-        "%2\\r\\n$10\\r\\nappendonly\\r\\n$2\\r\\nno\\r\\n$4\\r\\nsave\\r\\n$0\\r\\n\\r\\n"
+        "%2\\r\\n$10\\r\\nappendonly\\r\\n$3\\r\\nyes\\r\\n$4\\r\\nsave\\r\\n$0\\r\\n\\r\\n"
     );
 }
 

@@ -4,15 +4,18 @@ use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use host::platform::{Stream, Task};
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::io_threads::IoThreads;
 use super::socket::Socket;
 use crate::log::Log;
 use crate::tls::Tls;
+
+const KEEPALIVE: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 struct ClientStream {
@@ -53,6 +56,9 @@ fn prepare(tcp: &TcpStream) -> io::Result<()> {
     // Unlike a small send buffer, this does not limit the bytes in flight.
     #[cfg(target_os = "linux")]
     let _ = SockRef::from(tcp).set_tcp_notsent_lowat(128 * 1024);
+    // Redis's `tcp-keepalive 300`. A subscriber whose machine has died would count for ever.
+    let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3);
+    SockRef::from(tcp).set_tcp_keepalive(&probes)?;
     tcp.set_nodelay(true)
 }
 
