@@ -149,3 +149,35 @@ fn monitors_see_the_transactions_that_run_and_subscribers_the_reads_that_miss() 
     let spin = "local from = os.clock() while os.clock() - from < 0.05 do end return 1";
     assert_eq!(text(&client.call(&["EVAL", spin, "0"]).unwrap()), "1");
 }
+
+#[test]
+fn info_counts_bytes_hits_and_refusals() {
+    let cluster = start::cluster();
+    let client = &mut cluster.client(2);
+    say(client, "STARLING LEVEL WRITE all");
+    say(client, &format!("SET k {}", "v".repeat(100_000)));
+    for line in ["INFO", "CONFIG RESETSTAT", "MGET a k b k", "EXISTS a", "GET k", "DEL k"] {
+        say(client, line);
+    }
+    assert!(client.call(&["GET"]).unwrap().is_error());
+    let figure = |info: &str, name: &str| -> u64 {
+        info.lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
+            .expect(name)
+    };
+    let info = say(client, "INFO all");
+    for (name, expected) in [
+        ("keyspace_hits", 3..4),
+        ("keyspace_misses", 3..4),
+        ("total_net_input_bytes", 100..200),
+        ("total_net_output_bytes", 300_000..300_200),
+        ("used_memory", 0..1),
+        ("used_memory_peak", 100_000..101_000),
+    ] {
+        assert!(expected.contains(&figure(&info, name)), "{name}: {info}");
+    }
+    assert!(info.contains("cmdstat_get:calls=1,") && info.contains("rejected_calls=1,"), "{info}");
+    until("there is a rate", TIMEOUT, || {
+        (figure(&say(client, "INFO"), "instantaneous_ops_per_sec") > 0).then_some(())
+    });
+}

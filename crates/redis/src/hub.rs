@@ -20,7 +20,7 @@ mod publishing;
 pub(crate) mod settings;
 mod subscribers;
 pub(crate) mod tracking;
-mod usage;
+pub(crate) mod usage;
 mod waiters;
 
 use std::cell::{Cell, RefCell};
@@ -45,7 +45,7 @@ use outage::Outage;
 pub use settings::is_cluster_parameter;
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
-pub use usage::{ExpirySample, ProcessUsage};
+pub use usage::{ExpirySample, ProcessUsage, Traffic, Transfers};
 use waiters::Waiters;
 
 /// An effect on other clients or nodes, performed by the driver.
@@ -104,6 +104,8 @@ pub struct ClientHub {
     pub memory: Rc<MemoryBudget>,
     /// What the node's thread has done for them.
     pub work: Work,
+    /// What has passed through their sockets.
+    pub traffic: Traffic,
     /// How far causal order holds at this node, for `INFO`; the driver keeps it current.
     pub causal_order: Cell<&'static str>,
     /// For `CLUSTER INFO`; the driver sets it before that runs.
@@ -222,6 +224,7 @@ impl ClientHub {
     pub(crate) fn reset_statistics(&self) {
         self.commands_count.set(0);
         self.connections_count.set(0);
+        self.traffic.reset();
         self.usage.evicted_count.set(0);
         self.usage.expired_count_reset.set(self.usage.expired_count.get());
         self.statistics.borrow_mut().reset();

@@ -71,8 +71,8 @@ pub use hub::outage::Outage;
 pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{
-    ClientAction, ClientHub, ExpirySample, Message, ProcessUsage, Push, UnblockReason,
-    is_cluster_parameter,
+    ClientAction, ClientHub, ExpirySample, Message, ProcessUsage, Push, Traffic, Transfers,
+    UnblockReason, is_cluster_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]

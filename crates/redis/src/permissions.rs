@@ -76,6 +76,7 @@ impl Permissions {
 impl Denials {
     /// Records a denial: its reason, object and user.
     pub(crate) fn note(&self, reason: &'static str, object: Vec<u8>, user: String) {
+        *self.hub.statistics.borrow_mut().denials.entry(reason).or_default() += 1;
         let entry = Entry {
             id: 0,
             count: 1,

@@ -223,6 +223,7 @@ impl Client {
                 Err(error) => return Err(error),
             };
             state.replies.sent(count);
+            state.session.hub().traffic.output.note(count);
             self.is_stuck.set(false);
             if count < size || state.replies.output().is_empty() {
                 break;

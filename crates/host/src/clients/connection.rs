@@ -53,6 +53,7 @@ impl Clients {
     pub(crate) fn admit(self: &Rc<Self>, socket: Box<Socket>, role: PortRole) {
         let is_full = self.count() + self.handshakes.count() >= self.hub.clients_max();
         if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
+            self.hub.traffic.rejected_count.update(|count| count + 1);
             socket.reject(b"-ERR max number of clients reached\r\n");
         } else if socket.handshake().is_some() {
             self.shared.platform.spawn(Box::pin(Rc::clone(self).handshake(socket, role)));
@@ -203,6 +204,7 @@ impl Client {
                 let _ = self.socket.try_write(format!("-OOM {}\r\n", OverBudget::All).as_bytes());
             }
         } else if self.state.borrow().replies.is_cut_off() {
+            clients.hub.traffic.cut_off_count.update(|count| count + 1);
             log.info(format_args!("client {id} at {address} was closed: too many unread replies"));
         } else {
             // Commands that were received before the disconnect still run.
@@ -269,6 +271,7 @@ impl Client {
         }
         match self.socket.try_read_buf(&mut arrived.input) {
             Ok(count) => {
+                clients.hub.traffic.input.note(count);
                 self.state.borrow_mut().has_ended = count == 0;
                 Ok(true)
             }

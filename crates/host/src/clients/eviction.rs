@@ -31,6 +31,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
         clients.hub.close_idle(now);
         clients.hub.recheck_changed(clients.view().me, now);
         clients.record_usage();
+        clients.hub.sample_traffic(now);
         clients.maintain_cache(&mut clients.shared.node.borrow_mut());
         clients.deliver();
     }

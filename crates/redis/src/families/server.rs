@@ -10,6 +10,7 @@ use crate::command::{Category, Flag};
 use crate::families::command_info::HELP;
 use crate::hub::appearance::Appearance;
 use crate::hub::command_stats::CommandStats;
+use crate::hub::usage::Totals;
 use crate::hub::{ClientAction, ExpirySample, Kind};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -142,13 +143,13 @@ const SECTIONS: &[Section] = &[
     ("Server", server_lines),
     ("Clients", client_lines),
     ("Memory", memory_lines),
-    // A node accepts clients only after recovery.
-    ("Persistence", |_| vec!["loading:0".into()]),
+    ("Persistence", persistence_lines),
     ("Stats", statistics_lines),
     ("Replication", replication_lines),
     ("CPU", cpu_lines),
     ("Commandstats", command_lines),
     ("Errorstats", error_lines),
+    ("Latencystats", latency_lines),
     ("Cluster", cluster_lines),
     ("Keyspace", keyspace_lines),
 ];
@@ -208,32 +209,67 @@ fn replication_lines(request: &Request<'_, '_>) -> Lines {
 
 fn client_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
+    let clients = hub.clients.borrow();
     vec![
-        format!("connected_clients:{}", hub.clients.borrow().len()),
-        format!("maxclients:{}", hub.settings.borrow().number("maxclients")),
+        format!("connected_clients:{}", clients.len()),
+        format!("maxclients:{}", hub.clients_max()),
         format!("blocked_clients:{}", hub.waiters.borrow().count()),
         format!("tracking_clients:{}", hub.tracking.borrow().trackers.len()),
+        format!(
+            "pubsub_clients:{}",
+            clients.values().filter(|it| hub.subscription_count(it) > 0).count()
+        ),
+        format!("total_blocking_keys:{}", hub.waiters.borrow().keys_count()),
     ]
 }
+
+/// What an empty Redis uses, so that ratios to it are alike.
+const SMALL_SIZE: u64 = 1 << 20;
 
 fn memory_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
     let (settings, scripts) = (hub.settings.borrow(), hub.scripts.borrow());
     let (dataset, limit) = (hub.usage.bytes.get(), settings.number("maxmemory").unsigned_abs());
     let resident = hub.usage.process.get().map_or(dataset, |process| process.resident_size);
+    let peak = hub.usage.peak_bytes.get();
+    let functions = scripts.catalog.known().values().map(|it| it.functions.len());
     vec![
-        format!("used_memory:{resident}"),
-        format!("used_memory_human:{}", human(resident)),
+        // As in Redis, it is what `maxmemory` limits: dashboards divide the one by the other.
+        format!("used_memory:{dataset}"),
+        format!("used_memory_human:{}", human(dataset)),
+        format!("used_memory_peak:{peak}"),
+        format!("used_memory_peak_human:{}", human(peak)),
+        format!("used_memory_peak_perc:{:.2}%", 100.0 * dataset as f64 / peak.max(1) as f64),
         format!("used_memory_rss:{resident}"),
         format!("used_memory_rss_human:{}", human(resident)),
         format!("used_memory_dataset:{dataset}"),
         format!("number_of_cached_scripts:{}", scripts.interpreter.scripts_count()),
+        format!("used_memory_lua:{}", scripts.interpreter.heap_size()),
+        format!("mem_fragmentation_ratio:{:.2}", resident as f64 / dataset.max(SMALL_SIZE) as f64),
+        format!("mem_fragmentation_bytes:{}", i128::from(resident) - i128::from(dataset)),
+        format!("number_of_functions:{}", functions.sum::<usize>()),
         format!("number_of_libraries:{}", scripts.catalog.known().len()),
         format!("mem_clients_normal:{}", hub.memory.size()),
         format!("maxmemory:{}", settings.get("maxmemory").unwrap_or_default()),
         format!("maxmemory_human:{}", human(limit)),
         format!("maxmemory_policy:{}", settings.get("maxmemory-policy").unwrap_or_default()),
     ]
+}
+
+/// Those of a Redis with an append-only file and no dumps. A node accepts clients only after its
+/// recovery, and stops if its log fails.
+fn persistence_lines(_: &Request<'_, '_>) -> Lines {
+    let lines = [
+        "loading:0",
+        "async_loading:0",
+        "rdb_bgsave_in_progress:0",
+        "rdb_saves:0",
+        "aof_enabled:1",
+        "aof_rewrite_in_progress:0",
+        "aof_rewrite_scheduled:0",
+        "aof_last_write_status:ok",
+    ];
+    lines.map(String::from).into()
 }
 
 /// Writes a size as Redis does: `512B`, `1.50M`.
@@ -252,9 +288,22 @@ fn statistics_lines(request: &Request<'_, '_>) -> Lines {
     let count = |kind| hub.channels.borrow().active(kind).len();
     let (hits, misses) = hub.statistics.borrow().hits_and_misses();
     let expired_count = hub.usage.expired_count.get() - hub.usage.expired_count_reset.get();
+    let traffic = &hub.traffic;
+    let kilobytes = |of: fn(&Totals) -> u64| traffic.per_second(of) as f64 / 1024.0;
     let mut lines = vec![
         format!("total_connections_received:{}", hub.connections_count.get()),
         format!("total_commands_processed:{}", hub.commands_count.get()),
+        format!("instantaneous_ops_per_sec:{}", traffic.per_second(|it| it.commands)),
+        format!("total_net_input_bytes:{}", traffic.input.bytes.get()),
+        format!("total_net_output_bytes:{}", traffic.output.bytes.get()),
+        format!("instantaneous_input_kbps:{:.2}", kilobytes(|it| it.input_bytes)),
+        format!("instantaneous_output_kbps:{:.2}", kilobytes(|it| it.output_bytes)),
+        format!("total_reads_processed:{}", traffic.input.count.get()),
+        format!("total_writes_processed:{}", traffic.output.count.get()),
+        format!("rejected_connections:{}", traffic.rejected_count.get()),
+        format!("client_output_buffer_limit_disconnections:{}", traffic.cut_off_count.get()),
+        "latest_fork_usec:0".into(),
+        "total_forks:0".into(),
         format!("keyspace_hits:{hits}"),
         format!("keyspace_misses:{misses}"),
         format!("expired_keys:{expired_count}"),
@@ -265,6 +314,12 @@ fn statistics_lines(request: &Request<'_, '_>) -> Lines {
         format!("pubsubshard_channels:{}", count(Kind::Shard)),
         format!("total_error_replies:{}", hub.statistics.borrow().errors.values().sum::<u64>()),
     ];
+    for (name, reason) in
+        [("auth", "auth"), ("cmd", "command"), ("key", "key"), ("channel", "channel")]
+    {
+        let count = hub.statistics.borrow().denials.get(reason).copied().unwrap_or(0);
+        lines.push(format!("acl_access_denied_{name}:{count}"));
+    }
     lines.extend(hub.tracking.borrow().counts().map(|(name, count)| format!("{name}:{count}")));
     lines
 }
@@ -272,18 +327,35 @@ fn statistics_lines(request: &Request<'_, '_>) -> Lines {
 fn cpu_lines(request: &Request<'_, '_>) -> Lines {
     let Some(time) = request.session.hub.usage.process.get() else { return Vec::new() };
     let line = |mode, ms: u64| format!("used_cpu_{mode}:{}.{:03}000", ms / 1000, ms % 1000);
-    vec![line("sys", time.system_ms), line("user", time.user_ms)]
+    vec![
+        line("sys", time.system_ms),
+        line("user", time.user_ms),
+        line("sys_children", 0),
+        line("user_children", 0),
+    ]
 }
 
 fn command_lines(request: &Request<'_, '_>) -> Lines {
     let all = request.session.hub.statistics.borrow().measured().into_iter();
-    let lines = all.map(|(command, CommandStats { count, micros, failed_count, .. })| {
+    let lines = all.map(|(command, stats)| {
+        let CommandStats { micros, rejected_count, .. } = stats;
+        let count = stats.count - rejected_count;
+        let failed_count = stats.failed_count - rejected_count;
         let (name, hundredths) = (command.full_name(), micros * 100 / count.max(1));
         let mean = format!("{}.{:02}", hundredths / 100, hundredths % 100);
         format!(
             "cmdstat_{name}:calls={count},usec={micros},usec_per_call={mean},\
-             rejected_calls=0,failed_calls={failed_count}"
+             rejected_calls={rejected_count},failed_calls={failed_count}"
         )
+    });
+    lines.collect()
+}
+
+fn latency_lines(request: &Request<'_, '_>) -> Lines {
+    let all = request.session.hub.statistics.borrow().measured().into_iter();
+    let lines = all.map(|(command, stats)| {
+        let parts = [50.0, 99.0, 99.9].map(|it| format!("p{it}={:.3}", stats.percentile(it)));
+        format!("latency_percentiles_usec_{}:{}", command.full_name(), parts.join(","))
     });
     lines.collect()
 }
@@ -313,7 +385,10 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let is_sentinel = request.session.role() == PortRole::Sentinel;
     for &(name, lines) in if is_sentinel { SENTINEL_SECTIONS } else { SECTIONS } {
         // Command statistics are included only on request.
-        if is_all || is_named(name) || (is_default || names.is_empty()) && name != "Commandstats" {
+        if is_all
+            || is_named(name)
+            || (is_default || names.is_empty()) && !matches!(name, "Commandstats" | "Latencystats")
+        {
             let lines: String = lines(request).into_iter().map(|line| line + "\r\n").collect();
             sections.push(format!("# {name}\r\n{lines}"));
         }

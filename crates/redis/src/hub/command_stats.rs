@@ -23,6 +23,19 @@ const ERROR_CODE_SIZE_MAX: usize = 64;
 /// The number of histogram buckets. The last one also counts all longer durations.
 pub(crate) const BUCKETS_COUNT: usize = 32;
 
+/// How the errors begin that Redis counts as `rejected_calls`.
+const REJECTIONS: [&str; 9] = [
+    "BUSY ",
+    "CROSSSLOT",
+    "ERR wrong number of arguments for",
+    "LOADING",
+    "MASTERDOWN",
+    "NOAUTH",
+    "NOPERM",
+    "NOREPLICAS",
+    "OOM",
+];
+
 /// An entry of the slow log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SlowEntry {
@@ -40,7 +53,11 @@ pub(crate) struct CommandStats {
     pub(crate) count: u64,
     pub(crate) micros: u64,
     pub(crate) failed_count: u64,
-    /// How many replies were null or empty.
+    /// Those of the failed ones that were refused before they ran.
+    pub(crate) rejected_count: u64,
+    /// The keys of `MGET` after its first.
+    more_keys_count: u64,
+    /// How many replies were null or empty, or said that there is no key.
     empty_count: u64,
     /// Bucket n counts durations in (2^(n-1), 2^n] microseconds.
     pub(crate) buckets: [u64; BUCKETS_COUNT],
@@ -74,6 +91,8 @@ pub(crate) struct Statistics {
     measured: Vec<(&'static Command, CommandStats)>,
     /// The places in `measured` of the commands that have handlers, by their indexes.
     places: Vec<Option<usize>>,
+    /// By the reason that `ACL LOG` gives.
+    pub(crate) denials: BTreeMap<&'static str, u64>,
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -81,6 +100,51 @@ impl Default for Thresholds {
     fn default() -> Self {
         Self { slow_micros: 10_000, slow_count_max: 128, event_ms: 0 }
     }
+}
+
+impl CommandStats {
+    /// Counts each value and each null in an array.
+    #[inline(never)]
+    fn note_values(&mut self, reply: &[u8]) {
+        let (count, mut at) = number_at(reply, 0);
+        self.more_keys_count += count.saturating_sub(1) as u64;
+        for _ in 0..count {
+            at = match reply.get(at..at + 2) {
+                Some(null @ (b"$-" | b"_\r")) => {
+                    self.empty_count += 1;
+                    at + if null == b"$-" { "$-1\r\n".len() } else { "_\r\n".len() }
+                }
+                Some(_) => {
+                    let (size, start) = number_at(reply, at);
+                    start + size + "\r\n".len()
+                }
+                None => return,
+            };
+        }
+    }
+
+    /// Estimates a percentile of the durations, in microseconds, from within its bucket.
+    pub(crate) fn percentile(&self, percent: f64) -> f64 {
+        let mut rank = self.count as f64 * percent / 100.0;
+        for (index, count) in self.buckets.iter().map(|count| *count as f64).enumerate() {
+            if rank <= count && count > 0.0 {
+                return (1_u64 << index) as f64 * (1.0 + rank / count) / 2.0;
+            }
+            rank -= count;
+        }
+        0.0
+    }
+}
+
+/// Reads the number in the line of a reply at an offset; returns it with the next line's offset.
+#[inline]
+fn number_at(reply: &[u8], mut at: usize) -> (usize, usize) {
+    let mut number = 0;
+    while let Some(digit @ b'0'..=b'9') = reply.get(at + 1) {
+        number = number * 10 + usize::from(digit - b'0');
+        at += 1;
+    }
+    (number, at + 3)
 }
 
 impl Statistics {
@@ -114,11 +178,15 @@ impl Statistics {
             // The pieces of a dump begin with any byte.
             [b'-', ..] if command.name != "sync" => {
                 measured.failed_count += 1;
+                let is_rejected = REJECTIONS.iter().any(|it| reply[1..].starts_with(it.as_bytes()));
+                measured.rejected_count += u64::from(is_rejected);
                 self.count_error(reply);
             }
             [b'_', ..] | [b'$' | b'*', b'-', ..] | [b'*' | b'%' | b'~', b'0', ..] => {
                 measured.empty_count += 1;
             }
+            [b':', b'0', ..] if command.name == "exists" => measured.empty_count += 1,
+            [b'*', ..] if command.name == "mget" => measured.note_values(reply),
             _ => {}
         }
         let took_ms = micros / 1000;
@@ -153,7 +221,10 @@ impl Statistics {
         };
         let reads = self.measured.iter().filter(|(command, _)| is_read(command));
         reads.fold((0, 0), |(hits, misses), (_, it)| {
-            (hits + it.count - it.failed_count - it.empty_count, misses + it.empty_count)
+            (
+                hits + it.count + it.more_keys_count - it.failed_count - it.empty_count,
+                misses + it.empty_count,
+            )
         })
     }
 
@@ -213,6 +284,7 @@ impl Statistics {
     /// Resets the command and error statistics.
     pub(crate) fn reset(&mut self) {
         self.measured.clear();
+        self.denials.clear();
         self.places.clear();
         self.errors.clear();
     }

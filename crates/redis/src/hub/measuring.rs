@@ -24,6 +24,12 @@ impl ClientHub {
             }
         }
         self.usage.bytes.set(bytes);
+        self.usage.peak_bytes.update(|peak| peak.max(bytes));
+    }
+
+    /// Notes the totals from which `INFO` has its rates. It is due several times a second.
+    pub fn sample_traffic(&self, now: Instant) {
+        self.traffic.sample(now, self.commands_count.get());
     }
 
     /// Refreshes the statistics that only `INFO` needs, unless they are recent.

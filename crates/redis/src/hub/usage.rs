@@ -2,7 +2,8 @@
 //!
 //! Nothing is evicted unless `maxmemory` and `maxmemory-policy` ask for it, as in Redis.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 
 use api::CacheSettings;
 use causality::Instant;
@@ -39,8 +40,87 @@ pub(crate) struct Usage {
     pub(super) measured: Cell<Option<Instant>>,
     pub(super) cache: Cell<CacheSettings>,
     pub(crate) bytes: Cell<u64>,
+    pub(crate) peak_bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
     /// The expired keys since the start, and what that was at the last `CONFIG RESETSTAT`.
     pub(crate) expired_count: Cell<u64>,
     pub(crate) expired_count_reset: Cell<u64>,
+}
+
+/// What the connections of a node have done since `CONFIG RESETSTAT`. The driver counts.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    /// Reads of sockets.
+    pub input: Transfers,
+    /// Writes to them.
+    pub output: Transfers,
+    /// Connections beyond `maxclients`.
+    pub rejected_count: Cell<u64>,
+    /// Connections that were closed for too many unread replies.
+    pub cut_off_count: Cell<u64>,
+    /// The oldest first.
+    samples: RefCell<VecDeque<(Instant, Totals)>>,
+}
+
+/// Calls that have moved bytes.
+#[derive(Debug, Default)]
+pub struct Transfers {
+    pub(crate) count: Cell<u64>,
+    pub(crate) bytes: Cell<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) commands: u64,
+    pub(crate) input_bytes: u64,
+    pub(crate) output_bytes: u64,
+}
+
+/// Rates are over about this long, as in Redis.
+const RATE_MS: u64 = 1_600;
+
+impl Transfers {
+    /// Counts one.
+    #[inline]
+    pub fn note(&self, size: usize) {
+        self.count.update(|count| count + 1);
+        self.bytes.update(|bytes| bytes + size as u64);
+    }
+}
+
+impl Traffic {
+    pub(super) fn sample(&self, now: Instant, commands: u64) {
+        let mut samples = self.samples.borrow_mut();
+        while samples.get(1).is_some_and(|(at, _)| now.since(*at) >= RATE_MS) {
+            samples.pop_front();
+        }
+        let input_bytes = self.input.bytes.get();
+        samples.push_back((
+            now,
+            Totals { commands, input_bytes, output_bytes: self.output.bytes.get() },
+        ));
+    }
+
+    pub(crate) fn per_second(&self, of: fn(&Totals) -> u64) -> u64 {
+        let samples = self.samples.borrow();
+        let Some(((start, first), (end, last))) = samples.front().zip(samples.back()) else {
+            return 0;
+        };
+        (of(last) - of(first)) * 1_000 / end.since(*start).max(1)
+    }
+
+    pub(super) fn reset(&self) {
+        let Self { input, output, rejected_count, cut_off_count, samples } = self;
+        for count in [
+            &input.count,
+            &input.bytes,
+            &output.count,
+            &output.bytes,
+            rejected_count,
+            cut_off_count,
+        ] {
+            count.set(0);
+        }
+        samples.borrow_mut().clear();
+    }
 }

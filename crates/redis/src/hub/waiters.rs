@@ -95,6 +95,11 @@ impl Waiters {
         self.of_client.len()
     }
 
+    /// Counts the keys that they wait for.
+    pub(crate) fn keys_count(&self) -> usize {
+        self.local.len()
+    }
+
     /// Returns whether there are no known waiters.
     pub(crate) fn is_empty(&self) -> bool {
         self.local.is_empty() && self.remote.is_empty()

@@ -302,11 +302,12 @@ fn info_returns_the_requested_sections() {
         usize::BITS
     );
     let rest = "\r\n# Clients\r\nconnected_clients:1\r\nmaxclients:10000\r\n\
-                blocked_clients:0\r\ntracking_clients:0\r\n\r\n# Persistence\r\nloading:0\r\n\r\n\
+                blocked_clients:0\r\ntracking_clients:0\r\npubsub_clients:0\r\n\
+                total_blocking_keys:0\r\n\r\n\
                 # Replication\r\nrole:master\r\n\
                 connected_slaves:0\r\ncausal_order:cluster\r\n\r\n\
                 # Cluster\r\ncluster_enabled:1\r\n";
-    let most = "INFO server clients persistence replication cluster";
+    let most = "INFO server clients replication cluster";
     check_text(most, &format!("{server}{rest}"));
     for all in ["INFO", "INFO everything"] {
         let told = client.local(all);
@@ -316,11 +317,7 @@ fn info_returns_the_requested_sections() {
     }
     assert!(client.local("INFO stats").contains("total_commands_processed:3\\r\\n"));
     check_text("INFO SERVER", &server);
-    check_text(
-        "INFO cluster persistence",
-        "# Persistence\r\nloading:0\r\n\r\n# Cluster\r\n\
-        cluster_enabled:1\r\n",
-    );
+    check_text("INFO cluster errorstats", "# Errorstats\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n");
     check_text("INFO keyspace", "# Keyspace\r\n");
     assert_eq!(client.local("INFO nothing"), "$0\\r\\n\\r\\n");
 }
