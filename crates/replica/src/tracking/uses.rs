@@ -75,6 +75,9 @@ struct Entry {
 }
 
 impl Entry {
+    /// Its time is in no period of reports, and has not begun to decay.
+    const UNUSED: Self = Self::new(Millis(u64::MAX), FREQUENCY_FIRST);
+
     const fn new(Millis(at): Millis, frequency: u8) -> Self {
         let [at @ .., _, _] = at.to_le_bytes();
         Self { at, frequency, is_given: false }
@@ -101,16 +104,18 @@ impl Default for Uses {
 
 impl Uses {
     /// Notes a use of the key with a hash.
+    #[inline]
     pub fn note(&mut self, hash: u64, now: Millis, rules: UseRules) {
         let id = id_of(hash);
-        let Some(entry) = self.entries.get_mut(&id) else { return self.add(id, now, rules) };
-        let mut frequency = entry.frequency;
+        let entry = self.entries.entry(id).or_insert(Entry::UNUSED);
+        let before = *entry;
+        *entry = Entry::new(now, before.frequency);
         if let Some(Frequencies { log_factor, .. }) = rules.frequencies {
-            frequency = entry.frequency_at(now, rules);
-            let odds = u64::from(frequency.saturating_sub(FREQUENCY_FIRST)) * u64::from(log_factor);
-            frequency = frequency.saturating_add((self.rng.u64(0..=odds) == 0).into());
+            let count = before.frequency_at(now, rules);
+            let odds = u64::from(count.saturating_sub(FREQUENCY_FIRST)) * u64::from(log_factor);
+            entry.frequency = count.saturating_add((self.rng.u64(0..=odds) == 0).into());
         }
-        let before = std::mem::replace(entry, Entry::new(now, frequency));
+        let frequency = entry.frequency;
         // A counter rises a dozen times in a thousand uses, and a burst may be a key's last.
         if rules.is_reported
             && (before.at().0 / REPORT_PERIOD_MS != now.0 / REPORT_PERIOD_MS
@@ -121,14 +126,6 @@ impl Uses {
     }
 
     #[inline(never)]
-    fn add(&mut self, id: u32, now: Millis, rules: UseRules) {
-        let frequency = FREQUENCY_FIRST + u8::from(rules.frequencies.is_some());
-        self.entries.insert(id, Entry::new(now, frequency));
-        if rules.is_reported {
-            self.report(id, frequency);
-        }
-    }
-
     fn report(&mut self, id: u32, frequency: u8) {
         if self.report.len() < REPORT_SIZE_MAX {
             let [a, b, c, d] = id.to_le_bytes();
