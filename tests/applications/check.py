@@ -314,6 +314,26 @@ def moves(run, how):
     return f"moved in {there}, and back in {writes_at(PORT)}"
 
 
+def balanced(run):
+    """Socket.IO and BullMQ behind a round-robin HAProxy, with and without the first primary."""
+    def is_listening():
+        with contextlib.suppress(redis.RedisError), redis.Redis("127.0.0.1", PORT + 6) as client:
+            return client.ping()
+
+    run.start_cluster()
+    run.spawn("haproxy", ["haproxy", "-db", "-f", SOURCES / "round-robin.cfg"], PORT)
+    run.wait("HAProxy listens", is_listening)
+    run.clients.append(run.spawn("client", ["node", SOURCES / "with_balancer.cjs"], PORT + 6))
+    for verb in (None, "kill", "start"):
+        if verb:
+            run.control(verb)
+        run.feed(10)
+        run.wait_for_answers()
+    require(len(set(run.noted("node"))) == 3, "the clients were not at all nodes")
+    require(not run.noted("unanswered"), "a request has failed")
+    return "each server found all sockets, and the queue all workers"
+
+
 def lock(run):
     run.begin(["python", SOURCES / "with_lock.py"])
     run.kill_primary()
@@ -354,6 +374,7 @@ SIDEKIQ_WORKER = ["sidekiq", "--require", SOURCES / "with_sidekiq.rb", "--concur
 PROGRAMS = {
     "celery": lambda run: plain_queue(run, "with_celery.py", CELERY_WORKER),
     "bull": lambda run: node_queue(run, "with_bull.cjs"),
+    "balanced": balanced,
     "lock": lock,
     "limiter": limiter,
     "rq": lambda run: plain_queue(run, "with_rq.py", ["rq", "worker"]),
