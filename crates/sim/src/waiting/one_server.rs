@@ -62,6 +62,7 @@ fn subscribers(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn every_node_counts_the_subscribers_of_all_that_it_reaches() {
     check(subscribers, 9, &[H::SubscribedBeforePeersKnow, H::SubscriberGapIgnored]);
 }
@@ -100,6 +101,7 @@ fn clients(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn client_commands_reach_the_connections_of_all_nodes() {
     check(clients, 3, &[]);
 }
@@ -136,6 +138,7 @@ fn own_writes(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_invalidation_is_not_later_than_the_reply_to_its_write() {
     check(own_writes, 6, &[H::InvalidatedAfterAllReplies]);
 }
@@ -155,6 +158,7 @@ fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_pop_behind_its_own_push_does_not_overtake_a_waiter() {
     check(pipelined_pop, 6, &[]);
 }
