@@ -254,6 +254,24 @@ fn a_blocked_client_pops_nothing_while_writes_are_paused() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
+fn a_frozen_node_does_not_begin_a_pause_that_is_over() {
+    let up = start::up(&["--nodes", "3"]);
+    let mut client = up.client(3);
+    assert!(client.set("k", "v"));
+    up.order(&["pause", "3"]);
+    assert_eq!(ask(&mut up.client(1), "CLIENT PAUSE 2000"), "OK");
+    sleep(Duration::from_millis(1_500));
+    up.order(&["resume", "3"]);
+    sleep(Duration::from_millis(100));
+    let since = now();
+    assert_eq!(ask(&mut client, "PING"), "PONG");
+    let took = now() - since;
+    assert!(took < Duration::from_secs(1), "{took:?}");
+    up.stop();
+}
+
+#[test]
 fn a_write_in_doubt_ends_its_connection_after_the_replies_before_it() {
     let up = start::up(&["--nodes", "3"]);
     let mut client = up.client(1);

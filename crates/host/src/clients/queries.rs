@@ -4,6 +4,7 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use causality::SKEW_BOUND_MS;
 use codec::Coded as _;
 use redis::{ClientOrder, FoundClients, Liveness, Now, Query, Session, UsersChange};
 use resp::Writer;
@@ -165,7 +166,8 @@ impl Clients {
         self.shared.room_for_client_query().await;
         let mut found = order.run(&self.hub, self.shared.platform.now());
         self.deliver();
-        let query = json!({ "what": "clients", "order": order.to_bytes() });
+        let time = self.shared.now().time;
+        let query = json!({ "what": "clients", "order": order.to_bytes(), "time": time.0 });
         let have_all_answered = |answers: &BTreeMap<_, _>| {
             let view = self.view();
             let mut up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
@@ -184,7 +186,15 @@ impl Clients {
 
     fn run_for_peer(&self, query: &Value) -> Option<Value> {
         let order = ClientOrder::from_bytes(&Vec::deserialize(&query["order"]).ok()?).ok()?;
-        let FoundClients { count, lines } = order.run(&self.hub, self.shared.platform.now());
+        let now = self.shared.now();
+        let age_ms = now.time.0.saturating_sub(query["time"].as_u64()?);
+        // This node was frozen, and the client has its reply: the order would hit newer
+        // connections, or begin a pause that is over. A late `UNPAUSE` is still needed.
+        let is_late = Duration::from_millis(age_ms.saturating_sub(SKEW_BOUND_MS)) > REPORT_TIMEOUT;
+        if is_late && !matches!(order, ClientOrder::Unpause | ClientOrder::List(_)) {
+            return Some(json!([0, ""]));
+        }
+        let FoundClients { count, lines } = order.run(&self.hub, now.instant);
         // Escapes can double its size.
         (lines.len() < ANSWER_SIZE_MAX / 2).then(|| json!([count, lines]))
     }
