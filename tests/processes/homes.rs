@@ -209,6 +209,11 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
                 ask(client, &format!("SET {counter}:{page} from{node} EX 600"));
             }
         }
+        // New rate limiters, beside the version in Django's keys.
+        for user in 0..20 {
+            ask(client, &format!("INCR limit:{user}"));
+            ask(client, &format!("SET :1:page:{user} from{node}"));
+        }
         for line in ["SELECT 1", &format!("{script} {node}"), "SELECT 2"] {
             ask(client, line);
         }
@@ -220,6 +225,26 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
         Some(status(&up)).filter(|it| it.contains("db1 HOME") && it.contains("db2 HOME"))
     });
     assert!(!said.contains("db0 HOME"), "{said}");
+    up.stop();
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn an_id_is_noticed_when_its_key_arrives_before_it_is_used() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let mut slow = up.client(2);
+    for id in 1..=2 {
+        ask(&mut slow, "INCR id");
+        ask(&mut slow, &format!("SET order:{id} slow"));
+    }
+    expect_soon(&up, 1, "GET id", "2");
+    up.order(&["cut", "dc1", "dc2"]);
+    assert_eq!([ask(&mut up.client(1), "INCR id"), ask(&mut slow, "INCR id")], ["3", "3"]);
+    ask(&mut up.client(1), "SET order:3 quick");
+    up.order(&["heal"]);
+    expect_soon(&up, 2, "GET order:3", "quick");
+    ask(&mut slow, "SET order:3 slow");
+    until("it is named", TIMEOUT, || status(&up).contains("db0 HOME").then_some(()));
     up.stop();
 }
 

@@ -110,7 +110,7 @@ pub(crate) fn note_ids(cx: &mut Context, sum: Option<i64>, ops: &[OwnedOp]) {
     }
     match sum.and_then(|sum| Some((ops.iter().find(|op| ids::is_increment(op))?, sum))) {
         Some((increment, sum)) => cx.handouts.ids.note_sum(increment, sum.unsigned_abs()),
-        None => cx.handouts.ids.note_write(ops),
+        None => cx.handouts.ids.note_write(&cx.topology, ops),
     }
 }
 

@@ -79,7 +79,9 @@ impl fmt::Display for ClusterNotice {
                 let (name, key) = (keyspace_name(*keyspace), key.escape_ascii());
                 match what {
                     Handout::Element => write!(f, "an element of \"{key}\" in {name} was popped")?,
-                    Handout::Id => write!(f, "the id in \"{key}\" of {name} came from INCR")?,
+                    Handout::Id => {
+                        write!(f, "the id in \"{key}\" of {name} came from INCR or HINCRBY")?;
+                    }
                 }
                 write!(
                     f,

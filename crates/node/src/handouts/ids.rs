@@ -5,7 +5,8 @@
 //!
 //! - most of the counter's sums here soon appear in the name of a new key;
 //! - another datacenter increments it too;
-//! - that one has put something else into such a key, without knowing that it was created here.
+//! - that one has put something else into such a key, without knowing that it was created here;
+//!   or it was quicker, and this node overwrites what it has created.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +16,16 @@ use cells::{OwnedBody, OwnedCellAddress, OwnedOp};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::cluster::topology::Topology;
+
 /// For how many sums a key is expected at a time.
 const SUMS_COUNT: usize = 256;
 const COUNTERS_COUNT_MAX: usize = 4_096;
 const KEYS_COUNT_MAX: usize = 4_096;
 /// A counter with fewer sums, and no key, is the first to be forgotten.
 const FEW_COUNT: u64 = 16;
+/// How many of its sums must have become keys before an overwrite counts against a counter.
+const OVERWRITING_COUNT_MIN: u64 = 3;
 /// How many cells of a new key are compared.
 const CELLS_COUNT: usize = 8;
 
@@ -45,9 +50,24 @@ struct Counter {
     last_sum: u64,
     sums_count: u64,
     keys_count: u64,
+    /// Whether a key had a sum for its only number, unlike `:1:page:7`.
+    has_clear_key: bool,
     is_shared: bool,
     /// It may arrive before the increment, if that is of another shard.
     collision: Option<Box<Collision>>,
+}
+
+impl Counter {
+    fn note_collision(&mut self, cell: &OwnedCellAddress, other: NodeId) {
+        let count = self.collision.as_ref().map_or(0, |it| it.count) + 1;
+        self.collision = Some(Collision { cell: cell.clone(), other, count }.into());
+    }
+
+    const fn gives_ids(&self) -> bool {
+        // Every new rate limiter gives 1 and 2, and so do the versions in the keys of a cache.
+        let is_chance = self.last_sum <= 2 && !self.has_clear_key;
+        2 * self.keys_count > self.sums_count && !is_chance
+    }
 }
 
 #[derive(Debug)]
@@ -88,20 +108,32 @@ impl Ids {
     }
 
     /// Looks at the operations of any other write here.
-    pub(super) fn note_write(&mut self, ops: &[OwnedOp]) {
-        let is_new = |op: &OwnedOp| op.removed.is_empty();
-        let Some(first) = ops.first().filter(|_| !self.is_empty() && ops.iter().all(is_new)) else {
+    pub(super) fn note_write(&mut self, topology: &Topology, ops: &[OwnedOp]) {
+        let is_insert = |op: &&OwnedOp| matches!(op.body, OwnedBody::Insert { .. });
+        let Some(first) = ops.iter().find(is_insert).filter(|_| !self.is_empty()) else { return };
+        let overwritten = ops.iter().find_map(|op| Some(op.removed.first()?.actor.node()));
+        if overwritten.is_some_and(|node| topology.is_near(node)) {
             return;
-        };
+        }
         let words = first.cell.key.split(|byte| !byte.is_ascii_digit());
-        for number in words.filter_map(|word| str::from_utf8(word).ok()?.parse().ok()) {
+        let numbers = words.filter_map(|word| str::from_utf8(word).ok()?.parse().ok());
+        for number in numbers.clone() {
             let Some(sum) = self.sums[slot_of(number)].take_if(|it| it.value == number) else {
                 continue;
             };
             let Some(counter) = self.counters.get_mut(&sum.counter) else { continue };
             counter.keys_count += 1;
+            counter.has_clear_key |= numbers.clone().count() == 1;
             // A loop over numbered keys may trail a counter of its requests, and never catches up.
-            if counter.last_sum == number && self.created.len() < KEYS_COUNT_MAX {
+            if counter.last_sum != number {
+                continue;
+            }
+            if let Some(other) = overwritten {
+                // A cache overwrites all the time, so one match says little.
+                if counter.keys_count >= OVERWRITING_COUNT_MIN {
+                    counter.note_collision(&first.cell, other);
+                }
+            } else if self.created.len() < KEYS_COUNT_MAX {
                 let contents = ops.iter().filter_map(hash_of_content).take(CELLS_COUNT).collect();
                 let created = Created { counter: sum.counter, time: first.time, contents };
                 self.created.insert(first.cell.borrow().key.hash(), created);
@@ -122,9 +154,7 @@ impl Ids {
             && hash_of_content(op).is_some_and(|content| !created.contents.contains(&content))
             && let Some(counter) = self.counters.get_mut(&created.counter)
         {
-            let count = counter.collision.as_ref().map_or(0, |it| it.count) + 1;
-            let collision = Collision { cell: op.cell.clone(), other: op.dot.actor.node(), count };
-            counter.collision = Some(collision.into());
+            counter.note_collision(&op.cell, op.dot.actor.node());
             self.created.remove(&key);
         }
     }
@@ -140,7 +170,7 @@ impl Ids {
     /// Takes the collisions of the counters that give out ids.
     pub(super) fn take_collisions(&mut self) -> Vec<Collision> {
         let shared = self.counters.values_mut().filter(|it| it.is_shared);
-        let of_ids = shared.filter(|it| 2 * it.keys_count > it.sums_count);
+        let of_ids = shared.filter(|it| it.gives_ids());
         of_ids.filter_map(|it| Some(*it.collision.take()?)).collect()
     }
 }
