@@ -188,7 +188,8 @@ impl Primaries {
             let is_promised = term == state.term;
             // Terms are ordered by count and then by node, so two candidates never share one.
             let may_promise = is_eligible && term > state.term && state.may_vote_for(cx, from);
-            if knows_own_votes && (is_promised || may_promise) {
+            let wins_tie = wins_tie(cx, state, shard, term);
+            if knows_own_votes && (is_promised || may_promise && !wins_tie) {
                 if let Role::Candidate { count, .. } = &state.role {
                     given_up.entry(*count).or_default().insert(shard);
                 }
@@ -344,6 +345,14 @@ impl Primaries {
         self.update_lease(cx, shard);
         self.update_tenure_end(cx);
     }
+}
+
+/// Whether this node has stood at the same moment as a rival, and ranks before it. If both gave
+/// way, they would start over together, and could meet again in every round.
+fn wins_tie(cx: &Context, state: &ShardPrimary, shard: u16, rival: Term) -> bool {
+    let mut earlier = cx.topology.candidates(shard).iter().take_while(|node| **node != rival.node);
+    matches!(state.role, Role::Candidate { count, .. } if count == rival.count)
+        && earlier.any(|node| *node == cx.config.me)
 }
 
 fn request_votes(cx: &mut Context, count: u64, shards: &ShardSet) {
