@@ -426,6 +426,10 @@ pub enum Mutation {
     BatchForgottenEarly,
     /// A new leader answers reads before the proposal that it has found is decided.
     ReadBeforeTakeover,
+    /// Two candidates that have stood together vote for each other.
+    RivalsBothGiveWay,
+    /// A candidate whose turn has come stands only at its next periodic work.
+    TurnAwaitsTick,
     /// A node that loses its majority runs the calls that it was sent for the primary.
     ParkedRunUnordered,
     /// Writes run in place until the turn ends, also when the lease has run out.

@@ -167,6 +167,8 @@ pub(crate) struct Primaries {
     slow_elections_count: u32,
     /// When a winner that is catching up next asks for its votes again.
     next_reminder: Instant,
+    /// When this node may next ask for votes, if it waits for that.
+    next_turn: Option<Instant>,
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
     /// By node, when the latest claim that it has confirmed was made.
@@ -325,7 +327,8 @@ impl Primaries {
     /// Sets when the periodic work is due next: soon while calls wait for a primary.
     pub(crate) fn schedule(&mut self, now: Instant, do_calls_wait: bool) {
         let is_busy = do_calls_wait || !self.fetches.is_empty();
-        self.next_tick = now.plus(if is_busy { BUSY_MS } else { IDLE_MS }).min(self.next_claim);
+        let tick = now.plus(if is_busy { BUSY_MS } else { IDLE_MS });
+        self.next_tick = tick.min(self.next_claim).min(self.next_turn.unwrap_or(tick));
     }
 
     /// Notes that a call waits for a primary.

@@ -228,6 +228,24 @@ fn single_fault(seed: u64, mutation: Option<M>) -> Checked {
     load.run_for(span_ms + 2_000)
 }
 
+/// The primary freezes while no client hurries the others. The next in rank succeeds it in its
+/// turn, and at the first attempt. In odd seeds delays vary so much that requests for votes cross.
+fn succession(seed: u64, mutation: Option<M>) -> Checked {
+    let delay_ms = if seed % 2 == 1 { 48 } else { 1 };
+    let setup = Setup { near: Delay::between(1, delay_ms), ..few_shards(3, mutation) };
+    let mut load = Load::start(seed, &setup);
+    let term_at = |load: &Load<'_>, at: usize| load.world.machines[at].node()?.own_term(0);
+    let leading = (0..3).find_map(|at| Some((at, term_at(&load, at)?)));
+    let (primary, term) = leading.ok_or("there is no primary")?;
+    load.world.inject(Fault::Pause { node: primary, span_ms: 10_000 }.into());
+    // The silence, one turn, and five messages: the last claim, the vote, and the fetch.
+    load.world.run_for(1_000 + 50 + 5 * (delay_ms + 1));
+    match term_at(&load, usize::from(primary == 0)) {
+        Some(next) if next == term + 1 => Ok(()),
+        next => Err(format!("term {term} is followed by {next:?}")),
+    }
+}
+
 /// The first node catches up, with one primary or with many.
 fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
     let coordination =
@@ -434,6 +452,12 @@ fn a_node_that_catches_up_slowly_takes_nothing_over() {
 #[ignore = "runs in CI"]
 fn a_node_that_catches_up_slowly_delays_no_election() {
     check(fault_during_return, 3, &[M::LaggardStands, M::HeartbeatsQueued]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn the_next_in_rank_is_elected_in_its_turn_and_at_the_first_attempt() {
+    check(succession, 128, &[M::TurnAwaitsTick, M::RivalsBothGiveWay]);
 }
 
 #[test]

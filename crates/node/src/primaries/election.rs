@@ -14,8 +14,8 @@ use smallvec::smallvec;
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near, near_peers,
-    send_message,
+    IDLE_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near,
+    near_peers, send_message,
 };
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
@@ -44,6 +44,7 @@ const ALL_ANSWERS_MS: u64 = 200;
 impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
+        self.next_turn = None;
         self.lead_without_stragglers(cx);
         self.time_out_elections(cx);
         self.remind_voters(cx);
@@ -51,10 +52,7 @@ impl Primaries {
             return;
         }
         let me = cx.config.me;
-        let is_open =
-            |state: &ShardPrimary| matches!(state.role, Role::Owner) && state.may_vote_for(cx, me);
-        let stands = |shard: &u16| cx.serves(*shard) && self.is_my_turn(cx, *shard);
-        let shards: ShardSet = self.shards_where(is_open).iter().filter(stands).collect();
+        let shards = self.take_turns(cx);
         if shards.is_empty() {
             return;
         }
@@ -70,9 +68,30 @@ impl Primaries {
         self.count_votes(cx, &shards);
     }
 
-    /// Whether the higher-ranked candidates have had their time to ask for votes.
-    fn is_my_turn(&self, cx: &Context, shard: u16) -> bool {
-        let Some(state) = self.state(shard) else { return false };
+    /// Returns the shards in which this node's turn has come, and notes when the next one does.
+    /// The periodic work alone is too coarse for the stagger.
+    fn take_turns(&mut self, cx: &Context) -> ShardSet {
+        let mut shards = ShardSet::default();
+        let mut next_turn: Option<Instant> = None;
+        for (shard, state) in self.numbered() {
+            let is_open = state.may_vote_for(cx, cx.config.me);
+            let opens_soon = is_open || state.free_from(cx) <= cx.now.plus(IDLE_MS);
+            if !matches!(state.role, Role::Owner) || !opens_soon || !cx.serves(shard) {
+                continue;
+            }
+            let turn = self.turn_in(cx, shard, state);
+            if cx.now < turn {
+                next_turn = Some(next_turn.map_or(turn, |next| next.min(turn)));
+            } else if is_open {
+                shards.insert(shard);
+            }
+        }
+        self.next_turn = next_turn.filter(|_| !cx.is_mutated(Mutation::TurnAwaitsTick));
+        shards
+    }
+
+    /// When the higher-ranked candidates have had their time to ask for votes.
+    fn turn_in(&self, cx: &Context, shard: u16, state: &ShardPrimary) -> Instant {
         let (me, is_behind) = (cx.config.me, |node| self.is_behind(cx, state, node));
         let all = cx.topology.candidates(shard).iter().copied();
         let in_reach = all.filter(|node| cx.is_reachable(*node));
@@ -93,7 +112,7 @@ impl Primaries {
                 (free, if is_unfit { wait_ms + UNFIT_MS } else { wait_ms })
             }
         };
-        free.plus(wait_ms) <= cx.now
+        free.plus(wait_ms)
     }
 
     fn lead_without_stragglers(&mut self, cx: &mut Context) {
@@ -353,6 +372,7 @@ fn wins_tie(cx: &Context, state: &ShardPrimary, shard: u16, rival: Term) -> bool
     let mut earlier = cx.topology.candidates(shard).iter().take_while(|node| **node != rival.node);
     matches!(state.role, Role::Candidate { count, .. } if count == rival.count)
         && earlier.any(|node| *node == cx.config.me)
+        && !cx.is_mutated(Mutation::RivalsBothGiveWay)
 }
 
 fn request_votes(cx: &mut Context, count: u64, shards: &ShardSet) {
