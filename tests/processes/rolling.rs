@@ -3,8 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use kit::{Client, TIMEOUT, until};
+use rustix::process::Signal;
 
 use crate::start;
 
@@ -116,4 +118,24 @@ fn a_stopping_node_closes_together_with_its_last_reply() {
             node.stop(1);
         });
     }
+}
+
+/// Libraries send a handshake's commands one by one, and retry none of them.
+#[test]
+fn a_stopping_node_ends_a_connection_behind_a_request_even_if_it_stalls_meanwhile() {
+    let node = start::lone("");
+    let client = &mut node.client(1);
+    assert!(client.set("k", "v"));
+    node.signal(1, Signal::TERM);
+    while Client::connect(node.redis(1)).is_ok() {
+        kit::sleep(Duration::from_millis(1));
+    }
+    node.signal(1, Signal::STOP);
+    kit::sleep(Duration::from_millis(500));
+    node.signal(1, Signal::CONT);
+    for words in [&["HELLO", "2"][..], &["CLIENT", "SETNAME", "pooled"], &["ROLE"], &["PING"]] {
+        client.call(words).unwrap();
+    }
+    assert_eq!(client.get("k").as_deref(), Some("v"));
+    assert!(client.receive().is_err());
 }

@@ -26,8 +26,11 @@ use crate::platform::{Socket, Timer, unless};
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 /// After this long without taking any output, a client counts as one that has stopped reading.
 const STUCK_TIME: Duration = Duration::from_millis(50);
-/// How long a stopping node waits for each client's next command, to close its connection after it.
-const DISMISSAL_TIME: Duration = Duration::from_millis(300);
+/// A stopping node waits for each client's next command, to close its connection after it: for so
+/// many steps since the last reply, and for so many in all.
+const DISMISSAL_STEP: Duration = Duration::from_millis(10);
+const DISMISSAL_STEPS_QUIET: u32 = 30;
+const DISMISSAL_STEPS_MAX: u32 = 200;
 /// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -122,7 +125,16 @@ impl Clients {
         for client in self.connected.borrow().values() {
             client.state.borrow_mut().is_dismissed = true;
         }
-        self.shared.platform.timeout(DISMISSAL_TIME, gone()).await;
+        // Steps are counted, not time: after a stall of this node, the commands are only unread.
+        let mut quiet_count = 0;
+        for _ in 0..DISMISSAL_STEPS_MAX {
+            let are_gone = self.shared.platform.timeout(DISMISSAL_STEP, gone()).await.is_some();
+            let is_busy = self.connected.borrow().values().any(|client| client.awaits_reply());
+            quiet_count = if is_busy { 0 } else { quiet_count + 1 };
+            if are_gone || quiet_count == DISMISSAL_STEPS_QUIET {
+                break;
+            }
+        }
         for client in self.connected.borrow().values() {
             client.close();
         }
@@ -215,6 +227,13 @@ impl Client {
         let state = &mut *self.state.borrow_mut();
         state.replies.cut_off();
         state.session.leave();
+    }
+
+    /// Whether a command is running, after which the client may send another.
+    fn awaits_reply(&self) -> bool {
+        let State { replies, is_closing, has_slow_request, .. } = &*self.state.borrow();
+        let is_open = !replies.is_empty() && replies.blocked().is_none();
+        !is_closing && replies.output().is_empty() && (is_open || *has_slow_request)
     }
 
     fn has_ended(&self) -> bool {
