@@ -84,6 +84,8 @@ pub(crate) struct Wait {
     pub(crate) retry: Option<Box<dyn FnOnce() -> Next>>,
     /// How often it must be retried, if time alone can end the wait.
     pub(crate) poll_ms: Option<u64>,
+    /// It has not looked at its keys yet, and must before it can say that they are empty.
+    pub(crate) is_untried: bool,
     /// Writes the timeout reply.
     pub(crate) on_timeout: Act,
     /// Set by `WAIT` and `WAITAOF`, which the driver completes.
@@ -104,6 +106,7 @@ impl Wait {
             until,
             retry: None,
             poll_ms: None,
+            is_untried: false,
             on_timeout,
             acks_wanted: None,
         }
@@ -153,6 +156,12 @@ impl Blocked {
     #[must_use]
     pub const fn poll_ms(&self) -> Option<u64> {
         self.wait.poll_ms
+    }
+
+    /// Returns whether it must be retried once before it may time out.
+    #[must_use]
+    pub const fn is_untried(&self) -> bool {
+        self.wait.is_untried
     }
 
     /// Returns the acknowledgements that `WAIT` or `WAITAOF` requires.

@@ -110,12 +110,22 @@ impl Client {
         until.into_iter().chain(retry_at).min()
     }
 
+    /// Whether a blocked command has yet to look at its keys, and no pause keeps it from that.
+    fn has_last_attempt(&self, clients: &Clients) -> bool {
+        let State { replies, session, .. } = &*self.state.borrow();
+        let now = clients.shared.platform.now();
+        let untried = replies.blocked().filter(|blocked| blocked.is_untried());
+        untried.is_some_and(|blocked| session.retry_paused_until(blocked, now).is_none())
+    }
+
     /// Retries a blocked command, or times it out.
     pub(super) fn retry_or_time_out(self: &Rc<Self>, clients: &Clients) {
         let until = self.state.borrow().replies.blocked().and_then(Blocked::until);
-        if until.is_some_and(|until| until <= clients.shared.platform.now()) {
+        let is_over = until.is_some_and(|until| until <= clients.shared.platform.now());
+        if is_over && !self.has_last_attempt(clients) {
             self.unblock(UnblockReason::Timeout);
-        } else if clients.hub.is_queued(self.id)
+        } else if !is_over
+            && clients.hub.is_queued(self.id)
             && let State { waiting: Some(waiting), replies, .. } = &mut *self.state.borrow_mut()
             && let Some(blocked) = replies.blocked()
         {

@@ -36,9 +36,6 @@ const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 const TRIED_COUNT_MAX: usize = 8;
 const PROBED_COUNT_MAX: usize = 1_024;
 
-/// A pop with a shorter timeout does not queue: it could end before its first attempt.
-const QUEUED_MS_MIN: u64 = 1_000;
-
 /// The keys of the commands that take keys and then a timeout.
 const KEYS_BEFORE_TIMEOUT: Keys = Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS };
 
@@ -209,12 +206,21 @@ impl Blocking {
         error: Option<String>,
         retry: impl FnOnce() -> Next + 'static,
     ) -> Next {
+        Next::Wait(self.waiting(keys, error, retry))
+    }
+
+    fn waiting(
+        &self,
+        keys: Vec<BlockedKey>,
+        error: Option<String>,
+        retry: impl FnOnce() -> Next + 'static,
+    ) -> Wait {
         let on_timeout = move |writer: &mut Writer<'_>| match &error {
             Some(error) => writer.error(error),
             None => writer.null_array(),
         };
         let wait = Wait::new(self.since, self.until, on_timeout);
-        Next::Wait(Wait { keys, retry: Some(Box::new(retry)), poll_ms: self.poll_ms, ..wait })
+        Wait { keys, retry: Some(Box::new(retry)), poll_ms: self.poll_ms, ..wait }
     }
 
     /// Whether a pop begins as a waiter, because it would take what its client has just pushed from
@@ -222,15 +228,29 @@ impl Blocking {
     /// busy workers would never leave the line.
     fn must_queue(&self, request: &Request<'_, '_>, keys: &[BlockedKey]) -> bool {
         let now = request.now.instant;
-        let is_push =
-            |it: &Command| it.group == request.command.group && it.flags.contains(&Flag::DenyOom);
+        let is_push = |it: &Command| {
+            it.group == request.command.group
+                && it.flags.contains(&Flag::DenyOom)
+                && !it.flags.contains(&Flag::Blocking)
+        };
         let waiters = self.hub.waiters.borrow();
         let is_awaited =
             |key| waiters.local(key).next().is_some() || waiters.remote(key, now).next().is_some();
         request.session.previous.is_some_and(is_push)
             && !self.is_atomic
-            && self.until.is_none_or(|until| until.since(now) >= QUEUED_MS_MIN)
             && keys.iter().any(is_awaited)
+    }
+
+    /// Waits behind the other waiters for the `first` attempt, but not beyond the timeout.
+    fn queue(
+        &self,
+        request: &Request<'_, '_>,
+        keys: Vec<BlockedKey>,
+        first: Next,
+    ) -> Result<Step, Refusal> {
+        let wait = self.waiting(keys, None, || first);
+        let wait = Wait { is_untried: true, ..wait };
+        request.run_round(Vec::new(), Then::Later(Box::new(|_, _| Ok(Next::Wait(wait)))))
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.
@@ -272,12 +292,10 @@ impl Pop {
         let keyspace = request.session.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
         let pop = Rc::new(Self { keys, kind, blocking, may_probe: needs_only_primary(request) });
-        match pop.blocking.clone().filter(|it| it.must_queue(request, &pop.keys)) {
-            Some(blocking) => {
-                let wait = blocking.wait(pop.keys.clone(), move || pop.attempt(0, Attempt::First));
-                request.run_round(Vec::new(), Then::Later(Box::new(|_, _| Ok(wait))))
-            }
-            None => request.start(pop.attempt(0, Attempt::First)),
+        let first = Rc::clone(&pop).attempt(0, Attempt::First);
+        match pop.blocking.as_ref().filter(|it| it.must_queue(request, &pop.keys)) {
+            Some(blocking) => blocking.queue(request, pop.keys.clone(), first),
+            None => request.start(first),
         }
     }
 

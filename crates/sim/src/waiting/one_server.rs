@@ -150,17 +150,24 @@ fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
         &mut [(seed % 2) as usize, (seed / 2 % 3) as usize].map(|at| load.connect(at).connection);
     load.world.send(first, &["BLPOP jobs 0"]);
     load.run_for(200)?;
-    load.world.send(second, &["RPUSH jobs a b", "BLPOP jobs 0"]);
+    let pop = if seed % 12 < 6 { "BLPOP jobs 0" } else { "BLPOP jobs 0.1" };
+    load.world.send(second, &["RPUSH jobs a b", pop]);
     load.run_for(200)?;
     assert_eq!(next_reply(first).as_deref(), Some("[jobs a]"), "seed {seed}");
     assert_eq!(Vec::from_iter(std::iter::from_fn(|| next_reply(second))), ["2", "[jobs b]"]);
+    // Its time is over before its turn, and yet there is an element for it.
+    load.world.send(first, &["BLPOP jobs 0"]);
+    load.run_for(200)?;
+    load.world.send(second, &["RPUSH jobs c c", "BLPOP jobs 0.001"]);
+    load.run_for(200)?;
+    assert_eq!(Vec::from_iter(std::iter::from_fn(|| next_reply(second))), ["2", "[jobs c]"]);
     Ok(())
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_pop_behind_its_own_push_does_not_overtake_a_waiter() {
-    check(pipelined_pop, 6, &[]);
+    check(pipelined_pop, 12, &[]);
 }
 
 fn watched_members(seed: u64, mutation: Option<H>) -> Checked {
