@@ -213,16 +213,22 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
         for user in 0..20 {
             ask(client, &format!("INCR limit:{user}"));
             ask(client, &format!("SET :1:page:{user} from{node}"));
+            ask(client, &format!("HSET user:10{user} address1 from{node}"));
         }
         for line in ["SELECT 1", &format!("{script} {node}"), "SELECT 2"] {
             ask(client, line);
         }
         let id = ask(client, "HINCRBY ids order 1");
         ask(client, &format!("SET order:{id}:buyer {node}"));
+        ask(client, "SELECT 3");
+        for _ in 0..3 {
+            let id = ask(client, "INCR id");
+            ask(client, &format!("HSET orders {id} from{node}"));
+        }
     }
     up.order(&["heal"]);
-    let said = until("both keyspaces are named", TIMEOUT, || {
-        Some(status(&up)).filter(|it| it.contains("db1 HOME") && it.contains("db2 HOME"))
+    let said = until("the keyspaces are named", TIMEOUT, || {
+        Some(status(&up)).filter(|it| (1..=3).all(|db| it.contains(&format!("db{db} HOME"))))
     });
     assert!(!said.contains("db0 HOME"), "{said}");
     up.stop();

@@ -1,4 +1,5 @@
-//! Notices that two datacenters have drawn the same id from a counter, and made a key of it.
+//! Notices that two datacenters have drawn the same id from a counter, and made a key of it. A
+//! field of a hash counts as a key here.
 //!
 //! No command says that a sum is an id, and a cache has numbers in its keys too. So all of this
 //! must hold:
@@ -31,11 +32,11 @@ const CELLS_COUNT: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Ids {
-    /// Recent sums that no key has yet, each at its [`slot_of`].
+    /// Recent sums, each at its [`slot_of`].
     sums: Vec<Option<Sum>>,
     /// By the hash of the cell.
     counters: BTreeMap<u64, Counter>,
-    /// By the hash of the key.
+    /// By [`Name::hash`].
     created: BTreeMap<u64, Created>,
 }
 
@@ -43,6 +44,24 @@ pub(super) struct Ids {
 struct Sum {
     value: u64,
     counter: u64,
+    /// By [`Name`], whether one has it yet. An index may get the id before the record does.
+    is_used: [bool; 2],
+}
+
+/// Where an id may stand.
+#[derive(Clone, Copy, Debug)]
+enum Name {
+    Key,
+    Field,
+}
+
+impl Name {
+    fn hash(self, op: &OwnedOp) -> u64 {
+        match self {
+            Self::Key => op.cell.borrow().key.hash(),
+            Self::Field => hash_of_cell(op),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -104,26 +123,41 @@ impl Ids {
         counter.last_sum = value;
         counter.sums_count += 1;
         self.sums.resize(SUMS_COUNT, None);
-        self.sums[slot_of(value)] = Some(Sum { value, counter: hash });
+        self.sums[slot_of(value)] = Some(Sum { value, counter: hash, is_used: [false; 2] });
     }
 
     /// Looks at the operations of any other write here.
     pub(super) fn note_write(&mut self, topology: &Topology, ops: &[OwnedOp]) {
+        if self.is_empty() {
+            return;
+        }
+        self.note_name(topology, Name::Key, ops);
+        for field in ops.iter().filter(|op| is_field(op)) {
+            self.note_name(topology, Name::Field, std::slice::from_ref(field));
+        }
+    }
+
+    fn note_name(&mut self, topology: &Topology, name: Name, ops: &[OwnedOp]) {
         let is_insert = |op: &&OwnedOp| matches!(op.body, OwnedBody::Insert { .. });
-        let Some(first) = ops.iter().find(is_insert).filter(|_| !self.is_empty()) else { return };
+        let Some(first) = ops.iter().find(is_insert) else { return };
         let overwritten = ops.iter().find_map(|op| Some(op.removed.first()?.actor.node()));
         if overwritten.is_some_and(|node| topology.is_near(node)) {
             return;
         }
-        let words = first.cell.key.split(|byte| !byte.is_ascii_digit());
+        let text: &[u8] = match name {
+            Name::Key => &first.cell.key,
+            Name::Field => &first.cell.column,
+        };
+        let words = text.split(|byte| !byte.is_ascii_digit());
         let numbers = words.filter_map(|word| str::from_utf8(word).ok()?.parse().ok());
         for number in numbers.clone() {
-            let Some(sum) = self.sums[slot_of(number)].take_if(|it| it.value == number) else {
-                continue;
-            };
+            let is_new = |sum: &&mut Sum| sum.value == number && !sum.is_used[name as usize];
+            let Some(sum) = self.sums[slot_of(number)].as_mut().filter(is_new) else { continue };
             let Some(counter) = self.counters.get_mut(&sum.counter) else { continue };
-            counter.keys_count += 1;
-            counter.has_clear_key |= numbers.clone().count() == 1;
+            counter.keys_count += u64::from(!sum.is_used.contains(&true));
+            sum.is_used[name as usize] = true;
+            // Fields such as `address1` are too common to go by.
+            counter.has_clear_key |= matches!(name, Name::Key) && numbers.clone().count() == 1;
             // A loop over numbered keys may trail a counter of its requests, and never catches up.
             if counter.last_sum != number {
                 continue;
@@ -136,7 +170,7 @@ impl Ids {
             } else if self.created.len() < KEYS_COUNT_MAX {
                 let contents = ops.iter().filter_map(hash_of_content).take(CELLS_COUNT).collect();
                 let created = Created { counter: sum.counter, time: first.time, contents };
-                self.created.insert(first.cell.borrow().key.hash(), created);
+                self.created.insert(name.hash(first), created);
             }
         }
     }
@@ -147,7 +181,14 @@ impl Ids {
             self.counters.entry(hash_of_cell(op)).and_modify(|it| it.is_shared = true);
             return;
         }
-        let key = op.cell.borrow().key.hash();
+        self.compare(Name::Key, op);
+        if is_field(op) {
+            self.compare(Name::Field, op);
+        }
+    }
+
+    fn compare(&mut self, name: Name, op: &OwnedOp) {
+        let key = name.hash(op);
         // One that knew of the key would have a later time. So the later of two creators notices.
         if let Some(created) = self.created.get(&key)
             && op.time <= created.time
@@ -178,6 +219,10 @@ impl Ids {
 pub(super) fn is_increment(op: &OwnedOp) -> bool {
     op.cell.borrow().family().is_some_and(cells::Family::has_counters)
         && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_entry(payload))
+}
+
+fn is_field(op: &OwnedOp) -> bool {
+    op.cell.borrow().family() == Some(cells::Family::MapField)
 }
 
 const fn slot_of(sum: u64) -> usize {
