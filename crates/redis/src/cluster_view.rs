@@ -3,7 +3,7 @@
 use std::fmt;
 
 use api::{PortRole, RolePorts};
-use causality::{Instant, NodeId};
+use causality::{Incarnation, Instant, NodeId};
 
 /// The cluster as this node sees it, replaced as a whole when it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub struct ClusterView {
     pub me: NodeId,
     /// Its process id, for tools that measure resource use.
     pub process: u32,
+    /// Which of its runs this is.
+    pub incarnation: Incarnation,
     /// When this node started.
     pub started: Instant,
     /// All members including this node, sorted by id.

@@ -36,6 +36,7 @@ fn of_members(
     ClusterView {
         me: config.node.me,
         process,
+        incarnation: config.node.incarnation,
         started,
         nodes: present().filter_map(|member| node(config, member)).collect(),
         shard_count: config.node.shard_count,

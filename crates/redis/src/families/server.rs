@@ -5,7 +5,7 @@
 use api::PortRole;
 
 use crate::args::is_keyword;
-use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName};
+use crate::cluster_view::{ClusterNode, ClusterView, Liveness};
 use crate::command::{Category, Flag};
 use crate::families::command_info::HELP;
 use crate::hub::appearance::Appearance;
@@ -170,7 +170,7 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
         format!("starling_version:{}", env!("CARGO_PKG_VERSION")),
         format!("arch_bits:{}", usize::BITS),
         format!("process_id:{}", request.view.process),
-        format!("run_id:{}", NodeName(request.view.me)),
+        format!("run_id:{:08x}{:032x}", request.view.me.0, request.view.incarnation.0),
         format!("tcp_port:{}", request.view.own_port(request.session.role())),
         format!("server_time_usec:{}", u128::from(request.now.date.0) * 1000),
         format!("uptime_in_seconds:{uptime_seconds}"),

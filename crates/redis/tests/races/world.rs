@@ -44,6 +44,7 @@ fn view(me: NodeId) -> ClusterView {
         command_elements_max: usize::MAX,
         me,
         process: 1,
+        incarnation: causality::Incarnation(2),
         started: Instant(0),
         nodes: Vec::new(),
         shard_count: SHARD_COUNT,

@@ -283,6 +283,7 @@ pub(crate) fn view() -> ClusterView {
         command_elements_max: usize::MAX,
         me: NodeId(1),
         process: 4711,
+        incarnation: causality::Incarnation(2),
         started: Now::at(NOW.minus(90_061_000)).instant,
         nodes: vec![node(1, Liveness::Up), node(2, Liveness::Up), node(3, Liveness::Down)],
         shard_count: 16,

@@ -29,6 +29,7 @@ fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
     let view = ClusterView {
         me,
         process: 1,
+        incarnation: causality::Incarnation(2),
         started,
         nodes: vec![],
         shard_count: 2,

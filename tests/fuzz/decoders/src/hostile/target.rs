@@ -228,6 +228,7 @@ fn lone_node() -> (Node<MemoryStore>, ClusterView) {
     let view = ClusterView {
         me: ME,
         process: 1,
+        incarnation: causality::Incarnation(1),
         started: Instant(0),
         nodes: Vec::new(),
         shard_count: 4,
