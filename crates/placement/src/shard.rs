@@ -56,12 +56,15 @@ impl ShardCount {
 
     /// Returns the shard of a slot.
     #[must_use]
+    #[inline]
     pub const fn shard_of(self, slot: Slot) -> ShardId {
-        ShardId(slot.number() / self.slots_per_shard())
+        // Both counts are powers of two, and a division would take as long as the key's CRC.
+        ShardId(slot.number() >> (SLOT_COUNT.trailing_zeros() - self.0.trailing_zeros()))
     }
 
     /// Returns the shard of a key.
     #[must_use]
+    #[inline]
     pub fn shard_of_key(self, key: &[u8]) -> ShardId {
         self.shard_of(Slot::of(key))
     }

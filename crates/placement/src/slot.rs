@@ -15,7 +15,7 @@ impl Slot {
     /// Returns the slot of a key.
     #[must_use]
     pub fn of(key: &[u8]) -> Self {
-        Self(crc16(hash_tag(key)) % SLOT_COUNT)
+        Self(crc16_without_brace(key).unwrap_or_else(|| crc16_of_tag(key)) % SLOT_COUNT)
     }
 
     /// Returns the slot with a number, if there is one.
@@ -40,9 +40,6 @@ impl fmt::Display for Slot {
 /// The part of a key that is hashed: the bytes between the first `{` and the next `}`, so that
 /// related keys can share a slot; the whole key if there is no such part or it is empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
-    if !may_have_brace(key) {
-        return key;
-    }
     let Some(open) = memchr(b'{', key) else { return key };
     let rest = &key[open + 1..];
     match memchr(b'}', rest) {
@@ -51,40 +48,54 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// Looks at eight bytes at a time: for keys of the usual sizes `memchr` takes four times as long.
-fn may_have_brace(key: &[u8]) -> bool {
-    const ONES: u64 = u64::from_ne_bytes([1; 8]);
-    let has_brace = |word: &[u8; 8]| {
-        let differing = u64::from_ne_bytes(*word) ^ (ONES * u64::from(b'{'));
-        differing.wrapping_sub(ONES) & !differing & ONES << 7 != 0
-    };
-    key.last_chunk().is_none_or(has_brace) || key.as_chunks().0.iter().any(has_brace)
+#[inline(never)]
+fn crc16_of_tag(key: &[u8]) -> u16 {
+    crc16(hash_tag(key))
 }
 
-/// CRC16/XMODEM: polynomial 0x1021, initial value 0, no reflection, no final inversion. It
-/// processes four bytes at a time (slicing-by-4).
+/// The CRC of a key that has no `{`, as most keys do, in one pass.
+fn crc16_without_brace(key: &[u8]) -> Option<u16> {
+    let (eights, rest) = key.as_chunks();
+    let crc = eights.iter().try_fold(0, |crc, it| (!has_brace(*it)).then(|| add_eight(crc, it)))?;
+    rest.iter().try_fold(crc, |crc, byte| (*byte != b'{').then(|| add_byte(crc, *byte)))
+}
+
+fn has_brace(bytes: [u8; 8]) -> bool {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    let differing = u64::from_ne_bytes(bytes) ^ (ONES * u64::from(b'{'));
+    differing.wrapping_sub(ONES) & !differing & ONES << 7 != 0
+}
+
+/// CRC16/XMODEM: polynomial 0x1021, initial value 0, no reflection, no final inversion.
 fn crc16(bytes: &[u8]) -> u16 {
-    let (fours, rest) = bytes.as_chunks::<4>();
-    let at = |behind: usize, byte: u8| CRC16_TABLES[behind][usize::from(byte)];
-    let crc = fours.iter().fold(0_u16, |crc, [first, second, third, fourth]| {
-        let [high, low] = crc.to_be_bytes();
-        at(3, high ^ first) ^ at(2, low ^ second) ^ at(1, *third) ^ at(0, *fourth)
-    });
-    rest.iter().fold(crc, |crc, &byte| {
-        let [high, low] = crc.to_be_bytes();
-        u16::from_be_bytes([low, 0]) ^ at(0, high ^ byte)
-    })
+    let (eights, rest) = bytes.as_chunks();
+    rest.iter().copied().fold(eights.iter().fold(0, add_eight), add_byte)
+}
+
+/// Slicing-by-8.
+#[inline]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "loading a byte is cheaper than shifting")]
+fn add_eight(crc: u16, bytes: &[u8; 8]) -> u16 {
+    let at = |index: usize, byte: u8| CRC16_TABLES[7 - index][usize::from(byte)];
+    let [high, low] = crc.to_be_bytes();
+    let front = at(0, high ^ bytes[0]) ^ at(1, low ^ bytes[1]);
+    (2..8).fold(front, |crc, index| crc ^ at(index, bytes[index]))
+}
+
+fn add_byte(crc: u16, byte: u8) -> u16 {
+    let [high, low] = crc.to_be_bytes();
+    u16::from_be_bytes([low, 0]) ^ CRC16_TABLES[0][usize::from(high ^ byte)]
 }
 
 /// Entry `[n][byte]` is the CRC of `byte` followed by `n` zero bytes.
-static CRC16_TABLES: [[u16; 256]; 4] = crc16_tables();
+static CRC16_TABLES: [[u16; 256]; 8] = crc16_tables();
 
-const fn crc16_tables() -> [[u16; 256]; 4] {
-    let mut tables = [[0; 256]; 4];
+const fn crc16_tables() -> [[u16; 256]; 8] {
+    let mut tables = [[0; 256]; 8];
     let mut index: u16 = 0;
     while index < 256 {
         let (mut crc, mut behind) = (index << 8, 0);
-        while behind < 4 {
+        while behind < 8 {
             let mut bit = 0;
             while bit < 8 {
                 crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
@@ -122,6 +133,14 @@ mod tests {
         check(b"foo{hash_tag}", 2_515);
         check(b"bar{hash_tag}", 2_515);
         check(b"123456789", 0x31C3);
+    }
+
+    #[test]
+    fn a_tag_counts_at_any_offset() {
+        for (before, after) in (0..20).flat_map(|before| [(before, 0), (before, 9)]) {
+            let key = format!("{}{{foo}}{}", "z".repeat(before), "|".repeat(after));
+            assert_eq!(Slot::of(key.as_bytes()).number(), 12_182, "{key}");
+        }
     }
 
     #[test]
