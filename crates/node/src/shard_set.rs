@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 pub(crate) struct ShardSet(SmallVec<[u64; 2]>);
 
 impl ShardSet {
+    #[inline]
     pub(crate) fn insert(&mut self, shard: u16) {
         let (word, bit) = (usize::from(shard) / 64, shard % 64);
         *self.word_mut(word) |= 1 << bit;
@@ -23,10 +24,17 @@ impl ShardSet {
 
     #[inline]
     fn word_mut(&mut self, word: usize) -> &mut u64 {
-        while self.0.len() <= word {
-            self.0.push(0);
+        if self.0.len() <= word {
+            self.grow(word + 1);
         }
         &mut self.0[word]
+    }
+
+    #[inline(never)]
+    fn grow(&mut self, count: usize) {
+        while self.0.len() < count {
+            self.0.push(0);
+        }
     }
 
     /// Encodes it bit by bit, which suits scattered shards better than the runs of [`Coded`].

@@ -173,6 +173,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Appends a bulk string, or a null.
+    #[inline]
     pub fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) {
         match bytes {
             Some(bytes) => self.bulk(bytes.as_ref()),

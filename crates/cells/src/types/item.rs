@@ -48,6 +48,7 @@ impl Item<'_> {
 
     /// Returns the value of a cell's only version; `None` if its payload is malformed.
     #[must_use]
+    #[inline]
     pub fn value_of<'v>(self, only: &Version<'v>) -> Option<&'v [u8]> {
         match self {
             Self::Member(_) => Some(&[]),

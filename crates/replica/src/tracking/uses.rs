@@ -88,6 +88,10 @@ impl Entry {
         Millis(u64::from_le_bytes([a, b, c, d, e, f, 0, 0]))
     }
 
+    const fn is_in_period_of(self, now: Millis) -> bool {
+        self.at().0 / REPORT_PERIOD_MS == now.0 / REPORT_PERIOD_MS
+    }
+
     fn frequency_at(self, now: Millis, rules: UseRules) -> u8 {
         let minutes = (now.0 / MINUTE_MS).saturating_sub(self.at().0 / MINUTE_MS);
         let counting = rules.frequencies.filter(|_| minutes > 0);
@@ -104,9 +108,23 @@ impl Default for Uses {
 
 impl Uses {
     /// Notes a use of the key with a hash.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "the call is a third of what a use costs")]
+    #[inline(always)]
     pub fn note(&mut self, hash: u64, now: Millis, rules: UseRules) {
         let id = id_of(hash);
+        // Most uses only move a time.
+        if rules.frequencies.is_none()
+            && let Some(entry) = self.entries.get_mut(&id)
+            && (!rules.is_reported || entry.is_in_period_of(now))
+        {
+            *entry = Entry::new(now, entry.frequency);
+            return;
+        }
+        self.count_and_report(id, now, rules);
+    }
+
+    #[inline(never)]
+    fn count_and_report(&mut self, id: u32, now: Millis, rules: UseRules) {
         let entry = self.entries.entry(id).or_insert(Entry::UNUSED);
         let before = *entry;
         *entry = Entry::new(now, before.frequency);
@@ -117,10 +135,7 @@ impl Uses {
         }
         let frequency = entry.frequency;
         // A counter rises a dozen times in a thousand uses, and a burst may be a key's last.
-        if rules.is_reported
-            && (before.at().0 / REPORT_PERIOD_MS != now.0 / REPORT_PERIOD_MS
-                || frequency > before.frequency)
-        {
+        if rules.is_reported && (!before.is_in_period_of(now) || frequency > before.frequency) {
             self.report(id, frequency);
         }
     }
