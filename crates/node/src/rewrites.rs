@@ -29,7 +29,7 @@ struct Rewrite {
 }
 
 /// What a live dot adds to the sum of its key.
-pub(crate) fn term_of(dot: Dot) -> u64 {
+pub(crate) fn summand_of(dot: Dot) -> u64 {
     xxh3_64([dot.counter, dot.actor.bits()].map(u64::to_le_bytes).as_flattened())
 }
 
@@ -47,9 +47,9 @@ impl Rewrites {
     #[inline]
     pub(crate) fn note(&mut self, now: Instant, ops: &[OwnedOp]) {
         let Some(first) = ops.first().filter(|_| now < self.noted_until) else { return };
-        let added = ops.iter().map(|op| term_of(op.dot)).fold(0, u64::wrapping_add);
+        let added = ops.iter().map(|op| summand_of(op.dot)).fold(0, u64::wrapping_add);
         let removed = ops.iter().flat_map(|op| op.removed.iter().copied());
-        let added = removed.map(term_of).fold(added, u64::wrapping_sub);
+        let added = removed.map(summand_of).fold(added, u64::wrapping_sub);
         self.recent.truncate(COUNT_MAX - 1);
         self.recent.push_front(Rewrite { key_hash: first.cell.borrow().key.hash(), added });
     }

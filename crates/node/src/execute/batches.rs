@@ -15,7 +15,7 @@ use super::outcomes::{Executed, stored_count};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
-use crate::rewrites::{term_of, version_of};
+use crate::rewrites::{summand_of, version_of};
 use crate::trial::{Rows, is_group_actor};
 
 /// The most cells hashed into a key's version; a larger key uses the hash of the shard's clock.
@@ -175,7 +175,7 @@ pub(super) fn version(
         let has_counter = family.is_some_and(Family::has_counters);
         let is_floor = |version: &&Version<'_>| has_counter && counter::is_floor(version.payload);
         for Version { dot, .. } in cell.live.iter().filter(|version| !is_floor(version)) {
-            add(term_of(*dot));
+            add(summand_of(*dot));
         }
         if cell.live.iter().any(|version| is_floor(&version)) {
             let total = Tally::of(cell)?.total().unwrap_or_default();
