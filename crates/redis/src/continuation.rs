@@ -403,6 +403,12 @@ impl Pending {
         self.then.is_last()
     }
 
+    /// Returns whether the command makes no call, and only waits for those before it to end.
+    #[must_use]
+    pub const fn only_acts(&self) -> bool {
+        matches!(self.then, Then::Act(_))
+    }
+
     /// Returns whether all that is left to do is to send the client what an execution replies.
     #[must_use]
     pub const fn only_relays(&self) -> bool {
