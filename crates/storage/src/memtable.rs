@@ -58,8 +58,14 @@ impl HashSeed {
     }
 
     /// As [`HashSeed::hash`], for a row within its group.
+    #[inline]
     fn hash_column(self, column: &[u8]) -> u64 {
-        xxh3_64_with_seed(column, self.0)
+        // Strings and metadata have the shortest columns, and each command hashes one of them.
+        match column {
+            [] => self.0,
+            [only] => (self.0 ^ !u64::from(*only)).wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            _ => xxh3_64_with_seed(column, self.0),
+        }
     }
 
     pub(crate) fn prefetched(self, Row { shard, group, column }: Row<'_>) -> Prefetched {
