@@ -106,20 +106,17 @@ impl CommandStats {
     /// Counts each value and each null in an array.
     #[inline(never)]
     fn note_values(&mut self, reply: &[u8]) {
-        let (count, mut at) = number_at(reply, 0);
+        let Some((count, mut rest)) = split_header(reply) else { return };
         self.more_keys_count += count.saturating_sub(1) as u64;
         for _ in 0..count {
-            at = match reply.get(at..at + 2) {
-                Some(null @ (b"$-" | b"_\r")) => {
-                    self.empty_count += 1;
-                    at + if null == b"$-" { "$-1\r\n".len() } else { "_\r\n".len() }
-                }
-                Some(_) => {
-                    let (size, start) = number_at(reply, at);
-                    start + size + "\r\n".len()
-                }
-                None => return,
-            };
+            if let [b'$', b'-', _, _, _, next @ ..] | [b'_', _, _, next @ ..] = rest {
+                self.empty_count += 1;
+                rest = next;
+                continue;
+            }
+            let next = split_header(rest).and_then(|(size, value)| value.get(size..)?.get(2..));
+            let Some(next) = next else { return };
+            rest = next;
         }
     }
 
@@ -136,15 +133,16 @@ impl CommandStats {
     }
 }
 
-/// Reads the number in the line of a reply at an offset; returns it with the next line's offset.
+/// Returns the number in the first line of a reply, and what follows that line.
 #[inline]
-fn number_at(reply: &[u8], mut at: usize) -> (usize, usize) {
-    let mut number = 0;
-    while let Some(digit @ b'0'..=b'9') = reply.get(at + 1) {
-        number = number * 10 + usize::from(digit - b'0');
-        at += 1;
+fn split_header(reply: &[u8]) -> Option<(usize, &[u8])> {
+    let mut number: usize = 0;
+    let mut rest = reply.get(1..)?;
+    while let [digit @ b'0'..=u8::MAX, next @ ..] = rest {
+        number = number.wrapping_mul(10).wrapping_add((digit & 0xf).into());
+        rest = next;
     }
-    (number, at + 3)
+    Some((number, rest.get(2..)?))
 }
 
 impl Statistics {
