@@ -51,10 +51,11 @@ impl Coordinator {
     pub(crate) fn read_point<T>(
         &mut self,
         cx: &mut Context,
+        shard: u16,
         call: &PointCall<'_>,
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
-        let shard = cx.topology.shard_of(call.key.key);
+        debug_assert_eq!(shard, cx.topology.shard_of(call.key.key));
         let done = self.read_item(cx, shard, call, see)?;
         self.sampler.sample_key(cx, shard, call.key);
         Some(done)
@@ -107,9 +108,10 @@ impl Coordinator {
     pub(crate) fn write_point(
         &mut self,
         cx: &mut Context,
+        shard: u16,
         &PointCall { key, operation, consistency, session }: &PointCall<'_>,
     ) -> Option<(PointResult<'static>, Option<UnitId>)> {
-        let shard = cx.topology.shard_of(key.key);
+        debug_assert_eq!(shard, cx.topology.shard_of(key.key));
         let admission = self.admit_write(cx, shard, consistency)?;
         let access = Prefetch::Item { key, item: operation.item(), is_write: false };
         if cx.membership.homes.foreign.contains(key.keyspace)
@@ -139,10 +141,11 @@ impl Coordinator {
     pub(crate) fn run_in_place(
         &mut self,
         cx: &mut Context,
+        shard: u16,
         call: &Call,
     ) -> Option<(Outcome, Option<UnitId>)> {
         let session = call.session.filter(|_| is_plain(cx, call))?;
-        let shard = cx.topology.shard_of(&call.key);
+        debug_assert_eq!(shard, cx.topology.shard_of(&call.key));
         let admission = if call.operation.is_write() {
             Some(self.admit_write(cx, shard, consistency_of(call))?)
         } else {

@@ -124,27 +124,36 @@ impl Node<dyn Store> {
         self.with_outbox(out, Self::seal);
     }
 
+    /// Returns a key's shard, which a command needs for its prefetch and again to run in place.
+    #[must_use]
+    #[inline]
+    pub fn shard_of(&self, key: &[u8]) -> u16 {
+        self.cx.topology.shard_of(key)
+    }
+
     /// Runs a point write in place; `None` when it must be a call. The reply must wait until the
     /// store has written the turn, and for the [`Confirmation`](crate::Confirmation) of its unit if
     /// it has one.
     pub fn write_point(
         &mut self,
         now: Instant,
+        shard: u16,
         call: &PointCall<'_>,
     ) -> Option<(PointResult<'static>, Option<UnitId>)> {
         self.cx.now = now;
-        self.coordinator.write_point(&mut self.cx, call)
+        self.coordinator.write_point(&mut self.cx, shard, call)
     }
 
     /// Runs a point read in place, and shows `see` the value; `None` when it must be a call.
     pub fn read_point<T>(
         &mut self,
         now: Instant,
+        shard: u16,
         call: &PointCall<'_>,
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
         self.cx.now = now;
-        self.coordinator.read_point(&mut self.cx, call, see)
+        self.coordinator.read_point(&mut self.cx, shard, call, see)
     }
 
     /// Runs a point read on each of some keys, at one moment. Returns false if one cannot run in
@@ -161,9 +170,14 @@ impl Node<dyn Store> {
     }
 
     /// Like [`Self::write_point`], for any call of one key.
-    pub fn run_in_place(&mut self, now: Instant, call: &Call) -> Option<(Outcome, Option<UnitId>)> {
+    pub fn run_in_place(
+        &mut self,
+        now: Instant,
+        shard: u16,
+        call: &Call,
+    ) -> Option<(Outcome, Option<UnitId>)> {
         self.cx.now = now;
-        self.coordinator.run_in_place(&mut self.cx, call)
+        self.coordinator.run_in_place(&mut self.cx, shard, call)
     }
 
     /// Makes a transaction the current one, and returns its command; `None` when it must be a call.

@@ -241,7 +241,7 @@ impl Node<dyn Store> {
         let shard = self.cx.topology.shard_of(&key.1);
         let before = data_size(&self.cx.replicas[shard]);
         let call = Call { write: Level::LocalQuorum, session: Some(SESSION), ..eviction_of(key) };
-        let Some((outcome, _)) = self.coordinator.run_in_place(&mut self.cx, &call) else {
+        let Some((outcome, _)) = self.coordinator.run_in_place(&mut self.cx, shard, &call) else {
             self.evictor.calls.push(eviction_of((call.keyspace, call.key)));
             self.evictor.calls_count += 1;
             return None;

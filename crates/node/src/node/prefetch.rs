@@ -25,6 +25,9 @@ impl Context {
     }
 }
 
+/// An item of a key, and whether it will be written.
+type Target<'a> = (KeyAddress<'a>, Item<'a>, bool);
+
 impl Node<dyn Store> {
     /// Prefetches for the events that come next. This affects only speed.
     pub fn prefetch<'a>(&self, events: impl Iterator<Item = &'a Event>) {
@@ -35,14 +38,15 @@ impl Node<dyn Store> {
         );
     }
 
-    /// Prefetches the items that are accessed next; the flag marks those that will be written.
-    pub fn prefetch_items<'a>(
-        &self,
-        items: impl Iterator<Item = (KeyAddress<'a>, Item<'a>, bool)>,
-    ) {
-        let ahead = items.map(|(key, item, is_write)| {
-            (self.cx.topology.shard_of(key.key), Prefetch::Item { key, item, is_write })
-        });
+    /// Prefetches the items that are accessed next.
+    pub fn prefetch_items<'a>(&self, items: impl Iterator<Item = Target<'a>>) {
+        self.prefetch_in_shards(items.map(|target| (self.shard_of(target.0.key), target)));
+    }
+
+    /// The same for items whose shards are known.
+    pub fn prefetch_in_shards<'a>(&self, items: impl Iterator<Item = (u16, Target<'a>)>) {
+        let ahead = items
+            .map(|(shard, (key, item, is_write))| (shard, Prefetch::Item { key, item, is_write }));
         prefetch(&self.cx.store, &self.cx.replicas, ahead);
     }
 

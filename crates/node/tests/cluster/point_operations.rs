@@ -100,8 +100,9 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
         let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));
         let call = PointCall { key: address(key), operation, consistency, session };
-        let seen =
-            net.nodes.get_mut(&node).unwrap().read_point(now, &call, |it| it.map(<[u8]>::to_vec));
+        let reader = net.nodes.get_mut(&node).unwrap();
+        let shard = reader.shard_of(call.key.key);
+        let seen = reader.read_point(now, shard, &call, |it| it.map(<[u8]>::to_vec));
         let by_call = read_by_call(net, node, key, item, session);
         let Some(found) = seen else { continue };
         served += 1;
@@ -159,10 +160,11 @@ fn run_fast_path(
     let call =
         PointCall { key: address(key), operation, consistency: Consistency::default(), session };
     let node = net.nodes.get_mut(&id(1)).unwrap();
+    let shard = node.shard_of(call.key.key);
     if operation.is_write() {
-        node.write_point(now, &call).map(|(result, _)| operation.outcome(result))
+        node.write_point(now, shard, &call).map(|(result, _)| operation.outcome(result))
     } else {
-        node.read_point(now, &call, |found| operation.outcome(PointResult::Read(found)))
+        node.read_point(now, shard, &call, |found| operation.outcome(PointResult::Read(found)))
     }
 }
 
@@ -189,7 +191,8 @@ fn fast_path_writes_match_calls_on_a_single_node() {
             };
             *done.entry(how).or_default() += 1;
             let node = plain.nodes.get_mut(&id(1)).unwrap();
-            let outcome = outcome.or_else(|| Some(node.run_in_place(now, &asked)?.0));
+            let shard = node.shard_of(&asked.key);
+            let outcome = outcome.or_else(|| Some(node.run_in_place(now, shard, &asked)?.0));
             assert_eq!(outcome, Some(expected), "seed {seed} step {step}: {asked:?}");
             let pause = rng.u64(..120);
             calls.run(pause);
@@ -235,7 +238,8 @@ fn the_fast_path_declines_writes_to_replicated_shards_between_turns() {
     let (now, node) = (net.instant(), net.nodes.get_mut(&id(1)).unwrap());
     let mut write = call("a", Operation::Increment { by: 1 });
     write.session = Some(SessionId(1));
-    assert_eq!(node.run_in_place(now, &write), None);
+    let shard = node.shard_of(&write.key);
+    assert_eq!(node.run_in_place(now, shard, &write), None);
     let set = Operation::Set {
         value: b"value".to_vec(),
         lifetime: Lifetime::Forever,

@@ -16,7 +16,8 @@ fn primary(net: &mut Net) -> &mut Node<MemoryStore> {
 fn write(net: &mut Net, call: Call) -> Option<UnitId> {
     let now = net.instant();
     primary(net).begin_turn();
-    primary(net).run_in_place(now, &Call { session: Some(SessionId(1)), ..call })?.1
+    let shard = primary(net).shard_of(&call.key);
+    primary(net).run_in_place(now, shard, &Call { session: Some(SessionId(1)), ..call })?.1
 }
 
 fn end_turn(net: &mut Net) {

@@ -97,7 +97,8 @@ impl Lone {
         call: &PointCall<'_>,
         answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
-        self.node.read_point(self.now, call, |found| answer(PointResult::Read(found)))
+        let shard = self.node.shard_of(call.key.key);
+        self.node.read_point(self.now, shard, call, |found| answer(PointResult::Read(found)))
     }
 
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {
