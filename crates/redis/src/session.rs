@@ -5,6 +5,7 @@ pub(crate) mod login;
 pub(crate) mod tracking;
 pub(crate) mod transaction;
 
+use std::cell::Cell;
 use std::cell::Ref;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -16,7 +17,7 @@ use resp::{Protocol, Writer};
 
 use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
-use crate::command::{Command, Group};
+use crate::command::{Command, Flag, Group};
 use crate::command_timer::CommandTimer;
 use crate::continuation::OnDoubt;
 use crate::hub::ClientHub;
@@ -70,8 +71,8 @@ pub struct Session {
     pub(crate) allow_oom: bool,
     pub(crate) on_doubt: OnDoubt,
     pub(crate) reply_mode: ReplyMode,
-    /// The command before the one that is being dispatched.
-    pub(crate) previous: Option<&'static Command>,
+    /// The client has added to a list or a sorted set since its last blocking pop.
+    pub(crate) has_pushed: Cell<bool>,
     pub(crate) is_query_silent: bool,
     pub(crate) transaction: Transaction,
     pub(crate) hub: Rc<ClientHub>,
@@ -115,7 +116,7 @@ impl Session {
             allow_oom: false,
             on_doubt: OnDoubt::Close,
             reply_mode: ReplyMode::On,
-            previous: None,
+            has_pushed: Cell::new(false),
             is_query_silent: false,
             transaction: Transaction::new(Rc::clone(&info)),
             info,
@@ -265,6 +266,9 @@ impl Session {
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
         self.info.command.set(Some(command));
         self.info.active.set(now);
+        if matches!(command.group, Group::List | Group::SortedSet) {
+            self.has_pushed.update(|it| it || command.flags.contains(&Flag::DenyOom));
+        }
         if !self.is_atomic {
             self.hub.commands_count.update(|count| count + 1);
         }

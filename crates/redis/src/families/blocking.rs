@@ -14,7 +14,7 @@ use resp::Writer;
 
 use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
 use crate::atomic::units::needs_only_primary;
-use crate::command::{Command, Flag};
+use crate::command::Flag;
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::outage::{Telling, are_put_off};
@@ -228,17 +228,10 @@ impl Blocking {
     /// busy workers would never leave the line.
     fn must_queue(&self, request: &Request<'_, '_>, keys: &[BlockedKey]) -> bool {
         let now = request.now.instant;
-        let is_push = |it: &Command| {
-            it.group == request.command.group
-                && it.flags.contains(&Flag::DenyOom)
-                && !it.flags.contains(&Flag::Blocking)
-        };
         let waiters = self.hub.waiters.borrow();
         let is_awaited =
             |key| waiters.local(key).next().is_some() || waiters.remote(key, now).next().is_some();
-        request.session.previous.is_some_and(is_push)
-            && !self.is_atomic
-            && keys.iter().any(is_awaited)
+        request.session.has_pushed.take() && !self.is_atomic && keys.iter().any(is_awaited)
     }
 
     /// Waits behind the other waiters for the `first` attempt, but not beyond the timeout.

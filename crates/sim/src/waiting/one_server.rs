@@ -155,6 +155,11 @@ fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
     load.run_for(200)?;
     assert_eq!(next_reply(first).as_deref(), Some("[jobs a]"), "seed {seed}");
     assert_eq!(Vec::from_iter(std::iter::from_fn(|| next_reply(second))), ["2", "[jobs b]"]);
+    load.world.send(first, &["BLPOP jobs 0"]);
+    load.run_for(200)?;
+    load.world.send(second, &["MULTI", "RPUSH jobs x y", "EXEC", "EXPIRE jobs 100", pop]);
+    load.run_for(200)?;
+    assert_eq!(std::iter::from_fn(|| next_reply(second)).last().as_deref(), Some("[jobs y]"));
     // Its time is over before its turn, and yet there is an element for it.
     load.world.send(first, &["BLPOP jobs 0"]);
     load.run_for(200)?;
