@@ -209,6 +209,10 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
                 ask(client, &format!("SET {counter}:{page} from{node} EX 600"));
             }
         }
+        for (key, expiry) in [(":1:home", ""), ("cache:v1:home", ""), ("page:1", " EX 600")] {
+            ask(client, &format!("INCR views:{key}"));
+            ask(client, &format!("SET {key} from{node}{expiry}"));
+        }
         // New rate limiters, beside the version in Django's keys.
         for user in 0..20 {
             ask(client, &format!("INCR limit:{user}"));

@@ -69,7 +69,7 @@ struct Counter {
     last_sum: u64,
     sums_count: u64,
     keys_count: u64,
-    /// Whether a key had a sum for its only number, unlike `:1:page:7`.
+    /// Whether a key [looked like a record](is_record), with a sum for its only number.
     has_clear_key: bool,
     is_shared: bool,
     /// It may arrive before the increment, if that is of another shard.
@@ -157,7 +157,8 @@ impl Ids {
             counter.keys_count += u64::from(!sum.is_used.contains(&true));
             sum.is_used[name as usize] = true;
             // Fields such as `address1` are too common to go by.
-            counter.has_clear_key |= matches!(name, Name::Key) && numbers.clone().count() == 1;
+            counter.has_clear_key |=
+                matches!(name, Name::Key) && numbers.clone().count() == 1 && is_record(first);
             // A loop over numbered keys may trail a counter of its requests, and never catches up.
             if counter.last_sum != number {
                 continue;
@@ -219,6 +220,15 @@ impl Ids {
 pub(super) fn is_increment(op: &OwnedOp) -> bool {
     op.cell.borrow().family().is_some_and(cells::Family::has_counters)
         && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_entry(payload))
+}
+
+/// Whether a write is unlike a cache's: it does not expire, and the key's number follows a word, as
+/// in `job:1`. In `:1:home` and `cache:v1:home` it is a version.
+fn is_record(insert: &OwnedOp) -> bool {
+    let prefix = insert.cell.key.split(u8::is_ascii_digit).next().unwrap_or_default();
+    matches!(insert.body, OwnedBody::Insert { expiry: None, .. })
+        && prefix.iter().any(u8::is_ascii_alphabetic)
+        && !matches!(prefix, [.., b'v' | b'V'])
 }
 
 fn is_field(op: &OwnedOp) -> bool {
