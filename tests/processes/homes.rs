@@ -232,7 +232,7 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
     }
     up.order(&["heal"]);
     let said = until("the keyspaces are named", TIMEOUT, || {
-        Some(status(&up)).filter(|it| (1..=3).all(|db| it.contains(&format!("db{db} HOME"))))
+        Some(status(&up)).filter(|it| (1..=3).all(|db| it.contains(&format!("db{db} HOME dc1"))))
     });
     assert!(!said.contains("db0 HOME"), "{said}");
     up.stop();

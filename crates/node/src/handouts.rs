@@ -167,7 +167,9 @@ pub(crate) fn review_handouts(cx: &mut Context) {
     for (keyspace, twice) in &mut cx.handouts.twice {
         if let Some((what, key, other)) = twice.unsaid.take_if(|_| twice.quiet_until <= cx.now) {
             twice.quiet_until = cx.now.plus(NOTICE_EVERY_MS);
-            let datacenter = cx.config.datacenter.clone();
+            let members = cx.membership.roster.view.members().filter(|one| !one.state.is_out());
+            let names = members.map(|one| &one.datacenter);
+            let datacenter = names.fold(&cx.config.datacenter, Ord::min).clone();
             let notice =
                 ClusterNotice::HomeNeeded { keyspace: *keyspace, what, key, other, datacenter };
             cx.out.notices.push(Notice::Cluster(notice));

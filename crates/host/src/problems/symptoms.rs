@@ -384,8 +384,11 @@ impl Found<'_> {
             (_, None) => {
                 let what =
                     format!("Two datacenters have given out the same element or INCR id in {name}");
+                // Any would do, but all nodes should advise the same.
+                let all = self.0.peers.iter().map(|peer| &peer.datacenter[..]);
+                let home = all.fold(&here[..], Ord::min);
                 let action = format!(
-                    "Queues, ids and locks need one order: `STARLING KEYSPACE {name} HOME {here}`"
+                    "Queues, ids and locks need one order: `STARLING KEYSPACE {name} HOME {home}`"
                 );
                 (kinds::HOME_NEEDED, name, what, Some(action))
             }

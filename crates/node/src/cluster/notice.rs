@@ -42,7 +42,7 @@ pub enum ClusterNotice {
         key: Vec<u8>,
         /// The node that has taken it there.
         other: NodeId,
-        /// This node's datacenter.
+        /// The first datacenter by name: all nodes advise the same.
         datacenter: String,
     },
 }
