@@ -2,16 +2,22 @@
 
 pub(crate) mod victims;
 
+use std::collections::BTreeMap;
+
 use api::{CacheSettings, Call, EvictionPolicy, Exemptions};
-use causality::Millis;
+use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 use replica::{Frequencies, Replica, UseRules};
 
 use crate::context::Context;
+use crate::mutation::Mutation;
 
 /// What a key counts for besides its names and values: about what its row, its expiry and its use
 /// take in memory.
 const KEY_SIZE: u64 = 256;
+
+/// For how long a follower's word that it is full holds, so that a dead one refuses nothing.
+const FULL_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
@@ -21,6 +27,8 @@ pub(crate) struct Cache {
     pub(crate) exemptions: Exemptions,
     /// At the end of the last turn the data was above the limit, with no prospect of room.
     pub(crate) is_full: bool,
+    /// Until when each follower counts as full. Those have shards that this node lacks.
+    pub(crate) full_followers: BTreeMap<NodeId, Instant>,
 }
 
 impl Cache {
@@ -34,6 +42,7 @@ impl Cache {
         let is_reported = frequencies.is_some() || settings.policy == Some(EvictionPolicy::Lru);
         self.rules = UseRules { frequencies, is_reported };
         self.settings = settings;
+        self.full_followers.clear();
     }
 
     /// Notes that a call has found the key with a hash.
@@ -62,9 +71,26 @@ impl Context {
         self.replicas.values().map(data_size).sum()
     }
 
-    /// Whether writes are refused. A removal earlier in this turn may have made room.
+    /// Notes what a follower says of its memory. It takes every replicated write, so its primaries
+    /// must refuse for it. A node that has all shards knows better itself.
+    pub(crate) fn note_follower_memory(&mut self, follower: NodeId, is_full: bool) {
+        let is_news = !self.topology.reads_all() && self.cache.settings.bytes_max.is_some();
+        if is_full && is_news && !self.is_mutated(Mutation::FullFollowerIgnored) {
+            self.cache.full_followers.insert(follower, self.now.plus(FULL_MS));
+        } else {
+            self.cache.full_followers.remove(&follower);
+        }
+    }
+
+    /// Whether writes are refused.
     #[inline]
     pub(crate) fn is_out_of_memory(&self) -> bool {
+        !self.cache.full_followers.is_empty() || self.is_above_limit()
+    }
+
+    /// Whether this node itself is full. A removal earlier in this turn may have made room.
+    #[inline]
+    pub(crate) fn is_above_limit(&self) -> bool {
         self.cache.is_full && self.cache.settings.bytes_max.is_some_and(|it| self.data_size() > it)
     }
 

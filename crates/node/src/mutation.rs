@@ -426,6 +426,8 @@ pub enum Mutation {
     BatchForgottenEarly,
     /// A new leader answers reads before the proposal that it has found is decided.
     ReadBeforeTakeover,
+    /// A primary takes writes although a follower with other shards is above `maxmemory`.
+    FullFollowerIgnored,
     /// Two candidates that have stood together vote for each other.
     RivalsBothGiveWay,
     /// A candidate whose turn has come stands only at its next periodic work.

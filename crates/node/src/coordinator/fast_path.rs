@@ -118,6 +118,7 @@ impl Coordinator {
             || !self.has_all(cx, shard, session)
             || cx.store.admit().is_err()
             || cx.cache.is_full
+            || !cx.cache.full_followers.is_empty()
             || cx.read_ahead(shard, access).is_some()
         {
             return None;

@@ -157,6 +157,7 @@ impl Node<dyn Store> {
     /// Makes room if the data is above the limit, and decides whether writes are refused.
     pub(super) fn enforce_limit(&mut self, bytes_max: u64) {
         self.evictor.is_behind = false;
+        self.cx.cache.full_followers.retain(|_, until| self.cx.now < *until);
         if self.cx.is_starting() || self.coordinator.is_in_transaction() {
             return;
         }

@@ -108,12 +108,13 @@ impl Primaries {
             return;
         }
         let unserved = self.unserved.get(&cx.config.me).cloned().unwrap_or_default();
+        let is_full = cx.is_above_limit();
         if self.knows_own_votes(cx) {
-            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
+            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved, is_full });
         } else if !lost.is_empty() {
             // A node that has just started reports later terms, but renews no lease.
             let number = RequestId(0);
-            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
+            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved, is_full });
         }
     }
 

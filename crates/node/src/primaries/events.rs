@@ -35,7 +35,8 @@ impl Primaries {
             PrimaryMessage::Clocks { number, terms, clocks } => {
                 self.on_clocks(cx, from, number, &terms, clocks);
             }
-            PrimaryMessage::Confirmed { number, lost, unserved } => {
+            PrimaryMessage::Confirmed { number, lost, unserved, is_full } => {
+                cx.note_follower_memory(from, is_full);
                 self.rivals.note(cx, from);
                 self.degraded_at.extend((!unserved.is_empty()).then_some((from, cx.now)));
                 self.unserved.insert(from, unserved);

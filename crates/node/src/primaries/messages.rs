@@ -31,7 +31,8 @@ pub(crate) enum PrimaryMessage {
     Clocks { number: RequestId, terms: Vec<(u64, ShardSet)>, clocks: Vec<(u16, Clock)> },
     /// The receiver is still the primary of all that it claimed, apart from shards for which
     /// the sender has promised a later term. The sender cannot take over the `unserved` shards.
-    Confirmed { number: RequestId, lost: Vec<(u16, Term)>, unserved: ShardSet },
+    /// It `is_full` if it is above `maxmemory`, and can evict nothing.
+    Confirmed { number: RequestId, lost: Vec<(u16, Term)>, unserved: ShardSet, is_full: bool },
     /// The sender covers the clocks of claim `number` in these shards.
     Covered { number: RequestId, shards: ShardSet },
     /// The terms that the sender follows or has voted for, each with its shards.
@@ -47,7 +48,7 @@ coded_enum!(PrimaryMessage {
     0 => VoteRequest { count, shards },
     1 => Voted { count, shards, highest },
     2 => Claimed { number, terms, behind },
-    3 => Confirmed { number, lost, unserved },
+    3 => Confirmed { number, lost, unserved, is_full },
     4 => Covered { number, shards },
     5 => Released { count, to, shards },
     6 => Terms { terms },
@@ -144,6 +145,7 @@ mod tests {
                 number: RequestId(1),
                 lost: vec![(7, term)],
                 unserved: shards.clone(),
+                is_full: true,
             },
             PrimaryMessage::Covered { number: RequestId(1), shards: ShardSet::from_iter([3]) },
             PrimaryMessage::Released { count: 3, to: NodeId(2), shards: shards.clone() },

@@ -186,3 +186,33 @@ fn the_same_commands_count_as_uses_as_in_redis() {
     ];
     expect(&mut load, client, &steps);
 }
+
+/// One shard is filled to the limit. Then a node that lacks it is written to, which has room.
+fn full_followers(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = Setup { datacenters: vec![4], ..few_shards(3, mutation) };
+    let mut load = Load::start(seed, &setup);
+    let full_tag = load.tag_led_by(0);
+    let client = &mut load.connect(0).connection;
+    fill(&mut load, client, &full_tag, 500, "");
+    limit(&mut load, client, "noeviction");
+    load.run_for(1_000)?;
+    let empty = load.world.processes().position(|node| node.data_size().bytes == 0);
+    let tag = load.tag_led_by(empty.expect("three of four own a shard"));
+    let set = format!("SET {tag} v");
+    for line in [&set, &format!("EVAL return(redis.call('set',KEYS[1],1)) 1 {tag}")] {
+        let reply = ask(&mut load, client, line);
+        if !reply.starts_with("-OOM") {
+            return Err(format!("{line}: {reply}"));
+        }
+    }
+    expect(&mut load, client, &[("FLUSHALL", "OK")]);
+    load.run_for(500)?;
+    expect(&mut load, client, &[(&set, "OK")]);
+    Ok(())
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_primary_refuses_writes_for_its_full_followers() {
+    check(full_followers, 2, &[M::FullFollowerIgnored]);
+}
