@@ -151,7 +151,7 @@ fn monitors_see_the_transactions_that_run_and_subscribers_the_reads_that_miss() 
 }
 
 #[test]
-fn info_counts_bytes_hits_and_refusals() {
+fn info_counts_bytes_and_refusals() {
     let cluster = start::cluster();
     let client = &mut cluster.client(2);
     say(client, "STARLING LEVEL WRITE all");
@@ -167,8 +167,6 @@ fn info_counts_bytes_hits_and_refusals() {
     };
     let info = say(client, "INFO all");
     for (name, expected) in [
-        ("keyspace_hits", 3..4),
-        ("keyspace_misses", 3..4),
         ("total_net_input_bytes", 100..200),
         ("total_net_output_bytes", 300_000..300_200),
         ("used_memory", 0..1),

@@ -4,7 +4,7 @@ pub(crate) mod victims;
 
 use std::collections::BTreeMap;
 
-use api::{CacheSettings, Call, EvictionPolicy, Exemptions};
+use api::{CacheSettings, Call, EvictionPolicy, Exemptions, Operation, StringOperation};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 use replica::{Frequencies, Replica, UseRules};
@@ -23,12 +23,31 @@ const FULL_MS: u64 = 1_000;
 pub(crate) struct Cache {
     pub(crate) settings: CacheSettings,
     pub(crate) rules: UseRules,
+    pub(crate) lookups: Lookups,
     /// Those of the call that is running.
     pub(crate) exemptions: Exemptions,
     /// At the end of the last turn the data was above the limit, with no prospect of room.
     pub(crate) is_full: bool,
     /// Until when each follower counts as full. Those have shards that this node lacks.
     pub(crate) full_followers: BTreeMap<NodeId, Instant>,
+}
+
+/// The reads of clients' keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lookups {
+    /// Those that have found their key, whether or not it had the element.
+    pub hit_count: u64,
+    /// The others.
+    pub miss_count: u64,
+}
+
+impl Lookups {
+    #[inline]
+    pub(crate) fn note(&mut self, keyspace: Keyspace, has_key: bool) {
+        if keyspace != Keyspace::OWN {
+            *if has_key { &mut self.hit_count } else { &mut self.miss_count } += 1;
+        }
+    }
 }
 
 impl Cache {
@@ -43,6 +62,26 @@ impl Cache {
         self.rules = UseRules { frequencies, is_reported };
         self.settings = settings;
         self.full_followers.clear();
+    }
+
+    /// Notes a call that has run, with the hash of its key if that exists.
+    #[inline]
+    pub(crate) fn note_call(
+        &mut self,
+        replica: &mut Replica,
+        call: &Call,
+        found: Option<u64>,
+        now: Millis,
+    ) {
+        use StringOperation::{Exchange, Take, Touch};
+        let gets =
+            matches!(call.operation, Operation::String(Exchange { .. } | Take | Touch { .. }));
+        if gets || !call.operation.is_write() {
+            self.lookups.note(call.keyspace, found.is_some());
+        }
+        if let Some(hash) = found.filter(|_| call.operation.is_use()) {
+            self.note_use(replica, hash, now);
+        }
     }
 
     /// Notes that a call has found the key with a hash.

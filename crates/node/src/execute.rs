@@ -241,13 +241,13 @@ fn execute_on_key(
     }
     let outcome = outcome?;
     let may_be_emptied = ended?;
-    let is_use = reader.has_found_key() && call.operation.is_use();
+    let has_key = reader.has_found_key();
     let open = reader.into_key();
     if !cx.store.commit_attempt() {
         cold_path();
         return Err(CallError::Busy);
     }
-    is_use.then(|| cx.cache.note_use(replica, open.hash(), read_time));
+    cx.cache.note_call(replica, call, has_key.then(|| open.hash()), read_time);
     is_uneven.then(|| cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone()))));
     if is_pretended || draft.is_empty() && said.is_empty() {
         replica.release_key(open);

@@ -225,6 +225,8 @@ impl ClientHub {
         self.commands_count.set(0);
         self.connections_count.set(0);
         self.traffic.reset();
+        self.usage.hit_count.set(0);
+        self.usage.miss_count.set(0);
         self.usage.evicted_count.set(0);
         self.usage.expired_count_reset.set(self.usage.expired_count.get());
         self.statistics.borrow_mut().reset();

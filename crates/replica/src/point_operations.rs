@@ -38,8 +38,8 @@ enum Found<'a> {
 }
 
 impl Replica {
-    /// Calls `see` with the value of a plain key at `now`, if it has one. With `uses`, that counts
-    /// as a use of the key.
+    /// Calls `see` with the value of a plain key at `now`, if it has one, and with whether the key
+    /// exists. With `uses`, that counts as a use of the key.
     ///
     /// # Errors
     /// The store failed.
@@ -48,7 +48,7 @@ impl Replica {
         store: &mut dyn Store,
         (key, item): (KeyAddress<'_>, Item<'_>),
         (now, uses): (Millis, Option<UseRules>),
-        see: impl FnOnce(Option<&[u8]>) -> T,
+        see: impl FnOnce(Option<&[u8]>, bool) -> T,
     ) -> Result<Option<T>, ReplicaError> {
         let mut has_key = true;
         let hash = put_group(key, &mut self.scratch.group);
@@ -56,13 +56,13 @@ impl Replica {
         let seen = with_row(store, start, item, &mut self.scratch.index, |found| {
             let Found::Row(row) = found else {
                 has_key = matches!(found, Found::NoItem);
-                return Some(see(None));
+                return Some(see(None, has_key));
             };
             let shown = match only_version(row) {
                 Some(only) => Some(only).filter(|only| !only.is_expired(now))?,
                 None => value_with_setting(row, item, now)?,
             };
-            Some(see(Some(item.value_of(&shown)?)))
+            Some(see(Some(item.value_of(&shown)?), true))
         })?;
         if let (Some(rules), Some(Some(_)), true) = (uses, &seen, has_key) {
             self.uses.note(hash, now, rules);

@@ -76,10 +76,14 @@ impl Coordinator {
         let item = call.operation.item();
         let access = |(shard, key)| (shard, Prefetch::Item { key, item, is_write: false });
         prefetch(&cx.store, &cx.replicas, located.clone().map(access));
+        let lookups = cx.cache.lookups;
         let is_done = located.all(|(shard, key)| {
             self.read_item(cx, shard, &PointCall { key, ..*call }, &mut *see) == Some(true)
         });
-        if is_done && let Some(&shard) = shards.first() {
+        if !is_done {
+            // They will all be read again.
+            cx.cache.lookups = lookups;
+        } else if let Some(&shard) = shards.first() {
             self.sampler.sample_key(cx, shard, call.key);
         }
         is_done
@@ -320,6 +324,10 @@ fn read_local<T>(
 ) -> Option<T> {
     let time = call_time(cx);
     let uses = (!cx.cache.exemptions.no_touch).then_some(cx.cache.rules);
+    let see = |value: Option<&[u8]>, has_key| {
+        cx.cache.lookups.note(key.keyspace, has_key);
+        see(value)
+    };
     cx.replicas.get_mut(shard)?.point_read(&mut cx.store, (key, item), (time, uses), see).ok()?
 }
 

@@ -76,7 +76,7 @@ impl Node<dyn Store> {
         cx.serves(shard)
             && cx.replicas.get_mut(shard).is_some_and(|replica| {
                 let found =
-                    replica.point_read(&mut cx.store, item, (time, None), |it| it.is_some());
+                    replica.point_read(&mut cx.store, item, (time, None), |it, _| it.is_some());
                 matches!(found, Ok(Some(true)))
             })
     }

@@ -13,7 +13,7 @@ use storage::{ScanControl, Store};
 
 use super::Node;
 use crate::cache::victims::{Search, Sources, Victims};
-use crate::cache::{data_size, key_count};
+use crate::cache::{Lookups, data_size, key_count};
 use crate::event::KeyOf;
 use crate::primaries::has_one_primary;
 use crate::primaries::route::Route;
@@ -132,6 +132,11 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn is_out_of_memory(&self) -> bool {
         self.cx.is_out_of_memory()
+    }
+
+    /// Returns the reads that have run on this node since it was last asked.
+    pub fn take_lookups(&mut self) -> Lookups {
+        std::mem::take(&mut self.cx.cache.lookups)
     }
 
     /// Returns how many keys this node has evicted since it was last asked.

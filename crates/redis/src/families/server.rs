@@ -286,7 +286,6 @@ fn human(size: u64) -> String {
 fn statistics_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
     let count = |kind| hub.channels.borrow().active(kind).len();
-    let (hits, misses) = hub.statistics.borrow().hits_and_misses();
     let expired_count = hub.usage.expired_count.get() - hub.usage.expired_count_reset.get();
     let traffic = &hub.traffic;
     let kilobytes = |of: fn(&Totals) -> u64| traffic.per_second(of) as f64 / 1024.0;
@@ -304,8 +303,8 @@ fn statistics_lines(request: &Request<'_, '_>) -> Lines {
         format!("client_output_buffer_limit_disconnections:{}", traffic.cut_off_count.get()),
         "latest_fork_usec:0".into(),
         "total_forks:0".into(),
-        format!("keyspace_hits:{hits}"),
-        format!("keyspace_misses:{misses}"),
+        format!("keyspace_hits:{}", hub.usage.hit_count.get()),
+        format!("keyspace_misses:{}", hub.usage.miss_count.get()),
         format!("expired_keys:{expired_count}"),
         format!("evicted_keys:{}", hub.usage.evicted_count.get()),
         format!("evicted_clients:{}", hub.memory.evicted_count()),

@@ -55,10 +55,6 @@ pub(crate) struct CommandStats {
     pub(crate) failed_count: u64,
     /// Those of the failed ones that were refused before they ran.
     pub(crate) rejected_count: u64,
-    /// The keys of `MGET` after its first.
-    more_keys_count: u64,
-    /// How many replies were null or empty, or said that there is no key.
-    empty_count: u64,
     /// Bucket n counts durations in (2^(n-1), 2^n] microseconds.
     pub(crate) buckets: [u64; BUCKETS_COUNT],
 }
@@ -103,23 +99,6 @@ impl Default for Thresholds {
 }
 
 impl CommandStats {
-    /// Counts each value and each null in an array.
-    #[inline(never)]
-    fn note_values(&mut self, reply: &[u8]) {
-        let Some((count, mut rest)) = split_header(reply) else { return };
-        self.more_keys_count += count.saturating_sub(1) as u64;
-        for _ in 0..count {
-            if let [b'$', b'-', _, _, _, next @ ..] | [b'_', _, _, next @ ..] = rest {
-                self.empty_count += 1;
-                rest = next;
-                continue;
-            }
-            let next = split_header(rest).and_then(|(size, value)| value.get(size..)?.get(2..));
-            let Some(next) = next else { return };
-            rest = next;
-        }
-    }
-
     /// Estimates a percentile of the durations, in microseconds, from within its bucket.
     pub(crate) fn percentile(&self, percent: f64) -> f64 {
         let mut rank = self.count as f64 * percent / 100.0;
@@ -131,18 +110,6 @@ impl CommandStats {
         }
         0.0
     }
-}
-
-/// Returns the number in the first line of a reply, and what follows that line.
-#[inline]
-fn split_header(reply: &[u8]) -> Option<(usize, &[u8])> {
-    let mut number: usize = 0;
-    let mut rest = reply.get(1..)?;
-    while let [digit @ b'0'..=u8::MAX, next @ ..] = rest {
-        number = number.wrapping_mul(10).wrapping_add((digit & 0xf).into());
-        rest = next;
-    }
-    Some((number, rest.get(2..)?))
 }
 
 impl Statistics {
@@ -172,20 +139,12 @@ impl Statistics {
         measured.count += 1;
         measured.micros += micros;
         measured.buckets[bucket_of(micros)] += 1;
-        match reply {
-            // The pieces of a dump begin with any byte.
-            [b'-', ..] if command.name != "sync" => {
-                measured.failed_count += 1;
-                let is_rejected = REJECTIONS.iter().any(|it| reply[1..].starts_with(it.as_bytes()));
-                measured.rejected_count += u64::from(is_rejected);
-                self.count_error(reply);
-            }
-            [b'_', ..] | [b'$' | b'*', b'-', ..] | [b'*' | b'%' | b'~', b'0', ..] => {
-                measured.empty_count += 1;
-            }
-            [b':', b'0', ..] if command.name == "exists" => measured.empty_count += 1,
-            [b'*', ..] if command.name == "mget" => measured.note_values(reply),
-            _ => {}
+        // The pieces of a dump begin with any byte.
+        if reply.first() == Some(&b'-') && command.name != "sync" {
+            measured.failed_count += 1;
+            let is_rejected = REJECTIONS.iter().any(|it| reply[1..].starts_with(it.as_bytes()));
+            measured.rejected_count += u64::from(is_rejected);
+            self.count_error(reply);
         }
         let took_ms = micros / 1000;
         if self.thresholds.event_ms > 0 && took_ms >= self.thresholds.event_ms {
@@ -210,20 +169,6 @@ impl Statistics {
     /// Table rows are static, so their address identifies them.
     fn place_of(&self, command: &'static Command) -> Option<usize> {
         self.measured.iter().position(|(known, _)| std::ptr::eq(*known, command))
-    }
-
-    /// Counts the reads of keys that have found something, and those that have not.
-    pub(crate) fn hits_and_misses(&self) -> (u64, u64) {
-        let is_read = |command: &Command| {
-            command.flags.contains(&Flag::Readonly) && command.key_specs().next().is_some()
-        };
-        let reads = self.measured.iter().filter(|(command, _)| is_read(command));
-        reads.fold((0, 0), |(hits, misses), (_, it)| {
-            (
-                hits + it.count + it.more_keys_count - it.failed_count - it.empty_count,
-                misses + it.empty_count,
-            )
-        })
     }
 
     fn count_error(&mut self, reply: &[u8]) {

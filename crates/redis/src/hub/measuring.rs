@@ -57,6 +57,12 @@ impl ClientHub {
         self.usage.expired_count.set(count);
     }
 
+    /// Counts the reads that have found their key, and those that have not.
+    pub fn count_lookups(&self, hit_count: u64, miss_count: u64) {
+        self.usage.hit_count.update(|count| count + hit_count);
+        self.usage.miss_count.update(|count| count + miss_count);
+    }
+
     /// Counts evicted keys.
     pub fn note_evicted(&self, count: u64) {
         self.usage.evicted_count.set(self.usage.evicted_count.get() + count);

@@ -41,6 +41,8 @@ pub(crate) struct Usage {
     pub(super) cache: Cell<CacheSettings>,
     pub(crate) bytes: Cell<u64>,
     pub(crate) peak_bytes: Cell<u64>,
+    pub(crate) hit_count: Cell<u64>,
+    pub(crate) miss_count: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
     /// The expired keys since the start, and what that was at the last `CONFIG RESETSTAT`.
     pub(crate) expired_count: Cell<u64>,

@@ -216,3 +216,33 @@ fn full_followers(seed: u64, mutation: Option<M>) -> Checked {
 fn a_primary_refuses_writes_for_its_full_followers() {
     check(full_followers, 2, &[M::FullFollowerIgnored]);
 }
+
+/// The counts are those of Redis 8.8.
+#[test]
+fn hits_and_misses_go_by_the_key_and_not_by_the_reply() {
+    let setup = few_shards(3, None);
+    let mut load = Load::start(0, &setup);
+    let [primary, follower] = &mut [0, 1].map(|at| load.connect(at).connection);
+    expect(&mut load, primary, &[("SET k v", "OK"), ("HSET h f v", "1"), ("SET old v PX 1", "OK")]);
+    for (line, hits, misses) in [
+        ("GET k", 1, 0),
+        ("GET old", 0, 1),
+        ("MGET a k b k", 2, 2),
+        ("MGET k old", 1, 1),
+        ("EXISTS a", 0, 1),
+        ("HGET h other", 1, 0),
+        ("HMGET a f g", 0, 1),
+        ("SISMEMBER a m", 0, 1),
+        ("TTL a", 0, 1),
+        ("GETEX k EX 900", 1, 0),
+        ("GETDEL a", 0, 1),
+        ("EVAL return(redis.call('get','a')) 0", 0, 1),
+        ("SET k v EX 900", 0, 0),
+    ] {
+        ask(&mut load, primary, "CONFIG RESETSTAT");
+        ask(&mut load, follower, line);
+        let info = ask(&mut load, primary, "INFO stats");
+        let expected = [format!("keyspace_hits:{hits}"), format!("keyspace_misses:{misses}")];
+        assert!(expected.iter().all(|it| info.contains(it)), "{line}: {info}");
+    }
+}
