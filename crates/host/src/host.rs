@@ -68,6 +68,7 @@ impl Host {
             peer_queries: PeerQueries::default(),
             peers_convergence: RefCell::new(node::Histogram::new()),
             clients_count: Cell::new(0),
+            is_congested: Rc::default(),
             hub: Rc::new(ClientHub::new(metadata.default_consistency(), Rc::clone(&memory))),
             memory,
             requests: Rc::default(),

@@ -43,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) peers_convergence: RefCell<node::Histogram>,
     /// How many Redis clients are connected.
     pub(crate) clients_count: Cell<usize>,
+    /// [`Node::is_congested`], as of the last turn.
+    pub(crate) is_congested: Rc<Cell<bool>>,
     /// What is held for Redis and HTTP connections.
     pub(crate) memory: Rc<MemoryBudget>,
     /// What all Redis connections share.

@@ -72,6 +72,7 @@ impl Client {
             is_closing: false,
             is_killed: false,
             is_dismissed: false,
+            is_congested: Rc::clone(&shared.is_congested),
             waiting: None,
             wait: None,
             has_slow_request: false,

@@ -1,5 +1,8 @@
 //! The state of one client connection.
 
+use std::cell::Cell;
+use std::rc::Rc;
+
 use api::Call;
 use cells::Keyspace;
 use node::Micros;
@@ -29,6 +32,8 @@ pub(super) struct State {
     pub(super) is_killed: bool,
     /// The node is about to stop: the connection ends right behind its next reply.
     pub(super) is_dismissed: bool,
+    /// Whether the node is congested. A connection that waits for that is woken by its own replies.
+    pub(super) is_congested: Rc<Cell<bool>>,
     pub(super) waiting: Option<Waiting>,
     /// The id under which the node counts replicas for this client's `WAIT`.
     pub(super) wait: Option<u64>,
@@ -128,6 +133,7 @@ impl State {
         self.replies.has_room()
             && !self.replies.is_in_rounds()
             && !self.is_closing
+            && (!self.is_congested.get() || self.replies.is_settled())
             && !self.has_slow_request
             && (self.replies.unsent_size() < ANONYMOUS_OUTPUT_SIZE_MAX || self.is_known())
     }

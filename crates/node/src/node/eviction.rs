@@ -25,6 +25,11 @@ const WORK_FOR_GROWTH: usize = 32 * WORK;
 /// Writes are refused once they have outrun eviction by half of the limit and this.
 const LAG_SIZE: u64 = 16 << 20;
 
+/// Calls under way may take this part of the limit, and at least this size. Each byte of them is
+/// also in messages, in the log's buffer, and in the copy of what it has evicted.
+const PENDING_PART: u64 = 32;
+const PENDING_SIZE_MIN: u64 = 1 << 20;
+
 /// Expired keys are deleted until this part of the limit is free.
 const ROOM_PART: u64 = 64;
 
@@ -126,6 +131,15 @@ impl Node<dyn Store> {
     /// Sets those of the current transaction's next calls. The driver resets them when it pauses.
     pub const fn set_exemptions(&mut self, exemptions: Exemptions) {
         self.cx.cache.exemptions = exemptions;
+    }
+
+    /// Whether the calls under way take more than their part of the limit. The driver then starts
+    /// only one command of each connection at a time, and leaves the rest in the sockets.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.cx.cache.settings.bytes_max.is_some_and(|limit| {
+            self.coordinator.pending_size() as u64 > (limit / PENDING_PART).max(PENDING_SIZE_MIN)
+        })
     }
 
     /// Whether the limit refuses writes.

@@ -6,7 +6,7 @@ use storage::Crash;
 use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::Connection;
 use crate::faults::Fault;
-use crate::setup::Setup;
+use crate::setup::{Delay, Setup};
 
 /// Room for about 400 keys.
 const LIMIT: u64 = 150_000;
@@ -244,5 +244,26 @@ fn hits_and_misses_go_by_the_key_and_not_by_the_reply() {
         let info = ask(&mut load, primary, "INFO stats");
         let expected = [format!("keyspace_hits:{hits}"), format!("keyspace_misses:{misses}")];
         assert!(expected.iter().all(|it| info.contains(it)), "{line}: {info}");
+    }
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_congested_node_answers_all_of_a_pipeline() {
+    for at in [0, 1] {
+        let setup = Setup { near: Delay::between(20, 25), ..few_shards(3, None) };
+        let mut load = Load::start(0, &setup);
+        let client = &mut load.connect(at).connection;
+        limit(&mut load, client, "allkeys-lru");
+        let line = |number| format!("SET k{number} {}", "v".repeat(20_000));
+        load.world.send(client, &Vec::from_iter((0..400).map(line)));
+        let mut was_congested = false;
+        let mut ok_count = 0;
+        for _ in 0..2_000 {
+            load.world.run_for(5);
+            was_congested |= load.world.processes().any(|node| node.is_congested());
+            ok_count += std::iter::from_fn(|| client.reply()).filter(|it| !it.is_error()).count();
+        }
+        assert_eq!((was_congested, ok_count), (true, 400), "at {at}");
     }
 }
