@@ -40,6 +40,6 @@ def double(number):
     note("ran", number)
     if os.path.exists("hold"):
         note("held", number)
-    while os.path.exists("hold"):
-        time.sleep(0.01)
+        while os.path.exists("hold"):
+            time.sleep(0.01)
     return 2 * number

@@ -14,7 +14,9 @@ class Double
 
   def perform(number)
     note("ran", number)
-    note("held", number) if File.exist?("hold")
+    return unless File.exist?("hold")
+
+    note("held", number)
     sleep 0.01 while File.exist?("hold")
   end
 end
