@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! DIR/ca.pem  DIR/ca.key        made once; only the signer needs the key
+//! DIR/ca.key.old                during a rotation; ca.pem then has both certificates
 //! DIR/NAME.pem  DIR/NAME.key    one for each node, and for each user that shows one
 //! ```
 //!
-//! Invariant: the authority is never replaced; keys are readable by their owner alone.
+//! Invariant: the authority is replaced only by a rotation; keys are readable by their owner alone.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
@@ -19,6 +20,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use crate::{Exit, output};
 
@@ -27,6 +30,7 @@ const CA_DAYS: u32 = 3650;
 /// Certificates are backdated by this much, to allow for clock skew.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
 const CA_NAME: &str = "Starling cluster CA";
+const OLD_KEY: &str = "ca.key.old";
 
 /// Make certificates for a cluster
 #[derive(Args, Debug)]
@@ -40,8 +44,14 @@ pub(crate) struct Cert {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Make the certificate authority of a cluster, once
+    /// Make the certificate authority of a cluster, or replace it in two steps
     Ca {
+        /// Make a new authority, which signs from now on; ca.pem trusts the old one too
+        #[arg(long)]
+        rotate: bool,
+        /// End a rotation: ca.pem trusts only the new authority
+        #[arg(long, conflicts_with = "rotate")]
+        drop_old: bool,
         #[command(flatten)]
         place: Directory,
     },
@@ -85,7 +95,17 @@ struct Validity {
 impl Cert {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let (directory, name) = match &self.action {
-            Action::Ca { place } => {
+            Action::Ca { rotate: true, place, .. } => {
+                rotate_ca(&place.dir)?;
+                let path = place.dir.join("ca.pem");
+                return output::line(format!("{} trusts a new authority too", path.display()));
+            }
+            Action::Ca { drop_old: true, place, .. } => {
+                drop_old_ca(&place.dir)?;
+                let path = place.dir.join("ca.pem");
+                return output::line(format!("{} trusts only the new authority", path.display()));
+            }
+            Action::Ca { place, .. } => {
                 make_ca(&place.dir)?;
                 (&place.dir, "ca")
             }
@@ -113,13 +133,56 @@ pub(crate) fn make_ca(directory: &Path) -> anyhow::Result<()> {
     let made = secret_options().create_new(true).open(&path);
     let mut file = made.map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => anyhow::anyhow!(
-            "{} already exists: nodes trust what it has signed, so it is not replaced",
+            "{} already exists: nodes trust what it has signed, so it is not replaced, \
+             except by `--rotate`",
             path.display()
         ),
         _ => anyhow::Error::new(error).context(format!("cannot create {}", path.display())),
     })?;
     file.write_all(key.serialize_pem().as_bytes())?;
     write(&directory.join("ca.pem"), &certificate.pem())
+}
+
+/// Makes a new CA the signer, and trusts it beside the old one. The order of the writes keeps
+/// `ca.key` trusted after each.
+fn rotate_ca(directory: &Path) -> anyhow::Result<()> {
+    let (old_key, trusted) = (read_ca_key(directory)?, read_trusted(directory)?);
+    let old_path = directory.join(OLD_KEY);
+    ensure!(
+        !old_path.exists(),
+        "{} exists, so a rotation is under way: end it with `starling cert ca --drop-old`",
+        old_path.display()
+    );
+    let key = KeyPair::generate()?;
+    let certificate = authority().self_signed(&key)?;
+    write_key(&old_path, &old_key)?;
+    write(&directory.join("ca.pem"), &(certificate.pem() + &trusted))?;
+    write_key(&directory.join("ca.key"), &key)
+}
+
+/// Removes the old CA's certificate and key. Other authorities in `ca.pem` stay.
+fn drop_old_ca(directory: &Path) -> anyhow::Result<()> {
+    const END: &str = "-----END CERTIFICATE-----";
+    let old_path = directory.join(OLD_KEY);
+    ensure!(old_path.exists(), "no rotation is under way: `starling cert ca --rotate` begins one");
+    let (old_key, key) = (read_key(&old_path)?, read_ca_key(directory)?);
+    let is_dropped = |block: &str| certifies(block, &old_key) && !certifies(block, &key);
+    let trusted = read_trusted(directory)?;
+    let kept: String = trusted.split_inclusive(END).filter(|block| !is_dropped(block)).collect();
+    write(&directory.join("ca.pem"), kept.trim_start())?;
+    fs::remove_file(&old_path).with_context(|| format!("cannot remove {}", old_path.display()))
+}
+
+/// Whether a certificate in PEM is that of a key.
+fn certifies(certificate: &str, key: &KeyPair) -> bool {
+    let public = key.public_key_raw();
+    CertificateDer::from_pem_slice(certificate.as_bytes())
+        .is_ok_and(|bytes| bytes.windows(public.len()).any(|window| window == public))
+}
+
+fn read_trusted(directory: &Path) -> anyhow::Result<String> {
+    let path = directory.join("ca.pem");
+    fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// Creates a node's certificate, valid for both server and client authentication.
@@ -144,7 +207,7 @@ fn sign(
         name != "ca" && !name.contains('/') && !name.is_empty(),
         "`{name}` is not a valid name"
     );
-    let issuer = read_ca(directory)?;
+    let issuer = Issuer::new(authority(), read_ca_key(directory)?);
     let key = KeyPair::generate()?;
     let names = CertificateParams::new(hosts)
         .context("a --host is neither a host name nor an IP address")?;
@@ -158,25 +221,21 @@ fn sign(
     let path = directory.join(name);
     // Not `with_extension`: a name may hold a dot.
     let (key_path, path) = (format!("{}.key", path.display()), format!("{}.pem", path.display()));
-    let options = secret_options().create(true).truncate(true).open(&key_path);
-    let mut file = options.with_context(|| format!("cannot create {key_path}"))?;
-    file.write_all(key.serialize_pem().as_bytes())?;
+    write_key(Path::new(&key_path), &key)?;
     write(Path::new(&path), &certificate.pem())
 }
 
-/// Loads the CA's key, with the parameters that [`make_ca`] used.
-fn read_ca(directory: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
+fn read_ca_key(directory: &Path) -> anyhow::Result<KeyPair> {
     let path = directory.join("ca.key");
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            bail!("{} does not exist: run `starling cert ca` first", path.display())
-        }
-        Err(error) => return Err(error).with_context(|| format!("cannot read {path:?}")),
-    };
-    let key = KeyPair::from_pem(&text)
-        .with_context(|| format!("{} is not a valid key", path.display()))?;
-    Ok(Issuer::new(authority(), key))
+    if matches!(path.try_exists(), Ok(false)) {
+        bail!("{} does not exist: run `starling cert ca` first", path.display())
+    }
+    read_key(&path)
+}
+
+fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
+    let text = fs::read_to_string(path).with_context(|| format!("cannot read {path:?}"))?;
+    KeyPair::from_pem(&text).with_context(|| format!("{} is not a valid key", path.display()))
 }
 
 /// The CA's parameters. Its name must be the same for every signature.
@@ -209,8 +268,19 @@ fn secret_options() -> OpenOptions {
     options
 }
 
+fn write_key(path: &Path, key: &KeyPair) -> anyhow::Result<()> {
+    write_with(secret_options(), path, &key.serialize_pem())
+}
+
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+    write_with(File::options(), path, text)
+}
+
+/// Writes in place, so that a file keeps the owner and the group that it was given.
+fn write_with(mut options: OpenOptions, path: &Path, text: &str) -> anyhow::Result<()> {
+    let file = options.write(true).create(true).truncate(true).open(path);
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]
