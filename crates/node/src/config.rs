@@ -144,8 +144,10 @@ pub struct Config {
     pub members: Vec<MemberConfig>,
     /// The cluster's id: contexts, tokens and gossip of another cluster are refused.
     pub cluster: u64,
-    /// The key that authenticates contexts and tokens, the same on all nodes.
+    /// The key that seals contexts and tokens. All nodes must accept it.
     pub secret: ContextKey,
+    /// The keys that are accepted beside it, while the cluster changes its secret.
+    pub other_secrets: Vec<ContextKey>,
     /// A power of two, the same on all nodes for the life of the cluster.
     pub shard_count: u16,
     /// Copies of each shard in each datacenter, in a sharded cluster that this node founds.
@@ -188,6 +190,7 @@ impl Config {
             members: vec![member.clone()],
             cluster: 1,
             secret,
+            other_secrets: Vec::new(),
             shard_count: Self::SHARD_COUNT,
             replication: Self::REPLICATION,
             stated: Vec::new(),
@@ -203,6 +206,11 @@ impl Config {
     #[must_use]
     pub const fn actor(&self) -> Actor {
         Actor::new(self.me, self.incarnation).with_tag(self.tag)
+    }
+
+    /// Returns the keys that contexts and tokens may be sealed with.
+    pub(crate) fn accepted_secrets(&self) -> impl Iterator<Item = &ContextKey> {
+        std::iter::once(&self.secret).chain(&self.other_secrets)
     }
 
     /// Returns the settings of a cluster that this node founds.

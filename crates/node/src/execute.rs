@@ -211,7 +211,7 @@ fn execute_on_key(
     let (is_pretended, read_time) = (is_pretended(cx, &call.operation), call_time(cx));
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
-    let contexts = Contexts { secret: &cx.config.secret, cluster: cx.config.cluster, shard, key };
+    let contexts = Contexts { config: &cx.config, shard, key };
     let history = cx.history_of(call.keyspace, kind);
     let deletes_win = cx.winning_deletes.contains(call.keyspace);
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
@@ -285,7 +285,7 @@ fn next_context(
     ops: &[OwnedOp],
     outcome: Outcome,
 ) -> Outcome {
-    let contexts = Contexts { secret: &cx.config.secret, cluster: cx.config.cluster, shard, key };
+    let contexts = Contexts { config: &cx.config, shard, key };
     strings::next_context(ops, contexts).unwrap_or(outcome)
 }
 

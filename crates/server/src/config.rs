@@ -239,6 +239,7 @@ impl Config {
             members: members.collect(),
             cluster: self.cluster,
             secret: self.context_key(),
+            other_secrets: Vec::new(),
             shard_count: self.shard_count,
             replication: self.replication,
             stated: self.stated.clone(),

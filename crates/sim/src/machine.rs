@@ -432,6 +432,7 @@ impl Machine {
             members: founders().map(member).collect(),
             cluster: 7,
             secret: ContextKey::new([1; 16]),
+            other_secrets: Vec::new(),
             shard_count: setup.shards,
             replication: setup.replication,
             stated: Vec::new(),

@@ -181,7 +181,8 @@ impl Shared {
             let text = "ERR set `cluster_secret` at every node before another one joins";
             return Err(text.into());
         }
-        if !self.admissions.check(from, || proof(&self.config.node.secret, text) == given).await {
+        let is_proven = || self.node.borrow().accepted_secrets().any(|it| proof(it, text) == given);
+        if !self.admissions.check(from, is_proven).await {
             return Err("ERR its cluster secret does not match".into());
         }
         let request: Request =

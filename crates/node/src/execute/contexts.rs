@@ -4,17 +4,18 @@
 //! future dots would supersede writes before they are made.
 
 use api::{CallError, SealedContext};
-use causality::{Context, ContextKey, ContextScope};
+use causality::{Context, ContextScope};
 use cells::KeyAddress;
 use cells::types::counter::Observed;
 use cells::types::string::Seen;
 use cells::types::text::Revision;
 
+use crate::config::Config;
+
 /// Seals and opens the contexts of one key. Most calls have none, so the key is hashed only then.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Contexts<'a> {
-    pub(crate) secret: &'a ContextKey,
-    pub(crate) cluster: u64,
+    pub(crate) config: &'a Config,
     pub(crate) shard: u16,
     pub(crate) key: KeyAddress<'a>,
 }
@@ -23,7 +24,7 @@ impl Contexts<'_> {
     /// Builds the context for the versions and increments that a client reads.
     pub(crate) fn seal(self, Seen { dots, added }: &Seen) -> SealedContext {
         let context = Context { additions: added.encode(), ..Context::new(dots.iter().copied()) };
-        SealedContext(context.seal(self.secret, self.scope()))
+        SealedContext(context.seal(&self.config.secret, self.scope()))
     }
 
     /// Returns the versions that a client has read.
@@ -31,14 +32,15 @@ impl Contexts<'_> {
     /// # Errors
     /// `BadContext` if the context is malformed, or was issued for another key or cluster.
     pub(crate) fn open(self, sealed: &SealedContext) -> Result<Seen, CallError> {
-        let context = Context::open(&sealed.0, self.secret, self.scope());
-        let Context { dots, additions } = context.map_err(|_| CallError::BadContext)?;
+        let open = |secret| Context::open(&sealed.0, secret, self.scope()).ok();
+        let context = self.config.accepted_secrets().find_map(open);
+        let Context { dots, additions } = context.ok_or(CallError::BadContext)?;
         Ok(Seen { dots, added: Observed::decode(&additions).map_err(|_| CallError::BadContext)? })
     }
 
     /// Builds the context for the text that a client reads.
     pub(crate) fn seal_revision(self, revision: &Revision) -> SealedContext {
-        SealedContext(self.scope().sign(self.secret, revision.encode()))
+        SealedContext(self.scope().sign(&self.config.secret, revision.encode()))
     }
 
     /// Returns the text that a client has read.
@@ -46,11 +48,12 @@ impl Contexts<'_> {
     /// # Errors
     /// `BadContext` if the context is not that of a text, or was issued for another key or cluster.
     pub(crate) fn open_revision(self, sealed: &SealedContext) -> Result<Revision, CallError> {
-        let body = self.scope().verify(self.secret, &sealed.0).ok();
+        let verify = |secret| self.scope().verify(secret, &sealed.0).ok();
+        let body = self.config.accepted_secrets().find_map(verify);
         body.and_then(|body| Revision::decode(body).ok()).ok_or(CallError::BadContext)
     }
 
     fn scope(self) -> ContextScope {
-        ContextScope { cluster: self.cluster, shard: self.shard, key: self.key.hash() }
+        ContextScope { cluster: self.config.cluster, shard: self.shard, key: self.key.hash() }
     }
 }

@@ -99,7 +99,10 @@ impl Sessions {
         session: SessionId,
         token: &Token,
     ) -> Result<(), TokenError> {
-        let token = Contents::open(&token.0, &cx.config.secret, cx.config.cluster)?;
+        let open = |secret| Contents::open(&token.0, secret, cx.config.cluster);
+        let mut opened = cx.config.accepted_secrets().map(open);
+        let token = opened.find(|it| !matches!(it, Err(TokenError::Foreign)));
+        let token = token.unwrap_or(Err(TokenError::Foreign))?;
         let session = self.open.entry(session).or_default();
         session.has_forgotten |= token.has_forgotten;
         for (shard, clock) in &token.shards {
