@@ -42,8 +42,8 @@ use command_stats::{Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursors_of};
 use events::EventClasses;
 use outage::Outage;
-pub use settings::is_cluster_parameter;
 pub(crate) use settings::{SetError, Settings};
+pub use settings::{check_parameter, is_cluster_parameter, is_tuning_parameter};
 use usage::Usage;
 pub use usage::{ExpirySample, ProcessUsage, Traffic, Transfers};
 use waiters::Waiters;
@@ -258,12 +258,7 @@ impl ClientHub {
     /// # Errors
     /// The parameter is unknown or the value is invalid. The message matches Redis.
     pub fn set(&self, name: &str, value: &str) -> Result<(), String> {
-        let checked = Settings::check(name, value).map_err(|error| match error {
-            SetError::Unknown => "unknown parameter".to_owned(),
-            SetError::Refused(why) => why,
-        })?;
-        Settings::check_effect(checked.0)?;
-        self.apply_settings([checked]);
+        self.apply_settings([check_parameter(name, value)?]);
         Ok(())
     }
 

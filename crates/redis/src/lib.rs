@@ -72,7 +72,7 @@ pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{
     ClientAction, ClientHub, ExpirySample, Message, ProcessUsage, Push, Traffic, Transfers,
-    UnblockReason, is_cluster_parameter,
+    UnblockReason, check_parameter, is_cluster_parameter, is_tuning_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]

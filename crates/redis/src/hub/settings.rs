@@ -182,8 +182,7 @@ impl Settings {
 
     /// Refuses to change a parameter, by its own name, that would not mean what it does in Redis.
     pub(crate) fn check_effect(name: &str) -> Result<(), String> {
-        let is_tuning = TUNING.iter().any(|start| name.starts_with(start));
-        if is_cluster_parameter(name) || OF_NODE.contains(&name) || is_tuning {
+        if is_cluster_parameter(name) || OF_NODE.contains(&name) || is_tuning_parameter(name) {
             return Ok(());
         }
         let other = REPLACED.iter().find(|(start, _)| name.starts_with(start));
@@ -229,6 +228,26 @@ impl Settings {
         let value = self.get(name).and_then(|value| value.parse::<i128>().ok());
         integer(value.expect("the parameter is in the table, and a number"))
     }
+}
+
+/// Returns a parameter's own name, and the value as Redis shows it.
+///
+/// # Errors
+/// The parameter is unknown or cannot be set, or the value is invalid. The message matches Redis.
+pub fn check_parameter(name: &str, value: &str) -> Result<(&'static str, String), String> {
+    let checked = Settings::check(name, value).map_err(|error| match error {
+        SetError::Unknown => "unknown parameter".to_owned(),
+        SetError::Refused(why) => why,
+    })?;
+    Settings::check_effect(checked.0)?;
+    Ok(checked)
+}
+
+/// Returns whether a parameter, by its own name, only tunes Redis's insides: it is kept and shown,
+/// and has no effect.
+#[must_use]
+pub fn is_tuning_parameter(name: &str) -> bool {
+    TUNING.iter().any(|start| name.starts_with(start))
 }
 
 /// Returns whether a parameter, by its own name, holds for the whole cluster: those that decide
