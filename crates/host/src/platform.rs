@@ -102,6 +102,10 @@ pub trait Links {
     fn state(&self, peer: NodeId) -> LinkState;
     /// Whether a node that is no member yet could prove that it belongs to the cluster.
     fn lets_nodes_join(&self) -> bool;
+    /// Why there is no link to a peer, if a secret or a certificate was refused at the last try.
+    fn refusal(&self, _peer: NodeId) -> Option<String> {
+        None
+    }
     /// When this node's certificate expires, if it has one.
     fn certificate_expiry(&self) -> Option<Millis> {
         None

@@ -138,6 +138,7 @@ impl Shared {
                     false if list.words().any(|word| word.node == id) => Reach::Relayed,
                     false => Reach::Silent,
                 },
+                refusal: self.peers.refusal(member.id),
                 behind: report.map_or((0, 0), |it| (it.writes_behind, it.behind_ms.unwrap_or(0))),
                 has_dropped: trends.has_grown(("dropped", id), dropped, (now, MINUTE_MS)),
             }

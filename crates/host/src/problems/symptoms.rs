@@ -75,6 +75,8 @@ pub(super) struct Peer {
     pub(super) id: u32,
     pub(super) datacenter: String,
     pub(super) reach: Reach,
+    /// Why it has no link, if the reason is a secret or a certificate.
+    pub(super) refusal: Option<String>,
     /// How many writes of this node it lacks, and for how long.
     pub(super) behind: (u64, u64),
     pub(super) has_dropped: bool,
@@ -201,21 +203,24 @@ impl Found<'_> {
         peers.iter().for_each(|peer| by_datacenter.entry(&peer.datacenter).or_default().push(peer));
         for (name, peers) in by_datacenter {
             if name != here && peers.iter().all(|peer| peer.reach == Reach::Silent) {
-                let what = format!("{name} does not answer {here}: it is down, or cut off");
+                let refusal = peers.iter().find_map(|peer| peer.refusal.as_deref());
+                let why = refusal.unwrap_or("it is down, or cut off");
+                let what = format!("{name} does not answer {here}: {why}");
                 let nodes = peers.iter().map(|peer| peer.id).collect();
                 self.absent(kinds::DATACENTER_DOWN, name.clone(), nodes, what);
                 continue;
             }
-            for Peer { id, reach, .. } in peers {
+            for Peer { id, reach, refusal, .. } in peers {
+                let why = refusal.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
                 let (a, b) = (*me.min(id), *me.max(id));
                 match reach {
                     Reach::Linked => {}
                     Reach::Relayed => {
-                        let what = format!("Nodes {a} and {b} have no link to each other");
+                        let what = format!("Nodes {a} and {b} have no link to each other{why}");
                         self.add(kinds::LINK_DOWN, format!("nodes {a} and {b}"), vec![a, b], what);
                     }
                     Reach::Silent => {
-                        let what = format!("Node {id} in {name} does not answer");
+                        let what = format!("Node {id} in {name} does not answer{why}");
                         self.absent(kinds::NODE_DOWN, format!("node {id}"), vec![*id], what);
                     }
                 }

@@ -14,7 +14,14 @@ fn facts(me: u32, reach: impl Fn(u32) -> Reach) -> Facts {
     let datacenter = |id| if id <= 3 { "dc1" } else { "dc2" }.to_owned();
     let peer = |id| {
         let reach = reach(id);
-        Peer { id, datacenter: datacenter(id), reach, behind: (0, 0), has_dropped: false }
+        Peer {
+            id,
+            datacenter: datacenter(id),
+            reach,
+            refusal: None,
+            behind: (0, 0),
+            has_dropped: false,
+        }
     };
     let peers = (1..=6).filter(|id| *id != me).map(peer).collect();
     Facts { me, datacenter: datacenter(me), peers, shard_count: 64, ..Facts::default() }
