@@ -84,7 +84,7 @@ fn a_node_of_release_0_1_is_not_admitted() {
         "redis": "127.0.0.1:1", "peers": "127.0.0.1:2", "replaces": null, "settings": {},
     });
     let request = request.to_string();
-    let proof = host::proof(&config.context_key(), &request);
+    let proof = host::proof(&config.secrets.key(), &request);
     let mut client = node.client(1);
     let reply = client.call(&["STARLING", "NODE", "ADMIT", request.as_str(), proof.as_str()]);
     let Ok(resp::Reply::Error(refusal)) = reply else { panic!("it was not refused") };

@@ -15,10 +15,10 @@ use tempfile::TempDir;
 use crate::start::{self, starling};
 
 /// A directory with an authority and the certificate of one holder.
-struct Certificates(TempDir);
+pub(crate) struct Certificates(TempDir);
 
 impl Certificates {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let certificates = Self(TempDir::new().unwrap());
         certificates.make(&["ca"]);
         certificates.make(&["node", "node", "--host", "127.0.0.1"]);
@@ -26,7 +26,7 @@ impl Certificates {
     }
 
     #[track_caller]
-    fn make(&self, words: &[&str]) {
+    pub(crate) fn make(&self, words: &[&str]) {
         let output = starling().arg("cert").args(words).arg("--dir").arg(self.0.path()).output();
         let output = output.unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -47,7 +47,7 @@ impl Certificates {
         fs::write(self.0.path().join("node.key"), key.serialize_pem()).unwrap();
     }
 
-    fn settings(&self) -> String {
+    pub(crate) fn settings(&self) -> String {
         let path = |name: &str| self.0.path().join(name);
         format!(
             "tls_ca = {:?}\ntls_certificate = {:?}\ntls_key = {:?}\n",
@@ -57,7 +57,7 @@ impl Certificates {
         )
     }
 
-    fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         self.0.path().to_str().unwrap()
     }
 }
@@ -140,6 +140,9 @@ fn a_reload_takes_other_certificates_only_if_they_are_valid() {
         let ca = format!("{}/ca.pem", certificates.path());
         run(&["set", "k", "v"], node.redis(1), &["--tls-ca", &ca]).status.success()
     };
+    node.signal(1, Signal::HUP);
+    node.wait_for_log(1, "reloaded: nothing to apply");
+
     node.edit(1, &old.settings(), &expired.settings());
     node.signal(1, Signal::HUP);
     node.wait_for_log(1, "not reloaded, the old settings stay: `tls_certificate` is ");

@@ -33,6 +33,7 @@ mod problems;
 mod races;
 mod reloading;
 mod rolling;
+mod rotating;
 mod scripts;
 mod seeing;
 mod spreading;

@@ -1,4 +1,5 @@
-//! `SIGHUP`, and what a node tells systemd. Certificates are in `encryption.rs`.
+//! `SIGHUP`, and what a node tells systemd. Certificates and the cluster's secret are in
+//! `encryption.rs` and `rotating.rs`.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -45,8 +46,22 @@ fn a_parameter_of_the_cluster_wins_over_a_reloaded_one() {
     let node = start::lone("redis_parameters = []");
     let mut client = node.client(1);
     assert_eq!(kit::text(&client.call(&["CONFIG", "SET", "maxmemory", "5000000"]).unwrap()), "OK");
-    reload(&node, "[]", "['maxmemory 1gb']", "applied redis_parameters");
+    reload(&node, "[]", "['MaxMemory 1gb']", "ignored `maxmemory` in redis_parameters: `CONFIG");
     assert_eq!(parameter(&mut client, "maxmemory"), "5000000");
+    assert!(!node.log(1).contains("applied"), "{}", node.log(1));
+}
+
+#[test]
+fn a_reload_says_what_it_has_ignored_and_why() {
+    let mut node = start::configured_alone("redis_parameters = ['timeout 5', 'maxmemory 1gb']");
+    node.start_until_answer(1, &["--log-format", "text"]);
+    reload(&node, "'maxmemory 1gb'", "'maxmemory 1', 'MAXMEMORY 1024mb'", "nothing to apply");
+    reload(&node, "'timeout 5'", "'timeout 5', 'hz 20'", "ignored `hz` in redis_parameters: it");
+    reload(&node, "hz 20", "maxclients 999999999", "ignored `maxclients` in redis_parameters");
+    reload(&node, "node_id", "log_format = 'json'\nnode_id", "ignored log_format in the file: a");
+    reload(&node, "node_id", "shard_count = 8\nnode_id", "ignored shard_count: it is a setting of");
+    let log = node.log(1);
+    assert!(!log.contains("applied") && !log.contains("restart"), "{log}");
 }
 
 #[test]
@@ -98,7 +113,7 @@ fn systemd_hears_of_a_start_without_peers_a_reload_and_a_stop() {
     cluster.start_node(1);
     expect("STATUS=opening the store\n");
     // Signals that come this early do not end it either.
-    cluster.edit(1, "cluster_secret = \"s\"", "cluster_secret = \"t\"");
+    cluster.edit(1, "cluster_secret = \"s\"", "");
     cluster.signal(1, Signal::HUP);
     expect("READY=1\nSTATUS=ready: node 1 of 3");
     expect("RELOADING=1\nMONOTONIC_USEC=");

@@ -199,9 +199,12 @@ impl Host {
         self.shared.metadata.accounts.set_default_password(password).await;
     }
 
-    /// Sets configured parameters of Redis. Those of the cluster still override them.
-    pub fn set_parameters(&self, pairs: &[(String, String)]) {
-        self.shared.metadata.parameters.configure(pairs);
+    /// Sets a configured parameter of Redis, by its own name.
+    ///
+    /// # Errors
+    /// Why the value is not in effect.
+    pub fn set_parameter(&self, name: &str, value: &str) -> Result<(), String> {
+        self.shared.metadata.parameters.configure(name, value)
     }
 
     /// Waits until a client sends `SHUTDOWN`.

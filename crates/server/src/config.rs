@@ -11,6 +11,7 @@ mod check;
 mod error;
 mod explain;
 mod memory;
+mod secrets;
 mod settings;
 mod spelling;
 mod units;
@@ -18,18 +19,18 @@ mod units;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use causality::{ContextKey, Incarnation, NodeId};
+use causality::{Incarnation, NodeId};
 use node::{CoordinationConfig, Origin, VerificationConfig};
 use placement::{ClusterSettings, Setting};
 use redis::{MemoryLimits, Secret};
 use storage::{FlushPolicy, Millis, Options};
-use xxhash_rust::xxh3::xxh3_128;
 
 pub use error::ConfigError;
 pub use explain::explain;
 pub(crate) use explain::{idle_sloppy_quorums, sharding};
 pub use host::{Address, Member};
 pub use memory::store_memory;
+pub use secrets::Secrets;
 pub use settings::Settings;
 pub use units::{Size, Span};
 
@@ -53,8 +54,8 @@ pub struct Config {
     pub is_restored: bool,
     /// The operator has said that the data directory was put back from a copy.
     pub is_old_copy: bool,
-    /// The shared secret that authenticates peers.
-    pub secret: String,
+    /// The shared secrets that authenticate peers.
+    pub secrets: Secrets,
     /// The password of the user `default`, if there is one.
     pub password: Option<Secret>,
     /// The certificates, if traffic is encrypted.
@@ -171,12 +172,6 @@ impl Config {
         self.member(self.me).expect("checked when the configuration was parsed")
     }
 
-    /// Returns the key that contexts and session tokens are hashed with, derived from the secret.
-    #[must_use]
-    pub fn context_key(&self) -> ContextKey {
-        ContextKey::new(xxh3_128(self.secret.as_bytes()).to_le_bytes())
-    }
-
     /// Whether the node listens only on loopback addresses.
     #[must_use]
     pub fn is_on_loopback(&self) -> bool {
@@ -238,8 +233,8 @@ impl Config {
             datacenter: self.own().datacenter.clone(),
             members: members.collect(),
             cluster: self.cluster,
-            secret: self.context_key(),
-            other_secrets: Vec::new(),
+            secret: self.secrets.key(),
+            other_secrets: self.secrets.other_keys(),
             shard_count: self.shard_count,
             replication: self.replication,
             stated: self.stated.clone(),

@@ -1,6 +1,7 @@
 //! Connection handling that the Redis, HTTP and peer ports share.
 
 pub(crate) mod client;
+pub(crate) mod encrypted;
 pub(crate) mod io_threads;
 pub(crate) mod open_files;
 pub(crate) mod socket;

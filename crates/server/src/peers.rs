@@ -8,6 +8,7 @@
 //! Within a datacenter, each end of a link also dials a connection for its heartbeats.
 
 mod backoff;
+mod credentials;
 mod cuts;
 mod handshake;
 mod heartbeats;
@@ -34,15 +35,16 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 use wire::{Message, Reason};
 
-use crate::config::{Address, Config};
+use crate::config::{Address, Config, Secrets};
 use crate::log::Log;
 use crate::net;
 use crate::net::socket::Socket;
 use crate::tls::Tls;
 use backoff::Backoff;
-use handshake::{Established, Framed, HandshakeError, Handshaker, Side};
+use credentials::Watch;
+use handshake::{Established, Framed, HandshakeError, Handshaker, Purpose, Side};
 use heartbeats::Heartbeats;
-use link::Link;
+use link::{Link, Reset};
 
 /// The timeout of connecting and the handshake together.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -80,6 +82,8 @@ pub(crate) struct Peers {
     displaced: Notify,
     /// `None` if links are unencrypted.
     tls: Option<Rc<Tls>>,
+    /// Wakes the watches of all connections.
+    credentials_changed: Notify,
     /// The last reason for refusing a connection, so that repeats do not flood the log.
     last_refusal: RefCell<String>,
 }
@@ -94,6 +98,8 @@ struct Peer {
     is_removed: bool,
     /// Whether a task is dialling this peer.
     is_dialled: bool,
+    /// Why the last attempt has failed, if that was for a secret or a certificate.
+    refusal: Option<String>,
 }
 
 impl Peers {
@@ -121,6 +127,7 @@ impl Peers {
             evictable: EvictableConnections::default(),
             displaced: Notify::new(),
             tls,
+            credentials_changed: Notify::new(),
             last_refusal: RefCell::default(),
         };
         for member in config.members.iter().filter(|member| member.id() != config.me) {
@@ -140,6 +147,17 @@ impl Peers {
             spawn_local(cuts::watch(path, Rc::clone(self)));
         }
         spawn_local(Rc::clone(self).listen(listener));
+    }
+
+    /// Replaces the secrets, also for the connections that are open.
+    pub(crate) fn set_secrets(&self, secrets: Secrets) {
+        self.handshaker.secrets.replace(secrets);
+        self.review();
+    }
+
+    /// Checks the open connections against the secrets and authorities that are accepted now.
+    pub(crate) fn review(&self) {
+        self.credentials_changed.notify_waiters();
     }
 
     /// Updates the peers from the node's member list.
@@ -169,7 +187,7 @@ impl Peers {
         let is_far = datacenter != self.datacenter;
         let delay = if is_far { self.far_delay } else { Duration::ZERO };
         let link = Rc::new(Link::new(id, delay, self.queue_size_max));
-        Peer { link, addresses, is_far, is_removed: false, is_dialled: false }
+        Peer { link, addresses, is_far, is_removed: false, is_dialled: false, refusal: None }
     }
 
     /// Starts a task for each peer that this node dials.
@@ -224,7 +242,7 @@ impl Peers {
     }
 
     /// Keeps reconnecting to one peer for as long as [`Self::connects_to`] holds.
-    async fn dial(&self, id: NodeId, link: &Link) {
+    async fn dial(self: &Rc<Self>, id: NodeId, link: &Rc<Link>) {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
         let mut logged_reasons = BTreeSet::new();
         let mut attempt = 0;
@@ -248,6 +266,7 @@ impl Peers {
                         self.inbox.push(Event::Gone(id));
                     }
                     attempt += 1;
+                    self.set_refusal(id, error.is_about_credentials().then(|| error.to_string()));
                     let reason = format!("{address}: {error}");
                     let is_in_use =
                         matches!(error, HandshakeError::Refused { reason: Reason::InUse, .. });
@@ -261,6 +280,12 @@ impl Peers {
                 None | Some(Err(_)) => logged_reasons.clear(),
             }
             sleep(backoff.next()).await;
+        }
+    }
+
+    fn set_refusal(&self, id: NodeId, refusal: Option<String>) {
+        if let Some(known) = self.known.borrow_mut().get_mut(&id) {
+            known.refusal = refusal;
         }
     }
 
@@ -313,13 +338,20 @@ impl Peers {
         };
         drop(registration);
         match established.unwrap_or_else(|_| Err(timed_out())) {
-            Ok((node, framed)) if framed.is_for_heartbeats => {
-                let Some(link) = self.link(node) else { return };
-                link.hear(framed, &self.inbox).await;
-            }
-            Ok((node, framed)) => self.use_link(&self.link_with(node), framed).await,
+            Ok((node, framed)) => match framed.purpose {
+                Purpose::Link => self.use_link(&self.link_with(node), framed).await,
+                Purpose::Heartbeats => self.hear(node, framed).await,
+                Purpose::Inquiry(_) => {}
+            },
             Err(error) => self.note_refusal(&error),
         }
+    }
+
+    async fn hear(self: &Rc<Self>, node: NodeId, framed: Framed) {
+        let Some(link) = self.link(node) else { return };
+        let watched = Rc::clone(&link);
+        let _watch = Watch::new(self, node, &framed, move || watched.stop_hearing());
+        link.hear(framed, &self.inbox).await;
     }
 
     /// Logs why a connection was refused, unless the reason repeats.
@@ -390,20 +422,24 @@ impl Peers {
         }
     }
 
-    async fn use_link(&self, link: &Link, framed: Framed) {
+    async fn use_link(self: &Rc<Self>, link: &Rc<Link>, framed: Framed) {
         let (peer, version) = (link.peer.0, framed.encoder.version());
         self.log.info(format_args!("link to node {peer} is up, in protocol version {version}"));
+        self.set_refusal(link.peer, None);
+        let watched = Rc::clone(link);
+        let watch = Watch::new(self, link.peer, &framed, move || watched.reset(Reset::Refused));
         let end = tokio::select! {
             biased;
             end = link.run(framed, &self.inbox) => end,
             never = self.dial_for_heartbeats(link.peer) => match never {},
         };
+        drop(watch);
         self.log.info(format_args!("link to node {peer} is down: {end}"));
         self.probe(link).await;
     }
 
     /// Keeps a connection for heartbeats to a peer nearby. Without one they go over the link.
-    async fn dial_for_heartbeats(&self, id: NodeId) -> Infallible {
+    async fn dial_for_heartbeats(self: &Rc<Self>, id: NodeId) -> Infallible {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
         loop {
             let near = self
@@ -414,7 +450,11 @@ impl Peers {
                 .map(|known| known.addresses.clone());
             for address in near.unwrap_or_default() {
                 match self.connect(id, &address, Side::ConnectsForHeartbeats).await {
-                    Ok((_, framed)) => self.heartbeats.serve(id, framed).await,
+                    Ok((_, framed)) => {
+                        let heartbeats = Arc::clone(&self.heartbeats);
+                        let _watch = Watch::new(self, id, &framed, move || heartbeats.close(id));
+                        self.heartbeats.serve(id, framed).await;
+                    }
                     Err(error) => {
                         self.log.debug(format_args!("no heartbeats to {address}: {error}"));
                     }
@@ -434,7 +474,11 @@ impl Links for PeerLinks {
     }
 
     fn reset(&self, peer: NodeId) {
-        self.0.link(peer).inspect(|link| link.reset());
+        self.0.link(peer).inspect(|link| link.reset(Reset::Silent));
+    }
+
+    fn refusal(&self, peer: NodeId) -> Option<String> {
+        self.0.known.borrow().get(&peer)?.refusal.clone()
     }
 
     fn certificate_expiry(&self) -> Option<causality::Millis> {

@@ -27,13 +27,14 @@ use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::{DataDirectory, saved_time, store};
 use crate::log::Log;
 use crate::net::client;
+use crate::net::encrypted::EncryptedClients;
 use crate::net::io_threads::IoThreads;
 use crate::net::open_files::Connections;
 use crate::peers::{PeerLinks, Peers};
 use crate::serve::joining::{Join, JoinError};
-use crate::serve::reload::{Reloads, Sources};
+use crate::serve::reload::{Parts, Reloads, Sources};
 use crate::serve::systemd::State;
-use crate::tls::{Tls, TlsError, renewal};
+use crate::tls::{Tls, TlsError};
 use crate::{clock, system};
 
 /// Connections that may wait to be accepted.
@@ -193,15 +194,14 @@ async fn run_until_stopped(
     let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
     let tls = tls.transpose()?.map(Rc::new);
     let (host, links) = open(config, identity, origin, tls.as_ref())?;
-    if let Some(tls) = &tls {
-        spawn_local(renewal::run(Rc::clone(tls), config.log));
-    }
+    let encrypted = Rc::<EncryptedClients>::default();
     links.start(config, peers);
     host.keep_watch();
     let listen = |port, threads, accept: fn(&Host, _)| {
         let host = Rc::clone(&host);
         let serve = move |one| accept(&host, one);
-        spawn_local(client::listen(port, (tls.clone(), config.log), threads, serve))
+        let shared = (tls.clone(), Rc::clone(&encrypted), config.log);
+        spawn_local(client::listen(port, shared, threads, serve))
     };
     let threads = io_threads(config.io_threads)?;
     let mut accepting = vec![listen(redis, threads.clone(), Host::accept_redis)];
@@ -221,9 +221,10 @@ async fn run_until_stopped(
     let signalled = stop_signal()?;
     ready(&line);
     systemd::notify(config.log, State::Ready, &line);
+    let parts = Parts { host: &host, peers: &links, tls: tls.as_deref(), clients: &encrypted };
     let stopped = async {
         tokio::select! {
-            () = reloads.run(&host, tls.as_deref(), &line) => {}
+            () = reloads.run(parts, &line) => {}
             () = links.displaced() => return Err(ServeError::InUse(config.me.0)),
             () = signalled => {}
             () = parent_gone(parent) => {}

@@ -12,17 +12,16 @@
 mod client;
 mod config;
 mod files;
-pub(crate) mod renewal;
 mod subject;
 mod verifier;
 
 use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -32,6 +31,7 @@ pub use config::{ClientsTls, TlsConfig, TlsError};
 use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;
+pub(crate) use verifier::Authorities;
 
 /// The exporter label for channel binding (RFC 9266).
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
@@ -44,12 +44,29 @@ pub(crate) struct Tls {
 
 /// The configurations built from one version of the files.
 struct Current {
-    /// The modification times of the files.
-    written: Vec<Option<SystemTime>>,
+    contents: Contents,
+    authorities: Arc<Authorities>,
     peers_in: Arc<ServerConfig>,
     peers_out: Arc<ClientConfig>,
     clients: Arc<ServerConfig>,
     expires: u64,
+}
+
+/// What the files hold.
+#[derive(PartialEq, Eq)]
+struct Contents {
+    authorities: Vec<CertificateDer<'static>>,
+    identity: Identity,
+}
+
+/// What a new reading of the files has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Renewed {
+    Nothing,
+    /// Whoever was trusted still is.
+    Certificates,
+    /// An authority is gone. Open connections may rest on it.
+    WithoutAnAuthority,
 }
 
 impl fmt::Debug for Tls {
@@ -61,25 +78,31 @@ impl fmt::Debug for Tls {
 impl Tls {
     /// Reads the files.
     pub(crate) fn open(config: &TlsConfig, now_seconds: u64) -> Result<Self, TlsError> {
-        let current = RefCell::new(Current::read(config, now_seconds)?);
+        let current = RefCell::new(Current::new(config, Contents::read(config)?, now_seconds)?);
         Ok(Self { config: RefCell::new(config.clone()), current })
     }
 
-    /// Reloads the files if they were modified, and returns whether they were.
-    pub(crate) fn renew(&self, now_seconds: u64) -> Result<bool, TlsError> {
+    /// Reads the files again.
+    pub(crate) fn renew(&self, now_seconds: u64) -> Result<Renewed, TlsError> {
         let config = self.config.borrow().clone();
-        if self.current.borrow().written == files::written(&config) {
-            return Ok(false);
-        }
-        self.replace(&config, now_seconds).map(|()| true)
+        self.replace(&config, now_seconds)
     }
 
     /// Reads the files that `files` names, and uses them from now on. The mode for clients stays.
-    pub(crate) fn replace(&self, files: &TlsConfig, now_seconds: u64) -> Result<(), TlsError> {
+    pub(crate) fn replace(&self, files: &TlsConfig, now_seconds: u64) -> Result<Renewed, TlsError> {
         let config = TlsConfig { clients: self.config.borrow().clients, ..files.clone() };
-        self.current.replace(Current::read(&config, now_seconds)?);
+        let contents = Contents::read(&config)?;
+        let renewed = contents.after(&self.current.borrow().contents);
+        if renewed != Renewed::Nothing {
+            self.current.replace(Current::new(&config, contents, now_seconds)?);
+        }
         self.config.replace(config);
-        Ok(())
+        Ok(renewed)
+    }
+
+    /// The authorities that are trusted now.
+    pub(crate) fn authorities(&self) -> Arc<Authorities> {
+        Arc::clone(&self.current.borrow().authorities)
     }
 
     /// For a node that connects to us.
@@ -111,21 +134,40 @@ impl Tls {
 }
 
 impl Current {
-    fn read(config: &TlsConfig, now_seconds: u64) -> Result<Self, TlsError> {
-        let written = files::written(config);
-        let roots = Arc::new(files::roots("tls_ca", &config.ca)?);
-        let identity = Identity::read(&config.certificate, &config.key)?;
+    fn new(config: &TlsConfig, contents: Contents, now_seconds: u64) -> Result<Self, TlsError> {
+        let roots = Arc::new(files::trust("tls_ca", &config.ca, &contents.authorities)?);
+        let authorities = Arc::new(Authorities::new(&roots)?);
+        let identity = &contents.identity;
         let leaf = identity.chain.first().expect("an identity has a certificate");
         let unusable = |what: String| files::invalid("tls_certificate", &config.certificate, what);
-        verifier::check_own(&roots, &identity.chain, now_seconds).map_err(unusable)?;
-        let expires = Subject::of(leaf).map_or(u64::MAX, |subject| subject.expires);
+        authorities.check_own(&identity.chain, now_seconds).map_err(unusable)?;
         Ok(Self {
-            written,
-            peers_in: Arc::new(peers_in(&roots, &identity)?),
-            peers_out: Arc::new(peers_out(&roots, &identity)?),
+            authorities,
+            peers_in: Arc::new(peers_in(&roots, identity)?),
+            peers_out: Arc::new(peers_out(&roots, identity)?),
             clients: Arc::new(clients(roots, identity, config.clients)?),
-            expires,
+            expires: Subject::of(leaf).map_or(u64::MAX, |subject| subject.expires),
+            contents,
         })
+    }
+}
+
+impl Contents {
+    fn read(config: &TlsConfig) -> Result<Self, TlsError> {
+        Ok(Self {
+            authorities: files::certificates("tls_ca", &config.ca)?,
+            identity: Identity::read(&config.certificate, &config.key)?,
+        })
+    }
+
+    fn after(&self, earlier: &Self) -> Renewed {
+        if self == earlier {
+            Renewed::Nothing
+        } else if earlier.authorities.iter().all(|one| self.authorities.contains(one)) {
+            Renewed::Certificates
+        } else {
+            Renewed::WithoutAnAuthority
+        }
     }
 }
 
@@ -172,7 +214,7 @@ fn peers_out(roots: &Arc<RootCertStore>, own: &Identity) -> Result<ClientConfig,
 
 fn clients(
     roots: Arc<RootCertStore>,
-    own: Identity,
+    own: &Identity,
     clients: ClientsTls,
 ) -> Result<ServerConfig, TlsError> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
@@ -184,9 +226,10 @@ fn clients(
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(own.chain, own.key)?;
+        .with_single_cert(own.chain.clone(), own.key.clone_key())?;
     // Tickets follow the handshake. A client that sends commands and closes without reading would
-    // answer them with a reset, which takes its commands along.
+    // answer them with a reset, which takes its commands along. Sessions of TLS 1.2 are resumed
+    // from a cache of this configuration, so none outlives the authorities that admitted it.
     config.send_tls13_tickets = 0;
     Ok(config)
 }

@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
-use redis::{ClientHub, is_cluster_parameter};
+use redis::{ClientHub, is_cluster_parameter, is_tuning_parameter};
 
 use super::record::{Pairs, Record};
 
@@ -23,10 +23,21 @@ impl Parameters {
         self.apply(&self.record.known());
     }
 
-    /// Sets parameters of the node's file.
-    pub(crate) fn configure(&self, pairs: &[(String, String)]) {
-        self.apply(pairs);
-        self.apply(&self.record.known());
+    /// Sets a parameter of the node's file, by its own name. The error says why it has no effect.
+    pub(crate) fn configure(&self, name: &str, value: &str) -> Result<(), String> {
+        if let Some((_, set)) = self.record.known().iter().find(|(other, _)| other == name) {
+            return Err(format!("`CONFIG SET` has set it to `{set}` for the cluster"));
+        }
+        let hub = self.hub.get().expect("a host follows its hub from the start");
+        hub.set(name, value)?;
+        let allowed = hub.clients_max();
+        if name == "maxclients" && value.parse() != Ok(allowed) {
+            Err(format!("`clients_count_max` and the limit of open files allow only {allowed}"))
+        } else if is_tuning_parameter(name) {
+            Err("it tunes a part of Redis that Starling does not have".into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Applies the record even if it is unchanged: a value that a peer has announced may have lost

@@ -8,13 +8,12 @@ use std::path::Path;
 use causality::NodeId;
 use node::{CoordinationConfig, ReadRepair, VerificationConfig};
 use placement::{ClusterSettings, PrimaryMode, Setting};
-use redis::MemoryLimits;
-use redis::{ClientHub, Secret};
+use redis::{MemoryLimits, Secret, check_parameter};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::memory::{STORE_MEMORY_MIN, store_memory};
 use super::units::{Size, Span};
-use super::{Address, Config, ConfigError, Flush, Listen, Member, Settings};
+use super::{Address, Config, ConfigError, Flush, Listen, Member, Secrets, Settings};
 use crate::Timestamp;
 use crate::log::{Format, LEVELS, Log};
 use crate::tls::{ClientsTls, TlsConfig};
@@ -37,7 +36,7 @@ impl Settings {
         let (log, verification) = (logging(&settings, me)?, verification(&settings)?);
         let (founding, stated) = cluster_settings(&settings)?;
         let coordination = coordination(&settings, founding)?;
-        let (tls, secret) = (tls(&settings)?, secret(&settings)?);
+        let (tls, secrets) = (tls(&settings)?, secrets(&settings)?);
         let is_guarded = choice(&settings.auth, "auth", &[("on", true), ("off", false)])?;
         let given_memory = settings.store_memory_max.map(Size::in_memory);
         let config = Config {
@@ -49,7 +48,7 @@ impl Settings {
             is_restored: settings.cluster_id.as_deref().and_then(Timestamp::in_name).is_some(),
             is_old_copy: false,
             cluster: xxh3_64(required(settings.cluster_id, "cluster_id")?.as_bytes()),
-            secret,
+            secrets,
             tls,
             data: required(settings.data_directory, "data_directory")?,
             shard_count: founding.shard_count,
@@ -94,7 +93,7 @@ fn check_protection(
     is_guarded: bool,
 ) -> Result<(), ConfigError> {
     let is_open = config.password.is_none() && config.tls.is_none() && config.is_on_loopback();
-    if config.secret.is_empty() && config.members.len() > 1 && !is_open {
+    if config.secrets.is_empty() && config.members.len() > 1 && !is_open {
         return Err(ConfigError::NoSecret);
     }
     if !is_insecure && let Some((key, address)) = unencrypted_port(config) {
@@ -170,15 +169,18 @@ fn rate(setting: Option<Size>, key: &'static str) -> Result<u64, ConfigError> {
     }
 }
 
-/// Splits parameters from their values, and checks them as Redis does.
+/// Splits parameters from their values, and checks them as Redis does. Each comes out once, with
+/// its own name and its last value as Redis shows it, so that two lists can be compared.
 fn redis_parameters(given: Vec<String>) -> Result<Vec<(String, String)>, ConfigError> {
     let expected = "Redis parameters, each with a valid value";
-    let taken = |text: String| {
-        let split = text.split_once(' ').map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let sound = split.filter(|(name, value)| ClientHub::default().set(name, value).is_ok());
-        sound.ok_or_else(|| invalid("redis_parameters", text, expected))
-    };
-    given.into_iter().map(taken).collect()
+    let mut parameters: Vec<(String, String)> = Vec::new();
+    for text in given {
+        let checked = text.split_once(' ').and_then(|it| check_parameter(it.0, it.1).ok());
+        let (name, value) = checked.ok_or_else(|| invalid("redis_parameters", text, expected))?;
+        parameters.retain(|(other, _)| other != name);
+        parameters.push((name.into(), value));
+    }
+    Ok(parameters)
 }
 
 /// Checks that origins are written as browsers send them.
@@ -194,14 +196,21 @@ fn http_origins(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
     }
 }
 
-/// Returns the cluster secret, which is set either directly or in a file.
-fn secret(settings: &Settings) -> Result<String, ConfigError> {
+/// Returns the cluster's secrets, which are set either directly or in a file.
+fn secrets(settings: &Settings) -> Result<Secrets, ConfigError> {
     let given = required(settings.cluster_secret.as_deref(), "cluster_secret")?;
-    let Some(path) = &settings.cluster_secret_file else { return Ok(given.into()) };
+    let Some(path) = &settings.cluster_secret_file else { return Ok(Secrets::parse(given)) };
     if !given.is_empty() {
         return Err(ConfigError::TwoSecrets);
     }
-    secret_in("cluster_secret_file", path)
+    Secrets::from_file(path)
+}
+
+impl Secrets {
+    /// Reads the file that `cluster_secret_file` names.
+    pub(crate) fn from_file(path: &Path) -> Result<Self, ConfigError> {
+        secret_in("cluster_secret_file", path).map(|text| Self::parse(&text))
+    }
 }
 
 /// Reads a secret from a file, without surrounding whitespace.

@@ -49,7 +49,7 @@ pub fn explain(config: &Config) -> String {
         }
     }
     idle_sloppy_quorums(config).into_iter().for_each(|text| say(format!("warning: {text}")));
-    if config.secret.is_empty() && config.members.len() > 1 {
+    if config.secrets.is_empty() && config.members.len() > 1 {
         say("warning: `cluster_secret` is empty: any local process can connect as a peer".into());
     }
     text

@@ -35,7 +35,7 @@ fn a_node_id_is_all_that_is_needed() {
 fn the_default_settings_are_those_that_are_simulated() {
     let config = config("node_id = 7").unwrap();
     let served = config.of_node(Incarnation(1), Origin::Founder);
-    let mut expected = node::Config::new(&served.members[0], config.context_key());
+    let mut expected = node::Config::new(&served.members[0], config.secrets.key());
     (expected.cluster, expected.gossip.contacts) = (served.cluster, served.gossip.contacts.clone());
     let (served, expected) =
         (config.of_host(served), host::Config::new(expected, config.members.clone()));
@@ -232,7 +232,9 @@ fn the_secret_can_come_from_a_file() {
     std::fs::write(&path, "\n").unwrap();
     check_error(&text, "not empty");
     std::fs::write(&path, "known to nodes\n").unwrap();
-    assert_eq!(config(&text).unwrap().secret, "known to nodes");
+    assert_eq!(config(&text).unwrap().secrets.used(), "known to nodes");
+    std::fs::write(&path, "new\r\n\n old \n").unwrap();
+    assert!(config(&text).unwrap().secrets.accepted().eq(["new", "old"]));
     check_error(&format!("{text}cluster_secret = \"x\""), "both set");
 }
 

@@ -10,6 +10,7 @@ use host::platform::{Stream, Task};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::encrypted::{EncryptedClients, Listed};
 use super::io_threads::IoThreads;
 use super::socket::Socket;
 use crate::log::Log;
@@ -19,7 +20,7 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 struct ClientStream {
-    socket: Socket,
+    socket: Rc<Socket>,
     address: IpAddr,
     /// Whether the common name in the client's certificate is its user.
     names_user: bool,
@@ -31,23 +32,31 @@ struct ClientStream {
 /// go to the IO threads, if there are any.
 pub(crate) async fn listen(
     listener: TcpListener,
-    (tls, log): (Option<Rc<Tls>>, Log),
+    (tls, encrypted, log): (Option<Rc<Tls>>, Rc<EncryptedClients>, Log),
     (threads, direct_count_max): (Rc<IoThreads>, usize),
     serve: impl Fn(Box<dyn Stream>),
 ) {
     let (names_user, direct) = (tls.as_ref().is_some_and(|tls| tls.names_user()), Rc::new(()));
     loop {
         let (tcp, address) = super::accept(&listener, log, "a client").await;
-        let open = |tcp| Socket::incoming(tcp, tls.as_ref().and_then(|tls| tls.clients()));
-        let stream = prepare(&tcp).and_then(|()| {
+        let config = tls.as_ref().and_then(|tls| tls.clients());
+        let is_encrypted = config.is_some();
+        let open = |tcp| Socket::incoming(tcp, config);
+        let opened = prepare(&tcp).and_then(|()| {
             if !threads.is_empty() && Rc::strong_count(&direct) > direct_count_max {
-                return threads.adopt(tcp, (address, names_user), open);
+                let (stream, socket) = threads.adopt(tcp, (address, names_user), open)?;
+                return Ok((stream, Listed::Piped(socket)));
             }
-            let (socket, _direct) = (open(tcp)?, Rc::clone(&direct));
-            Ok(Box::new(ClientStream { socket, address, names_user, _direct }))
+            let (socket, _direct) = (Rc::new(open(tcp)?), Rc::clone(&direct));
+            let listed = Listed::Direct(Rc::downgrade(&socket));
+            Ok((Box::new(ClientStream { socket, address, names_user, _direct }) as _, listed))
         });
         // It fails if the client has already disconnected.
-        stream.into_iter().for_each(&serve);
+        let Ok((stream, listed)) = opened else { continue };
+        if is_encrypted {
+            encrypted.add(listed);
+        }
+        serve(stream);
     }
 }
 

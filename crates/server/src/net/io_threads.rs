@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind};
 use std::mem::take;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker, ready};
 
 use host::platform::{Stream, Task};
@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::socket::Socket;
+use super::socket::{Review, Socket};
 
 /// The most bytes that one read takes, and that wait in a pipe to be sent.
 const INPUT_SIZE_MAX: usize = 64 * 1024;
@@ -84,6 +84,10 @@ struct PipedStream {
     is_started: Cell<bool>,
 }
 
+/// The socket of a connection, for as long as that is open.
+#[derive(Clone, Debug)]
+pub(super) struct PipedSocket(Weak<Shared>);
+
 /// The IO thread's end.
 struct Pump {
     shared: Arc<Shared>,
@@ -120,14 +124,30 @@ impl IoThreads {
         tcp: TcpStream,
         (address, names_user): (IpAddr, bool),
         open: impl FnOnce(TcpStream) -> io::Result<Socket>,
-    ) -> io::Result<Box<dyn Stream>> {
+    ) -> io::Result<(Box<dyn Stream>, PipedSocket)> {
         let thread = self.threads.iter().min_by_key(|thread| Arc::strong_count(thread));
         let thread = Arc::clone(thread.expect("there are threads"));
         let (tcp, entered) = (tcp.into_std()?, thread.runtime.enter());
         let socket = Mutex::new(open(TcpStream::from_std(tcp)?)?);
         drop(entered);
         let shared = Arc::new(Shared { socket, pipe: Mutex::default(), thread });
-        Ok(Box::new(PipedStream { shared, address, names_user, is_started: false.into() }))
+        let socket = PipedSocket(Arc::downgrade(&shared));
+        Ok((
+            Box::new(PipedStream { shared, address, names_user, is_started: false.into() }),
+            socket,
+        ))
+    }
+}
+
+impl PipedSocket {
+    pub(super) fn is_open(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    /// See [`Socket::pass`].
+    pub(super) fn pass(&self, review: Review) -> bool {
+        let Some(shared) = self.0.upgrade() else { return true };
+        lock(&shared.socket).pass(review)
     }
 }
 

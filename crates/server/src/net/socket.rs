@@ -12,13 +12,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-use rustls::pki_types::{IpAddr, ServerName};
+use rustls::pki_types::{CertificateDer, IpAddr, ServerName};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use crate::tls::{self, BINDING_LABEL, Subject};
+use crate::tls::{self, Authorities, BINDING_LABEL, Subject};
 
 /// The size of one read of decrypted bytes.
 const CHUNK_SIZE: usize = 16 * 1024;
@@ -32,11 +32,20 @@ pub(crate) struct Socket {
     tls: Option<Box<RefCell<Connection>>>,
     /// Decrypted bytes are buffered, for which the kernel reports no readiness.
     is_ready: Cell<bool>,
+    /// A review that waits for the end of the handshake.
+    review: RefCell<Option<Review>>,
+}
+
+/// The check of an open connection against authorities that have changed since it was accepted.
+#[derive(Clone, Debug)]
+pub(super) struct Review {
+    pub(super) authorities: Arc<Authorities>,
+    pub(super) accepted_seconds: u64,
 }
 
 impl From<TcpStream> for Socket {
     fn from(tcp: TcpStream) -> Self {
-        Self { tcp, tls: None, is_ready: Cell::new(false) }
+        Self { tcp, tls: None, is_ready: Cell::new(false), review: RefCell::new(None) }
     }
 }
 
@@ -76,7 +85,8 @@ impl Socket {
     }
 
     fn encrypted(tcp: TcpStream, connection: Connection) -> Self {
-        Self { tcp, tls: Some(Box::new(RefCell::new(connection))), is_ready: Cell::new(false) }
+        let tls = Some(Box::new(RefCell::new(connection)));
+        Self { tcp, tls, is_ready: Cell::new(false), review: RefCell::new(None) }
     }
 
     pub(super) async fn handshake(&self) -> io::Result<()> {
@@ -98,7 +108,25 @@ impl Socket {
                 }
             }
         }
+        if self.review.take().is_some_and(|review| !self.pass(review)) {
+            return Poll::Ready(Err(io::Error::other("its certificate is no longer trusted")));
+        }
         Poll::Ready(self.flush())
+    }
+
+    /// Ends the connection and returns false, unless the authorities admit its certificate. A
+    /// handshake that is under way still goes by the old ones, so it is reviewed when it ends.
+    pub(super) fn pass(&self, review: Review) -> bool {
+        if self.is_handshaking() {
+            self.review.replace(Some(review));
+            return true;
+        }
+        let is_admitted = review.authorities.admit(&self.certificates(), review.accepted_seconds);
+        if !is_admitted {
+            // Whoever waits for the socket wakes and fails. The client may have gone already.
+            let _ = SockRef::from(&self.tcp).shutdown(Shutdown::Both);
+        }
+        is_admitted
     }
 
     pub(super) fn is_handshaking(&self) -> bool {
@@ -263,6 +291,13 @@ impl Socket {
     pub(crate) fn binding(&self) -> Option<Binding> {
         let tls = self.tls.as_ref()?.borrow();
         tls.export_keying_material([0; 32], BINDING_LABEL, None).ok()
+    }
+
+    /// The chain that the other end has shown, if any.
+    pub(crate) fn certificates(&self) -> Vec<CertificateDer<'static>> {
+        let shown =
+            self.tls.as_ref().and_then(|tls| Some(tls.borrow().peer_certificates()?.to_vec()));
+        shown.unwrap_or_default()
     }
 
     /// The common name in the peer's certificate.

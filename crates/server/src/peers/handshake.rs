@@ -12,14 +12,19 @@
 //! The secret is never sent. A proof covers its sender and recipient, so it cannot be reflected or
 //! replayed to a third node. With TLS it also covers the connection (channel binding), so a man in
 //! the middle cannot relay proofs. Only handshake frames are read before the proof.
+//!
+//! The dialler proves the secret that it uses. The acceptor takes any that it accepts, and answers
+//! with the same. A message before the dialler's first hello gives the connection a [`Purpose`].
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::hash::Hasher as _;
 use std::io;
 use std::rc::Rc;
 
 use causality::{Incarnation, NodeId};
 use host::Throttle;
+use ring::digest::{SHA256, digest};
 use siphasher::sip128::{Hasher128 as _, SipHasher24};
 use thiserror::Error;
 use wire::{
@@ -27,22 +32,24 @@ use wire::{
     ProtocolVersion, Reason, RequestId, Scan, VersionError, WireError, scan,
 };
 
-use crate::config::Config;
-use crate::net::socket::{Binding, Socket};
+use crate::config::{Config, Secrets};
+use crate::net::socket::Socket;
 use crate::system;
 use crate::tls::random;
 
 /// The size limit of a frame before authentication.
 const HANDSHAKE_LIMIT: FrameLimit = FrameLimit(4096);
 
-/// This node's identity and secret for handshakes.
+/// This node's identity and secrets for handshakes.
 #[derive(Clone, Debug)]
 pub(super) struct Handshaker {
     me: NodeId,
     pub(super) incarnation: Cell<Incarnation>,
     cluster: ClusterId,
     versions: ProtocolRange,
-    secret: String,
+    pub(super) secrets: RefCell<Secrets>,
+    /// The connections that this node holds, for peers that inquire.
+    pub(super) held: RefCell<BTreeSet<(NodeId, ConnectionId)>>,
     /// Throttles the proofs of nodes that connect.
     throttle: Rc<Throttle>,
 }
@@ -56,8 +63,24 @@ pub(super) enum Side {
     Connects,
     /// It dials a second connection, for its heartbeats.
     ConnectsForHeartbeats,
+    /// It dials to ask whether the peer is at the other end of a connection.
+    Inquires(ConnectionId),
     Accepts,
 }
+
+/// What a connection was dialled for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Link,
+    Heartbeats,
+    /// Only the handshake, which succeeds if the acceptor holds this connection to the dialler.
+    Inquiry(ConnectionId),
+}
+
+/// A hash of both challenges and the channel binding. Only the two ends of a connection have it:
+/// who relays the challenges between two acceptors gets them in opposite orders.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ConnectionId([u8; 32]);
 
 /// Why a handshake failed.
 #[derive(Debug, Error)]
@@ -80,6 +103,8 @@ pub(super) enum HandshakeError {
     Version(#[from] VersionError),
     #[error("its cluster secret does not match")]
     Secret,
+    #[error("the connection in question is unknown")]
+    NotHeld,
     #[error("too many handshakes are pending")]
     Crowded,
     #[error("it refuses: {text}")]
@@ -91,11 +116,22 @@ impl HandshakeError {
     const fn reason(&self) -> Option<Reason> {
         match self {
             Self::Socket(_) | Self::Refused { .. } | Self::Crowded => None,
-            Self::Wire(_) | Self::NoHello | Self::Unexpected(_) => Some(Reason::Invalid),
+            Self::Wire(_) | Self::NoHello | Self::Unexpected(_) | Self::NotHeld => {
+                Some(Reason::Invalid)
+            }
             Self::Linked(_) => Some(Reason::Busy),
             Self::InUse(_) => Some(Reason::InUse),
             Self::Cluster | Self::Secret => Some(Reason::Cluster),
             Self::Version(_) => Some(Reason::Version),
+        }
+    }
+
+    /// Whether one side has refused the other's cluster, secret or certificate.
+    pub(super) fn is_about_credentials(&self) -> bool {
+        match self {
+            Self::Cluster | Self::Secret | Self::Refused { reason: Reason::Cluster, .. } => true,
+            Self::Socket(error) => error.kind() == io::ErrorKind::InvalidData,
+            _ => false,
         }
     }
 
@@ -112,7 +148,8 @@ impl Handshaker {
             incarnation: Cell::new(incarnation),
             cluster: ClusterId(config.cluster),
             versions: ProtocolRange::SUPPORTED,
-            secret: config.secret.clone(),
+            secrets: RefCell::new(config.secrets.clone()),
+            held: RefCell::default(),
             throttle: Throttle::new(
                 "cluster secret at the peer port",
                 &system::platform(config.log),
@@ -120,8 +157,8 @@ impl Handshaker {
         }
     }
 
-    pub(super) const fn has_secret(&self) -> bool {
-        !self.secret.is_empty()
+    pub(super) fn has_secret(&self) -> bool {
+        !self.secrets.borrow().is_empty()
     }
 
     /// Runs the handshake; `expect` checks the peer's id.
@@ -159,61 +196,102 @@ impl Handshaker {
             challenge: Challenge(random()),
             proof: Proof::default(),
         };
-        if side == Side::ConnectsForHeartbeats {
-            framed.send(&Message::Busy).await?;
-        }
+        framed.announce(side).await?;
         framed.send(&Message::Hello(ours)).await?;
         let theirs = framed.receive_hello().await?;
         if theirs.cluster != self.cluster {
             return Err(HandshakeError::Cluster);
         }
-        // Heartbeats are taken only beside a link, whose peer has passed this check.
-        if side != Side::Accepts || !framed.is_for_heartbeats {
+        // The other purposes are served only beside a link, whose peer has passed this check.
+        if side != Side::Accepts || framed.purpose == Purpose::Link {
             expect(theirs.node).await?;
         }
         let version = ours.versions.agree(theirs.versions)?;
-        let binding = framed.socket.binding();
-        let proof = self.prove(theirs.challenge, self.me, theirs.node, binding);
-        let proven = Message::Hello(Hello { proof, ..ours });
-        if side != Side::Accepts {
-            framed.send(&proven).await?;
-        }
-        let expected = self.prove(ours.challenge, theirs.node, self.me, binding);
-        let given = framed.receive_hello().await?.proof;
-        let is_right = match side {
-            // This node sets the pace itself.
-            Side::Connects | Side::ConnectsForHeartbeats => given == expected,
-            Side::Accepts => {
-                self.throttle.check(framed.socket.peer_addr()?.ip(), || given == expected).await
-            }
-        };
-        if !is_right {
-            return Err(HandshakeError::Secret);
-        }
-        if side == Side::Accepts {
-            framed.send(&proven).await?;
+        match side {
+            Side::Accepts => self.check_and_prove(framed, ours, theirs).await?,
+            _ => self.prove_and_check(framed, ours, theirs).await?,
         }
         framed.encoder.set_version(version);
         Ok(theirs.node)
     }
 
+    /// The dialler's half. It needs no throttle, because this node sets the pace itself.
+    async fn prove_and_check(
+        &self,
+        framed: &mut Framed,
+        ours: Hello,
+        theirs: Hello,
+    ) -> Result<(), HandshakeError> {
+        let secret = self.secrets.borrow().used().to_owned();
+        let binding = framed.binding();
+        let proof = self.prove(&secret, theirs.challenge, self.me, theirs.node, &binding);
+        framed.send(&Message::Hello(Hello { proof, ..ours })).await?;
+        let expected = self.prove(&secret, ours.challenge, theirs.node, self.me, &binding);
+        if framed.receive_hello().await?.proof != expected {
+            return Err(HandshakeError::Secret);
+        }
+        framed.id = ConnectionId::new([ours.challenge, theirs.challenge], &binding);
+        framed.secret = secret;
+        Ok(())
+    }
+
+    /// The acceptor's half.
+    async fn check_and_prove(
+        &self,
+        framed: &mut Framed,
+        ours: Hello,
+        theirs: Hello,
+    ) -> Result<(), HandshakeError> {
+        // Before the next message, which could still announce a purpose.
+        let (purpose, binding) = (framed.purpose, framed.binding());
+        let given = framed.receive_hello().await?.proof;
+        if framed.purpose != purpose {
+            return Err(HandshakeError::NoHello);
+        }
+        let is_proven = |secret: &&str| {
+            given == self.prove(secret, ours.challenge, theirs.node, self.me, &binding)
+        };
+        let find = || self.secrets.borrow().accepted().find(is_proven).map(str::to_owned);
+        let from = framed.socket.peer_addr()?.ip();
+        let is_right = self.throttle.check(from, || find().is_some()).await;
+        let secret = is_right.then(find).flatten().ok_or(HandshakeError::Secret)?;
+        if let Purpose::Inquiry(id) = purpose
+            && !self.held.borrow().contains(&(theirs.node, id))
+        {
+            return Err(HandshakeError::NotHeld);
+        }
+        let proof = self.prove(&secret, theirs.challenge, self.me, theirs.node, &binding);
+        framed.id = ConnectionId::new([theirs.challenge, ours.challenge], &binding);
+        framed.secret = secret;
+        framed.send(&Message::Hello(Hello { proof, ..ours })).await
+    }
+
     /// Computes the response of `prover` to the challenge of `verifier`.
     fn prove(
         &self,
+        secret: &str,
         challenge: Challenge,
         prover: NodeId,
         verifier: NodeId,
-        binding: Option<Binding>,
+        binding: &[u8],
     ) -> Proof {
         let mut key = SipHasher24::new();
-        key.write(self.secret.as_bytes());
+        key.write(secret.as_bytes());
         let mut hasher = SipHasher24::new_with_key(&key.finish128().as_bytes());
         hasher.write(&self.cluster.0.to_le_bytes());
         hasher.write(&challenge.0);
         hasher.write(&prover.0.to_le_bytes());
         hasher.write(&verifier.0.to_le_bytes());
-        hasher.write(binding.as_ref().map_or(&[], |binding| &binding[..]));
+        hasher.write(binding);
         Proof(hasher.finish128().h1)
+    }
+}
+
+impl ConnectionId {
+    /// Takes the dialler's challenge, then the acceptor's.
+    fn new([first, second]: [Challenge; 2], binding: &[u8]) -> Self {
+        let hash = digest(&SHA256, &[&first.0, &second.0, binding].concat());
+        Self(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 }
 
@@ -225,8 +303,10 @@ pub(super) struct Framed {
     pub(super) decoder: Decoder,
     /// Bytes that were read and not decoded yet.
     pub(super) input: Vec<u8>,
-    /// The peer has dialled it for its heartbeats.
-    pub(super) is_for_heartbeats: bool,
+    pub(super) purpose: Purpose,
+    /// Set by the handshake: its name at both ends, and the secret that the peer has proven.
+    pub(super) id: ConnectionId,
+    pub(super) secret: String,
 }
 
 impl Framed {
@@ -237,8 +317,32 @@ impl Framed {
             encoder,
             decoder: Decoder::new(),
             input: Vec::new(),
-            is_for_heartbeats: false,
+            purpose: Purpose::Link,
+            id: ConnectionId::default(),
+            secret: String::new(),
         }
+    }
+
+    /// Tells the acceptor the purpose, unless that is a link.
+    async fn announce(&mut self, side: Side) -> Result<(), HandshakeError> {
+        match side {
+            Side::Connects | Side::Accepts => Ok(()),
+            Side::ConnectsForHeartbeats => {
+                self.purpose = Purpose::Heartbeats;
+                self.send(&Message::Busy).await
+            }
+            Side::Inquires(id) => {
+                self.purpose = Purpose::Inquiry(id);
+                let request = RequestId::default();
+                self.send(&Message::StatusRequest { request, bytes: id.0.into() }).await
+            }
+        }
+    }
+
+    /// What proofs are bound to: the TLS connection, and what an inquiry is about.
+    fn binding(&self) -> Vec<u8> {
+        let subject = if let Purpose::Inquiry(id) = self.purpose { Some(id.0) } else { None };
+        [self.socket.binding(), subject].into_iter().flatten().flatten().collect()
     }
 
     async fn send(&mut self, message: &Message) -> Result<(), HandshakeError> {
@@ -254,8 +358,13 @@ impl Framed {
                 self.input.drain(..size);
                 return match message {
                     Message::Hello(hello) => Ok(hello),
-                    Message::Busy if !self.is_for_heartbeats => {
-                        self.is_for_heartbeats = true;
+                    Message::Busy if self.purpose == Purpose::Link => {
+                        self.purpose = Purpose::Heartbeats;
+                        continue;
+                    }
+                    Message::StatusRequest { bytes, .. } if self.purpose == Purpose::Link => {
+                        let id = (*bytes).try_into().map_err(|_| HandshakeError::NoHello)?;
+                        self.purpose = Purpose::Inquiry(ConnectionId(id));
                         continue;
                     }
                     Message::Refused { reason, text, .. } => {

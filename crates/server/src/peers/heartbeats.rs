@@ -68,6 +68,11 @@ impl Heartbeats {
         in_use.broken.notified().await;
     }
 
+    /// Ends the connection for a peer's heartbeats.
+    pub(super) fn close(&self, peer: NodeId) {
+        self.lines().remove(&peer).inspect(|line| line.broken.notify_one());
+    }
+
     /// Sends a heartbeat; false if the peer has no connection for it.
     pub(super) fn send(&self, peer: NodeId, message: &Message) -> bool {
         self.lines().get_mut(&peer).is_some_and(|line| line.send(message))

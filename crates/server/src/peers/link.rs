@@ -41,7 +41,8 @@ pub(crate) struct Link {
     /// When the current connection was established.
     since: Cell<Option<Instant>>,
     is_cut: Cell<bool>,
-    is_reset: Cell<bool>,
+    /// Why the connection is to end, with what has not reached the peer.
+    reset: Cell<Option<Reset>>,
     dropped_count: Cell<u64>,
     /// Whether a part of a large message has left since this was last asked.
     pub(super) has_sent_large: Cell<bool>,
@@ -73,10 +74,19 @@ pub(super) enum LinkEnd {
     Wire(#[from] WireError),
     #[error("a newer connection took its place")]
     Replaced,
-    #[error("it was silent while a write waited for it")]
-    Reset,
+    #[error("{0}")]
+    Reset(Reset),
     #[error("it was cut")]
     Cut,
+}
+
+/// Why this node ends a connection that works.
+#[derive(Clone, Copy, Debug, Error)]
+pub(super) enum Reset {
+    #[error("it was silent while a write waited for it")]
+    Silent,
+    #[error("its secret or certificate is no longer accepted")]
+    Refused,
 }
 
 impl Link {
@@ -88,7 +98,7 @@ impl Link {
             connection: RefCell::default(),
             since: Cell::new(None),
             is_cut: Cell::new(false),
-            is_reset: Cell::new(false),
+            reset: Cell::new(None),
             dropped_count: Cell::new(0),
             has_sent_large: Cell::new(false),
             heartbeats_ended: Notify::new(),
@@ -111,7 +121,7 @@ impl Link {
             self.heartbeats_ended.notify_waiters();
         }
         self.since.set(Some(Instant::now()));
-        self.is_reset.set(false);
+        self.reset.set(None);
         inbox.push(Event::LinkUp(self.peer));
         let receiver = Receiver { link: self, inbox, decoder, input };
         let Err(end) = self.run_io(&socket, receiver).await;
@@ -199,9 +209,14 @@ impl Link {
     }
 
     /// Ends the connection, and with it what has not reached the peer.
-    pub(super) fn reset(&self) {
-        self.is_reset.set(true);
+    pub(super) fn reset(&self, why: Reset) {
+        self.reset.set(Some(why));
         self.changed.notify_waiters();
+    }
+
+    /// Ends the peer's connection for heartbeats.
+    pub(super) fn stop_hearing(&self) {
+        self.heartbeats_ended.notify_waiters();
     }
 
     /// Starts or ends a simulated partition.
@@ -241,9 +256,9 @@ impl Link {
             if self.is_cut() {
                 return Err(LinkEnd::Cut);
             }
-            if self.is_reset.get() {
+            if let Some(why) = self.reset.get() {
                 socket.discard_on_close()?;
-                return Err(LinkEnd::Reset);
+                return Err(LinkEnd::Reset(why));
             }
             receiver.inbox.room().await;
             let (due, now) = (self.next_due(), Instant::now());

@@ -91,7 +91,7 @@ fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> 
         "settings": stated, "protocol": [versions.oldest().0, versions.newest().0],
     });
     let request = request.to_string();
-    let proof = proof(&config.context_key(), &request);
+    let proof = proof(&config.secrets.key(), &request);
     [request, proof]
 }
 

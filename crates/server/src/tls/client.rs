@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,9 +18,15 @@ pub trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
-/// The TLS configuration of a client.
+/// The TLS configuration of a client. Each connection reads the files again, so a program that
+/// runs for months follows renewals and rotations.
 #[derive(Clone, Debug)]
-pub struct ClientTls(pub(super) Arc<ClientConfig>);
+pub struct ClientTls {
+    ca: PathBuf,
+    own: Option<(PathBuf, PathBuf)>,
+    /// What they held at first; it serves while they cannot be read.
+    first: Arc<ClientConfig>,
+}
 
 impl ClientTls {
     /// Trusts certificates signed by `ca`. `own` is an optional client certificate and its key.
@@ -28,6 +34,20 @@ impl ClientTls {
     /// # Errors
     /// A file cannot be read or parsed.
     pub fn new(ca: &Path, own: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
+        let first = Self::read(ca, own)?;
+        let own = own.map(|(certificate, key)| (certificate.into(), key.into()));
+        Ok(Self { ca: ca.into(), own, first })
+    }
+
+    pub(super) fn current(&self) -> Arc<ClientConfig> {
+        let own = self.own.as_ref().map(|(certificate, key)| (&**certificate, &**key));
+        // A pipe can be read only once.
+        let are_files = self.ca.is_file() && own.is_none_or(|it| it.0.is_file() && it.1.is_file());
+        let read = are_files.then(|| Self::read(&self.ca, own).ok()).flatten();
+        read.unwrap_or_else(|| Arc::clone(&self.first))
+    }
+
+    fn read(ca: &Path, own: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, TlsError> {
         let config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13, &TLS12])?
             .with_root_certificates(files::roots("tls_ca", ca)?);
@@ -38,7 +58,7 @@ impl ClientTls {
                 config.with_client_auth_cert(chain, key)?
             }
         };
-        Ok(Self(Arc::new(config)))
+        Ok(Arc::new(config))
     }
 }
 
@@ -88,11 +108,10 @@ pub fn connect(
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(timeout))?;
     socket.set_write_timeout(Some(timeout))?;
-    let Some(ClientTls(config)) = tls else { return Ok(Box::new(socket)) };
+    let Some(tls) = tls else { return Ok(Box::new(socket)) };
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let mut connection =
-        ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
+    let mut connection = ClientConnection::new(tls.current(), name).map_err(io::Error::other)?;
     while connection.is_handshaking() {
         connection.complete_io(&mut socket).map_err(explain_io_error)?;
     }

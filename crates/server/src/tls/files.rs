@@ -2,16 +2,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::SystemTime;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::config::{TlsConfig, TlsError};
+use super::config::TlsError;
 
 /// A certificate chain and its private key.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     /// Not empty; the leaf comes first.
     pub(super) chain: Vec<CertificateDer<'static>>,
@@ -32,21 +31,27 @@ impl Identity {
 
 /// Reads the trusted root certificates.
 pub(super) fn roots(key: &'static str, path: &Path) -> Result<RootCertStore, TlsError> {
+    trust(key, path, &certificates(key, path)?)
+}
+
+/// Trusts the certificates that were read from `path`.
+pub(super) fn trust(
+    key: &'static str,
+    path: &Path,
+    certificates: &[CertificateDer<'static>],
+) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(key, path)? {
+    for certificate in certificates.iter().cloned() {
         roots.add(certificate).map_err(|error| invalid(key, path, error.to_string()))?;
     }
     Ok(roots)
 }
 
-/// The modification time of each file, if available.
-pub(super) fn written(config: &TlsConfig) -> Vec<Option<SystemTime>> {
-    let paths = [&config.ca, &config.certificate, &config.key];
-    let written = |path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
-    paths.into_iter().map(written).collect()
-}
-
-fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+/// Reads one or more certificates.
+pub(super) fn certificates(
+    key: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = read(key, path)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let all = all.map_err(|error| invalid(key, path, error.to_string()))?;

@@ -110,7 +110,7 @@ fn untrusted_peers_get_a_clear_error() {
     assert!(client.contains("not signed by our `tls_ca`"), "{client}");
     assert!(server.contains("not signed by its `tls_ca`"), "{server}");
     let trusting = ClientTls::new(&ours.sign("x", 2100).ca, None).unwrap();
-    let [server, client] = meet(us.peers_in(), trusting.0).map(Result::unwrap_err);
+    let [server, client] = meet(us.peers_in(), trusting.current()).map(Result::unwrap_err);
     assert!(server.contains("presented no certificate"), "{server}");
     assert!(client.contains("requires a certificate"), "{client}");
 }
@@ -149,21 +149,13 @@ fn valid_files_are_reloaded_and_broken_ones_are_not() {
     let tls = Rc::new(open(&config).unwrap());
     let now = clock::wall().0 / 1000;
     assert_eq!(tls.expires(), 2_524_608_000);
-    assert!(!tls.renew(now).unwrap());
-    let touch = |text: &str| {
-        std::fs::write(&config.certificate, text).unwrap();
-        let later = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(now + 60);
-        std::fs::File::options()
-            .write(true)
-            .open(&config.certificate)
-            .and_then(|file| file.set_modified(later))
-            .unwrap();
-    };
-    touch("nothing");
+    assert_eq!(tls.renew(now).unwrap(), Renewed::Nothing);
+    std::fs::write(&config.certificate, "nothing").unwrap();
     assert!(tls.renew(now).is_err());
     assert_eq!(tls.expires(), 2_524_608_000, "the old one stays");
     ca.sign("a", 2060);
-    touch(&std::fs::read_to_string(&config.certificate).unwrap());
-    assert!(tls.renew(now).unwrap());
+    assert_eq!(tls.renew(now).unwrap(), Renewed::Certificates);
     assert_eq!(tls.expires(), 2_840_140_800);
+    let other = Ca::new();
+    assert_eq!(tls.replace(&other.sign("a", 2060), now).unwrap(), Renewed::WithoutAnAuthority);
 }

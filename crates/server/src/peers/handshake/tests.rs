@@ -12,7 +12,8 @@ fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
         incarnation: Cell::new(Incarnation(7)),
         cluster: ClusterId(cluster),
         versions: ProtocolRange::SUPPORTED,
-        secret: secret.into(),
+        secrets: RefCell::new(Secrets::parse(secret)),
+        held: RefCell::default(),
         throttle: Throttle::new(
             "",
             &system::platform(Log { level: Level::Error, format: Format::Text, node: NodeId(me) }),
@@ -54,6 +55,30 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 fn members_of_one_cluster_with_one_secret_connect() {
     let (a, b) = new_peer(&handshaker(1, 9, "s"), &handshaker(2, 9, "s"));
     assert_eq!((a.unwrap().0, b.unwrap().0), (NodeId(2), NodeId(1)));
+}
+
+#[test]
+fn the_acceptor_answers_with_whichever_of_its_secrets_the_dialler_uses() {
+    for (dialler, acceptor) in [("s", "t\ns"), ("s\nt", "s"), ("s\nt", "t\ns")] {
+        let (a, b) = new_peer(&handshaker(1, 9, dialler), &handshaker(2, 9, acceptor));
+        let (a, b) = (a.unwrap().1, b.unwrap().1);
+        assert_eq!((&*a.secret, &*b.secret, a.id), ("s", "s", b.id));
+    }
+}
+
+#[test]
+fn an_inquiry_succeeds_only_about_a_connection_between_the_two() {
+    let (us, them) = (handshaker(1, 9, "s"), handshaker(2, 9, "s"));
+    let [ours, anothers, unknown] = [(); 3].map(|()| new_peer(&us, &them).0.unwrap().1.id);
+    them.held.borrow_mut().extend([(NodeId(1), ours), (NodeId(5), anothers)]);
+    for id in [ours, anothers, unknown] {
+        let (answer, _) = run(async {
+            let (dialled, accepted) = sockets().await;
+            let dialled = us.handshake(dialled.into(), Side::Inquires(id), expect);
+            tokio::join!(dialled, them.handshake(accepted.into(), Side::Accepts, expect))
+        });
+        assert_eq!(answer.is_ok(), id == ours);
+    }
 }
 
 /// A member of a release with this protocol version.
@@ -134,12 +159,12 @@ fn a_proof_is_good_for_one_direction_only() {
     let us = handshaker(1, 9, "s");
     let challenge = Challenge([5; 16]);
     let (a, b) = (NodeId(1), NodeId(2));
-    let proof = us.prove(challenge, a, b, None);
-    assert_eq!(proof, handshaker(2, 9, "s").prove(challenge, a, b, None));
-    assert_ne!(proof, us.prove(challenge, b, a, None));
-    assert_ne!(proof, us.prove(Challenge([6; 16]), a, b, None));
-    assert_ne!(proof, handshaker(1, 9, "t").prove(challenge, a, b, None));
-    assert_ne!(proof, us.prove(challenge, a, b, Some([0; 32])), "another connection");
+    let proof = us.prove("s", challenge, a, b, &[]);
+    assert_eq!(proof, handshaker(2, 9, "s").prove("s", challenge, a, b, &[]));
+    assert_ne!(proof, us.prove("s", challenge, b, a, &[]));
+    assert_ne!(proof, us.prove("s", Challenge([6; 16]), a, b, &[]));
+    assert_ne!(proof, us.prove("t", challenge, a, b, &[]));
+    assert_ne!(proof, us.prove("s", challenge, a, b, &[0; 32]), "another connection");
     assert_ne!(random::<16>(), random::<16>());
 }
 
