@@ -18,9 +18,15 @@ pub fn credentials(header: &str) -> Option<(String, Vec<u8>)> {
     Some((user, pair.get(colon + 1..)?.to_vec()))
 }
 
+/// Writes a user and a password as `Basic`, which is ASCII whatever they contain.
+#[must_use]
+pub fn authorization(user: &str, password: &[u8]) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode([user.as_bytes(), b":", password].concat()))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::credentials;
+    use super::{authorization, credentials};
 
     #[test]
     fn users_and_passwords() {
@@ -32,6 +38,7 @@ mod tests {
         ] {
             let expected = Some((user.to_owned(), password.as_bytes().to_vec()));
             assert_eq!(credentials(header), expected, "{header}");
+            assert_eq!(credentials(&authorization(user, password.as_bytes())), expected);
         }
         for header in ["", "Basic", "Basic !", "Basic dXNlcg==", "Bearer token", "Digest a:b"] {
             assert_eq!(credentials(header), None, "{header}");

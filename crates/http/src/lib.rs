@@ -33,7 +33,7 @@ use causality::Millis;
 use cells::Keyspace;
 
 pub use compression::compress;
-pub use credentials::credentials;
+pub use credentials::{authorization, credentials};
 pub use exposition::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
 pub use origin::OriginPolicy;
 pub use parser::{Limits, ParseError, Parsed, Parser};

@@ -1,18 +1,43 @@
-//! A small HTTP client: one request, one JSON document, one connection.
+//! Asks a node over HTTP: one request, one JSON document, one connection. `ureq` speaks the
+//! protocol, over the same sockets and TLS as the Redis client.
 //!
-//! Bound: a response has a read timeout and a size limit.
+//! Bound: every read and write has a timeout, and a response has a size limit.
 
-use std::io::{Read as _, Write as _};
+use std::fmt;
+use std::io::{self, Read as _, Write as _};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use serde_json::Value;
+use server::tls::{Stream, explain_io_error};
+use ureq::Agent;
+use ureq::config::Config;
+use ureq::http::{Method, Request, Uri};
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
+};
 
-use crate::address::{Credentials, Endpoint, NodeAddress};
+use crate::address::{Endpoint, NodeAddress};
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const SIZE_MAX: u64 = 64 * 1024 * 1024;
+
+/// Connects `ureq` to an endpoint, whatever the request names.
+#[derive(Debug)]
+struct Dialer(Endpoint);
+
+/// Leaves names to the [`Dialer`].
+#[derive(Debug)]
+struct NoResolver;
+
+struct Connection {
+    /// Never locked: the mutex only makes it `Sync`, as `ureq` demands.
+    stream: Mutex<Box<dyn Stream>>,
+    buffers: LazyBuffers,
+}
 
 /// Finds a node's HTTP address through its Redis port.
 pub(crate) fn address_of(node: &NodeAddress) -> anyhow::Result<Endpoint> {
@@ -28,18 +53,18 @@ pub(crate) fn http_of(node: &Endpoint) -> anyhow::Result<Endpoint> {
 
 /// Sends a GET. A problem document becomes an error.
 pub(crate) fn get(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
-    ask(address, "GET", path)
+    ask(address, Method::GET, path)
 }
 
 /// Sends a POST without a body. A problem document becomes an error.
 pub(crate) fn post(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
-    ask(address, "POST", path)
+    ask(address, Method::POST, path)
 }
 
-fn ask(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<Value> {
+fn ask(address: &Endpoint, method: Method, path: &str) -> anyhow::Result<Value> {
     let credentials = address.access.credentials.as_ref();
-    let who = credentials.map(|Credentials { user, password }| format!("Bearer {user}:{password}"));
-    let (status, body) = exchange(address, (method, path), who.as_deref())
+    let who = credentials.map(|it| http::authorization(&it.user, it.password.as_bytes()));
+    let (status, body) = exchange(address, method, path, who.as_deref())
         .with_context(|| format!("{address} does not answer"))?;
     let document: Value = serde_json::from_slice(&body).context("the answer is not JSON")?;
     if !(200..300).contains(&status) {
@@ -49,25 +74,89 @@ fn ask(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<Value> {
     Ok(document)
 }
 
-/// Sends a request, and returns the status and the body.
+/// Sends a request, and returns the status and the body. A redirect is not followed.
 pub(crate) fn exchange(
     address: &Endpoint,
-    (method, path): (&str, &str),
+    method: Method,
+    path: &str,
     authorization: Option<&str>,
 ) -> anyhow::Result<(u16, Vec<u8>)> {
-    let mut socket = address.connect(TIMEOUT)?;
-    let who = authorization.map(|who| format!("Authorization: {who}\r\n")).unwrap_or_default();
-    // HTTP/1.0: the body ends with the connection.
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\nHost: {address}\r\nAccept: application/json\r\n{who}\
-         Content-Length: 0\r\n\r\n"
-    );
-    socket.write_all(request.as_bytes())?;
-    socket.flush()?;
-    let mut answer = Vec::new();
-    socket.take(SIZE_MAX).read_to_end(&mut answer)?;
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n").context("no head")?;
-    let head = String::from_utf8_lossy(&answer[..end]);
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    Ok((status.context("no status")?, answer[end + 4..].to_vec()))
+    let config = Config::builder()
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .proxy(None)
+        .accept("application/json")
+        .build();
+    let agent = Agent::with_parts(config, Dialer(address.clone()), NoResolver);
+    // The scheme only tells `ureq` not to encrypt: the connection does that itself.
+    let mut request = Request::builder()
+        .method(method)
+        .uri(format!("http://{address}{path}"))
+        .header("Connection", "close");
+    if let Some(authorization) = authorization {
+        request = request.header("Authorization", authorization);
+    }
+    let mut response = agent.run(request.body(())?).map_err(ureq::Error::into_io)?;
+    let body = response.body_mut().with_config().limit(SIZE_MAX).read_to_vec();
+    Ok((response.status().as_u16(), body.map_err(ureq::Error::into_io)?))
+}
+
+impl Connector for Dialer {
+    type Out = Connection;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        _: Option<()>,
+    ) -> Result<Option<Connection>, ureq::Error> {
+        let config = details.config;
+        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
+        Ok(Some(Connection { stream: Mutex::new(self.0.connect(TIMEOUT)?), buffers }))
+    }
+}
+
+impl Resolver for NoResolver {
+    fn resolve(
+        &self,
+        _: &Uri,
+        _: &Config,
+        _: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        Ok(self.empty())
+    }
+}
+
+impl Transport for Connection {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, size: usize, _: NextTimeout) -> Result<(), ureq::Error> {
+        let stream = self.stream.get_mut().unwrap_or_else(PoisonError::into_inner);
+        stream.write_all(&self.buffers.output()[..size])?;
+        Ok(stream.flush()?)
+    }
+
+    fn await_input(&mut self, _: NextTimeout) -> Result<bool, ureq::Error> {
+        let stream = self.stream.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let size = loop {
+            match stream.read(self.buffers.input_append_buf()) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => break read.map_err(explain_io_error)?,
+            }
+        };
+        self.buffers.input_appended(size);
+        Ok(size > 0)
+    }
+
+    /// Asked before a connection is used again, which none is.
+    fn is_open(&mut self) -> bool {
+        false
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
 }

@@ -51,16 +51,19 @@ impl Authority {
         });
         let target = ChangesQuery { pattern: None, from: None, ..*query }.target();
         for node in known.into_iter().chain(others) {
-            let answer = match http_client::exchange(&node, ("GET", &target), authorization) {
-                Ok((307, body)) if let Ok(access) = serde_json::from_slice(&body) => {
-                    Ok(Rights::of(access))
-                }
-                Ok((401, _)) => {
-                    Err(Problem::unauthorized("the credentials are missing or wrong").response())
-                }
-                Ok((403, body)) => Err(Response::new(403, "application/problem+json", body)),
-                _ => continue,
-            };
+            let answer =
+                match http_client::exchange(&node, ureq::http::Method::GET, &target, authorization)
+                {
+                    Ok((307, body)) if let Ok(access) = serde_json::from_slice(&body) => {
+                        Ok(Rights::of(access))
+                    }
+                    Ok((401, _)) => {
+                        Err(Problem::unauthorized("the credentials are missing or wrong")
+                            .response())
+                    }
+                    Ok((403, body)) => Err(Response::new(403, "application/problem+json", body)),
+                    _ => continue,
+                };
             *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(node);
             return answer;
         }
