@@ -17,6 +17,7 @@ use crate::admin::peer_queries::PeerQueries;
 use crate::clients::{Clients, eviction, view};
 use crate::config::Config;
 use crate::error::HostError;
+use crate::http::connection::accept_http;
 use crate::http::{Http, health};
 use crate::metadata::Metadata;
 use crate::platform::{Directory, Links, Platform, Stream};
@@ -142,7 +143,7 @@ impl Host {
 
     /// Serves a new connection to the HTTP port, or rejects it.
     pub fn accept_http(&self, stream: Box<dyn Stream>) {
-        self.http.accept(stream);
+        accept_http(&self.http, stream);
     }
 
     /// Makes a call without a surface, and returns the wait for its outcome.
@@ -233,7 +234,7 @@ impl Host {
 
     /// The second step: takes no more requests, and waits until clients have their last replies.
     pub async fn drain(&self) {
-        zip(self.clients.drain(DRAIN_TIMEOUT), self.http.drain(DRAIN_TIMEOUT)).await;
+        zip(self.clients.drain(DRAIN_TIMEOUT), self.http.port.drain(DRAIN_TIMEOUT)).await;
     }
 
     /// The last step, after the platform has dropped its tasks: closes the store, so that the next

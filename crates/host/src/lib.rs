@@ -31,6 +31,10 @@ mod space;
 mod throttle;
 mod turns;
 
+pub use self::http::connection::accept_http;
+pub use self::http::port::{
+    EventWriter, HttpAnswer, HttpClient, HttpOptions, HttpPort, HttpService,
+};
 pub use admin::members::{TRY_AGAIN, cluster_name, proof};
 pub use config::Config;
 pub use config::member::{Address, Member};

@@ -4,8 +4,6 @@
 //! the calls and queries that will run, so no route bypasses it. Only health, and pages that hold
 //! no data, are public; no other handler runs before the client is authenticated.
 
-use core::net::IpAddr;
-use std::cell::Cell;
 use std::rc::Rc;
 
 use api::bounded::BoundedOperation;
@@ -15,25 +13,11 @@ use api::{
     ZsetOperation,
 };
 use cells::Keyspace;
-use futures_lite::FutureExt as _;
 use http::{Problem, Query, Request, Step};
-use redis::{AccessRequest, Account, User};
+use redis::{AccessRequest, User};
 
 use super::Http;
-use crate::metadata::logins::LastLogin;
-use crate::platform::{Socket, unless};
-
-/// What a connection reveals about its client.
-pub(super) struct ClientIdentity<'a> {
-    /// The user name from the client's verified certificate.
-    pub(super) certified: Option<String>,
-    pub(super) address: IpAddr,
-    pub(super) account: Account,
-    pub(super) socket: &'a Socket,
-    pub(super) last_login: LastLogin,
-    /// Its place was given to another connection while it waited for the throttle.
-    pub(super) is_evicted: Cell<bool>,
-}
+use super::port::HttpClient;
 
 impl Http {
     /// Checks the permissions of the authenticated user. A public route has no user.
@@ -89,39 +73,26 @@ impl Http {
     pub(super) async fn authenticate(
         &self,
         request: &Request,
-        client: &ClientIdentity<'_>,
+        client: &HttpClient<'_>,
     ) -> Result<String, Problem> {
         let name = self.user_of(request, client).await?;
         let user = self.shared.metadata.accounts.guard().active(&name);
         let is_open = user.is_some_and(|user| user.needs_no_password());
-        if is_open && !self.shared.config.has_clients_tls {
-            self.guard.admit_without_password(request)?;
+        if is_open {
+            self.port.admit_without_password(request)?;
         }
         client.account.log_in(&name);
         Ok(name)
     }
 
     /// The request's user: from its header, else its certificate, else the default user.
-    async fn user_of(
-        &self,
-        request: &Request,
-        client: &ClientIdentity<'_>,
-    ) -> Result<String, Problem> {
+    async fn user_of(&self, request: &Request, client: &HttpClient<'_>) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
             let connection = (client.address, &client.last_login);
-            let registration = self.evictable.enter(client.address);
-            let withdrawn = || Problem::busy("too many password checks are pending");
-            let evicted = async {
-                registration.evicted().await;
-                client.is_evicted.set(true);
-                None
-            };
             let checked = self.shared.metadata.accounts.log_in(connection, &name, &password);
-            let checked = unless(checked, client.socket.abandoned(&*self.shared.platform));
-            // An eviction wins, because the connection's place is already given away.
-            let is_right = evicted.or(checked).await.ok_or_else(withdrawn)?;
+            let is_right = self.port.wait_for_login(client, checked).await?;
             return if is_right { Ok(name) } else { Err(wrong()) };
         }
         let guard = self.shared.metadata.accounts.guard();

@@ -13,9 +13,8 @@ use futures_lite::FutureExt as _;
 use http::{Limits, Method, ParseError, Parsed, Parser, Persistence, Problem, Request, Shape};
 use redis::{Account, Charge, OverBudget};
 
-use super::access::ClientIdentity;
-use super::{Http, event_stream};
-use crate::platform::{Socket, unless};
+use super::port::{EventWriter, HttpAnswer, HttpClient, HttpPort, HttpService};
+use crate::platform::{Socket, Stream, unless};
 use crate::signal::Signal;
 
 /// How long a connection may be idle.
@@ -44,7 +43,7 @@ const ANONYMOUS_BODY_SIZE_MAX: usize = 16 * 1024;
 /// The result of waiting for the next request.
 enum Next {
     Request(Box<Request>),
-    /// The client is done, or was idle for too long, or the node is about to stop.
+    /// The client is done, or was idle for too long, or the process is about to stop.
     End,
     /// An error response, after which the connection is closed.
     Refusal(Problem),
@@ -58,58 +57,60 @@ struct Input {
     charge: Charge,
 }
 
-impl Http {
-    /// Serves a new connection, if there is room for it.
-    pub(crate) fn accept(self: &Rc<Self>, socket: Box<Socket>) {
-        let is_full = self.connections_count.get() >= self.shared.config.http_count_max;
-        if is_full && !self.evictable.evict_one() {
-            reject(&*socket);
-            return;
-        }
-        self.connections_count.set(self.connections_count.get() + 1);
-        let http = Rc::clone(self);
-        self.shared.platform.spawn(Box::pin(async move {
-            if let Err(error) = serve(&http, &*socket).await {
-                http.shared.platform.debug(format_args!("an HTTP connection ended: {error}"));
-            }
-            http.connections_count.set(http.connections_count.get() - 1);
-            if http.is_closing.get() {
-                http.closing.wake_all();
-            }
-        }));
+/// Serves a new connection to the port of a service, if there is room for it.
+pub fn accept_http<S: HttpService>(service: &Rc<S>, socket: Box<dyn Stream>) {
+    let port = service.port();
+    let is_full = port.connections_count.get() >= port.options.connections_count_max;
+    if is_full && !port.evictable.evict_one() {
+        reject(&*socket);
+        return;
     }
+    port.connections_count.set(port.connections_count.get() + 1);
+    let service = Rc::clone(service);
+    port.platform.spawn(Box::pin(async move {
+        let port = service.port();
+        if let Err(error) = serve(&*service, &*socket).await {
+            port.platform.debug(format_args!("an HTTP connection ended: {error}"));
+        }
+        port.connections_count.set(port.connections_count.get() - 1);
+        if port.is_closing.get() {
+            port.closing.wake_all();
+        }
+    }));
 }
 
 /// Serves a connection until it closes.
-async fn serve(http: &Http, socket: &Socket) -> io::Result<()> {
+async fn serve(service: &impl HttpService, socket: &Socket) -> io::Result<()> {
+    let port = service.port();
     let address = socket.address();
     if let Some(handshake) = socket.handshake() {
-        let registration = http.evictable.enter(address);
+        let registration = port.evictable.enter(address);
         let evicted = async {
             registration.evicted().await;
             Some(Err(io::ErrorKind::ConnectionAborted.into()))
         };
         // An eviction wins over a finished handshake, because its slot is already given away.
-        let ended = evicted.or(http.shared.platform.timeout(HEAD_TIMEOUT, handshake)).await;
+        let ended = evicted.or(port.platform.timeout(HEAD_TIMEOUT, handshake)).await;
         ended.ok_or(io::ErrorKind::TimedOut)??;
     }
     let (certified, evicted) = (socket.certified_user(), Rc::new(Signal::default()));
     let signal = Rc::clone(&evicted);
-    let account = http.shared.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify());
+    let account = port.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify());
     let (last_login, is_evicted) = Default::default();
-    let client = ClientIdentity { certified, address, account, socket, last_login, is_evicted };
-    serve_requests(http, &client, &evicted).await
+    let client = HttpClient { certified, address, account, socket, last_login, is_evicted };
+    serve_requests(service, &client, &evicted).await
 }
 
 async fn serve_requests(
-    http: &Http,
-    client: &ClientIdentity<'_>,
+    service: &impl HttpService,
+    client: &HttpClient<'_>,
     evicted: &Signal,
 ) -> io::Result<()> {
+    let port = service.port();
     let (socket, mut input) = (client.socket, Input::new(&client.account));
     loop {
-        let registration = http.evictable.enter(client.address);
-        let next = unless(next(http, socket, client, &mut input), registration.evicted());
+        let registration = port.evictable.enter(client.address);
+        let next = unless(next(service, socket, client, &mut input), registration.evicted());
         let next = unless(next, evicted.notified()).await.ok_or_else(over_budget)?;
         let next = next.unwrap_or(Ok(Next::End))?;
         drop(registration);
@@ -120,18 +121,24 @@ async fn serve_requests(
                 input.clear();
                 let mut out = Vec::new();
                 problem.response().encode(Shape::Whole, Persistence::Close, &mut out);
-                http.write_all(socket, &out, WRITE_TIMEOUT).await?;
-                return linger(http, socket, &mut input).await;
+                port.write_all(socket, &out, WRITE_TIMEOUT).await?;
+                return linger(port, socket, &mut input).await;
             }
         };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
-        let Some(response) = http.respond(&request, client).await else {
-            // A stream has no end, so it must not keep the memory of its request.
-            let shape = if request.is_http_1_1 { Shape::Stream } else { Shape::Endless };
-            drop((request, input));
-            return event_stream::stream(http, socket, shape).await;
+        let response = match service.respond(&request, client).await {
+            HttpAnswer::Response(response) => response,
+            HttpAnswer::Events(subscription) => {
+                // A stream has no end, so it must not keep the memory of its request.
+                let shape = if request.is_http_1_1 { Shape::Stream } else { Shape::Endless };
+                drop((request, input));
+                let events = EventWriter::begin(port, socket, shape, WRITE_TIMEOUT).await?;
+                let streamed = service.stream(subscription, &events);
+                unless(streamed, evicted.notified()).await.ok_or_else(over_budget)??;
+                return events.end(WRITE_TIMEOUT).await;
+            }
         };
-        let keeps = request.keeps_alive() && !http.is_closing.get() && !client.is_evicted.get();
+        let keeps = request.keeps_alive() && !port.is_closing.get() && !client.is_evicted.get();
         let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let mut response = http::compress(&request, response);
         if keeps && !request.is_http_1_1 {
@@ -144,7 +151,7 @@ async fn serve_requests(
         }
         response.encode(shape, ending, &mut out);
         drop((response, request));
-        let written = http.write_all(socket, &out, WRITE_TIMEOUT);
+        let written = port.write_all(socket, &out, WRITE_TIMEOUT);
         unless(written, evicted.notified()).await.ok_or_else(over_budget)??;
         if ending == Persistence::Close {
             return Ok(());
@@ -161,9 +168,9 @@ fn reject(socket: &Socket) {
 }
 
 /// Discards further input before closing. Otherwise a TCP reset could destroy the error response.
-async fn linger(http: &Http, socket: &Socket, input: &mut Input) -> io::Result<()> {
+async fn linger(port: &HttpPort, socket: &Socket, input: &mut Input) -> io::Result<()> {
     socket.shut_down()?;
-    let platform = &http.shared.platform;
+    let platform = &port.platform;
     let deadline = platform.steady() + LINGER_TIMEOUT;
     for _ in 0..LINGER_READS_COUNT_MAX {
         input.bytes.clear();
@@ -179,13 +186,14 @@ async fn linger(http: &Http, socket: &Socket, input: &mut Input) -> io::Result<(
 
 /// Reads up to the end of the next request.
 async fn next(
-    http: &Http,
+    service: &impl HttpService,
     socket: &Socket,
-    client: &ClientIdentity<'_>,
+    client: &HttpClient<'_>,
     input: &mut Input,
 ) -> io::Result<Next> {
-    let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
-    let (mut parser, platform) = (Parser::new(limits), &http.shared.platform);
+    let port = service.port();
+    let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: port.options.body_size_max };
+    let (mut parser, platform) = (Parser::new(limits), &port.platform);
     let mut timeout = if input.bytes.is_empty() { IDLE_MAX } else { HEAD_TIMEOUT };
     let (mut deadline, mut is_known) = (platform.steady() + timeout, false);
     loop {
@@ -194,7 +202,7 @@ async fn next(
             Ok(Parsed::Incomplete { is_waiting, .. }) => {
                 if is_waiting {
                     let resume = b"HTTP/1.1 100 Continue\r\n\r\n";
-                    http.write_all(socket, resume, WRITE_TIMEOUT).await?;
+                    port.write_all(socket, resume, WRITE_TIMEOUT).await?;
                 }
             }
             Err(error) => return Ok(Next::Refusal(error.into())),
@@ -213,24 +221,24 @@ async fn next(
             && !is_known
             && input.bytes.len() + head.body.len() >= ANONYMOUS_BODY_SIZE_MAX
         {
-            if let Err(problem) = http.authenticate(head, client).await {
+            if let Err(problem) = service.admit_body(head, client).await {
                 return Ok(Next::Refusal(problem));
             }
             is_known = true;
         }
         let is_idle = stage == IDLE_MAX;
-        if is_idle && http.is_closing.get() {
+        if is_idle && port.is_closing.get() {
             return Ok(Next::End);
         }
         let readable = platform.timeout_at(deadline, socket.readable());
         let ready =
-            if is_idle { unless(readable, http.closing()).await.flatten() } else { readable.await };
+            if is_idle { unless(readable, port.closing()).await.flatten() } else { readable.await };
         match ready {
             Some(ready) => ready?,
             None if is_idle => return Ok(Next::End),
             None => return Ok(Next::Refusal(Problem::too_slow())),
         }
-        let is_abandoned = http.shared.inbox.has_stalled() && socket.is_abandoned();
+        let is_abandoned = service.has_stalled() && socket.is_abandoned();
         if let Err(error) = input.reserve() {
             return Ok(Next::Refusal(Problem::busy(&error.to_string())));
         }

@@ -1,5 +1,6 @@
 //! Answers each request, by calls to the node or from the driver's state.
 
+use std::io;
 use std::time::Duration;
 
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, UserTag, keyspaces};
@@ -12,8 +13,8 @@ use http::{
 use node::Reply;
 use redis::{Ending, RequestClass};
 
-use super::access::ClientIdentity;
-use super::{Http, background_tasks, health, metrics, repairs};
+use super::port::{EventWriter, HttpAnswer, HttpClient, HttpPort, HttpService};
+use super::{Http, background_tasks, event_stream, health, metrics, repairs};
 use crate::admin::trace;
 use crate::platform::Platform;
 use crate::turns::caller::Caller;
@@ -25,20 +26,25 @@ const CALLS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Keeps a token below 3,000 digits: nginx limits response headers to 4 KB by default.
 const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
 
-impl Http {
-    /// Answers one request; `None` if it asks for an event stream.
-    pub(super) async fn respond(
-        &self,
-        request: &Request,
-        client: &ClientIdentity<'_>,
-    ) -> Option<Response> {
+impl HttpService for Http {
+    type Subscription = ();
+
+    fn port(&self) -> &HttpPort {
+        &self.port
+    }
+
+    async fn admit_body(&self, head: &Request, client: &HttpClient<'_>) -> Result<(), Problem> {
+        self.authenticate(head, client).await.map(drop)
+    }
+
+    async fn respond(&self, request: &Request, client: &HttpClient<'_>) -> HttpAnswer<()> {
         let (step, user) = match self.begin(request, client).await {
             Ok(begun) => begun,
-            Err(problem) => return Some(problem.fitted_to(request).response()),
+            Err(problem) => return HttpAnswer::Response(problem.fitted_to(request).response()),
         };
-        Some(match step {
+        HttpAnswer::Response(match step {
             Step::Reply(response) => response,
-            Step::Query(Query::Watch) => return None,
+            Step::Query(Query::Watch) => return HttpAnswer::Events(()),
             Step::Query(query) => self.answer(query, &user).await,
             Step::Calls { calls, pending, session } => {
                 let level = calls
@@ -55,14 +61,24 @@ impl Http {
         })
     }
 
+    async fn stream(&self, (): (), events: &EventWriter<'_>) -> io::Result<()> {
+        event_stream::stream(self, events).await
+    }
+
+    fn has_stalled(&self) -> bool {
+        self.shared.inbox.has_stalled()
+    }
+}
+
+impl Http {
     /// Authenticates the client, then runs the route's handler, then checks the permissions.
     /// Also returns the user, which is empty on a public route.
     async fn begin(
         &self,
         request: &Request,
-        client: &ClientIdentity<'_>,
+        client: &HttpClient<'_>,
     ) -> Result<(Step, String), Problem> {
-        let route = http::find_route(request, &self.guard)?;
+        let route = self.port.find_route(request)?;
         loop {
             let user = match route.is_public() {
                 true => None,
@@ -111,9 +127,9 @@ impl Http {
     async fn answer(&self, query: Query, user: &str) -> Response {
         match query {
             Query::Live => health::live(),
-            Query::Ready => health::ready(&self.shared, self.is_closing.get()),
+            Query::Ready => health::ready(&self.shared, self.port.is_closing.get()),
             Query::Serving(keyspaces) => {
-                health::serving(&self.shared, self.is_closing.get(), keyspaces)
+                health::serving(&self.shared, self.port.is_closing.get(), keyspaces)
             }
             Query::Metrics(format) => self.metrics(format),
             Query::Trace { keyspace, key } => {
@@ -185,7 +201,7 @@ impl Http {
     }
 
     fn metrics(&self, format: TextFormat) -> Response {
-        let text = metrics::text(format, &self.shared, self.connections_count.get());
+        let text = metrics::text(format, &self.shared, self.port.connections_count.get());
         Response::new(200, format.media(), text.into_bytes())
     }
 }

@@ -6,48 +6,33 @@
 use std::io;
 use std::time::Duration;
 
-use http::{Persistence, Response, Shape};
 use serde_json::{Value, json};
 
 use super::Http;
+use super::port::EventWriter;
 use crate::platform::{Socket, unless};
 
 /// How long writing an event may take.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams to one watcher until it leaves or the node stops.
-pub(super) async fn stream(http: &Http, socket: &Socket, shape: Shape) -> io::Result<()> {
-    let is_chunked = shape == Shape::Stream;
-    let mut head = Vec::new();
-    Response::new(200, "text/event-stream", Vec::new()).encode(
-        shape,
-        Persistence::Close,
-        &mut head,
-    );
-    http.write_all(socket, &head, EVENT_TIMEOUT).await?;
+pub(super) async fn stream(http: &Http, events: &EventWriter<'_>) -> io::Result<()> {
     let send = async |name: &str, data: &Value| {
-        let event = format!("event: {name}\ndata: {data}\n\n");
-        let bytes = match is_chunked {
-            true => format!("{:x}\r\n{event}\r\n", event.len()),
-            false => event,
-        };
-        http.write_all(socket, bytes.as_bytes(), EVENT_TIMEOUT).await
+        events.send(format!("event: {name}\ndata: {data}\n\n").as_bytes(), EVENT_TIMEOUT).await
     };
     let watcher = http.shared.peer_queries.watch();
     send("history", &json!(http.history.describe())).await?;
     // Reports from before a client watched are old, and would show every peer as silent.
     http.shared.gather_reports().await;
     send("cluster", &http.now()).await?;
-    while !http.is_closing.get() {
-        let changed = unless(watcher.changed(), http.closing());
-        match unless(changed, is_gone(socket)).await {
+    while !http.port.is_closing.get() {
+        let changed = unless(watcher.changed(), http.port.closing());
+        match unless(changed, is_gone(events.socket)).await {
             Some(Some(())) => send("cluster", &http.now()).await?,
-            Some(None) => break,
-            None => return Ok(()),
+            Some(None) | None => break,
         }
     }
-    let end = if is_chunked { b"0\r\n\r\n".as_slice() } else { b"" };
-    http.write_all(socket, end, EVENT_TIMEOUT).await
+    Ok(())
 }
 
 /// Waits until the client disconnects, and discards its input.

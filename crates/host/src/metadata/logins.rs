@@ -46,7 +46,7 @@ struct Hashing {
 pub(crate) struct LastLogin {
     tag: Cell<Option<Tag>>,
     /// Whether the connection has ever sent wrong ones.
-    has_failed: Cell<bool>,
+    pub(crate) has_failed: Cell<bool>,
 }
 
 /// A password, and what it is compared with.
