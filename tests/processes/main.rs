@@ -15,6 +15,7 @@ mod disks;
 mod durability;
 mod encryption;
 mod eviction;
+mod feed_port;
 mod growth;
 mod homes;
 mod hostile;

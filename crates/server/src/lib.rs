@@ -7,6 +7,7 @@
 mod clock;
 pub mod config;
 mod disk;
+mod http_thread;
 mod log;
 mod net;
 mod peers;
@@ -18,6 +19,7 @@ pub mod tls;
 pub use disk::identity::DirectoryError;
 pub use host::WITHDRAWN_FILE;
 pub use host::platform::Level;
+pub use http_thread::start_http_thread;
 pub use log::{Format, Log, Timestamp};
 pub use restore::RestoredDirectory;
 pub use serve::joining::{Join, JoinError, join_request};

@@ -26,7 +26,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-pub use client::{ClientTls, ServerTls, Stream, accept, connect, explain_io_error};
+pub use client::{ClientTls, ServerTls, Stream, connect, explain_io_error};
 pub use config::{ClientsTls, TlsConfig, TlsError};
 use files::Identity;
 pub(crate) use subject::Subject;

@@ -1,6 +1,7 @@
 //! `starling changes`: prints the feed of an archive. [`serve`] has the same for HTTP.
 
 mod access;
+mod lane;
 mod requests;
 pub(crate) mod serve;
 

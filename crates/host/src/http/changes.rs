@@ -1,6 +1,6 @@
 //! Sends a reader of the feed of changes to the archiver, and says what its user may read.
 
-use http::documents::changes::FeedAccess;
+use http::documents::changes::{FeedAccess, FeedSelector};
 use http::{ChangesQuery, Problem, Response};
 use redis::AccessRequest;
 
@@ -28,23 +28,28 @@ impl Http {
     ) -> Result<Response, Problem> {
         let user = self.shared.metadata.accounts.guard().active(name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
-        // The feed takes one list of types and one of keys, which selectors do not add up to.
-        let root = user.all_selectors().next().expect("a user has root permissions");
-        let check = |command| {
-            let database = query.keyspace.0.saturating_sub(1);
-            root.check_access(AccessRequest { command, database, key: None, is_write: false })
-        };
-        let allowed = READS.iter().filter(|(_, command)| check(command).is_ok());
-        let types: Vec<String> = allowed.map(|(kind, _)| (*kind).into()).collect();
-        if types.is_empty() {
-            check("get").map_err(|denial| Problem::forbidden(&denial.text(name)))?;
+        let database = query.keyspace.0.saturating_sub(1);
+        let access = |command| AccessRequest { command, database, key: None, is_write: false };
+        let mut selectors = Vec::new();
+        for selector in user.all_selectors() {
+            let allowed =
+                READS.iter().filter(|(_, read)| selector.check_access(access(read)).is_ok());
+            let types: Vec<String> = allowed.map(|(kind, _)| (*kind).into()).collect();
+            let keys: Vec<_> =
+                selector.readable_patterns().map(|one| one.to_vec().into()).collect();
+            if !types.is_empty() && !keys.is_empty() {
+                selectors.push(FeedSelector { types, keys });
+            }
         }
-        let keys: Vec<_> = root.readable_patterns().map(|one| one.to_vec().into()).collect();
-        if keys.is_empty() {
-            return Err(Problem::forbidden(&format!("User {name} may read no key")));
+        if selectors.is_empty() {
+            let denial = user.select(|selector| selector.check_access(access("get"))).err();
+            let why = denial.map(|denial| denial.text(name));
+            let why = why.unwrap_or_else(|| format!("User {name} may read no key"));
+            return Err(Problem::forbidden(&why));
         }
+        let rights = FeedAccess { selectors, needs_no_password: user.needs_no_password() };
         let url = self.shared.changes_url().ok_or_else(Problem::no_feed)?;
         let location = format!("{url}{}", query.target());
-        Ok(Response::json(307, &FeedAccess { types, keys }).with("Location", location))
+        Ok(Response::json(307, &rights).with("Location", location))
     }
 }

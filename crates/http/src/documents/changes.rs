@@ -5,9 +5,19 @@ use serde::{Deserialize, Serialize};
 use super::values::Bytes;
 
 /// What of the feed a user gets.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FeedAccess {
+    /// A change is for the user if one of these has both its type and its key.
+    pub selectors: Vec<FeedSelector>,
+    /// Whether any password, or none, would have been accepted.
+    pub needs_no_password: bool,
+}
+
+/// What the root permissions of a user, or one of its selectors, allow.
+#[derive(Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct FeedSelector {
     /// The types whose commands the user may run.
     pub types: Vec<String>,
     /// The patterns of the keys that the user may read.

@@ -3,10 +3,12 @@
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use host::platform::{Stream, Task};
+use rustls::ServerConfig;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -58,6 +60,17 @@ pub(crate) async fn listen(
         }
         serve(stream);
     }
+}
+
+/// Prepares a connection that the calling thread serves itself. No certificate names its user.
+pub(crate) fn open(
+    tcp: TcpStream,
+    address: IpAddr,
+    tls: Option<Arc<ServerConfig>>,
+) -> io::Result<Box<dyn Stream>> {
+    prepare(&tcp)?;
+    let socket = Rc::new(Socket::incoming(tcp, tls)?);
+    Ok(Box::new(ClientStream { socket, address, names_user: false, _direct: Rc::default() }))
 }
 
 fn prepare(tcp: &TcpStream) -> io::Result<()> {

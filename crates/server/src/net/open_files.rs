@@ -17,9 +17,23 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Raises the soft limit of open files if needed, and divides it.
+    /// Claims the connections of a node, and warns if they are fewer than configured.
     pub(crate) fn claim(config: &Config) -> Self {
         let wanted = config.clients_count_max;
+        let shared = Self::claim_for(wanted);
+        if shared.clients < wanted {
+            config.log.warn(format_args!(
+                "{} clients may connect, not {wanted}: the system allows {} open files (`ulimit \
+                 -n`, or `LimitNOFILE=` of a service)",
+                shared.clients,
+                getrlimit(Resource::Nofile).current.unwrap_or_default()
+            ));
+        }
+        shared
+    }
+
+    /// Raises the soft limit of open files if `wanted` clients need that, and divides it.
+    pub(crate) fn claim_for(wanted: usize) -> Self {
         let Rlimit { mut current, maximum } = getrlimit(Resource::Nofile);
         let all = wanted as u64 + HTTP_COUNT + OWN_COUNT;
         let more = Rlimit { current: maximum, maximum };
@@ -27,16 +41,7 @@ impl Connections {
         {
             current = maximum;
         }
-        let shared = Self::share(wanted, current.unwrap_or(u64::MAX));
-        if shared.clients < wanted {
-            config.log.warn(format_args!(
-                "{} clients may connect, not {wanted}: the system allows {} open files (`ulimit \
-                 -n`, or `LimitNOFILE=` of a service)",
-                shared.clients,
-                current.unwrap_or_default()
-            ));
-        }
-        shared
+        Self::share(wanted, current.unwrap_or(u64::MAX))
     }
 
     fn share(wanted: usize, files: u64) -> Self {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, StreamOwned};
 
 use super::files::{self, Identity};
 use super::{TlsError, explain, provider};
@@ -78,16 +78,10 @@ impl ServerTls {
             .with_no_client_auth();
         Ok(Self(Arc::new(config.with_single_cert(chain, key)?)))
     }
-}
 
-/// Encrypts an accepted connection if `tls` is given.
-///
-/// # Errors
-/// The configuration is of no use.
-pub fn accept(socket: TcpStream, tls: Option<&ServerTls>) -> io::Result<Box<dyn Stream>> {
-    let Some(ServerTls(config)) = tls else { return Ok(Box::new(socket)) };
-    let connection = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-    Ok(Box::new(StreamOwned::new(connection, socket)))
+    pub(crate) fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.0)
+    }
 }
 
 /// Connects to `address`, which is a host and a port, and encrypts the connection if `tls` is

@@ -1,255 +1,468 @@
-//! One request for the feed: a long poll, or a stream of server-sent events.
+//! Requests for the feed: long polls, and streams of server-sent events. Connections, their limits
+//! and the checks of `Origin` and `Host` are those of a node's port ([`HttpPort`]).
 //!
-//! Bound: a reader holds one part of the feed at a time, and is dropped if it takes nothing for a
-//! while. Its rights are asked for again every few seconds.
+//! Invariant: nothing is sent unless a node has just confirmed the rights with which the request
+//! began. Bound: a reader holds one part of the feed at a time, which is charged to its connection,
+//! and is dropped if it takes nothing for a while.
 
-use std::io::{self, BufWriter, Read as _, Write as _};
-use std::net::TcpStream;
-use std::sync::atomic::Ordering;
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
-use archive::{Change, ChangeReader, Error, Position};
+use anyhow::ensure;
+use archive::{Archive, Change, ChangeReader, Error, Position};
 use causality::Millis;
-use http::documents::changes::Changes;
-use http::{
-    ChangesQuery, Limits, Parsed, Parser, Persistence, Problem, Query, Request, Response, Shape,
-    Step,
-};
+use host::platform::Platform;
+use host::{EventWriter, HttpAnswer, HttpClient, HttpOptions, HttpPort, HttpService, Throttle};
+use http::documents::changes::{self as documents, Changes, FeedAccess};
+use http::{ChangesQuery, ParseError, Problem, Query, Request, Response, Step};
+use redis::{Account, MemoryBudget, MemoryLimits};
 use serde_json::json;
-use server::tls::Stream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
-use super::access::Rights;
-use super::serve::{FeedServer, POLL};
+use super::access::{Claim, Grant, Grants, LEASE, may_read, wrong_credentials};
+use super::lane::Lane;
 use super::{Filter, Start, document, text};
+use crate::backup::scratch::ScratchPlace;
 use crate::clock;
 
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-const HEAD_SIZE_MAX: usize = 64 << 10;
-/// How long rights are relied on, and how often an idle stream says where it is.
+/// The most readers at a time.
+const READERS_COUNT_MAX: usize = 256;
+/// The most reads of the bucket at a time.
+const READS_COUNT_MAX: usize = 16;
+/// What all readers together may hold. One change has room: two values, in base 64.
+const MEMORY_SIZE_MAX: usize = 1 << 30;
+/// Events are sent in pieces of about this size, each within the timeout.
+const PIECE_SIZE: usize = 64 << 10;
+const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often an idle stream says where it is, and for how long a poll skips changes after its wait.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The bucket is looked at so often in any case, since another archiver may be writing the feed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A reader, and what it may see.
-struct Session<'a> {
-    server: &'a FeedServer,
-    query: ChangesQuery,
+/// What answers at the feed's port.
+pub(super) struct FeedService {
+    port: HttpPort,
+    throttle: Rc<Throttle>,
+    grants: Grants,
+    source: Arc<Source>,
+    reads: Lane,
+    readers: Arc<Semaphore>,
+    /// Held while a reader gets all data, which takes a copy of it.
+    data_reader: Arc<Semaphore>,
+}
+
+/// Where the feed is read.
+pub(super) struct Source {
+    pub(super) archive: Archive,
+    pub(super) scratch: ScratchPlace,
+    /// How many objects of the log have their changes.
+    pub(super) written_count: watch::Receiver<u64>,
+}
+
+/// A stream that is about to begin.
+pub(super) struct Subscription {
+    session: Session,
+    beginning: Beginning,
+}
+
+enum Beginning {
+    At(Cursor),
+    Data(OwnedSemaphorePermit),
+}
+
+/// A reader that has been let in.
+struct Session {
+    grant: Rc<Grant>,
+    view: Arc<View>,
+    account: Account,
+    _place: OwnedSemaphorePermit,
+}
+
+/// What a reader wants, and what it may see.
+struct View {
     filter: Filter,
-    authorization: Option<&'a str>,
-    rights: (Instant, Rights),
+    rights: Arc<FeedAccess>,
 }
 
-/// A response that ends a request.
-#[derive(Debug, thiserror::Error)]
-#[error("refused")]
-struct Refusal(Response);
+/// A place in the feed, which is lent to the threads that read.
+#[derive(Clone)]
+struct Cursor(Arc<Mutex<ChangeReader>>);
 
-/// Answers one request. `heard` is called when its user is known.
-pub(super) fn serve(
-    server: &FeedServer,
-    socket: TcpStream,
-    heard: &dyn Fn(),
-) -> anyhow::Result<()> {
-    socket.set_read_timeout(Some(HEAD_TIMEOUT))?;
-    socket.set_write_timeout(Some(WRITE_TIMEOUT))?;
-    socket.set_nodelay(true)?;
-    let mut stream = server::tls::accept(socket, server.tls.as_ref())?;
-    let answered = read_request(&mut stream).and_then(|request| {
-        let mut session = Session::open(server, &request)?;
-        let _place = server.admit().ok_or_else(|| refuse(Problem::busy("too many readers")))?;
-        heard();
-        let start =
-            String::from_utf8_lossy(session.query.from.as_deref().unwrap_or(b"now")).parse();
-        match start.map_err(|why| refuse(Problem::bad_parameter(&format!("from: {why}"))))? {
-            start if session.query.is_stream => session.stream(start, &mut stream).map(|()| None),
-            Start::Data => {
-                bail!(refuse(Problem::bad_parameter("from=data needs Accept: text/event-stream")))
-            }
-            start => session.poll(start).map(Some),
+/// Turns changes, and the position after them, into pieces of text; into none if there are none.
+type Render = fn(Vec<documents::Change>, Position) -> Vec<String>;
+
+/// Why a stream ends.
+enum Ending {
+    /// The reader is told.
+    Refused(Problem),
+    /// The reader is gone or too slow, and comes again with its position.
+    Lost(io::Error),
+}
+
+impl FeedService {
+    pub(super) fn new(
+        platform: Rc<dyn Platform>,
+        options: HttpOptions,
+        grants: Grants,
+        source: Source,
+    ) -> Self {
+        let limits = MemoryLimits { client: MEMORY_SIZE_MAX, all: MEMORY_SIZE_MAX };
+        Self {
+            throttle: Throttle::new("password", &platform),
+            port: HttpPort::new(platform, Rc::new(MemoryBudget::new(limits)), options),
+            grants,
+            source: Arc::new(source),
+            reads: Lane::new(READS_COUNT_MAX),
+            readers: Arc::new(Semaphore::new(READERS_COUNT_MAX)),
+            data_reader: Arc::new(Semaphore::new(1)),
         }
-    });
-    let mut out = Vec::new();
-    let response = answered.or_else(|error| response_to(error).map(Some))?;
-    response.inspect(|response| response.encode(Shape::Whole, Persistence::Close, &mut out));
-    Ok(stream.write_all(&out).and_then(|()| stream.flush())?)
-}
+    }
 
-impl<'a> Session<'a> {
-    fn open(server: &'a FeedServer, request: &'a Request) -> anyhow::Result<Self> {
-        let route = http::find_route(request, &server.origins).map_err(refuse)?;
+    async fn answer(
+        &self,
+        request: &Request,
+        client: &HttpClient<'_>,
+    ) -> Result<HttpAnswer<Subscription>, Problem> {
+        let route = self.port.find_route(request)?;
         let query = match http::begin(request, &route, "", Millis(0), &Default::default()) {
             Step::Query(Query::Changes(query)) => query,
-            Step::Reply(response) if response.status == 400 => bail!(Refusal(response)),
-            _ => bail!(refuse(Problem::not_found("an archiver serves only /v1/changes"))),
+            Step::Reply(refusal) if refusal.status == 400 => {
+                return Ok(HttpAnswer::Response(refusal));
+            }
+            _ => return Err(Problem::not_found("an archiver serves only /v1/changes")),
         };
-        let authorization = request.header("authorization");
-        if authorization.is_none() {
-            server.origins.admit_without_password(request).map_err(refuse)?;
+        let session = self.admit(request, client, &query).await?;
+        let start = String::from_utf8_lossy(query.from.as_deref().unwrap_or(b"now")).parse();
+        let start = start.map_err(|why| Problem::bad_parameter(&format!("from: {why}")))?;
+        let beginning = match start {
+            Start::Data if query.is_stream => {
+                let turn = Arc::clone(&self.data_reader).try_acquire_owned();
+                Beginning::Data(
+                    turn.map_err(|_| Problem::busy("another reader is getting all data"))?,
+                )
+            }
+            Start::Data => {
+                return Err(Problem::bad_parameter("from=data needs Accept: text/event-stream"));
+            }
+            start if query.is_stream => Beginning::At(self.seek(&session, start).await?),
+            start => {
+                let wait = Duration::from_millis(query.wait_ms);
+                return self.poll(&session, start, wait).await.map(HttpAnswer::Response);
+            }
+        };
+        Ok(HttpAnswer::Events(Subscription { session, beginning }))
+    }
+
+    /// Logs a reader in, and gives it a place.
+    async fn admit(
+        &self,
+        request: &Request,
+        client: &HttpClient<'_>,
+        query: &ChangesQuery,
+    ) -> Result<Session, Problem> {
+        let claim = Claim::of(request, query.keyspace)?;
+        let login = self.grants.log_in(&claim);
+        let is_wrong = |result: &Result<_, Problem>| {
+            claim.has_password() && result.as_ref().is_err_and(|it| *it == wrong_credentials())
+        };
+        let grant = self.port.log_in_elsewhere(client, &self.throttle, login, is_wrong).await??;
+        let rights = self.grants.rights(&grant).await?;
+        if rights.needs_no_password {
+            self.port.admit_without_password(request)?;
         }
-        let rights = (clock::now(), server.authority.ask(&query, authorization).map_err(Refusal)?);
+        let place = Arc::clone(&self.readers).try_acquire_owned();
+        let place = place.map_err(|_| Problem::busy("too many readers"))?;
+        client.account.log_in(&claim.user);
         let filter = Filter { keyspace: Some(query.keyspace), pattern: query.pattern.clone() };
-        Ok(Self { server, query, filter, authorization, rights })
+        let view = Arc::new(View { filter, rights });
+        Ok(Session { grant, view, account: client.account.clone(), _place: place })
     }
 
     /// Answers with the first changes that there are, or with none after the wait.
-    fn poll(&mut self, start: Start) -> anyhow::Result<Response> {
-        let end = clock::now() + Duration::from_millis(self.query.wait_ms);
-        let (mut reader, mut changes) = (self.reader(start, &mut |_, _| Ok(()))?, Vec::new());
-        while changes.is_empty() {
-            let read = self.next(&mut reader, end)?;
-            let is_over = read.is_none() || clock::now() >= end + INTERVAL;
-            changes
-                .extend(read.into_iter().flatten().map(|(at, change)| document(Some(at), change)));
-            if is_over {
+    async fn poll(
+        &self,
+        session: &Session,
+        start: Start,
+        wait: Duration,
+    ) -> Result<Response, Problem> {
+        let end = clock::now() + wait;
+        let cursor = self.seek(session, start).await?;
+        while let Some(mut pieces) = self.next(session, &cursor, end, as_page).await? {
+            if let Some(page) = pieces.pop() {
+                return Ok(Response::new(200, "application/json", page.into_bytes()));
+            }
+            if clock::now() >= end + INTERVAL {
                 break;
             }
         }
-        Ok(Response::json(200, &Changes { changes, next: reader.position().to_string() }))
+        let next = cursor.position().to_string();
+        Ok(Response::json(200, &Changes { changes: Vec::new(), next }))
     }
 
-    fn stream(&mut self, start: Start, stream: &mut Box<dyn Stream>) -> anyhow::Result<()> {
-        let (mut out, server) = (BufWriter::new(stream), self.server);
-        let busy = || refuse(Problem::busy("another reader is getting all data"));
-        let turn = (start == Start::Data).then(|| server.reading_data.try_lock()).transpose();
-        let turn = turn.map_err(|_| busy())?;
-        let early = turn.is_none().then(|| self.reader(start, &mut |_, _| Ok(()))).transpose()?;
-        let mut head = Vec::new();
-        Response::new(200, "text/event-stream", Vec::new()).encode(
-            Shape::Endless,
-            Persistence::Close,
-            &mut head,
-        );
-        out.write_all(&head)?;
-        let reader = early.map_or_else(|| self.send_data(&mut out), Ok);
-        drop(turn);
-        let Err(error) = reader.and_then(|reader| self.send_changes(reader, &mut out));
-        let problem = response_to(error)?.body;
-        write!(out, "event: error\ndata: {}\n\n", String::from_utf8_lossy(&problem))?;
-        Ok(out.flush()?)
-    }
-
-    fn send_data(&mut self, out: &mut impl io::Write) -> anyhow::Result<ChangeReader> {
-        out.write_all(b"event: reset\ndata: {}\n\n").and_then(|()| out.flush())?;
-        self.reader(Start::Data, &mut |session, change| {
-            if session.rights()?.admits(&change) {
-                write!(out, "event: change\ndata: {}\n\n", text(&document(None, change)))?;
-            }
-            Ok(())
-        })
-    }
-
-    fn send_changes(
-        &mut self,
-        mut reader: ChangeReader,
-        out: &mut impl io::Write,
-    ) -> anyhow::Result<std::convert::Infallible> {
-        let (mut told_at, mut is_untold) = (clock::now(), true);
+    async fn send_all(
+        &self,
+        Subscription { session, beginning }: Subscription,
+        events: &EventWriter<'_>,
+    ) -> Result<Infallible, Ending> {
+        let cursor = match beginning {
+            Beginning::At(cursor) => cursor,
+            Beginning::Data(turn) => self.send_data(&session, turn, events).await?,
+        };
+        let mut told_at = None;
         loop {
             // Between two objects every transaction is whole.
-            let position = reader.position();
-            if position.is_between_objects() && (is_untold || clock::now() >= told_at + INTERVAL) {
+            let position = cursor.position();
+            let is_due = told_at.is_none_or(|at| clock::now() >= at + INTERVAL);
+            if position.is_between_objects() && is_due {
                 let data = json!({ "position": position.to_string() });
-                write!(out, "id: {position}\nevent: position\ndata: {data}\n\n")?;
-                (told_at, is_untold) = (clock::now(), false);
+                let event = format!("id: {position}\nevent: position\ndata: {data}\n\n");
+                self.send(&session, vec![event], events).await?;
+                told_at = Some(clock::now());
             }
-            out.flush()?;
-            for (at, change) in
-                self.next(&mut reader, clock::now() + INTERVAL)?.into_iter().flatten()
-            {
-                write!(
-                    out,
-                    "id: {at}\nevent: change\ndata: {}\n\n",
-                    text(&document(Some(at), change))
-                )?;
-                is_untold = true;
+            let read = self.next(&session, &cursor, clock::now() + INTERVAL, as_events).await?;
+            if let Some(pieces) = read.filter(|pieces| !pieces.is_empty()) {
+                self.send(&session, pieces, events).await?;
+                told_at = None;
             }
         }
     }
 
-    fn reader(
-        &mut self,
-        start: Start,
-        emit: &mut dyn FnMut(&mut Self, Change) -> anyhow::Result<()>,
-    ) -> anyhow::Result<ChangeReader> {
-        let FeedServer { archive, scratch, written_count, .. } = self.server;
-        let filter = Filter { pattern: self.filter.pattern.clone(), ..self.filter };
-        let position =
-            start.position(archive, (&filter, scratch), &mut |change| emit(self, change))?;
-        let reader = ChangeReader::new(archive.clone(), position)?;
-        if position.object() != written_count.load(Ordering::Relaxed) {
-            reader.check()?;
+    /// Sends all keys, and returns the place after them.
+    async fn send_data(
+        &self,
+        session: &Session,
+        turn: OwnedSemaphorePermit,
+        events: &EventWriter<'_>,
+    ) -> Result<Cursor, Ending> {
+        self.send(session, vec!["event: reset\ndata: {}\n\n".into()], events).await?;
+        let (sender, mut pieces) = mpsc::channel(1);
+        let source = Arc::clone(&self.source);
+        let view = Arc::clone(&session.view);
+        let copied = spawn_blocking(move || {
+            let _turn = turn;
+            source.copy(&view, &sender)
+        });
+        while let Some(piece) = self.while_allowed(session, pieces.recv()).await? {
+            self.send(session, vec![piece], events).await?;
         }
-        Ok(reader)
+        let copied = copied.await.unwrap_or_else(|error| Err(error.into()));
+        Ok(copied.map_err(|error| problem_of(&error))?)
+    }
+
+    /// Sends pieces, each of which ends with an event.
+    async fn send(
+        &self,
+        session: &Session,
+        pieces: Vec<String>,
+        events: &EventWriter<'_>,
+    ) -> Result<(), Ending> {
+        let mut charge = session.account.charge();
+        let size = pieces.iter().map(String::capacity).sum();
+        charge.resize(size).map_err(|_| Problem::busy("readers hold too much memory"))?;
+        for piece in pieces {
+            self.confirm(session).await?;
+            for slice in piece.as_bytes().chunks(2 * PIECE_SIZE) {
+                events.send(slice, PIECE_TIMEOUT).await.map_err(Ending::Lost)?;
+            }
+            charge.shrink(piece.capacity());
+        }
+        Ok(())
+    }
+
+    async fn seek(&self, session: &Session, start: Start) -> Result<Cursor, Problem> {
+        self.read(session, move |source, view| source.seek(start, view, &mut |_| Ok(()))).await
     }
 
     /// Reads the next part of the feed; `None` if there is none by `end`.
-    fn next(
-        &mut self,
-        reader: &mut ChangeReader,
+    async fn next(
+        &self,
+        session: &Session,
+        cursor: &Cursor,
         end: Instant,
-    ) -> anyhow::Result<Option<Vec<(Position, Change)>>> {
+        render: Render,
+    ) -> Result<Option<Vec<String>>, Problem> {
+        let mut written = self.source.written_count.clone();
         loop {
-            let written_count = self.server.written_count.load(Ordering::Relaxed);
-            if let Some(mut changes) = reader.read()? {
-                changes.retain(|(_, change)| self.filter.admits(change));
-                let rights = self.rights()?;
-                changes.retain(|(_, change)| rights.admits(change));
-                return Ok(Some(changes));
+            let written_count = *written.borrow_and_update();
+            let cursor = cursor.clone();
+            let read =
+                self.read(session, move |_, view| cursor.read(view, written_count, render)).await?;
+            let left = end.saturating_duration_since(clock::now());
+            if read.is_some() || left.is_zero() {
+                return Ok(read);
             }
+            // Either way it is time to look.
+            let _ = timeout(left.min(LOOK_INTERVAL), written.changed()).await;
+        }
+    }
+
+    /// Runs a job that reads the bucket.
+    async fn read<T: Send + 'static>(
+        &self,
+        session: &Session,
+        job: impl FnOnce(&Source, &View) -> anyhow::Result<T> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let source = Arc::clone(&self.source);
+        let view = Arc::clone(&session.view);
+        let read = self.reads.run(move || job(&source, &view).map_err(|error| problem_of(&error)));
+        self.while_allowed(session, read).await?
+    }
+
+    /// Waits for `work`, unless the reader loses its rights first.
+    async fn while_allowed<T>(
+        &self,
+        session: &Session,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Problem> {
+        let mut work = pin!(work);
+        loop {
+            let done = timeout(LEASE, &mut work).await;
+            self.confirm(session).await?;
+            if let Ok(done) = done {
+                return Ok(done);
+            }
+        }
+    }
+
+    /// Any change of rights ends a request: a copy that silently gains or loses keys is wrong.
+    async fn confirm(&self, session: &Session) -> Result<(), Problem> {
+        if self.grants.rights(&session.grant).await? != session.view.rights {
+            return Err(Problem::forbidden("the user's permissions have changed"));
+        }
+        Ok(())
+    }
+}
+
+impl HttpService for FeedService {
+    type Subscription = Subscription;
+
+    fn port(&self) -> &HttpPort {
+        &self.port
+    }
+
+    async fn admit_body(&self, _: &Request, _: &HttpClient<'_>) -> Result<(), Problem> {
+        Err(ParseError::BodyTooLarge.into())
+    }
+
+    async fn respond(
+        &self,
+        request: &Request,
+        client: &HttpClient<'_>,
+    ) -> HttpAnswer<Subscription> {
+        let answer = self.answer(request, client).await;
+        answer.unwrap_or_else(|problem| HttpAnswer::Response(problem.fitted_to(request).response()))
+    }
+
+    async fn stream(&self, subscription: Subscription, events: &EventWriter<'_>) -> io::Result<()> {
+        let Err(ending) = self.send_all(subscription, events).await;
+        let problem = match ending {
+            Ending::Refused(problem) => problem.response().body,
+            Ending::Lost(error) => return Err(error),
+        };
+        let event = format!("event: error\ndata: {}\n\n", String::from_utf8_lossy(&problem));
+        events.send(event.as_bytes(), PIECE_TIMEOUT).await
+    }
+}
+
+impl Source {
+    /// Finds the place at which a reader begins. This blocks.
+    fn seek(
+        &self,
+        start: Start,
+        view: &View,
+        emit: &mut dyn FnMut(Change) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Cursor> {
+        let position = start.position(&self.archive, (&view.filter, &self.scratch), emit)?;
+        let reader = ChangeReader::new(self.archive.clone(), position)?;
+        let written_count = *self.written_count.borrow();
+        if position.object() != written_count {
+            reader.check()?;
+        }
+        Ok(Cursor(Arc::new(Mutex::new(reader))))
+    }
+
+    /// Hands out all keys as events, and returns the place after them. This blocks.
+    fn copy(&self, view: &View, pieces: &mpsc::Sender<String>) -> anyhow::Result<Cursor> {
+        let mut piece = String::new();
+        let cursor = self.seek(Start::Data, view, &mut |change| {
+            ensure!(!pieces.is_closed(), "the reader is gone");
+            if may_read(&view.rights, &change) {
+                piece += &event(&document(None, change));
+            }
+            if piece.len() >= PIECE_SIZE {
+                pieces.blocking_send(std::mem::take(&mut piece))?;
+            }
+            Ok(())
+        })?;
+        pieces.blocking_send(piece)?;
+        Ok(cursor)
+    }
+}
+
+impl Cursor {
+    /// Reads the next part of the feed, if it is there. This blocks.
+    fn read(
+        &self,
+        view: &View,
+        written_count: u64,
+        render: Render,
+    ) -> anyhow::Result<Option<Vec<String>>> {
+        let mut reader = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(mut changes) = reader.read()? else {
             if reader.position().object() < written_count {
                 reader.check()?;
             }
-            if clock::now() >= end {
-                return Ok(None);
-            }
-            let look_at = end.min(clock::now() + LOOK_INTERVAL);
-            while clock::now() < look_at
-                && self.server.written_count.load(Ordering::Relaxed) == written_count
-            {
-                clock::sleep(POLL);
-            }
-        }
+            return Ok(None);
+        };
+        changes.retain(|(_, change)| view.filter.admits(change) && may_read(&view.rights, change));
+        let changes = changes.into_iter().map(|(at, change)| document(Some(at), change));
+        Ok(Some(render(changes.collect(), reader.position())))
     }
 
-    fn rights(&mut self) -> anyhow::Result<&Rights> {
-        if clock::now() >= self.rights.0 + INTERVAL {
-            let asked = self.server.authority.ask(&self.query, self.authorization);
-            self.rights = (clock::now(), asked.map_err(Refusal)?);
-        }
-        Ok(&self.rights.1)
+    fn position(&self) -> Position {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).position()
     }
 }
 
-fn read_request(stream: &mut Box<dyn Stream>) -> anyhow::Result<Box<Request>> {
-    let mut parser = Parser::new(Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: 0 });
-    let (mut bytes, mut buffer, end) = (Vec::new(), [0; 4096], clock::now() + HEAD_TIMEOUT);
-    while clock::now() < end {
-        match stream.read(&mut buffer)? {
-            0 => break,
-            count => bytes.extend_from_slice(&buffer[..count]),
-        }
-        match parser.parse(&bytes).map_err(|error| refuse(error.into()))? {
-            Parsed::Complete { request, .. } => return Ok(request),
-            Parsed::Incomplete { consumed, .. } => drop(bytes.drain(..consumed)),
+impl From<Problem> for Ending {
+    fn from(problem: Problem) -> Self {
+        Self::Refused(problem)
+    }
+}
+
+fn as_page(changes: Vec<documents::Change>, next: Position) -> Vec<String> {
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    let page = serde_json::to_string(&Changes { changes, next: next.to_string() });
+    vec![page.expect("the keys of documents are text")]
+}
+
+fn as_events(changes: Vec<documents::Change>, _: Position) -> Vec<String> {
+    let mut pieces: Vec<String> = Vec::new();
+    for change in changes {
+        match pieces.last_mut() {
+            Some(piece) if piece.len() < PIECE_SIZE => *piece += &event(&change),
+            _ => pieces.push(event(&change)),
         }
     }
-    bail!(refuse(Problem::too_slow()))
+    pieces
 }
 
-fn refuse(problem: Problem) -> Refusal {
-    Refusal(problem.response())
+fn event(change: &documents::Change) -> String {
+    let id = change.position.as_ref().map(|at| format!("id: {at}\n")).unwrap_or_default();
+    format!("{id}event: change\ndata: {}\n\n", text(change))
 }
 
-/// What a reader is told of an error; one of its own connection stays an error.
-fn response_to(error: anyhow::Error) -> anyhow::Result<Response> {
-    match error.downcast::<Refusal>() {
-        Ok(Refusal(response)) => Ok(response),
-        Err(error) => match error.downcast_ref::<Error>() {
-            Some(Error::Gone(why)) => Ok(Problem::position_gone(why).response()),
-            None if error.is::<io::Error>() => Err(error),
-            _ => Ok(Problem::not_ready(&format!("{error:#}")).response()),
-        },
+fn problem_of(error: &anyhow::Error) -> Problem {
+    match error.downcast_ref() {
+        Some(Error::Gone(why)) => Problem::position_gone(why),
+        _ => Problem::not_ready(&format!("{error:#}")),
     }
 }

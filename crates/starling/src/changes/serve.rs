@@ -1,33 +1,30 @@
 //! The feed inside an archiver: the thread that writes it, and the port at which it is read.
 
-use std::collections::BTreeMap;
-use std::net::{Shutdown, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use archive::{Archive, Bucket, Feed};
 use causality::Millis;
 use clap::Args;
+use host::HttpOptions;
 use http::OriginPolicy;
 use server::tls::ServerTls;
+use tokio::sync::watch;
 
-use super::access::Authority;
-use super::requests;
+use super::access::{Authority, Grants};
+use super::requests::{FeedService, Source};
 use crate::address::{Endpoint, NodeAddress};
 use crate::backup::location::Location;
 use crate::backup::log;
 use crate::backup::scratch::ScratchPlace;
 use crate::clock;
 
-/// The most readers at a time; each has a thread.
-const READERS_COUNT_MAX: usize = 256;
-/// The most connections whose user is not known yet; the oldest makes room.
-const SILENT_COUNT_MAX: usize = 64;
-/// How often threads look whether there is a new object.
-pub(super) const POLL: Duration = Duration::from_millis(10);
+/// How often the writer looks whether there is a new object.
+const POLL: Duration = Duration::from_millis(10);
 /// The pauses while a base is awaited, and after a failure.
 const BASE_PAUSE: Duration = Duration::from_millis(500);
 const FAILURE_PAUSE: Duration = Duration::from_secs(30);
@@ -61,21 +58,15 @@ pub(crate) struct Listening {
     authority: Authority,
 }
 
-/// What the feed's threads share.
+/// What the archiver shares with the feed's threads.
 pub(crate) struct FeedServer {
-    pub(super) archive: Archive,
-    pub(super) tls: Option<ServerTls>,
-    pub(super) origins: OriginPolicy,
-    pub(super) scratch: ScratchPlace,
-    pub(super) authority: Authority,
-    /// Held while a reader gets all data, which takes a copy of it.
-    pub(super) reading_data: Mutex<()>,
+    scratch: ScratchPlace,
+    authority: Arc<Authority>,
     /// How many objects of the log are stored, and have their changes.
     stored_count: AtomicU64,
-    pub(super) written_count: AtomicU64,
+    written_count: watch::Sender<u64>,
     /// The date of the next expiry; 0 if there is none.
     next_expiry: AtomicU64,
-    readers: Arc<()>,
 }
 
 impl FeedOptions {
@@ -114,20 +105,26 @@ impl Listening {
     ) -> anyhow::Result<Arc<FeedServer>> {
         let Self { url, listener, tls, scratch, authority } = self;
         log(&format!("serving the feed at {url}/v1/changes"));
+        let authority = Arc::new(authority);
         let server = Arc::new(FeedServer {
-            archive: location.open()?,
-            tls,
-            origins: OriginPolicy { origins: vec![url], ..OriginPolicy::default() },
-            scratch,
-            authority,
-            reading_data: Mutex::new(()),
+            scratch: scratch.clone(),
+            authority: Arc::clone(&authority),
             stored_count: AtomicU64::new(0),
-            written_count: AtomicU64::new(0),
+            written_count: watch::Sender::new(0),
             next_expiry: AtomicU64::new(0),
-            readers: Arc::default(),
         });
-        let (writing, accepting, archive) =
-            (Arc::clone(&server), Arc::clone(&server), location.open_in(patient)?);
+        let written_count = server.written_count.subscribe();
+        let source = Source { archive: location.open()?, scratch, written_count };
+        let is_on_loopback = listener.local_addr()?.ip().is_loopback();
+        let origins = OriginPolicy { is_on_loopback, origins: vec![url], names: Vec::new() };
+        let is_encrypted = tls.is_some();
+        server::start_http_thread(listener, tls, move |platform, connections_count_max| {
+            let options =
+                HttpOptions { origins, is_encrypted, connections_count_max, body_size_max: 0 };
+            FeedService::new(platform, options, Grants::new(authority), source)
+        })?;
+        let writing = Arc::clone(&server);
+        let archive = location.open_in(patient)?;
         clock::spawn(move || {
             loop {
                 let Err(error) = writing.write(&archive);
@@ -135,7 +132,6 @@ impl Listening {
                 clock::sleep(FAILURE_PAUSE);
             }
         });
-        clock::spawn(move || accepting.accept(&listener));
         Ok(server)
     }
 }
@@ -152,7 +148,7 @@ impl FeedServer {
                 members.collect();
         }
         // An expiry that the feed knows may have been told by an object that it has not played.
-        let is_current = self.written_count.load(Ordering::Acquire) == stored_count;
+        let is_current = *self.written_count.borrow() == stored_count;
         Some(Millis(self.next_expiry.load(Ordering::Relaxed)))
             .filter(|date| is_current && date.0 > 0)
     }
@@ -168,7 +164,7 @@ impl FeedServer {
         };
         loop {
             self.next_expiry.store(feed.next_expiry()?.map_or(0, |date| date.0), Ordering::Relaxed);
-            self.written_count.store(feed.next(), Ordering::Release);
+            self.written_count.send_replace(feed.next());
             while feed.next() >= self.stored_count.load(Ordering::Relaxed) {
                 clock::sleep(POLL);
             }
@@ -176,33 +172,5 @@ impl FeedServer {
                 clock::sleep(BASE_PAUSE);
             }
         }
-    }
-
-    fn accept(self: &Arc<Self>, listener: &TcpListener) {
-        let silent = Arc::new(Mutex::new(BTreeMap::new()));
-        for (number, socket) in (0_u64..).zip(listener.incoming()) {
-            let Ok((socket, handle)) = socket.and_then(|it| Ok((it.try_clone()?, it))) else {
-                clock::sleep(BASE_PAUSE);
-                continue;
-            };
-            let mut all = silent.lock().unwrap_or_else(PoisonError::into_inner);
-            all.insert(number, handle);
-            if all.len() > SILENT_COUNT_MAX {
-                all.pop_first().inspect(|(_, oldest)| _ = oldest.shutdown(Shutdown::Both));
-            }
-            let (server, silent) = (Arc::clone(self), Arc::clone(&silent));
-            clock::spawn(move || {
-                let heard =
-                    || drop(silent.lock().unwrap_or_else(PoisonError::into_inner).remove(&number));
-                // A reader that is gone or too slow comes again with its position.
-                let _ = requests::serve(&server, socket, &heard);
-                heard();
-            });
-        }
-    }
-
-    /// Returns a place among the readers, which is free again when it is dropped.
-    pub(super) fn admit(&self) -> Option<Arc<()>> {
-        Some(Arc::clone(&self.readers)).filter(|it| Arc::strong_count(it) <= READERS_COUNT_MAX + 1)
     }
 }
