@@ -18,6 +18,19 @@ impl User {
         self.apply_rule(word, table())
     }
 
+    /// Whether `other` allows every login and every command that this user allows. In doubt it is
+    /// false.
+    #[must_use]
+    pub fn is_within(&self, other: &Self) -> bool {
+        self.is_within_by(other, table())
+    }
+
+    /// Returns a user that is allowed only what both are.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.intersection_by(other, table())
+    }
+
     /// Parses the output of [`Self::rules`].
     ///
     /// # Errors

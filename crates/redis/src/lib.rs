@@ -84,6 +84,7 @@ pub use session::Session;
 pub use session::login::finish_login;
 pub use step::{Query, Secret, Step, UsersChange};
 pub use users::{
-    AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, Selector, User, Users, join_selectors,
+    AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, Selector, User, Users, is_restriction,
+    join_selectors,
 };
 pub use work::{Share, Work};

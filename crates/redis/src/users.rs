@@ -7,6 +7,7 @@
 
 mod checks;
 mod log;
+mod narrowing;
 mod rules;
 mod user;
 
@@ -16,6 +17,7 @@ use std::rc::Rc;
 
 pub use checks::{AccessRequest, Denial};
 pub(crate) use log::{Entry, Log};
+pub use narrowing::is_restriction;
 pub use rules::{RuleError, join_selectors};
 pub use user::{Selector, User};
 

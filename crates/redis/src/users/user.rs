@@ -149,7 +149,7 @@ impl Selector {
     }
 
     pub(super) fn has_all_keys(&self) -> bool {
-        self.keys.iter().any(|one| one.pattern == b"*" && one.may_read && one.may_write)
+        self.keys.iter().any(KeyPattern::is_for_all)
     }
 
     /// Whether a command may be run: with this first argument, or else with any.
@@ -167,6 +167,12 @@ impl Selector {
             Databases::All => true,
             Databases::Only(numbers) => numbers.contains(&number),
         }
+    }
+}
+
+impl KeyPattern {
+    pub(super) fn is_for_all(&self) -> bool {
+        self.pattern == b"*" && self.may_read && self.may_write
     }
 }
 

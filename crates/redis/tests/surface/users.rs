@@ -347,3 +347,32 @@ fn a_user_at_a_limit_is_refused_only_what_exceeds_it() {
         }
     }
 }
+
+/// Checks the intersection of two users, in both orders.
+#[track_caller]
+fn check_intersection(left: &str, right: &str, expected: &str) {
+    let [left, right, expected] = [left, right, expected].map(|it| User::parse(it).expect("valid"));
+    for both in [left.intersection(&right), right.intersection(&left)] {
+        let both = User::parse(&both.rules()).expect("it can be stored");
+        assert!(both.is_within(&left) && both.is_within(&right), "{}", both.rules());
+        assert!(both.is_within(&expected) && expected.is_within(&both), "{}", both.rules());
+    }
+    assert_eq!(left.is_within(&right), left.is_within(&expected));
+}
+
+#[test]
+fn the_intersection_of_two_users_allows_only_what_both_do() {
+    let password = &format!("on #{HASH}");
+    let other = "0".repeat(64);
+    check_intersection("on", "off", "off");
+    check_intersection("on nopass", password, password);
+    check_intersection(&format!("{password} #{other}"), password, password);
+    check_intersection("+@all -set", "+@all -get", "+@all -set -get");
+    check_intersection("+@all -client|kill", "+client +get", "+get +client -client|kill");
+    check_intersection("+select|0 +get", "+select|1 +get", "+get");
+    check_intersection("~*", "~a* %R~b", "~a* %R~b");
+    check_intersection("%R~a ~*", "%W~b ~*", "~*");
+    check_intersection("%R~* ~a", "%W~a ~b", "%W~a %R~b");
+    check_intersection("&* db=0,1", "&news db=1,2", "&news db=1");
+    check_intersection("(~a +get) (~b +set)", "(~a +get +del)", "(~a +get)");
+}
