@@ -12,7 +12,7 @@ use crate::start::{self, PASSWORD, starling};
 use crate::web::ask;
 
 #[track_caller]
-fn check(client: &mut Client, line: &str, expected: &str) {
+pub(crate) fn check(client: &mut Client, line: &str, expected: &str) {
     let words: Vec<&str> = line.split(' ').collect();
     let reply = text(&client.call(&words).unwrap());
     assert!(reply.starts_with(expected), "{line}: {reply:?}, not {expected:?}");
@@ -95,10 +95,10 @@ fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
     });
 
     check(&mut admin, "ACL DELUSER u", "1");
-    check(&mut admin, "PUBLISH news second", "1");
-    check(&mut admin, "RPUSH q element", "1");
     assert!(listener.receive().is_err(), "no further message");
     assert!(waiter.receive().is_err(), "no further element");
+    check(&mut admin, "PUBLISH news second", "0");
+    check(&mut admin, "RPUSH q element", "1");
     check(&mut admin, "LLEN q", "1");
 }
 
@@ -235,9 +235,7 @@ fn an_acl_change_applies_to_all_nodes_and_open_connections() {
         text(&alice.call(&["SET", "k", "v"]).unwrap()).starts_with("NOPERM ").then_some(())
     });
     check(&mut admin, "ACL DELUSER alice nobody", "1");
-    until("alice is nobody", TIMEOUT, || {
-        text(&alice.call(&["GET", "k"]).unwrap()).starts_with("NOAUTH ").then_some(())
-    });
+    until("alice is disconnected", TIMEOUT, || alice.call(&["GET", "k"]).err());
     let mut late = cluster.client(2);
     until("and cannot come back", TIMEOUT, || {
         let reply = late.call(&["AUTH", "alice", "secret"]).unwrap();

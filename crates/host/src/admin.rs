@@ -11,4 +11,5 @@ mod settings;
 pub(crate) mod status;
 pub(crate) mod trace;
 mod traffic;
+pub(crate) mod users;
 pub(crate) mod wait_converged;

@@ -2,7 +2,9 @@
 
 pub(crate) mod member;
 
-use causality::NodeId;
+use std::num::NonZeroU32;
+
+use causality::{ContextKey, NodeId};
 use redis::{MemoryLimits, Secret};
 
 use member::Member;
@@ -16,6 +18,10 @@ pub struct Config {
     pub members: Vec<Member>,
     /// The password of the user `default`, if there is one.
     pub password: Option<Secret>,
+    /// What the salts of passwords are derived from, if the cluster has a secret.
+    pub salt_key: Option<ContextKey>,
+    /// The iterations of a new password hash. The simulator lowers them.
+    pub password_iterations: NonZeroU32,
     /// Redis parameters and their values, set at startup.
     pub redis_parameters: Vec<(String, String)>,
     /// The flush policy, as Redis's `appendfsync` names it.
@@ -49,6 +55,9 @@ impl Config {
     /// The default size of the history.
     pub const LOG_HISTORY_SIZE: u64 = 8 << 30;
 
+    /// About a tenth of a second of one core.
+    pub const PASSWORD_ITERATIONS: NonZeroU32 = NonZeroU32::new(210_000).expect("it is not zero");
+
     /// The defaults. A test of the server checks that its default settings give the same.
     #[must_use]
     pub fn new(node: node::Config, members: Vec<Member>) -> Self {
@@ -56,6 +65,8 @@ impl Config {
             node,
             members,
             password: None,
+            salt_key: None,
+            password_iterations: Self::PASSWORD_ITERATIONS,
             redis_parameters: Vec::new(),
             appendfsync: "always",
             clients_count_max: 10_000,

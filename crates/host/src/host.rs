@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Call, Keyspaces, PortRole};
+use causality::ContextKey;
 use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
@@ -14,7 +15,7 @@ use storage::DurableStore;
 
 use crate::admin::backups::state::Backups;
 use crate::admin::peer_queries::PeerQueries;
-use crate::clients::{Clients, eviction, view};
+use crate::clients::{Clients, eviction, revocations, view};
 use crate::config::Config;
 use crate::error::HostError;
 use crate::http::connection::accept_http;
@@ -97,9 +98,11 @@ impl Host {
         platform.spawn(Box::pin(crate::fetching::watch(Rc::clone(&shared))));
         platform.spawn(Box::pin(eviction::run(Rc::clone(&self.clients))));
         platform.spawn(Box::pin(Rc::clone(&shared).gather_while_watched()));
+        platform.spawn(Box::pin(revocations::run(Rc::clone(&self.clients))));
         platform.spawn(Box::pin(async move {
             let Shared { metadata, platform, .. } = &*shared;
-            zip(metadata.keep_reloading(&**platform), shared.announce_records()).await;
+            let records = zip(metadata.keep_reloading(&**platform), shared.announce_records());
+            zip(records, zip(shared.learn_users(), shared.keep_users())).await;
         }));
         Turns::new(&self.shared, &self.clients).run().await
     }
@@ -196,8 +199,17 @@ impl Host {
     }
 
     /// Replaces the configured password of the user `default`.
-    pub async fn set_password(&self, password: &Secret) {
-        self.shared.metadata.accounts.set_default_password(password).await;
+    ///
+    /// # Errors
+    /// Why it would have no effect.
+    pub async fn set_password(&self, password: &Secret) -> Result<(), &'static str> {
+        self.shared.metadata.accounts.configure_password(password).await
+    }
+
+    /// Replaces the cluster's secret, and those that are accepted beside it.
+    pub fn set_secrets(&self, used: ContextKey, others: Vec<ContextKey>) {
+        self.shared.metadata.accounts.hasher.set_salt_key(used.clone());
+        self.node_mut().set_secrets(used, others);
     }
 
     /// Sets a configured parameter of Redis, by its own name.

@@ -36,11 +36,13 @@ pub use self::http::port::{
     EventWriter, HttpAnswer, HttpClient, HttpOptions, HttpPort, HttpService,
 };
 pub use admin::members::{TRY_AGAIN, cluster_name, proof};
+pub use admin::users::RESET_FILE;
 pub use config::Config;
 pub use config::member::{Address, Member};
 pub use error::HostError;
 pub use evictable::{Evictable, EvictableConnections};
 pub use host::Host;
+pub use metadata::passwords::hash_password;
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
 pub use problems::symptoms::span;

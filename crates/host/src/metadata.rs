@@ -2,26 +2,31 @@
 //! Redis's parameters.
 //!
 //! ```text
-//! keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1 on
+//! keyspace 0, key `users`: a map of versions of users       clients reach keyspaces from 1 on
 //! keyspace 0, key `keyspaces`: a map of db0.read -> quorum  one field per setting
 //! keyspace 0, key `parameters`: a map of maxmemory -> 1000  as `CONFIG SET` takes them
 //! DIR/users, DIR/keyspaces, DIR/parameters                  local copies, to start without peers
+//! DIR/users-held                                            versions that the store may lack
 //! ```
 //!
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
 //! later wins. Invariant: a node that cannot reload keeps its last known records.
 //!
-//! Without a majority, levels can still be changed and users removed: one owner stores the change,
-//! and the nodes in reach amend their copies. They never reload at a lower level, since an owner
-//! that has fallen behind would bring back what was removed.
+//! Without a majority, levels can still be changed: one owner stores the change, and the nodes in
+//! reach amend their copies. They never reload at a lower level, since an owner that has fallen
+//! behind would bring back what was changed. Users merge by rules of their own, which let a
+//! revocation win: see [`user_versions`].
 
-mod accounts;
+pub(crate) mod accounts;
 mod keyspaces;
+pub(crate) mod local_copy;
 pub(crate) mod logins;
 mod parameters;
 pub(crate) mod passwords;
 mod record;
+pub(crate) mod user_changes;
+mod user_versions;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -35,11 +40,14 @@ use crate::signal::Signal;
 use crate::turns::caller::Caller;
 use accounts::Accounts;
 use keyspaces::Keyspaces;
+use local_copy::{LocalCopy, World};
 use parameters::Parameters;
-use record::{Record, World};
+use record::Record;
 
-/// The reload interval, and the shorter one before the first success.
+/// The reload interval. It is shorter after a failure, since a node that has been cut off must
+/// learn of revocations before it serves for long; and shorter still before the first success.
 const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL_FAILED: Duration = Duration::from_millis(500);
 const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 
 /// All records, and their change notifications.
@@ -61,7 +69,7 @@ impl Metadata {
         let changed_here = Rc::new(Signal::default());
         let record = |name| Record::new(name, world, Rc::clone(caller), Rc::clone(&changed_here));
         Self {
-            accounts: Accounts::new(config, record("users")),
+            accounts: Accounts::new(config, record("users"), LocalCopy::open("users-held", world)),
             keyspaces: Keyspaces::new(record("keyspaces")),
             parameters: Parameters::new(record(api::PARAMETERS_KEY)),
             is_loaded: Cell::new(false),
@@ -81,18 +89,15 @@ impl Metadata {
 
     /// Reloads the records periodically and when notified, for ever.
     pub(crate) async fn keep_reloading(&self, platform: &(dyn Platform + 'static)) {
-        let mut interval = INTERVAL_FIRST;
         loop {
-            // A failed reload is retried in the next round.
-            let parameters = self.parameters.reload().await;
-            if parameters
-                .and(self.accounts.reload().await)
-                .and(self.keyspaces.reload().await)
-                .is_ok()
-            {
-                interval = INTERVAL;
-                self.is_loaded.set(true);
-            }
+            let users = self.accounts.reload().await;
+            let all = users.and(self.parameters.reload().await).and(self.keyspaces.reload().await);
+            let interval = match all {
+                Ok(()) => INTERVAL,
+                Err(_) if self.is_loaded() => INTERVAL_FAILED,
+                Err(_) => INTERVAL_FIRST,
+            };
+            self.is_loaded.update(|was| was || all.is_ok());
             platform.timeout(interval, self.changed_elsewhere.notified()).await;
         }
     }

@@ -36,6 +36,18 @@ pub enum Mutation {
     SubscriberGapIgnored,
     /// An invalidation waits for the commands that follow the write which has caused it.
     InvalidatedAfterAllReplies,
+    /// A node without a copy of the users takes the configured password.
+    UnknownUsersAssumed,
+    /// Of concurrent changes of a user the later wins, also over a revocation.
+    LastChangeOfUserWins,
+    /// A change of a user is stored although another has come between its read and its write.
+    UserChangeUnchecked,
+    /// A node lets go of a revocation before the store has it.
+    RevocationNotKept,
+    /// The connections of a revoked user stay open.
+    RevokedStaysConnected,
+    /// A deleted user is forgotten while a member is away.
+    DeletionForgottenEarly,
     /// A wrong rule of the Redis layer.
     #[cfg(feature = "mutation")]
     Redis(redis::Mutation),

@@ -17,6 +17,7 @@ use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::error::HostError;
 use crate::metadata::Metadata;
+use crate::metadata::accounts::Knowledge;
 use crate::platform::{Directory, Links, Platform};
 use crate::problems::state::Problems;
 use crate::requests::Requests;
@@ -69,6 +70,22 @@ impl Shared {
     /// Returns the current time for a command.
     pub(crate) fn now(&self) -> Now {
         now_of(&self.node.borrow(), self.platform.now())
+    }
+
+    /// Whether clients must wait, because the users are about to be known, or have just changed.
+    pub(crate) fn awaits_users(&self) -> bool {
+        let accounts = &self.metadata.accounts;
+        // The cluster that an emptied node has just found may have users.
+        if accounts.knowledge() == Knowledge::Assumed && self.node.borrow().is_founded() {
+            accounts.set_knowledge(Knowledge::Awaited);
+        }
+        accounts.knowledge() == Knowledge::Awaited || !accounts.are_connections_checked()
+    }
+
+    /// Whether commands must wait. They need the users, and cluster time, which a starting node
+    /// does not know yet.
+    pub(crate) fn holds_clients(&self) -> bool {
+        self.awaits_users() || self.node.borrow().is_starting()
     }
 
     /// Waits until the node has finished starting, and returns whether it had to wait.

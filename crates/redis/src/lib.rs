@@ -81,10 +81,10 @@ pub use plain::{PlainCommand, PlainRules, PlainSettings, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT, write_failure};
 pub use request_class::{Ending, RequestClass};
 pub use session::Session;
-pub use session::login::finish_login;
+pub use session::login::{Proof, finish_login};
 pub use step::{Query, Secret, Step, UsersChange};
 pub use users::{
-    AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, Selector, User, Users, is_restriction,
-    join_selectors,
+    AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, Selector, USERS_UNKNOWN, User, Users,
+    is_restriction, join_selectors,
 };
 pub use work::{Share, Work};

@@ -25,7 +25,7 @@ use crate::hub::outage::Telling;
 use crate::memory::Account;
 use crate::permissions::{Denials, Permissions};
 use crate::session::export::{ExportOptions, ExportSteps};
-use crate::session::login::Login;
+use crate::session::login::{Admission, Login, Proof};
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
 use crate::users::{Denial, Guard, User};
@@ -81,6 +81,7 @@ pub struct Session {
     pub(crate) guard: Rc<Guard>,
     /// The user; `None` until a required login succeeds.
     user: Option<String>,
+    pub(crate) admission: Admission,
     /// The permissions with which a forwarded command began, once it has paused.
     pub(crate) kept_user: Option<Rc<User>>,
     /// The login whose password the driver is verifying.
@@ -124,6 +125,7 @@ impl Session {
             sloppy_count: 0,
             guard,
             user: None,
+            admission: Admission::default(),
             kept_user: None,
             login: None,
             export_options: ExportOptions::default(),
@@ -299,10 +301,8 @@ impl Session {
     /// certificate.
     #[must_use]
     pub fn guarded(self, guard: Rc<Guard>, certified: Option<String>) -> Self {
-        let certified = certified.filter(|name| guard.active(name).is_some());
-        let user = certified.or_else(|| guard.anonymous_user());
-        let mut guarded = Self { guard, ..self };
-        guarded.set_user(user);
+        let mut guarded = Self { guard, user: None, ..self };
+        guarded.admit_unasked(certified);
         guarded
     }
 
@@ -365,7 +365,7 @@ impl Session {
         self.hub.unsubscribe_all(self.id);
         self.transaction.end();
         self.stop_caching();
-        self.set_user(self.guard.anonymous_user());
+        self.admit(self.guard.anonymous_user(), Proof::None);
     }
 
     /// Counts a reply that involved fallback nodes.

@@ -15,6 +15,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use crate::refusal::Refusal;
 pub use checks::{AccessRequest, Denial};
 pub(crate) use log::{Entry, Log};
 pub use narrowing::is_restriction;
@@ -23,6 +24,9 @@ pub use user::{Selector, User};
 
 /// The user of unauthenticated connections.
 pub const DEFAULT_USER: &str = "default";
+/// Why a node with [`Users::unknown`] refuses everybody.
+pub const USERS_UNKNOWN: &str =
+    "this node lets nobody in until its peers have told it who the cluster's users are";
 /// Longest name of a user, in bytes.
 const NAME_SIZE_MAX: usize = 256;
 
@@ -35,6 +39,12 @@ impl Users {
     #[must_use]
     pub fn open() -> Self {
         Self(BTreeMap::from([(DEFAULT_USER.to_owned(), Rc::new(User::unrestricted()))]))
+    }
+
+    /// Nobody: the node does not know who the cluster's users are.
+    #[must_use]
+    pub const fn unknown() -> Self {
+        Self(BTreeMap::new())
     }
 
     /// Collects `users`, adding `default` unless they include a default user.
@@ -55,6 +65,11 @@ impl Users {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &User)> {
         self.0.iter().map(|(name, user)| (name.as_str(), &**user))
     }
+}
+
+/// The answer to every login and command while the users are unknown. Libraries try again.
+pub(crate) fn users_unknown() -> Refusal {
+    Refusal::owned(format!("LOADING {USERS_UNKNOWN}"))
 }
 
 /// Whether `name` is a valid user name.
@@ -86,6 +101,12 @@ impl Guard {
     /// Replaces the users, effective from each connection's next command.
     pub fn set(&self, users: Users) {
         *self.users.borrow_mut() = Rc::new(users);
+    }
+
+    /// Whether the users are [`Users::unknown`].
+    #[must_use]
+    pub fn admits_nobody(&self) -> bool {
+        self.users.borrow().0.is_empty()
     }
 
     /// Returns whether there is a user of that name.

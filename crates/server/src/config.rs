@@ -183,6 +183,7 @@ impl Config {
     pub(crate) fn of_host(&self, node: node::Config) -> host::Config {
         host::Config {
             password: self.password.clone(),
+            salt_key: (!self.secrets.is_empty()).then(|| node.secret.clone()),
             redis_parameters: self.redis_parameters.clone(),
             appendfsync: match self.flush {
                 Flush::Always => "always",

@@ -2,6 +2,7 @@
 //! a production host over the durable store on that disk.
 
 use std::cell::Ref;
+use std::num::NonZeroU32;
 use std::rc::Rc;
 
 use causality::{ContextKey, Incarnation, Millis, NodeId, Tag};
@@ -11,6 +12,7 @@ use node::{
     Clocks, Config, Event, GossipConfig, MemberConfig, Micros, Node, OpenError, Origin,
     incarnation_after, incarnation_at,
 };
+use redis::Secret;
 use storage::{Crash, Disk as _, DurableStore, Options, SimDisk, Store, StoreError, SyncFault};
 use wire::Roster;
 
@@ -406,7 +408,14 @@ impl Machine {
         let own: Member = own.parse().expect("it has the format of a member");
         let usual = host::Config::new(self.config(setup), vec![own]);
         let Setup { work_divisor, log_history_size, .. } = *setup;
-        host::Config { work_divisor, log_history_size, ..usual }
+        host::Config {
+            password: setup.password.map(|password| Secret::new(password.as_bytes())),
+            salt_key: Some(usual.node.secret.clone()),
+            password_iterations: NonZeroU32::MIN,
+            work_divisor,
+            log_history_size,
+            ..usual
+        }
     }
 
     fn config(&self, setup: &Setup) -> Config {

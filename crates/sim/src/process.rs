@@ -48,6 +48,19 @@ pub(crate) struct Files {
 }
 
 impl Files {
+    /// The size of the node's copies of the users.
+    #[cfg(test)]
+    pub(crate) fn users_size(&self) -> usize {
+        let texts = self.texts.borrow();
+        texts.iter().filter(|(name, _)| name.starts_with("users")).map(|(_, text)| text.len()).sum()
+    }
+
+    /// Whether the store has all versions of users that the node was told.
+    #[cfg(test)]
+    pub(crate) fn holds_no_users(&self) -> bool {
+        self.texts.borrow().get("users-held").is_none_or(|text| text.lines().count() == 1)
+    }
+
     /// Whether the operator's list has a withdrawn write to a key.
     pub(crate) fn lists_withdrawn(&self, key: &[u8]) -> bool {
         let (texts, key) = (self.texts.borrow(), key.escape_ascii());

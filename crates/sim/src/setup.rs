@@ -96,6 +96,8 @@ pub struct Setup {
     pub has_lasting_fault: bool,
     /// Whether a node whose disk is put back from a copy is told so, as by `serve --restored`.
     pub announces_restores: bool,
+    /// The configured password of the user `default`.
+    pub password: Option<&'static str>,
     /// What clients do.
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
@@ -337,6 +339,7 @@ impl Default for Setup {
             has_churn: false,
             has_lasting_fault: false,
             announces_restores: false,
+            password: None,
             mix: Mix::default(),
             scripts: false,
             workload: Workload::Calls,

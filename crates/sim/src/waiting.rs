@@ -4,6 +4,7 @@
 mod bundles;
 mod cache;
 mod one_server;
+mod users;
 
 use std::fmt::Debug;
 

@@ -73,7 +73,10 @@ impl Clients {
     /// Runs the commands of a client that may go on, or queues it if a turn is due first.
     pub(super) fn resume(&self, client: &Rc<Client>) {
         // Only in a turn can the rest of a long pipeline write in place.
-        if self.work().has_used(self.between_turns.get()) || client.state.borrow().may_resume() {
+        if self.work().has_used(self.between_turns.get())
+            || client.state.borrow().may_resume()
+            || self.shared.awaits_users()
+        {
             return self.queue(client);
         }
         client.take_commands(self);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use causality::SKEW_BOUND_MS;
 use codec::Coded as _;
-use redis::{ClientOrder, FoundClients, Liveness, Now, Query, Session, UsersChange};
+use redis::{ClientOrder, FoundClients, Liveness, Now, Proof, Query, Session, UsersChange};
 use resp::Writer;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,8 +20,8 @@ use crate::shared::Shared;
 
 /// The result of a query that had to wait for other nodes or for another thread.
 pub(super) enum Answer {
-    /// Whether the password is correct.
-    Login(bool),
+    /// `None` if the password is wrong.
+    Login(Option<Proof>),
     /// `OK`.
     Done,
     Count(i64),
@@ -90,11 +90,10 @@ pub(super) async fn answer_later(
             Ok(Answer::Text(passwords::random_digits(&*shared.platform, digits)))
         }
         Query::ChangeUsers(UsersChange::Set { name, words }) => {
-            accounts.set(&name, words).await.map(|()| Answer::Done)
+            shared.set_user(&name, words).await.map(|()| Answer::Done)
         }
         Query::ChangeUsers(UsersChange::Remove(names)) => {
-            let notice = json!({ "what": "revoke", "users": names });
-            accounts.remove(&names, || shared.tell_peers(&notice)).await.map(Answer::Count)
+            shared.remove_users(names).await.map(Answer::Count)
         }
         Query::ChangeConsistency { keyspace, changes } => {
             let fields = keyspaces.change(keyspace, &changes).await?;
@@ -122,7 +121,7 @@ pub(super) fn write_answer(
 ) {
     writer.set_protocol(session.protocol());
     match answer {
-        Ok(Answer::Login(is_right)) => redis::finish_login(session, is_right, now, writer),
+        Ok(Answer::Login(proof)) => redis::finish_login(session, proof, now, writer),
         Ok(Answer::Done) => writer.ok(),
         Ok(Answer::Count(count)) => writer.integer(count),
         Ok(Answer::Clients(order, found)) => order.write_reply(&found, writer),
@@ -143,10 +142,7 @@ impl Clients {
                 self.shared.metadata.keyspaces.amend(&fields);
                 return Value::Null;
             }
-            Some("revoke") => {
-                let names = Vec::deserialize(&query["users"]).unwrap_or_default();
-                return self.shared.metadata.accounts.revoke(&names).into();
-            }
+            Some("users") => return self.shared.answer_about_users(query),
             Some("clients") => return self.run_for_peer(query).unwrap_or_default(),
             Some("queues") => return json!(self.shared.node.borrow().queues_without_home()),
             Some("promote") => return self.shared.answer_promotion(query).into(),

@@ -14,10 +14,16 @@ use api::{
 };
 use cells::Keyspace;
 use http::{Problem, Query, Request, Step};
-use redis::{AccessRequest, User};
+use redis::{AccessRequest, USERS_UNKNOWN, User};
 
 use super::Http;
 use super::port::HttpClient;
+
+/// A user as it was when its request was let in.
+pub(crate) struct Admitted {
+    name: String,
+    user: Option<Rc<User>>,
+}
 
 impl Http {
     /// Checks the permissions of the authenticated user. A public route has no user.
@@ -63,6 +69,21 @@ impl Http {
         check_call(&*self.active_user(name)?, name, call)
     }
 
+    pub(super) fn admitted(&self, name: String) -> Admitted {
+        Admitted { user: self.active_user(&name).ok(), name }
+    }
+
+    /// Waits until anything is taken away from a user. Its client may then ask again, with what it
+    /// has left.
+    pub(super) async fn revocation(&self, Admitted { name, mut user }: Admitted) {
+        let accounts = &self.shared.metadata.accounts;
+        let current = || accounts.guard().active(&name);
+        while let Some(known) = user {
+            accounts.until(|| current().is_none_or(|it| !Rc::ptr_eq(&it, &known))).await;
+            user = current().filter(|current| known.is_within(current));
+        }
+    }
+
     fn active_user(&self, name: &str) -> Result<Rc<User>, Problem> {
         let user = self.shared.metadata.accounts.guard().active(name);
         user.ok_or_else(|| Problem::unauthorized("the user is disabled"))
@@ -75,8 +96,13 @@ impl Http {
         request: &Request,
         client: &HttpClient<'_>,
     ) -> Result<String, Problem> {
+        let accounts = &self.shared.metadata.accounts;
+        accounts.until(|| !self.shared.awaits_users()).await;
+        if accounts.guard().admits_nobody() {
+            return Err(Problem::not_ready(USERS_UNKNOWN));
+        }
         let name = self.user_of(request, client).await?;
-        let user = self.shared.metadata.accounts.guard().active(&name);
+        let user = accounts.guard().active(&name);
         let is_open = user.is_some_and(|user| user.needs_no_password());
         if is_open {
             self.port.admit_without_password(request)?;
@@ -92,8 +118,8 @@ impl Http {
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
             let connection = (client.address, &client.last_login);
             let checked = self.shared.metadata.accounts.log_in(connection, &name, &password);
-            let is_right = self.port.wait_for_login(client, checked).await?;
-            return if is_right { Ok(name) } else { Err(wrong()) };
+            let proof = self.port.wait_for_login(client, checked).await?;
+            return proof.map(|_| name).ok_or_else(wrong);
         }
         let guard = self.shared.metadata.accounts.guard();
         let certified = client.certified.clone().filter(|name| guard.active(name).is_some());

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, UserTag, keyspaces};
 use cells::Keyspace;
+use futures_lite::FutureExt as _;
 use http::documents::node::{KeyspaceDefaults, Keyspaces};
 use http::{
     Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
@@ -13,6 +14,7 @@ use http::{
 use node::Reply;
 use redis::{Ending, RequestClass};
 
+use super::access::Admitted;
 use super::port::{EventWriter, HttpAnswer, HttpClient, HttpPort, HttpService};
 use super::{Http, background_tasks, event_stream, health, metrics, repairs};
 use crate::admin::trace;
@@ -27,7 +29,7 @@ const CALLS_TIMEOUT: Duration = Duration::from_secs(30);
 const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
 
 impl HttpService for Http {
-    type Subscription = ();
+    type Subscription = Admitted;
 
     fn port(&self) -> &HttpPort {
         &self.port
@@ -37,14 +39,14 @@ impl HttpService for Http {
         self.authenticate(head, client).await.map(drop)
     }
 
-    async fn respond(&self, request: &Request, client: &HttpClient<'_>) -> HttpAnswer<()> {
+    async fn respond(&self, request: &Request, client: &HttpClient<'_>) -> HttpAnswer<Admitted> {
         let (step, user) = match self.begin(request, client).await {
             Ok(begun) => begun,
             Err(problem) => return HttpAnswer::Response(problem.fitted_to(request).response()),
         };
         HttpAnswer::Response(match step {
             Step::Reply(response) => response,
-            Step::Query(Query::Watch) => return HttpAnswer::Events(()),
+            Step::Query(Query::Watch) => return HttpAnswer::Events(self.admitted(user)),
             Step::Query(query) => self.answer(query, &user).await,
             Step::Calls { calls, pending, session } => {
                 let level = calls
@@ -61,8 +63,13 @@ impl HttpService for Http {
         })
     }
 
-    async fn stream(&self, (): (), events: &EventWriter<'_>) -> io::Result<()> {
-        event_stream::stream(self, events).await
+    async fn stream(&self, admitted: Admitted, events: &EventWriter<'_>) -> io::Result<()> {
+        let revoked = async {
+            self.revocation(admitted).await;
+            // An event may be half written, so the response cannot end properly.
+            Err(io::ErrorKind::PermissionDenied.into())
+        };
+        revoked.or(event_stream::stream(self, events)).await
     }
 
     fn has_stalled(&self) -> bool {

@@ -1,47 +1,107 @@
-//! The users of the cluster at one node.
+//! The users of the cluster at one node: who they are, and how far the node knows that.
+//!
+//! The users in effect merge the record with the versions that this node *holds*: its own changes,
+//! and those that peers have told it, until the store is seen to have them. So a revocation applies
+//! at once, also without a majority or on a full disk, and no stale read takes it back.
+//!
+//! Invariant: the configured `default` user is in effect only if the cluster is known to store
+//! none, or while no cluster is known.
 
 use core::net::IpAddr;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
 
-use api::{CallError, Operation, Outcome};
-use redis::{Guard, Secret, User, Users};
+use api::{CallError, Operation};
+use causality::Millis;
+use redis::{DEFAULT_USER, Guard, Proof, Secret, User, Users};
 
+use super::local_copy::{LocalCopy, Pairs};
 use super::logins::{Attempt, LastLogin, Logins};
-use super::passwords::{self, Work};
-use super::record::{Record, Stored};
+use super::passwords::{Hasher, Work};
+use super::record::{Record, Revision, removing, setting};
+use super::user_changes::{Ending, Rules, Standing};
+use super::user_versions::{Author, Effect, Version, Versions};
 use crate::config::Config;
+use crate::mutation::Mutation;
+use crate::signal::Waiters;
 
 /// The limit of all users' names and rules. Every node reads them every few seconds.
 const USERS_SIZE_MAX: usize = 4 << 20;
 
-/// How often, and at which interval, the removal of users is tried while a transaction holds it up.
-/// That outlasts the default time limit of scripts.
-const REMOVAL_ATTEMPTS_MAX: usize = 600;
-const REMOVAL_PAUSE: Duration = Duration::from_millis(100);
+/// How far a node knows the users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Knowledge {
+    /// It is finding out, and its clients wait.
+    Awaited,
+    /// It has no copy, and nobody in reach has one. It lets nobody in.
+    Unknown,
+    /// No cluster has been founded, so there is only the configured user.
+    Assumed,
+    Known,
+}
+
+/// The names of deleted users, each with the fields that are left of it.
+pub(crate) type Tombstones = BTreeMap<String, Vec<String>>;
+
+/// A change that is not in effect yet.
+pub(crate) struct Draft {
+    pub(crate) version: Version,
+    /// Whether it takes away something that the user has.
+    pub(crate) is_urgent: bool,
+    /// The fields that it supersedes.
+    replaced: Vec<String>,
+    author: Author,
+}
 
 /// The user accounts, and the state for checking logins.
 pub(crate) struct Accounts {
     guard: Rc<Guard>,
     record: Record,
+    held: LocalCopy,
     /// The user `default`, unless the cluster stores its own.
-    default: RefCell<User>,
+    configured: RefCell<User>,
+    /// The live versions, and the users that were made of them.
+    adopted: RefCell<Vec<Version>>,
+    standings: RefCell<BTreeMap<String, Standing>>,
+    knowledge: Cell<Knowledge>,
+    /// Taken by a draft. If that may have been stored without being held, it is not put back: its
+    /// next revocation would seem to follow one that it has not seen.
+    author: Cell<Option<Author>>,
+    /// `Some` if the connections have not been checked against the users in effect.
+    endings: RefCell<Option<BTreeMap<String, Ending>>>,
+    /// Woken when the users or the knowledge change.
+    changed: Waiters,
+    pub(crate) hasher: Hasher,
     logins: Logins,
     refusal: Cell<Work>,
 }
 
 impl Accounts {
-    pub(super) fn new(config: &Config, record: Record) -> Self {
-        let password = config.password.as_ref();
-        let default = password.map_or_else(User::unrestricted, |password| {
-            User::with_password(passwords::hash(password.bytes(), record.platform.random()))
+    pub(super) fn new(config: &Config, record: Record, held: LocalCopy) -> Self {
+        if config.node.is_old_copy {
+            record.copy.discard();
+        }
+        let hasher = Hasher::new(config, &record.platform);
+        let configured = config.password.as_ref().map_or_else(User::unrestricted, |password| {
+            User::with_password(hasher.hash_now(DEFAULT_USER, password.bytes()))
         });
-        let (default, logins) = (RefCell::new(default), Logins::new(&record.platform));
-        let accounts =
-            Self { guard: Rc::default(), record, default, logins, refusal: Cell::default() };
-        accounts.adopt_users();
+        let accounts = Self {
+            guard: Rc::default(),
+            logins: Logins::new(&record.platform),
+            record,
+            held,
+            configured: RefCell::new(configured),
+            adopted: RefCell::default(),
+            standings: RefCell::default(),
+            knowledge: Cell::new(Knowledge::Awaited),
+            author: Cell::new(None),
+            endings: RefCell::default(),
+            changed: Waiters::default(),
+            hasher,
+            refusal: Cell::default(),
+        };
+        accounts.put_in_effect(&accounts.versions());
         accounts
     }
 
@@ -49,17 +109,54 @@ impl Accounts {
         Rc::clone(&self.guard)
     }
 
-    /// Replaces the configured password. Connections that have logged in stay so.
-    pub(crate) async fn set_default_password(&self, password: &Secret) {
-        let stored = self.hash(password.bytes()).await;
-        self.default.replace(User::with_password(stored));
-        self.adopt_users();
+    pub(crate) const fn knowledge(&self) -> Knowledge {
+        self.knowledge.get()
     }
 
-    async fn hash(&self, password: &[u8]) -> String {
-        let platform = &self.record.platform;
-        let (password, salt) = (password.to_vec(), platform.random());
-        platform.compute(Duration::ZERO, move || passwords::hash(&password, salt)).await.0
+    pub(crate) fn set_knowledge(&self, knowledge: Knowledge) {
+        let was = self.knowledge.replace(knowledge);
+        if was != knowledge {
+            if [was, knowledge].contains(&Knowledge::Unknown) {
+                self.put_in_effect(&self.versions());
+            }
+            self.endings.borrow_mut().get_or_insert_default();
+            self.changed.wake_all();
+        }
+    }
+
+    /// Waits until something `holds` that depends on the users, or on the knowledge of them.
+    pub(crate) async fn until(&self, holds: impl Fn() -> bool) {
+        self.changed.until(holds).await;
+    }
+
+    /// Whether the connections have been checked against the users in effect.
+    pub(crate) fn are_connections_checked(&self) -> bool {
+        self.endings.borrow().is_none()
+    }
+
+    /// Waits for a change of the users or of the knowledge, and returns the connections that end.
+    pub(crate) async fn next_endings(&self) -> BTreeMap<String, Ending> {
+        self.until(|| self.endings.borrow().is_some()).await;
+        self.changed.wake_all();
+        self.endings.take().unwrap_or_default()
+    }
+
+    /// Replaces the configured password, or says why that would have no effect. Connections that
+    /// have logged in stay so.
+    pub(crate) async fn configure_password(&self, password: &Secret) -> Result<(), &'static str> {
+        let hash = self.hasher.hash(DEFAULT_USER, password.bytes()).await;
+        if self.adopted.borrow().iter().any(|version| version.name() == DEFAULT_USER) {
+            return Err("the cluster stores the user `default`; change it with `ACL SETUSER`, or \
+                        with `starling reset-admin`");
+        }
+        if self.guard.admits_nobody() {
+            return Err(
+                "this node does not know yet whether the cluster stores the user `default`",
+            );
+        }
+        self.configured.replace(User::with_password(hash));
+        self.put_in_effect(&self.versions());
+        Ok(())
     }
 
     /// Checks a user's password. That may wait for long, while others guess.
@@ -68,136 +165,277 @@ impl Accounts {
         (from, last): (IpAddr, &LastLogin),
         user: &str,
         password: &[u8],
-    ) -> bool {
+    ) -> Option<Proof> {
         if self.guard.active(user).is_some_and(|found| found.needs_no_password()) {
-            return true;
+            return Some(Proof::None);
         }
         let hashes =
             || self.guard.active(user).map_or_else(Vec::new, |one| one.passwords().to_vec());
         loop {
             let (checked, refusal) = (hashes(), self.refusal.get());
             let attempt = Attempt { user, password, hashes: checked.clone(), refusal };
-            let is_right = self.logins.check(from, last, attempt).await;
+            let hash = &checked[self.logins.check(from, last, attempt).await?];
             // The password may have been revoked while the check waited.
-            if !is_right || checked == hashes() {
-                return is_right;
+            if hashes().contains(hash) {
+                return Some(Proof::Password(hash.clone()));
             }
         }
     }
 
-    /// Applies the rules of `ACL SETUSER`, and creates the user if needed.
-    pub(crate) async fn set(&self, name: &str, words: Vec<String>) -> Result<(), String> {
-        self.reload().await?;
-        let known = self.guard.users().get(name).map(|user| User::clone(user));
-        let mut user = known.unwrap_or_default();
-        for word in words {
-            let shown = if word.starts_with(['>', '<']) { &word[..1] } else { word.as_str() };
-            let stored = self.without_password(&user, &word).await;
-            let applied = user.apply(stored.as_ref().unwrap_or(&word));
-            applied
-                .map_err(|error| format!("ERR Error in ACL SETUSER modifier '{shown}': {error}"))?;
+    /// Reloads the users. Without a majority, it still takes the revocations that have reached the
+    /// nearest replica.
+    pub(crate) async fn reload(&self) -> Result<(), String> {
+        if let Err(error) = self.record.reload().await {
+            self.merge_nearest().await;
+            return Err(error);
         }
-        let rules = user.rules();
-        if !fits(&self.record.known(), name, &rules) {
-            return Err("ERR the rules of all users together would exceed 4 MiB".into());
-        }
-        self.record.set([(name.to_owned(), rules)]).await?;
-        self.reload().await
-    }
-
-    /// Converts an ACL rule with a cleartext password to its hashed form; `None` for other rules.
-    async fn without_password(&self, user: &User, word: &str) -> Option<String> {
-        let platform = &self.record.platform;
-        if let Some(password) = word.strip_prefix('>') {
-            return Some(format!("#{}", self.hash(password.as_bytes()).await));
-        }
-        let password = word.strip_prefix('<')?;
-        let (hashes, password) = (user.passwords().to_vec(), password.as_bytes().to_vec());
-        let find = move || {
-            let mut hashes = hashes.into_iter();
-            hashes.find(|one| {
-                passwords::matches_any(std::slice::from_ref(one), &password, Work::default())
-            })
+        // A read can lack what an earlier one had, if that was not on a majority yet.
+        let versions = self.versions();
+        let is_missed = |known: &&Version| {
+            let is_older = |read: &Version| known.follows(read);
+            !versions.covers(known)
+                && (known.name() == DEFAULT_USER || versions.of(known.name()).iter().any(is_older))
         };
-        let (found, _) = platform.compute(Duration::ZERO, find).await;
-        Some(format!("!{}", found.unwrap_or_default()))
-    }
-
-    /// Deletes users, and returns how many existed.
-    ///
-    /// Their own scripts could keep the change from being stored or loaded. So they are revoked
-    /// first, here and through `tell_peers`; and again afterwards, since a reload in between brings
-    /// them back.
-    pub(crate) async fn remove(
-        &self,
-        names: &[String],
-        tell_peers: impl Fn(),
-    ) -> Result<i64, String> {
-        let known_count = self.revoke(names);
-        let fields = names.iter().map(|name| name.as_bytes().to_vec()).collect();
-        let operation = Operation::MapRemove { fields };
-        for _ in 0..REMOVAL_ATTEMPTS_MAX {
-            self.revoke(names);
-            tell_peers();
-            let written = self.record.write_urgently(operation.clone()).await;
-            if matches!(written, Err(CallError::HeldUp)) {
-                self.record.platform.sleep(REMOVAL_PAUSE).await;
-                continue;
-            }
-            let written = written.map_err(|error| self.record.refusal(&error))?;
-            self.revoke(names);
-            tell_peers();
-            return Ok(match written {
-                (Outcome::Integer(count), Stored::ByMajority) => count,
-                // The attempt that missed its level may have removed them.
-                _ => known_count,
-            });
-        }
-        Err(self.record.refusal(&CallError::HeldUp))
-    }
-
-    /// Drops users from the local copy, ahead of the next reload. Returns how many it had.
-    pub(crate) fn revoke(&self, names: &[String]) -> i64 {
-        let names: BTreeSet<&String> = names.iter().collect();
-        let (gone, kept): (Vec<_>, _) =
-            self.record.known().into_iter().partition(|(name, _)| names.contains(name));
-        if self.record.amend(kept) {
-            self.adopt_users();
-        }
-        i64::try_from(gone.len()).unwrap_or(i64::MAX)
-    }
-
-    /// Loads the users.
-    pub(super) async fn reload(&self) -> Result<(), String> {
-        if self.record.reload().await? {
-            self.adopt_users();
-        }
+        let missed = self.adopted.borrow().iter().filter(is_missed).map(Version::pair).collect();
+        self.hold(missed);
+        self.set_knowledge(Knowledge::Known);
         Ok(())
     }
 
-    /// Parses the users. One with invalid rules gets no permissions.
-    fn adopt_users(&self) {
-        let read = |(name, rules): (String, String)| {
-            let user = User::parse(&rules).unwrap_or_else(|error| {
-                self.record
-                    .platform
-                    .warn(format_args!("user {name} has no permissions on this node: {error}"));
-                User::default()
-            });
-            (name, user)
+    /// Takes what the nearest replica has, as a copy that may be old.
+    pub(crate) async fn merge_nearest(&self) {
+        if let Ok(pairs) = self.record.read_nearest().await {
+            self.merge_copy(pairs);
+        }
+    }
+
+    /// The versions in effect, for a peer; `None` if this node has never had them all.
+    pub(crate) fn copy(&self) -> Option<Pairs> {
+        self.has_copy().then(|| self.versions().live_pairs())
+    }
+
+    pub(crate) fn has_copy(&self) -> bool {
+        self.record.copy.exists()
+    }
+
+    /// Takes a copy that may be older than this node's own. It then adds no user, since that could
+    /// be one that has been deleted and forgotten.
+    pub(crate) fn merge_copy(&self, pairs: Pairs) {
+        let versions = self.versions();
+        let is_news = |version: &Version| {
+            let is_known =
+                version.name() == DEFAULT_USER || !versions.of(version.name()).is_empty();
+            !self.has_copy() || is_known && !versions.covers(version)
         };
-        let default = self.default.borrow().clone();
-        let users = Users::new(self.record.known().into_iter().map(read), default);
-        self.refusal.set(Work::of_refusal(users.iter().map(|(_, user)| user.passwords())));
+        let news = pairs.into_iter().map(Version::read).filter(is_news);
+        let news: Pairs = news.map(|version| version.pair()).collect();
+        if !news.is_empty() || !self.has_copy() {
+            self.record.amend([self.record.copy.pairs(), news].concat());
+            self.adopt();
+        }
+    }
+
+    /// Puts versions into effect, and keeps them until the store has them. Returns whether they are
+    /// on this node's disk.
+    pub(crate) fn hold(&self, pairs: Pairs) -> bool {
+        if !pairs.is_empty() {
+            self.held.keep(Versions::new([self.held.pairs(), pairs].concat()).live_pairs());
+        }
+        self.adopt();
+        self.held.is_saved()
+    }
+
+    pub(crate) fn held(&self) -> Pairs {
+        self.held.pairs()
+    }
+
+    /// Lets go of those of some held versions that the store has, and writes the others to it.
+    pub(crate) async fn store_held(&self, due: Pairs) {
+        let is_forgetful = self.record.platform.is_mutated(Mutation::RevocationNotKept);
+        if self.reload().await.is_err() && !is_forgetful {
+            return;
+        }
+        let stored = Versions::new(self.record.copy.pairs());
+        let is_stored = |pair: &(_, _)| is_forgetful || stored.covers(&Version::read(pair.clone()));
+        let mut held = self.held.pairs();
+        let (done, missing): (Pairs, Pairs) =
+            due.into_iter().filter(|pair| held.contains(pair)).partition(is_stored);
+        held.retain(|pair| !done.contains(pair));
+        self.held.keep(held);
+        self.adopt();
+        if !missing.is_empty() {
+            // They stay held, so a failure is made good in the next round.
+            let _ = self.record.set(missing).await;
+        }
+    }
+
+    /// A user as this node knows it.
+    pub(crate) fn standing(&self, name: &str) -> Standing {
+        self.standings.borrow().get(name).cloned().unwrap_or_default()
+    }
+
+    /// Reads the users at the primary, as the base of a change.
+    pub(crate) async fn read_for_change(&self) -> Result<(Revision, Pairs), String> {
+        self.record.read_for_change().await.map_err(|error| self.record.refusal(&error))
+    }
+
+    /// Applies rules to a user as it is here and in what was `read`.
+    pub(crate) fn draft(&self, rules: &Rules, read: Pairs, now: Millis) -> Result<Draft, String> {
+        let versions = Versions::new([self.record.copy.pairs(), self.held.pairs(), read].concat());
+        let base = self.standing_in(&versions, &rules.name);
+        let (user, effect) = rules.apply_to(&base)?;
+        let is_urgent = base.user.as_ref().is_some_and(|was| !was.is_within(&user));
+        let draft = self.draft_on(&versions, &rules.name, Some(&user), effect, now);
+        // Changes at several nodes at once may have exceeded the limit.
+        let before: usize = versions.live().map(size_of_version).sum();
+        let replaced: usize = versions.live_of(&rules.name).map(size_of_version).sum();
+        let after = before - replaced + size_of_version(&draft.version);
+        if after > before.max(USERS_SIZE_MAX) && !is_urgent {
+            return Err("ERR the rules of all users together would exceed 4 MiB".into());
+        }
+        Ok(Draft { is_urgent, ..draft })
+    }
+
+    /// Replaces or deletes a user, whatever it is now, and ends its connections.
+    pub(crate) fn replace(&self, name: &str, user: Option<&User>, now: Millis) -> Draft {
+        self.draft_on(&self.versions(), name, user, Effect::REVOKES_ALL, now)
+    }
+
+    /// Stores a draft, unless the users have changed since they were read.
+    pub(crate) async fn store_if_unchanged(
+        &self,
+        read: Revision,
+        draft: &Draft,
+    ) -> Result<bool, String> {
+        let stored = self.record.write_if_unchanged(read, writes_of([draft])).await;
+        stored.map_err(|error| self.record.refusal(&error))
+    }
+
+    /// Stores drafts on as many owners as are in reach.
+    pub(crate) async fn store_urgently(&self, drafts: &[Draft]) -> Result<(), CallError> {
+        self.record.write_urgently(self.record.batch(None, writes_of(drafts))).await?;
+        Ok(())
+    }
+
+    /// Puts drafts into effect here; see [`Self::hold`].
+    pub(crate) fn commit(&self, drafts: &[Draft]) -> bool {
+        self.author.set(drafts.last().map(|draft| draft.author));
+        self.hold(drafts.iter().map(|draft| draft.version.pair()).collect())
+    }
+
+    /// Gives up a draft that was certainly not stored.
+    pub(crate) fn abandon(&self, draft: &Draft) {
+        self.author.set(Some(draft.author));
+    }
+
+    /// The deleted users that the store has, and of which nothing is held here.
+    pub(crate) fn tombstones(&self) -> Tombstones {
+        let stored = Versions::new(self.record.copy.pairs());
+        let held = Versions::new(self.held.pairs());
+        let deleted = stored.live().filter(|version| version.rules.is_none()).map(Version::name);
+        let fields = |name| stored.of(name).iter().map(|one| one.field().to_owned()).collect();
+        deleted.filter(|name| held.of(name).is_empty()).map(|it| (it.into(), fields(it))).collect()
+    }
+
+    /// Removes deleted users and superseded versions from the store. A failure leaves them.
+    pub(crate) async fn sweep(&self, forgotten: Tombstones) {
+        let stored = Versions::new(self.record.copy.pairs());
+        let superseded = stored.superseded().map(|version| version.field().to_owned());
+        let fields: BTreeSet<String> =
+            forgotten.into_values().flatten().chain(superseded).collect();
+        if !fields.is_empty() {
+            let _ = self.record.write(removing(fields)).await;
+        }
+    }
+
+    fn draft_on(
+        &self,
+        versions: &Versions,
+        name: &str,
+        user: Option<&User>,
+        mut effect: Effect,
+        now: Millis,
+    ) -> Draft {
+        let platform = &self.record.platform;
+        if platform.is_mutated(Mutation::LastChangeOfUserWins) {
+            effect = Effect::default();
+        }
+        let author = self.author.take();
+        let author = author.unwrap_or_else(|| Author(u32::from_le_bytes(platform.random())));
+        let history = self.standing_in(versions, name).history.after(effect, author, now);
+        let id = u64::from_le_bytes(platform.random());
+        let version = Version::new(name, id, user.map(User::rules), history);
+        let replaced = versions.of(name).iter().map(|one| one.field().to_owned()).collect();
+        Draft { version, is_urgent: true, replaced, author }
+    }
+
+    fn versions(&self) -> Versions {
+        Versions::new([self.record.copy.pairs(), self.held.pairs()].concat())
+    }
+
+    fn standing_in(&self, versions: &Versions, name: &str) -> Standing {
+        if name == DEFAULT_USER && versions.of(name).is_empty() {
+            return Standing::configured(self.configured.borrow().clone());
+        }
+        Standing::of(versions.live_of(name), |rules| {
+            User::parse(rules).unwrap_or_else(|error| {
+                let platform = &self.record.platform;
+                platform.warn(format_args!("user {name} has no permissions on this node: {error}"));
+                User::default()
+            })
+        })
+    }
+
+    fn adopt(&self) {
+        let versions = self.versions();
+        if !versions.live().eq(self.adopted.borrow().iter()) {
+            self.put_in_effect(&versions);
+        }
+    }
+
+    fn put_in_effect(&self, versions: &Versions) {
+        let names = versions.names().chain([DEFAULT_USER]);
+        let standings: BTreeMap<String, Standing> =
+            names.map(|name| (name.to_owned(), self.standing_in(versions, name))).collect();
+        let mut endings = self.endings.take().unwrap_or_default();
+        for (name, was) in &*self.standings.borrow() {
+            let is = standings.get(name);
+            if let Some(ending) = is.map_or(Some(Ending::All), |is| is.ending_since(was)) {
+                let earlier = endings.entry(name.clone()).or_insert(ending);
+                *earlier = ending.min(*earlier);
+            }
+            if is.is_some_and(|is| is.is_disputed && is.history != was.history) {
+                self.record.platform.warn(format_args!(
+                    "user {name} was restricted in two places at once, and may now do only what \
+                     both changes allow: see ACL GETUSER"
+                ));
+            }
+        }
+        self.endings.replace(Some(endings));
+        let users = match self.knowledge.get() {
+            Knowledge::Unknown => Users::unknown(),
+            _ => {
+                let users = standings.iter().filter_map(|(name, standing)| {
+                    standing.user.as_ref().map(|user| (name.clone(), user.clone()))
+                });
+                Users::new(users, User::default())
+            }
+        };
+        self.refusal.set(self.hasher.refusal(users.iter().map(|(_, user)| user.passwords())));
         self.guard.set(users);
+        self.standings.replace(standings);
+        self.adopted.replace(versions.live().cloned().collect());
+        self.changed.wake_all();
     }
 }
 
-/// Whether a user's new rules keep all users within their limit, or at least are no longer than its
-/// old ones: changes at several nodes at once may have exceeded it.
-fn fits(known: &[(String, String)], name: &str, rules: &str) -> bool {
-    let size = |(name, rules): &(String, String)| name.len() + rules.len();
-    let before: usize = known.iter().map(size).sum();
-    let replaced = known.iter().find(|(other, _)| other == name).map_or(0, size);
-    before - replaced + name.len() + rules.len() <= before.max(USERS_SIZE_MAX)
+/// The new versions come first: if the store refuses them, it removes nothing.
+fn writes_of<'a>(drafts: impl IntoIterator<Item = &'a Draft> + Copy) -> Vec<Operation> {
+    let added = setting(drafts.into_iter().map(|draft| draft.version.pair()));
+    vec![added, removing(drafts.into_iter().flat_map(|draft| draft.replaced.clone()))]
+}
+
+fn size_of_version(version: &Version) -> usize {
+    let (field, value) = version.pair();
+    field.len() + value.len()
 }

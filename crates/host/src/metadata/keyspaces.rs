@@ -6,7 +6,8 @@ use std::rc::Rc;
 use api::{Consistency, KeyspaceConsistency, keyspaces, parse_keyspace};
 use cells::Keyspace;
 
-use super::record::{Pairs, Record, Stored, setting};
+use super::local_copy::Pairs;
+use super::record::{Record, Stored, setting};
 
 pub(crate) struct Keyspaces {
     record: Record,
@@ -43,7 +44,7 @@ impl Keyspaces {
         let fields = changes.iter().map(|(what, value)| (format!("{name}.{what}"), value.clone()));
         let fields: Pairs = fields.collect();
         let written = self.record.write_urgently(setting(fields.clone())).await;
-        let (_, stored) = written.map_err(|error| self.record.refusal(&error))?;
+        let stored = written.map_err(|error| self.record.refusal(&error))?;
         if stored == Stored::ByMajority {
             return self.reload().await.map(|()| Pairs::new());
         }
@@ -54,7 +55,7 @@ impl Keyspaces {
     /// Sets fields in the local copy, ahead of the next reload.
     pub(crate) fn amend(&self, fields: &[(String, String)]) {
         let all: BTreeMap<String, String> =
-            self.record.known().into_iter().chain(fields.iter().cloned()).collect();
+            self.record.copy.pairs().into_iter().chain(fields.iter().cloned()).collect();
         if self.record.amend(all.into_iter().collect()) {
             self.apply_record();
         }
@@ -65,7 +66,7 @@ impl Keyspaces {
         keyspaces().for_each(|(keyspace, _)| {
             self.default_consistency.set(keyspace, Consistency::default());
         });
-        for (field, value) in self.record.known() {
+        for (field, value) in self.record.copy.pairs() {
             let Some((name, what)) = field.split_once('.') else { continue };
             let Some(keyspace) = parse_keyspace(name.as_bytes()) else { continue };
             let mut consistency = self.default_consistency.of(keyspace);

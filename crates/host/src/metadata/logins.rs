@@ -5,7 +5,7 @@
 
 use core::net::IpAddr;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -36,15 +36,15 @@ struct Hashing {
     is_busy: Cell<bool>,
     /// Woken when a hash is done.
     waiters: Waiters,
-    /// The tags of right credentials.
-    known: RefCell<BTreeSet<Tag>>,
+    /// The tags of right credentials, each with the index of the hash that they match.
+    known: RefCell<BTreeMap<Tag, usize>>,
 }
 
 /// The credentials that a connection sent last, if they were right. Repeating them needs no turn:
 /// that tells the connection nothing new.
 #[derive(Debug, Default)]
 pub(crate) struct LastLogin {
-    tag: Cell<Option<Tag>>,
+    known: Cell<Option<(Tag, usize)>>,
     /// Whether the connection has ever sent wrong ones.
     pub(crate) has_failed: Cell<bool>,
 }
@@ -69,53 +69,63 @@ impl Logins {
         }
     }
 
-    /// Whether a password matches one of its user's hashes.
-    pub(super) async fn check(&self, from: IpAddr, last: &LastLogin, attempt: Attempt<'_>) -> bool {
+    /// Returns the index of the hash that a password matches.
+    pub(super) async fn check(
+        &self,
+        from: IpAddr,
+        last: &LastLogin,
+        attempt: Attempt<'_>,
+    ) -> Option<usize> {
         let tag = self.tag(&attempt);
-        if last.tag.take() != Some(tag) {
+        let mut found = last.known.take().filter(|known| known.0 == tag).map(|known| known.1);
+        if found.is_none() {
             let turn = self.throttle.turn(from, last.has_failed.get()).await;
-            let is_right = self.is_known(&tag) || self.hash(tag, attempt).await;
-            if !turn.end(|| is_right) {
+            found = match self.known(&tag) {
+                None => self.hash(tag, attempt).await,
+                known => known,
+            };
+            if !turn.end(|| found.is_some()) {
                 last.has_failed.set(true);
-                return false;
+                return None;
             }
         }
-        last.tag.set(Some(tag));
-        true
+        last.known.set(found.map(|index| (tag, index)));
+        found
     }
 
-    async fn hash(&self, tag: Tag, Attempt { password, hashes, refusal, .. }: Attempt<'_>) -> bool {
+    async fn hash(&self, tag: Tag, attempt: Attempt<'_>) -> Option<usize> {
+        let Attempt { password, hashes, refusal, .. } = attempt;
         let hashing = Rc::clone(&self.hashing);
         hashing.waiters.until(|| !hashing.is_busy.get()).await;
-        if self.is_known(&tag) {
-            return true;
+        if let Some(index) = self.known(&tag) {
+            return Some(index);
         }
         hashing.is_busy.set(true);
         let password = password.to_vec();
-        let compare = move || passwords::matches_any(&hashes, &password, refusal);
+        let compare = move || passwords::find(&hashes, &password, refusal);
         let compared = self.platform.compute(Duration::ZERO, compare);
         let result = Rc::new(Cell::new(None));
         let written = Rc::clone(&result);
         // A task of its own, because the thread stays busy even if this future is dropped.
         self.platform.spawn(Box::pin(async move {
-            let (is_right, _) = compared.await;
-            if is_right {
+            let (found, _) = compared.await;
+            if let Some(index) = found {
                 let mut known = hashing.known.borrow_mut();
                 if known.len() >= KNOWN_MAX {
                     known.clear();
                 }
-                known.insert(tag);
+                known.insert(tag, index);
             }
-            written.set(Some(is_right));
+            written.set(Some(found));
             hashing.is_busy.set(false);
             hashing.waiters.wake_all();
         }));
         self.hashing.waiters.until(|| result.get().is_some()).await;
-        result.get() == Some(true)
+        result.get().flatten()
     }
 
-    fn is_known(&self, tag: &Tag) -> bool {
-        self.hashing.known.borrow().contains(tag)
+    fn known(&self, tag: &Tag) -> Option<usize> {
+        self.hashing.known.borrow().get(tag).copied()
     }
 
     fn tag(&self, Attempt { user, password, hashes, .. }: &Attempt<'_>) -> Tag {
@@ -140,7 +150,7 @@ mod tests {
     async fn check(logins: &Logins, last: &LastLogin, password: &str) -> bool {
         let (password, hashes) = (password.as_bytes(), vec![HASH.into()]);
         let attempt = Attempt { user: "default", password, hashes, refusal: Work::default() };
-        logins.check(IpAddr::from([10, 0, 0, 1]), last, attempt).await
+        logins.check(IpAddr::from([10, 0, 0, 1]), last, attempt).await.is_some()
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use redis::{ClientHub, is_cluster_parameter, is_tuning_parameter};
 
-use super::record::{Pairs, Record};
+use super::local_copy::Pairs;
+use super::record::Record;
 
 pub(crate) struct Parameters {
     record: Record,
@@ -20,12 +21,12 @@ impl Parameters {
     /// Sets the parameters in a hub, now and whenever they change.
     pub(crate) fn follow_in(&self, hub: &Rc<ClientHub>) {
         self.hub.get_or_init(|| Rc::clone(hub));
-        self.apply(&self.record.known());
+        self.apply(&self.record.copy.pairs());
     }
 
     /// Sets a parameter of the node's file, by its own name. The error says why it has no effect.
     pub(crate) fn configure(&self, name: &str, value: &str) -> Result<(), String> {
-        if let Some((_, set)) = self.record.known().iter().find(|(other, _)| other == name) {
+        if let Some((_, set)) = self.record.copy.pairs().iter().find(|(other, _)| other == name) {
             return Err(format!("`CONFIG SET` has set it to `{set}` for the cluster"));
         }
         let hub = self.hub.get().expect("a host follows its hub from the start");
@@ -44,7 +45,7 @@ impl Parameters {
     /// to a concurrent one.
     pub(super) async fn reload(&self) -> Result<(), String> {
         self.record.reload().await?;
-        self.apply(&self.record.known());
+        self.apply(&self.record.copy.pairs());
         Ok(())
     }
 

@@ -5,28 +5,90 @@
 //! HASH                                   SHA-256 in 64 digits, as Redis keeps it; also accepted
 //! ```
 
+use std::cell::RefCell;
 use std::hint::black_box;
 use std::num::NonZeroU32;
+use std::rc::Rc;
+use std::time::Duration;
 
 use api::hexadecimal;
+use causality::ContextKey;
 use ring::{digest, pbkdf2};
 
+use crate::config::Config;
 use crate::platform::Platform;
 
-/// About a tenth of a second of one core.
-const ITERATIONS: u32 = 210_000;
 /// Keeps an iteration count chosen elsewhere from taking minutes.
 const ITERATIONS_MAX: u32 = 10_000_000;
 const SALT_SIZE: usize = 16;
 const HASH_SIZE: usize = 32;
 const METHOD: &str = "pbkdf2-sha512";
 
-/// Hashes a password with a salt, which must be random.
-pub(crate) fn hash(password: &[u8], salt: [u8; SALT_SIZE]) -> String {
+/// Hashes the passwords of one cluster.
+///
+/// A salt belongs to a user, and is derived from the cluster's secret. So nodes that are given the
+/// same password at once store the same hash, and it survives the intersection of their changes.
+pub(crate) struct Hasher {
+    salt_key: RefCell<ContextKey>,
+    iterations: NonZeroU32,
+    platform: Rc<dyn Platform>,
+}
+
+impl Hasher {
+    pub(super) fn new(config: &Config, platform: &Rc<dyn Platform>) -> Self {
+        let random = || ContextKey::new(platform.random());
+        Self {
+            salt_key: RefCell::new(config.salt_key.clone().unwrap_or_else(random)),
+            iterations: config.password_iterations,
+            platform: Rc::clone(platform),
+        }
+    }
+
+    pub(crate) fn set_salt_key(&self, key: ContextKey) {
+        self.salt_key.replace(key);
+    }
+
+    /// Like [`Self::hash`], on this thread.
+    pub(super) fn hash_now(&self, user: &str, password: &[u8]) -> String {
+        hash_password(password, self.salt(user), self.iterations)
+    }
+
+    pub(super) async fn hash(&self, user: &str, password: &[u8]) -> String {
+        self.forms(user, password, &[]).await.remove(0)
+    }
+
+    /// Returns all hashes of a password: those among the `known`, and a new one.
+    pub(super) async fn forms(&self, user: &str, password: &[u8], known: &[String]) -> Vec<String> {
+        let (salt, iterations) = (self.salt(user), self.iterations);
+        let (password, mut forms) = (password.to_vec(), known.to_vec());
+        let find = move || {
+            let new = hash_password(&password, salt, iterations);
+            let method = |hash: &str| hash.rsplit_once(':').map(|(method, _)| method.to_owned());
+            forms.retain(|one| method(one) != method(&new) && verify(one, &password) == Some(true));
+            forms.push(new);
+            forms
+        };
+        self.platform.compute(Duration::ZERO, find).await.0
+    }
+
+    /// What a refusal takes: as much as for the user whose hashes take longest, and one ordinary
+    /// hash at least.
+    pub(super) fn refusal<'a>(&self, users: impl Iterator<Item = &'a [String]>) -> Work {
+        users.map(Work::of).fold(Work(self.iterations.get()), Work::max)
+    }
+
+    fn salt(&self, user: &str) -> [u8; SALT_SIZE] {
+        let half = |label| u128::from(self.salt_key.borrow().mac(label, user.as_bytes()));
+        (half("salt, first half") << 64 | half("salt, second half")).to_le_bytes()
+    }
+}
+
+/// Hashes a password for `ACL SETUSER #HASH`. Nobody else may know the salt beforehand.
+#[must_use]
+pub fn hash_password(password: &[u8], salt: [u8; SALT_SIZE], iterations: NonZeroU32) -> String {
     let mut hash = [0; HASH_SIZE];
-    let iterations = NonZeroU32::new(ITERATIONS).expect("a constant above zero");
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, iterations, &salt, password, &mut hash);
-    format!("{METHOD}:{ITERATIONS}:{}:{}", hexadecimal::encode(&salt), hexadecimal::encode(&hash))
+    format!("{METHOD}:{iterations}:{}:{}", hexadecimal::encode(&salt), hexadecimal::encode(&hash))
 }
 
 /// An amount of hashing, in iterations.
@@ -34,12 +96,6 @@ pub(crate) fn hash(password: &[u8], salt: [u8; SALT_SIZE]) -> String {
 pub(super) struct Work(u32);
 
 impl Work {
-    /// What a refusal takes: as much as for the user whose hashes take longest, and one ordinary
-    /// hash at least.
-    pub(super) fn of_refusal<'a>(users: impl Iterator<Item = &'a [String]>) -> Self {
-        users.map(Self::of).fold(Self(ITERATIONS), Self::max)
-    }
-
     /// What it takes to compare a password with all these hashes.
     fn of(hashes: &[String]) -> Self {
         let counts = hashes.iter().filter_map(|hash| iterations(hash.split(':').nth(1)?));
@@ -47,16 +103,18 @@ impl Work {
     }
 }
 
-/// Returns whether a password matches any stored hash. A mismatch takes the work of a `refusal`,
+/// Returns the index of the hash that a password matches. A mismatch takes the work of a `refusal`,
 /// so that its time does not tell which hashes a user has, or whether there is such a user.
-pub(super) fn matches_any(hashes: &[String], password: &[u8], refusal: Work) -> bool {
-    let is_right = hashes.iter().any(|hash| verify(hash, password) == Some(true));
-    if !is_right && let Some(rest) = NonZeroU32::new(refusal.0.saturating_sub(Work::of(hashes).0)) {
+pub(super) fn find(hashes: &[String], password: &[u8], refusal: Work) -> Option<usize> {
+    let found = hashes.iter().position(|hash| verify(hash, password) == Some(true));
+    if found.is_none()
+        && let Some(rest) = NonZeroU32::new(refusal.0.saturating_sub(Work::of(hashes).0))
+    {
         let mut hash = [0; HASH_SIZE];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, rest, &[0; SALT_SIZE], password, &mut hash);
         black_box(hash);
     }
-    is_right
+    found
 }
 
 fn iterations(text: &str) -> Option<NonZeroU32> {
@@ -97,14 +155,25 @@ mod tests {
     use super::*;
 
     fn matches_any(hashes: &[String], password: &[u8]) -> bool {
-        super::matches_any(hashes, password, Work::default())
+        find(hashes, password, Work::default()).is_some()
+    }
+
+    const ITERATIONS: u32 = Config::PASSWORD_ITERATIONS.get();
+
+    fn hash(password: &[u8], salt: [u8; SALT_SIZE]) -> String {
+        hash_password(password, salt, Config::PASSWORD_ITERATIONS)
     }
 
     #[test]
     fn a_refusal_takes_as_long_as_for_the_slowest_user() {
         let slow = |count: u32| format!("{METHOD}:{count}:00:00");
         let users = [vec![], vec!["00".repeat(32)], vec![slow(7)], vec![slow(ITERATIONS), slow(5)]];
-        let refusal = |count| Work::of_refusal(users.iter().take(count).map(Vec::as_slice));
+        let hasher = Hasher {
+            salt_key: ContextKey::new([0; 16]).into(),
+            iterations: Config::PASSWORD_ITERATIONS,
+            platform: crate::simulated::SimPlatform::new(0, 0),
+        };
+        let refusal = |count| hasher.refusal(users.iter().take(count).map(Vec::as_slice));
         assert_eq!([refusal(3), refusal(4)], [Work(ITERATIONS), Work(ITERATIONS + 5)]);
     }
 

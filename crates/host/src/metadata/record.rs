@@ -1,19 +1,20 @@
 //! One map of the system keyspace, and its copy in the data directory.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 
-use api::{Call, CallError, CallOrder, Level, Operation, Outcome, UserTag};
+use api::{Batch, Call, CallError, CallOrder, Check, Level, Operation, Outcome, Part, UserTag};
 use cells::Keyspace;
 
-use crate::platform::{Directory, Platform};
+use super::local_copy::{LocalCopy, Pairs, World};
+use crate::mutation::Mutation;
+use crate::platform::Platform;
 use crate::signal::Signal;
 use crate::turns::caller::Caller;
 
-pub(super) type World<'a> = (&'a Rc<dyn Platform>, &'a Rc<dyn Directory>);
-
-/// Field names and values.
-pub(super) type Pairs = Vec<(String, String)>;
+/// Names what the primary has of a map; it differs after every change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Revision(i64);
 
 /// Who has stored a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +29,7 @@ pub(super) struct Record {
     name: &'static str,
     caller: Rc<Caller>,
     pub(super) platform: Rc<dyn Platform>,
-    directory: Rc<dyn Directory>,
-    known: RefCell<Pairs>,
+    pub(super) copy: LocalCopy,
     /// Counts reloads as they begin, and amendments.
     last_number: Cell<u64>,
     /// The last amendment, and the reload that began last among those that have ended.
@@ -46,16 +46,11 @@ impl Record {
         caller: Rc<Caller>,
         changed: Rc<Signal>,
     ) -> Self {
-        let (platform, directory) = (Rc::clone(world.0), Rc::clone(world.1));
-        let text = directory.read(name).unwrap_or_default();
-        let pairs = text.lines().filter_map(|line| line.split_once(' '));
-        let known = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         Self {
             name,
             caller,
-            platform,
-            directory,
-            known: RefCell::new(known),
+            platform: Rc::clone(world.0),
+            copy: LocalCopy::open(name, world),
             last_number: Cell::new(0),
             amended_at: Cell::new(0),
             loaded_at: Cell::new(0),
@@ -63,34 +58,65 @@ impl Record {
         }
     }
 
-    pub(super) fn known(&self) -> Pairs {
-        self.known.borrow().clone()
-    }
-
     /// Reloads the map from the cluster, and returns whether it has changed. A read that began
     /// before the copy's last update is dropped: it could bring back a user who was removed.
     pub(super) async fn reload(&self) -> Result<bool, String> {
-        let (number, outcome) = loop {
+        let (number, pairs) = loop {
             let number = self.next_number();
-            let outcome = self.call(Level::LocalQuorum, Operation::MapAll).await;
-            let outcome = outcome.map_err(|error| self.refusal(&error))?;
+            let pairs = self.read(Level::LocalQuorum, CallOrder::Near).await;
+            let pairs = pairs.map_err(|error| self.refusal(&error))?;
             if self.amended_at.get() < number {
-                break (number, outcome);
+                break (number, pairs);
             }
         };
-        let Outcome::Pairs(pairs) = outcome else { return Ok(false) };
         if number < self.loaded_at.get() {
             return Ok(false);
         }
         self.loaded_at.set(number);
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok(self.keep(pairs.iter().map(|(name, value)| (text(name), text(value))).collect()))
+        Ok(self.copy.keep(pairs))
+    }
+
+    /// Reads the map at one replica, which may be behind.
+    pub(super) async fn read_nearest(&self) -> Result<Pairs, CallError> {
+        self.read(Level::One, CallOrder::Near).await
+    }
+
+    /// Reads the map at the primary, for [`Self::write_if_unchanged`].
+    pub(super) async fn read_for_change(&self) -> Result<(Revision, Pairs), CallError> {
+        // A change between the two reads only makes the write fail.
+        let version = self.call(Level::LocalQuorum, CallOrder::Primary, Operation::Version).await?;
+        let Outcome::Integer(version) = version else { return Err(CallError::WrongType) };
+        Ok((Revision(version), self.read(Level::LocalQuorum, CallOrder::Primary).await?))
+    }
+
+    /// Runs operations together at the primary, and returns whether the map was still unchanged.
+    pub(super) async fn write_if_unchanged(
+        &self,
+        read: Revision,
+        operations: Vec<Operation>,
+    ) -> Result<bool, CallError> {
+        let read = Some(read).filter(|_| !self.platform.is_mutated(Mutation::UserChangeUnchecked));
+        let batch = self.batch(read, operations);
+        let outcome = self.call(Level::LocalQuorum, CallOrder::Primary, batch).await?;
+        let is_written = outcome != Outcome::Nothing;
+        if is_written {
+            self.changed.notify();
+        }
+        Ok(is_written)
+    }
+
+    pub(super) fn batch(&self, read: Option<Revision>, operations: Vec<Operation>) -> Operation {
+        let (keyspace, key) = (Keyspace::OWN, || self.name.into());
+        let checks = read.map(|Revision(version)| Check { keyspace, key: key(), version });
+        let parts =
+            operations.into_iter().map(|operation| Part { keyspace, key: key(), operation });
+        Operation::Batch(Batch { checks: Vec::from_iter(checks), ..Batch::of(parts.collect()) })
     }
 
     /// Replaces the local copy until the next reload, and returns whether it has changed.
     pub(super) fn amend(&self, pairs: Pairs) -> bool {
         self.amended_at.set(self.next_number());
-        self.keep(pairs)
+        self.copy.keep(pairs)
     }
 
     fn next_number(&self) -> u64 {
@@ -98,25 +124,17 @@ impl Record {
         self.last_number.get()
     }
 
-    fn keep(&self, mut pairs: Pairs) -> bool {
-        pairs.sort();
-        if *self.known.borrow() == pairs {
-            return false;
-        }
-        let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
-        if let Err(error) = self.directory.write(self.name, &lines) {
-            self.platform.warn(error);
-        }
-        self.known.replace(pairs);
-        true
-    }
-
     /// Sets fields, and notifies the peers.
     pub(super) async fn set(
         &self,
         fields: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(), String> {
-        let outcome = self.call(Level::LocalQuorum, setting(fields)).await;
+        self.write(setting(fields)).await
+    }
+
+    /// Makes a change, and notifies the peers.
+    pub(super) async fn write(&self, operation: Operation) -> Result<(), String> {
+        let outcome = self.call(Level::LocalQuorum, CallOrder::Near, operation).await;
         outcome.map_err(|error| self.refusal(&error))?;
         self.changed.notify();
         Ok(())
@@ -124,21 +142,18 @@ impl Record {
 
     /// Makes a change that an operator needs most while nodes are down: without a majority, one
     /// owner is enough. Notifies the peers.
-    pub(super) async fn write_urgently(
-        &self,
-        operation: Operation,
-    ) -> Result<(Outcome, Stored), CallError> {
-        let written = match self.call(Level::LocalQuorum, operation.clone()).await {
+    pub(super) async fn write_urgently(&self, operation: Operation) -> Result<Stored, CallError> {
+        let stored = match self.call(Level::LocalQuorum, CallOrder::Near, operation.clone()).await {
             Err(CallError::NotEnoughReplicas { .. }) => {
-                let outcome = self.call(Level::One, operation).await?;
+                self.call(Level::One, CallOrder::Near, operation).await?;
                 let name = self.name;
                 self.platform.warn(format_args!("a change of {name} is stored without a majority"));
-                (outcome, Stored::ByMinority)
+                Stored::ByMinority
             }
-            outcome => (outcome?, Stored::ByMajority),
+            outcome => outcome.map(|_| Stored::ByMajority)?,
         };
         self.changed.notify();
-        Ok(written)
+        Ok(stored)
     }
 
     /// The text of the error reply for a failed call.
@@ -146,7 +161,19 @@ impl Record {
         format!("NOREPLICAS {} cannot be reached: {error}", self.name)
     }
 
-    async fn call(&self, level: Level, operation: Operation) -> Result<Outcome, CallError> {
+    async fn read(&self, level: Level, order: CallOrder) -> Result<Pairs, CallError> {
+        let outcome = self.call(level, order, Operation::MapAll).await?;
+        let Outcome::Pairs(pairs) = outcome else { return Err(CallError::WrongType) };
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Ok(pairs.iter().map(|(name, value)| (text(name), text(value))).collect())
+    }
+
+    async fn call(
+        &self,
+        level: Level,
+        order: CallOrder,
+        operation: Operation,
+    ) -> Result<Outcome, CallError> {
         let call = Call {
             keyspace: Keyspace::OWN,
             key: self.name.into(),
@@ -154,11 +181,14 @@ impl Record {
             write: level,
             session: None,
             staleness: None,
-            order: CallOrder::Near,
+            order,
             operation,
         };
         match self.caller.call(UserTag::default(), call).await.outcome {
             Outcome::Failed(error) => Err(error),
+            Outcome::Batch(ref parts) if let Some(Outcome::Failed(error)) = parts.first() => {
+                Err(error.clone())
+            }
             outcome => Ok(outcome),
         }
     }
@@ -168,6 +198,11 @@ impl Record {
 pub(super) fn setting(fields: impl IntoIterator<Item = (String, String)>) -> Operation {
     let fields = fields.into_iter().map(|(name, value)| (name.into_bytes(), value.into_bytes()));
     Operation::MapSet { fields: fields.collect() }
+}
+
+/// The operation that removes fields.
+pub(super) fn removing(fields: impl IntoIterator<Item = String>) -> Operation {
+    Operation::MapRemove { fields: fields.into_iter().map(String::into_bytes).collect() }
 }
 
 #[cfg(test)]
@@ -181,6 +216,7 @@ mod tests {
 
     use super::*;
     use crate::Inbox;
+    use crate::platform::Directory;
     use crate::simulated::SimPlatform;
 
     struct NoFiles;
@@ -221,9 +257,9 @@ mod tests {
         answer("removed");
         record.amend(Vec::new());
         assert_eq!(simulated.block_on(poll_once(&mut reload)), None);
-        assert_eq!(record.known(), []);
+        assert_eq!(record.copy.pairs(), []);
         answer("other");
         assert_eq!(simulated.block_on(reload), Ok(true));
-        assert_eq!(record.known(), [("other".into(), "on".into())]);
+        assert_eq!(record.copy.pairs(), [("other".into(), "on".into())]);
     }
 }

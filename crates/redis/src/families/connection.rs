@@ -13,9 +13,9 @@ use crate::hub::outage::NO_WRITES;
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ANYTIME_FAST, Row, row};
-use crate::session::login::{Greeting, Login, WRONG};
+use crate::session::login::{Greeting, Login, Proof, WRONG};
 use crate::step::{Query, Secret, Step};
-use crate::users::DEFAULT_USER;
+use crate::users::{DEFAULT_USER, users_unknown};
 
 const HANDSHAKE: &[Flag] =
     &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::NoAuth, Flag::AllowBusy];
@@ -74,6 +74,7 @@ fn hello(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let greeting = Greeting { protocol, name: name.map(<[u8]>::to_vec) };
     match credentials {
         Some([user, password]) => log_in(request, user, password, Some(greeting)),
+        None if request.session.guard.admits_nobody() => Err(users_unknown()),
         None if request.session.user().is_none() => Err(Refusal::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
@@ -93,12 +94,15 @@ fn log_in(
     password: &[u8],
     greeting: Option<Greeting>,
 ) -> Result<Step, Refusal> {
+    if request.session.guard.admits_nobody() {
+        return Err(users_unknown());
+    }
     // A name that is not UTF-8 matches no user.
     let user = String::from_utf8_lossy(user).into_owned();
     let login = Login { user: user.clone(), greeting };
     let users = request.session.guard.users();
     if users.get(&user).is_some_and(|user| user.needs_no_password()) {
-        login.accept(request.session, request.writer);
+        login.accept(Proof::None, request.session, request.writer);
         return Ok(Step::Reply);
     }
     if users.iter().all(|(_, user)| user.passwords().is_empty()) {

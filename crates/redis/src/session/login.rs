@@ -1,6 +1,7 @@
-//! Completes `AUTH` and `HELLO` once the password is verified.
+//! Completes `AUTH` and `HELLO` once the password is verified, and remembers what a login rests on.
 
 use api::PortRole;
+use causality::Instant;
 use resp::{Protocol, Writer};
 
 use crate::client_info::protocol_number;
@@ -8,6 +9,61 @@ use crate::clock::Now;
 use crate::hub::appearance::Appearance;
 use crate::refusal::Refusal;
 use crate::session::Session;
+
+/// How a connection has shown that it is its user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Proof {
+    /// It has not: the user needed no password.
+    #[default]
+    None,
+    /// By a client certificate.
+    Certificate,
+    /// By the password with this hash.
+    Password(String),
+}
+
+/// When and how a connection has become its user's.
+#[derive(Debug, Default)]
+pub(crate) struct Admission {
+    at: Instant,
+    proof: Proof,
+    /// By `AUTH` or `HELLO`.
+    is_asked: bool,
+}
+
+impl Session {
+    /// Lets a connection in without `AUTH`, if the users allow that, and it has not logged in. One
+    /// that has run nothing yet may have been let in by users that were out of date. Returns false
+    /// if it keeps its login.
+    pub fn admit_unasked(&mut self, certified: Option<String>) -> bool {
+        let is_settled = self.admission.is_asked || self.info.command.get().is_some();
+        if self.user().is_some() && is_settled {
+            return false;
+        }
+        match certified.filter(|name| self.guard.active(name).is_some()) {
+            Some(name) => self.admit(Some(name), Proof::Certificate),
+            None => self.admit(self.guard.anonymous_user(), Proof::None),
+        }
+        true
+    }
+
+    pub(crate) fn admit(&mut self, user: Option<String>, proof: Proof) {
+        self.set_user(user);
+        self.admission = Admission { at: self.info.active.get(), proof, is_asked: false };
+    }
+
+    /// Returns when the connection logged in, if it could not do so in the same way now.
+    #[must_use]
+    pub fn outdated_login(&self) -> Option<Instant> {
+        let user = self.guard.active(self.user()?);
+        let holds = user.is_some_and(|user| match &self.admission.proof {
+            Proof::None => user.needs_no_password(),
+            Proof::Certificate => true,
+            Proof::Password(hash) => user.needs_no_password() || user.passwords().contains(hash),
+        });
+        (!holds).then_some(self.admission.at)
+    }
+}
 
 /// A login whose password is being checked.
 #[derive(Debug)]
@@ -17,8 +73,9 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    pub(crate) fn accept(self, session: &mut Session, writer: &mut Writer<'_>) {
-        session.set_user(Some(self.user));
+    pub(crate) fn accept(self, proof: Proof, session: &mut Session, writer: &mut Writer<'_>) {
+        session.admit(Some(self.user), proof);
+        session.admission.is_asked = true;
         match self.greeting {
             Some(greeting) => greeting.execute(session, writer),
             None => writer.ok(),
@@ -49,13 +106,19 @@ impl Greeting {
 pub(crate) const WRONG: Refusal =
     Refusal::text("WRONGPASS invalid username-password pair or user is disabled.");
 
-/// Completes a login after the driver has verified the password, and writes the reply.
-pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: &mut Writer<'_>) {
+/// Completes a login after the driver has checked the password, and writes the reply. A wrong
+/// password gives no proof.
+pub fn finish_login(
+    session: &mut Session,
+    proof: Option<Proof>,
+    now: Now,
+    writer: &mut Writer<'_>,
+) {
     writer.set_protocol(session.protocol());
     let Some(login) = session.login.take() else { return };
     // The user may have been disabled in the meantime.
-    if is_accepted && session.guard.active(&login.user).is_some() {
-        return login.accept(session, writer);
+    if let Some(proof) = proof.filter(|_| session.guard.active(&login.user).is_some()) {
+        return login.accept(proof, session, writer);
     }
     let name = if login.greeting.is_some() { "hello" } else { "auth" };
     session.denials(now).note("auth", name.into(), login.user);

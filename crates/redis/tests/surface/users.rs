@@ -41,7 +41,8 @@ fn log_in(client: &mut Client, line: &str, is_right: bool) -> String {
         Begun::Asked(Query::Login { .. }) => {
             let mut out = Vec::new();
             let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
-            redis::finish_login(&mut client.session, is_right, Now::at(NOW), &mut writer);
+            let proof = is_right.then(|| redis::Proof::Password(HASH.into()));
+            redis::finish_login(&mut client.session, proof, Now::at(NOW), &mut writer);
             escape(&out)
         }
         Begun::Replied(out) => escape(&out),

@@ -146,7 +146,7 @@ impl Reloads {
         if secrets.is_empty() || *secrets == self.running.secrets {
             return None;
         }
-        parts.host.node_mut().set_secrets(secrets.key(), secrets.other_keys());
+        parts.host.set_secrets(secrets.key(), secrets.other_keys());
         parts.peers.set_secrets(secrets.clone());
         let earlier = std::mem::replace(&mut self.running.secrets, secrets.clone());
         let used = if earlier.used() == secrets.used() { "the same" } else { "another" };
@@ -175,9 +175,13 @@ impl Reloads {
         (running.log.level, running.log.format) = (next.log.level, next.log.format);
         running.log.use_everywhere();
         if let Some(password) = next.password.filter(|it| running.password.as_ref() != Some(it)) {
-            host.set_password(&password).await;
-            running.password = Some(password);
-            applied.push("password_file");
+            match host.set_password(&password).await {
+                Ok(()) => {
+                    running.password = Some(password);
+                    applied.push("password_file");
+                }
+                Err(why) => ignored.push(format!("password_file: {why}")),
+            }
         }
         let known = &mut running.redis_parameters;
         let mut changed = next.redis_parameters;

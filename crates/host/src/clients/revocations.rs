@@ -1,0 +1,53 @@
+//! Makes the open connections follow each change of the users.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::Clients;
+use crate::metadata::user_changes::Ending;
+use crate::mutation::Mutation;
+
+/// Closes the connections that each change ends, for ever.
+pub(crate) async fn run(clients: Rc<Clients>) {
+    let shared = &clients.shared;
+    loop {
+        let mut endings = shared.metadata.accounts.next_endings().await;
+        if shared.platform.is_mutated(Mutation::RevokedStaysConnected) {
+            endings.clear();
+        }
+        let now = shared.now();
+        let mut closed_counts = BTreeMap::<&str, usize>::new();
+        for client in clients.connected.borrow().values() {
+            let mut state = client.state.borrow_mut();
+            if state.session.admit_unasked(client.socket.certified_user()) {
+                continue;
+            }
+            let Some((name, ending)) =
+                state.session.user().and_then(|it| endings.get_key_value(it))
+            else {
+                continue;
+            };
+            let is_ended = match *ending {
+                Ending::All => true,
+                Ending::LoggedInAfter(revoked_at) => {
+                    let logged_in = state.session.outdated_login();
+                    logged_in.is_some_and(|at| now.time.minus(now.instant.since(at)) > revoked_at)
+                }
+            };
+            let is_ended = is_ended && !state.is_killed;
+            drop(state);
+            if is_ended {
+                client.kill();
+                *closed_counts.entry(name).or_default() += 1;
+            }
+        }
+        // Clients may have been waiting for the users.
+        shared.inbox.arrived.notify();
+        for (name, count) in closed_counts {
+            let why = "its access was revoked";
+            shared
+                .platform
+                .info(format_args!("closed {count} connection(s) of user {name}: {why}"));
+        }
+    }
+}
