@@ -33,6 +33,7 @@ mod plans;
 mod problems;
 mod races;
 mod reloading;
+mod revoking;
 mod rolling;
 mod rotating;
 mod scripts;

@@ -1,5 +1,6 @@
 //! The data directory: the node's identity, its store, its saved time, and the host's small files.
 
+pub(crate) mod admin_reset;
 pub(crate) mod identity;
 pub(crate) mod saved_time;
 pub(crate) mod store;
@@ -35,7 +36,9 @@ impl Directory for DataDirectory {
                 options.write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
-            fs::rename(&draft, &path)
+            fs::rename(&draft, &path)?;
+            // Or a power failure could bring back a list of users from before a revocation.
+            fs::File::open(&self.path)?.sync_all()
         };
         replace().map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
     }

@@ -16,6 +16,7 @@ mod serve;
 mod system;
 pub mod tls;
 
+pub use disk::admin_reset::AdminReset;
 pub use disk::identity::DirectoryError;
 pub use host::WITHDRAWN_FILE;
 pub use host::platform::Level;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,10 +77,7 @@ impl NodeAddress {
         let own = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
         let tls = self.tls_ca.as_deref().map(|ca| ClientTls::new(ca, own)).transpose()?;
         let password = match &self.password_file {
-            Some(path) => {
-                let text = std::fs::read_to_string(path);
-                Some(text.with_context(|| format!("cannot read {}", path.display()))?)
-            }
+            Some(path) => Some(read_password(path)?),
             // Not a flag, because other users can see the command line.
             None => std::env::var("STARLING_PASSWORD").ok(),
         };
@@ -89,6 +86,13 @@ impl NodeAddress {
             .map(|text| Credentials { user, password: text.trim_end_matches(['\r', '\n']).into() });
         Ok(Access { tls, credentials })
     }
+}
+
+/// Reads a password from a file, without the end of its line.
+pub(crate) fn read_password(path: &Path) -> anyhow::Result<String> {
+    let text = std::fs::read_to_string(path);
+    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(text.trim_end_matches(['\r', '\n']).into())
 }
 
 impl Endpoint {

@@ -26,6 +26,7 @@ mod node;
 mod output;
 mod predict;
 mod repair;
+mod reset_admin;
 mod serve;
 #[cfg(feature = "tools")]
 mod sim;
@@ -87,6 +88,7 @@ enum Command {
     Predict(predict::Predict),
     Repair(repair::Repair),
     Withdrawn(withdrawn::Withdrawn),
+    ResetAdmin(reset_admin::ResetAdmin),
     Config(config::Config),
     Cert(cert::Cert),
     Completions(completions::Completions),
@@ -141,6 +143,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Init(init) => init.run(),
         Command::Repair(repair) => repair.run(),
         Command::Withdrawn(withdrawn) => withdrawn.run(),
+        Command::ResetAdmin(reset) => reset.run(),
         Command::Config(config) => config.run(),
         Command::Cert(cert) => cert.run(),
         Command::Completions(completions) => completions.run(),
