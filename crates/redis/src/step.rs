@@ -92,7 +92,12 @@ pub enum Query {
     /// Wait up to this many milliseconds for all acknowledged writes to reach all owners: 1 or 0.
     AwaitConverged(u64),
     /// The request of an archiver: a bulk string, or an error.
-    Archive(Vec<u8>),
+    Archive {
+        /// Its bytes.
+        request: Vec<u8>,
+        /// Whether the user may also end the backups, and not only read for them.
+        may_stop: bool,
+    },
     /// The session token: a bulk string.
     Token,
     /// A membership command, as the arguments of `STARLING NODE`: a bulk string of JSON, or an

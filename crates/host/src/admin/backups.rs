@@ -18,6 +18,11 @@ const SAVE_INTERVAL_MS: u64 = 60_000;
 /// How long history is kept for an archiver that runs once, and a feed's address is handed out.
 const LEASE_MS: u64 = 30_000;
 
+/// Whether the bytes of a request end the backups.
+pub(crate) fn is_stop(bytes: &[u8]) -> bool {
+    Request::from_argument(bytes) == Ok(Request::Stop)
+}
+
 impl Shared {
     /// Answers the bytes of a request; an error is the text of an error reply.
     pub(crate) fn answer_archiver(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::Clients;
 use crate::admin::peer_queries::{ANSWER_SIZE_MAX, REPORT_TIMEOUT};
-use crate::admin::trace;
+use crate::admin::{backups, trace};
 use crate::metadata::logins::LastLogin;
 use crate::metadata::passwords;
 use crate::shared::Shared;
@@ -40,7 +40,10 @@ pub(super) fn answer_now(
     writer.set_protocol(session.protocol());
     match query {
         Query::Status => writer.bulk(json!(shared.describe()).to_string().as_bytes()),
-        Query::Archive(request) => match shared.answer_archiver(request) {
+        Query::Archive { request, may_stop: false } if backups::is_stop(request) => {
+            writer.error("NOPERM only a user with all commands and keys may end the backups");
+        }
+        Query::Archive { request, .. } => match shared.answer_archiver(request) {
             Ok(response) => writer.bulk(&response),
             Err(text) => writer.error(text),
         },
@@ -106,9 +109,11 @@ pub(super) async fn answer_later(
             shared.change_home(keyspace, home, is_forced).await.map(|()| Answer::Done)
         }
         Query::SetParameters(pairs) => shared.set_parameters(&pairs).await.map(|()| Answer::Done),
-        Query::Status | Query::Archive(_) | Query::Last | Query::Token | Query::AdoptToken(_) => {
-            Err("ERR this request cannot be answered here".into())
-        }
+        Query::Status
+        | Query::Archive { .. }
+        | Query::Last
+        | Query::Token
+        | Query::AdoptToken(_) => Err("ERR this request cannot be answered here".into()),
     }
 }
 

@@ -117,10 +117,13 @@ pub(crate) const COMMANDS: &[Row] =
 
 fn archive(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [bytes] = request.args_after_name() else { return Err(Refusal::Arity) };
-    if request.permissions.is_some() {
-        return Err(Refusal::text("NOPERM only a user with all commands and keys may back up"));
+    let restricted = request.permissions.as_ref();
+    if restricted.is_some_and(|it| !it.user.selector(it.selector).may_back_up()) {
+        return Err(Refusal::text(
+            "NOPERM a backup takes a user with the rules `%R~* +starling|archive` in all databases",
+        ));
     }
-    Ok(Step::Query(Query::Archive(bytes.to_vec())))
+    Ok(Step::Query(Query::Archive { request: bytes.to_vec(), may_stop: restricted.is_none() }))
 }
 
 fn doubt(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

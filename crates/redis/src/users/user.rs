@@ -148,6 +148,15 @@ impl Selector {
             && self.channels.iter().any(|pattern| pattern == b"*")
     }
 
+    /// An archive has all data and the users' hashed passwords. So a rule must name that command:
+    /// `+starling` or `+@admin` is given for other reasons.
+    pub(crate) fn may_back_up(&self) -> bool {
+        let rule = (Verdict::Allow, Target::Command("starling|archive".into()));
+        self.commands.rules.contains(&rule)
+            && self.databases == Databases::All
+            && self.readable_patterns().any(|pattern| pattern == b"*")
+    }
+
     pub(super) fn has_all_keys(&self) -> bool {
         self.keys.iter().any(KeyPattern::is_for_all)
     }
