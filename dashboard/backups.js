@@ -19,7 +19,7 @@ export function backups() {
     const feed = nodes.find((node) => node.changes_url)?.changes_url;
     return [
       card({ id: "backups", title: "Backups" }, h("div.inline", {}, facts([
-        isEmpty ? ["Restorable", "nothing yet: the first base is being copied"]
+        isEmpty ? ["Restorable", "nothing yet: a base is being copied"]
           : ["Restorable up to", date(now() - (Date.now() - answer.at) - newest)],
         [isEmpty ? "Since" : "Age", age(newest)],
         ["The archiver last asked", asked < Infinity ? `${age(asked)} ago` : "before a restart"],

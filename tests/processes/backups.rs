@@ -19,7 +19,7 @@ const READS: &str = "GET s; GET n; HMGET h a b c; SCARD set; ZRANGE z 0 -1 WITHS
     LRANGE l 0 -1; XRANGE x - +; XPENDING x g; PFCOUNT p; BITPOS b 1; TEXT.GET t; \
     BOUNDED.GET stock; PEXPIRETIME z";
 
-fn binary() -> &'static Path {
+pub(crate) fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_starling"))
 }
 
@@ -31,7 +31,7 @@ fn archived(flags: &[&str]) -> (Up, TempDir, String) {
 }
 
 /// Runs the binary at node 1; returns its exit code and all that it has printed.
-fn run(up: &Up, args: &[&str]) -> (i32, String) {
+pub(crate) fn run(up: &Up, args: &[&str]) -> (i32, String) {
     let mut command = up.starling();
     command.args(args).env("STARLING_NODE", up.redis(1).to_string());
     let output = command.current_dir(up.directory()).output().unwrap();
@@ -46,9 +46,10 @@ fn say_all(client: &mut Client, lines: &str) -> Vec<String> {
 }
 
 /// Returns a moment that has all that was written, once it can be restored.
-fn moment(up: &Up, url: &str) -> String {
+pub(crate) fn moment(up: &Up, url: &str) -> String {
     let newest = || {
-        let listed = serde_json::from_str::<Value>(&run(up, &["backup", "list", url, "--json"]).1);
+        let said = run(up, &["backup", "list", url, "--json"]).1;
+        let listed = serde_json::from_str::<Value>(said.lines().next().unwrap());
         listed.unwrap()["newest"].as_str().map(str::to_owned)
     };
     let second: u64 =
@@ -172,7 +173,7 @@ fn a_damaged_end_or_another_cluster_of_the_same_name_costs_no_earlier_moment() {
     let create = |_| {
         say(&mut up.client(1), "INCR n");
         let said = run(&up, &["backup", "create", &url]).1;
-        let moment = said.split_whitespace().last().unwrap().to_owned();
+        let moment = said.lines().next().unwrap().split(' ').next_back().unwrap().to_owned();
         assert_eq!(restore(&moment).0, 0, "{said}");
         moment
     };

@@ -24,6 +24,7 @@ mod large_data;
 mod large_keys;
 mod lasting;
 mod local_cluster;
+mod lost_objects;
 mod members;
 mod moving;
 mod notifications;

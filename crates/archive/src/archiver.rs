@@ -11,7 +11,7 @@
 //!
 //! Each node has one request open at a time, which the driver must answer or time out.
 
-mod bases;
+pub(crate) mod bases;
 mod choice;
 mod following;
 mod pass;
@@ -25,7 +25,10 @@ use causality::{Instant, Millis, NodeId};
 use wire::archive::{Cluster, Report, Request, Response};
 
 use crate::catalog::Catalog;
+use crate::catalog::losses::Losses;
 use crate::error::Error;
+use crate::keeper::Findings;
+use crate::names::log_name;
 use crate::objects::Archive;
 use crate::records::{BaseState, Record};
 use crate::retention::oldest_needed;
@@ -82,6 +85,10 @@ pub enum Notice {
     Doubtful(&'static str),
     /// They no longer are.
     Whole,
+    /// The archive lacks these objects now, or none any more.
+    Lost(Losses),
+    /// A copy of the label has been written again.
+    Mended(&'static str),
 }
 
 /// An archiver at work.
@@ -130,7 +137,11 @@ impl Archiver {
         archiver.meet(&known);
         archiver.meet(cluster);
         for base in bases.iter().filter(|base| base.state == BaseState::Copying) {
-            archiver.end_base(base.id, BaseState::Abandoned);
+            archiver.end_base(base.id, BaseState::Abandoned, BTreeMap::new());
+        }
+        let losses = archiver.catalog().losses.clone();
+        if !losses.is_empty() {
+            archiver.note_losses(losses);
         }
         archiver
     }
@@ -138,9 +149,11 @@ impl Archiver {
     /// Returns the requests that are due, each with its node.
     pub fn requests(&mut self, now: Instant) -> Vec<(NodeId, Request)> {
         self.now = now;
+        let losses = &self.writer.catalog.losses;
         let report = self.options.is_continuous.then(|| Report {
             restorable: self.writer.newest(),
             changes_url: self.options.changes_url.clone(),
+            losses: (!losses.is_empty()).then(|| losses.to_string()),
         });
         let has_room = self.writer.pending_size() < 2 * self.options.object_size;
         let ask = |(node, source): (&NodeId, &mut Source)| {
@@ -185,6 +198,25 @@ impl Archiver {
         }
         self.writer.write(now, &self.options)?;
         self.store_parts()
+    }
+
+    /// Takes what a keeper has found in [`Self::stored_catalog`]. Shards that can no longer be
+    /// restored from their last base get a new one.
+    ///
+    /// # Errors
+    /// `Overtaken`, as from [`Self::store`].
+    pub fn on_findings(&mut self, findings: Findings) -> Result<(), Error> {
+        let Findings { mut losses, next, mended } = findings;
+        // What the other one has given up would look lost.
+        if next > self.catalog().next {
+            return Err(Error::Overtaken(log_name(next - 1)));
+        }
+        self.notices.extend(mended.into_iter().map(Notice::Mended));
+        losses.forget_before(self.catalog());
+        if losses != self.catalog().losses {
+            self.note_losses(losses);
+        }
+        Ok(())
     }
 
     /// Ends its bases, and has the next [`Self::store`] write all that it holds.
@@ -236,6 +268,12 @@ impl Archiver {
         &self.writer.catalog
     }
 
+    /// Returns a catalog that needs no object which is not stored yet.
+    #[must_use]
+    pub fn stored_catalog(&self) -> Catalog {
+        Catalog { next: self.stored_count(), ..self.catalog().clone() }
+    }
+
     /// Returns the newest moment that is stored and whole.
     #[must_use]
     pub const fn newest(&self) -> Option<Millis> {
@@ -253,6 +291,11 @@ impl Archiver {
     pub fn copied_size(&self) -> Option<u64> {
         let copies = self.sources.values().filter_map(|source| source.copy.as_ref());
         copies.map(|copy| copy.size).reduce(|one, other| one + other)
+    }
+
+    fn note_losses(&mut self, losses: Losses) {
+        self.notices.push(Notice::Lost(losses.clone()));
+        self.writer.push(Record::Lost(losses));
     }
 
     /// Adds the members of a view.
@@ -308,6 +351,8 @@ impl fmt::Display for Notice {
             Self::BaseEnded(id, _) => write!(f, "base {id} is abandoned"),
             Self::Doubtful(why) => write!(f, "moments are doubtful from now on: {why}"),
             Self::Whole => write!(f, "moments are whole again"),
+            Self::Lost(losses) => write!(f, "{losses}"),
+            Self::Mended(name) => write!(f, "the object {name} was lost, and is written again"),
         }
     }
 }

@@ -17,6 +17,15 @@ pub enum Creation {
     Exists,
 }
 
+/// An object that [`Bucket::list`] has found.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Listed {
+    /// Its name, with the folder.
+    pub name: String,
+    /// Its bytes.
+    pub size: u64,
+}
+
 /// A directory, or a bucket of an object store. Names have the form `folder/name`, or `name`.
 pub trait Bucket: fmt::Debug + Send + Sync {
     /// Reads an object; `None` if there is none.
@@ -36,8 +45,8 @@ pub trait Bucket: fmt::Debug + Send + Sync {
     /// Removes objects, if they are there.
     fn delete(&self, names: &[String]) -> Result<(), BucketError>;
 
-    /// Returns the names in a folder that sort after a name, in order.
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError>;
+    /// Returns the objects in a folder whose names sort after a name, in order.
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, BucketError>;
 }
 
 /// A bucket in memory, which never fails.
@@ -75,10 +84,11 @@ impl Bucket for MemoryBucket {
         Ok(())
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, BucketError> {
         let (objects, prefix) = (self.objects(), format!("{folder}/"));
         let later =
             objects.range::<str, _>((Bound::Excluded(after.max(&prefix)), Bound::Unbounded));
-        Ok(later.map(|(name, _)| name.clone()).take_while(|it| it.starts_with(&prefix)).collect())
+        let inside = later.take_while(|(name, _)| name.starts_with(&prefix));
+        Ok(inside.map(|(name, it)| Listed { name: name.clone(), size: it.len() as u64 }).collect())
     }
 }

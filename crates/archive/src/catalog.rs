@@ -1,6 +1,7 @@
 //! The catalog: what an archive holds. It is the sum of the log's records, and is saved among them
 //! now and then, so that a reader needs only the last few.
 
+pub(crate) mod losses;
 pub(crate) mod spans;
 
 use std::collections::BTreeMap;
@@ -10,8 +11,11 @@ use codec::{DecodeError, coded_struct};
 use wire::archive::{Cluster, Head, Logged};
 
 use crate::error::Error;
-use crate::objects::{Archive, End, LOG, log_name, number_in};
+use crate::names::{NUMBER_END, Series, log_name};
+use crate::objects::{Archive, End};
 use crate::records::{Base, Doubt, LogObject, Record};
+use crate::series::SeriesReader;
+use losses::Losses;
 
 /// A smaller step back of the date is smoothed over.
 pub(crate) const STEP_BACK_MS_MAX: u64 = 10_000;
@@ -25,6 +29,8 @@ pub struct Catalog {
     pub cluster: Cluster,
     /// Oldest first.
     pub bases: Vec<Base>,
+    /// What it needs and lacks.
+    pub losses: Losses,
     pub(crate) shards: Vec<Progress>,
     /// Doubtful spans that have ended, with their first and last dates.
     pub(crate) doubts: Vec<(Millis, Millis)>,
@@ -32,7 +38,7 @@ pub struct Catalog {
     /// lacks. A wrong one costs a base, and never makes the archive wrong.
     pub(crate) bookmarks: BTreeMap<NodeId, BTreeMap<u16, u64>>,
 }
-coded_struct!(Catalog { next, cluster, bases, shards, doubts, bookmarks });
+coded_struct!(Catalog { next, cluster, bases, losses, shards, doubts, bookmarks });
 
 /// How far one shard is archived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,21 +63,44 @@ impl Catalog {
     /// One of the log's last objects cannot be read.
     pub fn load(archive: &Archive) -> Result<Self, Error> {
         let End { next, through } = archive.end()?;
-        let Some(last) = next.checked_sub(1) else {
-            let shards = vec![Progress::default(); archive.shard_count().into()];
-            return Ok(Self { shards, ..Self::default() });
+        let mut catalog = Self::load_before(archive, next)?;
+        catalog.shards.iter_mut().zip(through).for_each(|(it, date)| it.reach(date));
+        Ok(catalog)
+    }
+
+    /// Reads the catalog with which an archiver goes on, and looks for losses. If the end of the
+    /// log is damaged, it goes on after that with what came before.
+    ///
+    /// # Errors
+    /// The bucket failed.
+    pub fn resume(archive: &Archive) -> Result<Self, Error> {
+        let mut catalog = match Self::load(archive) {
+            Err(Error::Missing(_) | Error::Damaged { .. }) => {
+                let end = archive.end()?.next;
+                let mut left = Self::salvage(archive)?.unwrap_or_else(|| Self::empty(archive));
+                if left.next < end {
+                    left.losses.skipped.push((left.next, end));
+                    left.next = end;
+                }
+                left
+            }
+            loaded => loaded?,
         };
-        let first = archive.get::<LogObject>(&log_name(last))?.catalog_at.min(last);
-        let name = log_name(first);
-        let saved = archive.get::<LogObject>(&name)?.catalog;
-        let saved = saved.filter(|saved| saved.shards.len() == usize::from(archive.shard_count()));
-        let mut catalog = saved.ok_or_else(|| Error::damaged(&name, "it has no catalog"))?;
-        for object in archive.logs(first + 1..last + 1) {
+        crate::keeper::survey(archive, &mut catalog)?;
+        Ok(catalog)
+    }
+
+    /// Reads what the objects before a number hold.
+    pub(crate) fn load_before(archive: &Archive, next: u64) -> Result<Self, Error> {
+        let Some(last) = next.checked_sub(1) else { return Ok(Self::empty(archive)) };
+        let first = archive.log(last)?.catalog_at.min(last);
+        let saved = archive.log(first)?.catalog.filter(|saved| saved.is_possible(archive, first));
+        let saved = saved.ok_or_else(|| Error::damaged(&log_name(first), "it has no catalog"));
+        let mut catalog = saved?;
+        for object in archive.logs(first + 1..next) {
             let (name, object) = object?;
             catalog.apply_all(&name, &object)?;
         }
-        catalog.next = next;
-        catalog.shards.iter_mut().zip(through).for_each(|(it, date)| it.reach(date));
         Ok(catalog)
     }
 
@@ -80,20 +109,41 @@ impl Catalog {
     /// # Errors
     /// The bucket failed. `None` if no catalog is left.
     pub fn salvage(archive: &Archive) -> Result<Option<Self>, Error> {
-        let read = |number| match archive.find::<LogObject>(&log_name(number)) {
+        let mut reader = SeriesReader::new(Series::Log);
+        let mut read = |number| match reader.find::<LogObject>(archive, number, &log_name(number)) {
             Err(Error::Damaged { .. }) => Ok(None),
             found => found,
         };
-        for number in archive.list(LOG, "")?.iter().rev().filter_map(|name| number_in(name)) {
-            let Some(mut catalog) = read(number)?.and_then(|it| it.catalog) else { continue };
+        for number in archive.list_series(Series::Log)?.runs().into_iter().flatten().rev() {
+            let saved = read(number)?.and_then(|it| it.catalog);
+            let Some(mut catalog) = saved.filter(|it| it.is_possible(archive, number)) else {
+                continue;
+            };
             while let Some(object) = read(catalog.next)? {
-                let name = log_name(catalog.next);
-                catalog.apply_all(&name, &object)?;
-                catalog.next += 1;
+                let mut later = catalog.clone();
+                if later.apply_all(&log_name(catalog.next), &object).is_err() {
+                    break;
+                }
+                catalog = later;
             }
             return Ok(Some(catalog));
         }
         Ok(None)
+    }
+
+    fn empty(archive: &Archive) -> Self {
+        Self { shards: vec![Progress::default(); archive.shard_count().into()], ..Self::default() }
+    }
+
+    /// Whether an archiver can have saved it in an object. A checksum is easy to forge.
+    fn is_possible(&self, archive: &Archive, number: u64) -> bool {
+        let is_known = |shard: &u16| *shard < archive.shard_count();
+        let is_possible = |base: &Base| {
+            base.id < NUMBER_END && base.log <= number && base.shards.keys().all(is_known)
+        };
+        self.next == number + 1
+            && self.shards.len() == usize::from(archive.shard_count())
+            && self.bases.iter().all(is_possible)
     }
 
     /// Whether the archive has writes, and a node knows none of their actors: its cluster has only
@@ -111,10 +161,14 @@ impl Catalog {
         known.next().is_some_and(|first| !first) && !known.any(|other| other)
     }
 
-    /// The first object of the log that can be played on complete bases of all shards.
+    /// The first object of the log from which all the rest can be played, on complete bases of
+    /// all shards that nothing lost comes after.
     #[must_use]
     pub fn first_playable(&self) -> Option<u64> {
-        let first = |shard| Some(self.bases_of(shard).find(|base| base.is_complete())?.log + 1);
+        let first = |shard| {
+            let sound = self.bases_of(shard).rev().take_while(|it| !self.losses.cuts_off(it));
+            Some(sound.filter(|base| base.is_complete()).last()?.log + 1)
+        };
         (0..).take(self.shards.len()).try_fold(0, |last, shard| Some(first(shard)?.max(last)))
     }
 
@@ -157,7 +211,7 @@ impl Catalog {
                     let progress = self.shard_mut(shard)?;
                     progress.clock.insert(dot);
                     progress.floor = progress.floor.max(time.date);
-                    progress.log_size += record.len() as u64;
+                    progress.log_size = progress.log_size.saturating_add(record.len() as u64);
                 }
             }
             Record::Through { time, shards } => {
@@ -166,8 +220,11 @@ impl Catalog {
                 }
             }
             Record::Base { base, clocks } => self.add_base(base, clocks)?,
-            Record::Copied { id, state } => {
-                self.bases.iter_mut().filter(|it| it.id == *id).for_each(|it| it.state = *state);
+            Record::Copied { id, state, part_counts } => {
+                for base in self.bases.iter_mut().filter(|it| it.id == *id) {
+                    base.state = *state;
+                    base.part_counts.clone_from(part_counts);
+                }
             }
             Record::Doubt { from, doubt, shards } => {
                 for shard in shards {
@@ -183,11 +240,8 @@ impl Catalog {
             }
             Record::Late { from, until } => self.add_doubt(*from, *until),
             Record::Cluster(cluster) => self.cluster = cluster.clone(),
-            Record::Pruned(id) => {
-                self.bases.retain(|base| base.id >= *id);
-                let oldest = self.bases.iter().map(|base| base.time.date).min().unwrap_or_default();
-                self.doubts.retain(|(_, last)| *last >= oldest);
-            }
+            Record::Pruned(id) => self.prune(*id),
+            Record::Lost(losses) => self.losses = losses.clone(),
             Record::Sums { time, sums } => {
                 for shard in sums.keys() {
                     let progress = self.shard_mut(*shard)?;
@@ -198,12 +252,28 @@ impl Catalog {
         Ok(())
     }
 
+    /// Gives up all before a base.
+    pub(crate) fn prune(&mut self, id: u64) {
+        self.bases.retain(|base| base.id >= id);
+        let oldest = self.bases.iter().map(|base| base.time.date).min().unwrap_or_default();
+        self.doubts.retain(|(_, last)| *last >= oldest);
+        let mut losses = std::mem::take(&mut self.losses);
+        losses.forget_before(self);
+        self.losses = losses;
+    }
+
+    /// Adds the log's next object.
     fn apply_all(&mut self, name: &str, object: &LogObject) -> Result<(), Error> {
         let mut records = object.records.iter();
-        records.try_for_each(|it| self.apply(it)).map_err(|it| Error::damaged(name, it))
+        records.try_for_each(|it| self.apply(it)).map_err(|it| Error::damaged(name, it))?;
+        self.next += 1;
+        Ok(())
     }
 
     fn add_base(&mut self, base: &Base, clocks: &BTreeMap<u16, Clock>) -> Result<(), DecodeError> {
+        if base.id != self.next_base() || base.log != self.next {
+            return Err(DecodeError::Unknown("base"));
+        }
         let date = base.time.date;
         for shard in base.shards.keys() {
             let progress = self.shard_mut(*shard)?;

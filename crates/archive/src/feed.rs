@@ -24,9 +24,11 @@ use wire::archive::Logged;
 use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::mutation::Mutation;
-use crate::objects::{Archive, changes_name, log_name};
+use crate::names::{Series, changes_name, log_name};
+use crate::objects::Archive;
 use crate::player::{Goal, Player};
 use crate::records::{Base, BaseState, LogObject, Record, Time};
+use crate::series::SeriesReader;
 use change::{Change, ChangesPart};
 use diff::{Cause, Touched};
 use reader::{Position, end_of_feed};
@@ -50,13 +52,14 @@ pub struct Feed {
     /// The data before the record that is being played, and after it.
     behind: Player,
     ahead: Player,
+    log: SeriesReader,
     /// The object of the log that is played next.
     next: u64,
 }
 
 impl Feed {
     /// Goes on where the feed ends. If it has not begun, or the log after its end is gone, it
-    /// begins at the newest bases. `None` until every shard has one.
+    /// begins at the newest bases. `None` until every shard has one that no loss comes after.
     ///
     /// # Errors
     /// The archive cannot be played up to there.
@@ -71,9 +74,12 @@ impl Feed {
         let is_playable = |end: &u64| catalog.first_playable().is_some_and(|first| first <= *end);
         let newest = shards.iter().map(|shard| Some(complete(*shard).next_back()?.log + 1));
         let first = newest.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
-        let Some(next) = end.filter(is_playable).or(first) else { return Ok(None) };
+        let Some(next) = end.filter(is_playable).or(first.filter(is_playable)) else {
+            return Ok(None);
+        };
         let mut play = || play_up_to((archive, &catalog), next, empty_store()?);
-        Ok(Some(Self { archive: archive.clone(), behind: play()?, ahead: play()?, next }))
+        let log = SeriesReader::new(Series::Log);
+        Ok(Some(Self { archive: archive.clone(), behind: play()?, ahead: play()?, log, next }))
     }
 
     /// Returns the object of the log that is played next.
@@ -89,7 +95,12 @@ impl Feed {
     /// The feed must be opened again.
     pub fn advance(&mut self) -> Result<bool, Error> {
         let name = log_name(self.next);
-        let Some(object) = self.archive.find::<LogObject>(&name)? else { return Ok(false) };
+        let object = match self.log.find::<LogObject>(&self.archive, self.next, &name)? {
+            Some(object) => object,
+            None if self.archive.end()?.next <= self.next => return Ok(false),
+            // It has just come, or it is lost.
+            None => self.archive.log(self.next)?,
+        };
         let Some(bases) = self.bases_in(&object)? else { return Ok(false) };
         let (archive, number) = (self.archive.clone(), self.next);
         let (mut part, mut part_number, mut size) = (ChangesPart::default(), 0, 0);
@@ -172,6 +183,10 @@ impl Feed {
             Record::Base { base, .. } => {
                 let continued = base.shards.keys().copied().filter(|shard| !base.breaks(*shard));
                 (base.time, continued.collect(), Keys::new())
+            }
+            // This object's archiver has not seen the one before, and takes its writes again.
+            Record::Lost(losses) if losses.skipped.iter().any(|(_, end)| *end == self.next) => {
+                return Err(Error::Missing(log_name(self.next - 1)));
             }
             _ => return Ok(()),
         };

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! nodes --> Archiver --> base/..., log/N --> Player --> a store, at any moment
-//!                                 |
-//!                                 +--> Feed --> changes/N --> ChangeReader
+//!              ^           |      |
+//!              +- Keeper <-+      +--> Feed --> changes/N --> ChangeReader
 //! ```
 //!
 //! Invariant: after each unit of the log, the archive holds the union of states that serving
@@ -17,23 +17,29 @@ mod bucket;
 mod catalog;
 mod error;
 mod feed;
+mod keeper;
 mod mutation;
+mod names;
 mod objects;
 mod player;
 mod records;
 mod retention;
+mod series;
 mod verify;
 
 pub use archiver::{Archiver, Notice, Options};
-pub use bucket::{Bucket, BucketError, Creation, MemoryBucket};
+pub use bucket::{Bucket, BucketError, Creation, Listed, MemoryBucket};
 pub use catalog::Catalog;
+pub use catalog::losses::Losses;
 pub use catalog::spans::{Quality, Span};
 pub use error::Error;
 pub use feed::change::{Change, Happening};
 pub use feed::reader::{ChangeReader, Position};
 pub use feed::{Feed, read_all_data};
+pub use keeper::{Findings, Keeper, survey};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
+pub use names::LABELS;
 pub use objects::{Archive, End, Random};
 pub use player::{Goal, Played, Player};
 pub use records::{Base, BaseState, Time};

@@ -1,4 +1,4 @@
-//! An archive's objects: their names, and the envelope that compresses, checks and encrypts each.
+//! An archive's objects: its label, and the envelope that compresses, checks and encrypts each.
 //!
 //! ```text
 //! archive   = "starling archive" | format 1 B | label | checksum 8 B
@@ -10,7 +10,6 @@
 //! another. Each object has a key of its own, derived from its salt, so the nonce is constant.
 
 use std::fmt;
-use std::ops::Range;
 use std::sync::Arc;
 
 use causality::Millis;
@@ -20,31 +19,27 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use wire::archive::Cluster;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::bucket::{Bucket, BucketError, Creation};
+use crate::bucket::{Bucket, BucketError, Creation, Listed};
 use crate::error::Error;
 use crate::mutation::Mutation;
-use crate::records::{Latest, LogObject};
+use crate::names::{LABELS, LATEST, NUMBER_END, Object, Series, log_name, numbers_in};
+use crate::records::Latest;
+use crate::series::runs_of;
 
-const LABEL: &str = "archive";
+const LABEL: &str = LABELS[0];
 const MAGIC: &[u8] = b"starling archive";
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 const SALT_SIZE: usize = 16;
 /// LZ4 expands nothing by more than this factor.
 const RATIO_MAX: usize = 255;
-/// So many objects of the log are fetched at once.
-const FETCHED_COUNT: u64 = 16;
-
-/// The object that says how far the archive is, while its log does not grow.
-pub(crate) const LATEST: &str = "latest";
-pub(crate) const LOG: &str = "log";
-pub(crate) const BASE: &str = "base";
-pub(crate) const CHANGES: &str = "changes";
+/// Of objects that do not continue the log, so many at each end tell whether they belong to it.
+const TRIED_COUNT: usize = 4;
 
 /// Returns unpredictable bytes.
 pub type Random = Arc<dyn Fn() -> [u8; SALT_SIZE] + Send + Sync>;
 
 /// What never changes about an archive.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Label {
     id: u64,
     cluster: u64,
@@ -73,23 +68,6 @@ pub struct End {
     pub(crate) through: Vec<Millis>,
 }
 
-pub(crate) fn log_name(number: u64) -> String {
-    format!("{LOG}/{number:012}")
-}
-
-pub(crate) fn base_name(id: u64, shard: u16, part: u32) -> String {
-    format!("{BASE}/{id:08}-{shard:05}-{part:06}")
-}
-
-pub(crate) fn changes_name(number: u64, part: u32) -> String {
-    format!("{CHANGES}/{number:012}-{part:06}")
-}
-
-/// The first number in a name.
-pub(crate) fn number_in(name: &str) -> Option<u64> {
-    name.split(['/', '-']).nth(1)?.parse().ok()
-}
-
 impl Archive {
     /// Opens the archive in a bucket.
     ///
@@ -100,8 +78,15 @@ impl Archive {
         key: Option<&[u8]>,
         random: Random,
     ) -> Result<Self, Error> {
-        let bytes = bucket.get(LABEL).map_err(failed("read", LABEL))?.ok_or(Error::NoArchive)?;
-        let label = read_label(&bytes)?;
+        let label = match find_label(&*bucket, LABEL) {
+            Err(error @ (Error::NoArchive | Error::Damaged { .. } | Error::Bucket { .. })) => {
+                match (find_label(&*bucket, LABELS[1]), error) {
+                    (Err(of_copy), Error::NoArchive) => return Err(of_copy),
+                    (copy, error) => copy.map_err(|_| error)?,
+                }
+            }
+            found => found?,
+        };
         let archive = Self { bucket, label, key: key.map(Arc::from), random, mutation: None };
         let refusal = match (&archive.label.probe, key) {
             (None, Some(_)) => "the archive is not encrypted, but a key is given",
@@ -131,7 +116,9 @@ impl Archive {
                 let Cluster { id, shard_count, .. } = *cluster;
                 let label = Label { id: xxh3_64(&random()), cluster: id, shard_count, probe: None };
                 Self { bucket, label, key: key.map(Arc::from), random, mutation: None }.begin()?;
-                open()?
+                let begun = open()?;
+                begun.mend_labels()?;
+                begun
             }
             opened => opened?,
         };
@@ -164,53 +151,85 @@ impl Archive {
         cfg!(feature = "mutation") && self.mutation == Some(mutation)
     }
 
+    pub(crate) fn fetch(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
+        self.bucket.get(name).map_err(failed("read", name))
+    }
+
+    pub(crate) fn fetch_all(&self, names: &[String]) -> Vec<Result<Option<Vec<u8>>, Error>> {
+        let fetched = self.bucket.get_all(names).into_iter().zip(names);
+        fetched.map(|(bytes, name)| bytes.map_err(failed("read", name))).collect()
+    }
+
+    /// Reads an object that is never merged.
     pub(crate) fn find<T: Coded>(&self, name: &str) -> Result<Option<T>, Error> {
-        let bytes = self.bucket.get(name).map_err(failed("read", name))?;
-        bytes.map(|bytes| self.unseal(name, bytes)).transpose()
+        self.fetch(name)?.map(|bytes| self.unseal(name, bytes)).transpose()
     }
 
     pub(crate) fn get<T: Coded>(&self, name: &str) -> Result<T, Error> {
         self.find(name)?.ok_or_else(|| Error::Missing(name.into()))
     }
 
-    /// Returns where the log ends, without reading any of it.
+    /// Returns where the log ends.
     ///
     /// # Errors
     /// The bucket failed.
     pub fn end(&self) -> Result<End, Error> {
         let latest = self.latest()?;
-        let known = latest.as_ref().and_then(|latest| latest.next.checked_sub(1));
-        let later = self.list(LOG, &known.map(log_name).unwrap_or_default())?;
-        let next = later.last().and_then(|name| number_in(name)).or(known).map_or(0, |it| it + 1);
+        let mut next = latest.as_ref().map_or(0, |latest| latest.next);
+        let last_known = next.checked_sub(1).map(log_name).unwrap_or_default();
+        let mut later = self.list(Series::Log.folder(), &last_known)?;
+        if later.is_empty() && latest.is_none() {
+            later = self.list(Series::Log.merged_folder(), "")?;
+        }
+        for run in runs_of(later.iter().map(|object| object.numbers.clone())).into_iter().rev() {
+            // A stray file must not move the end, whatever it is called.
+            let inside = later.iter().filter(|object| run.contains(&object.numbers.start));
+            let ends = inside.clone().take(TRIED_COUNT).chain(inside.rev().take(TRIED_COUNT));
+            if run.start <= next || self.has_sound(ends)? {
+                next = next.max(run.end);
+                break;
+            }
+        }
         let through = latest.filter(|latest| latest.next == next).map(|latest| latest.through);
         Ok(End { next, through: through.unwrap_or_default() })
     }
 
     /// Reads `latest`. Without it the newest moment is only earlier, so damage counts as absence.
     pub(crate) fn latest(&self) -> Result<Option<Latest>, Error> {
-        match self.find(LATEST) {
+        match self.find::<Latest>(LATEST) {
             Err(Error::Damaged { .. }) => Ok(None),
-            found => found,
+            found => Ok(found?.filter(|latest| latest.next < NUMBER_END)),
         }
     }
 
-    /// Reads objects of the log in order, each with its name.
-    pub(crate) fn logs(
-        &self,
-        numbers: Range<u64>,
-    ) -> impl Iterator<Item = Result<(String, LogObject), Error>> {
-        let firsts =
-            numbers.clone().filter(move |it| (it - numbers.start).is_multiple_of(FETCHED_COUNT));
-        let fetched = firsts.flat_map(move |first| {
-            let batch = first..numbers.end.min(first + FETCHED_COUNT);
-            let names: Vec<String> = batch.map(log_name).collect();
-            self.bucket.get_all(&names).into_iter().zip(names)
-        });
-        fetched.map(|(bytes, name)| {
-            let bytes = bytes.map_err(failed("read", &name))?;
-            let object = self.unseal(&name, bytes.ok_or_else(|| Error::Missing(name.clone()))?)?;
-            Ok((name, object))
-        })
+    /// Checks that a copy of the label is there, and is this archive's.
+    pub(crate) fn check_label(&self, name: &str) -> Result<(), Error> {
+        match find_label(&*self.bucket, name) {
+            Ok(label) if label == self.label => Ok(()),
+            Ok(_) => Err(Error::Overtaken(name.into())),
+            Err(Error::NoArchive) => Err(Error::Missing(name.into())),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes the copies of the label again that are missing or damaged, and returns their names.
+    pub(crate) fn mend_labels(&self) -> Result<Vec<&'static str>, Error> {
+        let mut mended = Vec::new();
+        for name in LABELS {
+            match self.check_label(name) {
+                Ok(()) => continue,
+                // Another archiver may be beginning a new archive in the empty place.
+                Err(Error::Missing(_)) => {
+                    if self.create(name, &self.label_bytes())? == Creation::Exists {
+                        return Err(Error::Overtaken(name.into()));
+                    }
+                }
+                Err(Error::Damaged { .. }) => self.put(name, &self.label_bytes())?,
+                Err(error) => return Err(error),
+            }
+            mended.push(name);
+        }
+        Ok(mended)
     }
 
     /// Stores what [`Self::seal`] has made. `Exists` if the object is there with other bytes.
@@ -219,7 +238,7 @@ impl Archive {
             return Ok(Creation::Created);
         }
         // An earlier attempt may have succeeded without an answer.
-        let there = self.bucket.get(name).map_err(failed("read", name))?;
+        let there = self.fetch(name)?;
         Ok(if there.as_deref() == Some(sealed) { Creation::Created } else { Creation::Exists })
     }
 
@@ -227,10 +246,11 @@ impl Archive {
         self.bucket.put(name, sealed).map_err(failed("write", name))
     }
 
-    pub(crate) fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, Error> {
-        let mut names = self.bucket.list(folder, after).map_err(failed("list", folder))?;
-        names.retain(|name| number_in(name).is_some());
-        Ok(names)
+    pub(crate) fn list(&self, folder: &str, after: &str) -> Result<Vec<Object>, Error> {
+        let listed = self.bucket.list(folder, after).map_err(failed("list", folder))?;
+        let known =
+            |Listed { name, size }| Some(Object { numbers: numbers_in(&name)?, name, size });
+        Ok(listed.into_iter().filter_map(known).collect())
     }
 
     pub(crate) fn delete(&self, names: &[String]) -> Result<(), Error> {
@@ -239,7 +259,16 @@ impl Archive {
     }
 
     pub(crate) fn seal(&self, name: &str, content: &impl Coded) -> Vec<u8> {
-        let mut block = lz4_flex::block::compress_prepend_size(&content.to_bytes());
+        self.wrap(name, &content.to_bytes())
+    }
+
+    /// Puts any bytes into the envelope of an object.
+    ///
+    /// # Panics
+    /// They are more than 64 GB.
+    #[must_use]
+    pub fn wrap(&self, name: &str, content: &[u8]) -> Vec<u8> {
+        let mut block = lz4_flex::block::compress_prepend_size(content);
         let context = self.context(name);
         let Some(key) = &self.key else {
             block.extend(xxh3_64_with_seed(&block, xxh3_64(&context)).to_le_bytes());
@@ -252,7 +281,39 @@ impl Archive {
         [&salt, &block[..]].concat()
     }
 
-    fn unseal<T: Coded>(&self, name: &str, mut bytes: Vec<u8>) -> Result<T, Error> {
+    /// Takes the bytes out of the envelope of an object.
+    ///
+    /// # Errors
+    /// It is damaged.
+    pub fn content(&self, name: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let block = self.block(name, &mut bytes)?;
+        let content = lz4_flex::block::uncompressed_size(block).ok().and_then(|(size, rest)| {
+            let is_possible = size <= rest.len().saturating_mul(RATIO_MAX);
+            is_possible.then(|| lz4_flex::block::decompress(rest, size).ok())?
+        });
+        content.ok_or_else(|| Error::damaged(name, "it cannot be decompressed"))
+    }
+
+    pub(crate) fn unseal<T: Coded>(&self, name: &str, bytes: Vec<u8>) -> Result<T, Error> {
+        T::from_bytes(&self.content(name, bytes)?).map_err(|error| Error::damaged(name, error))
+    }
+
+    /// Checks that an object has the bytes with which it was written.
+    pub(crate) fn check(&self, name: &str, mut bytes: Vec<u8>) -> Result<(), Error> {
+        self.block(name, &mut bytes).map(drop)
+    }
+
+    fn has_sound<'a>(&self, objects: impl Iterator<Item = &'a Object>) -> Result<bool, Error> {
+        for Object { name, .. } in objects {
+            // One that is gone since the listing has been merged.
+            if self.fetch(name)?.is_none_or(|bytes| self.check(name, bytes).is_ok()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn block<'a>(&self, name: &str, bytes: &'a mut [u8]) -> Result<&'a [u8], Error> {
         let context = self.context(name);
         let block = match &self.key {
             None => bytes.split_last_chunk().and_then(|(block, sum)| {
@@ -263,13 +324,13 @@ impl Archive {
                 opened.ok().map(|block| &*block)
             }),
         };
-        let block = block.ok_or_else(|| Error::damaged(name, "its checksum does not match"))?;
-        let content = lz4_flex::block::uncompressed_size(block).ok().and_then(|(size, rest)| {
-            let is_possible = size <= rest.len().saturating_mul(RATIO_MAX);
-            is_possible.then(|| lz4_flex::block::decompress(rest, size).ok())?
-        });
-        let content = content.ok_or_else(|| Error::damaged(name, "it cannot be decompressed"))?;
-        T::from_bytes(&content).map_err(|error| Error::damaged(name, error))
+        block.ok_or_else(|| Error::damaged(name, "its checksum does not match"))
+    }
+
+    fn label_bytes(&self) -> Vec<u8> {
+        let mut bytes = [MAGIC, &[FORMAT], &self.label.to_bytes()].concat();
+        bytes.extend(xxh3_64(&bytes).to_le_bytes());
+        bytes
     }
 
     fn context(&self, name: &str) -> Vec<u8> {
@@ -281,13 +342,11 @@ impl Archive {
     /// Writes the label, unless another archiver has just done so.
     fn begin(mut self) -> Result<(), Error> {
         // A new label would make all that is left of an archive unreadable.
-        if !self.list(LOG, "")?.is_empty() {
+        if self.list_series(Series::Log)?.all().next().is_some() {
             return Err(Error::Missing(LABEL.into()));
         }
         self.label.probe = self.key.is_some().then(|| self.seal(LABEL, &true));
-        let mut bytes = [MAGIC, &[FORMAT], &self.label.to_bytes()].concat();
-        bytes.extend(xxh3_64(&bytes).to_le_bytes());
-        self.create(LABEL, &bytes).map(drop)
+        self.create(LABEL, &self.label_bytes()).map(drop)
     }
 }
 
@@ -297,8 +356,9 @@ impl fmt::Debug for Archive {
     }
 }
 
-fn read_label(bytes: &[u8]) -> Result<Label, Error> {
-    let damaged = |what| Error::damaged(LABEL, what);
+fn find_label(bucket: &dyn Bucket, name: &str) -> Result<Label, Error> {
+    let bytes = bucket.get(name).map_err(failed("read", name))?.ok_or(Error::NoArchive)?;
+    let damaged = |what| Error::damaged(name, what);
     let checked = bytes.split_last_chunk().filter(|(it, sum)| xxh3_64(it).to_le_bytes() == **sum);
     let (bytes, _) = checked.ok_or_else(|| damaged("its checksum does not match"))?;
     match bytes.strip_prefix(MAGIC) {

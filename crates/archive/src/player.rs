@@ -11,7 +11,8 @@ use wire::archive::{Logged, Sum};
 
 use crate::catalog::Catalog;
 use crate::error::Error;
-use crate::objects::{Archive, base_name};
+use crate::names::{base_name, log_name};
+use crate::objects::Archive;
 use crate::records::{Base, BasePart, Record, Time};
 
 /// The store's budgets are enforced after so many bytes.
@@ -50,6 +51,7 @@ pub struct Player {
     store: DurableStore,
     shards: BTreeMap<u16, Shard>,
     played: Played,
+    fallbacks: Vec<Error>,
     /// Whether a digest that differs ends the replay.
     is_strict: bool,
     unkept_size: usize,
@@ -77,8 +79,8 @@ impl Player {
     #[must_use]
     pub fn new(archive: Archive, store: DurableStore) -> Self {
         let entry = Entry { shard: 0, id: EntryId { actor: 0, counter: 0 }, record: Vec::new() };
-        let (shards, played) = Default::default();
-        Self { archive, store, shards, played, is_strict: true, unkept_size: 0, entry }
+        let (shards, played, fallbacks) = Default::default();
+        Self { archive, store, shards, played, fallbacks, is_strict: true, unkept_size: 0, entry }
     }
 
     /// Goes on where a digest differs from the cluster's.
@@ -86,7 +88,7 @@ impl Player {
         self.is_strict = false;
     }
 
-    /// Brings shards to a goal, from the last complete base before it.
+    /// Brings shards to a goal, from the last complete base before it that can be read.
     ///
     /// # Errors
     /// The shards are then at no particular moment, and must not be used.
@@ -100,17 +102,25 @@ impl Player {
             Goal::Date(date) => (date, catalog.next),
             Goal::Object(number) => (Millis(u64::MAX), number),
         };
-        let mut first = end;
+        let mut base_logs = Vec::new();
         for shard in shards.iter().copied() {
-            let is_usable = |it: &&Base| it.is_complete() && it.time.date <= until && it.log < end;
-            let base = catalog.bases_of(shard).rfind(is_usable).ok_or(Error::NoBase(shard))?;
-            self.load(base, shard, progress)?;
+            let is_late = |it: &&Base| !it.is_complete() || it.time.date > until || it.log >= end;
+            let bases = catalog.bases_of(shard).rev().skip_while(is_late);
+            let base = self.load_first(bases, shard, progress)?;
             self.shards.entry(shard).and_modify(|it| it.stage = Stage::Waiting(base.id));
-            first = first.min(base.log);
+            base_logs.push(base.log);
         }
         self.store.checkpoint()?;
+        let first = base_logs.iter().copied().min().unwrap_or(end);
+        let last = base_logs.iter().copied().max().unwrap_or(end);
+        // What the log has lost after the goal is not needed.
+        let hole = catalog.losses.holes.iter().find(|hole| last < hole.first);
+        let end = hole.filter(|hole| until <= hole.through).map_or(end, |it| it.first.min(end));
         let archive = self.archive.clone();
-        for object in archive.logs(first..end) {
+        for (number, object) in (first..end).zip(archive.logs(first..end)) {
+            if catalog.losses.skipped.iter().any(|(from, to)| (*from..*to).contains(&number)) {
+                return Err(Error::Missing(log_name(number)));
+            }
             let (name, object) = object?;
             for record in &object.records {
                 self.play(&name, record, until)?;
@@ -121,6 +131,12 @@ impl Player {
             }
         }
         Ok(())
+    }
+
+    /// Returns, for each shard that has come from an older base, what was wrong with the newer.
+    #[must_use]
+    pub fn fallbacks(&self) -> &[Error] {
+        &self.fallbacks
     }
 
     /// Returns what it has done.
@@ -155,6 +171,11 @@ impl Player {
     pub(crate) fn replace(&mut self, base: &Base, shard: u16) -> Result<(), Error> {
         self.load(base, shard, &mut |_| {})?;
         Ok(self.store.checkpoint()?)
+    }
+
+    /// Plays no more of any shard until it is replaced: the log has a hole here.
+    pub(crate) fn end_all(&mut self) {
+        self.shards.values_mut().for_each(|shard| shard.stage = Stage::Ended);
     }
 
     /// Lets time pass in a shard. Dates stand still after the calendar has gone back, and keys
@@ -246,6 +267,34 @@ impl Player {
             self.keep_up(record.len())?;
         }
         Ok(())
+    }
+
+    /// Loads a shard from the first of its bases, newest first, that can be read. An older one
+    /// gives the same data only as long as the log leads from it to the newer.
+    fn load_first<'a>(
+        &mut self,
+        bases: impl Iterator<Item = &'a Base>,
+        shard: u16,
+        progress: &mut dyn FnMut(&Played),
+    ) -> Result<&'a Base, Error> {
+        let mut failure = None;
+        for base in bases {
+            match base.is_complete().then(|| self.load(base, shard, progress)) {
+                None => {}
+                Some(Ok(())) => {
+                    self.fallbacks.extend(failure);
+                    return Ok(base);
+                }
+                Some(Err(
+                    error @ (Error::Missing(_) | Error::Damaged { .. } | Error::Bucket { .. }),
+                )) => failure = failure.or(Some(error)),
+                Some(Err(error)) => return Err(error),
+            }
+            if base.breaks(shard) {
+                break;
+            }
+        }
+        Err(failure.unwrap_or(Error::NoBase(shard)))
     }
 
     /// Loads a shard. It may be used after the next checkpoint.

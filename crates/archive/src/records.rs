@@ -7,6 +7,8 @@ use codec::{coded_enum, coded_struct};
 use wire::archive::{Cluster, Sum};
 
 use crate::catalog::Catalog;
+use crate::catalog::losses::Losses;
+use crate::names::base_name;
 
 /// A moment on both clocks. They differ only after most wall clocks have been stepped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,8 +33,10 @@ pub struct Base {
     pub shards: BTreeMap<u16, Option<Millis>>,
     /// How far the copy has got.
     pub state: BaseState,
+    /// Once it is complete, how many objects each shard has that has more than one.
+    pub(crate) part_counts: BTreeMap<u16, u32>,
 }
-coded_struct!(Base { id, log, time, shards, state });
+coded_struct!(Base { id, log, time, shards, state, part_counts });
 
 /// Whether a base can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +72,7 @@ pub(crate) enum Record {
     /// A base has the state of this point in the log. Shards that it breaks with get new clocks.
     Base { base: Base, clocks: BTreeMap<u16, Clock> },
     /// The copy of a base has ended.
-    Copied { id: u64, state: BaseState },
+    Copied { id: u64, state: BaseState, part_counts: BTreeMap<u16, u32> },
     /// The shards are doubtful from a date on.
     Doubt { from: Millis, doubt: Doubt, shards: Vec<u16> },
     /// They no longer are, from a date on.
@@ -79,18 +83,21 @@ pub(crate) enum Record {
     Cluster(Cluster),
     /// All before this base is given up.
     Pruned(u64),
+    /// These objects are missing or damaged now, and no others.
+    Lost(Losses),
 }
 coded_enum!(Record {
     0 => Unit { time, entries },
     1 => Through { time, shards },
     2 => Sums { time, sums },
     3 => Base { base, clocks },
-    4 => Copied { id, state },
+    4 => Copied { id, state, part_counts },
     5 => Doubt { from, doubt, shards },
     6 => Settled { from, shards },
     7 => Cluster(cluster),
     8 => Pruned(id),
     9 => Late { from, until },
+    10 => Lost(losses),
 });
 
 /// The content of `log/N`.
@@ -103,6 +110,14 @@ pub(crate) struct LogObject {
     pub(crate) catalog: Option<Catalog>,
 }
 coded_struct!(LogObject { records, catalog_at, catalog });
+
+/// The content of `log-merged/FIRST-LAST` and `changes-merged/FIRST-LAST`.
+#[derive(Debug)]
+pub(crate) struct Merged {
+    /// The objects that it replaces, by name, each still in its envelope.
+    pub(crate) members: BTreeMap<String, Vec<u8>>,
+}
+coded_struct!(Merged { members });
 
 /// The content of `latest`: as long as the log has `next` objects, it is complete up to these
 /// dates.
@@ -145,10 +160,34 @@ impl Time {
 }
 
 impl Base {
+    /// A base whose copy begins with the next object of a log.
+    pub(crate) fn begin(
+        catalog: &Catalog,
+        time: Time,
+        shards: BTreeMap<u16, Option<Millis>>,
+    ) -> Self {
+        Self {
+            id: catalog.next_base(),
+            log: catalog.next,
+            time,
+            shards,
+            state: BaseState::Copying,
+            part_counts: BTreeMap::new(),
+        }
+    }
+
     /// Whether it is all there.
     #[must_use]
     pub const fn is_complete(&self) -> bool {
         matches!(self.state, BaseState::Complete(_))
+    }
+
+    /// The names of its objects, if it is complete.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        self.shards.keys().flat_map(move |shard| {
+            let count = self.part_counts.get(shard).copied().unwrap_or(1);
+            (0..count).map(move |part| base_name(self.id, *shard, part))
+        })
     }
 
     /// Whether the log before it does not lead up to its copy of a shard.

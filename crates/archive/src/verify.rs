@@ -7,7 +7,8 @@ use replica::SnapshotState;
 use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::feed::reader::{ChangeReader, Position};
-use crate::objects::{Archive, LATEST, base_name};
+use crate::names::{LABELS, LATEST, base_name};
+use crate::objects::Archive;
 use crate::player::{Played, Player};
 use crate::records::{Base, BasePart, Latest, Record};
 
@@ -23,30 +24,38 @@ pub struct Verified {
 }
 
 /// Replays a whole archive. Each base must add up to its own digests, and the log before it to the
-/// same.
+/// same. It leaves out the losses that the catalog has.
 ///
 /// # Errors
-/// The first object that is missing, damaged, or differs.
+/// The first other object that is missing, damaged, or differs.
 pub fn verify(
     (archive, catalog): (&Archive, &Catalog),
     mut player: Player,
     progress: &mut dyn FnMut(&Verified),
 ) -> Result<Verified, Error> {
     let mut verified = Verified::default();
-    for object in archive.logs(catalog.first()..catalog.next) {
-        let (name, object) = object?;
-        for record in &object.records {
-            player.play(&name, record, Millis(u64::MAX))?;
-            let Record::Base { base, .. } = record else { continue };
-            let is_it = |listed: &&Base| listed.id == base.id && listed.is_complete();
-            if let Some(base) = catalog.bases.iter().find(is_it) {
+    let mut first = catalog.first();
+    let holes = catalog.losses.holes.iter().map(|hole| hole.first..hole.end);
+    for hole in holes.chain(std::iter::once(catalog.next..catalog.next)) {
+        for object in archive.logs(first..hole.start.min(catalog.next)) {
+            let (name, object) = object?;
+            for record in &object.records {
+                player.play(&name, record, Millis(u64::MAX))?;
+                let Record::Base { base, .. } = record else { continue };
+                let is_it = |listed: &&Base| listed.id == base.id && listed.is_complete();
+                let base = catalog.bases.iter().find(is_it);
+                let Some(base) = base.filter(|it| !catalog.losses.has_base(it)) else { continue };
                 base.shards.keys().try_for_each(|it| take_base(archive, &mut player, base, *it))?;
                 verified.bases_count += 1;
             }
+            verified.objects_count += 1;
+            verified.played = player.played();
+            progress(&verified);
         }
-        (verified.objects_count, verified.played) = (verified.objects_count + 1, player.played());
-        progress(&verified);
+        player.end_all();
+        first = first.max(hole.end);
     }
+    LABELS.into_iter().try_for_each(|name| archive.check_label(name))?;
     archive.find::<Latest>(LATEST)?;
     match Position::oldest(archive) {
         Err(Error::NoFeed) => {}

@@ -1,11 +1,12 @@
 //! Archivers beside the cluster, with a feed and a reader of it, over a bucket that fails.
 //!
 //! They have faults of their own: they crash and stay away, two run at once, and nodes are out of
-//! their reach. [`checks`] has what must hold all the same.
+//! their reach, and objects get lost. [`checks`] has what must hold all the same.
 
 mod bucket;
 mod checks;
 mod copy;
+mod keeping;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +49,7 @@ pub(crate) struct Backups {
     /// Until when nodes are out of the archivers' reach.
     unreachable: BTreeMap<NodeId, Millis>,
     has_faults: bool,
+    keeping: keeping::Keeping,
     feed: Option<Feed>,
     copy: copy::Copy,
     seen: checks::Seen,
@@ -80,6 +82,7 @@ impl Backups {
             away_until: Millis(0),
             unreachable: BTreeMap::new(),
             has_faults: rng.u8(..4) > 0,
+            keeping: keeping::Keeping::new(seed),
             feed: None,
             copy: copy::Copy::default(),
             seen: checks::Seen::default(),
@@ -100,19 +103,39 @@ impl Backups {
     fn tick(&mut self, world: &mut World<'_>) -> Result<(), String> {
         if self.has_faults {
             self.disturb(world);
+            self.keeping.disturb(world, &self.bucket.sound);
         }
         if self.archivers.is_empty() && world.now >= self.away_until {
             self.start_archiver(world)?;
         }
         self.seen.note(world);
+        self.keep()?;
         match self.advance_feed(world) {
             Ok(()) => {}
             // Retention may have overtaken it.
             Err(Error::Bucket { .. } | Error::Missing(_) | Error::NoArchive) => self.feed = None,
+            Err(Error::Damaged { .. }) if self.keeping.has_lost => self.feed = None,
             Err(error) => return Err(format!("the feed has failed: {error}")),
         }
-        if self.rng.u8(..8) == 0 {
+        if self.rng.u8(..8) == 0 && !self.keeping.has_lost {
             self.look(world)?;
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self) -> Result<(), String> {
+        for process in self.archivers.keys().copied().collect::<Vec<_>>() {
+            let (archiver, _) = self.archivers.get_mut(&process).expect("it is listed");
+            let kept = self.keeping.tick(process, archiver);
+            let losses = &archiver.catalog().losses;
+            if !losses.is_empty() && !self.keeping.has_lost {
+                return Err(format!("nothing is lost, and an archiver says that {losses}"));
+            }
+            match kept {
+                Ok(()) | Err(Error::Bucket { .. }) => {}
+                Err(Error::Overtaken(_)) => _ = self.archivers.remove(&process),
+                Err(error) => return Err(format!("the keeper has failed: {error}")),
+            }
         }
         Ok(())
     }
@@ -144,13 +167,13 @@ impl Backups {
         };
         let (bucket, random) = (Arc::clone(&self.bucket) as _, self.random());
         let archive = Archive::open_or_create(&bucket, self.key, &random, &head.cluster);
-        let open = |archive| {
-            let catalog = Catalog::load(&archive)?;
-            Ok(Archiver::new(world.mutated(archive), catalog, self.options.clone(), &head.cluster))
-        };
+        let open = |archive| Ok((Catalog::resume(&archive)?, world.mutated(archive)));
         match archive.and_then(open) {
-            Ok(archiver) => {
+            Ok((catalog, archive)) => {
+                let options = self.options.clone();
+                let archiver = Archiver::new(archive.clone(), catalog, options, &head.cluster);
                 self.started_count += 1;
+                self.keeping.start(self.started_count, archive, &archiver);
                 world.trace.log(world.now, "archiver", || format!("{} starts", self.started_count));
                 self.archivers.insert(self.started_count, (archiver, world.now));
                 self.run_archiver(world, self.started_count)

@@ -4,6 +4,7 @@
 
 pub(crate) mod dates;
 mod directory;
+mod keeping;
 mod keys;
 mod list;
 pub(crate) mod location;
@@ -103,8 +104,7 @@ pub(crate) fn log(text: &str) {
     output::note(&format!("{} {text}", dates::show(Millis(crate::clock::date()))));
 }
 
-/// Reads what an archive holds, and whether that is all: if its end is damaged, this says so and
-/// returns what is before.
+/// Reads what an archive holds, and whether its latest moment is among that. It says what is lost.
 fn load_catalog(location: &Location, archive: &Archive) -> anyhow::Result<(Catalog, bool)> {
     let loaded = match Catalog::load(archive) {
         Err(error @ (Error::Missing(_) | Error::Damaged { .. })) => {
@@ -113,15 +113,19 @@ fn load_catalog(location: &Location, archive: &Archive) -> anyhow::Result<(Catal
         }
         loaded => loaded.map(|catalog| (catalog, true)),
     };
-    loaded.context(location.to_string())
+    let (mut catalog, has_end) = loaded.context(location.to_string())?;
+    archive::survey(archive, &mut catalog).context(location.to_string())?;
+    if !catalog.losses.is_empty() {
+        output::note(&format!("starling: {location}: {}", catalog.losses));
+    }
+    let has_latest = has_end && !catalog.is_latest_lost();
+    Ok((catalog, has_latest))
 }
 
 /// Verifies an archive; `None` if retention has deleted a part of it meanwhile.
-fn verify_once(
-    archive: &Archive,
-    scratch: &Scratch,
-) -> Result<Option<(Verified, Option<Millis>)>, Error> {
-    let (catalog, mut meter) = (Catalog::load(archive)?, Meter::start());
+fn verify_once(archive: &Archive, scratch: &Scratch) -> Result<Option<(Verified, Catalog)>, Error> {
+    let (mut catalog, mut meter) = (Catalog::load(archive)?, Meter::start());
+    archive::survey(archive, &mut catalog)?;
     let player = Player::new(archive.clone(), scratch.empty_store()?);
     let all = catalog.next - catalog.first();
     let verified = archive::verify((archive, &catalog), player, &mut |so_far| {
@@ -135,7 +139,7 @@ fn verify_once(
         {
             Ok(None)
         }
-        verified => Ok(Some((verified?, catalog.newest()))),
+        verified => Ok(Some((verified?, catalog))),
     }
 }
 
@@ -148,7 +152,7 @@ fn verify(location: &Location, scratch: &ScratchPlace) -> anyhow::Result<Exit> {
         }
     }
     let verified = verified.context("retention deletes objects before they are verified")?;
-    let (verified, newest) = match verified {
+    let (verified, catalog) = match verified {
         Err(error @ (Error::Bucket { .. } | Error::Store(_))) => {
             return Err(error).context(location.to_string());
         }
@@ -158,17 +162,25 @@ fn verify(location: &Location, scratch: &ScratchPlace) -> anyhow::Result<Exit> {
         }
         Ok(verified) => verified,
     };
-    let Some(newest) = newest else {
+    if !catalog.losses.is_empty() {
+        output::note(&format!("starling: {location}: {}", catalog.losses));
+    }
+    let Some(newest) = catalog.newest() else {
         output::note(&format!("starling: {location} has no moment that can be restored"));
         return Ok(Exit::Broken);
     };
+    let (verdict, exit) = match catalog.losses.is_empty() {
+        true => ("sound", Exit::Done),
+        false => ("what is left can be restored", Exit::Broken),
+    };
     output::line(format!(
-        "sound up to {}: {} base(s), {} operations, {} of the cluster's digests compared",
+        "{verdict} up to {}: {} base(s), {} operations, {} of the cluster's digests compared",
         dates::show(newest),
         verified.bases_count,
         verified.played.operations_count,
         verified.played.sums_count,
     ))
+    .map(|_| exit)
 }
 
 fn stop(node: &NodeAddress) -> anyhow::Result<Exit> {
@@ -176,10 +188,10 @@ fn stop(node: &NodeAddress) -> anyhow::Result<Exit> {
     let head = nodes::first_head(&seed)?;
     for (id, (_, address)) in &head.cluster.members {
         let endpoint = if *id == head.actor.node() { seed.clone() } else { seed.at(address)? };
-        let mut client = crate::client::Client::connect(&endpoint, Duration::from_secs(5));
-        let told = client.as_mut().map(|client| nodes::ask(client, &Request::Stop));
-        failed.extend((!told.is_ok_and(|answer| answer.is_ok())).then(|| id.0.to_string()));
+        let client = crate::client::Client::connect(&endpoint, Duration::from_secs(5));
+        let told = client.and_then(|mut client| nodes::ask(&mut client, &Request::Stop));
+        failed.extend(told.err().map(|error| format!("node {}: {error:#}", id.0)));
     }
-    ensure!(failed.is_empty(), "node {} did not answer: repeat this later", failed.join(" and "));
+    ensure!(failed.is_empty(), "not all nodes were told, so repeat this: {}", failed.join("; "));
     output::line("no node expects an archiver now")
 }

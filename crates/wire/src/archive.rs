@@ -12,7 +12,7 @@ use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct, put_slice, put
 use crate::control::HomeChoice;
 
 /// The byte before a request. It changes with any of the encodings here.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// A request of an archiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,8 +88,10 @@ pub struct Report {
     pub restorable: Option<Millis>,
     /// Where it serves the feed of changes.
     pub changes_url: Option<String>,
+    /// In words, the objects that the archive needs and lacks.
+    pub losses: Option<String>,
 }
-coded_struct!(Report { restorable, changes_url });
+coded_struct!(Report { restorable, changes_url, losses });
 
 /// A node's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]

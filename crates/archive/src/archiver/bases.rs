@@ -15,13 +15,14 @@ use super::source::{Seen, Task};
 use super::{Archiver, Notice};
 use crate::error::Error;
 use crate::mutation::Mutation;
-use crate::objects::base_name;
+use crate::names::base_name;
 use crate::records::{Base, BasePart, BaseState, Doubt, Record};
 
 /// The pause after an attempt at a base has failed, in the time of so many objects.
 const RETRY_INTERVALS_COUNT: u64 = 5;
 /// A log that outgrows its base brings the next base forward, to this part of the interval at most.
-const EARLIEST_PART: u64 = 144;
+/// Each base is an object for each shard, however little they hold.
+pub(crate) const EARLIEST_PART: u64 = 24;
 
 /// A request for a pinned checkpoint.
 #[derive(Debug)]
@@ -42,6 +43,7 @@ pub(super) struct Copy {
     shards: VecDeque<u16>,
     next_page: u64,
     next_part: u32,
+    part_counts: BTreeMap<u16, u32>,
     part: BasePart,
     /// A part that waits for the bucket, with its name.
     sealed: Option<(String, Vec<u8>)>,
@@ -80,7 +82,14 @@ impl Archiver {
         };
         let mut shards = those(&|shard| self.shards[usize::from(shard)].broken.is_some());
         if shards.is_empty() {
-            shards = those(&|shard| self.is_base_due(head, shard));
+            let catalog = &self.writer.catalog;
+            // One busy shard must not have all others copied again and again.
+            let sizes = catalog.shards.iter().map(|shard| shard.log_size);
+            let mean = sizes.fold(0, u64::saturating_add) / catalog.shards.len().max(1) as u64;
+            shards = those(&|shard| {
+                let log_size = if head.is_one_scope { mean } else { catalog.shard(shard).log_size };
+                self.is_base_due(head, shard, log_size)
+            });
         }
         let (source, is_any) =
             (self.sources.get_mut(&node).expect("it is there"), !shards.is_empty());
@@ -126,10 +135,13 @@ impl Archiver {
             return self.end_pin(node, Some(pin));
         }
         let time = head.time.dated(self.floor(shards).max(head.time.date));
-        let (id, log, state) = (catalog.next_base(), catalog.next, BaseState::Copying);
-        let base =
-            Base { id, log, time, shards: shards.iter().map(|it| (*it, None)).collect(), state };
-        self.begin_copy((node, pin), base, BTreeMap::new(), "it is due");
+        let base = Base::begin(catalog, time, shards.iter().map(|it| (*it, None)).collect());
+        let is_cut_off = |shard: &u16| {
+            let last = catalog.bases_of(*shard).rfind(|base| base.is_complete());
+            last.is_some_and(|base| catalog.losses.cuts_off(base))
+        };
+        let why = if shards.iter().any(is_cut_off) { "objects are lost" } else { "it is due" };
+        self.begin_copy((node, pin), base, BTreeMap::new(), why);
     }
 
     /// Ends a pin that is of no use, and pauses before the next.
@@ -165,7 +177,8 @@ impl Archiver {
             (copy.sealed, copy.next_part) = (Some((name, sealed)), copy.next_part + 1);
         }
         if is_last {
-            copy.shards.pop_front();
+            let shard = copy.shards.pop_front().filter(|_| copy.next_part > 1);
+            copy.part_counts.extend(shard.zip(Some(copy.next_part)));
             (copy.next_page, copy.next_part) = (0, 0);
         }
     }
@@ -182,7 +195,7 @@ impl Archiver {
             }
             if let Some(copy) = source.copy.take_if(|copy| copy.shards.is_empty()) {
                 source.pins_to_end.push(copy.pin);
-                self.end_base(copy.id, BaseState::Complete(copy.size));
+                self.end_base(copy.id, BaseState::Complete(copy.size), copy.part_counts);
             }
         }
         Ok(())
@@ -191,13 +204,13 @@ impl Archiver {
     pub(super) fn abandon_copy(&mut self, node: NodeId) {
         if let Some(copy) = self.sources.get_mut(&node).and_then(|source| source.copy.take()) {
             self.end_pin(node, Some(copy.pin));
-            self.end_base(copy.id, BaseState::Abandoned);
+            self.end_base(copy.id, BaseState::Abandoned, BTreeMap::new());
         }
     }
 
-    pub(super) fn end_base(&mut self, id: u64, state: BaseState) {
+    pub(super) fn end_base(&mut self, id: u64, state: BaseState, part_counts: BTreeMap<u16, u32>) {
         self.notices.push(Notice::BaseEnded(id, state));
-        self.writer.push(Record::Copied { id, state });
+        self.writer.push(Record::Copied { id, state, part_counts });
     }
 
     /// Takes a checkpoint in place of all that the archive has of some shards.
@@ -216,9 +229,7 @@ impl Archiver {
             true => (*shard, Some(head.time.date)),
             false => (*shard, Some(catalog.shard(*shard).through)),
         };
-        let (id, log, state) = (catalog.next_base(), catalog.next, BaseState::Copying);
-        let base =
-            Base { id, log, time: head.time, shards: shards.iter().map(ended).collect(), state };
+        let base = Base::begin(catalog, head.time, shards.iter().map(ended).collect());
         let clocks = shards.iter().map(|shard| (*shard, head.shards[shard].clock.clone()));
         self.begin_copy((node, pin), base, clocks.collect(), why);
         shards.iter().for_each(|shard| self.shards[usize::from(*shard)] = Default::default());
@@ -243,6 +254,7 @@ impl Archiver {
             shards: base.shards.keys().copied().collect(),
             next_page: 0,
             next_part: 0,
+            part_counts: BTreeMap::new(),
             part: BasePart::default(),
             sealed: None,
             size: 0,
@@ -251,18 +263,19 @@ impl Archiver {
         self.writer.push(Record::Base { base, clocks });
     }
 
-    fn is_base_due(&self, head: &Seen, shard: u16) -> bool {
+    fn is_base_due(&self, head: &Seen, shard: u16, log_size: u64) -> bool {
         let (catalog, interval_ms) = (&self.writer.catalog, self.options.base_interval_ms);
         for base in catalog.bases_of(shard).rev() {
             let size = match base.state {
                 BaseState::Copying => return false,
                 BaseState::Abandoned if base.breaks(shard) => break,
                 BaseState::Abandoned => continue,
+                BaseState::Complete(_) if catalog.losses.cuts_off(base) => break,
                 BaseState::Complete(size) => size / base.shards.len() as u64,
             };
             let (age_ms, progress) =
                 (head.time.date.minus(base.time.date.0).0, catalog.shard(shard));
-            let is_outgrown = progress.log_size > size.max(self.options.object_size as u64);
+            let is_outgrown = log_size > size.max(self.options.object_size as u64);
             return progress.doubt.is_none()
                 && (age_ms >= interval_ms || is_outgrown && age_ms >= interval_ms / EARLIEST_PART);
         }

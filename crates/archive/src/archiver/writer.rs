@@ -1,7 +1,7 @@
 //! Writes the archive's log: records gather, and leave as one object after another.
 //!
-//! Invariant: an object is created only if there is none of its number, so two archivers cannot
-//! fork an archive. After a failure the same bytes are sent again.
+//! Invariant: an object is created only if there is none of its number, single or merged, so two
+//! archivers cannot fork an archive. After a failure the same bytes are sent again.
 
 use causality::{Instant, Millis};
 
@@ -10,7 +10,8 @@ use crate::bucket::Creation;
 use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::mutation::Mutation;
-use crate::objects::{Archive, LATEST, log_name};
+use crate::names::{LATEST, Series, log_name};
+use crate::objects::Archive;
 use crate::records::{BaseState, Latest, LogObject, Record};
 
 /// A catalog is saved after so many objects, or the bytes of so many full ones.
@@ -81,6 +82,13 @@ impl Writer {
             }
             Record::Base { .. } | Record::Copied { .. } | Record::Pruned(_) => {
                 self.is_urgent = true;
+            }
+            // The nodes must hear of it even if the bucket takes nothing more.
+            Record::Lost(_) => {
+                self.is_urgent = true;
+                let left = self.catalog.newest();
+                self.newest = self.newest.min(left);
+                self.sealed.iter_mut().for_each(|it| it.newest = it.newest.min(left));
             }
             _ => {}
         }
@@ -156,6 +164,12 @@ impl Writer {
             self.archive.put(&name, bytes)?;
         } else if self.archive.create(&name, bytes)? == Creation::Exists {
             return Err(Error::Overtaken(name));
+        }
+        // Merging frees the name. Readers take the merged object, so this one has done no harm.
+        match self.archive.find_merged(Series::Log, *number) {
+            Ok(Some(_)) => return Err(Error::Overtaken(name)),
+            Ok(None) | Err(Error::Damaged { .. }) => {}
+            Err(error) => return Err(error),
         }
         let sealed = self.sealed.take().expect("it was just sent");
         (self.newest, self.sweep) = (sealed.newest, sealed.sweep.or(self.sweep.take()));

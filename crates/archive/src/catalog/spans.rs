@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use causality::Millis;
 
 use super::Catalog;
+use super::losses::Losses;
 
 /// What a restore to a moment gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,18 +70,32 @@ impl Catalog {
         self.spans().iter().rfind(|span| span.quality == Quality::Whole).map(|span| span.until)
     }
 
+    /// Returns whether the last moment that was archived can no longer be restored.
+    #[must_use]
+    pub fn is_latest_lost(&self) -> bool {
+        let end = |catalog: &Self| catalog.spans().pop().map(|span| span.until);
+        !self.losses.is_empty()
+            && end(self) != end(&Self { losses: Losses::default(), ..self.clone() })
+    }
+
     /// The first and last dates of each unbroken stretch of a shard's log after a complete base.
     fn windows(&self, shard: u16) -> Vec<(Millis, Millis)> {
         let (mut windows, mut from) = (Vec::new(), None);
+        let mut holes = self.losses.holes.iter().peekable();
         for base in self.bases_of(shard) {
+            while let Some(hole) = holes.next_if(|hole| hole.first <= base.log) {
+                windows.extend(from.take().zip(Some(hole.through)));
+            }
             if let Some(ended) = base.shards[&shard] {
                 windows.extend(from.take().zip(Some(ended)));
                 // If time has gone back, the dates that come twice mean the second time.
                 windows.iter_mut().for_each(|it| it.1 = it.1.min(base.time.date.minus(1)));
             }
-            from = from.or(base.is_complete().then_some(base.time.date));
+            let is_usable = base.is_complete() && !self.losses.has_base(base);
+            from = from.or(is_usable.then_some(base.time.date));
         }
-        windows.extend(from.zip(Some(self.shard(shard).through)));
+        let through = holes.next().map_or(self.shard(shard).through, |hole| hole.through);
+        windows.extend(from.zip(Some(through)));
         windows.retain(|(from, until)| from <= until);
         windows
     }

@@ -6,7 +6,9 @@ use std::str::FromStr;
 use super::change::{Change, ChangesPart};
 use crate::catalog::Catalog;
 use crate::error::Error;
-use crate::objects::{Archive, CHANGES, changes_name, number_in};
+use crate::names::{Object, Series, changes_name};
+use crate::objects::Archive;
+use crate::series::SeriesReader;
 
 /// The end of the feed is first looked for among so many of the last objects.
 const RECENT_COUNT: u64 = 256;
@@ -25,6 +27,7 @@ pub struct Position {
 #[derive(Debug)]
 pub struct ChangeReader {
     archive: Archive,
+    parts: SeriesReader,
     position: Position,
     /// The next part of the position's object, and how many changes the parts before it have.
     part: u32,
@@ -45,18 +48,18 @@ impl Position {
     /// # Errors
     /// As [`Self::newest`]; or a later object is missing.
     pub fn oldest(archive: &Archive) -> Result<Self, Error> {
-        let names = archive.list(CHANGES, "")?;
-        let firsts =
-            names.iter().filter_map(|it| number_in(it).filter(|at| *it == changes_name(*at, 0)));
-        let firsts: Vec<u64> = firsts.collect();
-        let Some([last, next]) = firsts.array_windows().rfind(|[one, next]| one + 1 != *next)
-        else {
-            return Self::before(archive, firsts.first().copied());
+        let Some(end) = end_of_feed(archive)? else { return Err(Error::NoFeed) };
+        let mut listing = archive.list_series(Series::Changes)?;
+        listing.single.retain(|it| it.name == changes_name(it.numbers.start, 0));
+        let mut runs = listing.runs();
+        runs.retain(|run| run.start <= end);
+        let [.., before, last] = &runs[..] else {
+            return Self::before(archive, runs.first().map(|run| run.start));
         };
-        // A feed leaves objects out only if retention has overtaken it.
-        match Catalog::load(archive)?.first_playable().is_some_and(|first| first <= last + 1) {
-            true => Err(Error::Missing(changes_name(last + 1, 0))),
-            false => Self::before(archive, Some(*next)),
+        // A feed leaves objects out only if retention has overtaken it, or the log has lost some.
+        match Catalog::load(archive)?.first_playable().is_some_and(|first| first <= before.end) {
+            true => Err(Error::Missing(changes_name(before.end, 0))),
+            false => Self::before(archive, Some(last.start)),
         }
     }
 
@@ -86,7 +89,8 @@ impl ChangeReader {
         if position.archive != archive.id() {
             return Err(Error::Gone(format!("{position} is a position in another archive")));
         }
-        Ok(Self { archive, position, part: 0, passed_count: 0 })
+        let parts = SeriesReader::new(Series::Changes);
+        Ok(Self { archive, parts, position, part: 0, passed_count: 0 })
     }
 
     /// Returns where it is.
@@ -102,7 +106,8 @@ impl ChangeReader {
     /// The object cannot be read.
     pub fn read(&mut self) -> Result<Option<Vec<(Position, Change)>>, Error> {
         let name = changes_name(self.position.number, self.part);
-        let Some(ChangesPart { changes, is_last }) = self.archive.find(&name)? else {
+        let found = self.parts.find(&self.archive, self.position.number, &name)?;
+        let Some(ChangesPart { changes, is_last }) = found else {
             return Ok(None);
         };
         let (from, mut read) = (self.position, Vec::new());
@@ -132,7 +137,9 @@ impl ChangeReader {
         if end.is_some_and(|end| number > end) {
             return Err(Error::Gone(format!("the feed has not reached {}", self.position)));
         }
-        match Some(number) == end || self.archive.find::<ChangesPart>(&name)?.is_some() {
+        let find =
+            || SeriesReader::new(Series::Changes).find::<ChangesPart>(&self.archive, number, &name);
+        match Some(number) == end || find()?.is_some() {
             true => Ok(()),
             false => Err(Error::Gone(format!(
                 "the changes after {} are gone: {name} is missing",
@@ -143,16 +150,29 @@ impl ChangeReader {
 }
 
 /// Returns the first object of the log whose changes are not all written.
-pub(super) fn end_of_feed(archive: &Archive) -> Result<Option<u64>, Error> {
+pub(crate) fn end_of_feed(archive: &Archive) -> Result<Option<u64>, Error> {
     let recent = archive.latest()?.and_then(|it| it.next.checked_sub(RECENT_COUNT));
-    let mut names =
-        archive.list(CHANGES, &recent.map(|it| changes_name(it, 0)).unwrap_or_default())?;
-    if names.is_empty() && recent.is_some() {
-        names = archive.list(CHANGES, "")?;
+    for after in recent.map(|it| changes_name(it, 0)).into_iter().chain([String::new()]) {
+        let listed = archive.list(Series::Changes.folder(), &after)?;
+        for Object { name, numbers, .. } in listed.into_iter().rev() {
+            // A stray or damaged object must not stop the feed.
+            match SeriesReader::new(Series::Changes).find(archive, numbers.start, &name) {
+                Ok(Some(ChangesPart { is_last, .. })) => {
+                    return Ok(Some(if is_last { numbers.end } else { numbers.start }));
+                }
+                Ok(None) | Err(Error::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
     }
-    let Some(name) = names.pop() else { return Ok(None) };
-    let is_whole = archive.get::<ChangesPart>(&name)?.is_last;
-    Ok(number_in(&name).map(|number| number + u64::from(is_whole)))
+    for Object { name, numbers, .. } in
+        archive.list(Series::Changes.merged_folder(), "")?.iter().rev()
+    {
+        if archive.fetch(name)?.is_some_and(|sealed| archive.check(name, sealed).is_ok()) {
+            return Ok(Some(numbers.end));
+        }
+    }
+    Ok(None)
 }
 
 impl fmt::Display for Position {

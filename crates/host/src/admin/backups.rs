@@ -15,8 +15,12 @@ use state::FILE;
 
 /// How often the file is brought up to date.
 const SAVE_INTERVAL_MS: u64 = 60_000;
-/// How long history is kept for an archiver that runs once, and a feed's address is handed out.
+/// How long history is kept for an archiver that runs once, and what an archiver has said holds.
 const LEASE_MS: u64 = 30_000;
+/// The most characters of an archiver that go into the list of problems.
+const LOSSES_SIZE_MAX: usize = 200;
+/// Losses outlast reports without any for this long: those may be of a second archive.
+const LOSSES_HELD_MS: u64 = 3_000;
 
 /// Whether the bytes of a request end the backups.
 pub(crate) fn is_stop(bytes: &[u8]) -> bool {
@@ -40,6 +44,7 @@ impl Shared {
                 backups.restorable.set(None);
                 backups.saved.set(None);
                 backups.asked_at.set(None);
+                backups.losses.take();
             }
             _ => {}
         }
@@ -66,6 +71,12 @@ impl Shared {
     /// How old the newest date that can be restored is; `None` if no archiver is expected.
     pub(crate) fn backup_age_ms(&self) -> Option<u64> {
         Some(self.now().date.minus(self.backups.restorable.get()?.0).0)
+    }
+
+    /// What the archive has lost. A node that the archiver no longer reaches leaves it to others.
+    pub(crate) fn backup_losses(&self) -> Option<String> {
+        let (at, losses) = self.backups.losses.borrow().clone()?;
+        (self.platform.now().since(at) < LEASE_MS).then_some(losses)
     }
 
     /// Where an archiver serves the feed of changes.
@@ -95,16 +106,22 @@ impl Shared {
         }
     }
 
-    fn note_report(&self, Report { restorable, changes_url }: &Report) {
+    fn note_report(&self, Report { restorable, changes_url, losses }: &Report) {
         let backups = &self.backups;
         let date = restorable.or(backups.restorable.get()).unwrap_or_else(|| self.now().date);
         backups.restorable.set(Some(date));
         backups.is_archive_empty.set(restorable.is_none());
+        let now = self.platform.now();
+        if let Some(text) = losses {
+            let printable = text.chars().filter(|it| !it.is_control());
+            backups.losses.replace(Some((now, printable.take(LOSSES_SIZE_MAX).collect())));
+        }
+        backups.losses.borrow_mut().take_if(|(at, _)| now.since(*at) >= LOSSES_HELD_MS);
         // It goes into a header.
         if let Some(url) =
             changes_url.clone().filter(|it| it.bytes().all(|it| it.is_ascii_graphic()))
         {
-            backups.changes_url.replace(Some((self.platform.now(), url)));
+            backups.changes_url.replace(Some((now, url)));
         }
         if backups.saved.get().is_none_or(|saved| saved.0.abs_diff(date.0) >= SAVE_INTERVAL_MS) {
             backups.saved.set(Some(date));

@@ -46,6 +46,7 @@ impl Shared {
             waiting_count: status.waiting_count,
             clock: Some(node.clock_status().agreement),
             backup_age_ms: self.cluster_backup_age_ms(),
+            backup_losses: self.backup_losses(),
             certificate_left_ms: self
                 .peers
                 .certificate_expiry()

@@ -114,6 +114,10 @@ kinds! {
     DISK_FILLING "disk-filling" Warning 0
         "None yet. Writes are refused when it is nearly full."
         "Free or add space.";
+    BACKUP_DAMAGED "backup-damaged" Warning 0
+        "Some moments may not be restorable. The archiver takes a new base if the present needs it."
+        "Find what deletes or changes objects, and put them back if you can. \
+         `starling backup list` shows what is left.";
     BACKUP_LATE "backup-late" Warning 0
         "Later writes cannot be restored from the backup."
         "Read the archiver's log. If it is not meant to run, `starling backup stop` ends this.";

@@ -56,6 +56,7 @@ pub(super) struct Facts {
     pub(super) waiting_count: usize,
     pub(super) clock: Option<ClockAgreement>,
     pub(super) backup_age_ms: Option<u64>,
+    pub(super) backup_losses: Option<String>,
     pub(super) certificate_left_ms: Option<u64>,
     /// What a change of members or settings is about, and for how long it has made no progress.
     pub(super) change: Option<(String, u64)>,
@@ -301,6 +302,10 @@ impl Found<'_> {
 
     fn upkeep(&mut self) {
         let me = self.0.me;
+        if let Some(losses) = &self.0.backup_losses {
+            let what = format!("In the archive, {losses}");
+            self.add(kinds::BACKUP_DAMAGED, String::new(), Vec::new(), what);
+        }
         if let Some(ms) = self.0.backup_age_ms.filter(|ms| *ms > BACKUP_AGE_MS) {
             let what = format!("The newest moment that can be restored is {} old", span(ms));
             self.add(kinds::BACKUP_LATE, String::new(), Vec::new(), what);

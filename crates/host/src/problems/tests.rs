@@ -121,6 +121,7 @@ fn each_threshold_has_two_sides() {
     let harmful = Facts {
         disk_lasts_ms: Some(day - 1),
         backup_age_ms: Some(300_001),
+        backup_losses: Some("the object log/7 is missing".into()),
         certificate_left_ms: Some(13 * day),
         change: Some(("The joining of node 7".into(), 60_000)),
         clock: Some(ClockAgreement::Wrong { ahead_ms: -3_000 }),
@@ -137,6 +138,7 @@ fn each_threshold_has_two_sides() {
             "change-stalled: The joining of node 7 stands still",
             "calls-piling: 10001 commands at node 1 wait for other owners",
             "disk-filling: The disk of node 1 will be nearly full in 23 h",
+            "backup-damaged: In the archive, the object log/7 is missing",
             "backup-late: The newest moment that can be restored is 5 min old",
             "certificate-ending: The certificate of node 1 ends in 13 days",
             "clock-wrong: The clock of node 1 is 3 s behind most others",

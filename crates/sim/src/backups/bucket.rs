@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use archive::{Bucket, BucketError, Creation, MemoryBucket};
+use archive::{Bucket, BucketError, Creation, Listed, MemoryBucket};
 use fastrand::Rng;
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Bucket for FlakyBucket {
         names.chunks(3).try_for_each(|some| self.call(|| self.sound.delete(some)))
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, BucketError> {
         self.call(|| self.sound.list(folder, after))
     }
 }

@@ -5,6 +5,7 @@
 //! - has the rows of its clock, by the cluster's own digests.
 //!
 //! When the faults have ended the archive reaches the cluster's state, and the feed folds to it.
+//! If objects were lost, it has found them all by then, and lists only what it can restore.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -130,11 +131,7 @@ impl Backups {
 
     fn check_end(&mut self, world: &World<'_>, archive: &Archive) -> Result<(), String> {
         let catalog = Catalog::load(archive).map_err(text)?;
-        let mut player = Player::new(archive.clone(), empty_store().map_err(text)?);
-        if has_lost_rows(world) {
-            player.ignore_digests();
-        }
-        archive::verify((archive, &catalog), player, &mut |_| {}).map_err(text)?;
+        verify(world, archive, &catalog)?;
         let spans = catalog.spans();
         let whole = spans.iter().filter(|span| span.quality == Quality::Whole);
         let mut dates: Vec<Millis> = whole.clone().flat_map(|it| [it.from, it.until]).collect();
@@ -171,7 +168,8 @@ impl Backups {
     /// Checks that nothing is missing or too much without a fault that explains it.
     fn check_history(&self, world: &World<'_>, catalog: &Catalog) -> Result<(), String> {
         let (setup, spans) = (world.setup, catalog.spans());
-        if world.data_loss_count > 0 || setup.has_changes() || has_lost_rows(world) {
+        let has_lost = world.data_loss_count > 0 || self.keeping.has_lost;
+        if has_lost || setup.has_changes() || has_lost_rows(world) {
             return Ok(());
         }
         for (shard, archived) in &self.seen.archived {
@@ -229,8 +227,10 @@ impl Backups {
         };
         let before = read_all().map_err(text)?;
         let playable = from.object().max(catalog.first_playable().unwrap_or(1) - 1);
-        let kept = format!("changes/{playable:012}~");
-        self.bucket.sound.objects().retain(|it, _| !it.starts_with("changes/") || *it < kept);
+        for folder in ["changes/", "changes-merged/"] {
+            let kept = format!("{folder}{playable:012}~");
+            self.bucket.sound.objects().retain(|it, _| !it.starts_with(folder) || *it < kept);
+        }
         run_feed().map_err(text)?;
         let after = read_all().map_err(text)?;
         match before.iter().zip(&after).find(|(one, other)| one != other) {
@@ -251,7 +251,12 @@ impl World<'_> {
         let (mut reason, end) = (Some(String::new()), self.now.plus(CATCH_UP_MS));
         while reason.is_some() && self.now < end && self.violation.is_none() {
             self.run_for(1_000);
-            reason = self.with_archive(|_, world, archive| lag_of(world, archive)).err();
+            reason = self
+                .with_archive(|backups, world, archive| {
+                    lag_of(world, archive)?;
+                    if backups.keeping.has_lost { has_found_all(world, archive) } else { Ok(()) }
+                })
+                .err();
         }
         let is_led = |shard| self.processes().any(|node| node.has_lease(shard));
         let checked = match reason {
@@ -300,6 +305,20 @@ fn lag_of(world: &World<'_>, archive: &Archive) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn has_found_all(world: &World<'_>, archive: &Archive) -> Result<(), String> {
+    let catalog = Catalog::load(archive).map_err(text)?;
+    catalog.first_playable().ok_or("no base has come after the losses")?;
+    verify(world, archive, &catalog)
+}
+
+fn verify(world: &World<'_>, archive: &Archive, catalog: &Catalog) -> Result<(), String> {
+    let mut player = Player::new(archive.clone(), empty_store().map_err(text)?);
+    if has_lost_rows(world) {
+        player.ignore_digests();
+    }
+    archive::verify((archive, catalog), player, &mut |_| {}).map(drop).map_err(text)
 }
 
 fn restore(archive: &Archive, catalog: &Catalog, date: Millis) -> Result<Clocks, String> {

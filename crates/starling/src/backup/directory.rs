@@ -2,12 +2,12 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::Once;
+use std::sync::{Once, OnceLock};
 use std::time::Duration;
 
-use archive::{Bucket, BucketError, Creation};
+use archive::{Bucket, BucketError, Creation, LABELS, Listed};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 const DRAFTS: &str = "drafts";
@@ -17,12 +17,26 @@ const DRAFT_AGE_MAX: Duration = Duration::from_secs(3_600);
 #[derive(Debug)]
 pub(super) struct Directory {
     root: PathBuf,
+    /// The file system on which the directory was first seen.
+    device: OnceLock<u64>,
     tidied: Once,
 }
 
 impl Directory {
     pub(super) fn new(root: &str) -> Self {
-        Self { root: root.into(), tidied: Once::new() }
+        let device = fs::metadata(root).map_or_else(|_| OnceLock::new(), |it| it.dev().into());
+        Self { root: root.into(), device, tidied: Once::new() }
+    }
+
+    /// Makes the directory, but not on the disk below a mount that is gone.
+    fn make_root(&self) -> io::Result<()> {
+        let root = std::path::absolute(&self.root)?;
+        let nearest = root.ancestors().find_map(|path| fs::metadata(path).ok());
+        let device = nearest.ok_or(ErrorKind::NotFound)?.dev();
+        if *self.device.get_or_init(|| device) != device {
+            return Err(io::Error::other("its file system is no longer mounted"));
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.root)
     }
 
     fn write(
@@ -33,9 +47,9 @@ impl Directory {
     ) -> io::Result<()> {
         let (path, drafts) = (self.root.join(name), self.root.join(DRAFTS));
         let folder = path.parent().unwrap_or(&self.root);
-        // Only an archive's first object makes the directory: a mount that is gone is an error.
-        if name == "archive" {
-            DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
+        // No other object could be read without a label.
+        if LABELS.contains(&name) {
+            self.make_root()?;
         }
         for needed in [&drafts, folder].into_iter().filter(|needed| !needed.is_dir()) {
             DirBuilder::new()
@@ -88,15 +102,20 @@ impl Bucket for Directory {
         Ok(names.iter().try_for_each(remove)?)
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, BucketError> {
         let entries = fs::read_dir(self.root.join(folder)).map(Some);
-        let mut names = Vec::new();
+        let mut objects = Vec::new();
         for entry in entries.or_else(unless(ErrorKind::NotFound))?.into_iter().flatten() {
-            let name = format!("{folder}/{}", entry?.file_name().to_string_lossy());
-            names.extend(Some(name).filter(|name| name.as_str() > after));
+            let entry = entry?;
+            let name = format!("{folder}/{}", entry.file_name().to_string_lossy());
+            if name.as_str() > after {
+                let file = entry.metadata().map(Some).or_else(unless(ErrorKind::NotFound))?;
+                let file = file.filter(|file| !file.is_dir());
+                objects.extend(file.map(|file| Listed { name, size: file.len() }));
+            }
         }
-        names.sort_unstable();
-        Ok(names)
+        objects.sort_unstable();
+        Ok(objects)
     }
 }
 
@@ -127,19 +146,22 @@ mod tests {
         let directory = Directory::new(root.path().join("new/archive").to_str().unwrap());
         for bucket in [&directory as &dyn Bucket, &MemoryBucket::default()] {
             assert_eq!(bucket.get("archive").unwrap(), None);
-            assert_eq!(bucket.list("log", "").unwrap(), [""; 0]);
+            let listed = |name: &str| Listed { name: name.into(), size: 5 };
+            assert_eq!(bucket.list("log", "").unwrap(), []);
             for name in ["archive", "log/2", "log/1", "log/3", "base/1"] {
                 assert_eq!(bucket.create(name, b"first").unwrap(), Creation::Created);
                 assert_eq!(bucket.create(name, b"second").unwrap(), Creation::Exists);
             }
             bucket.put("log/3", b"third").unwrap();
             bucket.delete(&["log/2".into(), "log/9".into()]).unwrap();
-            assert_eq!(bucket.list("log", "").unwrap(), ["log/1", "log/3"]);
-            assert_eq!(bucket.list("log", "log/1").unwrap(), ["log/3"]);
+            assert_eq!(bucket.list("log", "").unwrap(), ["log/1", "log/3"].map(listed));
+            assert_eq!(bucket.list("log", "log/1").unwrap(), [listed("log/3")]);
             let read = ["log/1", "log/3"].map(|name| bucket.get(name).unwrap().unwrap());
             assert_eq!(read, [b"first", b"third"]);
         }
         fs::remove_dir_all(root.path().join("new")).unwrap();
-        assert!(directory.put("log/4", b"").is_err(), "it is not made again");
+        assert!(directory.put("log/4", b"").is_err(), "only a label makes it again");
+        let unmounted = Directory { device: u64::MAX.into(), ..directory };
+        assert!(unmounted.put("archive", b"").unwrap_err().to_string().contains("mounted"));
     }
 }

@@ -1,6 +1,6 @@
 //! `starling backup list`: what an archive can restore.
 
-use archive::{Base, BaseState, Quality, Span};
+use archive::{Base, BaseState, Losses, Quality, Span};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ impl List {
         let (catalog, is_sound) = super::load_catalog(&self.location, &self.location.open()?)?;
         let spans: Vec<Value> = catalog.spans().iter().map(describe_span).collect();
         let bases = catalog.bases.iter().filter(|base| base.state != BaseState::Abandoned);
-        let bases: Vec<Value> = bases.map(describe_base).collect();
+        let bases: Vec<Value> = bases.map(|base| describe_base(base, &catalog.losses)).collect();
         let exit = match catalog.newest() {
             _ if !is_sound => Exit::Broken,
             Some(_) => Exit::Done,
@@ -63,8 +63,9 @@ fn describe_span(span: &Span) -> Value {
     json!({ "from": from, "until": until, "moments": quality_name(span.quality) })
 }
 
-fn describe_base(base: &Base) -> Value {
+fn describe_base(base: &Base, losses: &Losses) -> Value {
     let size = match base.state {
+        BaseState::Complete(_) if losses.has_base(base) => "lost".into(),
         BaseState::Complete(size) => meter::size(size),
         BaseState::Copying | BaseState::Abandoned => "unfinished".into(),
     };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Bucket, BucketError, Creation};
+use archive::{Bucket, BucketError, Creation, Listed};
 
 use super::log;
 use crate::clock;
@@ -55,7 +55,7 @@ impl Bucket for Patient {
         self.0.delete(names)
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, BucketError> {
         Ok(Self::insist(folder, || self.0.list(folder, after)))
     }
 }

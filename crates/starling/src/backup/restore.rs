@@ -144,6 +144,14 @@ impl Source {
                     format!("restoring: {at}, {}", meter::transfer((0, played.size), None, took))
                 });
             });
+        drop(meter);
+        if let [first, ..] = player.fallbacks() {
+            output::note(&format!(
+                "starling: {}: {first}; {} shard(s) come from an older base and the log since",
+                self.location,
+                player.fallbacks().len(),
+            ));
+        }
         played.with_context(|| format!("{}: nothing was restored", self.location))?;
         Ok(player)
     }

@@ -6,12 +6,13 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use archive::{Archive, Archiver, Catalog, Error, Options, Quality};
+use archive::{Archive, Archiver, Catalog, Error, Keeper, Options, Quality};
 use causality::{Instant, Millis};
 use clap::Args;
 use server::config::{Size, Span};
 use wire::archive::Cluster;
 
+use super::keeping::KeepingOptions;
 use super::location::Location;
 use super::nodes::{Nodes, first_head};
 use super::patient::Patient;
@@ -43,6 +44,8 @@ pub(super) struct Run {
     /// How often the log is written [default: 1s, and 200ms in a directory]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     interval: Option<u64>,
+    #[command(flatten)]
+    keeping: KeepingOptions,
     /// Stop when this process is no longer the parent
     #[arg(long, value_name = "PID", hide = true)]
     parent: Option<u32>,
@@ -103,26 +106,36 @@ impl Run {
         let is_stopped = watch_signals(self.parent)?;
         let mut driver = self.common.start(options.clone())?;
         let feed = listening.map(|it| it.serve(location, Arc::new(Patient(location.bucket()?))));
-        let (feed, sweeper) = (feed.transpose()?, sweeper(driver.archive.clone()));
+        let (feed, mut sweeps) = (feed.transpose()?, sweeper(driver.archive.clone()));
         log(&format!("archiving into {location}"));
         let (mut logged_at, mut was_restorable) = (None, false);
+        let mut keeping = self.keeping.start(location, &driver.archive, &driver.archiver);
         while !is_stopped.load(Ordering::Relaxed) {
-            match driver.turn(&mut log) {
+            match keeping.turn(&mut driver.archiver).and_then(|()| driver.turn(&mut log)) {
                 Ok(()) if driver.failing.is_none() && logged_at.take().is_some() => {
                     log("the bucket works again");
                 }
                 Ok(()) => {}
                 Err(error @ Error::Overtaken(_)) => {
                     log(&format!("{error}: standing by"));
+                    drop(keeping);
                     stand_by(&driver.archive, &is_stopped);
                     if is_stopped.load(Ordering::Relaxed) {
                         return Ok(Exit::Done);
                     }
+                    let id = driver.archive.id();
                     driver = self.common.start(options.clone())?;
+                    ensure!(
+                        feed.is_none() || driver.archive.id() == id,
+                        "{location} holds a new archive: start again to serve its feed"
+                    );
+                    sweeps = sweeper(driver.archive.clone());
+                    keeping = self.keeping.start(location, &driver.archive, &driver.archiver);
                 }
                 Err(error) if logged_at.is_none_or(|at| driver.now().since(at) >= REMINDER_MS) => {
                     log(&format!("{location}: {error}; trying again"));
                     logged_at = Some(driver.now());
+                    keeping.hurry();
                 }
                 Err(_) => {}
             }
@@ -130,7 +143,7 @@ impl Run {
                 was_restorable = true;
                 output::line(format!("ready: {location} can be restored up to now"))?;
             }
-            driver.archiver.take_sweep().into_iter().for_each(|catalog| _ = sweeper.send(catalog));
+            driver.archiver.take_sweep().into_iter().for_each(|catalog| _ = sweeps.send(catalog));
             feed.iter().for_each(|feed| driver.tell(feed));
         }
         driver.catch_up();
@@ -202,6 +215,10 @@ impl Common {
         driver.finish().context(location.to_string())?;
         let catalog = &Catalog::load(&driver.archive).context(location.to_string())?;
         archive::sweep(&driver.archive, catalog).context(location.to_string())?;
+        merge_all(&driver.archive, catalog).context(location.to_string())?;
+        if !catalog.losses.is_empty() {
+            output::note(&format!("starling: {location}: {}", catalog.losses));
+        }
         let last = catalog.spans().pop().context("nothing was archived")?;
         let why = notices.into_iter().rfind(|notice| notice.contains("doubtful"));
         let date = driver.archiver.newest().filter(|_| driver.is_restorable());
@@ -213,7 +230,7 @@ impl Common {
         let (archive, catalog, cluster, seed_node, date) = match first_head(&seed) {
             Ok(head) => {
                 let archive = self.location.open_or_create(&head.cluster)?;
-                let catalog = Catalog::load(&archive).context(self.location.to_string())?;
+                let catalog = Catalog::resume(&archive).context(self.location.to_string())?;
                 ensure!(
                     self.force || !catalog.is_stranger(&head),
                     "{}: the cluster has the name of the archived one, but none of its writes. \
@@ -228,7 +245,7 @@ impl Common {
                 if options.is_continuous && error.downcast_ref::<std::io::Error>().is_some() =>
             {
                 let archive = self.location.open().map_err(|_| error)?;
-                let catalog = Catalog::load(&archive).context(self.location.to_string())?;
+                let catalog = Catalog::resume(&archive).context(self.location.to_string())?;
                 let cluster = catalog.cluster.clone();
                 let is_seed = |(_, (_, address)): &(_, &(String, String))| *address == seed.address;
                 let seed_node = cluster.members.iter().find(is_seed).map(|(node, _)| *node);
@@ -338,6 +355,14 @@ fn stand_by(archive: &Archive, is_stopped: &AtomicBool) {
         still_ms = if state.is_some() && state == last { still_ms + 2 * RETRY_MS } else { 0 };
         last = state;
     }
+}
+
+/// Mends the labels and merges, for an archiver that runs once.
+fn merge_all(archive: &Archive, catalog: &Catalog) -> Result<(), Error> {
+    let mut keeper = Keeper::new(archive.clone(), catalog, Keeper::MERGED_COUNT);
+    keeper.inspect(catalog)?;
+    while keeper.merge_next()? {}
+    Ok(())
 }
 
 /// Starts the thread that deletes what retention has given up.

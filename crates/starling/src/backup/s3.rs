@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Bucket, BucketError, Creation};
+use archive::{Bucket, BucketError, Creation, Listed};
 use futures_lite::{StreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
@@ -75,16 +75,19 @@ impl Bucket for S3 {
         self.runtime.block_on(failure).map_or(Ok(()), |error| Err(explain(&error)))
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>, BucketError> {
         let offset = self.path(if after.is_empty() { folder } else { after });
         let listed = self.store.list_with_offset(Some(&self.path(folder)), &offset);
-        let names = listed.map(|one| {
-            one.map(|it| format!("{folder}/{}", it.location.filename().unwrap_or_default()))
+        let found: Vec<object_store::ObjectMeta> =
+            self.runtime.block_on(listed.try_collect()).map_err(|it| explain(&it))?;
+        // The store also lists what lies in folders below.
+        let inside = found.into_iter().filter_map(|one| {
+            let name = format!("{folder}/{}", one.location.filename()?);
+            (self.path(&name) == one.location).then_some(Listed { name, size: one.size })
         });
-        let mut names: Vec<_> =
-            self.runtime.block_on(names.try_collect()).map_err(|it| explain(&it))?;
-        names.sort_unstable();
-        Ok(names)
+        let mut objects: Vec<Listed> = inside.collect();
+        objects.sort_unstable();
+        Ok(objects)
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct Backups {
     pub(super) is_archive_empty: Cell<bool>,
     pub(super) saved: Cell<Option<Millis>>,
     pub(super) asked_at: Cell<Option<Instant>>,
+    /// What the archive has lost, and when the archiver last said so.
+    pub(super) losses: RefCell<Option<(Instant, String)>>,
     pub(super) changes_url: RefCell<Option<(Instant, String)>>,
 }
 

@@ -132,8 +132,11 @@ fn wire_archive(rng: &mut Rng) -> Vec<u8> {
     let mut records = Vec::new();
     Logged::Mark { time: causality::Millis(rng.u64(..)), is_unordered: rng.bool() }
         .put(&mut records);
-    let report =
-        Report { restorable: Some(causality::Millis(rng.u64(..))), changes_url: Some("/".into()) };
+    let report = Report {
+        restorable: Some(causality::Millis(rng.u64(..))),
+        changes_url: Some("/".into()),
+        losses: rng.bool().then(|| "log/7".into()),
+    };
     match rng.u8(..4) {
         0 => Request::Head { sealed_hash: rng.u64(..), report: Some(report) }.to_argument(),
         1 => Request::Pin(vec![rng.u16(..); 3]).to_argument(),
