@@ -4,6 +4,7 @@
 //! Invariant: a target panics only if the code under test panics or fails a round trip. Decoding
 //! errors are expected.
 
+mod archives;
 mod dumps;
 pub mod hostile;
 mod link;
@@ -12,6 +13,7 @@ mod script;
 mod shard;
 mod stored;
 
+pub use archives::{empty_archive, use_archive};
 pub use script::{Script, put_part};
 
 /// A fuzz target and its name.
@@ -29,6 +31,7 @@ pub const TARGETS: &[Target] = &[
     ("wire_message", link::wire_message),
     ("wire_news", link::wire_news),
     ("wire_archive", link::wire_archive),
+    ("archive_objects", archives::archive_objects),
     ("merkle_walk", link::merkle_walk),
     ("replica_state", stored::replica_state),
     ("replica_records", stored::replica_records),

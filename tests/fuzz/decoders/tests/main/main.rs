@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
+mod archived;
 mod found;
 mod honest;
 mod samples;
@@ -114,6 +115,7 @@ target_tests!(
     wire_message,
     wire_news,
     wire_archive,
+    archive_objects,
     merkle_walk,
     replica_state,
     replica_records,
@@ -139,6 +141,13 @@ fn samples_decode_completely() {
         filled_count += usize::from(!opened.unwrap().whole_clock().is_empty());
     }
     assert!(filled_count > 40, "{filled_count} of 50 states have seen anything");
+}
+
+#[test]
+fn samples_of_archives_are_sound() {
+    let count =
+        |seed| decoders::use_archive(&archived::objects(&mut Rng::with_seed(seed))).unwrap();
+    assert!((0..20).map(count).sum::<u64>() > 20);
 }
 
 /// The harnesses under `libfuzzer/` and the entries of `TARGETS` match one to one.

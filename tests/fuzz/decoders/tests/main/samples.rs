@@ -29,6 +29,7 @@ pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
         "wire_message" => wire_message(rng),
         "wire_news" => wire_news(rng),
         "wire_archive" => wire_archive(rng),
+        "archive_objects" => crate::archived::objects(rng),
         "merkle_walk" => (0..rng.usize(..200)).map(|_| rng.u8(..=9)).collect(),
         "replica_state" => replica_state(rng),
         "replica_records" => replica_records(rng),
