@@ -2,6 +2,7 @@
 //! real servers.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 
 use kit::{Client, Cluster, TIMEOUT, seconds, sleep, text, until};
@@ -124,6 +125,21 @@ fn a_large_key_is_exported_whole_or_not_at_all() {
         });
         assert!(said.contains(expected), "{line}: {said}");
         say(client, "DEL bits");
+    }
+}
+
+#[test]
+fn an_export_has_long_bitmaps_and_is_for_its_owner_alone() {
+    let node = start::lone("");
+    let (client, path) = (&mut node.client(1), node.file(1, "rdb").display().to_string());
+    say(client, "SETBIT bits 16000000 1");
+    for args in [&["export", &path, "--key-by-key"][..], &["export", &path]] {
+        fs::write(&path, "").unwrap();
+        let (code, said) = run(&node, args);
+        assert!(code == 0 && said.contains("exported 1 keys"), "{said}");
+        let file = fs::metadata(&path).unwrap();
+        assert!(file.len() > 2_000_000);
+        assert_eq!(file.permissions().mode() & 0o777, 0o600, "{args:?}");
     }
 }
 

@@ -25,6 +25,7 @@ mod manual;
 mod node;
 mod output;
 mod predict;
+mod private_file;
 mod repair;
 mod reset_admin;
 mod serve;

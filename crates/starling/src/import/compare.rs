@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use super::commands::Expiries;
 use super::meter::Meter;
 use super::{load, progress};
 use crate::address::Endpoint;
-use crate::{clock, export};
+use crate::{clock, export, private_file};
 
 /// A side is spread over files that each stand for about so many bytes of its dumps.
 const FILE_SHARE: u64 = 16 << 20;
@@ -142,7 +142,7 @@ fn digest_all(
     paths: &[PathBuf],
     now: u64,
 ) -> anyhow::Result<BTreeMap<String, u64>> {
-    let files = paths.iter().map(|path| File::create(path).map(BufWriter::new));
+    let files = paths.iter().map(|path| private_file::create(path).map(BufWriter::new));
     let mut files = files.collect::<Result<Vec<_>, _>>()?;
     let (mut foreign, mut meter, mut count) = (BTreeMap::new(), Meter::start(), 0_u64);
     for path in dumps {

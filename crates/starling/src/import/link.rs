@@ -13,6 +13,7 @@ use super::meter::{self, Meter};
 use crate::address::Endpoint;
 use crate::client::Client;
 use crate::clock;
+use crate::private_file;
 
 /// A read returns at least this often, so that the master hears from its replica.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -123,7 +124,7 @@ impl Link {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(".part");
         let cannot = || format!("cannot write {}", path.display());
-        let mut file = File::create(&unfinished).with_context(cannot)?;
+        let mut file = private_file::create(unfinished.as_ref()).with_context(cannot)?;
         let received = self.receive_into(&mut file).and_then(|()| {
             file.sync_all().and_then(|()| std::fs::rename(&unfinished, path)).with_context(cannot)
         });

@@ -178,7 +178,7 @@ fn scan(master: &Endpoint, path: &Path) -> anyhow::Result<()> {
     let major = valkey.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
     let mut writer =
         FileWriter::new(if major >= Some(9) { Dialect::Valkey } else { Dialect::Redis });
-    let (mut file, mut meter, mut count) = (std::fs::File::create(path)?, Meter::start(), 0);
+    let (mut file, mut meter, mut count) = (crate::private_file::create(path)?, Meter::start(), 0);
     if let Reply::Bulk(bytes) = client.ask(&[b"FUNCTION", b"DUMP"])? {
         Payload::open(&bytes)?.libraries(usize::MAX)?.iter().for_each(|it| writer.library(it));
     }
