@@ -40,9 +40,18 @@ impl Permissions {
     pub(crate) fn admit(&self, calls: &[Call]) -> Result<(), Refusal> {
         let checked =
             calls.iter().try_for_each(|call| self.user.selector(self.selector).check_call(call));
-        checked
-            .inspect_err(|denial| self.log(denial))
-            .map_err(|denial| denial.refusal(&self.name()))
+        checked.map_err(|denial| self.refuse(&denial))
+    }
+
+    /// Checks a change of a keyspace's settings, which bears on all its keys.
+    pub(crate) fn admit_keyspace(&self, keyspace: Keyspace) -> Result<(), Refusal> {
+        let checked = self.user.selector(self.selector).check_all_keys(keyspace);
+        checked.map_err(|denial| self.refuse(&denial))
+    }
+
+    fn refuse(&self, denial: &Denial) -> Refusal {
+        self.log(denial);
+        denial.refusal(&self.name())
     }
 
     /// Removes the names that the user may not learn from pages of keys.

@@ -215,6 +215,9 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         write_map(&describe(hub, keyspace), request.writer);
         return Ok(Step::Reply);
     }
+    if let Some(permissions) = &request.permissions {
+        permissions.admit_keyspace(keyspace)?;
+    }
     if args
         .iter()
         .step_by(2)

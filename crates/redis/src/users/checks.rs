@@ -220,6 +220,12 @@ impl Selector {
         }
     }
 
+    /// Checks that every key of a keyspace may be read and written.
+    pub(crate) fn check_all_keys(&self, keyspace: Keyspace) -> Result<(), Denial> {
+        self.check_keyspace(keyspace)?;
+        if self.has_all_keys() { Ok(()) } else { Err(Denial::Key(b"*".to_vec())) }
+    }
+
     fn check_keyspace(&self, keyspace: Keyspace) -> Result<(), Denial> {
         // Keyspace 0 is reserved for the system.
         match keyspace.0.checked_sub(1) {

@@ -150,6 +150,29 @@ fn keys_are_allowed_by_access_type() {
 }
 
 #[test]
+fn the_settings_of_a_keyspace_take_all_its_keys() {
+    let key = Some("No permissions to access a key");
+    for patterns in ["~app:*", "%R~*"] {
+        check(
+            &format!("on #{HASH} +@all {patterns}"),
+            &[
+                ("STARLING KEYSPACE db0", None),
+                ("STARLING KEYSPACE db0 DELETES win", key),
+                ("STARLING KEYSPACE db0 WRITE one", key),
+                ("STARLING KEYSPACE db0 HOME dc1", key),
+            ],
+        );
+    }
+    check(
+        &format!("on #{HASH} +@all ~* db=2"),
+        &[
+            ("STARLING KEYSPACE db0 DELETES win", Some("No permissions to access database")),
+            ("STARLING KEYSPACE db2 DELETES win", None),
+        ],
+    );
+}
+
+#[test]
 fn databases_are_allowed_by_number() {
     let database = Some("No permissions to access database");
     check(
