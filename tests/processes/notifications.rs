@@ -188,3 +188,28 @@ fn parameters_about_keys_hold_for_nodes_that_were_away_and_the_others_for_one_no
     cluster.start_all();
     assert_eq!(get(&cluster, 1), elsewhere);
 }
+
+#[test]
+fn events_name_only_the_keys_that_their_subscriber_may_see() {
+    let lone = start::lone("");
+    let (mut writer, mut shop, mut other) = (lone.client(1), lone.client(1), lone.client(1));
+    for line in [
+        "CONFIG SET notify-keyspace-events KEAm",
+        "ACL SETUSER shop on nopass ~shop:* &* +@all db=0",
+    ] {
+        assert_eq!(ask(&mut writer, line), "OK");
+    }
+    assert_eq!(ask(&mut shop, "AUTH shop x"), "OK");
+    ask(&mut other, "SUBSCRIBE __keyspace@0__:secret");
+    assert!(!ask(&mut shop, "PUBSUB CHANNELS").contains("secret"));
+    ask(&mut shop, "PSUBSCRIBE *");
+    for line in
+        ["SET secret v", "GET absent", "SELECT 1", "SET shop:1 v", "SELECT 0", "SET shop:2 v"]
+    {
+        ask(&mut writer, line);
+    }
+    for expected in ["__keyspace@0__:shop:2 set", "__keyevent@0__:set shop:2"] {
+        let Reply::Array(parts) = shop.receive().unwrap() else { panic!("a message") };
+        assert_eq!(format!("{} {}", text(&parts[2]), text(&parts[3])), expected);
+    }
+}

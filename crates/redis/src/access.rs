@@ -6,6 +6,7 @@ use crate::command::Flag;
 use crate::continuation::Blocked;
 use crate::families::table;
 use crate::hub::Push;
+use crate::hub::publishing::key_of_event;
 use crate::session::Session;
 use crate::users::{AccessRequest, Denial, RuleError, Selector, User, join_selectors};
 
@@ -90,6 +91,17 @@ impl Session {
     pub fn may_receive(&self, push: &Push) -> bool {
         self.active_user()
             .is_some_and(|user| user.all_selectors().any(|it| it.may_receive(push, table())))
+    }
+
+    /// Returns whether a push message is a keyspace event of a key that the user may not name.
+    /// It is then left out.
+    #[must_use]
+    pub fn is_hidden(&self, push: &Push) -> bool {
+        let Push::Message { message, .. } = push else { return false };
+        let api::Publication { channel, payload, .. } = &message.publication;
+        key_of_event(channel, payload).is_some_and(|(keyspace, key)| {
+            !self.active_user().is_some_and(|user| user.may_name(keyspace, key))
+        })
     }
 
     /// Returns whether the user is still permitted to run its blocked command.

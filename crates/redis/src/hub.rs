@@ -16,7 +16,7 @@ mod events;
 mod measuring;
 pub(crate) mod orders;
 pub(crate) mod outage;
-mod publishing;
+pub(crate) mod publishing;
 pub(crate) mod settings;
 mod subscribers;
 pub(crate) mod tracking;

@@ -198,8 +198,10 @@ impl Client {
             state.close();
             return;
         }
-        let protocol = state.session.protocol();
-        state.replies.push(push, protocol);
+        if !state.session.is_hidden(push) {
+            let protocol = state.session.protocol();
+            state.replies.push(push, protocol);
+        }
     }
 
     pub(crate) fn unblock(&self, how: UnblockReason) {

@@ -12,6 +12,7 @@ use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::families::command_info::HELP;
 use crate::families::matching::Filter;
+use crate::hub::publishing::key_of_event;
 use crate::hub::{Channels, Kind, Publication};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -160,7 +161,14 @@ fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
         _ => return Err(request.subcommand_syntax()),
     };
     let filter = Filter::new(request, pattern)?;
-    let names = Vec::from_iter(request.session.hub.active_names(request.session.role(), kind));
+    let mut names = Vec::from_iter(request.session.hub.active_names(request.session.role(), kind));
+    if let Some(permissions) = &request.permissions {
+        // Only the channel of one key's events has a key in its name.
+        names.retain(|name| {
+            let named = key_of_event(name, b"").filter(|(_, key)| !key.is_empty());
+            named.is_none_or(|(keyspace, key)| permissions.user.may_name(keyspace, key))
+        });
+    }
     let next = filter.keep(names, request.writer, |names, writer| {
         writer.bulks(names);
         Ok(Next::Answered)

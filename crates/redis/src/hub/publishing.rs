@@ -4,8 +4,10 @@
 //! subscribers. An expiry goes only to the nodes of its datacenter.
 
 use api::{ChannelKind as Kind, KEYSPACE_COUNT, KeyChange, Publication};
+use cells::Keyspace;
 
 use super::ClientHub;
+use crate::args::integer_in;
 use crate::client_info::Database;
 
 impl ClientHub {
@@ -49,5 +51,21 @@ impl ClientHub {
             Publication { kind: Kind::Channel, channel, payload: payload.to_vec() }
         });
         messages.collect()
+    }
+}
+
+/// Returns the key that a message names, if its channel is one of keyspace events.
+pub(crate) fn key_of_event<'a>(
+    channel: &'a [u8],
+    payload: &'a [u8],
+) -> Option<(Keyspace, &'a [u8])> {
+    let rest = channel.strip_prefix(b"__key")?;
+    let (word, rest) = rest.split_at_checked("space@".len())?;
+    let (digits, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'_')?);
+    let keyspace = Database(integer_in(digits, 0..KEYSPACE_COUNT)?).keyspace();
+    match (word, rest.strip_prefix(b"__:")?) {
+        (b"space@", key) => Some((keyspace, key)),
+        (b"event@", _) => Some((keyspace, payload)),
+        _ => None,
     }
 }
