@@ -135,3 +135,29 @@ fn a_script_that_has_written_stays_whole_when_its_user_is_removed() {
     assert!(ask(&mut operator, "AUTH u x").starts_with("-WRONGPASS"));
     up.stop();
 }
+
+#[test]
+fn the_arguments_of_a_busy_function_are_not_shown_to_other_users() {
+    let lone = start::lone("");
+    let mut admin = lone.client(1);
+    assert_eq!(ask(&mut admin, "CONFIG SET busy-reply-threshold 100"), "OK");
+    let library = "#!lua name=l\nredis.register_function('spin', function() while true do end end)";
+    admin.call(&["FUNCTION", "LOAD", library]).unwrap();
+    let [mut slow, mut same, mut other] = ["ann", "ann", "bob"].map(|name| {
+        assert_eq!(ask(&mut admin, &format!("ACL SETUSER {name} on nopass ~{name}:* +@all")), "OK");
+        let mut client = lone.client(1);
+        assert_eq!(ask(&mut client, &format!("AUTH {name} x")), "OK");
+        client
+    });
+    slow.send(&["FCALL", "spin", "1", "ann:key", "secret"]).unwrap();
+    wait_until_busy(&mut admin);
+    for client in [&mut admin, &mut same] {
+        assert!(ask(client, "FUNCTION STATS").contains("secret"));
+    }
+    let shown = ask(&mut other, "FUNCTION STATS");
+    assert!(
+        shown.contains("spin") && !shown.contains("ann:") && !shown.contains("secret"),
+        "{shown}"
+    );
+    assert_eq!(ask(&mut admin, "FUNCTION KILL"), "OK");
+}

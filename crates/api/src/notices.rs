@@ -78,9 +78,11 @@ impl KeyHash {
 pub struct BusyScript {
     /// The function's name, or the script's hash.
     pub name: Vec<u8>,
-    /// The command that started the script, as one line.
+    /// Who has started it.
+    pub user: String,
+    /// The beginning of the command that started the script, as one line.
     pub command: Vec<u8>,
     /// Whether it is a function rather than a script.
     pub is_function: bool,
 }
-coded_struct!(BusyScript { name, command, is_function });
+coded_struct!(BusyScript { name, user, command, is_function });

@@ -34,6 +34,9 @@ use crate::slot::shard_of;
 use crate::users::Guard;
 use crate::whole_value::checked_batch;
 
+/// How much of a busy command is shown. It is sent to every node five times a second.
+const BUSY_COMMAND_SIZE_MAX: usize = 16 << 10;
+
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached, or it was killed";
 const MALFORMED: &str = "ERR this command was forwarded by an incompatible release";
 const PRIMARIES_SPLIT: &str =
@@ -368,7 +371,11 @@ impl Execution {
             Some(script) => (script.name().into(), script.is_function()),
             None => (Vec::new(), false),
         };
-        BusyScript { name, command: words_at(&self.items, self.current).join(&b' '), is_function }
+        let user = self.session.user().unwrap_or_default().to_owned();
+        let words = words_at(&self.items, self.current);
+        let line = words.iter().flat_map(|word| b" ".iter().chain(*word)).skip(1);
+        let command = line.take(BUSY_COMMAND_SIZE_MAX).copied().collect();
+        BusyScript { name, user, command, is_function }
     }
 
     /// Makes the script fail with `why` when it is next resumed.

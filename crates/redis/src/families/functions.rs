@@ -184,7 +184,11 @@ fn busy_statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     writer.map(2);
     writer.field("running_script").map(3);
     writer.field("name").bulk(&script.name);
-    let args: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
+    let mut args: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
+    if request.permissions.is_some() && request.session.user() != Some(&script.user[..]) {
+        // The rest are another user's keys and values.
+        args.truncate(2);
+    }
     writer.field("command").bulks(args);
     writer.field("duration_ms").count(request.now.instant.0.saturating_sub(since.0));
     write_engines(request.session.hub.scripts.borrow().catalog.known(), writer);
