@@ -6,6 +6,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::strict;
 
+/// Bytes with more control characters, white space aside, are no text.
+const ESCAPED_COUNT_MAX: usize = 64 << 10;
+
 /// Bytes: as text where they are text, else in base 64.
 #[derive(Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -55,6 +58,12 @@ pub(crate) struct ScoredMember {
 
 impl From<Vec<u8>> for Bytes {
     fn from(bytes: Vec<u8>) -> Self {
+        // JSON takes six bytes for a control character, and `SETRANGE` makes 64 MiB of zeros.
+        let controls_count =
+            || bytes.iter().filter(|byte| **byte < b' ' && !byte.is_ascii_whitespace()).count();
+        if bytes.len() > ESCAPED_COUNT_MAX && controls_count() > ESCAPED_COUNT_MAX {
+            return Self::Binary { base64: bytes };
+        }
         match String::from_utf8(bytes) {
             Ok(text) => Self::Text(text),
             Err(error) => Self::Binary { base64: error.into_bytes() },
