@@ -53,6 +53,35 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+#[ignore = "runs in CI"]
+fn a_sparse_bitmap_takes_no_memory_that_was_not_charged() {
+    let cluster = start::cluster_with(SMALL_BUDGETS);
+    let client = &mut cluster.client(1);
+    client.call(&["SETBIT", "huge", "2000000000", "1"]).unwrap();
+    client.call(&["SETBIT", "long", "16000007", "1"]).unwrap();
+    let before = [1, 2].map(|node| cluster.peak_memory(node));
+    for node in [1, 2] {
+        let client = &mut cluster.client(node);
+        for words in [&["GET", "huge"][..], &["DUMP", "huge"], &["BITOP", "NOT", "other", "huge"]] {
+            assert!(client.call(words).unwrap().is_error(), "{words:?}");
+        }
+        assert_eq!(client.call(&["COPY", "huge", "copy", "REPLACE"]).unwrap(), Reply::Integer(1));
+        assert!(get(cluster.http(node), "/v1/keyspaces/db0/keys/huge").status >= 400);
+        let expected = "\0".repeat(2_000_000) + "\u{1}";
+        assert!(text(&client.call(&["GET", "long"]).unwrap()) == expected);
+        assert!(get(cluster.http(node), "/v1/keyspaces/db0/keys/long").text() == expected);
+        let document = get(cluster.http(node), "/v1/keyspaces/db0/keys/long/versions").text();
+        assert!(document.len() < 2 * expected.len(), "{} bytes of JSON", document.len());
+        assert!(document.contains("base64"));
+    }
+    for (node, before) in [1, 2].into_iter().zip(before) {
+        let taken = cluster.peak_memory(node) - before;
+        assert!(taken < 100 * MB, "node {node} took {} MB", taken / MB);
+    }
+}
+
+#[test]
 #[ignore = "runs in CI"]
 fn a_killed_client_goes_even_if_it_does_not_read() {
     for settings in ["io_threads = 0", "io_threads = 1"] {

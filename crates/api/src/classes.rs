@@ -46,7 +46,9 @@ impl Operation {
             | Self::ExpireIf { .. }
             | Self::Persist
             | Self::String(StringOperation::Touch { .. }) => false,
-            Self::Fields(operation) => matches!(operation.action, FieldAction::Set { .. }),
+            Self::Fields(operation) => {
+                matches!(operation.action, FieldAction::Set { .. } | FieldAction::Replace { .. })
+            }
             _ => self.is_write(),
         }
     }
@@ -156,11 +158,9 @@ fn class(operation: &Operation) -> Class {
         | O::SketchAdd { .. }
         | O::SketchMerge { .. } => (BlindWrite, Metadata),
         O::Increment { .. } | O::MapIncrement { .. } => (BlindWrite, Content),
-        O::Set { .. }
-        | O::Persist
-        | O::SetReplace { .. }
-        | O::MapReplace { .. }
-        | O::MapSetAbsent { .. } => (Write, Metadata),
+        O::Set { .. } | O::Persist | O::SetReplace { .. } | O::MapSetAbsent { .. } => {
+            (Write, Metadata)
+        }
         O::MapIncrementDecimal { .. } => (Write, Content),
         O::Atomic { is_write: false, .. } => (Read, Content),
         O::Atomic { reads: Reads::Keys(keys), .. } if keys.is_empty() => (BlindWrite, Content),
@@ -198,14 +198,16 @@ const fn of_shard(operation: &ShardOperation) -> Class {
 fn of_string(operation: &StringOperation) -> Class {
     use StringOperation as O;
     match operation {
-        O::Range { .. } | O::GetBit { .. } | O::CountBits { .. } | O::FindBit { .. } => {
-            (Read, Content)
-        }
+        O::Range { .. }
+        | O::Stored
+        | O::GetBit { .. }
+        | O::CountBits { .. }
+        | O::FindBit { .. } => (Read, Content),
         O::BitFields { steps } if steps.iter().all(|step| matches!(step, FieldStep::Get(_))) => {
             (Read, Content)
         }
-        O::Length | O::IsBitmap => (Read, Metadata),
-        O::SetBitmap { value } if value.is_empty() => (Removal, Metadata),
+        O::Length => (Read, Metadata),
+        O::SetBitmap { value } if value.size() == 0 => (Removal, Metadata),
         O::Take | O::IfEqual { then: None, .. } => (Removal, Content),
         O::Resolve { value: None, .. } => (Removal, Metadata),
         O::Exchange { .. }
@@ -281,7 +283,7 @@ const fn of_fields(action: &FieldAction) -> Class {
         FieldAction::ExpiryOf | FieldAction::AllExpiries => (Read, Content),
         FieldAction::Touch(_) => (Removal, Content),
         FieldAction::Expire { .. } | FieldAction::Persist => (Removal, Metadata),
-        FieldAction::Set { .. } => (Write, Metadata),
+        FieldAction::Set { .. } | FieldAction::Replace { .. } => (Write, Metadata),
     }
 }
 

@@ -37,6 +37,9 @@ pub enum FieldAction {
     Set { values: Vec<Vec<u8>>, lifetime: Lifetime, condition: SetCondition },
     /// Returns all fields' expiries as `Integers`, in `MapAll` order; empty if no field has one.
     AllExpiries,
+    /// Replaces the key, of any type, with a map of distinct fields that have these values and
+    /// expiries. Returns `Done`.
+    Replace { values: Vec<(Vec<u8>, Option<Millis>)> },
 }
 coded_enum!(FieldAction {
     0 => Expire { at, presence, comparison },
@@ -45,6 +48,7 @@ coded_enum!(FieldAction {
     3 => Touch(lifetime),
     4 => Set { values, lifetime, condition },
     5 => AllExpiries,
+    6 => Replace { values },
 });
 
 impl FieldAction {

@@ -47,14 +47,17 @@ pub use lists::{ListEnd, ListOperation, ListSide, PushRule};
 pub use notices::{
     BlockedKey, BusyScript, ChannelKind, KeyHash, Publication, ReadyKey, SubscriberCount, Wakes,
 };
-pub use operation::{Commands, Operation, Paged, Reads, last_of_each};
+pub use operation::{Commands, Operation, Paged, Reads, copies_max, last_of_each};
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};
 pub use roles::{PortRole, RolePorts};
 pub use session::{SessionId, Staleness, Token, TokenError, UserTag};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
-pub use strings::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, StringOperation};
+pub use strings::{
+    Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, Sparse, StringOperation,
+    check_sparse,
+};
 pub use text::{Splice, TextError, TextOperation};
 pub use zset::{
     Amount, Bound, Comparison, Counted, LexBound, Order, Pick, Presence, Score, ScoreRule,

@@ -119,11 +119,6 @@ pub enum Operation {
         /// Pairs of field and value.
         fields: Vec<(Vec<u8>, Vec<u8>)>,
     },
-    /// Replaces the key, of any type, with a map. Returns the number of fields as `Integer`.
-    MapReplace {
-        /// Pairs of field and value.
-        fields: Vec<(Vec<u8>, Vec<u8>)>,
-    },
     /// Returns the value of each field as `Optionals`.
     MapGet {
         /// The fields.
@@ -264,7 +259,6 @@ coded_enum!(Operation {
     34 => Page { of, limit, after },
     35 => Stream(operation),
     36 => Fields(operation),
-    37 => MapReplace { fields },
     38 => Bounded(operation),
     39 => ElementSiblings { name },
     40 => Evict,
@@ -303,6 +297,16 @@ impl Operation {
     pub fn on_stream(&self) -> Option<&StreamOperation> {
         if let Self::Stream(operation) = self { Some(operation) } else { None }
     }
+}
+
+/// Returns for how many elements one operation may repeat a name, such as that of its key. The
+/// first bytes are free: the limit on the number of elements allows for them.
+#[must_use]
+#[inline]
+pub const fn copies_max(name_size: usize) -> usize {
+    const FREE_SIZE: usize = 128;
+    const COPIES_SIZE_MAX: usize = 64 << 20;
+    if name_size <= FREE_SIZE { usize::MAX } else { COPIES_SIZE_MAX / (name_size - FREE_SIZE) }
 }
 
 /// Leaves out the items whose name a later one repeats, and keeps the order of the others.

@@ -7,7 +7,7 @@ use codec::{DecodeError, Reader, coded_enum};
 use crate::batch::read_part;
 use crate::bounded::BoundedInfo;
 use crate::streams::StreamOutcome;
-use crate::{CallError, Position, Score, SealedContext, Siblings};
+use crate::{CallError, Position, Score, SealedContext, Siblings, Sparse};
 
 /// The memory overhead of one element of an outcome, in bytes.
 const ELEMENT_SIZE: usize = 32;
@@ -24,6 +24,11 @@ pub enum Outcome {
     Nothing,
     /// A string.
     Value(Vec<u8>),
+    /// Stands for a long `Value` that was read from a bitmap. It has the [size](Self::size) of that
+    /// value, but takes the memory only when it is [filled](Self::fill), after it has been charged.
+    Sparse(Sparse),
+    /// A bitmap, for those who need no zeros.
+    Bitmap(Sparse),
     /// The type of a key.
     Type(KeyType),
     /// A number.
@@ -97,6 +102,8 @@ coded_enum!(Outcome {
     15 => Fields(numbers),
     16 => Stream(outcome),
     17 => Bounded(info),
+    18 => Sparse(value),
+    19 => Bitmap(value),
     20 => Text { text, context },
     21 => Edited { length, context },
     40 => Keys { next, keys },
@@ -145,6 +152,26 @@ impl KeyType {
 }
 
 impl Outcome {
+    /// Makes a `Value` of each `Sparse`.
+    pub fn fill(&mut self) {
+        match self {
+            Self::Sparse(value) => *self = Self::Value(value.to_vec()),
+            Self::Batch(outcomes) => outcomes.iter_mut().for_each(Self::fill),
+            _ => {}
+        }
+    }
+
+    /// Returns whether it is a `Sparse`, or has one.
+    #[must_use]
+    #[inline]
+    pub fn has_sparse(&self) -> bool {
+        match self {
+            Self::Sparse(_) => true,
+            Self::Batch(outcomes) => outcomes.iter().any(|it| matches!(it, Self::Sparse(_))),
+            _ => false,
+        }
+    }
+
     /// Returns its approximate size in memory, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
@@ -153,6 +180,8 @@ impl Outcome {
         }
         match self {
             Self::Value(value) => value.len(),
+            Self::Sparse(value) => value.size(),
+            Self::Bitmap(value) => all(value.chunks(), |(_, bytes)| bytes.len()),
             Self::Values(values) => all(values, Vec::len),
             Self::Optionals(values) => all(values, |value| value.as_ref().map_or(0, Vec::len)),
             Self::Pairs(pairs) => all(pairs, |(field, value)| field.len() + value.len()),

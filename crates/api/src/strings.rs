@@ -1,8 +1,10 @@
 //! String operations other than plain get, set and integer increment.
 
+use cells::types::bitmap::CHUNK_SIZE;
+pub use cells::types::bitmap::Sparse;
 use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
 
-use crate::{Lifetime, SealedContext, SetCondition};
+use crate::{ANSWER_SIZE_MAX, CallError, Lifetime, SealedContext, SetCondition};
 
 /// One operation on a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +43,7 @@ pub enum StringOperation {
         /// How the expiry changes.
         lifetime: Lifetime,
     },
-    /// Returns a substring as `Value`, which may be empty.
+    /// Returns a substring as `Value`, which may be empty, or as `Sparse`.
     Range {
         /// The first byte offset; negative ones count from the end.
         start: i64,
@@ -100,12 +102,12 @@ pub enum StringOperation {
     },
     /// Returns the length in bytes as `Integer`.
     Length,
-    /// Returns `Integer` 1 if the string is a bitmap, which merges bit by bit; else 0.
-    IsBitmap,
+    /// Returns the string as it is stored: as `Bitmap`, as `Value`, or `Nothing`.
+    Stored,
     /// Replaces the key, of any type, with a bitmap that has no expiry. Returns `Done`.
     SetBitmap {
         /// The bytes; none delete the key.
-        value: Vec<u8>,
+        value: Sparse,
     },
 }
 coded_enum!(StringOperation {
@@ -124,9 +126,21 @@ coded_enum!(StringOperation {
     12 => Resolve { value, lifetime, context },
     13 => IfEqual { expected, then },
     14 => Length,
-    15 => IsBitmap,
+    15 => Stored,
     16 => SetBitmap { value },
 });
+
+/// Checks that the chunks of a bitmap fit in one message, with their numbers and its envelope.
+///
+/// # Errors
+/// `TooLarge`.
+pub fn check_sparse(value: &Sparse) -> Result<(), CallError> {
+    const CHUNKS_COUNT_MAX: usize = (ANSWER_SIZE_MAX - (1 << 20)) / (CHUNK_SIZE + 8);
+    if value.chunks().len() > CHUNKS_COUNT_MAX {
+        return Err(CallError::TooLarge { what: "the bitmap".into() });
+    }
+    Ok(())
+}
 
 /// A bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -235,10 +235,7 @@ fn execute_on_key(
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
-    if reader.budget_left().is_none() || draft.changes().len() > elements_max {
-        cold_path();
-        return Err(CallError::TooManyElements);
-    }
+    check_limits(&reader, &draft, call, elements_max)?;
     let outcome = outcome?;
     let may_be_emptied = ended?;
     let has_key = reader.has_found_key();
@@ -268,6 +265,26 @@ fn execute_on_key(
     note_handouts(cx, shard, call, &outcome, &ops);
     let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
     Ok((if is_resolved { next_context(cx, shard, key, &ops, outcome) } else { outcome }, ops))
+}
+
+/// Refuses an operation that has read too much, or would write too much. Each change is logged and
+/// replicated with a copy of its key.
+#[inline]
+fn check_limits(
+    cells: &Reader<'_>,
+    draft: &Draft,
+    call: &Call,
+    elements_max: usize,
+) -> Result<(), CallError> {
+    if cells.budget_left().is_none() || draft.changes().len() > elements_max {
+        cold_path();
+        return Err(CallError::TooManyElements);
+    }
+    if draft.changes().len() > api::copies_max(call.key.len()) {
+        cold_path();
+        return Err(CallError::TooLarge { what: "key times elements".into() });
+    }
+    Ok(())
 }
 
 /// Not in a trial: if that fails, other operations get its dots.
@@ -396,7 +413,6 @@ fn run(
         | Operation::SetPick { .. }
         | Operation::SetPop { .. } => sets::run(cells, operation, draft, said),
         Operation::MapSet { .. }
-        | Operation::MapReplace { .. }
         | Operation::MapGet { .. }
         | Operation::MapAll
         | Operation::MapRemove { .. }

@@ -97,8 +97,12 @@ impl<'a> Payload<'a> {
 /// Returns the payload of a whole value, with the lowest version that has its layout.
 #[must_use]
 pub fn payload(value: &Value) -> Vec<u8> {
+    /// The kind, a length, the version and the checksum.
+    const FRAME_SIZE_MAX: usize = 1 + 9 + 2 + 8;
     let layout = Layout::of(value, Some(Dialect::Redis));
-    let mut out = vec![layout.kind()];
+    // A buffer that had grown just for a long string would be doubled for the footer.
+    let mut out = Vec::with_capacity(FRAME_SIZE_MAX + value.length());
+    out.push(layout.kind());
     put_value(&mut out, layout, value);
     with_footer(out, if value.crashes_redis_7() { VERSION_AFTER_REDIS_7 } else { layout.version() })
 }

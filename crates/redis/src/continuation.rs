@@ -311,11 +311,22 @@ impl Then {
                 if receives == Receives::Successes {
                     check_failures(outcomes)?;
                 }
+                if outcomes.iter().any(Outcome::has_sparse) {
+                    return next(&filled(outcomes), writer);
+                }
                 return next(outcomes, writer);
             }
         }
         Ok(Next::Answered)
     }
+}
+
+/// Gives a continuation plain values. The driver has charged their size.
+#[cold]
+fn filled(outcomes: &[Outcome]) -> Vec<Outcome> {
+    let mut filled = outcomes.to_vec();
+    filled.iter_mut().for_each(Outcome::fill);
+    filled
 }
 
 impl From<ReplyShape> for Then {

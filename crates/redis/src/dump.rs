@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::streams::{ConsumerInfo, Entry, GroupInfo, Pending, StreamCopy, StreamId, StreamInfo};
-use api::{ANSWER_SIZE_MAX, CallError, Score};
+use api::{ANSWER_SIZE_MAX, CallError, Score, Sparse};
 use causality::Millis;
 use cells::types::sketch::Sketch;
 use cells::types::string::STRING_SIZE_MAX;
@@ -60,7 +60,7 @@ pub(crate) fn decode(
     }
     let (mut whole, mut size, mut count) = (None::<Value>, 0, 0);
     payload.value(bytes.len().max(STRING_SIZE_MAX), |part, _| {
-        (size, count) = (size + part.size(), count + part.count());
+        (size, count) = (size + part.size() + names_size(&part), count + part.count());
         if count > count_max {
             return Err(CallError::TooManyElements.into());
         }
@@ -77,6 +77,16 @@ pub(crate) fn decode(
         ))),
         whole => whole.and_then(|value| from_rdb(value, now)).ok_or(BAD_FORMAT),
     }
+}
+
+/// The bytes of the copies that pending entries take of the names of their groups and consumers.
+fn names_size(part: &Value) -> usize {
+    let Value::Stream(rdb::Stream { state: Some(state), .. }) = part else { return 0 };
+    let of_group = |group: &rdb::Group| {
+        let size = |it: &rdb::Consumer| it.pending.len() * (group.name.len() + it.name.len());
+        group.consumers.iter().map(size).sum::<usize>()
+    };
+    state.groups.iter().map(of_group).sum()
 }
 
 /// Returns the date of a moment in cluster time.
@@ -97,7 +107,8 @@ fn time_of(date: u64, now: Now) -> Option<Millis> {
 /// Converts a value. A text becomes a string.
 pub(crate) fn to_rdb(content: WholeValue, now: Now) -> Result<Value, Refusal> {
     Ok(match content {
-        WholeValue::String(bytes) | WholeValue::Bitmap(bytes) => Value::String(bytes),
+        WholeValue::String(bytes) => Value::String(bytes),
+        WholeValue::Bitmap(value) => Value::String(value.to_vec()),
         WholeValue::Text(text) => Value::String(text.into_bytes()),
         WholeValue::Sketch(bytes) => {
             let sketch = Sketch::decode(&bytes).map_err(Refusal::generic)?;
@@ -176,7 +187,7 @@ fn from_rdb(value: Value, now: Now) -> Option<WholeValue> {
         _ if value.count() == 0 => return None,
         Value::String(bytes) => match hyperloglog::registers(&bytes) {
             Some(registers) => WholeValue::Sketch(Sketch::of_registers(registers)?.encode()),
-            None if bytes.len() > STRING_SIZE_MAX => WholeValue::Bitmap(bytes),
+            None if bytes.len() > STRING_SIZE_MAX => WholeValue::Bitmap(Sparse::of(&bytes)),
             None => WholeValue::String(bytes),
         },
         Value::List(values) => WholeValue::List(values),

@@ -3,7 +3,9 @@
 //! Invariant: there is exactly one reply, whatever the outcomes. If a call failed, its error is the
 //! whole reply, except where Redis differs (`MGET` on a key of another type).
 
-use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Score, Sibling, Siblings};
+use api::{
+    ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Score, Sibling, Siblings, Sparse,
+};
 use causality::Millis;
 use resp::{Protocol, Writer};
 
@@ -12,7 +14,7 @@ use crate::expiry::TimeFormat;
 use crate::refusal::{Refusal, write_failure};
 
 /// Room for what precedes and follows a bulk string.
-const FRAME_SIZE_USUAL: usize = 12;
+const FRAME_SIZE_USUAL: usize = 16;
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,6 +213,7 @@ impl ReplyShape {
             (Self::Values, Outcome::Pairs(pairs)) => {
                 writer.bulks(pairs.iter().map(|(_, value)| value));
             }
+            (Self::Value, Outcome::Sparse(value)) => write_sparse(value, writer),
             (Self::Siblings, Outcome::Siblings(siblings)) => write_siblings(siblings, writer),
             _ => return Err(unexpected_outcome()),
         }
@@ -220,7 +223,10 @@ impl ReplyShape {
 
 fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let fits = |outcome: &Outcome| {
-        matches!(outcome, Outcome::Value(_) | Outcome::Nothing | Outcome::Failed(_))
+        matches!(
+            outcome,
+            Outcome::Value(_) | Outcome::Sparse(_) | Outcome::Nothing | Outcome::Failed(_)
+        )
     };
     if !outcomes.iter().all(fits) {
         return Err(unexpected_outcome());
@@ -230,10 +236,20 @@ fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(),
     for outcome in outcomes {
         match outcome {
             Outcome::Value(value) => writer.bulk(value),
+            Outcome::Sparse(value) => write_sparse(value, writer),
             _ => writer.null(),
         }
     }
     Ok(())
+}
+
+/// Writes a bulk string straight from its chunks.
+#[cold]
+fn write_sparse(value: &Sparse, writer: &mut Writer<'_>) {
+    writer.raw(format!("${}\r\n", value.size()).as_bytes());
+    writer.reserve(value.size() + 2);
+    value.visit(|piece| writer.raw(piece));
+    writer.raw(b"\r\n");
 }
 
 fn sum_of(outcomes: &[Outcome]) -> Option<i64> {

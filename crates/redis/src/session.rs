@@ -22,7 +22,7 @@ use crate::command_timer::CommandTimer;
 use crate::continuation::OnDoubt;
 use crate::hub::ClientHub;
 use crate::hub::outage::Telling;
-use crate::memory::Account;
+use crate::memory::{Account, Charge};
 use crate::permissions::{Denials, Permissions};
 use crate::session::export::{ExportOptions, ExportSteps};
 use crate::session::login::{Admission, Login, Proof};
@@ -171,6 +171,17 @@ impl Session {
 
     pub(crate) fn account(&self) -> Ref<'_, Account> {
         self.info.account.borrow()
+    }
+
+    /// Returns an empty charge for what a command makes of a short request. An execution has no
+    /// connection at the node that runs it, so there the command counts as one of its user.
+    pub(crate) fn charge(&self) -> Charge {
+        if !self.is_atomic {
+            return self.account().charge();
+        }
+        let account = self.hub.memory.open(0, || {});
+        account.log_in(self.user().unwrap_or_default());
+        account.charge()
     }
 
     /// Returns the command that the driver must begin next, in place of any that the client sends.

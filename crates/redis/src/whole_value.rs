@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
-    Batch, CallError, ChangeKind, Check, Comparison, FieldAction, KeyType, Lifetime, ListOperation,
-    Operation, Outcome, Part, Presence, Score, SetCondition, StringOperation, TextOperation,
-    ZsetOperation,
+    Batch, CallError, ChangeKind, Check, FieldAction, KeyType, Lifetime, ListOperation, Operation,
+    Outcome, Part, Score, SetCondition, Sparse, StringOperation, TextOperation, ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -23,7 +22,7 @@ use crate::request::Request;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WholeValue {
     String(Vec<u8>),
-    Bitmap(Vec<u8>),
+    Bitmap(Sparse),
     List(Vec<Vec<u8>>),
     Set(Vec<Vec<u8>>),
     /// Fields and values, and the expiries of the fields that have one.
@@ -91,7 +90,7 @@ impl KeyRef {
             Operation::Version,
             Operation::Type,
             Operation::ExpiryOf,
-            Operation::Get,
+            Operation::String(StringOperation::Stored),
             Operation::SketchGet,
             Operation::List(all),
             Operation::SetMembers,
@@ -100,7 +99,6 @@ impl KeyRef {
             StreamOperation::Copy.into(),
             FieldAction::AllExpiries.on(Vec::new()),
             Operation::Text(TextOperation::Get),
-            Operation::String(StringOperation::IsBitmap),
         ])
     }
 
@@ -118,11 +116,12 @@ impl KeyRef {
             WholeValue::List(values) => vec![Operation::List(ListOperation::Replace { values })],
             WholeValue::Set(members) => vec![Operation::SetReplace { members }],
             WholeValue::Map(fields, expiries) => {
-                let (presence, comparison) = (Presence::Any, Comparison::Any);
-                let expire =
-                    |(field, at)| FieldAction::Expire { at, presence, comparison }.on(vec![field]);
-                let written = [Operation::MapReplace { fields }];
-                written.into_iter().chain(expiries.into_iter().map(expire)).collect()
+                let split = fields.into_iter().map(|(field, value)| {
+                    let expiry = expiries.get(&field).copied();
+                    (field, (value, expiry))
+                });
+                let (fields, values) = split.unzip();
+                vec![FieldAction::Replace { values }.on(fields)]
             }
             WholeValue::Zset(scored) => {
                 let members = scored.into_iter().map(|(member, score)| (score, member)).collect();
@@ -164,14 +163,11 @@ impl StoredValue {
             return Err(CallError::NotForBounded { what }.into());
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
-        let [string, sketch, list, set, map, zset, stream, expiries, text, is_bitmap] = contents
-        else {
+        let [string, sketch, list, set, map, zset, stream, expiries, text] = contents else {
             return Err(incomplete());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
-            (KeyType::String, Outcome::Value(value), ..) if *is_bitmap == Outcome::Integer(1) => {
-                WholeValue::Bitmap(value.clone())
-            }
+            (KeyType::String, Outcome::Bitmap(value), ..) => WholeValue::Bitmap(value.clone()),
             (KeyType::String, Outcome::Value(value), ..) => WholeValue::String(value.clone()),
             (KeyType::String, _, Outcome::Value(registers), ..) => {
                 WholeValue::Sketch(registers.clone())

@@ -5,6 +5,7 @@
 //! of a chunk is its number, 4 B, big-endian.
 
 mod chunk;
+mod sparse;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,6 +18,7 @@ use super::{Draft, TypeError, string};
 use crate::{Family, ReadCells, ReadControl};
 pub use chunk::CHUNK_SIZE;
 use chunk::Chunk;
+pub use sparse::Sparse;
 
 /// The most bytes of a bitmap, as in Redis.
 pub const BITMAP_SIZE_MAX: usize = 512 << 20;
@@ -74,12 +76,17 @@ pub fn chunk(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<Option<Vec<u8>
 /// `TooLong`; reading failed, or `Malformed` cells.
 pub fn replace(
     cells: &mut impl ReadCells,
-    value: &[u8],
+    value: &Sparse,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    check_size(value.len())?;
+    check_size(value.size())?;
     key::delete(cells, draft)?;
-    for (number, chunk) in split(value) {
+    // The last chunk gives the length, so it is stored even if it has only zeros.
+    let last = value.size().checked_sub(1).map(|offset| (offset / CHUNK_SIZE, Vec::new()));
+    let last = last.filter(|(last, _)| value.chunks().last().is_none_or(|(it, _)| it < last));
+    for &(number, ref bytes) in value.chunks().iter().chain(&last) {
+        let mut chunk = Chunk::of_bytes(bytes);
+        chunk.size = CHUNK_SIZE.min(value.size() - number * CHUNK_SIZE);
         draft.insert(column(number), Dots::new(), chunk.encode(), None);
     }
     Ok(())

@@ -453,7 +453,8 @@ impl Replies {
             return (Outcome::Failed(CallError::TooLarge { what: "the answer".into() }), 0);
         }
         let fits = !self.is_cut_off && (size == 0 || self.charge(size).is_ok());
-        if !fits && is_last_round {
+        // One that has yet to take its memory must not take it unpaid, in any round.
+        if !fits && (is_last_round || outcome.has_sparse()) {
             return (Outcome::Failed(CallError::AnswerNotKept), 0);
         }
         if !fits {

@@ -12,7 +12,7 @@ use http::{
     TextFormat, finish,
 };
 use node::Reply;
-use redis::{Ending, RequestClass};
+use redis::{Account, Ending, RequestClass};
 
 use super::access::Admitted;
 use super::port::{EventWriter, HttpAnswer, HttpClient, HttpPort, HttpService};
@@ -53,7 +53,8 @@ impl HttpService for Http {
                     .first()
                     .map(|it| if it.operation.is_write() { it.write } else { it.read });
                 let began = self.shared.platform.steady();
-                let response = self.call(UserTag::of(&user), calls, pending, session).await;
+                let response =
+                    self.call((UserTag::of(&user), &client.account), calls, pending, session).await;
                 let response = response.unwrap_or_else(Problem::response);
                 let took = self.shared.platform.steady().since(began);
                 let class = level.map(RequestClass::http).unwrap_or_default();
@@ -107,7 +108,7 @@ impl Http {
     /// Makes a request's calls. A session lasts for this request; its token is in the response.
     async fn call(
         &self,
-        user: UserTag,
+        (user, account): (UserTag, &Account),
         calls: Vec<Call>,
         pending: Pending,
         session: Option<Session>,
@@ -118,8 +119,14 @@ impl Http {
             node.borrow_mut().adopt_token(id, &token).map_err(Problem::bad_session)?;
         }
         let calls = calls.into_iter().map(|call| Call { session: id, ..call });
-        let (outcomes, is_sloppy) = call_all(caller, &*self.shared.platform, user, calls).await;
-        let mut response = finish(pending, outcomes);
+        let (mut outcomes, is_sloppy) = call_all(caller, &*self.shared.platform, user, calls).await;
+        let mut charge = account.charge();
+        let mut response = if charge.resize(outcomes.iter().map(Outcome::size).sum()).is_ok() {
+            outcomes.iter_mut().for_each(Outcome::fill);
+            finish(pending, outcomes)
+        } else {
+            Problem::from(CallError::AnswerNotKept).response()
+        };
         if is_sloppy {
             response = response.with(SLOPPY_HEADER, "true");
         }

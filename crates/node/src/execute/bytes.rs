@@ -2,14 +2,17 @@
 
 use std::ops::Range;
 
-use api::{ANSWER_SIZE_MAX, CallError};
+use api::{ANSWER_SIZE_MAX, CallError, Outcome, Sparse, check_sparse};
 use cells::types::key::{self, Kind};
 use cells::types::{bitmap, string};
 use cells::{ReadControl, TypeError};
 use replica::Reader;
 
-/// The most bytes of a bitmap in one answer, which must fit in a message with its envelope.
+/// The most bytes of a bitmap in one answer. As a transaction's reply, they must fit in a message.
 const READ_SIZE_MAX: usize = ANSWER_SIZE_MAX - (1 << 20);
+
+/// A longer part of a bitmap is answered without its zeros.
+const FILLED_SIZE_MAX: usize = 1 << 20;
 
 /// A string that is being read.
 pub(super) enum Bytes<'a, 'r> {
@@ -42,12 +45,21 @@ pub(super) fn with_bytes<T>(
     string::with_value(cells, |value| value.map(Bytes::Value).map(see).transpose())?
 }
 
-/// Returns all of a string.
+/// Returns all of a string. A bitmap that is longer than any value is refused.
 pub(super) fn get(cells: &mut Reader<'_>, kind: Kind) -> Result<Option<Vec<u8>>, CallError> {
     if kind == Kind::String {
         return Ok(string::get(cells)?);
     }
     with_bytes(cells, kind, |mut bytes| bytes.read(0..bytes.size()))
+}
+
+/// Answers with all of a string.
+pub(super) fn answer(cells: &mut Reader<'_>, kind: Kind) -> Result<Outcome, CallError> {
+    let found = match kind {
+        Kind::String => string::get(cells)?.map(Outcome::Value),
+        _ => with_bytes(cells, kind, |mut bytes| bytes.answer(0..bytes.size()))?,
+    };
+    Ok(found.unwrap_or(Outcome::Nothing))
 }
 
 impl Bytes<'_, '_> {
@@ -75,8 +87,8 @@ impl Bytes<'_, '_> {
 
     /// Copies a range; it is zero beyond the end.
     pub(super) fn read(&mut self, range: Range<usize>) -> Result<Vec<u8>, CallError> {
-        if range.len() > READ_SIZE_MAX {
-            return Err(CallError::TooLarge { what: "the answer".into() });
+        if range.len() > string::STRING_SIZE_MAX {
+            return Err(too_large());
         }
         let (start, mut bytes) = (range.start, vec![0; range.len()]);
         self.visit(range, |offset, piece| {
@@ -85,4 +97,29 @@ impl Bytes<'_, '_> {
         })?;
         Ok(bytes)
     }
+
+    /// Copies a range within the string, without its zeros.
+    pub(super) fn read_sparse(&mut self, range: Range<usize>) -> Result<Sparse, CallError> {
+        let (start, mut sparse) = (range.start, Sparse::zeros(range.len()));
+        self.visit(range, |offset, piece| {
+            sparse.write(offset - start, piece);
+            if check_sparse(&sparse).is_ok() { ReadControl::Continue } else { ReadControl::Stop }
+        })?;
+        check_sparse(&sparse).map(|()| sparse)
+    }
+
+    /// Answers with a range within the string.
+    pub(super) fn answer(&mut self, range: Range<usize>) -> Result<Outcome, CallError> {
+        if range.len() <= FILLED_SIZE_MAX || matches!(self, Self::Value(_)) {
+            return self.read(range).map(Outcome::Value);
+        }
+        if range.len() > READ_SIZE_MAX {
+            return Err(too_large());
+        }
+        self.read_sparse(range).map(Outcome::Sparse)
+    }
+}
+
+fn too_large() -> CallError {
+    CallError::TooLarge { what: "the answer".into() }
 }

@@ -14,7 +14,7 @@ use replica::Reader;
 
 use super::keys::{has_run_out, may_become};
 use super::maps;
-use super::outcomes::{Evaluated, expect_kind, integer};
+use super::outcomes::{Evaluated, expect_kind, integer, replace_key};
 use super::said::ChangeKinds;
 
 pub(super) fn run(
@@ -23,6 +23,9 @@ pub(super) fn run(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
+    if let FieldAction::Replace { values } = action {
+        return replace(cells, fields, values, draft, said);
+    }
     expect_kind(cells, Kind::Map)?;
     let now = cells.now();
     // A field may be named twice, and a draft changes a cell once.
@@ -106,6 +109,22 @@ fn set(
         said.extend_from_slice(kinds_of(Some(at), cells.now()));
     }
     Ok(integer(true))
+}
+
+fn replace(
+    cells: &mut Reader<'_>,
+    fields: &[Vec<u8>],
+    values: &[(Vec<u8>, Option<Millis>)],
+    draft: &mut Draft,
+    said: &mut ChangeKinds,
+) -> Evaluated {
+    let now = cells.now();
+    let live = fields.iter().zip(values).filter(|(_, (_, at))| at.is_none_or(|at| at > now));
+    said.extend(replace_key(cells, live.clone().count(), ChangeKind::MapSet, draft)?);
+    for (field, (value, expiry)) in live {
+        map::set_until(cells, field, value, *expiry, draft)?;
+    }
+    Ok(Outcome::Done)
 }
 
 /// What a new expiry does to a field.

@@ -2,7 +2,7 @@
 
 use api::{ChangeKind, Operation, Outcome, Pick, last_of_each};
 use cells::Family;
-use cells::types::key::{self, Kind};
+use cells::types::key::Kind;
 use cells::types::map;
 use cells::types::{AnswerSize, Draft, Elements, TypeError};
 use replica::Reader;
@@ -22,18 +22,13 @@ pub(super) fn run(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
-    let is_replaced = matches!(operation, Operation::MapReplace { .. });
-    if is_replaced {
-        key::delete(cells, draft)?;
-    } else {
-        expect_kind(cells, Kind::Map)?;
-    }
+    expect_kind(cells, Kind::Map)?;
     match operation {
-        Operation::MapSet { fields } | Operation::MapReplace { fields } => {
+        Operation::MapSet { fields } => {
             // If a field is named twice, the last value wins. Fields are written in argument order.
             let mut count = 0;
             for (field, value) in last_of_each(fields, |(field, _)| field) {
-                count += i64::from(map::set(cells, field, value, draft)? || is_replaced);
+                count += i64::from(map::set(cells, field, value, draft)?);
             }
             said.extend((!fields.is_empty()).then_some(ChangeKind::MapSet));
             Ok(Outcome::Integer(count))

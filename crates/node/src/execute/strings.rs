@@ -11,9 +11,9 @@ use cells::types::{Draft, bitmap, key, string};
 use cells::{Family, OwnedBody, OwnedOp, ReadCells};
 use replica::Reader;
 
-use super::bytes::{expect_string, get, with_bytes};
+use super::bytes::{answer, expect_string, get, with_bytes};
 use super::contexts::Contexts;
-use super::outcomes::{Evaluated, count, integer};
+use super::outcomes::{Evaluated, count};
 use super::said::ChangeKinds;
 use super::{bits, keys};
 
@@ -38,7 +38,7 @@ pub(super) fn run(
             said.push(ChangeKind::Increment);
             Ok(Outcome::Integer(string::increment(cells, *by, draft)?))
         }
-        _ => Ok(get(cells, kind)?.map_or(Outcome::Nothing, Outcome::Value)),
+        _ => answer(cells, kind),
     }
 }
 
@@ -164,7 +164,7 @@ pub(super) fn run_more(
 ) -> Evaluated {
     if let StringOperation::SetBitmap { value } = operation {
         let was_there = key::exists(cells)?.then_some(ChangeKind::Deleted);
-        said.extend(if value.is_empty() { was_there } else { Some(ChangeKind::Set) });
+        said.extend(if value.size() == 0 { was_there } else { Some(ChangeKind::Set) });
         return Ok(bitmap::replace(cells, value, draft).map(|()| Outcome::Done)?);
     }
     let kind = expect_string(cells)?;
@@ -193,10 +193,11 @@ pub(super) fn run_more(
         }
         StringOperation::Touch { lifetime } => touch(cells, kind, *lifetime, draft, said),
         StringOperation::Range { start, end } => {
-            let part = with_bytes(cells, kind, |mut all| all.read(span(all.size(), *start, *end)))?;
-            Ok(Outcome::Value(part.unwrap_or_default()))
+            let part =
+                with_bytes(cells, kind, |mut all| all.answer(span(all.size(), *start, *end)))?;
+            Ok(part.unwrap_or(Outcome::Value(Vec::new())))
         }
-        StringOperation::IsBitmap => Ok(integer(kind == Kind::Bitmap)),
+        StringOperation::Stored => stored(cells, kind),
         StringOperation::Length => length(cells, kind),
         StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => length(cells, kind),
         StringOperation::Append { bytes } => {
@@ -223,6 +224,14 @@ pub(super) fn run_more(
         | StringOperation::FindBit { .. }
         | StringOperation::BitFields { .. } => bits::read(cells, kind, operation),
     }
+}
+
+fn stored(cells: &mut Reader<'_>, kind: Kind) -> Evaluated {
+    if kind != Kind::Bitmap {
+        return answer(cells, kind);
+    }
+    let found = with_bytes(cells, kind, |mut all| all.read_sparse(0..all.size()))?;
+    Ok(found.map_or(Outcome::Nothing, Outcome::Bitmap))
 }
 
 fn length(cells: &mut Reader<'_>, kind: Kind) -> Evaluated {

@@ -24,16 +24,19 @@ pub(super) struct RunningCommand {
     outcomes: SmallVec<[Outcome; 1]>,
     /// The total size of the outcomes, in bytes.
     size: usize,
+    /// The size of the replies that its own will follow.
+    earlier_size: usize,
 }
 
 impl RunningCommand {
     /// Runs a command from its first step; returns it if it has paused before its reply.
     pub(super) fn start(
         step: Step,
+        earlier_size: usize,
         world: &mut dyn World,
         writer: &mut Writer<'_>,
     ) -> Option<Box<Self>> {
-        Self::of(step, writer)?.resume(world, writer)
+        Self::of(step, earlier_size, writer)?.resume(world, writer)
     }
 
     /// Runs at least one call; returns the command if it has paused again.
@@ -47,16 +50,18 @@ impl RunningCommand {
                 world.prefetch(&self.calls.as_slice()[..self.calls.len().min(PREFETCH_COUNT)]);
             }
             if let Some(call) = self.calls.next() {
-                let outcome = match self.size > ANSWER_SIZE_MAX && !call.operation.is_write() {
+                let mut outcome = match self.size > ANSWER_SIZE_MAX && !call.operation.is_write() {
                     true => Outcome::Failed(too_large()),
                     false => world.call(call),
                 };
+                bound_sparse(&mut outcome, self.earlier_size + self.size);
                 self.size += outcome.size();
                 self.outcomes.push(outcome);
             }
             let mut may_pause = true;
             if self.calls.len() == 0 {
-                self = Self::of(finish(self.pending, &self.outcomes, writer), writer)?;
+                let step = finish(self.pending, &self.outcomes, writer);
+                self = Self::of(step, self.earlier_size, writer)?;
                 // What a move has read must hold until it has written both keys.
                 may_pause = !matches!(self.calls.as_slice(), [call] if call.operation.is_write());
             }
@@ -67,10 +72,10 @@ impl RunningCommand {
     }
 
     /// Returns `None` if the step needs no call; its reply has then been written.
-    fn of(step: Step, writer: &mut Writer<'_>) -> Option<Self> {
+    fn of(step: Step, earlier_size: usize, writer: &mut Writer<'_>) -> Option<Self> {
         let (calls, pending) = step.into_calls(writer)?;
         let outcomes = SmallVec::with_capacity(calls.len());
-        Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 })
+        Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0, earlier_size })
     }
 }
 
@@ -98,6 +103,14 @@ pub(super) fn run_handler(request: Request<'_, '_>, world: &mut dyn World) -> St
         }
     }
     run_executed(request)
+}
+
+/// Refuses a read that has yet to take its memory, if the reply has no room left for it.
+#[inline]
+pub(super) fn bound_sparse(outcome: &mut Outcome, used_size: usize) {
+    if outcome.has_sparse() && used_size + outcome.size() > ANSWER_SIZE_MAX {
+        *outcome = Outcome::Failed(too_large());
+    }
 }
 
 /// The error of a read for which the reply has no room left.

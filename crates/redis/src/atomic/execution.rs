@@ -8,7 +8,7 @@ use codec::{Coded, Reader};
 use lua::Sha;
 use resp::{Protocol, Writer};
 
-use super::command::{RunningCommand, admit_effects, run_handler, too_large};
+use super::command::{RunningCommand, admit_effects, bound_sparse, run_handler, too_large};
 use super::format::{Answer, Context, Form, Header, Item};
 use super::running_script::RunningScript;
 use super::script_store::ScriptStore;
@@ -247,11 +247,14 @@ impl Execution {
             }
             Item::Call(call) => {
                 let is_read = !call.operation.is_write();
-                let outcome = match self.is_over_budget() && is_read {
+                let mut outcome = match self.is_over_budget() && is_read {
                     _ if self.is_too_late(is_read) => Outcome::Failed(CallError::HeldUp),
                     true => Outcome::Failed(too_large()),
                     false => world.call(self.call_of(call)),
                 };
+                bound_sparse(&mut outcome, self.reply_start);
+                // Its client is charged for the bytes of the reply, not for what they stand for.
+                outcome.fill();
                 outcome.put(&mut self.answer.reply);
             }
         }
@@ -302,7 +305,7 @@ impl Execution {
                 let request =
                     Request { session, command, args, now, view, table, writer, permissions };
                 let step = run_handler(request, world);
-                self.paused = RunningCommand::start(step, world, writer);
+                self.paused = RunningCommand::start(step, self.reply_start, world, writer);
             }
         }
         Ok(())

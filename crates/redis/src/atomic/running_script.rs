@@ -27,8 +27,9 @@ use crate::session::Session;
 use crate::slot::shard_of;
 use crate::users::{Denial, User};
 
-/// A script checks whether to yield once per this many commands.
+/// A script checks whether to yield once per this many commands, and after a long reply.
 const CALLS_COUNT: u32 = 4;
+const LONG_REPLY_SIZE: usize = 1 << 20;
 
 const REPLY_SIZE_USUAL: usize = 128;
 
@@ -157,7 +158,10 @@ impl RunningScript {
                     let writer = &mut Writer::new(&mut reply, protocol);
                     let (step, is_write) =
                         self.start_command(session, &words, (now, view), world, writer);
-                    let paused = RunningCommand::start(step, world, writer);
+                    let paused = RunningCommand::start(step, 0, world, writer);
+                    if reply.len() > LONG_REPLY_SIZE {
+                        self.calls_count = CALLS_COUNT - 1;
+                    }
                     self.has_written |= is_write && !reply.starts_with(b"-");
                     let reply = self.reply_unless_paused(paused, protocol, reply)?;
                     interpreter().answer(reply)

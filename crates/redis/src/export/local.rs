@@ -64,7 +64,8 @@ impl LocalExport {
         let Some((calls, asked)) = self.export.ask(&make, self.shard_count) else {
             return Ok(Some(FileWriter::finish(file)));
         };
-        let outcomes: Vec<_> = calls.into_iter().map(run).collect();
+        let mut outcomes: Vec<_> = calls.into_iter().map(run).collect();
+        outcomes.iter_mut().for_each(Outcome::fill);
         let taken = self.export.take(asked, &outcomes, (&mut file, now));
         taken.map_err(|refusal| String::from_utf8_lossy(&error_text(&refusal)).into_owned())?;
         Ok(Some(self.export.file.insert(file).take()))

@@ -1,18 +1,27 @@
 //! Bit operations on strings.
 
-use api::{Bit, BitRange, BitUnit, Operation, Outcome, StringOperation};
+use std::borrow::Cow;
+use std::iter::zip;
+
+use api::{Bit, BitRange, BitUnit, Operation, Outcome, Sparse, StringOperation, check_sparse};
+use cells::types::bitmap::CHUNK_SIZE;
 
 use crate::args::{integer_in, keyword, parse_integer};
 use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
+use crate::memory::Charge;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer, unexpected_outcome};
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{GROW, READ, READ_FAST, Row, row};
 use crate::step::Step;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
 const BITS_COUNT_MAX: u64 = 1 << 32;
+
+/// A byte that is written takes so many until it is replicated: in the call, its operation, the log
+/// and the store.
+const WRITTEN_FACTOR: usize = 4;
 
 pub(crate) const COMMANDS: &[Row] = &[
     row("setbit", 4, "2.2.0", "Sets or clears the bit at offset in the string value stored at key")
@@ -137,62 +146,131 @@ fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::quoting("ERR BITOP ", &word.to_ascii_uppercase(), after));
     }
     let target = target.to_vec();
-    let then = Then::next(move |outcomes, _| Ok(store(target, combine(operator, outcomes)?)));
-    request.run_round(on_each(sources, &Operation::Get), then)
+    let mut charge = request.session.charge();
+    let then = Then::next(move |outcomes, _| {
+        let strings = outcomes.iter().map(sparse_of).collect::<Result<Vec<_>, _>>()?;
+        let result = match (operator, &strings[..]) {
+            (Operator::Not, [string]) => {
+                charge.resize(WRITTEN_FACTOR.saturating_mul(string.omitted_size()))?;
+                invert(string)
+            }
+            _ => combine(operator, &strings),
+        };
+        check_sparse(&result)?;
+        Ok(store(target, result, charge))
+    });
+    request.run_round(on_each(sources, &Operation::String(StringOperation::Stored)), then)
 }
 
-fn combine(operator: Operator, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
-    let mut strings: Vec<&[u8]> = Vec::new();
-    for outcome in outcomes {
-        strings.push(match outcome {
-            Outcome::Value(value) => value,
-            Outcome::Nothing => &[],
-            _ => return Err(unexpected_outcome()),
-        });
+fn sparse_of(outcome: &Outcome) -> Result<Cow<'_, Sparse>, Refusal> {
+    match outcome {
+        Outcome::Bitmap(value) => Ok(Cow::Borrowed(value)),
+        Outcome::Value(value) => Ok(Cow::Owned(Sparse::of(value))),
+        Outcome::Nothing => Ok(Cow::default()),
+        _ => Err(unexpected_outcome()),
     }
-    let size = strings.iter().map(|string| string.len()).max().unwrap_or(0);
-    let (first, rest) = strings.split_first().ok_or_else(unexpected_outcome)?;
-    let mut result = first.to_vec();
-    result.resize(size, 0);
-    let union = || {
-        let mut union = vec![0; size];
-        fold(&mut union, rest, |all, other| all | other);
-        union
-    };
-    match operator {
-        Operator::And => {
-            result.truncate(strings.iter().map(|string| string.len()).min().unwrap_or(0));
-            fold(&mut result, rest, |all, other| all & other);
-            result.resize(size, 0);
+}
+
+fn invert(string: &Sparse) -> Sparse {
+    let mut result = Sparse::zeros(string.size());
+    let mut chunks = string.chunks().iter().peekable();
+    for number in 0..string.size().div_ceil(CHUNK_SIZE) {
+        let mut bits = [u8::MAX; CHUNK_SIZE];
+        if let Some((_, bytes)) = chunks.next_if(|(next, _)| *next == number) {
+            zip(&mut bits, bytes).for_each(|(bits, byte)| *bits = !byte);
         }
-        Operator::Or => fold(&mut result, rest, |all, other| all | other),
-        Operator::Xor => fold(&mut result, rest, |all, other| all ^ other),
-        Operator::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
-        Operator::Diff => fold(&mut result, rest, |first, other| first & !other),
-        Operator::Diff1 => fold(&mut result, &[&union()], |first, others| !first & others),
-        Operator::AndOr => fold(&mut result, &[&union()], |first, others| first & others),
+        put_chunk(&mut result, number, &bits);
+    }
+    result
+}
+
+/// Combines the chunks in which some string has a bit set. All others stay zero.
+fn combine(operator: Operator, strings: &[Cow<'_, Sparse>]) -> Sparse {
+    let mut chunks = Vec::new();
+    for (source, string) in strings.iter().enumerate() {
+        let of_source = string.chunks().iter();
+        chunks.extend(of_source.map(|(number, bytes)| Input { number: *number, source, bytes }));
+    }
+    chunks.sort_unstable_by_key(|it| (it.number, it.source));
+    let mut result = Sparse::zeros(strings.iter().map(|it| it.size()).max().unwrap_or(0));
+    for inputs in chunks.chunk_by(|one, next| one.number == next.number) {
+        if operator != Operator::And || inputs.len() == strings.len() {
+            put_chunk(&mut result, inputs[0].number, &combine_chunks(operator, inputs));
+        }
+    }
+    result
+}
+
+/// A chunk of one of the strings that are combined.
+struct Input<'a> {
+    number: usize,
+    /// The index of its string.
+    source: usize,
+    bytes: &'a [u8],
+}
+
+impl Input<'_> {
+    fn bits(&self) -> Bits {
+        let mut bits = [0; CHUNK_SIZE];
+        bits[..self.bytes.len()].copy_from_slice(self.bytes);
+        bits
+    }
+}
+
+type Bits = [u8; CHUNK_SIZE];
+
+fn combine_chunks(operator: Operator, inputs: &[Input<'_>]) -> Bits {
+    let (first, rest) = match inputs {
+        [first, rest @ ..] if first.source == 0 => (first.bits(), rest),
+        _ => ([0; CHUNK_SIZE], inputs),
+    };
+    let rest = rest.iter().map(Input::bits);
+    let union = || fold([0; CHUNK_SIZE], rest.clone(), |all, other| all | other);
+    match operator {
+        Operator::And => fold(first, rest, |all, other| all & other),
+        Operator::Or => fold(first, rest, |all, other| all | other),
+        Operator::Xor => fold(first, rest, |all, other| all ^ other),
+        Operator::Not => unreachable!("it has one string, which is inverted"),
+        Operator::Diff => fold(first, rest, |first, other| first & !other),
+        Operator::Diff1 => fold(first, [union()], |first, others| !first & others),
+        Operator::AndOr => fold(first, [union()], |first, others| first & others),
         Operator::One => {
-            let mut seen = result.clone();
-            for string in rest {
-                for ((once, seen), other) in result.iter_mut().zip(&mut seen).zip(*string) {
+            let mut once = first;
+            let mut seen = first;
+            for bits in rest {
+                for ((once, seen), other) in zip(&mut once, &mut seen).zip(bits) {
                     *once = *once & !other | other & !*seen;
                     *seen |= other;
                 }
             }
+            once
         }
     }
-    Ok(result)
 }
 
-/// Combines each string into as many bytes of the result as it has.
-fn fold(result: &mut [u8], strings: &[&[u8]], combine: impl Fn(u8, u8) -> u8) {
-    for string in strings {
-        result.iter_mut().zip(*string).for_each(|(byte, other)| *byte = combine(*byte, *other));
+fn fold(
+    mut result: Bits,
+    others: impl IntoIterator<Item = Bits>,
+    combine: impl Fn(u8, u8) -> u8,
+) -> Bits {
+    for bits in others {
+        zip(&mut result, &bits).for_each(|(byte, other)| *byte = combine(*byte, *other));
     }
+    result
+}
+
+fn put_chunk(string: &mut Sparse, number: usize, bits: &Bits) {
+    let offset = number * CHUNK_SIZE;
+    string.write(offset, &bits[..CHUNK_SIZE.min(string.size() - offset)]);
 }
 
 /// Stores the result, or deletes the target if it is empty; replies with the size.
-fn store(target: Vec<u8>, value: Vec<u8>) -> Next {
-    let reply = ReplyShape::Constant(integer(value.len()));
-    Next::one(target, Operation::String(StringOperation::SetBitmap { value }), reply)
+fn store(target: Vec<u8>, value: Sparse, charge: Charge) -> Next {
+    let size = value.size();
+    let then = Then::write(move |_, writer| {
+        drop(charge);
+        writer.count(size);
+        Ok(())
+    });
+    Next::one(target, Operation::String(StringOperation::SetBitmap { value }), then)
 }

@@ -12,7 +12,7 @@ use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;
-use crate::whole_value::{KeyRef, StoredValue, checked_batch};
+use crate::whole_value::{KeyRef, StoredValue, WholeValue, checked_batch};
 use crate::{dump, export};
 
 pub(crate) const COMMANDS: &[Row] = &[
@@ -84,8 +84,13 @@ fn sync(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (key, now) = (request.first_arg(), request.now);
+    let mut charge = request.session.charge();
     let then = Then::write(move |outcomes, writer| {
-        let payload = StoredValue::read(outcomes)?.map(|stored| dump::encode(stored.content, now));
+        let content = StoredValue::read(outcomes)?.map(|stored| stored.content);
+        if let Some(WholeValue::Bitmap(value)) = &content {
+            charge.resize(value.omitted_size())?;
+        }
+        let payload = content.map(|content| dump::encode(content, now));
         writer.optional(payload.transpose()?);
         Ok(())
     });
@@ -115,7 +120,7 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let ttl: u64 = parse_unsigned(ttl, "ERR Invalid TTL value, must be >= 0")?;
     let expiry = (ttl > 0).then(|| form.to_expiry(ttl.cast_signed(), request.now)).transpose()?;
-    let mut charge = request.session.account().charge();
+    let mut charge = request.session.charge();
     let limits = (&mut charge, request.view.command_elements_max);
     let content = dump::decode(payload, request.now, limits)?;
     let target = KeyRef::of(request, key);

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use api::bounded::BoundedOperation;
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
 use api::{
-    CallError, EvictionPolicy, KeyType, ListOperation, Operation, Outcome, Paged, TextOperation,
-    UseOperation, ZsetOperation,
+    CallError, EvictionPolicy, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation,
+    TextOperation, UseOperation, ZsetOperation,
 };
 use resp::Writer;
 
@@ -81,7 +81,7 @@ fn read_summary(
 ) -> Result<Step, Refusal> {
     let batch = KeyRef::of(request, request.first_arg()).batch([
         Operation::Type,
-        Operation::Get,
+        Operation::String(StringOperation::Stored),
         Operation::List(ListOperation::Count),
         Operation::SetCount,
         Operation::MapCount,
@@ -142,7 +142,7 @@ fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
 
 fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
     match value {
-        // A `HyperLogLog`, which has no string value.
+        // A bitmap, or a `HyperLogLog`.
         None => "raw",
         Some(value) if resp::parse_integer(value).is_some() => "int",
         Some(value) if value.len() <= EMBEDDED_SIZE_MAX => "embstr",
@@ -294,7 +294,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
     let elements = ListOperation::Range { start: 0, stop: limit.cast_signed() - 1 };
     let entries = StreamOperation::Range { range: IdRange::ALL, is_reversed: false, limit };
     let pairs = [
-        [Operation::Exists, Operation::Get],
+        [Operation::Exists, Operation::String(StringOperation::Stored)],
         [Operation::Exists, Operation::SketchGet],
         [Operation::List(ListOperation::Count), Operation::List(elements)],
         [Operation::SetCount, page(Paged::Set)],
@@ -310,6 +310,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
 fn element_sizes(sample: &Outcome) -> Vec<usize> {
     match sample {
         Outcome::Value(value) => vec![value.len()],
+        Outcome::Bitmap(value) => vec![value.size()],
         Outcome::Values(values) => values.iter().map(Vec::len).collect(),
         Outcome::Pairs(pairs) => {
             pairs.iter().map(|(field, value)| field.len() + value.len()).collect()

@@ -353,3 +353,44 @@ fn a_bitmap_is_a_string_to_every_command() {
         );
     }
 }
+
+#[test]
+fn bitmaps_with_gaps_are_read_copied_and_combined_like_their_bytes() {
+    type Rule = fn(u8, u8, u8) -> u8;
+    let rules: [(&str, Rule); 8] = [
+        ("AND d a b c", |a, b, c| a & b & c),
+        ("OR d a b c", |a, b, c| a | b | c),
+        ("XOR d a b c", |a, b, c| a ^ b ^ c),
+        ("DIFF d a b c", |a, b, c| a & !(b | c)),
+        ("DIFF1 d a b c", |a, b, c| !a & (b | c)),
+        ("ANDOR d a b c", |a, b, c| a & (b | c)),
+        ("ONE d a b c", |a, b, c| (a ^ b ^ c) & !(a & b & c)),
+        ("NOT d c", |_, _, c| !c),
+    ];
+    let bulk = |bytes: &[u8]| [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
+    // The longest is answered without its zeros.
+    let size = (1 << 20) + 700;
+    let offsets = [0, 511, 512, 5_000, 5_001, 70_000, size - 1];
+    for seed in 0..3 {
+        let mut rng = Rng::with_seed(seed);
+        let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+        client.view.has_one_primary = true;
+        let mut ask = |line: &str| client.reply_to(line, &mut node);
+        let [a, b, c] = ["a", "b", "c"].map(|key| {
+            let mut bytes = vec![0; size];
+            for offset in offsets.into_iter().filter(|_| rng.bool()).collect::<Vec<_>>() {
+                bytes[offset] = rng.u8(..);
+                ask(&format!("BITFIELD {key} SET u8 #{offset} {}", bytes[offset]));
+            }
+            bytes
+        });
+        ask(&format!("BITFIELD c INCRBY u8 #{} 0", size - 1));
+        for (words, rule) in rules {
+            let expected = Vec::from_iter((0..size).map(|at| rule(a[at], b[at], c[at])));
+            ask(&format!("BITOP {words}"));
+            ask("RENAME d e");
+            assert!(ask("GET e") == bulk(&expected), "seed {seed}: {words}");
+            assert!(ask("GETRANGE e 3 -2") == bulk(&expected[3..size - 1]), "seed {seed}: {words}");
+        }
+    }
+}

@@ -95,21 +95,10 @@ impl Replica {
         done.map(|()| ops)
     }
 
-    /// Checks all sizes at once: a failure halfway would leave the earlier changes written. Many
-    /// elements under a long key are refused too, since each of their operations holds the key.
+    /// Checks all sizes at once: a failure halfway would leave the earlier changes written.
     #[inline(never)]
     fn check_draft(&self, key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaError> {
-        const COPIES_SIZE_MAX: usize = 64 << 20;
-        const SHORT_KEY_SIZE_MAX: usize = 1 << 10;
-        draft.changes().iter().try_for_each(|change| self.check_size(key, change))?;
-        let count = || draft.changes().iter().filter(|change| change.insert.is_some()).count();
-        if key.key.len() > SHORT_KEY_SIZE_MAX && key.key.len() * count() > COPIES_SIZE_MAX {
-            return Err(ReplicaError::TooLarge {
-                what: "key times elements",
-                limit: COPIES_SIZE_MAX,
-            });
-        }
-        Ok(())
+        draft.changes().iter().try_for_each(|change| self.check_size(key, change))
     }
 
     #[inline]
