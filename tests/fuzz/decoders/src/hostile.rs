@@ -1,9 +1,10 @@
 //! A user with few rights sends commands with extreme names, counts and sizes to one node: plainly,
-//! in transactions and from scripts.
+//! in transactions and from scripts. Some inputs build a large value first.
 //!
 //! The checks are those of [`Target`]. Memory is measured only in a program whose allocator is
 //! [`peak_alloc::PeakAlloc`], and which runs nothing else meanwhile.
 
+mod large;
 mod target;
 
 use std::sync::LazyLock;
@@ -11,10 +12,14 @@ use std::sync::LazyLock;
 pub use target::{Target, Words};
 
 use crate::Script;
+use large::Large;
 
 /// The most commands of one input, and the most bytes of one command or transaction.
 const COMMANDS_COUNT_MAX: usize = 24;
 const COMMAND_SIZE_MAX: usize = 8 << 20;
+
+/// So many of the first commands are on the large value, if there is one.
+const GROWING_COUNT: usize = 4;
 
 const SIZES: [usize; 8] = [0, 300, 1_024, 1_025, 4_096, 4_097, 70_000, 2 << 20];
 const COUNTS: [usize; 8] = [1, 1, 2, 3, 40, 1_500, 6_000, 40_000];
@@ -34,11 +39,15 @@ static SHAPES: LazyLock<[Vec<&str>; 2]> = LazyLock::new(|| {
 pub(crate) fn commands(input: &[u8]) {
     let (mut script, mut target) = (Script::new(input), Target::start());
     fill_keys(&mut target, *pick(&[0, 3, 500], &mut script));
-    for _ in 0..COMMANDS_COUNT_MAX {
+    let large = (script.byte() >= 192).then(|| Large::build(&mut target, &mut script));
+    for index in 0..COMMANDS_COUNT_MAX {
         if script.is_empty() {
             break;
         }
-        let words = command(&mut script);
+        let words = match &large {
+            Some(large) if index < GROWING_COUNT => large.command(&mut script),
+            _ => command(&mut script),
+        };
         match script.byte() % 8 {
             0 | 1 => {
                 target.send_line("MULTI");
@@ -84,10 +93,13 @@ fn pick<'a, T>(choices: &'a [T], script: &mut Script<'_>) -> &'a T {
     &choices[usize::from(u16::from_le_bytes(script.array())) % choices.len()]
 }
 
-/// Fills a shape.
 fn command(script: &mut Script<'_>) -> Words {
     let shapes = &SHAPES[usize::from(script.byte() % 2)];
     let shape = *pick(shapes, script);
+    fill_shape(shape, script)
+}
+
+fn fill_shape(shape: &str, script: &mut Script<'_>) -> Words {
     let parts: Vec<&str> = shape.split(' ').collect();
     let is_repeated = |part: &&str| part.len() > 1 && part.ends_with('+');
     let fill =

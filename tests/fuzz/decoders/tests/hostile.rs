@@ -115,6 +115,65 @@ fn a_scan_of_large_elements_is_bounded(target: &mut Target) {
     check(target, &command("LRANGE k 0 3", []), "*4");
 }
 
+fn expiring_fields_do_not_each_copy_a_long_name(target: &mut Target) {
+    let fields = || names("f", 0, 20_000);
+    target.send(&command("HSET k", fields().flat_map(|field| [field, "v".into()])));
+    check(target, &command("HEXPIRE k 100 FIELDS 20000", fields()), "*20000");
+    for line in ["COPY k", "RENAME k"] {
+        check(target, &command(line, names("k", 60_000, 1)), "-LIMIT");
+    }
+    check(target, &command("RENAME k k2", []), "+OK");
+    check(target, &command("HTTL k2 FIELDS 1 f19999", []), "*1\r\n:100");
+}
+
+fn removals_count_their_key_too(target: &mut Target) {
+    let key = "k".repeat(10_000);
+    let remove = |count| command(&format!("SREM {key}"), names("a", 0, count));
+    for part in names("a", 0, 7_000).collect::<Vec<_>>().chunks(3_500) {
+        check(target, &command(&format!("SADD {key}"), part.to_vec()), ":3500");
+    }
+    check(target, &remove(7_000), "-LIMIT");
+    check(target, &remove(3), ":3");
+    check(target, &command("DEL", [key]), ":1");
+}
+
+fn the_names_of_restored_pending_entries_are_charged(target: &mut Target) {
+    let name = || vec![b'a'; 1_024];
+    let pending = (1..=20_000).map(|id| rdb::Pending { id, delivered: 1, count: 1 }).collect();
+    let consumers = vec![rdb::Consumer { name: name(), pending, ..rdb::Consumer::default() }];
+    let groups = vec![rdb::Group { name: name(), last: 20_000, read_count: None, consumers }];
+    let state = Some(rdb::StreamState { last: 20_000, groups, ..rdb::StreamState::default() });
+    let payload = rdb::payload(&rdb::Value::Stream(rdb::Stream { entries: Vec::new(), state }));
+    check(target, &[command("RESTORE k 0", []), vec![payload]].concat(), "-OOM");
+}
+
+fn the_zeros_of_a_bitmap_are_charged_before_they_are_made(target: &mut Target) {
+    target.send_line("SETBIT k 2000000000 1");
+    for line in ["GET k", "GETRANGE k 1 -1", "GETEX k PERSIST", "GETDEL k", "STARLING SIBLINGS k"] {
+        check(target, &command(line, []), "-LIMIT");
+    }
+    for line in ["BITOP NOT k2 k", "DUMP k"] {
+        check(target, &command(line, []), "-OOM");
+    }
+}
+
+fn the_largest_bitmap_is_copied_and_combined_without_its_zeros(target: &mut Target) {
+    target.send_line("SETBIT k 4294967295 1");
+    for (line, expected) in [
+        ("COPY k k2", ":1"),
+        ("RENAME k2 k3", "+OK"),
+        ("SETBIT k3 9 1", ":0"),
+        ("BITOP XOR k4 k k3", ":536870912"),
+        ("BITPOS k4 1", ":9"),
+        ("BITCOUNT k4", ":1"),
+        ("OBJECT ENCODING k4", "$3\r\nraw"),
+    ] {
+        let before = PeakAlloc.current_usage();
+        check(target, &command(line, []), expected);
+        assert!(PeakAlloc.peak_usage() < before + MB, "{line}");
+    }
+}
+
 #[test]
 #[ignore = "runs in CI"]
 fn no_client_costs_more_than_its_budgets() {
@@ -129,12 +188,22 @@ fn no_client_costs_more_than_its_budgets() {
         blocked_keys_are_charged,
         costly_patterns_take_several_turns,
         a_scan_of_large_elements_is_bounded,
+        expiring_fields_do_not_each_copy_a_long_name,
+        removals_count_their_key_too,
+        the_names_of_restored_pending_entries_are_charged,
+        the_zeros_of_a_bitmap_are_charged_before_they_are_made,
+        the_largest_bitmap_is_copied_and_combined_without_its_zeros,
     ];
-    for attack in attacks.iter().filter(|_| number("STARLING_SEED").is_none()) {
-        let mut target = Target::start();
-        attack(&mut target);
-        target.leave();
-    }
+    let known = attacks.iter().filter(|_| number("STARLING_SEED").is_none());
+    let succeeded = known.filter(|attack| {
+        let run = || {
+            let mut target = Target::start();
+            attack(&mut target);
+            target.leave();
+        };
+        catch_unwind(run).is_err()
+    });
+    assert_eq!(succeeded.count(), 0, "known attacks have succeeded");
     let all = 0..number("STARLING_SEEDS").unwrap_or(SEEDS_DEFAULT);
     let failed = number("STARLING_SEED").map_or(all, |seed| seed..seed + 1).filter(|seed| {
         let mut input = vec![0; 600];

@@ -3,8 +3,9 @@
 
 use std::rc::Rc;
 
-use api::{Call, Outcome};
+use api::{Call, Operation, Outcome};
 use causality::{ContextKey, Instant, Millis, NodeId};
+use cells::types::string::STRING_SIZE_MAX;
 use node::{Clocks, Config, CoordinationConfig, Event, MemberConfig, Node, Outbox, RequestId};
 use peak_alloc::PeakAlloc;
 use redis::{
@@ -154,10 +155,18 @@ impl Target {
             self.end_turn();
             let mut size = 0;
             let outcomes = calls.into_iter().map(|call| {
+                let is_string = matches!(call.operation, Operation::Get | Operation::String(_));
+                let before = PeakAlloc.current_usage();
                 let outcome = self.execute(call);
                 size += outcome.size();
                 let is_kept = size <= CLIENT_SIZE_MAX
                     || !pending.is_last_round() && size <= api::ANSWER_SIZE_MAX;
+                // A bitmap is short to make, so its zeros must take nothing until they are charged.
+                let taken = PeakAlloc.current_usage().saturating_sub(before);
+                assert!(
+                    is_kept || !is_string || taken <= 2 * STRING_SIZE_MAX,
+                    "an answer took {taken} bytes before it was charged"
+                );
                 if is_kept { outcome } else { Outcome::Failed(api::CallError::AnswerNotKept) }
             });
             let outcomes: Vec<Outcome> = outcomes.collect();
