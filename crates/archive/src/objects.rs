@@ -177,10 +177,7 @@ impl Archive {
         let latest = self.latest()?;
         let mut next = latest.as_ref().map_or(0, |latest| latest.next);
         let last_known = next.checked_sub(1).map(log_name).unwrap_or_default();
-        let mut later = self.list(Series::Log.folder(), &last_known)?;
-        if later.is_empty() && latest.is_none() {
-            later = self.list(Series::Log.merged_folder(), "")?;
-        }
+        let later = self.list(Series::Log.folder(), &last_known)?;
         for run in runs_of(later.iter().map(|object| object.numbers.clone())).into_iter().rev() {
             // A stray file must not move the end, whatever it is called.
             let inside = later.iter().filter(|object| run.contains(&object.numbers.start));
@@ -189,6 +186,9 @@ impl Archive {
                 next = next.max(run.end);
                 break;
             }
+        }
+        if latest.is_none() {
+            next = self.end_of_merged(Series::Log, next)?.unwrap_or(next);
         }
         let through = latest.filter(|latest| latest.next == next).map(|latest| latest.through);
         Ok(End { next, through: through.unwrap_or_default() })

@@ -114,6 +114,18 @@ impl Archive {
         Ok(Listing { single, merged: self.list(series.merged_folder(), "")? })
     }
 
+    /// Where the merged objects end that begin at a number or later. They come after all single
+    /// ones only if the newest of those are lost.
+    pub(crate) fn end_of_merged(&self, series: Series, first: u64) -> Result<Option<u64>, Error> {
+        let folder = series.merged_folder();
+        for object in self.list(folder, &format!("{folder}/{first:012}"))?.iter().rev() {
+            if self.fetch(&object.name)?.is_some_and(|it| self.check(&object.name, it).is_ok()) {
+                return Ok(Some(object.numbers.end));
+            }
+        }
+        Ok(None)
+    }
+
     /// Reads the merged object that holds a number. Damage is an error only if no other does.
     pub(crate) fn find_merged(&self, series: Series, number: u64) -> Result<Option<Merged>, Error> {
         let names = series.merged_names(number);

@@ -151,6 +151,11 @@ impl ChangeReader {
 
 /// Returns the first object of the log whose changes are not all written.
 pub(crate) fn end_of_feed(archive: &Archive) -> Result<Option<u64>, Error> {
+    let end = end_of_singles(archive)?;
+    Ok(archive.end_of_merged(Series::Changes, end.unwrap_or(0))?.or(end))
+}
+
+fn end_of_singles(archive: &Archive) -> Result<Option<u64>, Error> {
     let recent = archive.latest()?.and_then(|it| it.next.checked_sub(RECENT_COUNT));
     for after in recent.map(|it| changes_name(it, 0)).into_iter().chain([String::new()]) {
         let listed = archive.list(Series::Changes.folder(), &after)?;
@@ -163,13 +168,6 @@ pub(crate) fn end_of_feed(archive: &Archive) -> Result<Option<u64>, Error> {
                 Ok(None) | Err(Error::Damaged { .. }) => {}
                 Err(error) => return Err(error),
             }
-        }
-    }
-    for Object { name, numbers, .. } in
-        archive.list(Series::Changes.merged_folder(), "")?.iter().rev()
-    {
-        if archive.fetch(name)?.is_some_and(|sealed| archive.check(name, sealed).is_ok()) {
-            return Ok(Some(numbers.end));
         }
     }
     Ok(None)

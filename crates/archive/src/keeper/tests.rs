@@ -210,6 +210,16 @@ fn a_damaged_object_is_found_and_never_merged_and_is_no_loss_once_it_is_back() {
 }
 
 #[test]
+fn without_their_newest_objects_the_log_and_the_feed_end_after_the_merged_ones() {
+    let (bucket, archive) = filled();
+    // The first 16 stay single then.
+    bucket.objects().retain(|name, _| numbers_in(name) != Some(0..1));
+    merge_all(&archive).unwrap();
+    bucket.objects().retain(|name, _| numbers_in(name).is_none_or(|it| it.start < 32));
+    assert_eq!((archive.end().unwrap().next, end_of_feed(&archive).unwrap()), (32, Some(32)));
+}
+
+#[test]
 fn stray_files_change_nothing_whatever_their_names() {
     let (bucket, archive) = filled();
     let names = "log/18446744073709551615 log/999999999999 log/000000000900 log/41 log/-1 \
