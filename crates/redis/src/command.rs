@@ -174,7 +174,12 @@ impl Command {
         let has = |flag| self.flags.contains(&flag);
         let follows = match category {
             Category::Write => has(Flag::Write),
-            Category::Read => has(Flag::Readonly),
+            // A user with `+@read` runs no scripts, not even those that only read.
+            Category::Read => has(Flag::Readonly) && self.group != Group::Scripting,
+            Category::Keyspace if matches!(self.name, "sort" | "sort_ro" | "wait" | "waitaof") => {
+                false
+            }
+            Category::PubSub if self.name == "help" => false,
             Category::Admin | Category::Dangerous => has(Flag::Admin),
             Category::Blocking => has(Flag::Blocking),
             Category::Fast => has(Flag::Fast),

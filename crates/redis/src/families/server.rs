@@ -54,7 +54,10 @@ pub(crate) const COMMANDS: &[Row] = &[
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
         .run(last_save),
-    row("lolwut", -1, "5.0.0", "Display the version").flags(ANYTIME_FAST).run(version),
+    row("lolwut", -1, "5.0.0", "Display the version")
+        .flags(ANYTIME_FAST)
+        .categories(&[Category::Read])
+        .run(version),
     row("time", 1, "2.6.0", "Return the current server time")
         .flags(ANYTIME_FAST)
         .tips(&["nondeterministic_output"])

@@ -23,7 +23,7 @@ const fn wait_row(
 ) -> Row {
     row(name, arity, since, summary)
         .flags(&[Flag::NoScript])
-        .categories(&[Category::Connection])
+        .categories(&[Category::Connection, Category::Blocking])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
 }
 

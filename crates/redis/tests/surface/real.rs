@@ -1,5 +1,6 @@
 //! The transcripts against a real `redis-server` 8, when there is one and `STARLING_REDIS=1`.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -159,4 +160,30 @@ fn every_command_of_redis_is_known() {
     }
     assert!(count > 200, "COMMAND LIST was read wrongly");
     assert!(absent > 10, "COMMAND INFO was read wrongly");
+}
+
+/// An ACL file must allow the same commands here as there.
+#[test]
+fn commands_are_in_the_categories_that_redis_has_them_in() {
+    if !is_wanted() {
+        return;
+    }
+    let server = Server::start();
+    let (mut real, mut client) = (server.connect(), Client::new());
+    if !real.is_redis_8() {
+        return;
+    }
+    let names = |reply: String| -> BTreeSet<String> {
+        let words = reply.split("\\r\\n").filter(|one| one.starts_with(char::is_lowercase));
+        words.map(str::to_owned).collect()
+    };
+    // Every command that can run is fast or slow; a container is neither here.
+    let runnable = &names(client.local("ACL CAT fast")) | &names(client.local("ACL CAT slow"));
+    let shared = &runnable & &names(real.answer("COMMAND LIST"));
+    assert!(shared.len() > 300, "the lists were read wrongly");
+    for category in names(real.answer("ACL CAT")) {
+        let line = format!("ACL CAT {category}");
+        let differing = &names(client.local(&line)) ^ &names(real.answer(&line));
+        assert_eq!(&differing & &shared, BTreeSet::new(), "@{category}");
+    }
 }
