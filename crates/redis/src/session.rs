@@ -71,8 +71,9 @@ pub struct Session {
     pub(crate) allow_oom: bool,
     pub(crate) on_doubt: OnDoubt,
     pub(crate) reply_mode: ReplyMode,
-    /// The client has added to a list or a sorted set since its last blocking pop.
-    pub(crate) has_pushed: Cell<bool>,
+    /// The next blocking pop goes behind the waiters: since its last one, the client has added to a
+    /// list or a sorted set, or has sent more while it was blocked.
+    pub(crate) yields_to_waiters: Cell<bool>,
     pub(crate) is_query_silent: bool,
     pub(crate) transaction: Transaction,
     pub(crate) hub: Rc<ClientHub>,
@@ -117,7 +118,7 @@ impl Session {
             allow_oom: false,
             on_doubt: OnDoubt::Close,
             reply_mode: ReplyMode::On,
-            has_pushed: Cell::new(false),
+            yields_to_waiters: Cell::new(false),
             is_query_silent: false,
             transaction: Transaction::new(Rc::clone(&info)),
             info,
@@ -275,12 +276,18 @@ impl Session {
         self.info.active.set(now);
     }
 
+    /// Notes that commands were pipelined behind a wait. They begin as soon as it ends, before a
+    /// waiter at another node has heard that its turn has come.
+    pub fn note_pipelined_wait(&self) {
+        self.yields_to_waiters.set(true);
+    }
+
     /// Records the start of a command.
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
         self.info.command.set(Some(command));
         self.info.active.set(now);
         if matches!(command.group, Group::List | Group::SortedSet) {
-            self.has_pushed.update(|it| it || command.flags.contains(&Flag::DenyOom));
+            self.yields_to_waiters.update(|it| it || command.flags.contains(&Flag::DenyOom));
         }
         if !self.is_atomic {
             self.hub.commands_count.update(|count| count + 1);

@@ -73,6 +73,9 @@ impl Client {
             // A command may block after its client has gone, and would then take wake-ups for ever.
             return state.replies.forget_blocked();
         }
+        if state.replies.blocked().is_some() && !self.arrived.borrow().unread().is_empty() {
+            state.session.note_pipelined_wait();
+        }
         match (state.replies.blocked(), &mut state.waiting) {
             (Some(blocked), None) => {
                 state.waiting = Some(first_wait(clients));

@@ -177,7 +177,7 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
     fn start_here(&mut self, command: &Command, args: &[&[u8]]) {
         let Request { session, now, view, .. } = &mut *self.request;
         // A blocking pop must not queue behind a push: here it cannot wait.
-        session.has_pushed.set(false);
+        session.yields_to_waiters.set(false);
         let mut reply = Vec::new();
         let writer = &mut Writer::new(&mut reply, session.protocol());
         let piece = match begin(session, args, *now, view, writer).into_calls(writer) {

@@ -223,15 +223,15 @@ impl Blocking {
         Wait { keys, retry: Some(Box::new(retry)), poll_ms: self.poll_ms, ..wait }
     }
 
-    /// Whether a pop begins as a waiter, because it would take what its client has just pushed from
-    /// those who have waited for it. Other pops do not queue: waiters are served one at a time, and
-    /// busy workers would never leave the line.
+    /// Whether a pop begins as a waiter, because it follows its client's push or served pop so
+    /// closely that it would overtake those who have waited. Other pops do not queue: waiters are
+    /// served one at a time, and busy workers would never leave the line.
     fn must_queue(&self, request: &Request<'_, '_>, keys: &[BlockedKey]) -> bool {
         let now = request.now.instant;
         let waiters = self.hub.waiters.borrow();
         let is_awaited =
             |key| waiters.local(key).next().is_some() || waiters.remote(key, now).next().is_some();
-        request.session.has_pushed.take() && !self.is_atomic && keys.iter().any(is_awaited)
+        request.session.yields_to_waiters.take() && !self.is_atomic && keys.iter().any(is_awaited)
     }
 
     /// Waits behind the other waiters for the `first` attempt, but not beyond the timeout.

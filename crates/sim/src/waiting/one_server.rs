@@ -175,6 +175,32 @@ fn a_pop_behind_its_own_push_does_not_overtake_a_waiter() {
     check(pipelined_pop, 12, &[]);
 }
 
+/// A client sends two pops at once, and another one then waits too.
+fn two_pops(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = Setup { near: Delay::between(1, 2), ..setup(0, mutation) };
+    let load = &mut Load::start(seed, &setup);
+    let [first, second, pusher] = &mut [(seed % 3) as usize, (seed / 3 % 3) as usize, 0]
+        .map(|at| load.connect(at).connection);
+    load.world.send(first, &["BLPOP jobs 0", "BLPOP jobs 0"]);
+    load.run_for(200)?;
+    load.world.send(second, &["BLPOP jobs 0"]);
+    load.run_for(200)?;
+    expect(load, pusher, "RPUSH jobs a b", "2")?;
+    load.run_for(200)?;
+    let replies = [next_reply(first), next_reply(second), next_reply(first)];
+    assert_eq!(replies, [Some("[jobs a]".into()), Some("[jobs b]".into()), None], "seed {seed}");
+    expect(load, pusher, "RPUSH jobs c", "1")?;
+    load.run_for(200)?;
+    assert_eq!(next_reply(first).as_deref(), Some("[jobs c]"), "seed {seed}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_pop_behind_a_pop_does_not_overtake_a_waiter() {
+    check(two_pops, 9, &[]);
+}
+
 fn watched_members(seed: u64, mutation: Option<H>) -> Checked {
     let setup = setup(seed, mutation);
     let load = &mut Load::start(seed, &setup);
