@@ -219,6 +219,15 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
             ask(client, &format!("SET :1:page:{user} from{node}"));
             ask(client, &format!("HSET user:10{user} address1 from{node}"));
         }
+        // Many small counters, one of which is followed by the pages with its sums.
+        for user in 0..3 {
+            for sum in 1..=5 {
+                ask(client, &format!("INCR searches:{user}"));
+                if user == 2 {
+                    ask(client, &format!("SET results:page:{sum} from{node} EX 600"));
+                }
+            }
+        }
         for line in ["SELECT 1", &format!("{script} {node}"), "SELECT 2"] {
             ask(client, line);
         }
@@ -229,10 +238,19 @@ fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
             let id = ask(client, "INCR id");
             ask(client, &format!("HSET orders {id} from{node}"));
         }
+        // Requests overlap, so no key is made of the latest id.
+        ask(client, "SELECT 4");
+        let mut open = vec![ask(client, "INCR id")];
+        for _ in 0..10 {
+            open.extend([(); 2].map(|()| ask(client, "INCR id")));
+            for id in open.drain(..2) {
+                ask(client, &format!("SET invoice:{id} from{node}"));
+            }
+        }
     }
     up.order(&["heal"]);
     let said = until("the keyspaces are named", TIMEOUT, || {
-        Some(status(&up)).filter(|it| (1..=3).all(|db| it.contains(&format!("db{db} HOME dc1"))))
+        Some(status(&up)).filter(|it| (1..=4).all(|db| it.contains(&format!("db{db} HOME dc1"))))
     });
     assert!(!said.contains("db0 HOME"), "{said}");
     up.stop();

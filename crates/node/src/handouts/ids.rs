@@ -4,7 +4,8 @@
 //! No command says that a sum is an id, and a cache has numbers in its keys too. So all of this
 //! must hold:
 //!
-//! - most of the counter's sums here soon appear in the name of a new key;
+//! - most of the counter's sums here soon appear in the name of a new key, and too often to be
+//!   chance if other counters give the same sums;
 //! - another datacenter increments it too;
 //! - that one has put something else into such a key, without knowing that it was created here;
 //!   or it was quicker, and this node overwrites what it has created.
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 
 use causality::{HybridTime, Millis, NodeId};
 use cells::types::counter;
-use cells::{OwnedBody, OwnedCellAddress, OwnedOp};
+use cells::{Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -27,6 +28,8 @@ const KEYS_COUNT_MAX: usize = 4_096;
 const FEW_COUNT: u64 = 16;
 /// How many of its sums must have become keys before an overwrite counts against a counter.
 const OVERWRITING_COUNT_MIN: u64 = 3;
+/// So many keys are no chance, even among counters that all pass the same small numbers.
+const CERTAIN_COUNT_MIN: u64 = 12;
 /// How many cells of a new key are compared.
 const CELLS_COUNT: usize = 8;
 
@@ -43,7 +46,10 @@ pub(super) struct Ids {
 #[derive(Clone, Copy, Debug)]
 struct Sum {
     value: u64,
+    keyspace: Keyspace,
     counter: u64,
+    /// Another counter of its keyspace has had the same sum lately.
+    is_common: bool,
     /// By [`Name`], whether one has it yet. An index may get the id before the record does.
     is_used: [bool; 2],
 }
@@ -69,6 +75,12 @@ struct Counter {
     last_sum: u64,
     sums_count: u64,
     keys_count: u64,
+    /// Those of its keys whose number no other counter has had.
+    own_keys_count: u64,
+    /// How far the counter was ahead when a key was last made of one of its sums.
+    last_lead: u64,
+    /// Whether that lead has ever shrunk, as it does when requests overlap.
+    has_overlaps: bool,
     /// Whether a key [looked like a record](is_record), with a sum for its only number.
     has_clear_key: bool,
     is_shared: bool,
@@ -85,7 +97,11 @@ impl Counter {
     const fn gives_ids(&self) -> bool {
         // Every new rate limiter gives 1 and 2, and so do the versions in the keys of a cache.
         let is_chance = self.last_sum <= 2 && !self.has_clear_key;
-        2 * self.keys_count > self.sums_count && !is_chance
+        let counted = match self.keys_count >= CERTAIN_COUNT_MIN {
+            true => self.keys_count,
+            false => self.own_keys_count,
+        };
+        2 * counted > self.sums_count && !is_chance
     }
 }
 
@@ -118,12 +134,15 @@ impl Ids {
                 self.counters.clear();
             }
         }
-        let hash = hash_of_cell(increment);
+        let (hash, keyspace) = (hash_of_cell(increment), increment.cell.keyspace);
         let counter = self.counters.entry(hash).or_default();
         counter.last_sum = value;
         counter.sums_count += 1;
         self.sums.resize(SUMS_COUNT, None);
-        self.sums[slot_of(value)] = Some(Sum { value, counter: hash, is_used: [false; 2] });
+        let slot = &mut self.sums[slot_of(value)];
+        let is_same = |it: Sum| (it.value, it.keyspace) == (value, keyspace) && it.counter != hash;
+        let is_common = slot.is_some_and(is_same);
+        *slot = Some(Sum { value, keyspace, counter: hash, is_common, is_used: [false; 2] });
     }
 
     /// Looks at the operations of any other write here.
@@ -154,13 +173,19 @@ impl Ids {
             let is_new = |sum: &&mut Sum| sum.value == number && !sum.is_used[name as usize];
             let Some(sum) = self.sums[slot_of(number)].as_mut().filter(is_new) else { continue };
             let Some(counter) = self.counters.get_mut(&sum.counter) else { continue };
-            counter.keys_count += u64::from(!sum.is_used.contains(&true));
+            let lead = counter.last_sum.saturating_sub(number);
+            if !sum.is_used.contains(&true) {
+                counter.keys_count += 1;
+                counter.own_keys_count += u64::from(!sum.is_common);
+                counter.has_overlaps |= lead < std::mem::replace(&mut counter.last_lead, lead);
+            }
             sum.is_used[name as usize] = true;
             // Fields such as `address1` are too common to go by.
             counter.has_clear_key |=
                 matches!(name, Name::Key) && numbers.clone().count() == 1 && is_record(first);
             // A loop over numbered keys may trail a counter of its requests, and never catches up.
-            if counter.last_sum != number {
+            let is_overlap = counter.has_overlaps && counter.keys_count >= CERTAIN_COUNT_MIN;
+            if counter.last_sum != number && !is_overlap {
                 continue;
             }
             if let Some(other) = overwritten {
