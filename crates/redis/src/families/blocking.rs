@@ -228,9 +228,7 @@ impl Blocking {
     /// served one at a time, and busy workers would never leave the line.
     fn must_queue(&self, request: &Request<'_, '_>, keys: &[BlockedKey]) -> bool {
         let now = request.now.instant;
-        let waiters = self.hub.waiters.borrow();
-        let is_awaited =
-            |key| waiters.local(key).next().is_some() || waiters.remote(key, now).next().is_some();
+        let is_awaited = |key| self.hub.waiters.borrow().is_awaited(key, now);
         request.session.yields_to_waiters.take() && !self.is_atomic && keys.iter().any(is_awaited)
     }
 

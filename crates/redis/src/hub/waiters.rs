@@ -19,6 +19,9 @@ const REMOTE_COUNT_MAX: usize = 1 << 18;
 /// The most lapsed remote waiters that are forgotten at once.
 const LAPSED_COUNT_MAX: usize = 16_384;
 
+/// How long a waiter on another node is given to pop after it has been woken.
+const WOKEN_MS: u64 = 20;
+
 const ANY_KEY: BlockedKey = (Keyspace::OWN, Vec::new());
 
 /// A waiter to wake.
@@ -46,6 +49,8 @@ pub(crate) struct Waiters {
     remote: BTreeMap<(KeyHash, NodeId), Remote>,
     /// The remote waiters by the end of their leases.
     leases: BTreeSet<(Instant, KeyHash, NodeId)>,
+    /// Keys whose remote waiter has been woken, each with the time until which it may be popping.
+    woken: BTreeMap<KeyHash, Instant>,
     /// Keys with waiters that have changed, or have lost their first waiter.
     changed: BTreeSet<BlockedKey>,
     last: u64,
@@ -150,6 +155,13 @@ impl Waiters {
         all.filter(move |(_, one)| one.until > now).map(|((_, node), one)| (*node, one.since))
     }
 
+    /// Whether anybody waits for a key, or is on its way to take an element.
+    pub(crate) fn is_awaited(&self, key: &BlockedKey, now: Instant) -> bool {
+        self.local(key).next().is_some()
+            || self.remote(key, now).next().is_some()
+            || self.woken.get(&KeyHash::of(key)).is_some_and(|until| now < *until)
+    }
+
     /// Notes a key whose waiters should look again soon; the empty key means any.
     pub(crate) fn note_changed(&mut self, key: BlockedKey) {
         self.changed.insert(if key.1.is_empty() { ANY_KEY } else { key });
@@ -161,6 +173,7 @@ impl Waiters {
         for (_, key, node) in lapsed.take(LAPSED_COUNT_MAX).copied().collect::<Vec<_>>() {
             self.remove_remote(key, node);
         }
+        self.woken.retain(|_, until| now < *until);
         let changed = std::mem::take(&mut self.changed);
         if changed.contains(&ANY_KEY) {
             return vec![(ANY_KEY, self.remote.keys().map(|(_, node)| *node).collect())];
@@ -188,6 +201,7 @@ impl Waiters {
         if let Wake::At(node) = wake {
             // The node registers again if it still has a waiter.
             self.remove_remote(KeyHash::of(key), node);
+            self.woken.insert(KeyHash::of(key), now.plus(WOKEN_MS));
         }
         Some(wake)
     }
