@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{Call, KeyHash};
+use api::{Call, KeyHash, ReadyKey, Wakes};
 use causality::{Millis, NodeId};
 use node::{Micros, WaitProgress};
 use redis::{Blocked, ClientId, UnblockReason};
@@ -13,6 +13,7 @@ use super::Clients;
 use super::client::Client;
 use super::replies::Ticket;
 use super::state::{State, Waiting};
+use crate::mutation::Mutation;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
 /// flight when it blocked.
@@ -60,7 +61,7 @@ impl Client {
     }
 
     /// Has the client announced again if its next retry finds nothing.
-    pub(super) fn note_woken_by_peer(&self) {
+    fn note_woken_by_peer(&self) {
         if let Some(waiting) = &mut self.state.borrow_mut().waiting {
             waiting.needs_announcement = true;
         }
@@ -157,6 +158,25 @@ impl Clients {
             if reached >= wanted.count {
                 self.hub.unblock(client.id);
             }
+        }
+    }
+
+    /// Handles a peer's wake-up.
+    pub(super) fn on_ready(&self, from: NodeId, ready: &ReadyKey) {
+        let (me, now) = (self.view().me, self.shared.platform.now());
+        let first = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
+        if let Some(client) = first.and_then(|id| self.connected.borrow().get(&id).cloned()) {
+            if !self.shared.platform.is_mutated(Mutation::NotAnnouncedAgain) {
+                client.note_woken_by_peer();
+            }
+            // It has only just queued behind others, so the wake-up may be for an earlier wait at
+            // this node. If it is passed on in vain, the client's first look follows anyway.
+            if client.state.borrow().replies.blocked().is_some_and(Blocked::is_untried) {
+                return self.hub.feed(me, ready, now);
+            }
+        }
+        if let Some(since) = self.hub.feed_from_peer(me, ready, now) {
+            self.announce_to(Some(from), &[(KeyHash::of(&ready.0), since)]);
         }
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use api::{KeyHash, Wakes};
 use causality::NodeId;
 use node::{Confirmation, Reply};
 use redis::{ClientAction, ClientId, ClusterView, Liveness, Work};
@@ -13,7 +12,6 @@ use super::Clients;
 use super::client::Client;
 use super::held_replies::Served;
 use super::open_calls::OpenCall;
-use crate::mutation::Mutation;
 
 /// The work of writing replies after a flush, which may cover the calls of several turns.
 const ANSWERS_WORK: u64 = 10 * Work::PHASE;
@@ -161,20 +159,7 @@ impl Clients {
             ClientMessage::Blocked { keys, lease } => {
                 self.hub.add_remote_waiters(from, &keys, self.shared.platform.now().plus(lease.0));
             }
-            ClientMessage::Ready(ready) => {
-                let woken = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
-                let woken =
-                    woken.filter(|_| !self.shared.platform.is_mutated(Mutation::NotAnnouncedAgain));
-                if let Some(client) = woken.and_then(|id| self.connected.borrow().get(&id).cloned())
-                {
-                    client.note_woken_by_peer();
-                }
-                if let Some(since) =
-                    self.hub.feed_from_peer(self.view().me, &ready, self.shared.platform.now())
-                {
-                    self.announce_to(Some(from), &[(KeyHash::of(&ready.0), since)]);
-                }
-            }
+            ClientMessage::Ready(ready) => self.on_ready(from, &ready),
             ClientMessage::Busy(script, took) => {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, self.shared.platform.now());
             }
