@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, UserTag, keyspaces};
 use cells::Keyspace;
-use futures_lite::FutureExt as _;
 use http::documents::node::{KeyspaceDefaults, Keyspaces};
 use http::{
     Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
@@ -65,12 +64,7 @@ impl HttpService for Http {
     }
 
     async fn stream(&self, admitted: Admitted, events: &EventWriter<'_>) -> io::Result<()> {
-        let revoked = async {
-            self.revocation(admitted).await;
-            // An event may be half written, so the response cannot end properly.
-            Err(io::ErrorKind::PermissionDenied.into())
-        };
-        revoked.or(event_stream::stream(self, events)).await
+        event_stream::stream(self, events, admitted).await
     }
 
     fn has_stalled(&self) -> bool {
