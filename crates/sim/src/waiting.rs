@@ -373,6 +373,27 @@ fn large_value(seed: u64, mutation: Option<M>) -> Checked {
     load.check_undisturbed(won_count)
 }
 
+/// Many messages, none of them large, fill the primary's links for five seconds. It keeps its
+/// lease, so its reads do not wait.
+fn full_links(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = few_shards(3, mutation);
+    let mut load = Load::start(seed, &setup);
+    let [mut publisher, mut reader] = [0, 0].map(|at| load.connect(at));
+    load.world.network.bandwidths.extend([(1, 1_000), (2, 1_000)]);
+    let won_count = load.won_count();
+    let messages = vec![format!("PUBLISH news {}", "m".repeat(10_000)); 500];
+    ask_all(&mut load, &mut publisher.connection, &messages);
+    load.wait_ms_max = 300;
+    for _ in 0..250 {
+        if reader.asked.is_none() {
+            load.ask(&mut reader, "GET key");
+        }
+        load.run_for(20)?;
+        load.poll(&mut reader)?;
+    }
+    load.check_undisturbed(won_count)
+}
+
 /// A command that takes the primary three seconds, and then each follower as long.
 fn long_command(seed: u64, mutation: Option<M>) -> Checked {
     let count = if seed.is_multiple_of(2) { 3 } else { 5 };
@@ -452,7 +473,7 @@ fn a_node_that_catches_up_slowly_takes_nothing_over() {
 #[test]
 #[ignore = "runs in CI"]
 fn a_node_that_catches_up_slowly_delays_no_election() {
-    check(fault_during_return, 3, &[M::LaggardStands, M::HeartbeatsQueued]);
+    check(fault_during_return, 3, &[M::LaggardStands]);
 }
 
 #[test]
@@ -479,6 +500,12 @@ fn a_write_that_was_given_up_does_not_run_when_its_link_heals() {
 #[test]
 fn a_large_value_causes_no_election_and_no_error() {
     check(large_value, 2, &[M::BusyIgnored]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn full_links_cause_no_election_and_delay_no_read() {
+    check(full_links, 2, &[M::HeartbeatsQueued]);
 }
 
 #[test]
