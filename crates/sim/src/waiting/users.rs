@@ -266,14 +266,9 @@ fn under_faults(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
-fn a_revoked_password_stays_revoked_under_faults() {
-    check(under_faults, 3, &[H::RevokedStaysConnected]);
-}
-
-#[test]
 #[ignore = "runs in CI"]
-fn a_revoked_password_stays_revoked_under_more_faults() {
-    check(under_faults, 24, &[H::LastChangeOfUserWins]);
+fn a_revoked_password_stays_revoked_under_faults() {
+    check(under_faults, 24, &[H::RevokedStaysConnected, H::LastChangeOfUserWins]);
 }
 
 /// A node comes back with an empty disk, and reaches nobody.
@@ -337,6 +332,7 @@ fn across_a_cut(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_revocation_wins_over_a_change_in_another_datacenter() {
     check(across_a_cut, 1, &[H::LastChangeOfUserWins]);
 }
@@ -365,6 +361,7 @@ fn intruder(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_revocation_of_its_own_neither_keeps_an_intruder_in_nor_others_out() {
     check(intruder, 2, &[]);
 }
@@ -392,6 +389,7 @@ fn open_and_alone(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_that_knows_no_cluster_changes_no_user() {
     check(open_and_alone, 1, &[]);
 }
@@ -456,6 +454,7 @@ fn on_full_disks(seed: u64, mutation: Option<H>) -> Checked {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_revocation_needs_no_room_in_the_store() {
     check(on_full_disks, 1, &[H::RevocationNotKept]);
 }
