@@ -74,8 +74,13 @@ impl Client {
             // A command may block after its client has gone, and would then take wake-ups for ever.
             return state.replies.forget_blocked();
         }
-        if state.replies.blocked().is_some() && !self.arrived.borrow().unread().is_empty() {
-            state.session.note_pipelined_wait();
+        if state.replies.blocked().is_some() {
+            if !self.arrived.borrow().unread().is_empty() {
+                state.session.note_pipelined_wait();
+            }
+            if let Some(how) = state.waiting.and_then(|waiting| waiting.unblocked) {
+                state.replies.unblock(how);
+            }
         }
         match (state.replies.blocked(), &mut state.waiting) {
             (Some(blocked), None) => {
@@ -203,5 +208,5 @@ fn next_retry(clients: &Clients, blocked: &Blocked) -> Micros {
 /// The state of a blocked client that is being announced to the other nodes.
 fn first_wait(clients: &Clients) -> Waiting {
     let retry_at = clients.shared.platform.steady() + RETRY_FIRST;
-    Waiting { retry_at, needs_retry: false, needs_announcement: false }
+    Waiting { retry_at, needs_retry: false, needs_announcement: false, unblocked: None }
 }

@@ -205,7 +205,11 @@ impl Client {
     }
 
     pub(crate) fn unblock(&self, how: UnblockReason) {
-        self.state.borrow_mut().replies.unblock(how);
+        let State { replies, waiting, .. } = &mut *self.state.borrow_mut();
+        match waiting {
+            Some(waiting) if replies.blocked().is_none() => waiting.unblocked = Some(how),
+            _ => replies.unblock(how),
+        }
     }
 
     /// Writes the ready output, as far as the socket takes it.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use api::Call;
 use cells::Keyspace;
 use node::Micros;
-use redis::{OverBudget, Session};
+use redis::{OverBudget, Session, UnblockReason};
 use resp::{ProtocolError, Trust};
 
 use super::replies::{Replies, Ticket};
@@ -70,6 +70,8 @@ pub(super) struct Waiting {
     pub(super) needs_retry: bool,
     /// A peer has woken the client, and no longer knows that it waits.
     pub(super) needs_announcement: bool,
+    /// It was unblocked while a retry was in flight. That holds unless the retry finds something.
+    pub(super) unblocked: Option<UnblockReason>,
 }
 
 impl State {

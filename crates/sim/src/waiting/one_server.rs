@@ -81,7 +81,16 @@ fn clients(seed: u64, mutation: Option<H>) -> Checked {
     assert_eq!(ask(load, admin, &format!("CLIENT LIST ID {id}")).lines().count(), 1);
     expect(load, far, "BLPOP jobs 0", "-no reply")?;
     expect(load, admin, &format!("CLIENT UNBLOCK {id}"), "1")?;
+    load.run_for(100)?;
     assert_eq!(next_reply(far).as_deref(), Some("nil"));
+    // Some of these orders arrive while the client looks at its key again, after a second.
+    for delay_ms in (1_000..1_060).step_by(4) {
+        load.world.send(far, &["BLPOP jobs 0"]);
+        load.world.run_for(delay_ms);
+        expect(load, admin, &format!("CLIENT UNBLOCK {id}"), "1")?;
+        load.run_for(100)?;
+        assert_eq!(next_reply(far).as_deref(), Some("nil"), "after {delay_ms} ms");
+    }
 
     expect(load, admin, "CLIENT PAUSE 60000 WRITE", "OK")?;
     expect(load, near, "INCR n", "-no reply")?;
