@@ -331,12 +331,16 @@ fn users_are_limited_in_bytes() {
     let node = start::lone("");
     let mut admin = node.client(1);
     let rules: String = (0..100).map(|number| format!(" ~{number:0500}")).collect();
+    check(&mut admin, "ACL SETUSER reader on nopass +get", "OK");
     let mut add = |number: &u32| {
         let line = format!("ACL SETUSER u{number}{rules}");
         text(&admin.call(&line.split(' ').collect::<Vec<_>>()).unwrap())
     };
     let refused = (0..100).find(|number| add(number) != "OK").unwrap();
     assert!(refused > 80 && add(&refused).contains("exceed 4 MiB"), "{refused}: {}", add(&refused));
+    let more: String = (0..200).map(|number| format!(" ~{number:0500}")).collect();
+    check(&mut admin, &format!("ACL SETUSER reader -get{more}"), "ERR the rules of all users");
+    check(&mut admin, "ACL SETUSER reader off", "OK");
     check(&mut admin, "ACL SETUSER u0 reset", "OK");
     check(&mut admin, &format!("ACL SETUSER more{rules}"), "OK");
 }

@@ -284,16 +284,19 @@ impl Accounts {
         let versions = Versions::new([self.record.copy.pairs(), self.held.pairs(), read].concat());
         let base = self.standing_in(&versions, &rules.name);
         let (user, effect) = rules.apply_to(&base)?;
-        let is_urgent = base.user.as_ref().is_some_and(|was| !was.is_within(&user));
         let draft = self.draft_on(&versions, &rules.name, Some(&user), effect, now);
         // Changes at several nodes at once may have exceeded the limit.
         let before: usize = versions.live().map(size_of_version).sum();
         let replaced: usize = versions.live_of(&rules.name).map(size_of_version).sum();
         let after = before - replaced + size_of_version(&draft.version);
-        if after > before.max(USERS_SIZE_MAX) && !is_urgent {
+        // A revocation lengthens the history of its version, which must not stand in its way.
+        let is_no_longer = |was: &User| size_of_rules(&user) <= size_of_rules(was);
+        let is_exempt = draft.is_urgent && base.user.as_ref().is_some_and(is_no_longer);
+        if after > before.max(USERS_SIZE_MAX) && !is_exempt {
+            self.abandon(&draft);
             return Err("ERR the rules of all users together would exceed 4 MiB".into());
         }
-        Ok(Draft { is_urgent, ..draft })
+        Ok(draft)
     }
 
     /// Replaces or deletes a user, whatever it is now, and ends its connections.
@@ -362,11 +365,13 @@ impl Accounts {
         }
         let author = self.author.take();
         let author = author.unwrap_or_else(|| Author(u32::from_le_bytes(platform.random())));
-        let history = self.standing_in(versions, name).history.after(effect, author, now);
+        let base = self.standing_in(versions, name);
+        let is_urgent = base.user.is_some_and(|was| user.is_none_or(|is| !was.is_within(is)));
+        let history = base.history.after(effect, author, now);
         let id = u64::from_le_bytes(platform.random());
         let version = Version::new(name, id, user.map(User::rules), history);
         let replaced = versions.of(name).iter().map(|one| one.field().to_owned()).collect();
-        Draft { version, is_urgent: true, replaced, author }
+        Draft { version, is_urgent, replaced, author }
     }
 
     fn versions(&self) -> Versions {
@@ -438,4 +443,9 @@ fn writes_of<'a>(drafts: impl IntoIterator<Item = &'a Draft> + Copy) -> Vec<Oper
 fn size_of_version(version: &Version) -> usize {
     let (field, value) = version.pair();
     field.len() + value.len()
+}
+
+/// Leaves out the first word, so that `off` takes no more than `on`.
+fn size_of_rules(user: &User) -> usize {
+    user.rules().split_once(' ').map_or(0, |(_, rest)| rest.len())
 }
