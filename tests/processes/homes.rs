@@ -135,7 +135,12 @@ fn a_home_is_chosen_moved_and_forced_and_bad_choices_are_refused() {
         ask(&mut second, "EVAL redis.call('SELECT',1);redis.call('INCR','n') 0")
             .contains("CROSSHOME")
     );
-    assert_eq!(ask(&mut second, "COPY lock lock DB 3"), "1");
+    // A keyspace without a home has its order in the client's datacenter.
+    let count = "EVAL redis.call('SELECT',3);return(redis.call('INCR','n')) 0";
+    for line in ["COPY lock lock DB 3", count] {
+        assert!(ask(&mut second, line).contains("CROSSHOME"), "{line}");
+        assert_eq!(ask(&mut first, line), "1", "{line}");
+    }
 
     up.order(&["cut", "dc1", "dc2"]);
     expect_soon(&up, 2, "GET lock", AWAY);

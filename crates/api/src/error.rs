@@ -141,11 +141,11 @@ pub enum CallError {
     /// Nothing was written.
     #[error("the home of this keyspace is out of reach, or is being changed; try again")]
     HomeAway,
-    /// A transaction uses keyspaces with different homes, or a script has selected one whose home
-    /// is elsewhere. This call has written nothing.
+    /// A transaction uses keyspaces that run in different datacenters, or a script has selected one
+    /// that runs elsewhere. This call has written nothing.
     #[error(
         "a command, transaction or script cannot use keyspaces with different homes, or a \
-         linearizable one together with another"
+         linearizable one together with another; one without a home runs in the client's datacenter"
     )]
     OtherHome,
     /// A linearizable keyspace has no leader with a majority in reach. Nothing was written.

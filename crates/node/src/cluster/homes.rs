@@ -53,7 +53,7 @@ pub(crate) enum Place<'a> {
     Agreed(Keyspace, Option<&'a str>),
     /// None, until a change of home is complete.
     Moving,
-    /// None: its keyspaces have different homes.
+    /// None: its keyspaces run in different datacenters. One without a home runs in the client's.
     Several,
 }
 
@@ -110,6 +110,11 @@ impl Homes {
         }
         homes
     }
+
+    /// The keyspaces that do not run here for a client of another datacenter.
+    pub(crate) const fn foreign_from_afar(self) -> Keyspaces {
+        Keyspaces::ALL.difference(self.homed.difference(self.foreign))
+    }
 }
 
 impl Context {
@@ -150,6 +155,8 @@ impl Context {
         match homes.try_fold(*away, strictest) {
             None => Place::Several,
             Some(_) if *datacenter == self.config.datacenter => Place::Here,
+            // The home would run it outside this datacenter's order of the other keyspaces.
+            Some(_) if used != call.keyspaces() => Place::Several,
             Some(away) => Place::Afar(datacenter, away),
         }
     }

@@ -258,6 +258,9 @@ impl Coordinator {
         let group = if let Requester::Group(id) = reply_to.requester { Some(id) } else { None };
         let id = self.add_admitted(cx, at, call, reply_to.ack_policy, group);
         let is_from_afar = self.forwards.is_from_afar(caller);
+        if let Some(admitted) = self.transactions.admitted.back_mut().filter(|_| is_from_afar) {
+            admitted.foreign = cx.membership.homes.foreign_from_afar().difference(call.keyspaces());
+        }
         cx.out.commands.push(AtomicCommand {
             is_killed: false,
             id,

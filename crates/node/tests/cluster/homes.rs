@@ -3,7 +3,9 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use api::{Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, SetCondition};
+use api::{
+    Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, Reads, SetCondition,
+};
 use causality::NodeId;
 use cells::Keyspace;
 use node::{Event, HomeError, Mutation};
@@ -36,6 +38,29 @@ fn start(datacenters: &[u32], seed: u64, is_linearizable: bool) -> Net {
     net.run(2_000);
     assert!(net.nodes.values().all(|node| node.home_choice(KEYSPACE) == chosen.clone().ok()));
     net
+}
+
+fn transaction(keyspaces: &[Keyspace]) -> Call {
+    let operation = Operation::Atomic {
+        keyspaces: keyspaces.iter().copied().collect(),
+        command: Vec::new(),
+        is_write: true,
+        spans_all: true,
+        needs_room: true,
+        reads: Reads::Shard,
+    };
+    ordered("k", operation)
+}
+
+#[test]
+fn only_the_home_runs_a_transaction_that_also_uses_a_keyspace_without_one() {
+    let mut net = start(&[1, 1], 1, false);
+    let both = transaction(&[KEYSPACE, Keyspace(2)]);
+    assert_eq!(net.ask(id(2), both.clone()), Outcome::Failed(CallError::OtherHome));
+    assert!(net.commands.is_empty());
+    net.ask_later(id(1), both);
+    net.run(100);
+    assert_eq!(net.commands.pop().map(|(node, _)| node), Some(id(1)));
 }
 
 #[test]
