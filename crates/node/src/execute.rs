@@ -161,8 +161,10 @@ impl<'a> Inputs<'a> {
                 one,
                 stream_replication(cx, primaries, (shard, call.keyspace), one)?.into(),
             ),
-            Operation::Bounded(_) if cx.overlay.is_some() => {
-                return Err(CallError::NotForBounded { what: "a linearizable keyspace".into() });
+            // A group has no account. Counters that are older than its order can still be read.
+            Operation::Bounded(_) if cx.overlay.is_some() && call.operation.is_write() => {
+                let what = "a write in a linearizable keyspace".into();
+                return Err(CallError::NotForBounded { what });
             }
             Operation::Bounded(one) => {
                 cold_path();

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use api::bounded::BoundedOperation;
 use api::{
     Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, Reads, SetCondition,
 };
@@ -559,4 +560,20 @@ fn an_order_that_has_forked_is_found_and_stopped() {
     net.run(10_000);
     assert!(net.nodes[&id(1)].status().verification.counts.unrepaired > 0);
     assert!(matches!(get(&mut net, id(1)), Outcome::Failed(CallError::Storage(_))));
+}
+
+#[test]
+fn a_bounded_counter_can_be_read_after_its_keyspace_has_become_linearizable() {
+    let mut net = start(&[1, 1, 1], 1, false);
+    let add = || ordered("seats", BoundedOperation::Add { amount: 6, expiry: None }.into());
+    assert_eq!(net.ask(id(1), add()), Outcome::Integer(6));
+    net.run(1_000);
+    let home = Home { datacenter: Home::ALL.into(), away: Away::Refuse, is_linearizable: true };
+    let now = net.instant();
+    net.nodes.get_mut(&id(1)).unwrap().change_home(now, KEYSPACE, Some(home), false).unwrap();
+    net.event(id(1), Event::Woken);
+    net.run(3_000);
+    assert!(matches!(net.ask(id(1), add()), Outcome::Failed(CallError::NotForBounded { .. })));
+    let read = ordered("seats", BoundedOperation::Get.into());
+    assert_eq!(net.ask(id(2), read), Outcome::Integer(6));
 }
