@@ -166,6 +166,18 @@ impl Groups {
         self.open.range((keyspace, 0)..=(keyspace, u16::MAX)).next().is_some()
     }
 
+    /// Whether a transaction of a group is with the driver.
+    pub(super) fn is_running_transaction(&self) -> bool {
+        self.open.values().any(|group| group.stage == Stage::Running && group.request.is_some())
+    }
+
+    /// Puts off the deadlines of the waiting calls.
+    pub(super) fn wait_until(&mut self, deadline: Instant) {
+        for (incoming, _) in self.open.values_mut().flat_map(|group| &mut group.waiting) {
+            incoming.deadline = incoming.deadline.max(deadline);
+        }
+    }
+
     pub(super) fn wake_all(&mut self) {
         for group in self.open.values_mut() {
             (group.due, self.due) = (Some(Instant(0)), Some(Instant(0)));

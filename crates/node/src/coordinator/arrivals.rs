@@ -78,6 +78,16 @@ impl Arrivals {
         }
     }
 
+    /// Puts off the deadlines of the calls that have not been given up.
+    pub(super) fn wait_until(&mut self, deadline: Instant) {
+        for waiting in self.by_peer.values_mut().flatten().filter(|it| it.deadline > Instant(0)) {
+            if let Arrival::Call(incoming, ..) = &mut waiting.arrival {
+                incoming.deadline = incoming.deadline.max(deadline);
+                waiting.deadline = incoming.deadline;
+            }
+        }
+    }
+
     /// Takes a peer's first arrival if it need wait no longer, and tells whether it is in time.
     fn pop(&mut self, cx: &mut Context, from: NodeId) -> Option<(Arrival, bool)> {
         let queue = self.by_peer.get_mut(&from)?;

@@ -6,7 +6,8 @@
 //!
 //! A primary probes the nodes of each home, and so learns which is primary there. A probe is
 //! answered when each side has what the other had ([`super::arrivals`]), so a home that is present
-//! is also up to date.
+//! is also up to date. A leader that runs a long script takes in nothing, and so cannot answer. It
+//! says that it is still there, or the next datacenter would take over and void the script.
 //!
 //! Invariants: a call that has come from another datacenter is never passed on, since its causes
 //! were awaited here. With `AWAY refuse` no call runs outside the home.
@@ -46,6 +47,8 @@ pub(crate) struct Homing {
     /// By datacenter and shard.
     presence: BTreeMap<String, Vec<Presence>>,
     probed_at: Instant,
+    /// Whether a transaction was suspended then.
+    was_held: bool,
     peers: BTreeMap<NodeId, Confirmed>,
     /// The datacenters that are less fit than another, each with since when.
     less_fit: BTreeMap<String, Instant>,
@@ -194,6 +197,11 @@ impl Homing {
     }
 
     pub(super) fn note_answer(&mut self, cx: &Context, from: NodeId, answer: &HomeProbe) {
+        if answer.shards.is_empty() {
+            // It is held by a script, and confirms no causes.
+            let all = self.presence.values_mut().flatten();
+            return all.filter(|it| it.primary == Some(from)).for_each(|it| it.since = cx.now);
+        }
         let asked_at = Instant(answer.asked_at);
         if !cx.is_reachable(from) || asked_at.plus(SLOW_MS) < cx.now {
             return;
@@ -261,6 +269,24 @@ impl Coordinator {
         asked.into_iter().for_each(|(to, shards)| homing.probe(cx, to, shards));
         self.leave_silent_homes(cx);
         self.review_groups(cx);
+        let is_held = self.is_in_transaction();
+        if std::mem::replace(&mut self.homing.was_held, is_held) && is_held {
+            self.wait_for_script(cx);
+        }
+    }
+
+    /// Keeps a long script from being taken for the loss of a leader, or of its majority.
+    fn wait_for_script(&mut self, cx: &mut Context) {
+        self.groups.wait_until(cx.deadline());
+        if !self.groups.is_running_transaction() {
+            return;
+        }
+        self.arrivals.wait_until(cx.deadline());
+        let is_afar = |node| cx.datacenter_of(node) != Some(&cx.config.datacenter);
+        let told = cx.other_members().filter(|node| is_afar(*node) && cx.is_reachable(*node));
+        for node in Vec::from_iter(told) {
+            cx.send(node, ControlMessage::HomeResponse(HomeProbe::default()).into());
+        }
     }
 
     pub(crate) fn on_home_request(&mut self, cx: &mut Context, from: NodeId, mut probe: HomeProbe) {

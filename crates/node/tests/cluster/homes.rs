@@ -9,7 +9,7 @@ use api::{
 };
 use causality::NodeId;
 use cells::Keyspace;
-use node::{Event, HomeError, Mutation};
+use node::{Event, HomeError, Mutation, Outbox, RunTime};
 use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id};
@@ -576,4 +576,34 @@ fn a_bounded_counter_can_be_read_after_its_keyspace_has_become_linearizable() {
     assert!(matches!(net.ask(id(1), add()), Outcome::Failed(CallError::NotForBounded { .. })));
     let read = ordered("seats", BoundedOperation::Get.into());
     assert_eq!(net.ask(id(2), read), Outcome::Integer(6));
+}
+
+/// The leader takes in no writes of node 2 meanwhile, so it cannot answer the probes naming them.
+#[test]
+fn a_script_that_outlasts_the_timeout_is_decided_and_so_is_the_call_behind_it() {
+    let mut net = start(&[1, 1, 1], 1, true);
+    let count = ordered("k", Operation::Increment { by: 1 });
+    assert_eq!(net.ask(id(1), count.clone()), Outcome::Integer(1));
+    let script = net.ask_later(id(1), transaction(&[KEYSPACE]));
+    let behind = net.ask_later(id(1), count.clone());
+    net.run(20);
+    let (leader, command) = net.commands.pop().unwrap();
+    let now = net.instant();
+    let counted = net.nodes.get_mut(&leader).unwrap().run_in_transaction(now, &count);
+    assert_eq!(counted, Outcome::Integer(2));
+    for _ in 0..30 {
+        let mut out = Outbox::default();
+        net.nodes.get_mut(&leader).unwrap().suspend_transaction(RunTime::Long, &mut out);
+        net.take_outbox(leader, out);
+        net.ask_later(id(2), Call { keyspace: Keyspace(2), ..count.clone() });
+        net.run(100);
+    }
+    let now = net.instant();
+    let mut out = Outbox::default();
+    net.nodes.get_mut(&leader).unwrap().finish_transaction(now, command, Vec::new(), &mut out);
+    net.take_outbox(leader, out);
+    net.run(1_000);
+    let replies = net.take_replies();
+    assert!(replies.contains(&(script, Outcome::Value(Vec::new()), false)), "{replies:?}");
+    assert!(replies.contains(&(behind, Outcome::Integer(3), false)), "{replies:?}");
 }

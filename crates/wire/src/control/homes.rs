@@ -46,8 +46,9 @@ numbered! {
 /// Dots that must be applied before a message is acted on, each with its shard.
 pub type Causes = Vec<(u16, Dot)>;
 
-/// Asks a node of a home which of some shards it is primary of, or answers that.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Asks a node of a home which of some shards it is primary of, or answers that. An answer without
+/// shards comes unasked, and says only that a long script keeps the sender from answering.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HomeProbe {
     /// When it was asked, by the requester's clock; the answer repeats it.
     pub asked_at: u64,
