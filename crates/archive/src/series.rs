@@ -9,6 +9,8 @@
 //!
 //! The merged one counts if there are both. An archiver that has slept through a merge finds its
 //! next name free, and writes there once before it notices.
+//!
+//! A [`STOPPER`] takes the name of a lost object, and counts as missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,6 +24,10 @@ use crate::records::{LogObject, Merged};
 
 /// So many single objects of the log are fetched at once. No merged object begins among them.
 pub(crate) const FETCHED_COUNT: u64 = 16;
+
+/// Stands in for a lost object that the log goes on after, so that no archiver writes another one
+/// of its number. It is shorter than any envelope.
+pub(crate) const STOPPER: &[u8] = b"lost\n";
 
 /// A reader that goes forward. It holds what it has fetched and not yet handed out.
 #[derive(Debug)]
@@ -67,6 +73,7 @@ impl SeriesReader {
         let fetched = names.iter().zip(archive.fetch_all(names));
         self.held =
             fetched.filter_map(|(name, it)| Some((name.clone(), it.transpose()?))).collect();
+        self.held.retain(|_, fetched| !fetched.as_ref().is_ok_and(|bytes| bytes == STOPPER));
         self.damage = None;
         // Whoever writes an object of the feed gives it the same content.
         if self.series == Series::Changes && self.held.len() == names.len() {
@@ -110,7 +117,8 @@ impl Listing {
 
 impl Archive {
     pub(crate) fn list_series(&self, series: Series) -> Result<Listing, Error> {
-        let single = self.list(series.folder(), "")?;
+        let mut single = self.list(series.folder(), "")?;
+        single.retain(|object| object.size != STOPPER.len() as u64);
         Ok(Listing { single, merged: self.list(series.merged_folder(), "")? })
     }
 
@@ -138,6 +146,14 @@ impl Archive {
             }
         }
         found
+    }
+
+    /// Fetches the bytes that readers take for an object of the log.
+    pub(crate) fn fetch_log(&self, number: u64) -> Result<Option<Vec<u8>>, Error> {
+        let name = log_name(number);
+        let mut reader = SeriesReader::new(Series::Log);
+        reader.fetch(self, number, std::slice::from_ref(&name))?;
+        reader.take(&name)
     }
 
     /// Reads one object of the log.

@@ -1,9 +1,11 @@
 //! Writes the archive's log: records gather, and leave as one object after another.
 //!
-//! Invariant: an object is created only if there is none of its number, single or merged, so two
-//! archivers cannot fork an archive. After a failure the same bytes are sent again.
+//! Invariant: an object is created only if there is none of its number, single or merged, and only
+//! after the object that this writer knows, or one that nobody can read or write. So two archivers
+//! cannot fork an archive, even if its end is lost. After a failure the same bytes are sent again.
 
 use causality::{Instant, Millis};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::Options;
 use crate::bucket::Creation;
@@ -13,6 +15,7 @@ use crate::mutation::Mutation;
 use crate::names::{LATEST, Series, log_name};
 use crate::objects::Archive;
 use crate::records::{BaseState, Latest, LogObject, Record};
+use crate::series::STOPPER;
 
 /// A catalog is saved after so many objects, or the bytes of so many full ones.
 const CATALOG_OBJECTS_COUNT: u64 = 64;
@@ -29,6 +32,8 @@ pub(super) struct Writer {
     records: Vec<Record>,
     size: usize,
     sealed: Option<Sealed>,
+    /// The hash of the last stored object, once this process has written it or looked at it.
+    last_hash: Option<u64>,
     /// The last object with a catalog, if this process has written one, and the bytes since.
     catalog_at: Option<(u64, usize)>,
     /// The next object is written at once, with a catalog.
@@ -59,6 +64,7 @@ impl Writer {
             records: Vec::new(),
             size: 0,
             sealed: None,
+            last_hash: None,
             catalog_at: None,
             is_urgent: false,
             written_at: Instant(0),
@@ -100,6 +106,10 @@ impl Writer {
     }
 
     pub(super) fn write(&mut self, now: Instant, options: &Options) -> Result<(), Error> {
+        // An idle archiver may write its first object long after it has read its catalog.
+        if let Some(last) = self.last_number().filter(|_| self.last_hash.is_none()) {
+            self.last_hash = Some(xxh3_64(&self.archive.fetch_log(last)?.unwrap_or_default()));
+        }
         self.send()?;
         let is_time = now >= self.written_at.plus(options.interval_ms);
         if !(is_time || self.is_urgent || self.size >= options.object_size) {
@@ -159,6 +169,7 @@ impl Writer {
 
     fn send(&mut self) -> Result<(), Error> {
         let Some(Sealed { number, bytes, .. }) = &self.sealed else { return Ok(()) };
+        self.secure_last()?;
         let name = log_name(*number);
         if self.archive.is_mutated(Mutation::LogOverwritten) {
             self.archive.put(&name, bytes)?;
@@ -172,6 +183,7 @@ impl Writer {
             Err(error) => return Err(error),
         }
         let sealed = self.sealed.take().expect("it was just sent");
+        self.last_hash = Some(xxh3_64(&sealed.bytes));
         (self.newest, self.sweep) = (sealed.newest, sealed.sweep.or(self.sweep.take()));
         // Readers list the log from there on.
         if sealed.has_catalog && self.records.is_empty() { self.write_latest() } else { Ok(()) }
@@ -183,6 +195,28 @@ impl Writer {
         self.archive.put(LATEST, &latest)?;
         self.newest = self.catalog.newest();
         Ok(())
+    }
+
+    /// Makes sure that the next object will not follow one of another archiver. One that starts
+    /// after the end of the log was lost finds those numbers free.
+    fn secure_last(&self) -> Result<(), Error> {
+        let Some(last) = self.last_number() else { return Ok(()) };
+        let name = log_name(last);
+        let is_known = |bytes: &[u8]| Some(xxh3_64(bytes)) == self.last_hash;
+        if self.archive.fetch(&name)?.is_some_and(|bytes| is_known(&bytes)) {
+            return Ok(());
+        }
+        let is_overtaken = match self.archive.fetch_log(last)? {
+            Some(bytes) => !is_known(&bytes) && self.archive.check(&name, bytes).is_ok(),
+            None => self.archive.create(&name, STOPPER)? == Creation::Exists,
+        };
+        if is_overtaken { Err(Error::Overtaken(name)) } else { Ok(()) }
+    }
+
+    /// The object that the next one follows.
+    fn last_number(&self) -> Option<u64> {
+        let is_careless = self.archive.is_mutated(Mutation::LogOverwritten);
+        self.stored_count().checked_sub(1).filter(|_| !is_careless)
     }
 }
 

@@ -11,7 +11,7 @@ use super::*;
 use crate::archiver::bases::EARLIEST_PART;
 use crate::bucket::{Bucket, BucketError, Creation, Listed, MemoryBucket};
 use crate::feed::change::ChangesPart;
-use crate::names::{Object, changes_name, log_name, numbers_in};
+use crate::names::{LATEST, Object, changes_name, log_name, numbers_in};
 use crate::records::{Base, LogObject, Time};
 use crate::series::Listing;
 use crate::{Archiver, ChangeReader, Options, Position, sweep};
@@ -175,6 +175,43 @@ fn an_archiver_that_has_slept_through_a_merge_is_overtaken_and_not_read() {
     assert!(bucket.objects().contains_key(&log_name(5)));
     assert!(archive.log(5).unwrap().records.is_empty());
     check_merged(&bucket, &archive);
+}
+
+/// Two archivers that have something to write. The second has started after the last object of the
+/// first was lost.
+fn beside_a_lost_end() -> (Archive, [Archiver; 2]) {
+    let (bucket, archive) = filled();
+    let start =
+        |catalog| Archiver::new(archive.clone(), catalog, Options::default(), &Cluster::default());
+    let mut first = start(Catalog::resume(&archive).unwrap());
+    first.store(Instant(0), Millis(0)).unwrap();
+    bucket.objects().retain(|name, _| *name != log_name(COUNT) && name != LATEST);
+    let stored = first.stored_catalog();
+    first.on_findings(Keeper::new(archive.clone(), &stored, 16).inspect(&stored).unwrap()).unwrap();
+    let mut catalog = Catalog::resume(&archive).unwrap();
+    assert_eq!(catalog.next, COUNT);
+    // Or it would write the very object that is lost.
+    catalog.doubts.push((Millis(1), Millis(2)));
+    let second = start(catalog);
+    (archive, [first, second])
+}
+
+#[test]
+fn an_archiver_does_not_go_on_after_the_object_that_another_wrote_for_its_lost_one() {
+    let (archive, [mut first, mut second]) = beside_a_lost_end();
+    second.store(Instant(0), Millis(0)).unwrap();
+    assert!(matches!(first.store(Instant(0), Millis(0)), Err(Error::Overtaken(_))));
+    assert_eq!(archive.end().unwrap().next, COUNT + 1);
+}
+
+#[test]
+fn no_archiver_fills_a_hole_that_another_has_gone_on_after() {
+    let (archive, [mut first, mut second]) = beside_a_lost_end();
+    first.store(Instant(0), Millis(0)).unwrap();
+    assert!(matches!(second.store(Instant(0), Millis(0)), Err(Error::Overtaken(_))));
+    assert!(matches!(archive.log(COUNT), Err(Error::Missing(_))));
+    let losses = Catalog::resume(&archive).unwrap().losses.to_string();
+    assert!(losses.starts_with("the object log/000000000040 is missing"), "{losses}");
 }
 
 #[test]
