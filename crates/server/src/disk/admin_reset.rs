@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use api::hexadecimal;
 use host::{Config, RESET_FILE, hash_password};
 
-use crate::tls::fill_random;
+use crate::tls::random;
 
 /// A request that lies in a data directory.
 #[derive(Debug)]
@@ -47,10 +47,4 @@ impl AdminReset {
     pub fn is_done(&self) -> bool {
         fs::metadata(&self.path).is_ok_and(|file| file.len() == 0)
     }
-}
-
-fn random<const SIZE: usize>() -> [u8; SIZE] {
-    let mut bytes = [0; SIZE];
-    fill_random(&mut bytes);
-    bytes
 }
