@@ -67,6 +67,9 @@ fn keys_are_evicted_only_if_configured_and_are_counted() {
     }
     configure(&mut client, &[("maxmemory", "100kb")]);
     assert!(races::ask(&mut client, "SET more v").contains("OOM command not allowed"));
+    let library = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
+    let loaded = client.call(&["FUNCTION", "LOAD", library]).unwrap();
+    assert!(races::show(&loaded).contains("OOM command not allowed"), "{loaded:?}");
     assert_eq!(number(&mut client, &["DBSIZE"]), 300, "eviction is off");
 
     configure(&mut client, &[("maxmemory", "250kb"), ("maxmemory-policy", "volatile-ttl")]);

@@ -33,6 +33,9 @@ impl ScriptCommand {
             Self::Manage(_, manage) => {
                 return manage(Management { scripts, store, args: words, writer }).map(|()| None);
             }
+            Self::Load(key, _) if key == FUNCTIONS && is_out_of_memory => {
+                return Err(CallError::AboveMemoryLimit.into());
+            }
             Self::Load(key, parse) => {
                 let by = if key == FUNCTIONS { ScriptRef::Function } else { ScriptRef::Text };
                 let options = RunOptions { is_readonly: true, by };
