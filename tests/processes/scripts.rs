@@ -58,7 +58,7 @@ fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
         let reply = show(&looping.receive().unwrap());
         assert!(reply.contains(ended), "{reply}");
     }
-    assert_eq!(ask(&mut other, "GET k"), "1");
+    assert_eq!(other.call(&["EXISTS", "k"]).unwrap().as_integer(), Some(0));
 }
 
 #[test]

@@ -38,9 +38,17 @@ pub(crate) fn patient_cluster() -> Cluster {
 
 /// Three linked nodes with more lines in each configuration.
 pub(crate) fn cluster_with(lines: &str) -> Cluster {
+    cluster_in(&[1, 1, 1], lines)
+}
+
+/// Linked nodes, each in the datacenter of its number.
+pub(crate) fn cluster_in(datacenters: &[usize], lines: &str) -> Cluster {
     let mut cluster = Cluster::new(&BINARY, TIMEOUT);
-    for id in [1, 2, 3].map(|rack| cluster.add(Member::in_rack(rack))) {
-        cluster.configure(id, &format!("{lines}\n{SETTINGS}"), 1..=3);
+    for (rack, &datacenter) in (1..).zip(datacenters) {
+        cluster.add(Member { datacenter, ..Member::in_rack(rack) });
+    }
+    for id in cluster.members() {
+        cluster.configure(id, &format!("{lines}\n{SETTINGS}"), 1..=datacenters.len());
     }
     cluster.start_all();
     cluster

@@ -137,12 +137,15 @@ pub enum CallError {
     /// A script or transaction was killed while its primary lost that role. Nothing was written.
     #[error("the script or transaction was killed, and has written nothing")]
     Killed,
+    /// A script or transaction has reached its time limit. Nothing was written.
+    #[error("the script or transaction was stopped at its time limit; nothing was written")]
+    TimeLimit,
     /// The datacenter that runs the keyspace's calls is out of reach, or another is taking over.
     /// Nothing was written.
     #[error("the home of this keyspace is out of reach, or is being changed; try again")]
     HomeAway,
     /// A transaction uses keyspaces that run in different datacenters, or a script has selected one
-    /// that runs elsewhere. This call has written nothing.
+    /// that runs elsewhere. Nothing was written.
     #[error(
         "a command, transaction or script cannot use keyspaces with different homes, or a \
          linearizable one together with another; one without a home runs in the client's datacenter"
@@ -232,6 +235,7 @@ coded_enum!(CallError {
     64 => OtherShard,
     65 => NotFounded,
     66 => Killed,
+    67 => TimeLimit,
 });
 
 impl CallError {

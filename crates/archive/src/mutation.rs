@@ -10,8 +10,8 @@ pub enum Mutation {
     CutByOperationTime,
     /// A unit may be earlier than what the archive already has.
     TimeNotClamped,
-    /// An entry is taken although the node has withdrawn it.
-    WithdrawnTaken,
+    /// An entry is taken although it is only a proposal.
+    ProposalTaken,
     /// A base is taken to continue the log, whatever it holds.
     GapIgnored,
     /// What an unordered node has logged is taken to be whole.
@@ -41,7 +41,7 @@ impl Mutation {
         Self::EnteredAnywhere,
         Self::CutByOperationTime,
         Self::TimeNotClamped,
-        Self::WithdrawnTaken,
+        Self::ProposalTaken,
         Self::GapIgnored,
         Self::DisorderIgnored,
         Self::FollowerTrusted,

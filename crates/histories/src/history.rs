@@ -28,8 +28,8 @@ pub struct Call {
     pub replies: Vec<Reply>,
     /// It may have run without a primary: a read may be stale, and a plain `SET` or `XADD` merges.
     pub is_unordered: bool,
-    /// If its end is unknown, it may merge whatever [`OpenCalls`] says: a fault has kept its
-    /// primary from withdrawing it.
+    /// If its end is unknown, it may merge whatever [`OpenCalls`] says: it needed no majority, or
+    /// a disk has lost data.
     pub may_merge: bool,
 }
 

@@ -49,4 +49,3 @@ pub use problems::symptoms::span;
 pub use throttle::Throttle;
 pub use turns::delay::{BUSY_INTERVAL, writing_time};
 pub use turns::inbox::Inbox;
-pub use turns::withdrawn::WITHDRAWN_FILE;

@@ -83,9 +83,9 @@ impl Shared {
     }
 
     /// Whether commands must wait. They need the users, and cluster time, which a starting node
-    /// does not know yet.
+    /// does not know yet. And a checkpoint that is owed waits for the last write to be committed.
     pub(crate) fn holds_clients(&self) -> bool {
-        self.awaits_users() || self.node.borrow().is_starting()
+        self.awaits_users() || self.node.borrow().is_starting() || self.owes_checkpoint.get()
     }
 
     /// Waits until the node has finished starting, and returns whether it had to wait.

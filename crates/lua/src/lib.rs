@@ -136,7 +136,6 @@ pub struct Script {
     flags: Option<Flags>,
     /// The offset of the code behind the shebang.
     start: usize,
-    mentions_pcall: bool,
 }
 
 impl Script {
@@ -146,8 +145,7 @@ impl Script {
     /// The shebang is invalid.
     pub fn new(sha: Sha, body: Vec<u8>) -> Result<Self, ErrorText> {
         let (flags, code) = header::read_script(&body)?;
-        let mentions_pcall = memchr::memmem::find(code, b"pcall").is_some();
-        Ok(Self { sha, flags, start: body.len() - code.len(), mentions_pcall, body })
+        Ok(Self { sha, flags, start: body.len() - code.len(), body })
     }
 
     /// Its id.
@@ -166,12 +164,6 @@ impl Script {
     #[must_use]
     pub const fn flags(&self) -> Option<Flags> {
         self.flags
-    }
-
-    /// Whether it seems to catch errors. It may also do so by a name that it computes.
-    #[must_use]
-    pub const fn mentions_pcall(&self) -> bool {
-        self.mentions_pcall
     }
 
     fn code(&self) -> &[u8] {

@@ -51,7 +51,7 @@ impl Rpc {
     /// Answers a request for operations.
     fn send_ops(self, cx: &mut Context, response: OpsResponse) {
         let Self { peer, shard, request } = self;
-        cx.send(peer, Message::OpsResponse { shard, request, term: 0, response });
+        cx.send(peer, Message::OpsResponse { shard, request, response });
     }
 }
 
@@ -167,7 +167,7 @@ impl AntiEntropy {
     pub(crate) fn apply_ops_response(
         &mut self,
         cx: &mut Context,
-        primaries: &mut Primaries,
+        primaries: &Primaries,
         fetch: Fetch,
         response: OpsResponse,
     ) -> Option<(Fetched, u64)> {
@@ -191,8 +191,6 @@ impl AntiEntropy {
                 (taken_groups(cx, request, groups), rest, horizon)
             }
         };
-        let dots = groups.iter().flat_map(|group| &group.members).map(|member| member.dot);
-        primaries.others_have_written(cx, shard, dots);
         let time = cx.time();
         let result =
             cx.replicas.get_mut(shard)?.apply_groups(&mut cx.store, time, horizon, &groups);

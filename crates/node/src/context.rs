@@ -20,7 +20,7 @@ use crate::cluster::ranks::Ranks;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
 use crate::config::Config;
-use crate::effect::Effect;
+use crate::effect::{Effect, Write};
 use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
 use crate::handouts::Handouts;
@@ -31,7 +31,6 @@ use crate::order::Order;
 use crate::rewrites::Rewrites;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
-use crate::withdrawn::Withdrawn;
 use freshness::Settling;
 
 /// The longest that anything waits because a node is busy.
@@ -82,7 +81,10 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) handouts: Handouts,
     pub(crate) rewrites: Rewrites,
     pub(crate) ledger: Ledger,
-    pub(crate) withdrawn: Withdrawn,
+    /// By shard, the time of its oldest undecided proposal, as of the last comparison of clocks.
+    pub(crate) undecided_since: BTreeMap<u16, Millis>,
+    /// The followers that have said that their disks are too low for clients' writes.
+    pub(crate) cramped_followers: BTreeSet<NodeId>,
     /// While a call runs on a trial: the rows that it has changed, and the earliest time.
     pub(crate) overlay: Option<storage::Overlay>,
     pub(crate) not_before: Millis,
@@ -162,9 +164,18 @@ impl Context {
         !self.unfinished.is_empty()
     }
 
-    /// Returns a replica's clock for others to wait for: without a suspended transaction's dots.
+    /// Returns a replica's clock for others to wait for: without its proposals, and without a
+    /// suspended transaction's dots.
     pub(crate) fn finished_clock(&self, shard: u16, replica: &Replica) -> Clock {
-        let mut clock = replica.whole_clock();
+        self.without_unfinished(shard, replica.without_proposed(replica.whole_clock()))
+    }
+
+    /// The same without retired actors.
+    pub(crate) fn finished_live_clock(&self, shard: u16, replica: &Replica) -> Clock {
+        self.without_unfinished(shard, replica.without_proposed(replica.clock().clone()))
+    }
+
+    fn without_unfinished(&self, shard: u16, mut clock: Clock) -> Clock {
         if let Some(first) = self.unfinished.get(&shard)
             && let Some(mut counters) = clock.remove(first.actor)
         {
@@ -172,6 +183,40 @@ impl Context {
             clock.insert_all(first.actor, &counters);
         }
         clock
+    }
+
+    /// Takes void and held operations out of the rows of some shards, given in ascending order.
+    pub(crate) fn rewind(&mut self, shards: &[u16]) {
+        let time = self.time();
+        let before = Vec::from_iter(
+            shards.iter().filter_map(|it| self.replicas.get(*it)).map(Replica::rows),
+        );
+        let rewound = self.replicas.iter_mut().filter(|(shard, _)| shards.contains(shard));
+        let mut replicas = Vec::from_iter(rewound.map(|(_, replica)| replica));
+        replica::rewind(&mut self.store, time, &mut replicas);
+        // Its checkpoint had a snapshot that was about to be installed.
+        if !replicas.iter().map(|replica| replica.rows()).eq(before) {
+            self.note_unordered();
+            self.renew_causes();
+        }
+        self.unstable.extend(shards.iter().copied());
+        self.report_failed_shard();
+    }
+
+    /// Proposes what a replica has minted from a dot on, outside any call: followers hold a
+    /// primary's operations without gaps.
+    pub(crate) fn propose_minted(&mut self, shard: u16, first: Dot) {
+        let Some(replica) = self.replicas.get(shard).filter(|it| it.is_proposed(first)) else {
+            return;
+        };
+        let dots = (first.counter..replica.next_dot().counter).map(|it| Dot::new(first.actor, it));
+        let ops =
+            Vec::from_iter(dots.filter_map(|dot| replica.log_entry(&mut self.store, dot).ok()?));
+        let Some(last) = ops.last() else { return };
+        let after = self.take_causes(shard, last.dot);
+        let batch = wire::Batch { shard: wire::ShardId(shard), request: self.new_request() };
+        let part = wire::ShardOps::new(batch, after, ops.into());
+        self.emit(Effect::Replicate(Write::background([part].into())));
     }
 
     pub(crate) const fn new_request(&mut self) -> wire::RequestId {

@@ -4,9 +4,9 @@
 //! in order as soon as the component returns; those that they cause come before the next one.
 
 use causality::{Instant, NodeId};
-use wire::{Batch, Outcome, Parts, RequestId, ShardOps};
+use wire::{Batch, Message, Outcome, Parts, RequestId, ShardOps};
 
-use crate::cluster::levels::FallbackNode;
+use crate::cluster::levels::{FallbackNode, Nodes};
 use crate::event::KeyOf;
 use crate::fallbacks::ReplicaKind;
 use crate::fetch::{Fetch, Fetched};
@@ -17,34 +17,71 @@ pub(crate) const MESSAGE_SIZE_MAX: usize = 16 << 20;
 /// Something that has happened in one component and concerns another.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// A client's write was applied here, and goes to the other owners.
+    /// A write was applied here, and goes to the other owners.
     Replicate(Write),
-    /// A background task has written. No hints are kept: the exchange repairs lost messages.
-    Broadcast(ShardOps),
+    /// A proposal of this primary is committed, and goes to the owners that do not follow it.
+    Committed(Commit),
+    /// The writes that are committed from here on are one transaction.
+    TransactionBegins,
+    TransactionEnds,
+    /// A follower has applied a committed proposal.
+    AppliedAt {
+        owner: NodeId,
+        batch: Batch,
+    },
+    /// A call that has changed nothing may have seen the proposals of its shard's scope.
+    TailSeen {
+        shard: u16,
+        call: RequestId,
+    },
+    /// The proposals for which a read has waited are decided.
+    Decided(Waiter),
+    /// This node is no longer primary, and cannot tell what becomes of these calls' proposals.
+    Abandoned(Vec<RequestId>),
+    /// This node has won the vote in some shards.
+    Elected,
     /// This primary has fetched a page from another datacenter, which its followers lack too.
     PassOn(Parts),
     /// Operations of other nodes were applied: calls and operations may have waited for them.
-    Applied { shard: u16 },
-    /// Withdrawn operations of this node were applied again.
-    Revived { shard: u16 },
+    Applied {
+        shard: u16,
+    },
     /// Acknowledges a write to its coordinator, after the writes that it has unblocked.
-    Acknowledge { origin: NodeId, batch: Batch, outcome: Outcome },
+    Acknowledge {
+        origin: NodeId,
+        batch: Batch,
+        outcome: Outcome,
+    },
     /// A unit has waited too long for its causes, which its sender has.
-    CausesMissing { sender: NodeId, shard: u16 },
+    CausesMissing {
+        sender: NodeId,
+        shard: u16,
+    },
     /// The operations that a peer has named in answer to a fetch have come, or will not.
-    Fetched { fetch: Fetch, fetched: Fetched, count: u64 },
+    Fetched {
+        fetch: Fetch,
+        fetched: Fetched,
+        count: u64,
+    },
     /// A read at one owner was chosen for read repair in the background.
-    ReadSampled { shard: u16, keys: Vec<KeyOf> },
+    ReadSampled {
+        shard: u16,
+        keys: Vec<KeyOf>,
+    },
     /// A stream has trimmed entries whose rows can be reclaimed.
     StreamTrimmed(KeyOf),
     /// The rights of a bounded counter should be evened out among the datacenters.
     RightsUneven(KeyOf),
     /// Rows of a shard could not be read or decoded.
-    DamageSuspected { shard: u16 },
+    DamageSuspected {
+        shard: u16,
+    },
     /// A snapshot sync has ended, for which repairs may have waited.
     SyncsEnded,
     /// A replica was handed off and deleted.
-    ShardDropped { shard: u16 },
+    ShardDropped {
+        shard: u16,
+    },
     /// A node is no longer a member.
     MemberRemoved(NodeId),
     /// This node mints as a new actor, whose counters start over.
@@ -60,11 +97,16 @@ pub(crate) enum Effect {
     /// A keyspace gets another home, or a member has made a step towards that.
     HomesChanged,
     /// This node is no longer primary of a shard.
-    Deposed { shard: u16 },
+    Deposed {
+        shard: u16,
+    },
+    /// A component is done with a call, or needs one run.
+    Next(Box<crate::calls::next::Next>),
     /// Another node was voted out as primary, and may never answer what was forwarded to it.
-    PrimaryReplaced { former: NodeId, shard: u16 },
-    /// An owner has all that this primary had at a claim, and has acknowledged these writes since.
-    FollowerInSync { owner: NodeId, shard: u16, claim: RequestId, acknowledged: Vec<RequestId> },
+    PrimaryReplaced {
+        former: NodeId,
+        shard: u16,
+    },
 }
 
 /// The operations of one request, on their way to the other owners.
@@ -75,5 +117,52 @@ pub(crate) struct Write {
     pub(crate) kind: ReplicaKind,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
     /// Operations that are unacknowledged by then become hints.
-    pub(crate) deadline: Instant,
+    /// A background write has none: the exchange repairs its lost messages.
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) need: Need,
+    /// About how many bytes its operations have.
+    pub(crate) size: usize,
+}
+
+/// What a primary's write needs of its followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// It merges like a write of any node, and may arrive late.
+    Nothing,
+    /// A majority must hold it before it takes effect.
+    Held,
+    /// Its level also counts owners that have applied it.
+    Applied,
+}
+
+/// A write that has been committed.
+#[derive(Debug)]
+pub(crate) struct Commit {
+    pub(crate) write: Write,
+    /// The followers that get it as a proposal, and those of them that hold it already.
+    pub(crate) following: Nodes,
+    pub(crate) holders: Nodes,
+}
+
+/// A read that waits for proposals.
+#[derive(Debug)]
+pub(crate) enum Waiter {
+    /// A call at this node.
+    Call(RequestId),
+    /// A peer's request, and when it arrived.
+    Peer { from: NodeId, message: Box<Message>, arrived: Instant },
+}
+
+impl Write {
+    /// A write for which no call waits.
+    pub(crate) fn background(parts: Parts) -> Self {
+        let size = parts.iter().map(ShardOps::size).sum();
+        let kind = ReplicaKind::Owned;
+        Self { parts, kind, fallback_nodes: Vec::new(), deadline: None, need: Need::Nothing, size }
+    }
+
+    /// The request of the call that waits for it.
+    pub(crate) fn request(&self) -> Option<RequestId> {
+        self.deadline.and(self.parts.last()).map(|part| part.request)
+    }
 }

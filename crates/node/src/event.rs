@@ -6,7 +6,7 @@ use cells::Keyspace;
 use storage::ReadId;
 use wire::Message;
 
-use crate::cluster::levels::AckPolicy;
+use crate::cluster::levels::RunAs;
 use crate::error::SettingsRefused;
 use crate::notice::Notice;
 use crate::time::cluster_clock::SavedTime;
@@ -121,8 +121,6 @@ pub struct Outbox {
     pub bundles: Vec<Bundle>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
-    /// Lines for the operator's list of withdrawn writes, which the driver keeps.
-    pub withdrawn: Vec<String>,
     /// The node has begun a new incarnation. The driver must persist it before acting on anything
     /// else in this turn, and use it for later starts.
     pub incarnation: Option<Incarnation>,
@@ -149,7 +147,6 @@ impl Outbox {
             commands,
             bundles,
             notices,
-            withdrawn,
             incarnation,
             is_checkpoint_due,
             saved_time,
@@ -168,7 +165,6 @@ impl Outbox {
         changes.shrink_to(count_max);
         notices.clear();
         resets.clear();
-        withdrawn.clear();
         *refused = None;
         (*incarnation, *is_checkpoint_due, *saved_time, *failed_shard) = (None, false, None, None);
     }
@@ -236,7 +232,7 @@ pub(crate) struct ReplyTo {
     pub(crate) deadline: Instant,
     /// A fallback node has taken part, or the read phase reached too few owners.
     pub(crate) is_sloppy: bool,
-    pub(crate) ack_policy: AckPolicy,
+    pub(crate) run_as: RunAs,
 }
 
 /// A key of a keyspace.

@@ -51,8 +51,8 @@ use said::{Before, ChangeKinds, is_visible, say};
 use shards::execute_on_shard;
 use streams::{StreamReplication, stream_replication};
 
-/// A clear in bulk cannot be withdrawn, so removals become one only when there are this many times
-/// more than a deletion needs for that.
+/// Removals become a clear in bulk only when there are this many times more than a deletion needs
+/// for that.
 const GATHERED_FACTOR: u64 = 8;
 
 /// Runs a call here. Either all of its operations are minted or none.

@@ -11,8 +11,6 @@ pub(crate) mod tasks;
 mod trees;
 mod trimmed;
 
-use causality::Instant;
-
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::primaries::Primaries;
@@ -39,12 +37,6 @@ pub(crate) struct Maintenance {
 }
 
 impl Maintenance {
-    pub(crate) fn next_deadline(&self) -> Instant {
-        let next = self.reaper.next_deadline().min(self.trees.next_deadline());
-        let others = self.trimmed.next_deadline().into_iter().chain(self.sealing.next_deadline());
-        others.fold(next, Instant::min)
-    }
-
     /// Runs the tasks that are due once per exchange round.
     pub(crate) fn begin_round(
         &mut self,

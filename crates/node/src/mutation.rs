@@ -12,8 +12,6 @@ mod groups;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by the suite only"))]
 pub enum Mutation {
-    /// An archiver gets writes that may still be withdrawn.
-    TentativeArchived,
     /// A write waits only for its causes in its own shard.
     AfterPerShard,
     /// A write waits only for the earlier ones of its own node.
@@ -127,16 +125,12 @@ pub enum Mutation {
     FallbackWriteReadsLess,
     /// Any owner runs calls that are for the primary.
     PrimaryBypassed,
-    /// Owners acknowledge a write as in order, whichever primary they follow.
-    TermsIgnored,
     /// A new primary starts without fetching what its voters have.
     PrimaryNotCaughtUp,
     /// A node that has just started votes and counts as if it had never voted.
     VotesForgotten,
     /// A write whose reply depends on the order of calls runs although there is no primary.
     AnsweredWithoutPrimary,
-    /// Owners count for a write although they lack the primary's earlier operations.
-    GapsCount,
     /// A primary's lease outlasts the election timeout.
     LeaseTooLong,
     /// A primary whose port refuses connections is replaced before its lease has run out.
@@ -243,35 +237,38 @@ pub enum Mutation {
     CutOffByOwnLinks,
     /// The link on which a write is stuck stays when the write is given up.
     SilentLinkKept,
-    /// A tentative write settles with age although its primary has no lease.
-    SettledWithoutLease,
-    /// A deposed primary keeps the writes that no owner has acknowledged.
-    NothingWithdrawn,
-    /// An owner applies the tentative writes of a term that is over.
-    StaleTermApplied,
-    /// Tentative writes go to other datacenters at once.
-    TentativeNotHeld,
-    /// A withdrawn write of which a part comes back stays a part.
-    NothingRevived,
-    /// A write that changes nothing is answered although the one before it may be withdrawn.
+    /// A deposed primary keeps its proposals, as if they were committed.
+    NothingRewound,
+    /// A follower applies a proposal when it arrives.
+    AppliedWhenHeld,
+    /// A follower that has promised a later term still holds the proposals of the earlier one.
+    OldTermHeld,
+    /// A restart forgets a promise.
+    PromiseForgotten,
+    /// A primary counts itself for a proposal before its flush has ended.
+    CountedUnflushed,
+    /// A winner inherits the longest tail, whichever term its owner has accepted.
+    LongestTailWins,
+    /// A winner inherits no proposals.
+    TailNotInherited,
+    /// A winner leads before a majority has accepted its term.
+    OpenedAlone,
+    /// A follower accepts a term before it has what that began with.
+    AcceptedBeforeCatchingUp,
+    /// A follower keeps the proposals that a new term has dropped.
+    DroppedProposalsKept,
+    /// Answers to fetches show proposals that are not committed.
+    ProposalsServed,
+    /// A write at a lower level is committed ahead of the proposals that it may rest on.
+    MergingWriteOvertakes,
+    /// Such a write is answered before its commit is logged.
+    MergingCommitUnlogged,
+    /// A call that changes nothing is answered although it has seen a proposal.
     UnchangedAnsweredAtOnce,
-    /// Answers to fetches have tentative operations without the term.
-    AnswerNotStamped,
-    /// What was held back for other datacenters is sent when it is withdrawn.
-    HeldSentLater,
-    /// A new link does not bring the tentative writes.
-    TentativeNotResent,
-    /// A withdrawal removes its versions, without bringing back those that they superseded.
-    #[cfg(feature = "mutation")]
-    OldRowsNotRestored,
-    /// A node goes on as the same actor after a withdrawal.
-    WithdrawnDotsReused,
-    /// A write at a lower level does not settle the tentative ones that it rests on.
-    OtherWritesIgnored,
-    /// A withdrawn write that comes back is revived without those before it.
-    RevivedSingly,
-    /// A candidate leads as soon as it has fetched from a majority.
-    CaughtUpFromFirstMajority,
+    /// An owner counts for a read of several owners while it holds undecided proposals.
+    HeldIgnoredByReads,
+    /// A transaction that the node stops keeps what it has written.
+    AbortKeepsWrites,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.
@@ -340,8 +337,6 @@ pub enum Mutation {
     RankUnsaved,
     /// A replica serves nothing before it ranks `Whole`.
     LocalWaitsForWhole,
-    /// A node that restarts after it has withdrawn writes is taken to have forgotten them.
-    WithdrawalTakenForRollback,
     /// A primary that has crashed is taken to have forgotten.
     CrashForgets,
     /// Primaries and leaders stay, although another node hears more datacenters.
@@ -364,8 +359,6 @@ pub enum Mutation {
     GiftReadFromGiver,
     /// A giver tells its total before the gift is acknowledged.
     GiftToldEarly,
-    /// A gift of nothing tells its total without writing.
-    EmptyGiftNotWritten,
     /// A giver in debt tells its whole total.
     DebtIgnored,
     /// A receiver adds the giver's total to its own.
@@ -454,10 +447,6 @@ pub enum Mutation {
     UnitAcrossScopes,
     /// The changes of a turn leave before its unit has met its level.
     ChangesAheadOfUnit,
-    /// A write that cannot be undone shares a unit with those that can.
-    IrrevocableJoinsUnit,
     /// A unit is acknowledged with the outcome of its last part.
     LastPartAcknowledged,
-    /// An owner counts for a unit once it has caught up in one of its shards.
-    OneShardInSync,
 }

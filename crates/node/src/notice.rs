@@ -90,8 +90,8 @@ pub enum Notice {
         /// The number of operations minted again.
         count: u64,
     },
-    /// This node has stepped down as primary, and has undone writes that no owner had acknowledged.
-    Withdrawn {
+    /// This node has stepped down as primary, and has taken its uncommitted writes out of its rows.
+    Rewound {
         /// The number of operations.
         count: u64,
     },
@@ -169,7 +169,7 @@ impl fmt::Display for Notice {
             Self::RolledBack { shard, peer, unknown } => write!(
                 f,
                 "node {} has up to {unknown} writes to shard {shard} that this node once had: its \
-                 data is an old copy, or they were lost or withdrawn before they were \
+                 data is an old copy, or they were lost before they were \
                  acknowledged. {REFETCH}",
                 peer.0
             ),
@@ -179,10 +179,10 @@ impl fmt::Display for Notice {
                  their incarnation: the data here is an old copy. They are written again",
                 peer.0
             ),
-            Self::Withdrawn { count } => write!(
+            Self::Rewound { count } => write!(
                 f,
-                "no longer primary: {count} changes that no other owner has acknowledged are \
-                 withdrawn. Their clients got errors; `starling withdrawn` lists them"
+                "no longer primary: {count} changes were not committed, and their clients got \
+                 errors. They take effect only if the next primary begins with them"
             ),
             Self::IncarnationRetired { shard, peer: NodeId(peer) } => write!(
                 f,

@@ -2,22 +2,20 @@
 //! another. So an application that was written for one Redis works correctly on several nodes.
 //!
 //! An owner is primary under a term that a majority of the shard's owners in the datacenter has
-//! voted for. They acknowledge its writes as in order only as long as they know of no later term,
-//! so of two nodes that each believe they are primary only one can answer. The other withdraws what
-//! no owner has acknowledged; all else is applied and merged like any operation.
+//! voted for. This module decides who that is, and for how long it may answer by itself.
+//! [`crate::proposals`] opens the term, and decides which writes take effect.
 //!
 //! ```text
-//! a majority votes -> the new primary fetches what they have -> it claims its shards, now and then
-//!                      it runs calls while a majority has confirmed a recent claim <--------+
+//! a majority votes -> the winner opens its term -> it claims its shards, now and then
+//!                     it runs calls while a majority has confirmed a recent claim <--+
 //! ```
 //!
 //! Invariants: an owner votes only when the primary that it follows has given the shard up, or has
 //! sent no claim for longer than a lease; a primary answers nothing when a majority has not
-//! confirmed a claim of the last `LEASE_MS`; an owner counts for a write only when it has
-//! everything that the primary had before.
+//! confirmed a claim of the last `LEASE_MS`.
 //!
 //! Votes are not persisted. A node that has just started may have voted before, so it neither votes
-//! nor counts for writes until every other owner has reported its terms (one of them cast the same
+//! nor confirms claims until every other owner has reported its terms (one of them cast the same
 //! vote), or for [`FORGOTTEN_MS`]: by then a primary that it helped to replace has lost its
 //! majority, and knows it. Without a reachable majority there is no primary, and calls run as if
 //! their order were [`CallOrder::Near`](api::CallOrder::Near), apart from those that
@@ -27,7 +25,6 @@
 //! state, and asserts only what follows from that state, so no peer can reach an assertion.
 
 mod claims;
-mod covering;
 mod election;
 mod events;
 mod handover;
@@ -37,7 +34,6 @@ mod messages;
 mod notice;
 mod rivals;
 pub(crate) mod route;
-mod stamps;
 mod tenure;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -45,31 +41,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use api::Level;
 use causality::{Clock, Dot, Instant, NodeId};
 use codec::Coded;
-use wire::{Message, RequestId};
+use wire::{Message, RequestId, ShardOps};
 
 use crate::cluster::levels::{Nodes, Owner, meet_level};
 use crate::context::Context;
-use crate::fetch::{Fetch, fetch_shard};
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
+use crate::timing::{FORGOTTEN_MS, GONE_MS, SILENCE_MS};
 use lag::Lag;
-use messages::{PrimaryMessage, Term};
+use messages::PrimaryMessage;
 use rivals::Rivals;
 
-/// After how long without a claim an owner may vote for another node.
-const SILENCE_MS: u64 = 1_000;
+pub(crate) use messages::{Term, is_valid_term};
 
-/// The same for a primary whose port refuses connections. A firewall can do that to one that lives,
-/// so its lease must run out all the same.
-const GONE_MS: u64 = 650;
-
-/// After how long without a claim no answer is expected from a primary, replaced or not.
-pub(crate) const UNANSWERED_MS: u64 = SILENCE_MS + 200;
-
-/// How long a restarted node neither votes nor counts, unless all owners report their terms.
-const FORGOTTEN_MS: u64 = 1_200;
-
-/// The interval of the periodic work while calls or fetches wait, and otherwise.
+/// The interval of the periodic work while calls wait, and otherwise.
 const BUSY_MS: u64 = 10;
 const IDLE_MS: u64 = 100;
 
@@ -102,8 +87,8 @@ struct ShardPrimary {
     role: Role,
     /// The end of this node's lease: until then it runs calls as primary.
     lease_end: Instant,
-    /// The last operation that each other owner has acknowledged with no gap before it.
-    acknowledged: Vec<(NodeId, Dot)>,
+    /// This node's last operation that a majority has logged, with all before it.
+    committed: Option<Dot>,
     /// What the replica had when this node last became primary.
     inherited: Clock,
 }
@@ -128,29 +113,14 @@ enum Role {
     /// It has requested votes for this term. Until it wins it keeps following the old term: a
     /// partitioned node asks repeatedly, and that must not depose a primary.
     Candidate { count: u64, since: Instant, votes: Nodes },
-    /// It has won the vote, and is fetching what the other owners have. `former` was primary.
-    CatchingUp { since: Instant, answered: Nodes, former: NodeId },
-    /// It is primary. Claims from `first_claim` on were made under the current term.
-    Primary { confirmed: Instant, first_claim: RequestId, handing_to: Option<NodeId> },
+    /// It has won the vote, and is opening its term.
+    CatchingUp { since: Instant },
+    /// It is primary.
+    Primary { confirmed: Instant, handing_to: Option<NodeId> },
 }
 
-/// The purpose of a fetch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
-    /// To become primary.
-    CatchUp,
-    /// To catch up with the primary.
-    Follow,
-}
-
-/// The clock that this replica must cover before it counts for its primary's writes.
-#[derive(Debug)]
-struct CatchUpTarget {
-    primary: NodeId,
-    number: RequestId,
-    clock: Clock,
-    asked_at: Instant,
-}
+/// By follower, the shards in which it has caught up with its primary.
+pub(crate) type InSync = BTreeMap<NodeId, ShardSet>;
 
 /// The primaries of the datacenter's shards, as this node knows them.
 #[derive(Debug, Default)]
@@ -179,12 +149,8 @@ pub(crate) struct Primaries {
     degraded_at: BTreeMap<NodeId, Instant>,
     /// By node, when its link last broke.
     unlinked: BTreeMap<NodeId, Instant>,
-    /// The followers, by shard, that have caught up with this node as primary.
-    in_sync: BTreeSet<(NodeId, u16)>,
-    /// Acknowledgements that count once their owner has caught up: (owner, shard, request).
-    early: BTreeSet<(NodeId, u16, RequestId)>,
-    /// By follower and shard: the latest write that it acknowledged out of order.
-    unordered: BTreeMap<(NodeId, u16), RequestId>,
+    /// As of the last tick.
+    in_sync: InSync,
     /// The earliest time at which this node steps down unless claims are confirmed.
     tenure_end: Option<Instant>,
     /// When its tenures were last prolonged, because a node was busy.
@@ -196,8 +162,6 @@ pub(crate) struct Primaries {
     listened_at: Instant,
     last_tick: Instant,
     next_tick: Instant,
-    fetches: BTreeMap<RequestId, (u16, Purpose)>,
-    covering: BTreeMap<u16, CatchUpTarget>,
     /// The owner that has asked to take over, and when it last did.
     wanted: Option<(NodeId, Instant)>,
     /// Whether this node is about to stop.
@@ -261,9 +225,15 @@ impl ShardPrimary {
 }
 
 impl Primaries {
-    pub(crate) fn new(now: Instant, shard_count: u16) -> Self {
+    pub(crate) fn new(now: Instant, shard_count: u16, highest: u64) -> Self {
         let shards = (0..shard_count).map(|_| ShardPrimary::default()).collect();
-        Self { shards, sure_from: now.plus(FORGOTTEN_MS), listened_at: now, ..Self::default() }
+        Self {
+            shards,
+            sure_from: now.plus(FORGOTTEN_MS),
+            listened_at: now,
+            highest,
+            ..Self::default()
+        }
     }
 
     /// Whether this node runs the calls on a shard.
@@ -277,15 +247,50 @@ impl Primaries {
         self.shards_where(|state| now < state.lease_end)
     }
 
-    /// Notes an owner's acknowledgement. One that was overtaken moves the mark back, which only
-    /// delays the readers of streams until the next.
-    pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {
-        self.lag.has_written = true;
-        let Some(state) = self.state_mut(shard) else { return };
-        match state.acknowledged.iter_mut().find(|(node, _)| *node == owner) {
-            Some((_, last)) => *last = dot,
-            None => state.acknowledged.push((owner, dot)),
+    /// The number of the term under which this node is primary of a shard.
+    #[inline]
+    pub(crate) fn own_term(&self, shard: u16) -> Option<u64> {
+        self.state(shard).filter(|state| state.is_primary()).map(|state| state.term.count)
+    }
+
+    /// The number of the latest term that this node knows of a shard.
+    pub(crate) fn term_of(&self, shard: u16) -> u64 {
+        self.state(shard).map_or(0, |state| state.term.count)
+    }
+
+    /// The term that this node has won in all of some shards, whether or not it is open yet.
+    pub(crate) fn won_term(&self, shards: std::ops::Range<u16>) -> Option<Term> {
+        let states = self.shards.get(usize::from(shards.start)..usize::from(shards.end))?;
+        let term = states.first()?.term;
+        let has_won = |state: &ShardPrimary| {
+            state.term == term
+                && matches!(state.role, Role::CatchingUp { .. } | Role::Primary { .. })
+        };
+        states.iter().all(has_won).then_some(term)
+    }
+
+    /// Notes a write that a majority has logged.
+    #[inline]
+    pub(crate) fn note_committed(&mut self, parts: &[ShardOps]) {
+        self.note_replicated();
+        for ShardOps { shard, ops, .. } in parts {
+            if let Some((state, last)) = self.state_mut(shard.0).zip(ops.last()) {
+                state.committed = Some(last.dot);
+            }
         }
+    }
+
+    /// Notes that an owner has taken a write of this node.
+    pub(crate) const fn note_replicated(&mut self) {
+        self.lag.has_written = true;
+    }
+
+    pub(crate) fn note_in_sync(&mut self, in_sync: InSync) {
+        self.in_sync = in_sync;
+    }
+
+    fn is_in_sync(&self, follower: NodeId, shard: u16) -> bool {
+        self.in_sync.get(&follower).is_some_and(|shards| shards.contains(shard))
     }
 
     /// How many shards this node is primary of.
@@ -314,11 +319,6 @@ impl Primaries {
         self.numbered().filter(|(_, state)| holds(state)).map(|(shard, _)| shard).collect()
     }
 
-    /// Whether a request is one of this component's fetches.
-    pub(crate) fn is_asked(&self, request: RequestId) -> bool {
-        self.fetches.contains_key(&request)
-    }
-
     /// Whether the periodic work is due.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.next_tick <= now
@@ -326,8 +326,7 @@ impl Primaries {
 
     /// Sets when the periodic work is due next: soon while calls wait for a primary.
     pub(crate) fn schedule(&mut self, now: Instant, do_calls_wait: bool) {
-        let is_busy = do_calls_wait || !self.fetches.is_empty();
-        let tick = now.plus(if is_busy { BUSY_MS } else { IDLE_MS });
+        let tick = now.plus(if do_calls_wait { BUSY_MS } else { IDLE_MS });
         self.next_tick = tick.min(self.next_claim).min(self.next_turn.unwrap_or(tick));
     }
 
@@ -366,17 +365,8 @@ impl Primaries {
 
     /// The latest operation of this node that a local majority has, along with all earlier ones.
     pub(crate) fn committed_through(&self, cx: &Context, shard: u16) -> Option<Dot> {
-        let (state, actor) = (self.state(shard)?, cx.replicas.get(shard)?.actor());
-        // An owner that is not in sync may lack earlier writes of other actors.
-        let is_in_sync = |owner: &NodeId| self.in_sync.contains(&(*owner, shard));
-        let own = || {
-            state.acknowledged.iter().filter(|(owner, dot)| dot.actor == actor && is_in_sync(owner))
-        };
-        let is_committed = |dot: &Dot| {
-            let has = |node| own().any(|(owner, last)| *owner == node && last >= dot);
-            is_majority(cx, shard, |node| node == cx.config.me || has(node))
-        };
-        own().map(|(_, dot)| *dot).filter(is_committed).max()
+        let actor = cx.replicas.get(shard)?.actor();
+        self.state(shard)?.committed.filter(|dot| dot.actor == actor)
     }
 
     /// Returns a number that changes whenever a shard gets another primary.
@@ -393,13 +383,6 @@ impl Primaries {
     /// Whether this node takes part in choosing primaries.
     pub(crate) fn has_vote(&self, now: Instant) -> bool {
         self.sure_from <= now
-    }
-
-    /// Asks a node for everything of a shard that is missing here.
-    fn fetch_missing(&mut self, cx: &mut Context, node: NodeId, shard: u16, purpose: Purpose) {
-        let request = cx.new_request();
-        self.fetches.insert(request, (shard, purpose));
-        fetch_shard(cx, Fetch::new(node, shard, request));
     }
 }
 

@@ -9,7 +9,7 @@ mod receive;
 pub(crate) mod relays;
 pub(crate) mod waiting;
 
-use causality::{Instant, NodeId};
+use causality::NodeId;
 use smallvec::{SmallVec, smallvec};
 use wire::{Message, Parts, ShardOps};
 
@@ -39,15 +39,11 @@ pub(crate) struct Replication {
 type Reachable = SmallVec<[Owner; 6]>;
 
 impl Replication {
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let deadlines =
-            [self.hints.next_deadline(), self.relays.next_deadline(), self.waiting.next_deadline()];
-        deadlines.into_iter().flatten().min()
-    }
-
     /// Sends a write to the reachable owners and its fallback nodes; keeps hints for other owners.
-    pub(crate) fn send_write(&mut self, cx: &mut Context, write: Write) {
-        let Write { parts, kind, fallback_nodes, deadline } = write;
+    /// Those that are `following` have got it as a proposal.
+    pub(crate) fn send_write(&mut self, cx: &mut Context, write: Write, following: &[NodeId]) {
+        let Write { parts, kind, fallback_nodes, deadline, .. } = write;
+        let Some(deadline) = deadline else { return self.broadcast(cx, parts, following) };
         assert!(parts.len() == 1 || fallback_nodes.is_empty(), "they differ from shard to shard");
         let ShardOps { shard, request, .. } = parts[0];
         let mut op_refs = OpRefs::with_capacity(parts.iter().map(|part| part.ops.len()).sum());
@@ -69,15 +65,18 @@ impl Replication {
             }
         }
         let nodes = sent.iter().map(|owner| owner.node).collect();
+        sent.retain(|owner| !following.contains(&owner.node));
         self.send_parts(cx, parts, sent);
         self.hints.sent(request, op_refs, nodes, deadline);
     }
 
     /// Sends operations to the reachable owners, and keeps no hints.
-    pub(crate) fn broadcast(&mut self, cx: &mut Context, part: ShardOps) {
-        let owners = cx.topology.others(part.shard.0);
-        let owners = owners.iter().copied().filter(|owner| cx.is_reachable(owner.node)).collect();
-        self.send_parts(cx, smallvec![part], owners);
+    fn broadcast(&mut self, cx: &mut Context, parts: Parts, following: &[NodeId]) {
+        let owners = cx.topology.others(parts[0].shard.0);
+        let is_sent =
+            |owner: &Owner| cx.is_reachable(owner.node) && !following.contains(&owner.node);
+        let owners = owners.iter().copied().filter(is_sent).collect();
+        self.send_parts(cx, parts, owners);
     }
 
     #[inline]

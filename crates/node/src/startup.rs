@@ -16,7 +16,6 @@
 
 use std::collections::BTreeSet;
 
-use api::{Call, CallError, Outcome};
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
 use wire::{ControlMessage, Message, MintedIn, Rank, ShardId};
 
@@ -25,7 +24,6 @@ use crate::cluster::transfers::Lack;
 use crate::cluster::views::broadcast_view;
 use crate::config::Origin;
 use crate::context::Context;
-use crate::event::{Reply, RequestId};
 use crate::fallbacks::actor::{is_fallback_actor, node_incarnation};
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
@@ -39,8 +37,8 @@ const ASK_EVERY_MS: u64 = 250;
 /// allows 1.5 seconds. It is not a deadline, because a paused process receives no answers.
 const ASKS_COUNT: u8 = 5;
 
-/// The most calls that wait, and the most fetches.
-const CALLS_MAX: usize = 16_384;
+/// The most fetches that wait.
+const FETCHES_MAX: usize = 16_384;
 
 /// The state of the startup check.
 #[derive(Debug)]
@@ -53,7 +51,6 @@ pub(crate) struct Startup {
     last_incarnation: Incarnation,
     /// Evidence that the store has lost something, the gravest so far.
     evidence: Option<(Notice, Lack)>,
-    calls: Vec<(RequestId, Call)>,
     /// A primary fetches as soon as a link is up, and its transactions wait for the answers.
     pub(crate) fetches: Vec<(NodeId, Message)>,
 }
@@ -66,7 +63,6 @@ impl Startup {
             heard: BTreeSet::new(),
             last_incarnation: Incarnation(0),
             evidence: None,
-            calls: Vec::new(),
             fetches: Vec::new(),
         }
     }
@@ -81,19 +77,9 @@ impl Startup {
         members.filter(|peer| !self.heard.contains(peer)).collect()
     }
 
-    /// Keeps a call until the node serves.
-    pub(crate) fn call_later(&mut self, cx: &mut Context, request: RequestId, call: Call) {
-        if self.calls.len() < CALLS_MAX {
-            self.calls.push((request, call));
-        } else {
-            let outcome = Outcome::Failed(CallError::Busy);
-            cx.out.replies.push(Reply { request, outcome, is_sloppy: false });
-        }
-    }
-
     /// Keeps a peer's fetch until the node serves.
     pub(crate) fn fetch_later(&mut self, from: NodeId, request: Message) {
-        if self.fetches.len() < CALLS_MAX {
+        if self.fetches.len() < FETCHES_MAX {
             self.fetches.push((from, request));
         }
     }
@@ -121,9 +107,8 @@ impl Startup {
         let forgotten = if last_incarnation > cx.config.incarnation || is_skipped {
             Some(Notice::IncarnationOutdated { reported: last_incarnation })
         } else {
-            let unreported = reported.iter().find_map(|(shard, clock)| {
-                lacking(cx, from, shard.0, &without_withdrawn(cx, clock))
-            });
+            let unreported =
+                reported.iter().find_map(|(shard, clock)| lacking(cx, from, shard.0, clock));
             unreported.or_else(|| minted.iter().find_map(|one| used_as_fallback(cx, from, one)))
         };
         let unlogged = minted.iter().find_map(|one| lacking(cx, from, one.shard.0, &one.clock));
@@ -138,10 +123,10 @@ impl Startup {
         self.evidence = evidence.filter(|_| !cx.is_mutated(Mutation::RollbackIgnored));
     }
 
-    /// Begins to serve once the members have answered or timed out. Returns the calls that waited.
-    pub(crate) fn try_finish(&mut self, cx: &mut Context) -> Vec<(RequestId, Call)> {
+    /// Begins to serve once the members have answered or timed out. Returns whether it does now.
+    pub(crate) fn try_finish(&mut self, cx: &mut Context) -> bool {
         if !cx.is_starting() {
-            return Vec::new();
+            return false;
         }
         let unheard = self.unheard(cx);
         let is_answered = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
@@ -152,7 +137,7 @@ impl Startup {
                 self.asks_left -= 1;
                 unheard.into_iter().for_each(|peer| self.request_history(cx, peer));
             }
-            return Vec::new();
+            return false;
         }
         // Ranks fall before any peer is told that they count.
         if let Some((notice, lack)) = self.evidence.take() {
@@ -161,7 +146,7 @@ impl Startup {
         }
         cx.transfers.confirm();
         broadcast_view(cx);
-        std::mem::take(&mut self.calls)
+        true
     }
 }
 
@@ -195,21 +180,6 @@ pub(crate) fn on_history_request(
     cx.send(from, ControlMessage::HistoryResponse { incarnation, minted, reported }.into());
 }
 
-/// Leaves out of a report what this node may have withdrawn since: it began another incarnation
-/// then. An old copy of the disk lacks dots of its last incarnation, or of later ones.
-fn without_withdrawn(cx: &Context, reported: &Clock) -> Clock {
-    let last = cx.config.previous_incarnation.unwrap_or_default();
-    let may_be_withdrawn = |actor: Actor| {
-        actor.node() == cx.config.me
-            && actor.incarnation() < last
-            && !cx.is_mutated(Mutation::WithdrawalTakenForRollback)
-    };
-    let mut clock = Clock::new();
-    let kept = reported.iter().filter(|(actor, _)| !may_be_withdrawn(*actor));
-    kept.for_each(|(actor, counters)| clock.insert_all(actor, counters));
-    clock
-}
-
 /// Returns a notice if an earlier process has written as a fallback node under this incarnation.
 fn used_as_fallback(cx: &Context, peer: NodeId, minted: &MintedIn) -> Option<Notice> {
     let mut own = minted.clock.iter().filter(|(actor, _)| actor.node() == cx.config.me);
@@ -220,6 +190,8 @@ fn used_as_fallback(cx: &Context, peer: NodeId, minted: &MintedIn) -> Option<Not
 /// Returns a notice if the local replica lacks dots that it has minted, or has reported to a peer.
 fn lacking(cx: &Context, peer: NodeId, shard: u16, clock: &Clock) -> Option<Notice> {
     let replica = cx.replicas.get(shard)?;
+    // The record of a commit may be lost, and then the operation is held.
+    let clock = &clock.difference(&replica.held());
     let is_own = clock.iter().all(|(actor, _)| actor.node() == cx.config.me);
     let is_covered =
         if is_own { replica.covers(clock) } else { replica.covers_except_retired(clock) };

@@ -47,8 +47,6 @@ pub enum Mutation {
     SnapshotNotFrozen,
     /// A snapshot replaces the rows without what was logged here meanwhile.
     NoReplay,
-    /// A withdrawal does not bring back the versions that it had superseded.
-    OldRowsNotRestored,
     /// A snapshot replaces the rows although it lacks operations that are in no log here.
     ReplacesAlways,
     /// A snapshot is installed, and its clock told, before a checkpoint has it.

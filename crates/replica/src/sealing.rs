@@ -281,6 +281,10 @@ impl Replica {
         if actor == self.me {
             return Err(ReplicaError::OwnActor(actor));
         }
+        // Its counters are not known before its proposals are decided.
+        if self.proposals.has_any_of(actor) {
+            return Ok(None);
+        }
         if !self.state.sealed.is_retired(actor) {
             let freeze = self.state.freezes.entry(actor).or_default();
             if ballot < freeze.ballot {

@@ -8,5 +8,6 @@ mod expiry_horizon;
 pub(crate) mod mint;
 pub(crate) mod overwrite;
 pub(crate) mod pending_clears;
+pub(crate) mod proposals;
+pub(crate) mod rewind;
 pub(crate) mod trial;
-pub(crate) mod undo;

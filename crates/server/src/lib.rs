@@ -18,7 +18,6 @@ pub mod tls;
 
 pub use disk::admin_reset::AdminReset;
 pub use disk::identity::DirectoryError;
-pub use host::WITHDRAWN_FILE;
 pub use host::platform::Level;
 pub use http_thread::start_http_thread;
 pub use log::{Format, Log, Timestamp};

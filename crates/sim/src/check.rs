@@ -104,6 +104,7 @@ impl Checkers {
             Observed::Started { at } => {
                 self.dots.started(world, at);
                 self.starts.note(world, at);
+                self.monotonic.started(world, at);
                 self.causal.started(world, at);
             }
             Observed::Turned { at } => self.turned(world, at)?,
@@ -149,7 +150,7 @@ impl Checkers {
         if world.setup.has_changes() {
             world.judge(TRANSFERS, self.transfers.turned(world, at))?;
         } else if is_due(pair_count.max(64)) && !self.has_lost_data {
-            world.judge("ledger accuracy", ledger::check(world, &self.starts, &self.causal))?;
+            world.judge("ledger accuracy", ledger::check(world, &self.starts))?;
         }
         if is_due(8) {
             world.judge("quotas", quotas::check(world, at))?;

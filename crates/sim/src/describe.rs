@@ -43,6 +43,8 @@ pub(crate) fn output(out: &Output) -> String {
 fn describe(message: &Message) -> String {
     let kind = message.kind();
     match message {
+        Message::Proposal { step, parts: all, .. } => format!("{kind:?} {step:?} {}", parts(all)),
+        Message::Held(bytes) => format!("{kind:?} {bytes:?}"),
         Message::Unit(unit) => format!("{kind:?} {}", parts(&unit.parts)),
         Message::LogResponse { page, .. } => {
             let LogPage { end, skipped, .. } = page;

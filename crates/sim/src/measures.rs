@@ -182,7 +182,7 @@ impl Meter {
         let by = |path| message.ops().map(|(shard, op)| ((shard.0, op.dot), path)).collect();
         match message {
             Message::Unit(unit) if unit.origin.is_some() => by(Path::Relay),
-            Message::Unit(_) | Message::Piece { .. } => by(Path::Write),
+            Message::Unit(_) | Message::Piece { .. } | Message::Proposal { .. } => by(Path::Write),
             Message::LogResponse { .. } => by(Path::Exchange),
             Message::Hints { .. } => by(Path::Hint),
             Message::OpsResponse {

@@ -60,12 +60,6 @@ impl Files {
     pub(crate) fn holds_no_users(&self) -> bool {
         self.texts.borrow().get("users-held").is_none_or(|text| text.lines().count() == 1)
     }
-
-    /// Whether the operator's list has a withdrawn write to a key.
-    pub(crate) fn lists_withdrawn(&self, key: &[u8]) -> bool {
-        let (texts, key) = (self.texts.borrow(), key.escape_ascii());
-        texts.get(host::WITHDRAWN_FILE).is_some_and(|text| text.contains(&format!(" \"{key}\" ")))
-    }
 }
 
 #[derive(Default)]

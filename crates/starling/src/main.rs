@@ -36,7 +36,6 @@ mod table;
 mod top;
 mod trace;
 mod up;
-mod withdrawn;
 #[cfg(not(feature = "tools"))]
 mod without_tools;
 
@@ -88,7 +87,6 @@ enum Command {
     Bench(Box<Bench>),
     Predict(predict::Predict),
     Repair(repair::Repair),
-    Withdrawn(withdrawn::Withdrawn),
     ResetAdmin(reset_admin::ResetAdmin),
     Config(config::Config),
     Cert(cert::Cert),
@@ -143,7 +141,6 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Predict(predict) => predict.run(),
         Command::Init(init) => init.run(),
         Command::Repair(repair) => repair.run(),
-        Command::Withdrawn(withdrawn) => withdrawn.run(),
         Command::ResetAdmin(reset) => reset.run(),
         Command::Config(config) => config.run(),
         Command::Cert(cert) => cert.run(),

@@ -51,6 +51,7 @@ mod memory;
 mod memtable;
 mod options;
 mod overlay;
+mod proposals;
 mod range_tombstones;
 mod report;
 mod store;
@@ -67,6 +68,7 @@ pub use log::{FlushResult, GroupCommit, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use overlay::{Overlaid, Overlay};
+pub use proposals::{EntryRange, Proposal, Undecided};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
     Entry, EntryId, FirstRows, LogOrder, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,

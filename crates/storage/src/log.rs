@@ -9,6 +9,7 @@
 //! truncated; the turn then stays in the buffer.
 
 mod checkpoint;
+mod decisions;
 mod flushing;
 mod group_commit;
 mod history;
@@ -28,12 +29,13 @@ use codec::put_varint;
 use crate::by_shard::ByShard;
 use crate::disk::{Disk, read_exact_at};
 use crate::options::{FlushPolicy, Millis};
+use crate::proposals::{Proposal, Undecided};
 use crate::store::{EntryId, StoreError};
 use index::ShardIndex;
 use marks::Marks;
 use record::{Body, HEADER_BYTES, Record};
 
-pub(crate) use checkpoint::{Checkpoint, Forgotten, ShardMarks};
+pub(crate) use checkpoint::{Checkpoint, Forgotten, ShardMarks, Void};
 use flushing::WrittenOffset;
 pub use flushing::{FlushResult, PendingFlush};
 pub use group_commit::GroupCommit;
@@ -81,6 +83,11 @@ pub(crate) struct Log {
     obsolete: Vec<(u32, Option<Position>)>,
     marks: Marks,
     history: history::History,
+    /// The body of the next `Commits` record.
+    unlogged_commits: Vec<u8>,
+    /// In the order of their records.
+    voids: Vec<Void>,
+    notes: BTreeMap<u16, Vec<u8>>,
     /// The disk had no room for a part of a transaction, which stays in the buffer.
     is_full: bool,
     is_failed: bool,
@@ -100,6 +107,16 @@ struct ShardLog {
     index: ShardIndex,
     sequence: u32,
     marks: ShardMarks,
+    undecided: Undecided,
+}
+
+impl ShardLog {
+    fn void(&mut self, void: &Void, segments: &mut BTreeMap<u32, Segment>) {
+        self.undecided.void(void.range);
+        self.index.remove(void.range, |at| {
+            segments.entry(at.segment()).and_modify(|segment| segment.entries -= 1);
+        });
+    }
 }
 
 impl Log {
@@ -112,13 +129,21 @@ impl Log {
         record: &[u8],
     ) -> Result<(), StoreError> {
         self.make_room(disk)?;
+        self.push_entry(shard, id, record, None);
+        Ok(())
+    }
+
+    #[inline]
+    fn push_entry(&mut self, shard: u16, id: EntryId, record: &[u8], kind: Option<Proposal>) {
         let at = self.end();
         let held = self.shards.get_or_default(shard);
         assert!(held.index.insert(id, at), "entry {id:?} of shard {shard} appended twice");
-        self.push(shard, Body::Entry { id, record });
+        if let Some(kind) = kind {
+            held.undecided.push(id, kind);
+        }
+        self.push(shard, Body::Entry { id, record, is_proposal: kind.is_some() });
         let active = self.segments.get_mut(&self.active).expect("the active segment is listed");
         active.entries += 1;
-        Ok(())
     }
 
     /// Reads an entry back.
@@ -147,20 +172,12 @@ impl Log {
         };
         let (found, _) = record::decode(bytes, at).ok_or_else(damaged)?;
         match found.body {
-            Body::Entry { id: held, record } if held == id && found.shard == shard => {
+            Body::Entry { id: held, record, .. } if held == id && found.shard == shard => {
                 into.extend_from_slice(record);
                 drop(read);
                 Ok(true)
             }
             _ => Err(damaged()),
-        }
-    }
-
-    /// Takes entries out of the index. Nothing is written.
-    pub(crate) fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
-        let Some(held) = self.shards.get_mut(shard) else { return };
-        for at in held.index.discard(is_discarded) {
-            self.segments.entry(at.segment()).and_modify(|segment| segment.entries -= 1);
         }
     }
 
@@ -200,6 +217,7 @@ impl Log {
             self.segments.entry(at.segment()).and_modify(|segment| segment.entries -= 1);
         });
         held.index = ShardIndex::default();
+        held.undecided = Undecided::default();
         held.marks = ShardMarks { dropped: before, ..ShardMarks::default() };
         self.push(shard, Body::DropShard);
         Ok(())
@@ -218,6 +236,7 @@ impl Log {
 
     /// Writes and flushes everything appended so far.
     pub(crate) fn flush(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        self.log_commits();
         self.mark();
         self.write(disk)?;
         self.sync(disk)
@@ -282,14 +301,34 @@ impl Log {
     }
 
     /// Returns the log metadata for a checkpoint at the current end.
-    pub(crate) fn checkpoint(&self) -> Checkpoint {
+    pub(crate) fn checkpoint(&mut self) -> Checkpoint {
         let oldest = self.segments.keys().next().copied().unwrap_or(self.active);
+        let oldest_kept = self.history.oldest().unwrap_or(oldest).min(oldest);
+        self.voids.retain(|void| void.before.segment() >= oldest_kept);
         let marks = self.shards.iter().map(|(shard, held)| (shard, held.marks.since(oldest)));
         Checkpoint {
             position: self.end(),
             segments: self.segments.keys().copied().collect(),
             shards: marks.filter(|(_, marks)| *marks != ShardMarks::default()).collect(),
+            voids: self.voids.clone(),
+            notes: self.notes.clone(),
         }
+    }
+
+    /// Whether a shard was dropped at a position or after it.
+    pub(crate) fn is_dropped_since(&self, shard: u16, position: Position) -> bool {
+        let dropped = self.shards.get(shard).map(|held| held.marks.dropped).unwrap_or_default();
+        dropped >= position && dropped > Position(0)
+    }
+
+    /// Prepares to read the entries of some shards again, from a position to the end.
+    pub(crate) fn replay_since(&self, position: Position, shards: &[u16]) -> Replay {
+        let from = |shard: u16, held: &ShardLog| {
+            if shards.contains(&shard) { held.marks.dropped } else { Position(u64::MAX) }
+        };
+        let skipped = self.shards.iter().map(|(shard, held)| (shard, from(shard, held))).collect();
+        let ends = self.segments.iter().map(|(number, held)| (*number, held.end)).collect();
+        Replay::new(position, ends, skipped, &self.voids, Vec::new()).followed_by(&self.buffer)
     }
 
     /// Counts the bytes of all segments.

@@ -8,7 +8,8 @@ use codec::{Coded, DecodeError, Reader, coded_struct, put_slice, put_varint};
 
 use crate::checksummed::{self, Found, seal};
 use crate::disk::{Disk, replace_file};
-use crate::log::{Checkpoint, Forgotten, Position, ShardMarks};
+use crate::log::{Checkpoint, Forgotten, Position, ShardMarks, Void};
+use crate::proposals::EntryRange;
 use crate::range_tombstones::{RangeTombstones, Ranges};
 use crate::store::StoreError;
 use crate::table::{Start, TableInfo};
@@ -36,7 +37,9 @@ pub(crate) struct Manifest {
 }
 
 coded_struct!(TableInfo { number, age, level, rows, meta_offset, meta_len });
-coded_struct!(Checkpoint { position, segments, shards });
+coded_struct!(Checkpoint { position, segments, shards, voids, notes });
+coded_struct!(Void { shard, range, before });
+coded_struct!(EntryRange { actor, first, last });
 coded_struct!(ShardMarks { dropped, forgotten });
 coded_struct!(Forgotten { actor, through, before });
 coded_struct!(Position { 0 });

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::proposals::{EntryRange, Proposal, Undecided};
 use crate::store::{
-    EntryId, FirstRows, LogOrder, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogOrder, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
 };
 
 type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -22,7 +23,21 @@ pub struct MemoryStore {
     required_flushes_count: u64,
     marks: Vec<u64>,
     is_unordered: bool,
+    are_flushes_stalled: bool,
     last_unordered_mark: Option<u64>,
+    notes: BTreeMap<u16, Vec<u8>>,
+    /// By shard, what a rewind returns to; `None` unless the store is rewindable.
+    checkpoints: Option<BTreeMap<u16, Checkpoint>>,
+    unreplayed: Vec<Entry>,
+}
+
+/// A shard as it was when its state was last set without applied proposals, and what came since.
+#[derive(Clone, Debug, Default)]
+struct Checkpoint {
+    /// The rows of all shards: one may keep its own in another.
+    rows: BTreeMap<u16, BTreeMap<Vec<u8>, Columns>>,
+    state: Option<Vec<u8>>,
+    entries: Vec<Entry>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -31,6 +46,7 @@ struct Shard {
     /// Each entry with its position.
     log: BTreeMap<EntryId, (u64, Vec<u8>)>,
     state: Option<Vec<u8>>,
+    undecided: Undecided,
 }
 
 impl MemoryStore {
@@ -38,6 +54,21 @@ impl MemoryStore {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates an empty store that can [rewind](Store::rewind), at the price of copies of its rows.
+    #[must_use]
+    pub fn rewindable() -> Self {
+        Self { checkpoints: Some(BTreeMap::new()), ..Self::default() }
+    }
+
+    fn checkpoint_of(&mut self, shard: u16) -> Option<&mut Checkpoint> {
+        Some(self.checkpoints.as_mut()?.entry(shard).or_default())
+    }
+
+    /// Makes the log count as not flushed, or as flushed again.
+    pub const fn stall_flushes(&mut self, are_stalled: bool) {
+        self.are_flushes_stalled = are_stalled;
     }
 
     /// Makes reads of single rows fail, as on a bad sector, or succeed again.
@@ -205,6 +236,9 @@ impl Store for MemoryStore {
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
         let entry = (self.appended_count, record.to_vec());
         self.appended_count += 1;
+        if let Some(checkpoint) = self.checkpoint_of(shard) {
+            checkpoint.entries.push(Entry { shard, id, record: record.to_vec() });
+        }
         let old = self.shards.entry(shard).or_default().log.insert(id, entry);
         assert!(old.is_none(), "entry {id:?} of shard {shard} appended twice");
         Ok(())
@@ -244,14 +278,84 @@ impl Store for MemoryStore {
         Ok(())
     }
 
-    fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
-        if let Some(shard) = self.shards.get_mut(&shard) {
-            shard.log.retain(|id, _| !is_discarded(*id));
+    fn propose(
+        &mut self,
+        shard: u16,
+        id: EntryId,
+        record: &[u8],
+        kind: Proposal,
+    ) -> Result<(), StoreError> {
+        self.shards.entry(shard).or_default().undecided.push(id, kind);
+        self.append(shard, id, record)
+    }
+
+    fn commit(&mut self, shard: u16, through: EntryId) {
+        self.shards.entry(shard).and_modify(|shard| _ = shard.undecided.commit(through));
+    }
+
+    fn void(&mut self, shard: u16, range: EntryRange) {
+        let held = self.shards.entry(shard).or_default();
+        held.undecided.void(range);
+        held.log.retain(|id, _| !range.contains(*id));
+        if let Some(checkpoint) = self.checkpoint_of(shard) {
+            checkpoint.entries.retain(|entry| !range.contains(entry.id));
         }
     }
 
+    fn undecided(&self, shard: u16) -> Undecided {
+        self.shards.get(&shard).map(|shard| shard.undecided.clone()).unwrap_or_default()
+    }
+
+    fn is_flushed(&self, _: u64) -> bool {
+        !self.are_flushes_stalled
+    }
+
+    fn hold_proposals(&mut self, shard: u16) {
+        self.shards.entry(shard).and_modify(|shard| shard.undecided.hold_all());
+    }
+
+    fn rewind(&mut self, shards: &[u16]) {
+        // The first shard has the log and the state, and those after it may have its rows.
+        let checkpoints = self.checkpoints.as_ref().expect("the store is rewindable");
+        let mut rows = None;
+        for shard in shards {
+            let held = self.shards.entry(*shard).or_default();
+            held.state = None;
+            if let Some(checkpoint) = checkpoints.get(shard) {
+                held.state.clone_from(&checkpoint.state);
+                self.unreplayed.extend_from_slice(&checkpoint.entries);
+                rows = Some(&checkpoint.rows);
+            }
+            held.groups = rows.and_then(|rows| rows.get(shard)).cloned().unwrap_or_default();
+        }
+    }
+
+    fn replay(&mut self, out: &mut Vec<Entry>) -> Result<bool, StoreError> {
+        let has_more = !self.unreplayed.is_empty();
+        out.append(&mut self.unreplayed);
+        Ok(has_more)
+    }
+
+    fn set_note(&mut self, shard: u16, note: &[u8]) {
+        self.notes.insert(shard, note.to_vec());
+    }
+
+    fn note(&self, shard: u16) -> &[u8] {
+        self.notes.get(&shard).map_or(&[], Vec::as_slice)
+    }
+
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
-        self.shards.entry(shard).or_default().state = Some(state.to_vec());
+        let held = self.shards.entry(shard).or_default();
+        held.state = Some(state.to_vec());
+        let undecided = held.undecided.clone();
+        if self.checkpoints.is_none() || undecided.ranges(Proposal::Applied).next().is_some() {
+            return Ok(());
+        }
+        let rows = self.shards.iter().map(|(shard, held)| (*shard, held.groups.clone())).collect();
+        let checkpoint = self.checkpoint_of(shard).expect("the store is rewindable");
+        checkpoint.rows = rows;
+        checkpoint.state = Some(state.to_vec());
+        checkpoint.entries.retain(|entry| undecided.find(entry.id).is_some());
         Ok(())
     }
 
@@ -268,6 +372,7 @@ impl Store for MemoryStore {
 
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
         self.shards.remove(&shard);
+        self.checkpoints.iter_mut().for_each(|checkpoints| _ = checkpoints.remove(&shard));
         Ok(())
     }
 
@@ -277,7 +382,15 @@ impl Store for MemoryStore {
 
     fn pin(&mut self) -> Pin {
         let unlogged = |(number, Shard { groups, state, .. }): (&u16, &Shard)| {
-            (*number, Shard { groups: groups.clone(), state: state.clone(), log: BTreeMap::new() })
+            (
+                *number,
+                Shard {
+                    undecided: Undecided::default(),
+                    groups: groups.clone(),
+                    state: state.clone(),
+                    log: BTreeMap::new(),
+                },
+            )
         };
         self.last_pin += 1;
         self.pins.insert(Pin(self.last_pin), Arc::new(self.shards.iter().map(unlogged).collect()));

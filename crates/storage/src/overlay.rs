@@ -178,8 +178,6 @@ impl Store for Overlaid<'_> {
         Ok(())
     }
 
-    fn discard(&mut self, _: u16, _: &dyn Fn(EntryId) -> bool) {}
-
     fn set_state(&mut self, _: u16, _: &[u8]) -> Result<(), StoreError> {
         Ok(())
     }

@@ -78,6 +78,13 @@ impl Ranges {
         self.count_bytes();
     }
 
+    /// Gives a shard the ranges that it had earlier.
+    pub(crate) fn restore(&mut self, shard: u16, earlier: &Self) {
+        self.shards.remove(&shard);
+        self.shards.extend(earlier.shards.get(&shard).map(|ranges| (shard, ranges.clone())));
+        self.count_bytes();
+    }
+
     /// Returns the end and the minimum age of the range that a group is in.
     pub(crate) fn find(&self, shard: u16, group: &[u8]) -> Option<(&[u8], u64)> {
         let held = self.shards.get(&shard)?;
@@ -124,7 +131,7 @@ impl Ranges {
         self.count_bytes();
     }
 
-    fn remove_shard(&mut self, shard: u16) {
+    pub(crate) fn remove_shard(&mut self, shard: u16) {
         self.shards.remove(&shard);
         self.count_bytes();
     }

@@ -122,7 +122,7 @@ pub enum Response {
     Done,
     /// Not yet: a flush, a checkpoint or an acknowledgement is awaited.
     Later,
-    /// The node has restarted or withdrawn writes since the head, or the pin has ended.
+    /// The node has restarted or rewound since the head, or the pin has ended.
     Outdated,
     /// The data cannot be read.
     Failed(String),
@@ -145,6 +145,9 @@ pub struct Head {
     pub actor: Actor,
     /// The mark's position.
     pub position: u64,
+    /// Before this position the log has nothing that the clocks lack. An undecided proposal keeps
+    /// it back.
+    pub bookmark: u64,
     /// Cluster time.
     pub time: Millis,
     /// How far the calendar is ahead of it.
@@ -165,6 +168,7 @@ pub struct Head {
 coded_struct!(Head {
     actor,
     position,
+    bookmark,
     time,
     calendar_ahead_ms,
     is_unordered,

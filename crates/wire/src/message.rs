@@ -14,7 +14,7 @@ use crate::shard::{
     CellsRequest, Comparison, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate, Repair,
     Sealing, SnapshotId, Summary, VersionList,
 };
-use crate::unit::{LogPage, ShardOps, ShardQuery, Unit};
+use crate::unit::{LogPage, Parts, ShardOps, ShardQuery, Unit};
 use crate::version::ProtocolRange;
 
 /// A message between two nodes.
@@ -65,6 +65,17 @@ pub enum Message {
     },
     /// Live replication: writes to apply together, after their causes.
     Unit(Unit),
+    /// A step of the protocol by which a datacenter commits its primary's writes.
+    Proposal {
+        /// The step; opaque here.
+        step: Box<[u8]>,
+        /// Messages with the same one are of no use alone; 0 for one that stands alone.
+        series: RequestId,
+        /// The writes that it carries.
+        parts: Parts,
+    },
+    /// A follower says how far it has come with those steps; opaque here.
+    Held(Box<[u8]>),
     /// The answers to forwarded writes that follow, in case their primary is lost; opaque here.
     Receipts(Box<[u8]>),
     /// A question about writes whose primary was lost, or its answer; opaque here.
@@ -138,8 +149,6 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
-        /// As in [`ShardOps`].
-        term: u64,
         /// The operations that the requester is missing.
         response: OpsResponse,
     },
@@ -359,9 +368,6 @@ numbered! {
         Busy = 1,
         /// Some of the batch can never be applied here.
         Refused = 2,
-        /// The whole batch is applied, but not in a primary's order: the sender follows another
-        /// primary, or lacks an earlier write of the receiver.
-        Unordered = 3,
     }
 }
 
@@ -403,6 +409,7 @@ impl Message {
         match self {
             Self::Unit(Unit { parts, .. })
             | Self::LogResponse { page: LogPage { parts, .. }, .. } => parts,
+            Self::Proposal { parts, .. } => parts,
             Self::Piece { part, .. } => std::slice::from_ref(part),
             _ => &[],
         }

@@ -32,9 +32,6 @@ pub struct ShardOps {
     pub shard: ShardId,
     /// Identifies the batch.
     pub request: RequestId,
-    /// The term of the primary that sends it, if it may still withdraw some of the operations;
-    /// otherwise 0.
-    pub term: u64,
     /// Their causes, which may be earlier parts of the same unit.
     pub after: After,
     /// The operations; the messages to all owners share them. A hint has none: it only names what
@@ -65,7 +62,7 @@ pub struct ShardQuery {
 pub struct LogPage {
     /// Where it ends.
     pub end: PageEnd,
-    /// The sender's incarnation. An earlier one may have sent half of what it then withdrew.
+    /// The sender's incarnation. An earlier one may have had another log.
     pub incarnation: u32,
     /// When the sender last took something out of order, if its log may still show that; else 0.
     pub unordered_at: Millis,
@@ -105,10 +102,10 @@ impl From<ShardOps> for Unit {
 }
 
 impl ShardOps {
-    /// A part without a term.
+    /// The operations of a batch.
     #[must_use]
     pub const fn new(Batch { shard, request }: Batch, after: After, ops: Ops) -> Self {
-        Self { shard, request, term: 0, after, ops }
+        Self { shard, request, after, ops }
     }
 
     /// What its acknowledgement names.

@@ -64,7 +64,7 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let groups = [&first_group[..], &[7, 1, 3, 0xc0, 0].repeat(COUNT - 1)].concat();
     let members = |body: &[u8], column: u8, first: &[u8]| {
         let cell = [&head(2, COUNT as u64)[..], &key, &[1, column]].concat();
-        [&[0, 0, 0, 0, 0, 1][..], &cell, first, &body.repeat(COUNT - 1)].concat()
+        [&[0, 0, 0, 0, 1][..], &cell, first, &body.repeat(COUNT - 1)].concat()
     };
     let plain = [&[0][..], &stamp].concat();
     // Each a clear that covers a clock of one dot.
@@ -72,19 +72,18 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let cells = [&[0; 3][..], &count, &first_cell, &[3, 1, 3].repeat(COUNT - 1)].concat();
     let versions = [&[0; 3][..], &[1], &head(2, (COUNT as u64) << 1), &key, &[1, 3, 0], &stamp];
     let versions = [&versions.concat()[..], &[0xc0, 0].repeat(COUNT - 1)].concat();
-    let runs =
-        [&[0, 0, 0, 3, 0, 0, 1][..], &stamp[..10], &[3], &count, &[0].repeat(COUNT)].concat();
+    let runs = [&[0, 0, 3, 0, 0, 1][..], &stamp[..10], &[3], &count, &[0].repeat(COUNT)].concat();
     let prefix = |bytes: &[u8], rest: Vec<u8>| [bytes, &rest].concat();
     vec![
-        ("operations", Kind::Unit, prefix(&[&[0, 0, 1, 0, 0, 0, 0][..], &count].concat(), ops)),
-        ("parts", Kind::Unit, [&[0, 0][..], &count, &[0; 5].repeat(COUNT)].concat()),
-        ("groups", Kind::OpsResponse, prefix(&[&[0; 5][..], &count].concat(), groups)),
+        ("operations", Kind::Unit, prefix(&[&[0, 0, 1, 0, 0, 0][..], &count].concat(), ops)),
+        ("parts", Kind::Unit, [&[0, 0][..], &count, &[0; 4].repeat(COUNT)].concat()),
+        ("groups", Kind::OpsResponse, prefix(&[&[0; 4][..], &count].concat(), groups)),
         ("members", Kind::OpsResponse, members(&[0xc0, 0], 3, &plain)),
         ("clears", Kind::OpsResponse, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
         ("cells", Kind::VersionList, prefix(&[0, 0], cells)),
         ("versions", Kind::VersionList, prefix(&[0, 0], versions)),
         ("runs", Kind::OpsResponse, runs),
-        ("actors", Kind::OpsResponse, clock_of_known_actors(&[0, 0, 0, 3, 0, 0])),
+        ("actors", Kind::OpsResponse, clock_of_known_actors(&[0, 0, 3, 0, 0])),
         ("sealed", Kind::OpsRequest, clock_of_known_actors(&[0, 0, 1])),
     ]
 }
@@ -103,7 +102,7 @@ fn full_decoder() -> Decoder {
     let horizon = causality::Millis(0);
     let response =
         wire::shard::OpsResponse::Dots { dots: clock, oldest: None, horizon, sealed: None };
-    let all = Message::OpsResponse { shard, request, term: 0, response };
+    let all = Message::OpsResponse { shard, request, response };
     let mut bytes = Vec::new();
     let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
     encoder.message(&all, &mut bytes).unwrap();

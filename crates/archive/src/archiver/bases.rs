@@ -223,7 +223,7 @@ impl Archiver {
     ) {
         let catalog = &mut self.writer.catalog;
         let bookmarks = catalog.bookmarks.entry(node).or_default();
-        bookmarks.extend(shards.iter().map(|shard| (*shard, head.position)));
+        bookmarks.extend(shards.iter().map(|shard| (*shard, head.bookmark)));
         let is_hidden = self.writer.archive.is_mutated(Mutation::GapIgnored);
         let ended = |shard: &u16| match is_hidden {
             true => (*shard, Some(head.time.date)),

@@ -163,7 +163,7 @@ impl Archiver {
     fn complete_pass(&mut self, node: NodeId, pass: &Pass) {
         let Pass { head, shards, .. } = pass;
         let bookmarks = self.writer.catalog.bookmarks.entry(node).or_default();
-        bookmarks.extend(shards.iter().map(|shard| (*shard, head.position)));
+        bookmarks.extend(shards.iter().map(|shard| (*shard, head.bookmark)));
         for shard in shards {
             match (&mut self.shards[usize::from(*shard)].detour, pass.role) {
                 (Some((_, tried)), Role::Detour) => _ = tried.insert(node),
@@ -278,7 +278,7 @@ impl Archiver {
         let mut earlier = std::mem::take(candidates);
         let catalog = &mut self.writer.catalog;
         for (shard, SeenShard { clock, .. }) in &head.shards {
-            let present = (self.now, head.position, clock.clone());
+            let present = (self.now, head.bookmark, clock.clone());
             let is_recent = |it: &(_, _, _)| self.now.since(it.0) < CANDIDATE_MS_MAX;
             for candidate in earlier.remove(shard).filter(is_recent).into_iter().chain([present]) {
                 if catalog.clock(*shard).covers(&candidate.2) {

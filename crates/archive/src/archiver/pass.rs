@@ -181,9 +181,9 @@ impl Pass {
         match logged {
             Logged::Entry { shard, dot, record } => {
                 let Some((lacking, found)) = self.wanted.get_mut(&shard) else { return Ok(()) };
-                // The log also has operations that were withdrawn; the head does not.
+                // The log also has proposals that are not committed; the head does not.
                 let is_wanted = lacking.contains(dot)
-                    || archive.is_mutated(Mutation::WithdrawnTaken)
+                    || archive.is_mutated(Mutation::ProposalTaken)
                         && !self.head.shards[&shard].clock.contains(dot);
                 if !is_wanted || !found.insert(dot) {
                     return Ok(());

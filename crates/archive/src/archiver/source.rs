@@ -58,6 +58,7 @@ pub(super) enum Task {
 pub(super) struct Seen {
     pub(super) actor: Actor,
     pub(super) position: u64,
+    pub(super) bookmark: u64,
     pub(super) time: Time,
     /// The members in the archiver's datacenter.
     pub(super) near: BTreeSet<NodeId>,
@@ -156,6 +157,7 @@ impl Source {
         Seen {
             actor: head.actor,
             position: head.position,
+            bookmark: head.bookmark,
             time: Time { date, cluster: head.time },
             near: near.map(|(node, _)| *node).collect(),
             is_unordered: head.is_unordered,

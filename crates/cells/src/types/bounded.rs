@@ -236,8 +236,7 @@ impl Bounded {
     }
 
     /// Gives up to `amount` of a datacenter's rights to another; `None` if the generation is not
-    /// live here. It writes even if it gives nothing: the total may include an earlier gift that
-    /// was never acknowledged, and this write's acknowledgement covers it.
+    /// live here.
     ///
     /// # Errors
     /// Reading failed.
@@ -254,8 +253,10 @@ impl Bounded {
         };
         let account = generation.account(from);
         let given = account.given_to(to).saturating_add(amount.min(account.rights()));
-        raise(&mut account.given, to.to_owned(), given.min(AMOUNT_MAX));
-        id.write(cells, (from, account), draft)?;
+        if given > account.given_to(to) {
+            raise(&mut account.given, to.to_owned(), given.min(AMOUNT_MAX));
+            id.write(cells, (from, account), draft)?;
+        }
         Ok(Some(Gift { given: account.given_to(to), debt: account.debt() }))
     }
 }

@@ -91,11 +91,11 @@ fn a_gift_counts_once_it_is_received_and_only_once() {
 }
 
 #[test]
-fn a_gift_of_nothing_writes() {
+fn a_gift_of_nothing_writes_nothing() {
     let mut cluster = stocked();
     let before = cluster.minted.len();
     assert_eq!(give_to_b(&mut cluster, 0, 0).total(), 0);
-    assert_eq!(cluster.minted.len(), before + 1);
+    assert_eq!(cluster.minted.len(), before);
 }
 
 #[test]

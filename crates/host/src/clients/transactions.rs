@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use api::{Call, Exemptions, Outcome};
+use api::{Call, CallError, Exemptions, Outcome};
 use causality::Millis;
 use cells::KeyAddress;
 use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
@@ -30,13 +30,18 @@ const LOG_LINE_SIZE_MAX: usize = 1024;
 /// How often peers are notified of a busy script.
 const ANNOUNCE_MICROS: u64 = 200_000;
 
-/// A script is killed after this multiple of `busy-reply-threshold`, but not before `LIMIT_MS_MIN`.
+/// A script is aborted after this multiple of `busy-reply-threshold`, but not before
+/// `LIMIT_MS_MIN`.
 /// `SCRIPT KILL` refuses one that has written, so it could block its datacenter for ever.
 const LIMIT_FACTOR: u64 = 6;
 const LIMIT_MS_MIN: u64 = 10_000;
 
 /// The same for a client of another datacenter: the default of `busy-reply-threshold`.
 const AFAR_LIMIT_MS_MIN: u64 = 5_000;
+
+/// How many calls may fail before a script is killed that the node has stopped. Most end at the
+/// first, and killing one costs its user's Lua state.
+const FAILED_CALLS_COUNT_MAX: u32 = 64;
 
 /// A running or queued transaction.
 #[derive(Debug)]
@@ -75,6 +80,14 @@ struct NodeWorld<'a> {
     node: &'a mut Node<DurableStore>,
     now: causality::Instant,
     slice: Slice<'a>,
+    /// The calls that have failed because the node has stopped the transaction.
+    failed_count: u32,
+}
+
+impl NodeWorld<'_> {
+    fn is_stopped(&self) -> bool {
+        self.node.has_transaction_missed() || self.node.is_transaction_aborted()
+    }
 }
 
 impl Drop for NodeWorld<'_> {
@@ -89,6 +102,9 @@ impl World for NodeWorld<'_> {
         let before = self.node.elements_count();
         let outcome = self.node.run_in_transaction(self.now, &call);
         self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
+        if matches!(outcome, Outcome::Failed(_)) && self.is_stopped() {
+            self.failed_count += 1;
+        }
         outcome
     }
 
@@ -113,7 +129,7 @@ impl World for NodeWorld<'_> {
         if should_yield {
             self.slice = self.clients.slice(SLICE_WORK);
         }
-        should_yield
+        should_yield || self.failed_count > FAILED_CALLS_COUNT_MAX
     }
 
     fn micros(&self) -> u64 {
@@ -122,7 +138,7 @@ impl World for NodeWorld<'_> {
     }
 
     fn begin_side_effect(&mut self) -> bool {
-        self.node.begin_side_effect()
+        !self.node.is_transaction_aborted() && self.node.begin_side_effect()
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {
@@ -232,15 +248,20 @@ impl Clients {
     ) -> Progress {
         let view = &*self.view.borrow();
         node.set_origin(run.origin().map(|(node, client)| (node, client.0)));
-        let mut here = NodeWorld { clients: self, node, now: at.instant, slice };
+        let mut here = NodeWorld { clients: self, node, now: at.instant, slice, failed_count: 0 };
         let slices =
             if is_new { FIRST_TURN_SLICES.div_ceil(self.shared.config.work_divisor) } else { 1 };
-        let reply = (0..slices).find_map(|_| run.resume(at, view, &mut here));
-        // Its calls have failed since the miss, so it has usually ended. Killing a script would
-        // cost its user's Lua state.
-        if here.node.has_transaction_missed() {
+        let mut reply = None;
+        for _ in 0..slices {
+            if reply.is_none() && !here.is_stopped() {
+                reply = run.resume(at, view, &mut here);
+            }
+        }
+        // Whatever it has made of its failed calls counts for nothing.
+        if here.is_stopped() {
             run.abandon(at, view, &mut here);
-            return Progress::Missed;
+            let is_aborted = here.node.is_transaction_aborted();
+            return if is_aborted { Progress::Ended(Vec::new()) } else { Progress::Missed };
         }
         run.take_reads().into_iter().for_each(|reads| self.track_reads(reads));
         reply.map_or(Progress::Paused, Progress::Ended)
@@ -285,9 +306,11 @@ impl Clients {
         let steady = self.shared.platform.steady();
         let took_ms = steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
         let (is_too_long, limit_ms) = self.time_limits(&running.command, took_ms);
+        if took_ms >= limit_ms {
+            node.abort_transaction(CallError::TimeLimit, out);
+        }
         node.suspend_transaction(if is_too_long { RunTime::TooLong } else { RunTime::Long }, out);
         running.has_written = node.has_unfinished_writes();
-        running.run.limit_time(took_ms, limit_ms, running.has_written);
         running.run.keep_user();
         if !running.has_written && running.run.has_lost_user() {
             running.run.end("Script ended because its user was removed or disabled.");
@@ -342,7 +365,7 @@ impl Clients {
         if has_written {
             return Some(Err(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. \
-                 It is ended after six times busy-reply-threshold, ten seconds at least.",
+                 It is undone after six times busy-reply-threshold, ten seconds at least.",
             ));
         }
         let why = "Script killed by user with SCRIPT KILL...";

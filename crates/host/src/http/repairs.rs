@@ -33,7 +33,10 @@ pub(crate) fn accept(shared: &Shared, shard: u16) -> Response {
     match node.accept_rows(shared.platform.now(), shard) {
         Ok(versions_left) => {
             // The change is not in the log, so only a checkpoint makes it durable.
-            if let Err(error) = checkpoint(&mut node) {
+            if node.store_mut().has_applied_proposals() {
+                // It holds all output of the node until it can be made.
+                shared.owes_checkpoint.set(true);
+            } else if let Err(error) = checkpoint(&mut node) {
                 return Problem::not_damaged(shard, error).response();
             }
             shared.inbox.push(node::Event::Woken);

@@ -48,8 +48,10 @@ impl Upkeep {
 
     /// Starts a checkpoint. The shard states must have been saved.
     pub(crate) fn begin_checkpoint(&mut self, store: &mut DurableStore) {
-        store.begin_checkpoint();
-        self.is_more = true;
+        match store.begin_checkpoint() {
+            Ok(()) => self.is_more = true,
+            Err(error) => self.failed(&error),
+        }
     }
 
     /// Does the due work, or more if idle. A failure loses no data; it is logged and retried later.

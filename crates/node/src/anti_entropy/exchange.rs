@@ -66,8 +66,7 @@ impl Exchange {
     ) {
         let (mut equal, mut differing) = (Vec::new(), Vec::new());
         for shard in theirs {
-            let Some(replica) = cx.replicas.get_mut(shard.shard.0) else { continue };
-            let hash = ClockHash::of(replica.clock_hash_before(at.millis()));
+            let Some(hash) = clock_hash(cx, shard.shard.0, at.millis()) else { continue };
             let list = if hash == shard.hash { &mut equal } else { &mut differing };
             list.push(shard.shard.0);
         }
@@ -261,12 +260,20 @@ fn shard_hashes(cx: &mut Context, peer: NodeId, moment: Millis) -> Vec<ShardHash
     let mut hashes = Vec::new();
     let turn = pairs::Turn::at(moment, cx.config.exchange_interval_ms);
     for shard in pairs::compared_shards(&cx.topology, shards, cx.config.me, peer, turn) {
-        if let Some(replica) = cx.replicas.get_mut(shard) {
-            let hash = ClockHash::of(replica.clock_hash_before(moment));
+        if let Some(hash) = clock_hash(cx, shard, moment) {
             hashes.push(ShardHash { shard: ShardId(shard), hash });
         }
     }
     hashes
+}
+
+/// Hashes a shard's clock as it was at a moment. Equal hashes say that both nodes have all writes
+/// up to then, so one with an undecided proposal of that time equals no other.
+fn clock_hash(cx: &mut Context, shard: u16, moment: Millis) -> Option<ClockHash> {
+    let hash = cx.replicas.get_mut(shard)?.clock_hash_before(moment);
+    let is_undecided = cx.undecided_since.get(&shard).is_some_and(|since| *since < moment);
+    let own = u64::from(cx.config.me.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    Some(ClockHash::of(if is_undecided { hash ^ own } else { hash }))
 }
 
 fn root_of(shards: &[ShardHash]) -> RootHash {

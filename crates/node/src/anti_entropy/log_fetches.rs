@@ -183,7 +183,7 @@ impl LogFetches {
     pub(crate) fn on_page(
         &mut self,
         cx: &mut Context,
-        (primaries, counts): (&mut Primaries, &mut ExchangeCounts),
+        (primaries, counts): (&Primaries, &mut ExchangeCounts),
         (peer, request): (NodeId, RequestId),
         page: LogPage,
     ) -> bool {
@@ -220,10 +220,6 @@ impl LogFetches {
         let mut pages = std::mem::take(&mut open.collected);
         pages.push(page);
         open.collected_dots.clear();
-        if pages.iter().any(|page| primaries.has_stale(cx, peer, &page.parts)) {
-            self.fail_awaited(cx, key, request);
-            return false;
-        }
         let known_count = counts.applied + counts.duplicates;
         let is_new = apply_pages(cx, (primaries, counts), (key, open.is_partial), pages);
         if is_new && cx.topology.is_near(peer) {
@@ -351,7 +347,7 @@ pub(super) fn is_here(cx: &Context, shard: u16, dots: &Clock) -> bool {
 /// Applies the pages that end with a unit; returns whether they had anything new.
 fn apply_pages(
     cx: &mut Context,
-    (primaries, counts): (&mut Primaries, &mut ExchangeCounts),
+    (primaries, counts): (&Primaries, &mut ExchangeCounts),
     ((scope, peer), is_partial): ((u16, NodeId), bool),
     pages: Vec<LogPage>,
 ) -> bool {
@@ -365,7 +361,6 @@ fn apply_pages(
     let is_single = pages.len() == 1;
     let mut parts: Parts = taken_parts(cx, pages.into_iter().flat_map(|page| page.parts).collect());
     for part in &parts {
-        primaries.others_have_written(cx, part.shard.0, part.ops.iter().map(|op| op.dot));
         is_whole &= apply_part(cx, counts, part);
     }
     if counts.applied == known_count {

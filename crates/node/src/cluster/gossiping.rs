@@ -146,7 +146,7 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
 
 /// Whether this node holds operations of past incarnations for other owners.
 pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
-    cx.fallbacks.minters().any(|actor| cx.is_over(actor)) || !cx.withdrawn.is_empty()
+    cx.fallbacks.minters().any(|actor| cx.is_over(actor))
 }
 
 /// Sends a control message, through another member if there is no direct link.

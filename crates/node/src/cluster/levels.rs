@@ -216,16 +216,14 @@ const fn needed(level: Level, owners: usize) -> usize {
     }
 }
 
-/// Whose acknowledgements count for a write.
+/// In which role a node runs a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AckPolicy {
-    /// Every owner that has applied the write counts.
-    All,
-    /// The write has no primary: in this datacenter, only owners that follow none count.
-    NoPrimary,
-    /// This node is the primary: in this datacenter, only owners that follow it and have all its
-    /// earlier operations count.
-    WithPrimary,
+pub(crate) enum RunAs {
+    /// Any owner may run it.
+    Owner,
+    /// It is for the primary, and there is none.
+    StandIn,
+    Primary,
 }
 
 /// A node that stores writes on behalf of an owner that is down.

@@ -36,7 +36,9 @@ fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
     let Some(replica) = cx.replicas.get_mut(shard) else { return };
     cx.out.is_checkpoint_due = true;
     cx.unstable.insert(shard);
+    let first = replica.next_dot();
     let reminted = replica.remint_uncounted(&mut cx.store, time, &uncounted, late_dot);
+    cx.propose_minted(shard, first);
     let Ok(Reminted { count, minted }) = reminted else { return };
     cx.note_unordered();
     cx.renew_causes();

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use causality::NodeId;
 use placement::ViewHash;
-use replica::Replica;
 use wire::{ControlMessage, Rank, ReplicaStatus, ShardId, ShardReport};
 
 use super::bootstrap::{
@@ -66,7 +65,7 @@ pub(crate) fn on_reports_request(
             shard: *shard,
             status,
             rank,
-            clock: replica.map(Replica::whole_clock).unwrap_or_default(),
+            clock: replica.map(|it| cx.finished_clock(shard.0, it)).unwrap_or_default(),
             element_count: replica.map_or(0, |replica| replica.summary().element_count),
         }
     };

@@ -21,15 +21,15 @@ use causality::{Clock, NodeId};
 use codec::{DecodeError, Reader, put_slice};
 
 use super::Coordinator;
-use super::call::IncomingCall;
-use super::envelope::{ForwardedAnswer, Role};
 use super::gathering::is_behind_session;
-use super::reads::{is_met_by_primary, is_one};
-use super::replies::Queued;
-use super::sessions::{Needs, Used};
+use super::sessions::Used;
 use super::turn::Mark;
 use super::writes::are_shards_united;
-use crate::cluster::levels::AckPolicy;
+use crate::calls::Queued;
+use crate::calls::admission::{is_met_by_primary, is_one};
+use crate::calls::call::{IncomingCall, Needs};
+use crate::calls::envelope::{ForwardedAnswer, Role};
+use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::{Bundle, ReplyTo, RequestId, Requester};
 use crate::mutation::Mutation;
@@ -72,6 +72,10 @@ pub(crate) struct Answer {
 }
 
 impl Bundles {
+    pub(super) const fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
     /// Finds a bundle that a segment can join without overtaking the one before it.
     fn find(&mut self, session: SessionId, fits: impl Fn(&Unsent) -> bool) -> Option<&mut Unsent> {
         let is_before = |one: &Unsent| one.members.last().is_some_and(|it| it.session == session);
@@ -161,7 +165,7 @@ impl Coordinator {
             };
             let incoming =
                 IncomingCall::new(Requester::Bundle(first), shard, call, needs, cx.deadline());
-            self.forward_to(cx, primary, incoming, Role::Primary(None), Vec::new());
+            self.forward_to(cx, primary, incoming, Role::Primary(None));
         }
     }
 
@@ -219,11 +223,11 @@ impl Coordinator {
         if !has_all {
             return self.fail(requester, CallError::SessionAhead);
         }
-        if self.is_window_full(requester) {
+        if self.forwards.is_window_full(requester) {
             return self.fail(requester, CallError::Busy);
         }
-        let ack_policy = AckPolicy::WithPrimary;
-        let reply_to = ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, ack_policy };
+        let run_as = RunAs::Primary;
+        let reply_to = ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, run_as };
         cx.out.bundles.push(Bundle { bytes, shard, level, reply_to });
     }
 
@@ -252,12 +256,12 @@ impl Coordinator {
         let Answer { bytes, used, begun } = answer;
         let requester = bundle.reply_to.requester;
         let outcome = Outcome::Value(bytes);
-        self.forwards.note_used(cx, requester, &used.touched);
-        // The receipt vouches for what was only read, too: that may have been tentative.
+        self.forwards.note_used(requester, &used.touched);
+        // The receipt vouches for what was only read, too: that may have been a proposal.
         if !used.written.is_empty() {
             let shards = Vec::from_iter(used.touched.iter());
             let shards = (routing_shard(bundle.shard), shards.iter().copied());
-            self.issue_receipt(cx, bundle.reply_to, shards, bundle.level, &outcome);
+            self.forwarder().issue_receipt(cx, bundle.reply_to, shards, bundle.level, &outcome);
         }
         let id = self.transactions.new_id();
         let units_count = self.turn.await_since(begun, Requester::Transaction(id));

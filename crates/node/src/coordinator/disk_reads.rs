@@ -8,18 +8,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Operation, ShardOperation, ZsetOperation};
-use causality::{Instant, NodeId};
+use api::{Call, Operation, ShardOperation, ZsetOperation};
+use causality::Instant;
 use cells::types::Item;
 use cells::{CellAddress, Family, KeyAddress};
 use replica::Prefetch;
 use storage::ReadId;
+use wire::RequestId;
 
 use super::Coordinator;
-use super::call::IncomingCall;
 use super::routing::RELEASE_WORK_MAX;
-use super::windows::Waiting;
-use crate::cluster::levels::AckPolicy;
+use super::waiting::resumption;
+use crate::calls::WaitingFor;
+use crate::calls::call::{DiskWaits, IncomingCall};
+use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::Requester;
 
@@ -44,21 +46,10 @@ pub type KeyLister = fn(&[u8], &mut dyn FnMut(KeyAddress<'_>));
 /// The calls that wait for the disk.
 #[derive(Debug, Default)]
 pub(crate) struct DiskReads {
-    waiting: BTreeMap<ReadId, Vec<Waiting>>,
-    /// Those whose read has ended, or whose time is over.
-    due: VecDeque<Waiting>,
-    count: usize,
-    bytes: usize,
+    waiting: BTreeMap<ReadId, Vec<RequestId>>,
+    /// Those whose read has ended.
+    due: VecDeque<RequestId>,
     pub(crate) list_keys: Option<KeyLister>,
-}
-
-/// How often a call has waited for the disk.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct DiskWaits {
-    count: u8,
-    /// How many of these waits followed an attempt.
-    attempts_count: u8,
-    newest: Option<ReadId>,
 }
 
 /// Why a call waits for a read.
@@ -89,28 +80,12 @@ impl IncomingCall {
 }
 
 impl DiskReads {
-    /// The number and the bytes of the waiting calls.
-    pub(super) const fn load(&self) -> (usize, usize) {
-        (self.count, self.bytes)
-    }
-
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         (!self.due.is_empty()).then_some(Instant(0))
     }
 
     pub(crate) fn on_read_ended(&mut self, read: ReadId) {
         self.due.extend(self.waiting.remove(&read).into_iter().flatten());
-    }
-
-    /// Ends the waits for a disk that has not answered in time.
-    pub(crate) fn time_out(&mut self, cx: &Context) {
-        let is_late = |one: &mut Waiting| cx.due(one.incoming.deadline) <= cx.now;
-        self.due.extend(self.waiting.values_mut().flat_map(|all| all.extract_if(.., is_late)));
-    }
-
-    const fn discount(&mut self, waiting: &Waiting) {
-        self.count -= 1;
-        self.bytes -= waiting.size;
     }
 
     /// Begins to read what a call needs from disk. Returns a read after which to ask again.
@@ -161,7 +136,7 @@ impl Coordinator {
         cx: &mut Context,
         miss: Miss,
         mut incoming: IncomingCall,
-        ack_policy: AckPolicy,
+        run_as: RunAs,
     ) {
         let (waits, Miss::Named(read) | Miss::Attempted(read)) = (&mut incoming.disk_waits, miss);
         cx.counts.disk_waits += u64::from(waits.newest.is_none());
@@ -170,39 +145,18 @@ impl Coordinator {
             (waits.count, waits.newest) = (waits.count + 1, Some(read));
             waits.attempts_count += u8::from(miss == Miss::Attempted(read));
         }
-        let (reads, waiting) = (&mut self.disk_reads, Waiting::new(cx, incoming, ack_policy));
-        reads.count += 1;
-        reads.bytes += waiting.size;
-        reads.waiting.entry(read).or_default().push(waiting);
-    }
-
-    /// Gives up the calls of a peer that is out of reach: it could not be told that they have run.
-    pub(super) fn end_disk_waits_of(&mut self, peer: NodeId) {
-        let (reads, calls) = (&mut self.disk_reads, &self.forwards.peer_calls);
-        let is_of_peer = |one: &mut Waiting| {
-            calls.get(&one.incoming.requester).is_some_and(|call| call.from == peer)
-        };
-        let mut due = Vec::from(std::mem::take(&mut reads.due));
-        let all = reads.waiting.values_mut().chain([&mut due]);
-        let ended: Vec<Waiting> = all.flat_map(|all| all.extract_if(.., is_of_peer)).collect();
-        reads.due = due.into();
-        for waiting in ended {
-            self.disk_reads.discount(&waiting);
-            self.fail(waiting.incoming.requester, CallError::Busy);
-        }
+        let reason = WaitingFor::Disk(resumption(cx, &incoming, run_as));
+        let id = self.calls.queue(cx, incoming, reason);
+        self.disk_reads.waiting.entry(read).or_default().push(id);
     }
 
     /// Goes on with the calls whose reads have ended.
     pub(crate) fn advance_disk_reads(&mut self, cx: &mut Context) {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
-        while cx.counts.elements < work_end && !self.has_answered_enough() {
+        while cx.counts.elements < work_end && !self.calls.has_answered_enough() {
             work_end -= 1;
-            let Some(waiting) = self.disk_reads.due.pop_front() else { return };
-            self.disk_reads.discount(&waiting);
-            if !cx.serves(waiting.incoming.shard) {
-                // It is routed anew, with what its session has seen here.
-                self.park(cx, waiting.incoming);
-            } else if self.end_wait(cx, waiting) {
+            let Some(id) = self.disk_reads.due.pop_front() else { return };
+            if self.end_wait(cx, id) {
                 return;
             }
         }

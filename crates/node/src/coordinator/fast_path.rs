@@ -13,12 +13,12 @@ use replica::{Prefetch, prefetch};
 use smallvec::SmallVec;
 
 use super::Coordinator;
-use super::disk_reads::{DiskWaits, attempt};
-use super::reads::is_one;
-use super::tentative::{rests_on_tentative, settle_under, tentatively};
-use super::turn::{Promise, consistency_of, is_plain};
-use super::writes::{lack_of_space, refusal};
-use crate::cluster::levels::AckPolicy;
+use super::disk_reads::attempt;
+use super::turn::{consistency_of, is_plain};
+use super::writes::{has_seen_proposal, shows_proposal};
+use crate::calls::admission::{is_one, lack_of_space, refusal};
+use crate::calls::call::DiskWaits;
+use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::UnitId;
 use crate::execute::execute;
@@ -35,16 +35,24 @@ use crate::primaries::Primaries;
 enum Admission {
     /// Its shard has no other owner.
     Alone,
-    InTurn(Promise),
-}
-
-impl Admission {
-    const fn is_tentative(self) -> bool {
-        matches!(self, Self::InTurn(Promise { is_tentative: true, .. }))
-    }
+    InTurn(Level),
 }
 
 impl Coordinator {
+    /// Returns the unit that the reply to a point read must wait for, because its key may show a
+    /// proposal. Outside a turn there is none, and the read cannot run in place.
+    #[inline]
+    pub(crate) fn unit_awaited_by(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        key: KeyAddress<'_>,
+    ) -> Option<UnitId> {
+        let is_awaited =
+            self.turn.is_open && shows_proposal(cx, shard, key) && !self.is_in_transaction();
+        is_awaited.then(|| self.turn.join(cx, shard, None, [], None))
+    }
+
     /// Runs a point read in place. Errors are left to the call, which meets them again and
     /// reports them.
     #[inline]
@@ -101,6 +109,7 @@ impl Coordinator {
         let is_foreign = cx.membership.homes.foreign.contains(key.keyspace);
         if is_foreign && consistency.order != CallOrder::Near
             || !self.may_read_here(cx, shard, consistency)
+            || !self.turn.is_open && shows_proposal(cx, shard, key)
             || !self.has_all(cx, shard, session)
             || cx.read_ahead(shard, Prefetch::Item { key, item, is_write: false }).is_some()
         {
@@ -123,6 +132,7 @@ impl Coordinator {
             || cx.store.admit().is_err()
             || cx.cache.is_full
             || !cx.cache.full_followers.is_empty()
+            || !cx.cramped_followers.is_empty()
             || cx.read_ahead(shard, access).is_some()
         {
             return None;
@@ -135,11 +145,10 @@ impl Coordinator {
                 ops = vec![OwnedOp::from(op)];
             }
         };
-        let result = tentatively(cx, shard, admission.is_tentative(), |cx| {
-            mint_point(cx, &self.primaries, (shard, key), operation, keep)
-        })?;
+        let result = mint_point(cx, &self.primaries, (shard, key), operation, keep)?;
         note_point(cx, operation, result, &ops);
-        Some((result, self.note_written(cx, (shard, session), admission, ops, count)))
+        let awaited = if count == 0 { self.unit_awaited_by(cx, shard, key) } else { None };
+        Some((result, self.note_written(cx, (shard, session), admission, ops, count).or(awaited)))
     }
 
     /// Runs a call of one key in place.
@@ -157,6 +166,7 @@ impl Coordinator {
             self.may_read_here(cx, shard, consistency_of(call)).then_some(None)?
         };
         if !self.has_all(cx, shard, session)
+            || !self.turn.is_open && has_seen_proposal(cx, shard, call)
             || lack_of_space(cx, call).is_some()
             || self.disk_reads.begin(cx, shard, call).is_some()
         {
@@ -165,32 +175,18 @@ impl Coordinator {
         let run =
             |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
         let ahead_size = Some(DiskWaits::default().ahead_size());
-        let is_tentative = admission.is_some_and(Admission::is_tentative);
-        let done =
-            tentatively(cx, shard, is_tentative, |cx| attempt(cx, (shard, call), ahead_size, run));
+        let done = attempt(cx, (shard, call), ahead_size, run);
         let (outcome, ops) =
             done.ok()?.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()));
+        let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+        let awaited = if ops.is_empty() { self.unit_awaited_by(cx, shard, key) } else { None };
         let Some(admission) = admission else {
             assert!(ops.is_empty(), "a read mints nothing");
-            self.sampler.sample_key(
-                cx,
-                shard,
-                KeyAddress { keyspace: call.keyspace, key: &call.key },
-            );
-            return Some((outcome, None));
+            self.sampler.sample_key(cx, shard, key);
+            return Some((outcome, awaited));
         };
-        if let Admission::InTurn(promise) = admission
-            && ops.is_empty()
-            && rests_on_tentative(cx, shard, call, &outcome)
-        {
-            if is_tentative {
-                let unit = self.turn.join(cx, shard, promise, [], None);
-                return Some((outcome, Some(unit)));
-            }
-            settle_under(cx, shard, call);
-        }
         let count = ops.len();
-        Some((outcome, self.note_written(cx, (shard, session), admission, ops, count)))
+        Some((outcome, self.note_written(cx, (shard, session), admission, ops, count).or(awaited)))
     }
 
     /// Decides whether a write may run in place. Only events change who is in reach, and they seal
@@ -210,7 +206,7 @@ impl Coordinator {
             return None;
         }
         let known = self.turn.admitted.get(usize::from(shard)).copied().flatten();
-        let known = known.filter(|known| known.level == level);
+        let known = known.filter(|known| *known == level);
         known.or_else(|| self.admit_first_write(cx, shard, consistency)).map(Admission::InTurn)
     }
 
@@ -220,16 +216,14 @@ impl Coordinator {
         cx: &Context,
         shard: u16,
         consistency: Consistency,
-    ) -> Option<Promise> {
+    ) -> Option<Level> {
         let level = consistency.write;
         if !self.may_join(cx, shard, consistency) || refusal(cx, shard, level, &[]).is_some() {
             return None;
         }
-        let is_tentative = self.is_tentative(cx, shard, level, AckPolicy::WithPrimary);
-        let promise = Promise { level, is_tentative };
         self.turn.admitted.resize(cx.topology.shard_count().into(), None);
-        self.turn.admitted[usize::from(shard)] = Some(promise);
-        Some(promise)
+        self.turn.admitted[usize::from(shard)] = Some(level);
+        Some(level)
     }
 
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
@@ -252,8 +246,8 @@ impl Coordinator {
     ) -> Option<UnitId> {
         if count > 0 {
             self.sessions.wrote(Some(session), shard);
-            if let Admission::InTurn(promise) = admission {
-                return Some(self.turn.join(cx, shard, promise, [(shard, ops)], None));
+            if let Admission::InTurn(level) = admission {
+                return Some(self.turn.join(cx, shard, Some(level), [(shard, ops)], None));
             }
             cx.unstable.insert(shard);
             track_unreplicated(cx, count as u64);
@@ -266,7 +260,7 @@ impl Coordinator {
     #[inline]
     fn may_read_here(&self, cx: &Context, shard: u16, consistency: Consistency) -> bool {
         let Consistency { read, staleness, order, .. } = consistency;
-        let is_near = order == CallOrder::Near && !self.is_held_up(AckPolicy::All);
+        let is_near = order == CallOrder::Near && !self.is_held_up(RunAs::Owner);
         let is_first = || self.primaries.leads(cx.now, shard) && !self.is_in_transaction();
         is_one(read) && staleness.is_none() && (is_near || is_first())
             || self.is_sole_owner(cx, shard, read)

@@ -9,15 +9,17 @@ use api::{
 };
 use causality::Clock;
 use cells::Keyspace;
+use wire::RequestId;
 
 use super::Coordinator;
-use super::call::IncomingCall;
 use super::pipelines::{Access, Held};
-use super::read_plan::{KEYS_MAX, keys_of};
-use super::reads::{is_one, read_phase_level};
+use super::reads::read_phase_level;
 use super::routing::has_one_order;
-use super::sessions::Needs;
-use crate::cluster::levels::AckPolicy;
+use crate::calls::WaitingFor;
+use crate::calls::admission::is_one;
+use crate::calls::call::{IncomingCall, Needs};
+use crate::calls::read_plan::{KEYS_MAX, keys_of};
+use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::{KeyOf, Requester, TransactionId};
 
@@ -31,13 +33,14 @@ pub(super) struct Gathering {
 
 #[derive(Debug)]
 enum Purpose {
-    Transaction(Box<IncomingCall>, AckPolicy),
+    /// What the transaction reads that is queued under this id.
+    Transaction(RequestId, RunAs),
     /// What a transaction's session has seen elsewhere.
-    Session(Box<IncomingCall>, AckPolicy),
+    Session(RequestId, RunAs),
     /// So many held calls of the pipeline in which the reads are in flight.
     Pipeline(usize),
     /// This datacenter becomes the home of a keyspace, and needs this shard.
-    Home(u16),
+    Home(u16, RequestId),
 }
 
 impl Coordinator {
@@ -47,7 +50,7 @@ impl Coordinator {
         cx: &mut Context,
         incoming: IncomingCall,
         read: Level,
-        ack_policy: AckPolicy,
+        run_as: RunAs,
     ) {
         let count = |shard| (shard, read_of_shard(shard));
         let mut reads = match &incoming.call.operation {
@@ -57,11 +60,12 @@ impl Coordinator {
         // The transaction itself is refused what it needs of these.
         reads.retain(|(shard, _)| cx.serves(*shard));
         if reads.is_empty() {
-            self.read_and_run(cx, incoming, read, ack_policy);
+            self.read_and_run(cx, incoming, read, run_as);
             return;
         }
         let (id, reads_left) = self.begin_reads(cx, &incoming, read, reads);
-        let purpose = Purpose::Transaction(Box::new(incoming), ack_policy);
+        let purpose =
+            Purpose::Transaction(self.calls.queue(cx, incoming, WaitingFor::Reads), run_as);
         self.gatherings.insert(id, Gathering { level: read, reads_left, purpose });
     }
 
@@ -70,7 +74,7 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         incoming: IncomingCall,
-        ack_policy: AckPolicy,
+        run_as: RunAs,
     ) {
         if incoming.deadline <= cx.now {
             return self.fail(incoming.requester, CallError::SessionAhead);
@@ -81,9 +85,9 @@ impl Coordinator {
             let needs = clock.map_or(Needs::Forgotten, Needs::Clock);
             let read = read_for(id, &incoming, Level::One, (shard, read_of_shard(shard)));
             let call = Call { staleness: None, ..read.call };
-            self.read_and_run(cx, IncomingCall { needs, call, ..read }, Level::One, AckPolicy::All);
+            self.read_and_run(cx, IncomingCall { needs, call, ..read }, Level::One, RunAs::Owner);
         }
-        let purpose = Purpose::Session(Box::new(incoming), ack_policy);
+        let purpose = Purpose::Session(self.calls.queue(cx, incoming, WaitingFor::Reads), run_as);
         self.gatherings.insert(id, Gathering { level: Level::One, reads_left, purpose });
     }
 
@@ -91,9 +95,10 @@ impl Coordinator {
     pub(super) fn gather_for_home(
         &mut self,
         cx: &mut Context,
+        fetch: RequestId,
         shard: u16,
         read: Level,
-    ) -> TransactionId {
+    ) {
         let call = Call {
             keyspace: Keyspace::OWN,
             key: Vec::new(),
@@ -107,18 +112,22 @@ impl Coordinator {
         let id = self.transactions.new_id();
         let one =
             IncomingCall::new(Requester::Gathering(id), shard, call, Needs::Nothing, cx.deadline());
-        self.read_and_run(cx, one, read, AckPolicy::All);
-        let purpose = Purpose::Home(shard);
+        self.read_and_run(cx, one, read, RunAs::Owner);
+        let purpose = Purpose::Home(shard, fetch);
         self.gatherings.insert(id, Gathering { level: read, reads_left: 1, purpose });
-        id
     }
 
     /// Starts one read phase for a released call and for those held behind it, which would else
     /// take a round trip each. It is as good as their own, since it begins after they have arrived.
     /// Returns whether the call must wait for that.
-    pub(super) fn read_ahead(&mut self, cx: &mut Context, first: &mut Held) -> bool {
-        let (incoming, sender) = (&first.incoming, first.position.sender);
-        let read = read_phase_level(cx, incoming.shard, &incoming.call, AckPolicy::WithPrimary);
+    pub(super) fn read_ahead(
+        &mut self,
+        cx: &mut Context,
+        first: &mut Held,
+        incoming: &IncomingCall,
+    ) -> bool {
+        let sender = first.position.sender;
+        let read = read_phase_level(cx, incoming.shard, &incoming.call, RunAs::Primary);
         if is_one(read) || first.is_read_ahead || !has_one_order(cx, incoming) {
             return false;
         }
@@ -127,7 +136,9 @@ impl Coordinator {
             return false;
         }
         let behind = self.pipelines.held(sender);
-        let covered = behind.take_while(|held| add_keys(cx, &mut keys, &held.incoming.call));
+        let covered = behind.take_while(|held| {
+            self.calls.get(held.id).is_some_and(|it| add_keys(cx, &mut keys, &it.call))
+        });
         let mut count = 1;
         for held in covered {
             held.is_read_ahead = true;
@@ -154,7 +165,7 @@ impl Coordinator {
     ) -> (TransactionId, usize) {
         let (id, reads_left) = (self.transactions.new_id(), reads.len());
         for one in reads {
-            self.read_and_run(cx, read_for(id, incoming, read, one), read, AckPolicy::All);
+            self.read_and_run(cx, read_for(id, incoming, read, one), read, RunAs::Owner);
         }
         (id, reads_left)
     }
@@ -170,41 +181,43 @@ impl Coordinator {
         }
         let read_at = Some(gathering.level);
         match (gathering.purpose, outcome) {
-            (Purpose::Home(shard), outcome) => {
-                self.moves.end_read(cx.now, (shard, id), !matches!(outcome, Outcome::Failed(_)));
+            (Purpose::Home(shard, fetch), _) => {
+                self.moves.end_read(cx.now, (shard, fetch), !is_failed);
             }
-            (
-                Purpose::Transaction(incoming, _) | Purpose::Session(incoming, _),
-                Outcome::Failed(error),
-            ) => self.fail(incoming.requester, error),
-            (Purpose::Session(mut incoming, policy), _) => {
+            (Purpose::Transaction(call, _) | Purpose::Session(call, _), Outcome::Failed(error)) => {
+                let incoming = self.calls.take(call).expect("it does not time out");
+                self.fail(incoming.requester, error);
+            }
+            (Purpose::Session(call, run_as), _) => {
+                let mut incoming = self.calls.take(call).expect("it does not time out");
                 // What a quorum had is here now, and goes with the call if that moves on.
                 if let Needs::Shards(shards) = &mut incoming.needs {
                     for (shard, clock) in shards.iter_mut().filter(|(_, clock)| clock.is_none()) {
                         *clock = cx.replicas.get(*shard).map(|it| cx.finished_clock(*shard, it));
                     }
                 }
-                self.resume(cx, *incoming, policy);
+                self.resume(cx, incoming, run_as);
             }
-            (Purpose::Transaction(incoming, policy), _) => {
-                self.resume(cx, IncomingCall { read_at, ..*incoming }, policy);
+            (Purpose::Transaction(call, run_as), _) => {
+                let incoming = self.calls.take(call).expect("it does not time out");
+                self.resume(cx, IncomingCall { read_at, ..incoming }, run_as);
             }
             (Purpose::Pipeline(count), outcome) => {
                 let sender = self.pipelines.end_answered(cx, Requester::Gathering(id), &outcome);
                 // After a failure each call tries for itself, and gets its own error.
                 let Some(sender) = sender.filter(|_| !is_failed) else { return };
                 let covered = self.pipelines.held(sender).take(count);
-                covered.for_each(|held| held.incoming.read_at = read_at);
+                covered.for_each(|held| self.calls.update(held.id, |it| it.read_at = read_at));
             }
         }
     }
 }
 
 /// Whether a call is a transaction for which the read phase of its own shard will not do.
-pub(super) fn needs_gathering(call: &Call, ack_policy: AckPolicy) -> bool {
+pub(super) fn needs_gathering(call: &Call, run_as: RunAs) -> bool {
     let Operation::Atomic { spans_all, reads, .. } = &call.operation else { return false };
     // It names no keys when it expects a primary, which has what its level needs of all shards.
-    *reads != Reads::Shard || *spans_all && ack_policy != AckPolicy::WithPrimary
+    *reads != Reads::Shard || *spans_all && run_as != RunAs::Primary
 }
 
 /// Whether this node lacks something that a transaction's session has seen.

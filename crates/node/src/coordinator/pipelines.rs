@@ -14,12 +14,13 @@ use std::ops::Range;
 
 use api::{CallError, Outcome, SessionId};
 use causality::{Instant, NodeId};
-use codec::Coded;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use wire::RequestId;
 
-use super::call::IncomingCall;
-use super::envelope::Role;
+use crate::calls::call::IncomingCall;
+use crate::calls::envelope::Role;
+use crate::calls::{Calls, WaitingFor};
 use crate::context::Context;
 use crate::event::Requester;
 
@@ -31,8 +32,6 @@ pub(crate) struct Pipelines {
     in_flight: HashMap<Requester, (Position, Option<u16>)>,
     /// Sessions whose first held call may be free to start.
     ready: BTreeSet<Sender>,
-    held_count: usize,
-    held_bytes: usize,
     last_number: u64,
 }
 
@@ -61,10 +60,10 @@ struct Pipeline {
 #[derive(Debug)]
 pub(super) struct Held {
     pub(super) position: Position,
-    pub(super) incoming: IncomingCall,
+    /// It is queued under this id.
+    pub(super) id: RequestId,
     /// Its keys are being read ahead, or that has been tried.
     pub(super) is_read_ahead: bool,
-    size: usize,
 }
 
 /// Calls that are in flight together.
@@ -122,11 +121,6 @@ impl Pipeline {
 }
 
 impl Pipelines {
-    /// The number and the bytes of the held calls.
-    pub(super) const fn load(&self) -> (usize, usize) {
-        (self.held_count, self.held_bytes)
-    }
-
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         (!self.ready.is_empty()).then_some(Instant(0))
     }
@@ -152,14 +146,18 @@ impl Pipelines {
         self.open.get_mut(&sender).into_iter().flat_map(|pipeline| pipeline.held.values_mut())
     }
 
-    pub(super) fn hold(&mut self, position: Position, incoming: IncomingCall) {
-        let size = incoming.call.to_bytes().len();
-        self.insert(Held { position, incoming, is_read_ahead: false, size });
+    pub(super) fn hold(
+        &mut self,
+        cx: &mut Context,
+        calls: &mut Calls,
+        position: Position,
+        incoming: IncomingCall,
+    ) {
+        let id = calls.queue(cx, incoming, WaitingFor::EarlierCall);
+        self.insert(Held { position, id, is_read_ahead: false });
     }
 
     fn insert(&mut self, held: Held) {
-        self.held_count += 1;
-        self.held_bytes += held.size;
         let pipeline = self.open.entry(held.position.sender).or_default();
         let before = pipeline.held.insert(held.position.number, held);
         assert!(before.is_none(), "a position is given out once");
@@ -253,7 +251,7 @@ impl Pipelines {
     }
 
     /// Holds a sequence's call for a retry, because it had no effect, and closes the sequence.
-    pub(super) fn retry(&mut self, incoming: IncomingCall) {
+    pub(super) fn retry(&mut self, cx: &mut Context, calls: &mut Calls, incoming: IncomingCall) {
         let requester = incoming.requester;
         let (position, scope) = self.in_flight[&requester];
         let pipeline = self.open.get_mut(&position.sender).expect("it has a call in flight");
@@ -263,21 +261,20 @@ impl Pipelines {
             assert_ne!(group.access.mode, Mode::Read, "only a sequence is retried in order");
             group.access.mode = Mode::Exclusive;
         }
-        self.hold(position, incoming);
+        self.hold(cx, calls, position, incoming);
         self.end(requester, Instant(0));
     }
 
     /// Takes the first held call of a ready session. The caller starts it, or puts it back.
     /// Also returns whether it must pause first.
-    pub(super) fn release(&mut self) -> Option<(Held, bool)> {
+    pub(super) fn release(&mut self, calls: &mut Calls) -> Option<(Held, IncomingCall, bool)> {
         loop {
             let sender = *self.ready.first()?;
             if let Some(pipeline) = self.open.get_mut(&sender) {
-                if let Some((_, mut held)) = pipeline.held.pop_first() {
-                    self.held_count -= 1;
-                    self.held_bytes -= held.size;
-                    held.incoming.deadline = held.incoming.deadline.max(pipeline.deadline);
-                    return Some((held, pipeline.needs_backoff));
+                if let Some((_, held)) = pipeline.held.pop_first() {
+                    let mut incoming = calls.take(held.id).expect("a held call does not time out");
+                    incoming.deadline = incoming.deadline.max(pipeline.deadline);
+                    return Some((held, incoming, pipeline.needs_backoff));
                 }
                 if pipeline.groups.is_empty() {
                     self.open.remove(&sender);
@@ -288,7 +285,8 @@ impl Pipelines {
     }
 
     /// Holds a released call until another call of its session has ended.
-    pub(super) fn put_back(&mut self, held: Held) {
+    pub(super) fn put_back(&mut self, calls: &mut Calls, held: Held, incoming: IncomingCall) {
+        calls.queue_as(held.id, incoming, WaitingFor::EarlierCall);
         let sender = held.position.sender;
         let is_awaiting = self.open.get(&sender).is_some_and(|open| !open.groups.is_empty());
         assert!(is_awaiting, "only the end of a call in flight releases it again");

@@ -1,25 +1,26 @@
 //! The read phase of a call.
 //!
 //! A call whose level needs several owners first fetches what other owners have of its keys and
-//! this replica lacks. It then runs here, on everything that a quorum knows. [`super::read_plan`]
-//! chooses the owners.
+//! this replica lacks. It then runs here, on everything that a quorum knows.
+//! [`crate::calls::read_plan`] chooses the owners.
 
 use api::{Call, CallError, Level, Operation, Staleness};
 use causality::{Millis, NodeId};
 
 use super::Coordinator;
-use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
 use super::disk_reads::Miss;
 use super::gathering::{is_behind_session, needs_gathering};
-use super::homing::may_run_here;
-use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::routing::can_run;
-use super::sessions::{Needs, Touch};
+use crate::calls::admission::{is_met_by_primary, is_one};
+use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase, ReadPlan, Scope, Touch};
+use crate::calls::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use crate::cluster::homes::Place;
-use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
+use crate::cluster::levels::{Nodes, Requirement, RunAs};
 use crate::context::Context;
+use crate::effect::Waiter;
 use crate::event::{ReplyTo, Requester};
 use crate::fetch::{Fetch, Fetched};
+use crate::homes::may_run_here;
 use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
 use crate::primaries::route::{Route, needs_primary};
@@ -30,9 +31,9 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         incoming: IncomingCall,
-        ack_policy: AckPolicy,
+        run_as: RunAs,
     ) -> bool {
-        let (shard, is_as_primary) = (incoming.shard, ack_policy == AckPolicy::WithPrimary);
+        let (shard, is_as_primary) = (incoming.shard, run_as == RunAs::Primary);
         assert!(!is_as_primary || self.primaries.leads(cx.now, shard), "it begins under a lease");
         // Takes may fill the node while they wait for rights.
         if self.is_full(cx) && !matches!(incoming.requester, Requester::Mover(_)) {
@@ -40,16 +41,16 @@ impl Coordinator {
             return false;
         }
         if is_behind_session(cx, &incoming.needs) {
-            self.gather_for_session(cx, incoming, ack_policy);
+            self.gather_for_session(cx, incoming, run_as);
             return false;
         }
-        let read = read_phase_level(cx, shard, &incoming.call, ack_policy);
+        let read = read_phase_level(cx, shard, &incoming.call, run_as);
         let read = if incoming.read_at == Some(read) { Level::One } else { read };
-        if !is_one(read) && needs_gathering(&incoming.call, ack_policy) {
-            self.gather(cx, incoming, read, ack_policy);
+        if !is_one(read) && needs_gathering(&incoming.call, run_as) {
+            self.gather(cx, incoming, read, run_as);
             return false;
         }
-        self.read_and_run(cx, incoming, read, ack_policy)
+        self.read_and_run(cx, incoming, read, run_as)
     }
 
     /// Runs a call once it has read at a level. Returns whether it has run.
@@ -59,9 +60,9 @@ impl Coordinator {
         cx: &mut Context,
         incoming: IncomingCall,
         read: Level,
-        ack_policy: AckPolicy,
+        run_as: RunAs,
     ) -> bool {
-        if self.is_held_up(ack_policy) {
+        if self.is_held_up(run_as) {
             self.park(cx, incoming);
             return false;
         }
@@ -69,13 +70,13 @@ impl Coordinator {
             self.park_for_home(cx, incoming);
             return false;
         }
-        if is_one(read) && self.is_window_full(incoming.requester) {
-            self.wait_for_window(cx, incoming, ack_policy);
+        if is_one(read) && self.forwards.is_window_full(incoming.requester) {
+            self.wait_for_window(cx, incoming, run_as);
             return false;
         }
         // Beside a read phase the disk has time enough.
         if let Some(on_disk) = self.awaited_read(cx, &incoming).filter(|_| is_one(read)) {
-            self.wait_for_disk(cx, Miss::Named(on_disk), incoming, ack_policy);
+            self.wait_for_disk(cx, Miss::Named(on_disk), incoming, run_as);
             return false;
         }
         let IncomingCall { requester, shard, ref call, ref needs, deadline, .. } = incoming;
@@ -91,7 +92,7 @@ impl Coordinator {
         };
         let until = until.filter(|clock| !cx.replicas[shard].covers_except_retired(clock)).cloned();
         let is_sloppy = is_cut_off(cx, shard, call);
-        let reply_to = ReplyTo { requester, deadline, is_sloppy, ack_policy };
+        let reply_to = ReplyTo { requester, deadline, is_sloppy, run_as };
         if until.is_none() && is_one(level) {
             let ahead_size =
                 incoming.may_wait_for_disk(cx).then(|| incoming.disk_waits.ahead_size());
@@ -103,7 +104,7 @@ impl Coordinator {
                         self.keep_for_attempt(cx, incoming);
                     }
                 }
-                Err(read) => self.wait_for_disk(cx, Miss::Attempted(read), incoming, ack_policy),
+                Err(read) => self.wait_for_disk(cx, Miss::Attempted(read), incoming, run_as),
             }
             ran == Ok(true)
         } else {
@@ -124,15 +125,15 @@ impl Coordinator {
 
     /// Goes on with a call that has waited here. The node may have lost its role, or the shard.
     /// And a write that was let in to be refused, for want of a majority, may now find one.
-    pub(super) fn resume(&mut self, cx: &mut Context, incoming: IncomingCall, policy: AckPolicy) {
+    pub(super) fn resume(&mut self, cx: &mut Context, incoming: IncomingCall, policy: RunAs) {
         let is_misplaced = match policy {
-            AckPolicy::WithPrimary => self.route(cx, &incoming) != Route::Here,
-            AckPolicy::NoPrimary => needs_primary(cx, incoming.shard, &incoming.call),
-            AckPolicy::All => false,
+            RunAs::Primary => self.route(cx, &incoming) != Route::Here,
+            RunAs::StandIn => needs_primary(cx, incoming.shard, &incoming.call),
+            RunAs::Owner => false,
         };
         if is_misplaced {
             self.park(cx, incoming);
-        } else if policy == AckPolicy::WithPrimary || can_run(cx, &incoming) {
+        } else if policy == RunAs::Primary || can_run(cx, &incoming) {
             self.coordinate(cx, incoming, policy);
         } else {
             self.forward(cx, incoming);
@@ -162,6 +163,12 @@ impl Coordinator {
             // Equal versions say nothing about one that arrives before the call runs.
             plan.is_exact = matches!(waiting.reply_to.requester, Requester::Gathering(_))
                 && !cx.is_mutated(Mutation::ChangedKeyNotReread);
+        }
+        let shards = [wire::ShardId(shard)];
+        waiting.is_undecided =
+            !is_one(level) && self.proposals.holds_for(cx, cx.config.me, &shards);
+        if waiting.is_undecided {
+            self.proposals.await_held(cx, &shards, Waiter::Call(request));
         }
         self.calls.budget.asked();
         self.wait(cx, request, waiting);
@@ -205,7 +212,7 @@ impl Coordinator {
     /// Resumes a call when an owner has answered its read.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let Fetch { peer, request, .. } = fetch;
-        let level = self.calls.waiting.get(request).map(|waiting| waiting.requirement.level());
+        let level = self.calls.pending.get(request).map(|waiting| waiting.requirement.level());
         match fetched {
             Fetched::Partly => self.calls.request_read(cx, fetch),
             // A rank that it earns later says nothing of this answer.
@@ -228,10 +235,6 @@ impl Coordinator {
     }
 }
 
-pub(super) const fn is_one(level: Level) -> bool {
-    matches!(level, Level::One | Level::LocalOne)
-}
-
 /// The level at which a call reads before it runs here.
 ///
 /// A read-modify-write reads at its write level too. So it sees everything written at that level,
@@ -240,12 +243,7 @@ pub(super) const fn is_one(level: Level) -> bool {
 /// A primary has all writes that were ordered in its datacenter, so it reads no other owner for a
 /// write at a level within it. A read level above one asks for more: its followers may have
 /// acknowledged a write of another datacenter, or one with `ORDER near`, that it has not got yet.
-pub(super) fn read_phase_level(
-    cx: &Context,
-    shard: u16,
-    call: &Call,
-    ack_policy: AckPolicy,
-) -> Level {
+pub(super) fn read_phase_level(cx: &Context, shard: u16, call: &Call, run_as: RunAs) -> Level {
     if call.operation.is_blind() || matches!(cx.place_of(call), Place::Agreed(..)) {
         return Level::One;
     }
@@ -253,7 +251,7 @@ pub(super) fn read_phase_level(
     let primary_meets = |level| is_met_by_primary(cx, shard, level);
     let is_write = call.operation.is_write();
     let is_alone = cx.is_mutated(Mutation::PrimaryReadsAlone);
-    if ack_policy == AckPolicy::WithPrimary
+    if run_as == RunAs::Primary
         && (is_one(level) || is_alone)
         && (!is_write || primary_meets(call.write))
     {
@@ -289,18 +287,6 @@ fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
     !requirement.can_be_met(|node| cx.is_reachable(node))
 }
 
-/// Whether a level asks for no more than a majority of the primary's datacenter.
-pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
-    if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
-        return true;
-    }
-    let owners = cx.topology.owners(shard);
-    let local_quorum = Requirement::new(Level::LocalQuorum, &owners);
-    // Another datacenter counts this one's followers without their primary.
-    let is_alone = level == Level::Any || owners.iter().all(|owner| owner.is_local);
-    is_alone && local_quorum.implies(&Requirement::new(level, &owners))
-}
-
 /// Returns a call's read level, which is higher if the local replica may be staler than the call
 /// allows. While an owner is silent, a majority speaks for its datacenter, unless the caller's own
 /// writes may be at that owner alone.
@@ -332,5 +318,5 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
 
 /// Whether a primary meets a call's levels without reading other owners.
 pub(super) fn needs_no_read_phase(cx: &Context, shard: u16, call: &Call) -> bool {
-    is_one(read_phase_level(cx, shard, call, AckPolicy::WithPrimary))
+    is_one(read_phase_level(cx, shard, call, RunAs::Primary))
 }

@@ -2,62 +2,98 @@
 //! the client, to the peer that forwarded the call, or to the transaction that it is part of.
 
 use api::{CallError, Outcome};
+use causality::NodeId;
 
 use super::Coordinator;
-use super::forwarding::had_no_effect;
 use super::pipelines::Sender;
+use crate::calls::Queued;
+use crate::calls::call::IncomingCall;
+use crate::calls::envelope::{ForwardedAnswer, Role, had_no_effect};
 use crate::context::Context;
 use crate::event::{Reply, Requester};
 
-/// One event starts no more waiting calls once its answers have this many bytes.
-const EVENT_ANSWERS_SIZE: usize = 4 << 20;
-
-/// An outcome on its way to the requester.
-#[derive(Debug)]
-pub(super) struct Queued {
-    pub(super) requester: Requester,
-    pub(super) outcome: Outcome,
-    pub(super) is_sloppy: bool,
-}
-
 impl Coordinator {
+    #[inline]
     pub(super) fn reply(&mut self, requester: Requester, outcome: Outcome, is_sloppy: bool) {
-        self.replies_size += outcome.size();
-        self.replies.push(Queued { requester, outcome, is_sloppy });
-    }
-
-    /// Whether calls that have waited must wait for a later event: the driver can charge answers to
-    /// their clients only between events.
-    pub(super) const fn has_answered_enough(&self) -> bool {
-        self.replies_size >= EVENT_ANSWERS_SIZE
+        self.calls.reply(requester, outcome, is_sloppy);
     }
 
     pub(super) fn fail(&mut self, requester: Requester, error: CallError) {
-        self.reply(requester, Outcome::Failed(error), false);
+        self.calls.fail(requester, error);
+    }
+
+    /// Replies to a call that another node has run, and notes what its session has seen there.
+    pub(super) fn take_answer(
+        &mut self,
+        cx: &Context,
+        incoming: &IncomingCall,
+        from: Option<(NodeId, Role)>,
+        answer: ForwardedAnswer,
+    ) {
+        if from.is_none() && incoming.call.operation.spans_all() {
+            // A receipt does not say what a transaction has read. That came here before it.
+            cx.replicas.shards().for_each(|shard| self.sessions.used(incoming.call.session, shard));
+        }
+        if let Requester::Bundle(first) = incoming.requester {
+            return self.split_answer(cx, first, from.map(|(node, _)| node), answer);
+        }
+        let ForwardedAnswer { outcome, seen, written, read, is_sloppy, .. } = answer;
+        let IncomingCall { requester, call, .. } = incoming;
+        if let Some(session) = call.session {
+            seen.inspect(|seen| self.sessions.saw(session, incoming.shard, seen));
+            if call.operation.is_write() {
+                self.sessions.wrote(call.session, incoming.shard);
+            }
+            read.iter().for_each(|(shard, clock)| self.sessions.saw(session, *shard, clock));
+            for (shard, clock) in &written {
+                self.sessions.saw(session, *shard, clock);
+                self.sessions.wrote(call.session, *shard);
+            }
+            match from {
+                Some((node, Role::Primary(_) | Role::Home(_)))
+                    if !matches!(outcome, Outcome::Failed(_)) =>
+                {
+                    let needed = incoming.needs.shards().iter().map(|(shard, _)| *shard);
+                    let used = written.iter().chain(&read).map(|(shard, _)| *shard);
+                    self.sessions.covered_by(
+                        session,
+                        node,
+                        needed.chain(used).chain([incoming.shard]),
+                    );
+                }
+                _ => {}
+            }
+        } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(requester) {
+            (peer_call.seen, peer_call.written, peer_call.read) = (seen, written, read);
+        }
+        self.reply(*requester, outcome, is_sloppy);
     }
 
     #[inline]
     pub(crate) fn deliver_replies(&mut self, cx: &mut Context) {
         // The last read of a transaction starts it, and it may be refused.
-        while !self.replies.is_empty() {
-            let mut replies = std::mem::take(&mut self.replies);
+        while !self.calls.replies.is_empty() {
+            let mut replies = std::mem::take(&mut self.calls.replies);
             replies.drain(..).for_each(|reply| self.deliver(cx, reply));
-            replies.append(&mut self.replies);
-            (self.replies, self.replies_size) = (replies, 0);
+            replies.append(&mut self.calls.replies);
+            (self.calls.replies, self.calls.replies_size) = (replies, 0);
         }
     }
 
     fn deliver(&mut self, cx: &mut Context, Queued { requester, outcome, is_sloppy }: Queued) {
-        // A primary keeps a write that has missed its level, and its readers see it. Any other node
-        // cannot tell whether they ever will.
+        // A primary keeps a committed write that has missed its level, and its readers see it. Of
+        // any other write it is unknown whether they ever will.
         let is_in_doubt = |key: &[u8]| {
+            let shard = cx.topology.shard_of(key);
             matches!(outcome, Outcome::Failed(_))
-                && !self.primaries.leads(cx.now, cx.topology.shard_of(key))
+                && (!self.primaries.leads(cx.now, shard)
+                    || cx.replicas.get(shard).is_some_and(replica::Replica::is_ahead))
         };
         cx.changes.answer(requester, is_in_doubt, &mut cx.out.changes);
         match requester {
             Requester::Client(request) => {
                 self.pipelines.end_answered(cx, requester, &outcome);
+                self.calls.note_ended(request);
                 cx.out.replies.push(Reply { request, outcome, is_sloppy });
             }
             Requester::Peer(_) => {
@@ -75,7 +111,7 @@ impl Coordinator {
             Requester::Group(id) => {
                 let outcome =
                     if is_sloppy { Outcome::Failed(CallError::NoMajority) } else { outcome };
-                self.on_group_answer(cx, id, outcome);
+                self.leader().on_group_answer(cx, id, outcome);
             }
             Requester::Mover(id) => self.rights.answered(id, outcome),
             Requester::Unit(id) => {

@@ -1,12 +1,10 @@
 //! Reroutes pending calls when the view, the primary or the state of their replica changes.
 
-use api::CallError;
 use wire::RequestId;
 
 use super::Coordinator;
-use super::call::Phase;
-use super::sessions::Needs;
-use crate::cluster::levels::{AckPolicy, Requirement};
+use crate::calls::call::{Needs, Phase};
+use crate::cluster::levels::{Requirement, RunAs};
 use crate::context::Context;
 
 impl Coordinator {
@@ -21,7 +19,10 @@ impl Coordinator {
     /// reads start again.
     pub(crate) fn reroute_calls(&mut self, cx: &mut Context) {
         for request in self.calls.all() {
-            match self.calls.waiting.get_mut(request) {
+            match self.calls.pending.get_mut(request) {
+                // It waits only for the tail, which knows its own owners.
+                Some(waiting)
+                    if matches!(waiting.phase, Phase::Replicating(_)) && !waiting.has_written => {}
                 Some(waiting) if matches!(waiting.phase, Phase::Replicating(_)) => {
                     for shard in Vec::from_iter(waiting.shards()) {
                         waiting.requirement.widen(cx.write_sets(shard));
@@ -37,9 +38,9 @@ impl Coordinator {
         if self.calls.reading(request).is_some()
             && let Some(waiting) = self.calls.remove(request)
         {
-            let ack_policy = waiting.reply_to.ack_policy;
+            let run_as = waiting.reply_to.run_as;
             let Ok(mut incoming) = waiting.into_incoming() else { return };
-            if ack_policy == AckPolicy::WithPrimary {
+            if run_as == RunAs::Primary {
                 return self.park(cx, incoming);
             }
             if incoming.needs == Needs::Nothing {
@@ -50,7 +51,7 @@ impl Coordinator {
     }
 
     fn read_again(&mut self, cx: &mut Context, request: RequestId) {
-        let Some(shard) = self.calls.waiting.get(request).map(|waiting| waiting.shard) else {
+        let Some(shard) = self.calls.pending.get(request).map(|waiting| waiting.shard) else {
             return;
         };
         if !cx.serves(shard) {
@@ -62,28 +63,20 @@ impl Coordinator {
         }
     }
 
-    /// The pending writes that this node ran as primary before a claim.
-    pub(crate) fn primary_writes_before(&self, shard: u16, claim: RequestId) -> Vec<RequestId> {
-        let led = self
-            .calls
-            .led(shard)
-            .filter(|(request, phase)| *request < claim && matches!(phase, Phase::Replicating(_)));
-        led.map(|(request, _)| request).collect()
-    }
-
     /// Handles the loss of the primary role. Pending writes fail with an unknown result; calls that
     /// have not run are parked for the next primary.
     pub(crate) fn abandon_primary_calls(&mut self, cx: &mut Context, shard: u16) {
-        self.transactions.note_deposed(shard);
-        self.withdraw(cx, shard);
+        if self.proposals.lost_scope(&self.primaries, shard).is_some() {
+            self.abort_deposed(cx);
+            self.proposals.abdicate(cx, &mut self.primaries);
+        }
         let led: Vec<RequestId> = self.calls.led(shard).map(|(request, _)| request).collect();
         for request in led {
             let Some(waiting) = self.calls.remove(request) else { continue };
+            let error = waiting.undecided_error();
             match waiting.into_incoming() {
                 Ok(incoming) => self.park(cx, incoming),
-                Err(requester) => {
-                    self.fail(requester, CallError::Unanswered);
-                }
+                Err(requester) => self.fail(requester, error),
             }
         }
     }

@@ -1,35 +1,45 @@
 //! Routes a call from a client or a peer: it runs here, is forwarded, or waits for a primary.
 
 use api::{Call, CallError, CallOrder, Operation, UserTag};
-use causality::NodeId;
+use causality::{Instant, NodeId};
 
-use super::arrivals::Arrival;
-use super::call::IncomingCall;
-use super::envelope::{ForwardedCall, Role};
-use super::forwards::PeerCall;
-use super::homing::{order_at_home, routing_error};
-use super::pipelines::{Access, Held, Mode, Position, Sender};
+use super::pipelines::{Access, Mode, Position, Sender};
 use super::reads::needs_no_read_phase;
-use super::sessions::Needs;
 use super::transactions::RunTime;
-use super::{Coordinator, Parked, envelope, local_ack_policy};
+use super::{Coordinator, role_without_primary};
+use crate::calls::admission::shard_of_call;
+use crate::calls::call::{IncomingCall, Needs};
+use crate::calls::envelope::{ForwardedCall, Role};
+use crate::calls::fallback_nodes::first_fallback_node;
+use crate::calls::{WaitingFor, envelope};
 use crate::cluster::homes::Place;
-use crate::cluster::levels::AckPolicy;
+use crate::cluster::levels::{Requirement, RunAs};
 use crate::context::Context;
 use crate::event::{RequestId, Requester};
+use crate::forwarding::{PeerCall, level_of};
+use crate::homes::{order_at_home, routing_error};
 use crate::mutation::Mutation;
 use crate::primaries::has_one_primary;
 use crate::primaries::route::{Route, is_for_primary, needs_primary};
-
-/// For how long a call waits for a primary; then it runs as if there were none, if it may.
-const TIMEOUT_MS: u64 = 1_500;
+use crate::timing::FAILOVER_MS;
 
 /// The work budget per event for starting held calls: their number plus the elements they touch.
 pub(super) const RELEASE_WORK_MAX: u64 = 512;
 
+/// A call that waits for a primary.
+#[derive(Debug)]
+pub(super) struct Parked {
+    id: wire::RequestId,
+    since: Instant,
+}
+
 impl Coordinator {
     /// Handles a client's call.
     pub(crate) fn on_call(&mut self, cx: &mut Context, request: RequestId, mut call: Call) {
+        self.calls.note_begun(request);
+        if cx.is_starting() {
+            return self.await_startup(cx, request, call);
+        }
         if matches!(call.operation, Operation::Commands(_)) {
             return self.add_to_bundle(cx, request, call);
         }
@@ -65,18 +75,20 @@ impl Coordinator {
             if matches!(route, Route::Here | Route::Near) {
                 self.disk_reads.begin(cx, shard, &incoming.call);
             }
-            self.pipelines.hold(position, incoming);
+            self.pipelines.hold(cx, &mut self.calls, position, incoming);
         }
     }
 
     /// Starts the held calls that can no longer overtake an earlier call.
     pub(crate) fn release_held(&mut self, cx: &mut Context) {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
-        while cx.counts.elements < work_end && !self.has_answered_enough() {
+        while cx.counts.elements < work_end && !self.calls.has_answered_enough() {
             work_end -= 1;
-            let Some((mut held, needs_backoff)) = self.pipelines.release() else { return };
-            held.incoming.deadline = cx.due(held.incoming.deadline);
-            let Held { position, ref incoming, .. } = held;
+            let released = self.pipelines.release(&mut self.calls);
+            let Some((mut held, mut call, needs_backoff)) = released else { return };
+            call.deadline = cx.due(call.deadline);
+            let position = held.position;
+            let incoming = &call;
             if self.pipelines.is_cancelled(position) {
                 self.fail(incoming.requester, CallError::AfterUnanswered);
                 continue;
@@ -94,17 +106,17 @@ impl Coordinator {
             };
             let is_late = incoming.deadline <= cx.now;
             if self.pipelines.must_hold(position, access)
-                || !is_late && route == Route::Here && self.read_ahead(cx, &mut held)
+                || !is_late && route == Route::Here && self.read_ahead(cx, &mut held, incoming)
             {
-                self.pipelines.put_back(held);
+                self.pipelines.put_back(&mut self.calls, held, call);
             } else if let Sender::Peer(from, role) = position.sender {
                 // The peer knows whether its client still waits, and then sends the call again.
                 let route = if is_late { Route::Near } else { route };
-                self.start_for_peer(cx, held.incoming, (from, role), route, Some(position));
+                self.start_for_peer(cx, call, (from, role), route, Some(position));
             } else if is_late {
-                self.fail(held.incoming.requester, held.incoming.timeout_error(CallError::Busy));
+                self.fail(call.requester, call.timeout_error(CallError::Busy));
             } else {
-                self.start(cx, held.incoming, route, position, access);
+                self.start(cx, call, route, position, access);
             }
         }
     }
@@ -142,8 +154,19 @@ impl Coordinator {
         };
         match route {
             Route::Here | Route::Home(_) if self.is_in_transaction() => Route::Later,
+            Route::Here if self.awaits_followers(cx, incoming.shard, &incoming.call) => {
+                Route::Later
+            }
             route => route,
         }
+    }
+
+    /// Whether a write must wait until a majority takes this primary's proposals. If none is in
+    /// reach, it is refused instead.
+    pub(super) fn awaits_followers(&self, cx: &Context, shard: u16, call: &Call) -> bool {
+        call.operation.is_write()
+            && !self.may_propose(cx, shard, call.write)
+            && needs_primary(cx, shard, call)
     }
 
     /// Runs, forwards or parks a call, according to its route; returns whether it has run.
@@ -175,66 +198,125 @@ impl Coordinator {
             self.primaries.counts.unordered += 1;
         }
         match route {
-            Route::Here => return self.coordinate(cx, incoming, AckPolicy::WithPrimary),
+            Route::Here => return self.coordinate(cx, incoming, RunAs::Primary),
             Route::Later => self.park(cx, incoming),
             _ if self.forwards.is_from_afar(incoming.requester) => {
                 self.fail(incoming.requester, CallError::NoPrimary);
             }
             Route::Near if is_here => {
-                let ack_policy = local_ack_policy(cx, &incoming.call);
-                return self.coordinate(cx, incoming, ack_policy);
+                let run_as = role_without_primary(cx, &incoming.call);
+                return self.coordinate(cx, incoming, run_as);
             }
             Route::Near => self.forward(cx, incoming),
             Route::Primary(node) | Route::ViaProxy(node) => {
                 self.primaries.counts.forwarded += 1;
                 let role = if route == Route::Primary(node) { Role::Primary } else { Role::Proxy };
-                self.forward_to(cx, node, incoming, role(sequence), Vec::new());
+                self.forward_to(cx, node, incoming, role(sequence));
             }
             Route::Home(node) => {
-                self.forward_to(cx, node, incoming, Role::Home(sequence), Vec::new());
+                self.forward_to(cx, node, incoming, Role::Home(sequence));
             }
             Route::Nowhere => self.fail(incoming.requester, routing_error(cx, &incoming.call)),
         }
         false
     }
 
+    /// Parks a call until its shard has a primary; fails it with `Busy` if too many are pending.
+    pub(super) fn park(&mut self, cx: &mut Context, incoming: IncomingCall) {
+        if self.is_full(cx) {
+            return self.fail(incoming.requester, CallError::Busy);
+        }
+        self.primaries.note_waiting(cx.now);
+        let id = self.calls.queue(cx, incoming, WaitingFor::Primary);
+        self.parked.push(Parked { id, since: cx.now });
+    }
+
     /// Resumes the calls that have waited for a primary.
     fn retry_parked(&mut self, cx: &mut Context) {
-        for Parked { mut incoming, mut since } in std::mem::take(&mut self.parked) {
+        for Parked { id, mut since } in std::mem::take(&mut self.parked) {
+            let Some(mut incoming) = self.calls.take(id) else { continue };
             if self.is_in_transaction() {
                 // Time spent waiting for a script does not count.
-                (incoming.deadline, since) = (cx.deadline(), cx.now);
-            }
-            if since < cx.busy_until {
-                incoming.deadline = incoming.deadline.max(cx.due(since));
+                incoming.deadline = cx.deadline();
+                since = cx.now;
             }
             let route = self.route(cx, &incoming);
+            let is_late = cx.due(incoming.deadline) <= cx.now;
+            let must_run_unordered = || {
+                cx.due(since.plus(FAILOVER_MS)) <= cx.now
+                    && cx.serves(incoming.shard)
+                    && !needs_primary(cx, incoming.shard, &incoming.call)
+                    && self.may_run_unordered(cx, &incoming)
+            };
             if self.transactions.run_time == RunTime::TooLong {
                 self.fail(incoming.requester, CallError::HeldUp);
-            } else if incoming.deadline <= cx.now {
-                let error = routing_error(cx, &incoming.call);
-                self.fail(incoming.requester, incoming.timeout_error(error));
-            } else if self.has_answered_enough() {
-                self.parked.push(Parked { incoming, since });
+            } else if is_late
+                || self.calls.has_answered_enough()
+                || route == Route::Later && !must_run_unordered()
+            {
+                self.calls.queue_as(id, incoming, WaitingFor::Primary);
+                self.parked.push(Parked { id, since });
             } else if route == Route::Near
                 && self.forwards.is_for_primary(incoming.requester)
                 && !cx.is_mutated(Mutation::ParkedRunUnordered)
             {
                 // This node has lost its majority. The sender may still find the primary.
                 self.fail(incoming.requester, CallError::NoPrimary);
-            } else if route != Route::Later {
-                self.dispatch(cx, incoming, route, None);
-            } else if cx.due(since.plus(TIMEOUT_MS)) <= cx.now
-                && cx.serves(incoming.shard)
-                && !needs_primary(cx, incoming.shard, &incoming.call)
-                && self.may_run_unordered(cx, &incoming)
-            {
-                self.primaries.counts.unordered += 1;
-                self.coordinate(cx, incoming, AckPolicy::NoPrimary);
             } else {
-                self.parked.push(Parked { incoming, since });
+                incoming.deadline = cx.due(incoming.deadline);
+                if route == Route::Later {
+                    self.primaries.counts.unordered += 1;
+                    self.coordinate(cx, incoming, RunAs::StandIn);
+                } else {
+                    self.dispatch(cx, incoming, route, None);
+                }
             }
         }
+    }
+
+    /// Forwards a call to the nearest owner, or to a fallback node if there is none.
+    pub(super) fn forward(&mut self, cx: &mut Context, incoming: IncomingCall) {
+        let shard = incoming.shard;
+        let role = match incoming.call.order {
+            CallOrder::Primary => Role::NoPrimary,
+            CallOrder::Near => Role::Near,
+        };
+        if let Some(to) = self.forwards.next_owner(cx, &self.calls, &incoming, &[]) {
+            self.forward_to(cx, to, incoming, role);
+            return;
+        }
+        let owners = cx.topology.owners(shard);
+        let level = level_of(&incoming.call);
+        let mut others = owners.iter().filter(|owner| owner.node != cx.config.me);
+        if cx.topology.is_owner(shard, cx.config.me) {
+            // This owner cannot serve the shard yet, and no other is available.
+            self.fail(incoming.requester, CallError::NoOwner);
+            return;
+        }
+        let is_out_of_reach = others.all(|owner| !cx.is_reachable(owner.node));
+        if !is_out_of_reach && !cx.is_sloppy() {
+            let missed = Requirement::new(level, &owners).missed(|_| false);
+            self.fail(incoming.requester, missed);
+            return;
+        }
+        match first_fallback_node(cx, shard) {
+            me if me == cx.config.me => self.run_on_fallback(cx, &incoming),
+            to => self.forward_to(cx, to, incoming, role),
+        }
+    }
+
+    /// Forwards a call to a node; fails it with `Busy` if too many are pending.
+    pub(super) fn forward_to(
+        &mut self,
+        cx: &mut Context,
+        to: NodeId,
+        incoming: IncomingCall,
+        role: Role,
+    ) {
+        if self.is_full(cx) && !matches!(incoming.requester, Requester::Mover(_)) {
+            return self.fail(incoming.requester, CallError::Busy);
+        }
+        self.forwarder().forward_to(cx, to, incoming, role, Vec::new());
     }
 
     /// Runs a call for a peer. Malformed requests are dropped: the peer's deadline ends the wait.
@@ -281,18 +363,18 @@ impl Coordinator {
         let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
         if cx.is_mutated(Mutation::ForwardedTwice) && cx.serves(shard) {
             let again = IncomingCall { requester: Requester::Peer(u64::MAX), ..incoming.clone() };
-            self.coordinate(cx, again, AckPolicy::All);
+            self.coordinate(cx, again, RunAs::Owner);
         }
         if at_home.is_some() {
-            self.arrive(cx, from, causes, Arrival::Call(Box::new(incoming), role, bytes.len()));
+            self.on_call_from_afar(cx, (from, role), causes, incoming);
         } else if role.is_ordered() {
             self.on_forward_as_primary(cx, incoming, from, role);
         } else if needs_primary(cx, shard, &incoming.call) {
             // The sender reaches no majority, but this node does.
             self.on_forward_as_primary(cx, incoming, from, Role::Proxy(None));
         } else if can_run(cx, &incoming) {
-            let ack_policy = local_ack_policy(cx, &incoming.call);
-            self.coordinate(cx, incoming, ack_policy);
+            let run_as = role_without_primary(cx, &incoming.call);
+            self.coordinate(cx, incoming, run_as);
         } else if cx.topology.is_owner(shard, cx.config.me) {
             // An owner that cannot serve yet is not its own fallback; other owners may serve.
             self.fail(requester, CallError::NoOwner);
@@ -320,7 +402,7 @@ impl Coordinator {
                     return self.fail(incoming.requester, CallError::Busy);
                 }
                 self.disk_reads.begin(cx, incoming.shard, &incoming.call);
-                self.pipelines.hold(position, incoming);
+                self.pipelines.hold(cx, &mut self.calls, position, incoming);
             }
             position => {
                 let route = self.route(cx, &incoming);
@@ -349,7 +431,7 @@ impl Coordinator {
             }
             Route::Here => {
                 let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
-                let has_run = self.coordinate(cx, incoming, AckPolicy::WithPrimary);
+                let has_run = self.coordinate(cx, incoming, RunAs::Primary);
                 // The driver runs a transaction after this event, and it may wait for the disk or
                 // take long. What its client has sent behind it waits, and is not told `BUSY`.
                 if let Some(position) = position
@@ -361,17 +443,11 @@ impl Coordinator {
             }
             Route::Primary(node) if let Role::Proxy(sequence) = role => {
                 passed_to = Some(route);
-                self.forward_to(
-                    cx,
-                    node,
-                    incoming,
-                    Role::Primary(sequence.map(own_id)),
-                    Vec::new(),
-                );
+                self.forward_to(cx, node, incoming, Role::Primary(sequence.map(own_id)));
             }
             Route::Home(node) if let Role::Primary(sequence) | Role::Proxy(sequence) = role => {
                 passed_to = Some(route);
-                self.forward_to(cx, node, incoming, Role::Home(sequence.map(own_id)), Vec::new());
+                self.forward_to(cx, node, incoming, Role::Home(sequence.map(own_id)));
             }
             Route::Nowhere => return self.fail(requester, routing_error(cx, &incoming.call)),
             Route::Later => self.park(cx, incoming),
@@ -389,23 +465,15 @@ impl Coordinator {
         if !self.primaries.is_due(cx.now) {
             return;
         }
-        self.tick_tentative(cx);
         // A transaction that the driver has yet to run may write to any shard.
         let busy = match self.is_in_transaction() || !cx.out.commands.is_empty() {
             true => (0..cx.topology.shard_count()).collect(),
-            false => self.calls.led_shards().chain(self.tentative.shards()).collect(),
+            false => self.calls.led_shards().chain(self.proposals.busy_shards()).collect(),
         };
+        self.primaries.note_in_sync(self.proposals.in_sync());
         self.primaries.run_elections(cx, &busy);
         self.retry_parked(cx);
         self.primaries.schedule(cx.now, !self.parked.is_empty());
-    }
-}
-
-/// Returns a call's shard; `None` if the call needs a key and has none.
-pub(crate) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
-    match call.operation {
-        Operation::OnShard { shard, .. } => Some(shard),
-        _ => (!call.key.is_empty()).then(|| cx.topology.shard_of(&call.key)),
     }
 }
 

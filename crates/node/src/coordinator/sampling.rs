@@ -3,7 +3,7 @@
 use api::Call;
 use cells::KeyAddress;
 
-use super::read_plan::keys_of;
+use crate::calls::read_plan::keys_of;
 use crate::config::ReadRepair;
 use crate::context::Context;
 use crate::effect::Effect;

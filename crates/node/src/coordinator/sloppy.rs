@@ -4,12 +4,10 @@ use api::{Call, CallError, Level, Operation, SessionId};
 use causality::NodeId;
 use smallvec::smallvec;
 
-use super::call::{IncomingCall, PendingCall, Phase};
-use super::fallback_nodes::fallback_nodes;
-use super::homing::{may_run_here, routing_error};
-use super::sessions::Needs;
-use super::writes::{lack_of_space, refusal};
-use super::{Coordinator, local_ack_policy};
+use super::{Coordinator, role_without_primary};
+use crate::calls::admission::{lack_of_space, refusal};
+use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase};
+use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::homes::Place;
 use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{FallbackNode, Requirement};
@@ -18,6 +16,7 @@ use crate::event::ReplyTo;
 use crate::execute::execute;
 use crate::execute::outcomes::{Executed, replica_error};
 use crate::fallbacks::{OpRef, ReplicaKind};
+use crate::homes::{may_run_here, routing_error};
 use crate::mutation::Mutation;
 
 impl Coordinator {
@@ -39,8 +38,8 @@ impl Coordinator {
             self.fail(requester, CallError::SessionAhead);
             return;
         }
-        let (deadline, ack_policy) = (incoming.deadline, local_ack_policy(cx, call));
-        let reply_to = ReplyTo { requester, deadline, is_sloppy: true, ack_policy };
+        let (deadline, run_as) = (incoming.deadline, role_without_primary(cx, call));
+        let reply_to = ReplyTo { requester, deadline, is_sloppy: true, run_as };
         let at = (shard, ReplicaKind::Fallback);
         let executed = match Self::admit_on_fallback(cx, shard, call) {
             Ok(()) if matches!(call.operation, Operation::Atomic { .. }) => {

@@ -2,9 +2,10 @@
 //! the driver runs it call by call on the local replicas, and the reply waits until enough owners
 //! have all its writes.
 //!
-//! Invariant: once a transaction has written, nothing that is short refuses its other writes; once
-//! a write of it has been refused, no later one runs. The log has no mark between its first write
-//! and its commit, so a crash leaves all of it or none.
+//! Invariant: a transaction takes effect whole or not at all. Once it has written, no shortage
+//! refuses its other writes. One that this node stops is *aborted*: its replicas are rewound, and
+//! all its further calls fail. The log has no mark between its first write and its commit, so a
+//! crash leaves none of it either.
 
 mod attempts;
 mod in_place;
@@ -17,14 +18,12 @@ use cells::{Keyspace, OwnedOp};
 use smallvec::{SmallVec, smallvec};
 
 use super::Coordinator;
-use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
-use super::replies::Queued;
-use super::routing::shard_of_call;
-use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_under, tentatively};
-use super::turn::Promise;
-use super::writes::{Written, admit_call, are_shards_united, lack_of_space, writes_account};
-use crate::cluster::levels::{AckPolicy, implies_local_quorum};
+use super::writes::{Written, are_shards_united, has_seen_proposal, writes_account};
+use crate::calls::Queued;
+use crate::calls::admission::{admit_call, lack_of_space, shard_of_call};
+use crate::calls::fallback_nodes::fallback_nodes;
+use crate::cluster::levels::{RunAs, implies_local_quorum};
 use crate::context::Context;
 use crate::effect::MESSAGE_SIZE_MAX;
 use crate::event::{AtomicCommand, ReplyTo, Requester, TransactionId};
@@ -69,23 +68,12 @@ struct Admitted {
     level: Option<Level>,
     /// Why it may write no more.
     refusal: Option<CallError>,
-    /// Whether it has written an account of a shard that this node has since ceased to lead.
-    is_deposed: bool,
-    finality: Finality,
-    /// A shard in which one of its writes has changed nothing, perhaps because of a tentative one.
+    /// Why it was aborted.
+    aborted: Option<CallError>,
+    /// A shard in which it may have seen a proposal.
     rests_on: Option<u16>,
     /// Set while it may be given up for a read from disk, and admitted again.
     attempt: Option<Attempt>,
-}
-
-/// Whether a transaction's writes can be withdrawn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Finality {
-    Final,
-    Tentative,
-    /// It was admitted by a primary that has stepped down since, and fails. If it has written, it
-    /// runs to its end and is withdrawn then: a crash in between must not find half of it logged.
-    Deposed,
 }
 
 /// A transaction or a bundle of several requests that waits for acknowledgements.
@@ -114,18 +102,9 @@ impl Transactions {
         self.last_id
     }
 
-    /// Notes that this node is no longer primary of a shard.
-    pub(super) fn note_deposed(&mut self, shard: u16) {
-        let Some(running) = self.admitted.front_mut() else { return };
-        let mut written = running.written.iter();
-        running.is_deposed |= written.any(|(of, ops)| *of == shard && writes_account(ops));
-    }
-
-    /// Notes, in the tentative transactions that may use a shard, that their primary is deposed.
-    pub(super) fn depose(&mut self, cx: &Context, shard: u16) {
-        let is_hit = |one: &&mut Admitted| one.at.0 == shard || has_one_primary(cx);
-        let tentative = self.admitted.iter_mut().filter(|one| one.finality == Finality::Tentative);
-        tentative.filter(is_hit).for_each(|one| one.finality = Finality::Deposed);
+    /// Whether the running one has been aborted.
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.admitted.front().is_some_and(|running| running.aborted.is_some())
     }
 
     /// How many the driver has yet to finish.
@@ -136,11 +115,6 @@ impl Transactions {
     /// Whether one that is admitted may write to a keyspace.
     pub(super) fn may_write(&self, keyspace: Keyspace) -> bool {
         self.admitted.iter().any(|one| !one.foreign.contains(keyspace))
-    }
-
-    /// Whether a transaction is running, and has written.
-    pub(super) fn has_written(&self) -> bool {
-        self.admitted.front().is_some_and(|running| !running.written.is_empty())
     }
 
     /// Whether calls that have given up the primary's order may run beside the running transaction:
@@ -177,32 +151,34 @@ impl Transactions {
 }
 
 impl Admitted {
-    /// Refuses a write that is beyond the transaction's budget, or its first one if that needs room
-    /// and there is none. A script cannot say before what it will write, and one that only removes
-    /// must run, since that is how room is made; what follows a removal uses the store's reserve.
+    /// Refuses a transaction's first write if that needs room and there is none. A script cannot
+    /// say before what it will write, and one that only removes must run, since that is how room is
+    /// made; what follows a removal uses the store's reserve.
     fn admit_write(&mut self, cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
-        if self.finality == Finality::Deposed && self.written.is_empty() {
-            return Err(CallError::NoPrimary);
-        }
         // A script that cannot be stored still runs, and storing it is not its first write.
         if call.keyspace == Keyspace::OWN {
             return admit_call(cx, shard, call);
         }
-        let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
-        if self.refusal.is_none() && self.written.size > size_max {
-            self.refusal = Some(CallError::TooLarge { what: "what a transaction writes".into() });
-        } else if self.refusal.is_none() && self.level.is_none() {
+        if self.refusal.is_none() && self.level.is_none() {
             self.refusal = lack_of_space(cx, call);
         }
         self.refusal.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether some of its writes cannot be undone, or will not travel with the others.
-    fn is_irrevocable(&self, cx: &Context) -> bool {
-        let mut written = self.written.iter();
-        self.written.size > MESSAGE_SIZE_MAX
-            || self.written.len() > 1 && !has_one_primary(cx)
-            || written.any(|(shard, ops)| !ops.iter().all(|op| is_tentative(cx, *shard, op.dot)))
+    /// Why it must be aborted before a call.
+    fn fatal_error(&self, call: &Call) -> Option<CallError> {
+        let is_write = call.operation.is_write();
+        let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
+        if !self.foreign.is_empty()
+            && !call.keyspaces().intersection(self.foreign).is_empty()
+            && (self.is_ordered || is_write)
+        {
+            Some(CallError::OtherHome)
+        } else if is_write && self.written.size > size_max {
+            Some(CallError::TooLarge { what: "what a transaction writes".into() })
+        } else {
+            None
+        }
     }
 
     /// Whether all its writes go to the same nodes, in one message.
@@ -220,11 +196,11 @@ impl Admitted {
         self.level.unwrap_or(Level::LocalQuorum)
     }
 
-    /// The shard by which it joins a unit, and how; `None` if its reply waits for nothing.
-    fn promise(&self) -> Option<(u16, Promise)> {
-        let shard = self.written.shards().next().or(self.rests_on)?;
-        let is_tentative = self.finality == Finality::Tentative;
-        Some((shard, Promise { level: self.level(), is_tentative }))
+    /// The shard by which it joins a unit, and the level of its writes; `None` if its reply waits
+    /// for nothing.
+    fn joins_at(&self) -> Option<(u16, Option<Level>)> {
+        let written = self.written.shards().next().map(|shard| (shard, Some(self.level())));
+        written.or(self.rests_on.map(|shard| (shard, None)))
     }
 
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
@@ -256,7 +232,7 @@ impl Coordinator {
             return self.fail(reply_to.requester, CallError::NoOwner);
         }
         let group = if let Requester::Group(id) = reply_to.requester { Some(id) } else { None };
-        let id = self.add_admitted(cx, at, call, reply_to.ack_policy, group);
+        let id = self.add_admitted(cx, at, call, reply_to.run_as, group);
         let is_from_afar = self.forwards.is_from_afar(caller);
         if let Some(admitted) = self.transactions.admitted.back_mut().filter(|_| is_from_afar) {
             admitted.foreign = cx.membership.homes.foreign_from_afar().difference(call.keyspaces());
@@ -275,18 +251,17 @@ impl Coordinator {
     fn add_admitted(
         &mut self,
         cx: &mut Context,
-        at @ (shard, kind): (u16, ReplicaKind),
+        at @ (_, kind): (u16, ReplicaKind),
         call: &Call,
-        ack_policy: AckPolicy,
+        run_as: RunAs,
         group: Option<u64>,
     ) -> TransactionId {
         let id = self.transactions.new_id();
         cx.fallbacks.transactions_count += usize::from(kind == ReplicaKind::Fallback);
-        let is_tentative = self.is_tentative(cx, shard, call.write, ack_policy);
         self.transactions.admitted.push_back(Admitted {
             id,
             at,
-            is_run_as_primary: ack_policy == AckPolicy::WithPrimary,
+            is_run_as_primary: run_as == RunAs::Primary,
             group,
             foreign: cx.membership.homes.foreign.difference(call.keyspaces()),
             is_ordered: call.order == CallOrder::Primary && call.staleness.is_none(),
@@ -294,8 +269,7 @@ impl Coordinator {
             written: Parts::default(),
             level: None,
             refusal: None,
-            is_deposed: false,
-            finality: if is_tentative { Finality::Tentative } else { Finality::Final },
+            aborted: None,
             rests_on: None,
             attempt: None,
         });
@@ -308,15 +282,16 @@ impl Coordinator {
         if running.has_missed() {
             return Outcome::Failed(CallError::Busy);
         }
+        if let Some(error) = &running.aborted {
+            return Outcome::Failed(error.clone());
+        }
         // Scripts are stored outside the order of a keyspace.
         if let Some(id) = running.group.filter(|_| !call.keyspaces().is_empty()) {
-            return self.try_in_transaction(cx, id, call);
+            return self.leader().try_in_transaction(cx, id, call);
         }
-        if !running.foreign.is_empty()
-            && !call.keyspaces().intersection(running.foreign).is_empty()
-            && (running.is_ordered || call.operation.is_write())
-        {
-            return Outcome::Failed(running.refusal.insert(CallError::OtherHome).clone());
+        if let Some(error) = running.fatal_error(call) {
+            self.abort_running(cx, error.clone());
+            return Outcome::Failed(error);
         }
         let at = match (shard_of_call(cx, call), running.at) {
             (None, _) => return Outcome::Failed(CallError::EmptyKey),
@@ -339,19 +314,18 @@ impl Coordinator {
         if running.written.is_empty() && is_write {
             cx.order.transaction_time = Some(cx.unit_time(cx.scope(shard)));
         }
-        let is_tentative = is_write
-            && match running.finality {
-                Finality::Final => false,
-                Finality::Tentative => may_withdraw(cx, &self.primaries, shard),
-                Finality::Deposed => true,
-            };
         let run = |cx: &mut Context| {
             let may_be_point = !is_write && at.1 == ReplicaKind::Owned;
             let point = may_be_point.then(|| execute_point(cx, &self.primaries, shard, call));
             point.flatten().map_or_else(|| execute(cx, &self.primaries, at, call), Ok)
         };
-        let run = |cx: &mut Context| running.attempt(cx, (shard, call), run);
-        let executed = tentatively(cx, shard, is_tentative, run);
+        let executed = running.attempt(cx, (shard, call), run);
+        if at.1 == ReplicaKind::Owned
+            && running.written.is_empty()
+            && has_seen_proposal(cx, shard, call)
+        {
+            running.rests_on = Some(shard);
+        }
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
             cx.store.end_transaction().then(|| self.turn.close_units());
             cx.order.transaction_time = None;
@@ -360,17 +334,70 @@ impl Coordinator {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
                     running.keep(shard, call, ops);
-                } else if is_write && !is_tentative {
-                    settle_under(cx, shard, call);
-                } else if is_write
-                    && running.written.is_empty()
-                    && rests_on_tentative(cx, shard, call, &outcome)
-                {
-                    running.rests_on = Some(shard);
                 }
                 outcome
             }
             Err(error) => Outcome::Failed(error),
+        }
+    }
+
+    /// Takes back all that the running transaction has written, and has it fail.
+    #[cold]
+    pub(crate) fn abort_running(&mut self, cx: &mut Context, error: CallError) {
+        let running = self.transactions.admitted.front_mut().expect("a transaction is running");
+        if running.aborted.is_some()
+            || cx.is_mutated(Mutation::AbortKeepsWrites) && error != CallError::NoPrimary
+        {
+            return;
+        }
+        running.group.inspect(|id| self.groups.refuse_running(*id, error.clone()));
+        running.aborted = Some(error);
+        running.attempt = None;
+        running.rests_on = None;
+        cx.changes.take_said();
+        let mut firsts = BTreeMap::new();
+        for (shard, ops) in std::mem::take(&mut running.written).into_parts() {
+            firsts.entry(shard).or_insert(ops[0].dot);
+        }
+        if let (shard, ReplicaKind::Fallback) = running.at {
+            let time = cx.time();
+            if let Some(first) = firsts.get(&shard)
+                && let Ok(fallback) = cx.fallbacks.fallback(&mut cx.store, shard)
+            {
+                fallback.take_back(&mut cx.store, *first);
+                replica::rewind(&mut cx.store, time, &mut [fallback]);
+            }
+        } else if !firsts.is_empty() {
+            for (shard, first) in &firsts {
+                if let Some(replica) = cx.replicas.get_mut(*shard) {
+                    replica.take_back(&mut cx.store, *first);
+                }
+            }
+            cx.rewind(&Vec::from_iter(firsts.into_keys()));
+        }
+        if cx.store.end_transaction() {
+            self.turn.close_units();
+        }
+        cx.order.transaction_time = None;
+        cx.unfinished.clear();
+    }
+
+    /// Aborts the transactions that depend on a term which is over. They may have read between the
+    /// writes of the next primary, and their own would never be committed.
+    pub(super) fn abort_deposed(&mut self, cx: &mut Context) {
+        let is_lost = |shard| self.proposals.lost_scope(&self.primaries, shard).is_some();
+        let mut is_running_hit = false;
+        for (index, one) in self.transactions.admitted.iter_mut().enumerate() {
+            // Its writes to other shards would be of two incarnations.
+            let is_hit = one.is_run_as_primary && is_lost(one.at.0) || !one.written.is_empty();
+            if index == 0 {
+                is_running_hit = is_hit;
+            } else if is_hit {
+                one.aborted = Some(CallError::NoPrimary);
+            }
+        }
+        if is_running_hit {
+            self.abort_running(cx, CallError::NoPrimary);
         }
     }
 
@@ -389,13 +416,13 @@ impl Coordinator {
     }
 
     /// Notes the shards that a transaction has used, for its session at a peer.
-    fn note_used(&mut self, cx: &Context, requester: Requester, ended: &Admitted) {
+    fn note_used(&mut self, requester: Requester, ended: &Admitted) {
         for shard in ended.written.shards() {
-            self.forwards.note_written(cx, requester, shard);
+            self.forwards.note_written(requester, shard);
         }
         for shard in ended.used.iter().copied().filter(|_| ended.at.1 == ReplicaKind::Owned) {
             if shard != ended.at.0 && !ended.written.shards().any(|of| of == shard) {
-                self.forwards.note_read(cx, requester, shard);
+                self.forwards.note_read(requester, shard);
             }
         }
     }
@@ -411,11 +438,7 @@ impl Coordinator {
             && running.is_run_as_primary
             && running.is_one_request(cx)
             && running.written.iter().all(|(shard, ops)| is_plain(*shard) && !writes_account(ops))
-            && match running.finality {
-                Finality::Final => true,
-                Finality::Tentative => !running.is_irrevocable(cx),
-                Finality::Deposed => false,
-            }
+            && running.aborted.is_none()
     }
 
     /// Ends the running transaction for the store and for its session, and returns it.
@@ -445,7 +468,7 @@ impl Coordinator {
         let running = self.take_running(cx, command.session);
         assert_eq!(running.id, command.id, "the driver runs them all, in the order of admission");
         running.group.inspect(|id| self.groups.keep_said(cx, *id));
-        self.note_used(cx, requester, &running);
+        self.note_used(requester, &running);
         if let (shard, ReplicaKind::Fallback) = running.at {
             cx.fallbacks.transactions_count -= 1;
             self.saw_fallback(cx, command.session, shard);
@@ -463,46 +486,45 @@ impl Coordinator {
         let ended = self.end_running(cx, command);
         let ReplyTo { requester, is_sloppy, .. } = command.reply_to;
         let outcome = Outcome::Value(reply);
-        let Some((shard, promise)) = ended.promise() else {
+        let Some((shard, level)) = ended.joins_at() else {
             cx.changes.hold(Some(requester));
             return self.reply(requester, outcome, is_sloppy);
         };
         let written = self.take_written(cx, command, ended, &outcome);
-        self.turn.join(cx, shard, promise, written, Some(Queued { requester, outcome, is_sloppy }));
+        self.turn.join(cx, shard, level, written, Some(Queued { requester, outcome, is_sloppy }));
     }
 
     /// Replicates a transaction's writes by themselves.
     pub(crate) fn commit(&mut self, cx: &mut Context, command: &AtomicCommand, reply: Vec<u8>) {
         let ended = self.end_running(cx, command);
         let AtomicCommand { id, reply_to, is_killed, .. } = *command;
-        let Admitted { at: (_, kind), ref written, finality, .. } = ended;
-        if finality != Finality::Final && ended.is_irrevocable(cx) {
-            written.shards().for_each(|shard| self.settle_shard(cx, shard));
-        }
+        let Admitted { at: (_, kind), ref written, .. } = ended;
         // Another primary may have spent the same rights meanwhile.
         let is_lost =
             |shard| !self.primaries.leads(cx.now, shard) && !cx.topology.is_sole_owner(shard);
-        let is_deposed = ended.is_deposed
-            || written.iter().any(|(shard, ops)| writes_account(ops) && is_lost(*shard));
+        let is_deposed = written.iter().any(|(shard, ops)| writes_account(ops) && is_lost(*shard));
         let requester = reply_to.requester;
         cx.changes.hold(Some(requester));
         let outcome = if is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
             Outcome::Failed(CallError::Unanswered)
-        } else if finality == Finality::Deposed && written.is_empty() {
-            // It may have read between the writes of the next primary.
-            Outcome::Failed(if is_killed { CallError::Killed } else { CallError::NoPrimary })
+        } else if let Some(error) = ended.aborted.clone() {
+            // One that was killed must not run again at the next primary.
+            Outcome::Failed(if is_killed && error == CallError::NoPrimary {
+                CallError::Killed
+            } else {
+                error
+            })
         } else {
             Outcome::Value(reply)
         };
+        // The transaction may have run past the caller's deadline.
+        let reply_to = ReplyTo { deadline: reply_to.deadline.max(cx.deadline()), ..reply_to };
         if let Some(shard) = ended.rests_on.filter(|_| written.is_empty()) {
-            let reply = Queued { requester, outcome, is_sloppy: reply_to.is_sloppy };
-            return self.reply_when_settled(shard, cx.deadline(), reply);
+            return self.await_tail(cx, reply_to, shard, outcome);
         }
         if written.is_empty() {
             return self.reply(requester, outcome, reply_to.is_sloppy);
         }
-        // The transaction may have run past the caller's deadline.
-        let reply_to = ReplyTo { deadline: reply_to.deadline.max(cx.deadline()), ..reply_to };
         let level = ended.level();
         let is_one_request = ended.is_one_request(cx);
         let written = self.take_written(cx, command, ended, &outcome);
@@ -527,7 +549,13 @@ impl Coordinator {
     ) -> Written {
         if !ended.written.is_empty() {
             let shards = ended.written.shards();
-            self.issue_receipt(cx, command.reply_to, (ended.at.0, shards), ended.level(), outcome);
+            self.forwarder().issue_receipt(
+                cx,
+                command.reply_to,
+                (ended.at.0, shards),
+                ended.level(),
+                outcome,
+            );
         }
         ended.written.into_parts()
     }

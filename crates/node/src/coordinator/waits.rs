@@ -92,7 +92,7 @@ impl Waits {
         self.open.retain(|_, wait| wait.session != session);
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.open.values().map(|wait| wait.due).min()
     }
 

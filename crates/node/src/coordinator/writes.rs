@@ -3,26 +3,24 @@
 //! Invariants: a write whose level cannot be met by the reachable nodes is refused before anything
 //! is minted; an operation that was minted is on its way to every owner, or hinted for it.
 
-use api::{Call, CallError, Level, Operation, Outcome, PARAMETERS_KEY};
+use api::{Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
-use cells::{Family, Keyspace, OwnedOp};
+use cells::{Family, KeyAddress, OwnedOp};
 use smallvec::{SmallVec, smallvec};
-use storage::{ReadId, StoreError};
+use storage::ReadId;
 use wire::{After, Batch, Message, Ops, Parts, ShardId, ShardOps};
 
 use super::Coordinator;
-use super::call::{PendingCall, Phase};
 use super::disk_reads::attempt;
-use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
-use super::replies::Queued;
-use super::sessions::Touch;
-use super::tentative::{rests_on_tentative, settle_under, tentatively};
-use super::turn::Promise;
+use crate::calls::Queued;
+use crate::calls::admission::{admit_call, need_of};
+use crate::calls::call::{PendingCall, Phase, Touch};
+use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::homes::Place;
-use crate::cluster::levels::{AckPolicy, FallbackNode, Requirement, meet_level};
+use crate::cluster::levels::{Requirement, RunAs};
 use crate::context::Context;
-use crate::effect::{Effect, Write};
+use crate::effect::{Effect, Need, Write};
 use crate::event::{ReplyTo, Requester};
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
@@ -31,6 +29,7 @@ use crate::ledger::tracking::{track, track_unreplicated};
 use crate::mutation::Mutation;
 use crate::mutation::calls::{answered_level, promised_level};
 use crate::primaries::{Primaries, has_one_primary};
+use crate::proposals::may_leave_unlogged;
 
 /// The operations of one unit, by shard in ascending order. No shard is without one.
 pub(super) type Written = SmallVec<[(u16, Vec<OwnedOp>); 1]>;
@@ -52,7 +51,7 @@ impl Coordinator {
                 self.fail(reply_to.requester, CallError::Storage(text));
                 return Ok(true);
             }
-            self.join_group(cx, (keyspace, shard), reply_to, call);
+            self.leader().join_group(cx, (keyspace, shard), reply_to, call);
             return Ok(false);
         }
         if let Err(error) = admit_call(cx, shard, call) {
@@ -71,56 +70,79 @@ impl Coordinator {
         }
         let withheld = self.rights.withheld(cx, shard, call);
         let call = withheld.as_ref().unwrap_or(call);
-        let is_write = call.operation.is_write();
-        let is_tentative =
-            is_write && self.is_tentative(cx, shard, call.write, reply_to.ack_policy);
-        let run = |cx: &mut Context| execute_call(cx, &self.primaries, (shard, call), ahead_size);
-        let done = tentatively(cx, shard, is_tentative, run)?;
+        let done = execute_call(cx, &self.primaries, (shard, call), ahead_size)?;
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
-        if self.rights.hold(cx, reply_to, shard, call, &done.0) {
+        if self.rights.hold(cx, &mut self.calls, reply_to, (shard, call), &done.0) {
             return Ok(false);
-        }
-        let is_resting = is_write && !is_changed && rests_on_tentative(cx, shard, call, &done.0);
-        if is_resting && !is_tentative {
-            settle_under(cx, shard, call);
         }
         let level = answered_level(cx, call);
         if is_changed {
-            self.issue_receipt(cx, reply_to, (shard, [shard].into_iter()), level, &done.0);
+            self.forwarder().issue_receipt(
+                cx,
+                reply_to,
+                (shard, [shard].into_iter()),
+                level,
+                &done.0,
+            );
         }
-        if is_changed || is_resting && is_tentative {
-            self.await_level(cx, reply_to, shard, Promise { level, is_tentative }, done);
+        if is_changed || has_seen_proposal(cx, shard, call) {
+            self.await_level(cx, reply_to, shard, level, done);
         } else {
             self.replicate(cx, reply_to, shard, level, done);
         }
         Ok(true)
     }
 
-    /// Answers a write once enough owners have it, or what has kept it from changing anything.
+    /// Answers a write once enough owners have it, and any other call once the proposals that
+    /// it may have seen are committed.
     fn await_level(
         &mut self,
         cx: &mut Context,
         reply_to: ReplyTo,
         shard: u16,
-        promise: Promise,
+        level: Level,
         (outcome, ops): Executed,
     ) {
-        let ReplyTo { requester, is_sloppy, deadline, ack_policy } = reply_to;
-        let reply = Queued { requester, outcome, is_sloppy };
-        if self.turn.is_joining && ack_policy == AckPolicy::WithPrimary {
-            let written = if ops.is_empty() { Written::new() } else { smallvec![(shard, ops)] };
-            self.turn.join(cx, shard, promise, written, Some(reply));
+        let ReplyTo { requester, is_sloppy, run_as, .. } = reply_to;
+        if self.turn.is_joining && run_as == RunAs::Primary && !ops.is_empty() {
+            let reply = Queued { requester, outcome, is_sloppy };
+            self.turn.join(cx, shard, Some(level), [(shard, ops)], Some(reply));
             return;
         }
         self.seal(cx);
         if ops.is_empty() {
             cx.changes.hold(Some(requester));
-            self.reply_when_settled(shard, deadline, reply);
+            self.await_tail(cx, reply_to, shard, outcome);
         } else {
-            self.replicate(cx, reply_to, shard, promise.level, (reply.outcome, ops));
+            self.replicate(cx, reply_to, shard, level, (outcome, ops));
         }
+    }
+
+    /// Answers a call that has changed nothing once the proposals before it are committed.
+    pub(super) fn await_tail(
+        &mut self,
+        cx: &mut Context,
+        reply_to: ReplyTo,
+        shard: u16,
+        outcome: Outcome,
+    ) {
+        let mut requirement = Requirement::across(Level::One, &[]);
+        requirement.answered(cx.config.me);
+        let size = outcome.size();
+        let mut waiting =
+            PendingCall::new(reply_to, shard, requirement, Phase::Replicating(outcome));
+        waiting.is_undecided = true;
+        waiting.size = size;
+        let call = cx.new_request();
+        self.calls.insert(call, waiting);
+        cx.emit(Effect::TailSeen { shard, call });
+    }
+
+    /// Whether a primary's write at a level would find the followers that it needs.
+    pub(super) fn may_propose(&self, cx: &Context, shard: u16, level: Level) -> bool {
+        need_of(cx, shard, level) == Need::Nothing || self.proposals.may_propose(cx, shard)
     }
 
     /// Sends a call's operations to the other owners; replies once enough of them have
@@ -156,7 +178,7 @@ impl Coordinator {
         let is_strict = written.iter().any(|(_, ops)| writes_account(ops))
             && !cx.is_mutated(Mutation::BoundedWithoutPrimary);
         if is_strict {
-            reply_to.ack_policy = AckPolicy::WithPrimary;
+            reply_to.run_as = RunAs::Primary;
         }
         let may_fall_back =
             others.is_empty() && !is_strict && !matches!(requester, Requester::Group(_));
@@ -200,6 +222,9 @@ impl Coordinator {
             ReplicaKind::Owned => cx.take_causes(waiting.shard, last),
             ReplicaKind::Fallback => After::new(),
         };
+        let replica = cx.replicas.get(waiting.shard).filter(|_| kind == ReplicaKind::Owned);
+        waiting.is_undecided = replica.is_some_and(|replica| replica.is_proposed(last));
+        waiting.has_written = true;
         let mut parts = Parts::with_capacity(written.len());
         for (shard, ops) in written {
             if kind == ReplicaKind::Owned {
@@ -210,10 +235,17 @@ impl Coordinator {
             let batch = Batch { shard: ShardId(shard), request };
             parts.push(ShardOps::new(batch, std::mem::take(&mut after), ops.into()));
         }
-        let ReplyTo { requester, deadline, .. } = waiting.reply_to;
-        self.tentative.list(cx, requester, &parts, waiting.size);
-        let fallback_nodes = waiting.fallback_nodes.clone();
-        cx.emit(Effect::Replicate(Write { parts, kind, fallback_nodes, deadline }));
+        let is_ordered =
+            waiting.reply_to.run_as == RunAs::Primary && waiting.fallback_nodes.is_empty();
+        let level = waiting.requirement.level();
+        cx.emit(Effect::Replicate(Write {
+            parts,
+            kind,
+            fallback_nodes: waiting.fallback_nodes.clone(),
+            deadline: Some(waiting.reply_to.deadline),
+            need: if is_ordered { need_of(cx, waiting.shard, level) } else { Need::Nothing },
+            size: waiting.size,
+        }));
         self.wait(cx, request, waiting);
     }
 
@@ -236,6 +268,7 @@ impl Coordinator {
                 unit.origin.is_some() || unit.parts.iter().all(|one| is_own(one.shard, &one.ops))
             }
             Message::Piece { part, .. } => is_own(part.shard, &part.ops),
+            Message::Proposal { step, .. } => may_leave_unlogged(step),
             Message::Receipts(_) => true,
             _ => false,
         }
@@ -260,6 +293,23 @@ fn execute_call(
     })
 }
 
+/// Whether the answer to a call may show a write that is not committed.
+#[inline]
+pub(super) fn has_seen_proposal(cx: &Context, shard: u16, call: &Call) -> bool {
+    let key = match call.operation {
+        // The empty key stands for any.
+        Operation::Batch(_) | Operation::OnShard { .. } => &[][..],
+        _ => &call.key,
+    };
+    shows_proposal(cx, shard, KeyAddress { keyspace: call.keyspace, key })
+}
+
+#[inline]
+pub(super) fn shows_proposal(cx: &Context, shard: u16, key: KeyAddress<'_>) -> bool {
+    cx.replicas.get(shard).is_some_and(|replica| replica.may_show_proposal(key))
+        && !cx.is_mutated(Mutation::UnchangedAnsweredAtOnce)
+}
+
 /// Whether one request may write to several shards: they have the same owners, order and primary.
 pub(super) fn are_shards_united(cx: &Context) -> bool {
     cx.topology.is_one_scope() && has_one_primary(cx)
@@ -268,46 +318,4 @@ pub(super) fn are_shards_united(cx: &Context) -> bool {
 /// Whether operations change an account of a bounded counter.
 pub(super) fn writes_account(ops: &[OwnedOp]) -> bool {
     ops.iter().any(|op| op.cell.column.first() == Some(&(Family::Account as u8)))
-}
-
-/// Refuses a write whose level cannot be met, or for which there is no room. A transaction is
-/// admitted as one call.
-pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
-    if !call.operation.is_write() {
-        return Ok(());
-    }
-    let refusal = refusal(cx, shard, call.write, &fallback_nodes(cx, shard));
-    refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
-}
-
-/// Returns an error if the store has no room for a call. Repair and removals have a reserve,
-/// and so has `CONFIG SET`: an operator needs it to get out of the shortage.
-pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
-    let is_parameters = call.keyspace == Keyspace::OWN && call.key == PARAMETERS_KEY.as_bytes();
-    if !call.operation.needs_room() || is_parameters {
-        let fits = !call.operation.is_write() || cx.store.has_room_for_removals();
-        return (!fits).then(|| CallError::Full { what: "disk".into() });
-    }
-    match cx.store.admit() {
-        Ok(()) => cx.lacks_memory_for(call).then_some(CallError::AboveMemoryLimit),
-        Err(StoreError::Full { what }) => Some(CallError::Full { what: what.into() }),
-        Err(error) => Some(CallError::Storage(error.to_string())),
-    }
-}
-
-/// Returns an error if too few nodes are reachable for a write's level.
-pub(super) fn refusal(
-    cx: &Context,
-    shard: u16,
-    level: Level,
-    fallback_nodes: &[FallbackNode],
-) -> Option<CallError> {
-    let sets = cx.write_sets(shard);
-    let participates = |node| {
-        cx.may_count_for(node, shard, level)
-            || cx.is_mutated(Mutation::HintCountsAsOwner)
-            || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
-    };
-    let is_met = meet_level(level, sets, participates);
-    (!is_met).then(|| Requirement::across(level, sets).missed(participates))
 }

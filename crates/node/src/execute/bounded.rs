@@ -125,9 +125,7 @@ pub(super) fn run(
             Ok(Outcome::Nothing)
         }
         BoundedOperation::Give { generation, to, amount, .. } => {
-            let rights = counter.rights(own);
             let gift = counter.give(cells, *generation, (own, to), *amount, draft)?;
-            flaw.after_gift(rights - counter.rights(own), draft);
             Ok(gift.map_or(Outcome::Nothing, |gift| count(flaw.told(gift))))
         }
         BoundedOperation::Receive { generation, from, total, .. } => {

@@ -26,7 +26,7 @@ pub(crate) struct Minted {
     /// The number of operations.
     pub(crate) count: u64,
     pub(crate) at: Micros,
-    /// They were found in the replica, after a restart or a withdrawal. Most of those have
+    /// They were found in the replica, after a restart or a rewind. Most of those have
     /// converged long ago, so they are awaited, but neither counted nor timed again.
     pub(crate) is_resumed: bool,
 }

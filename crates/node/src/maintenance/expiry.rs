@@ -251,8 +251,7 @@ fn reap_cell(
     ops: &mut Vec<OwnedOp>,
 ) {
     let time = cx.time();
-    // A write would settle the key's tentative ones.
-    let Some(replica) = cx.replicas.get_mut(shard).filter(|it| !it.has_tentative(key)) else {
+    let Some(replica) = cx.replicas.get_mut(shard) else {
         return;
     };
     let mut draft = Draft::new(replica.next_dot());

@@ -174,9 +174,7 @@ pub(super) fn mint_unawaited(
     draft: Draft,
 ) -> usize {
     let time = cx.time();
-    // A write would settle the key's tentative ones.
-    let is_due = |replica: &&mut replica::Replica| !draft.is_empty() && !replica.has_tentative(key);
-    let Some(replica) = cx.replicas.get_mut(shard).filter(is_due) else {
+    let Some(replica) = cx.replicas.get_mut(shard).filter(|_| !draft.is_empty()) else {
         return 0;
     };
     // On failure, a later scan retries.
@@ -196,5 +194,6 @@ pub(super) fn broadcast(cx: &mut Context, shard: u16, ops: Vec<OwnedOp>) {
     let Some(last) = ops.last() else { return };
     let after = cx.take_causes(shard, last.dot);
     let batch = wire::Batch { shard: ShardId(shard), request };
-    cx.emit(Effect::Broadcast(wire::ShardOps::new(batch, after, ops.into())));
+    let part = wire::ShardOps::new(batch, after, ops.into());
+    cx.emit(Effect::Replicate(crate::effect::Write::background([part].into())));
 }

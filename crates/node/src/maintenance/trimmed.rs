@@ -47,12 +47,6 @@ impl TrimmedStreams {
             return;
         }
         let Some(replica) = cx.replicas.get(shard) else { return };
-        // Nothing is minted on top of a tentative write, and the trim itself is one at first.
-        if replica.has_tentative(key) {
-            self.insert((keyspace, key.key.to_vec()));
-            self.due = cx.now.plus(PAUSE_MS);
-            return;
-        }
         let mut draft = Draft::new(replica.next_dot());
         // Unreadable rows are left to verification.
         let Ok(mut reader) = replica.reader(&mut cx.store, key, time) else { return };

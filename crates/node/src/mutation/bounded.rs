@@ -3,7 +3,6 @@
 use api::Outcome;
 use api::bounded::GenerationId;
 use causality::{Actor, Dot};
-use cells::types::Draft;
 use cells::types::bounded::{Account, Bounded, Gift};
 use cells::{Cell, ReadCells, TypeError};
 
@@ -62,13 +61,6 @@ impl Flaw {
         }
         let accounts = counter.generations.iter().flat_map(|one| one.accounts.values());
         Outcome::Integer(accounts.map(|one| one.added.wrapping_sub(one.taken).cast_signed()).sum())
-    }
-
-    /// Alters the write of a gift of `amount`.
-    pub(crate) fn after_gift(self, amount: u64, draft: &mut Draft) {
-        if amount == 0 && self.is(Mutation::EmptyGiftNotWritten) {
-            *draft = Draft::new(draft.next_dot());
-        }
     }
 
     /// Returns the total that a giver answers.

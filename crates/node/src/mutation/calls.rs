@@ -152,7 +152,6 @@ pub(crate) fn mutate_replica(cx: &mut Context, shard: u16) {
         Some(Mutation::SnapshotSyncUnsaved) => replica::Mutation::InstalledUnsaved,
         Some(Mutation::SnapshotNotReplayed) => replica::Mutation::NoReplay,
         Some(Mutation::SnapshotNotJoined) => replica::Mutation::ReplacesAlways,
-        Some(Mutation::OldRowsNotRestored) => replica::Mutation::OldRowsNotRestored,
         _ => return,
     };
     cx.replicas.get_mut(shard).into_iter().for_each(|replica| replica.mutate(Some(mutation)));

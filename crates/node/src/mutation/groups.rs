@@ -68,12 +68,8 @@ impl Mutation {
     ];
 
     /// The wrong rules of bounded counters that the simulator catches.
-    pub const OF_BOUNDED: [Self; 4] = [
-        Self::BoundedWithoutPrimary,
-        Self::AccountSiblingsIgnored,
-        Self::ReceiveAdds,
-        Self::GenerationReused,
-    ];
+    pub const OF_BOUNDED: [Self; 3] =
+        [Self::BoundedWithoutPrimary, Self::ReceiveAdds, Self::GenerationReused];
 
     /// The wrong rules of homes that the simulator catches.
     pub const OF_HOMES: [Self; 3] =

@@ -61,12 +61,6 @@ impl Node<dyn Store> {
         self.cx.has_unfinished_writes()
     }
 
-    /// Whether it still expects that writes which it has withdrawn may come back.
-    #[must_use]
-    pub fn keeps_withdrawn(&self) -> bool {
-        !self.cx.withdrawn.is_empty()
-    }
-
     /// Says that the cluster is new. It is founded once all founders have met, unless this process
     /// ends before. The driver must wake the node.
     pub fn found(&mut self, now: Instant) {

@@ -1,6 +1,6 @@
 //! Answers archivers: where the log stands, the log itself, and pinned checkpoints.
 //!
-//! Invariant: an archiver gets no operation that this node can still withdraw, or that a crash
+//! Invariant: an archiver gets no operation that is not committed, or that a crash
 //! would take back.
 
 use std::collections::BTreeMap;
@@ -13,11 +13,10 @@ use storage::{LogHistory, LogMark, Pin, Pinned, ScanControl, Store};
 use wire::archive::{Cluster, Head, Logged, Request, Response, ShardHead};
 
 use super::Node;
+use crate::calls::admission::shard_of_call;
 use crate::context::Context;
-use crate::coordinator::routing::shard_of_call;
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
-use crate::mutation::Mutation;
 
 /// A pin that is not used for this long ends.
 const IDLE_MS_MAX: u64 = 60_000;
@@ -99,10 +98,21 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Whether this node can still withdraw a write.
+    /// Whether a write is applied here, and not committed.
     #[must_use]
-    pub fn is_tentative(&self, shard: u16, dot: Dot) -> bool {
-        self.cx.replicas.get(shard).is_some_and(|replica| replica.is_tentative(dot))
+    pub fn is_proposed(&self, shard: u16, dot: Dot) -> bool {
+        self.cx.replicas.get(shard).is_some_and(|replica| replica.is_proposed(dot))
+    }
+
+    /// The writes that this primary has proposed and that wait for a majority, with their terms.
+    pub fn ordered_proposals(&self) -> impl Iterator<Item = (u64, &wire::Parts)> {
+        self.coordinator.proposals.ordered()
+    }
+
+    /// Whether any write is logged here as a proposal, and undecided.
+    #[must_use]
+    pub fn has_undecided(&self) -> bool {
+        self.cx.replicas.values().any(Replica::has_undecided)
     }
 
     /// Runs a read on the replica here, whatever its level: for restored data that no cluster has.
@@ -124,15 +134,20 @@ impl Node<dyn Store> {
         let (cx, is_unordered) = (&self.cx, self.is_unordered());
         let serving = || cx.replicas.iter().filter(|(shard, _)| cx.serves(*shard));
         let shard_head = |(shard, replica): (u16, &Replica)| {
-            let is_whole = !cx.unfinished.contains_key(&shard);
+            let is_whole = !cx.unfinished.contains_key(&shard) && !replica.is_ahead();
             let mut clock = cx.finished_clock(shard, replica);
             replica.sealed().iter().for_each(|(actor, _)| _ = clock.remove(actor));
             let is_primary = self.has_lease(shard);
             (shard, ShardHead { clock, is_primary, sum: replica.sum().filter(|_| is_whole) })
         };
         let sealed = serving().map(|(shard, replica)| (shard, replica.sealed().clone())).collect();
-        let mark = LogMark { position, time: cx.time().0, is_unordered };
+        // The archiver takes a head for all writes up to its time, and the tail is not among them.
+        let time =
+            self.coordinator.proposals.oldest_proposed().map_or(cx.time(), |it| it.min(cx.time()));
+        let mark = LogMark { position, time: time.0, is_unordered };
         let mut head = self.head_at(mark, serving().map(shard_head).collect(), sealed);
+        let undecided = cx.replicas.values().filter_map(|it| it.first_undecided_at(&cx.store));
+        head.bookmark = undecided.fold(position, u64::min);
         head.sealed.take_if(|_| head.sealed_hash == known_hash);
         Response::Head(Box::new(head))
     }
@@ -148,10 +163,6 @@ impl Node<dyn Store> {
                 Pinned::State(_) | Pinned::Gone => None,
             };
             let state = state.ok_or(Response::Outdated)?;
-            // Opening would settle them, and a deposed primary could no longer withdraw them.
-            if cx.replicas[shard].has_tentative_among(state.applied()) {
-                return Err(Response::Later);
-            }
             let is_primary = self.coordinator.primaries.leads(cx.now, shard);
             let clock = state.applied().clone();
             shards.insert(shard, ShardHead { clock, is_primary, sum: state.sum() });
@@ -181,6 +192,7 @@ impl Node<dyn Store> {
         Head {
             actor: cx.config.actor(),
             position: mark.position,
+            bookmark: mark.position,
             time: Millis(mark.time),
             calendar_ahead_ms: self.calendar_ahead_ms(),
             is_unordered: mark.is_unordered,
@@ -198,10 +210,9 @@ impl Node<dyn Store> {
     }
 }
 
-/// Reads a page of the log, up to the first tentative operation.
+/// Reads a page of the log.
 fn read_log(cx: &mut Context, span: std::ops::Range<u64>, shards: &[u16]) -> Response {
-    let waits = !cx.is_mutated(Mutation::TentativeArchived);
-    let (size, replicas) = (cx.config.coordination.page_size * LOG_PAGE_FACTOR, &cx.replicas);
+    let size = cx.config.coordination.page_size * LOG_PAGE_FACTOR;
     let mut records = Vec::new();
     let mut add = |logged: storage::Logged<'_>| {
         match logged {
@@ -212,9 +223,6 @@ fn read_log(cx: &mut Context, span: std::ops::Range<u64>, shards: &[u16]) -> Res
                 if shards.binary_search(&shard).is_ok() =>
             {
                 let dot = Dot::new(Actor::from_bits(id.actor), id.counter);
-                if waits && replicas.get(shard).is_some_and(|replica| replica.is_tentative(dot)) {
-                    return ScanControl::Stop;
-                }
                 Logged::Entry { shard, dot, record }.put(&mut records);
             }
             storage::Logged::Entry { .. } => {}

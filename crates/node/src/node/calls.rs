@@ -31,12 +31,19 @@ impl Node<dyn Store> {
                 node.coordinator.commit_in_turn(&mut node.cx, &command, reply);
                 return node.run_effects();
             }
+            let was_suspended = node.coordinator.is_in_transaction();
             node.seal();
             node.replication.begin_unit();
+            node.coordinator.proposals.begin_transaction();
             node.coordinator.commit(&mut node.cx, &command, reply);
             node.run_effects();
             node.replication.end_unit(&mut node.cx);
-            node.coordinator.withdraw_if_due(&mut node.cx);
+            node.coordinator.proposals.end_transaction(&mut node.cx);
+            node.coordinator.proposals.tick(
+                &mut node.cx,
+                &mut node.coordinator.primaries,
+                was_suspended,
+            );
             node.run_effects();
             node.run_deferred();
         });
@@ -58,7 +65,7 @@ impl Node<dyn Store> {
 
     /// Adds the receipts of forwarded writes to the messages of a turn, once, before they leave.
     pub fn send_receipts(&mut self, out: &mut Outbox) {
-        self.coordinator.receipts.send(out);
+        self.coordinator.forwards.receipts.send(out);
     }
 
     /// Runs one call of the current transaction on the local replica.
@@ -86,6 +93,18 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn has_transaction_missed(&self) -> bool {
         self.coordinator.transactions.has_missed()
+    }
+
+    /// Whether the current transaction has been aborted. Its calls fail from then on, and its reply
+    /// is replaced by the reason.
+    #[must_use]
+    pub fn is_transaction_aborted(&self) -> bool {
+        self.coordinator.transactions.is_aborted()
+    }
+
+    /// Takes back all that the current transaction has written, and has it fail with an error.
+    pub fn abort_transaction(&mut self, error: api::CallError, out: &mut Outbox) {
+        self.with_outbox(out, |node| node.coordinator.abort_running(&mut node.cx, error));
     }
 
     /// Notes that the current transaction is about to have an effect besides its calls, and so
@@ -121,7 +140,11 @@ impl Node<dyn Store> {
             self.enforce_limit(bytes_max);
         }
         self.coordinator.turn.is_open = false;
-        self.with_outbox(out, Self::seal);
+        self.with_outbox(out, |node| {
+            node.seal();
+            node.coordinator.proposals.on_flushed(&mut node.cx, &mut node.coordinator.primaries);
+            node.run_effects();
+        });
     }
 
     /// Returns a key's shard, which a command needs for its prefetch and again to run in place.
@@ -142,6 +165,26 @@ impl Node<dyn Store> {
     ) -> Option<(PointResult<'static>, Option<UnitId>)> {
         self.cx.now = now;
         self.coordinator.write_point(&mut self.cx, shard, call)
+    }
+
+    /// Returns the unit that the reply to a point read of a key must wait for. The driver asks
+    /// before each such read.
+    #[inline]
+    pub fn unit_awaited_by(&mut self, shard: u16, key: KeyAddress<'_>) -> Option<UnitId> {
+        self.coordinator.unit_awaited_by(&mut self.cx, shard, key)
+    }
+
+    /// The same for several keys, where all shards have one primary.
+    pub fn unit_awaited_by_any(
+        &mut self,
+        keyspace: cells::Keyspace,
+        keys: &[&[u8]],
+    ) -> Option<UnitId> {
+        if !self.coordinator.proposals.has_tail() && self.coordinator.turn.is_sealed() {
+            return None;
+        }
+        keys.iter()
+            .find_map(|key| self.unit_awaited_by(self.shard_of(key), KeyAddress { keyspace, key }))
     }
 
     /// Runs a point read in place, and shows `see` the value; `None` when it must be a call.
@@ -302,23 +345,5 @@ impl Node<dyn Store> {
     #[must_use]
     pub const fn elements_count(&self) -> u64 {
         self.cx.counts.elements + 9 * self.cx.counts.written
-    }
-
-    /// Whether waiting calls can go on now. A driver with a coarse timer wakes the node at once.
-    #[must_use]
-    pub fn has_ready_calls(&self) -> bool {
-        self.evictor.is_behind
-            || self.coordinator.pipelines.next_deadline().is_some()
-            || self
-                .coordinator
-                .forwards
-                .next_deadline(&self.cx)
-                .is_some_and(|due| due <= self.cx.now)
-            || self
-                .coordinator
-                .groups
-                .next_deadline()
-                .is_some_and(|due| due <= self.cx.now && !self.coordinator.is_in_transaction())
-            || self.coordinator.rights.next_deadline().is_some_and(|due| due <= self.cx.now)
     }
 }

@@ -105,6 +105,7 @@ pub(super) fn leaves_replicas_alone(message: &Message) -> bool {
         | Message::Receipts(_)
         | Message::Inquiry(_)
         | Message::Heartbeat(_)
+        | Message::Held(_)
         | Message::Busy
         | Message::Primaries(_) => true,
         Message::Gossip(bytes) => matches!(
@@ -122,6 +123,7 @@ const fn brings_operations(message: &Message) -> bool {
     matches!(
         message,
         Message::Unit(_)
+            | Message::Proposal { .. }
             | Message::Piece { .. }
             | Message::LogResponse { .. }
             | Message::Hints { .. }

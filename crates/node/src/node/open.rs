@@ -41,7 +41,6 @@ use crate::rewrites::Rewrites;
 use crate::startup::Startup;
 use crate::time::Clocks;
 use crate::time::cluster_clock::ClusterClock;
-use crate::withdrawn::Withdrawn;
 
 impl<S: Store + 'static> Node<S> {
     /// Opens a node over its store, and replays the log since the store's last checkpoint.
@@ -50,9 +49,7 @@ impl<S: Store + 'static> Node<S> {
     /// [`OpenError`] names the setting or shard at fault.
     pub fn open(configured: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
-        let saved = SavedMembership::read(&mut store).map_err(OpenError::Config)?;
-        let membership = Membership::new(now, started, &configured, saved.as_ref())
-            .map_err(OpenError::Config)?;
+        let (saved, membership) = read_membership(&mut store, &configured, &clocks)?;
         let view = &membership.roster.view;
         let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
@@ -104,7 +101,8 @@ impl<S: Store + 'static> Node<S> {
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),
-            withdrawn: Withdrawn::default(),
+            undecided_since: BTreeMap::new(),
+            cramped_followers: BTreeSet::new(),
             changes: Changes::default(),
             counts: Counts::default(),
             mutation: None,
@@ -126,6 +124,11 @@ impl<S: Store + 'static> Node<S> {
         cx.store.is_unordered().then(|| cx.note_unordered());
         track_after_restart(cx);
         cx.renew_causes();
+        let is_own_held = |replica: &Replica| replica.is_held(replica.next_dot());
+        if cx.replicas.values().any(is_own_held) {
+            // The driver has not begun a new incarnation, and its next dots are taken.
+            crate::cluster::incarnations::advance_incarnation(cx);
+        }
         self.anti_entropy.verification.scrub_quarantined(cx);
         self.coordinator.primaries.on_view_changed(cx);
     }
@@ -279,4 +282,15 @@ const fn first_request(started: Millis) -> u64 {
 
 fn unlinked_peers(membership: &Membership, config: &Config) -> BTreeMap<NodeId, Peer> {
     membership.others(config.me).into_iter().map(|id| (id, Peer::default())).collect()
+}
+
+/// Returns what the store has saved of the members, and the membership that begins with it.
+fn read_membership(
+    store: &mut dyn Store,
+    config: &Config,
+    clocks: &Clocks,
+) -> Result<(Option<SavedMembership>, Membership), OpenError> {
+    let saved = SavedMembership::read(store).map_err(OpenError::Config)?;
+    let membership = Membership::new(clocks.now, clocks.started(), config, saved.as_ref());
+    Ok((saved, membership.map_err(OpenError::Config)?))
 }

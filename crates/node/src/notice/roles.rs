@@ -29,8 +29,8 @@ pub enum RoleChange {
     Unconfirmed,
     /// It has stepped down because this node has a later term.
     Replaced(NodeId),
-    /// It has stepped down because it has withdrawn writes, after the loss of another shard.
-    Withdrew,
+    /// It has stepped down because it cannot commit writes.
+    Stuck,
 }
 
 impl fmt::Display for RoleNotice {
@@ -38,7 +38,7 @@ impl fmt::Display for RoleNotice {
         use RoleChange as R;
         let role = match self.change {
             R::Elected | R::TookOver(_) | R::ReplacedGone(_) | R::ReplacedSilent(_) => "elected",
-            R::Unconfirmed | R::Replaced(_) | R::Withdrew => "no longer",
+            R::Unconfirmed | R::Replaced(_) | R::Stuck => "no longer",
         };
         write!(
             f,
@@ -53,7 +53,7 @@ impl fmt::Display for RoleNotice {
             R::ReplacedSilent(NodeId(former)) => write!(f, ": node {former} has fallen silent"),
             R::Unconfirmed => f.write_str(": no majority has answered its heartbeats"),
             R::Replaced(NodeId(successor)) => write!(f, ": node {successor} has a later term"),
-            R::Withdrew => f.write_str(": writes to them were withdrawn"),
+            R::Stuck => f.write_str(": no majority commits their writes"),
         }
     }
 }

@@ -1,45 +1,29 @@
 //! Claims: a primary's heartbeats, which list its shards, to every node of its datacenter.
 //!
 //! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls.
-//! Owners that may lag also get the primary's clocks: until they report that they cover them, they
-//! do not count for its writes.
 
-use causality::{Dot, Instant, NodeId};
-use cells::OwnedOp;
+use std::ops::Range;
+
+use causality::{Instant, NodeId};
 use smallvec::SmallVec;
 use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
-use super::route::DOUBT_MS;
 use super::{
-    GONE_MS, Primaries, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, is_sole, near,
-    near_peers, send_message,
+    Primaries, Role, ShardPrimary, Vacancy, is_majority, is_sole, near, near_peers, send_message,
 };
-use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
-
-/// For how long a primary runs calls after a claim that a majority has confirmed: less than the
-/// election timeout, by more than clocks can drift.
-const LEASE_MS: u64 = 600;
-
-/// How often a primary claims its shards, and how soon when an owner may lack something.
-const CLAIM_MS: u64 = 200;
-const CLAIM_SOON_MS: u64 = 10;
+use crate::timing::{CLAIM_MS, DOUBT_MS, LEASE_MS};
 
 /// How many recent claims are remembered, so that late confirmations still count.
 const CLAIMS_MAX: usize = 16;
 
-/// With up to this many owners, an operation's minter and the primary together are a majority.
-const MINTER_AND_PRIMARY_OF: usize = 3;
-
 /// The confirmation of a sole owner, which needs none.
 const UNBOUNDED: Instant = Instant(u64::MAX);
-
-const _: () = assert!(LEASE_MS < GONE_MS && GONE_MS < SILENCE_MS);
 
 /// The terms that are claimed, each with its shards.
 pub(super) type Terms = Vec<(u64, ShardSet)>;
@@ -68,14 +52,13 @@ impl Primaries {
         if self.claims.len() > CLAIMS_MAX {
             self.claims.pop_front();
         }
-        let clocks = self.clocks_to_cover(cx);
+        let probed = self.judge_followers(cx);
         let behind = self.lag.behind.iter().copied().collect();
-        let claim = PrimaryMessage::Claimed { number, terms: terms.clone(), behind };
+        let claim = PrimaryMessage::Claimed { number, terms, behind };
         near_peers(cx).into_iter().for_each(|peer| send_message(cx, peer, &claim));
-        for (peer, clocks) in clocks {
-            let terms = terms.clone();
-            send_message(cx, peer, &PrimaryMessage::Clocks { number, terms, clocks });
-        }
+        probed
+            .into_iter()
+            .for_each(|peer| send_message(cx, peer, &PrimaryMessage::Probe { number }));
     }
 
     /// Follows a node that claims to be primary, unless a later term is known.
@@ -109,12 +92,21 @@ impl Primaries {
         }
         let unserved = self.unserved.get(&cx.config.me).cloned().unwrap_or_default();
         let is_full = cx.is_above_limit();
+        let is_cramped = cx.store.admit().is_err();
         if self.knows_own_votes(cx) {
-            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved, is_full });
+            send_message(
+                cx,
+                from,
+                &PrimaryMessage::Confirmed { number, lost, unserved, is_full, is_cramped },
+            );
         } else if !lost.is_empty() {
             // A node that has just started reports later terms, but renews no lease.
             let number = RequestId(0);
-            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved, is_full });
+            send_message(
+                cx,
+                from,
+                &PrimaryMessage::Confirmed { number, lost, unserved, is_full, is_cramped },
+            );
         }
     }
 
@@ -195,12 +187,37 @@ impl Primaries {
         if was_primary {
             self.counts.lost += 1;
             why.report(cx);
-            self.in_sync.retain(|(_, of)| *of != shard);
-            self.early.retain(|(_, of, _)| *of != shard);
             self.update_lease(cx, shard);
             self.update_tenure_end(cx);
             cx.emit(Effect::Deposed { shard });
         }
+    }
+
+    /// Steps down in some shards, because their writes cannot be committed.
+    pub(crate) fn step_down(&mut self, cx: &mut Context, shards: Range<u16>) {
+        for shard in shards {
+            if self.won_term(shard..shard + 1).is_some() {
+                self.leave(cx, shard, RoleChange::Stuck);
+            }
+        }
+        self.schedule_now();
+    }
+
+    /// Steps down because an owner has promised a later term, and stands above that next time.
+    pub(crate) fn outbid(&mut self, cx: &mut Context, shards: Range<u16>, count: u64) {
+        self.highest = self.highest.max(count);
+        self.step_down(cx, shards);
+    }
+
+    /// Follows a node that opens a term, which a majority has voted for.
+    pub(crate) fn learn_opening(
+        &mut self,
+        cx: &mut Context,
+        shards: Range<u16>,
+        node: NodeId,
+        count: u64,
+    ) {
+        shards.for_each(|shard| self.learn_term(cx, shard, Term { count, node }));
     }
 
     /// Follows a term that a peer has reported, if it is later than the known one.
@@ -234,139 +251,6 @@ impl Primaries {
         self.schedule_now();
     }
 
-    /// Handles an owner's report that it covers the clocks of a claim.
-    pub(super) fn on_covered(
-        &mut self,
-        cx: &mut Context,
-        owner: NodeId,
-        claim: RequestId,
-        shards: &ShardSet,
-    ) {
-        for shard in shards.iter() {
-            let role = self.state(shard).map(|state| &state.role);
-            // The clocks of an earlier claim lack what this term or incarnation began with.
-            let is_of_this_term =
-                matches!(role, Some(Role::Primary { first_claim, .. }) if *first_claim <= claim);
-            if is_of_this_term && self.in_sync.insert((owner, shard)) {
-                let all = (owner, shard, RequestId(0))..=(owner, shard, RequestId(u64::MAX));
-                let early = self.early.extract_if(all, |_| true);
-                let acknowledged = early.map(|(.., request)| request).collect();
-                cx.emit(Effect::FollowerInSync { owner, shard, claim, acknowledged });
-                // An out-of-order write counts only through a claim that was made after it.
-                if self.unordered.get(&(owner, shard)).is_some_and(|write| *write > claim) {
-                    self.in_sync.remove(&(owner, shard));
-                    self.claim_soon(cx.now);
-                }
-            }
-        }
-        self.note_covered(cx, owner, claim);
-    }
-
-    /// Whether a node's operations are in the order of the shard's primary: this node follows no
-    /// other primary, and lacks none of the sender's earlier writes.
-    pub(crate) fn is_in_order(
-        &self,
-        cx: &Context,
-        origin: NodeId,
-        shard: u16,
-        ops: &[OwnedOp],
-    ) -> bool {
-        let Some(state) = self.state(shard).filter(|_| cx.topology.is_near(origin)) else {
-            return true;
-        };
-        if cx.is_mutated(Mutation::TermsIgnored) {
-            return true;
-        }
-        // A successor that seems gone may have answered calls, and its predecessor not know of it.
-        let follows_other = state.term.count > 0
-            && state.term.node != origin
-            && !matches!(state.vacancy, Vacancy::Released(..))
-            && cx.now < state.heard.plus(SILENCE_MS);
-        let knows_own_votes = self.knows_own_votes(cx);
-        let has_gap = || {
-            let replica = cx.replicas.get(shard);
-            !cx.is_mutated(Mutation::GapsCount)
-                && replica.is_none_or(|replica| ops.iter().any(|op| replica.has_gap_before(op.dot)))
-        };
-        knows_own_votes && !follows_other && !has_gap()
-    }
-
-    /// Whether an acknowledgement counts for a pending call now. If it is in order but the owner
-    /// has not caught up, it is kept and counts later.
-    pub(crate) fn is_counted(
-        &mut self,
-        cx: &Context,
-        owner: NodeId,
-        batch: wire::Batch,
-        ack_policy: AckPolicy,
-        is_in_order: bool,
-    ) -> bool {
-        let (shard, request) = (batch.shard.0, batch.request);
-        let is_mutated = cx.is_mutated(Mutation::TermsIgnored);
-        if ack_policy == AckPolicy::All || !cx.topology.is_near(owner) || is_mutated {
-            return true;
-        }
-        if !is_in_order {
-            let latest = self.unordered.entry((owner, shard)).or_insert(request);
-            *latest = request.max(*latest);
-            if self.in_sync.remove(&(owner, shard)) {
-                self.claim_soon(cx.now);
-            }
-        }
-        let has_caught_up = self.in_sync.contains(&(owner, shard));
-        let is_primary = self.state(shard).is_some_and(ShardPrimary::is_primary);
-        // The lease may have run out: an owner that acknowledges in order follows no other term.
-        assert!(is_primary || !has_caught_up, "followers count only for a primary");
-        // Without a primary there is no order that a follower could have caught up with.
-        let is_in_sync = has_caught_up
-            || ack_policy == AckPolicy::NoPrimary
-            || cx.is_mutated(Mutation::GapsCount);
-        if is_in_order && !is_in_sync {
-            self.early.insert((owner, shard, request));
-        }
-        is_in_order && is_in_sync
-    }
-
-    /// Handles writes of other nodes in this datacenter. With more than three owners, the majority
-    /// that acknowledges the primary's next write may lack them, so followers must catch up again
-    /// before they count.
-    pub(crate) fn others_have_written(
-        &mut self,
-        cx: &Context,
-        shard: u16,
-        mut dots: impl Iterator<Item = Dot>,
-    ) {
-        let is_primary = self.state(shard).is_some_and(ShardPrimary::is_primary);
-        if !is_primary || near(cx.topology.all_owners(shard)).count() <= MINTER_AND_PRIMARY_OF {
-            return;
-        }
-        let me = cx.config.me;
-        let is_of_other = |node: NodeId| node != me && cx.topology.is_near(node);
-        if dots.any(|dot| is_of_other(dot.actor.node())) {
-            self.in_sync.retain(|(_, of)| *of != shard);
-            self.claim_soon(cx.now);
-        }
-    }
-
-    /// Has all followers catch up again before they count. They detect gaps only within one actor,
-    /// so a new incarnation would hide missing writes of the previous one.
-    pub(crate) fn resync_followers(&mut self, cx: &mut Context) {
-        let next_claim = cx.new_request();
-        for state in &mut self.shards {
-            if let Role::Primary { first_claim, .. } = &mut state.role {
-                *first_claim = next_claim;
-            }
-        }
-        self.in_sync.clear();
-        self.claim_soon(cx.now);
-    }
-
-    /// Schedules an early claim, to check whether the followers have caught up.
-    fn claim_soon(&mut self, now: Instant) {
-        self.next_claim = self.next_claim.min(now.plus(CLAIM_SOON_MS));
-        self.next_tick = self.next_tick.min(self.next_claim);
-    }
-
     /// Notes that a peer's process seems to be gone: its port refuses connections.
     pub(crate) fn peer_is_gone(&mut self, peer: NodeId) {
         for state in &mut self.shards {
@@ -380,9 +264,7 @@ impl Primaries {
     /// Forgets a follower's state when its link breaks: it may restart with less data.
     pub(crate) fn forget_follower(&mut self, now: Instant, peer: NodeId) {
         self.unlinked.insert(peer, now);
-        self.in_sync.retain(|(node, _)| *node != peer);
-        self.early.retain(|(node, ..)| *node != peer);
-        self.unordered.retain(|(node, _), _| *node != peer);
+        self.in_sync.remove(&peer);
         self.confirmed.remove(&peer);
         self.unserved.remove(&peer);
         self.lag.forget(peer);
@@ -391,7 +273,7 @@ impl Primaries {
 }
 
 /// Each shard that a node claims, with its term.
-pub(super) fn by_shard(node: NodeId, terms: &Terms) -> impl Iterator<Item = (u16, Term)> {
+fn by_shard(node: NodeId, terms: &Terms) -> impl Iterator<Item = (u16, Term)> {
     terms.iter().flat_map(move |(count, shards)| {
         let term = Term { count: *count, node };
         shards.iter().map(move |shard| (shard, term))

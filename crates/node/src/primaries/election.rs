@@ -1,5 +1,5 @@
-//! Elections: an owner asks the other owners in its datacenter for votes, then fetches the
-//! operations that it lacks from them.
+//! Elections: an owner asks the other owners in its datacenter for votes. Where all shards
+//! have one primary, it asks for all of them at once.
 //!
 //! The owners of a datacenter have an order. The first that can be reached asks at once, the others
 //! a little later, so that votes are rarely split. One that is behind comes last, and asks only
@@ -7,19 +7,17 @@
 
 use std::collections::BTreeMap;
 
-use api::Level;
 use causality::{Instant, NodeId};
 use smallvec::smallvec;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    IDLE_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near,
-    near_peers, send_message,
+    IDLE_MS, Primaries, Role, ShardPrimary, Vacancy, has_one_primary, is_majority, near_peers,
+    send_message,
 };
-use crate::cluster::levels::Requirement;
 use crate::context::Context;
-use crate::fetch::{Fetch, Fetched, fetch_shard};
+use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
@@ -38,14 +36,10 @@ const UNFIT_MS: u64 = 500;
 const VOTES_TIMEOUT_MS: u64 = 100;
 const ANSWERS_TIMEOUT_MS: u64 = 500;
 
-/// How long a candidate waits for more answers than a majority.
-const ALL_ANSWERS_MS: u64 = 200;
-
 impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
         self.next_turn = None;
-        self.lead_without_stragglers(cx);
         self.time_out_elections(cx);
         self.remind_voters(cx);
         if self.is_leaving || cx.is_starting() || !self.has_vote(cx.now) {
@@ -87,7 +81,18 @@ impl Primaries {
             }
         }
         self.next_turn = next_turn.filter(|_| !cx.is_mutated(Mutation::TurnAwaitsTick));
-        shards
+        if shards.is_empty() || !has_one_primary(cx) {
+            return shards;
+        }
+        // A transaction spans shards, so one election must decide its fate in all of them.
+        let is_open = |state: &ShardPrimary| {
+            matches!(state.role, Role::Owner) && state.may_vote_for(cx, cx.config.me)
+        };
+        if self.shards.iter().all(is_open) {
+            self.shards_where(is_open)
+        } else {
+            ShardSet::default()
+        }
     }
 
     /// When the higher-ranked candidates have had their time to ask for votes.
@@ -108,23 +113,12 @@ impl Primaries {
             Vacancy::Released(_, Some(_)) => (free, wait_ms + 2 * turn_ms),
             _ => {
                 let free = if state.term.node == me { state.heard } else { free };
-                let is_unfit = rivals.any(|node| cx.fitness_of(node) > cx.fitness);
+                let is_unfit = rivals.any(|node| cx.fitness_of(node) > cx.fitness)
+                    || has_one_primary(cx) && self.is_degraded(me);
                 (free, if is_unfit { wait_ms + UNFIT_MS } else { wait_ms })
             }
         };
         free.plus(wait_ms)
-    }
-
-    fn lead_without_stragglers(&mut self, cx: &mut Context) {
-        for shard in self.shards_where(|state| matches!(state.role, Role::CatchingUp { .. })).iter()
-        {
-            if let Some(&Role::CatchingUp { since, .. }) =
-                self.state(shard).map(|state| &state.role)
-                && self.is_caught_up(cx, shard)
-            {
-                self.lead(cx, shard, since);
-            }
-        }
     }
 
     /// Repeats the requests of a winner that is still catching up. Its voters would take its
@@ -171,18 +165,6 @@ impl Primaries {
         }
         self.slow_elections_count = self.slow_elections_count.saturating_add(is_slow.into());
         given_up.into_iter().for_each(|(count, shards)| announce_release(cx, count, None, shards));
-        let (shards, follow_timeout_ms) = (&self.shards, self.follow_timeout_ms(now));
-        let is_open = |shard: u16| {
-            let state = shards.get(usize::from(shard));
-            state.is_some_and(|state| matches!(state.role, Role::CatchingUp { .. }))
-        };
-        self.fetches.retain(|_, (shard, purpose)| match purpose {
-            Purpose::CatchUp => is_open(*shard),
-            Purpose::Follow => self
-                .covering
-                .get(shard)
-                .is_some_and(|covering| now < covering.asked_at.plus(follow_timeout_ms)),
-        });
     }
 
     /// Grants a candidate's request in the shards that have no other live primary.
@@ -252,8 +234,9 @@ impl Primaries {
         self.count_votes(cx, shards);
     }
 
-    /// Begins to catch up from the other owners in the shards where this node has a majority.
+    /// Begins to open the term in the shards where this node has a majority.
     fn count_votes(&mut self, cx: &mut Context, shards: &ShardSet) {
+        let mut has_won = false;
         for shard in shards.iter() {
             let Some(state) = self.state(shard) else { continue };
             // Votes that come after the majority, or after the timeout, find no candidate.
@@ -269,90 +252,61 @@ impl Primaries {
             if !has_own_vote || !is_majority(cx, shard, has_voted) {
                 continue;
             }
-            let (answered, former) = (smallvec![cx.config.me], state.term.node);
             RoleChange::of_election(state, cx.config.me).report(cx);
             if !matches!(state.vacancy, Vacancy::Released(_, Some(_))) {
                 self.rivals.note_failover();
             }
             self.follow(cx, shard, term);
             if let Some(state) = self.state_mut(shard) {
-                state.role = Role::CatchingUp { since, answered, former };
+                state.role = Role::CatchingUp { since };
             }
-            if self.is_caught_up(cx, shard) || cx.is_mutated(Mutation::PrimaryNotCaughtUp) {
+            has_won = true;
+        }
+        if has_won {
+            cx.emit(Effect::Elected);
+        }
+    }
+
+    /// Gives up a term that this node has won and will not open, so that its voters need not wait
+    /// for its silence.
+    pub(crate) fn release_won(&mut self, cx: &mut Context, shards: std::ops::Range<u16>) {
+        let count = self.term_of(shards.start);
+        let mut released = ShardSet::default();
+        for shard in shards {
+            if let Some(state) = self.state_mut(shard)
+                && matches!(state.role, Role::CatchingUp { .. })
+            {
+                state.role = Role::Owner;
+                state.vacancy = Vacancy::Released(cx.now, None);
+                released.insert(shard);
+            }
+        }
+        announce_release(cx, count, None, released);
+        self.schedule_now();
+    }
+
+    /// Makes this node primary of the shards whose term a majority has accepted.
+    pub(crate) fn open(&mut self, cx: &mut Context, shards: std::ops::Range<u16>) {
+        for shard in shards {
+            if let Some(&Role::CatchingUp { since }) = self.state(shard).map(|state| &state.role) {
                 self.lead(cx, shard, since);
-                continue;
             }
-            let owners = cx.topology.owners(shard);
-            let others = near(&owners).filter(|node| cx.is_reachable(*node));
-            let others: Vec<NodeId> = others.filter(|node| *node != cx.config.me).collect();
-            for node in others {
-                self.fetch_missing(cx, node, shard, Purpose::CatchUp);
-            }
-        }
-    }
-
-    /// Whether a majority of the owners in this datacenter has sent what was missing here. For a
-    /// moment the others are awaited too: a write that only one of them has would merge late.
-    fn is_caught_up(&self, cx: &Context, shard: u16) -> bool {
-        let state = self.state(shard);
-        let Some(Role::CatchingUp { since, answered, former }) = state.map(|state| &state.role)
-        else {
-            return false;
-        };
-        let owners = cx.topology.owners(shard);
-        // One that is as silent as a lost primary has probably gone with it.
-        let is_awaited = |node| {
-            node != *former && !answered.contains(&node) && cx.is_heard_within(node, SILENCE_MS)
-        };
-        let is_early = cx.now < since.plus(ALL_ANSWERS_MS);
-        if is_early
-            && near(&owners).any(is_awaited)
-            && !cx.is_mutated(Mutation::CaughtUpFromFirstMajority)
-        {
-            return false;
-        }
-        let requirement = Requirement::new(Level::LocalQuorum, &owners);
-        requirement.can_be_met(|node| answered.contains(&node) && cx.shares_view(node))
-    }
-
-    /// Handles the result of a fetch; an elected node becomes primary once it has caught up.
-    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
-        let is_complete = match fetched {
-            Fetched::Partly => {
-                self.covering.entry(fetch.shard).and_modify(|target| target.asked_at = cx.now);
-                return fetch_shard(cx, fetch);
-            }
-            Fetched::SnapshotNeeded => return,
-            Fetched::Failed => false,
-            Fetched::Completely { .. } => true,
-        };
-        let Fetch { peer: from, request, .. } = fetch;
-        let Some((shard, purpose)) = self.fetches.remove(&request) else { return };
-        if purpose != Purpose::CatchUp || !is_complete {
-            return;
-        }
-        let Some(state) = self.state_mut(shard) else { return };
-        let Role::CatchingUp { since, answered, .. } = &mut state.role else { return };
-        answered.push(from);
-        let since = *since;
-        if self.is_caught_up(cx, shard) {
-            self.lead(cx, shard, since);
         }
     }
 
     /// Makes this node primary. The lease runs from `since`, when the votes were requested: each
     /// voter's silence began later, however long the votes and the fetches took.
     pub(super) fn lead(&mut self, cx: &mut Context, shard: u16, since: Instant) {
-        let first_claim = cx.new_request();
         let since = self.confirmed_since(cx, shard).max(since);
         let Some(state) = self.state_mut(shard) else { return };
         assert!(!state.is_primary(), "a term is won once");
-        state.role = Role::Primary { confirmed: since, first_claim, handing_to: None };
+        state.role = Role::Primary { confirmed: since, handing_to: None };
         state.inherited = cx.replicas.get(shard).map(|one| one.clock().clone()).unwrap_or_default();
+        state.committed = None;
         state.heard = cx.now;
         let count = state.term.count;
         self.highest = self.highest.max(count);
-        assert!(self.in_sync.iter().all(|(_, of)| *of != shard), "followers catch up in each term");
+        self.in_sync.values_mut().for_each(|shards| shards.remove(shard));
         self.next_claim = cx.now;
         self.version += 1;
         self.counts.won += 1;

@@ -6,12 +6,12 @@ use causality::NodeId;
 use codec::Coded;
 
 use super::messages::{PrimaryMessage, Term};
-use super::route::DOUBT_MS;
-use super::{Primaries, UNANSWERED_MS, Vacancy, is_sole, near, send_message};
+use super::{Primaries, Role, Vacancy, has_one_primary, is_sole, near, send_message};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
+use crate::timing::{DOUBT_MS, UNANSWERED_MS};
 
 impl Primaries {
     /// Handles a message about primaries. Malformed ones are dropped: the protocol retries.
@@ -32,19 +32,21 @@ impl Primaries {
                 self.lag.note_claim(cx.now, from, behind);
                 self.on_claims(cx, from, number, &terms);
             }
-            PrimaryMessage::Clocks { number, terms, clocks } => {
-                self.on_clocks(cx, from, number, &terms, clocks);
+            PrimaryMessage::Probe { number } => {
+                send_message(cx, from, &PrimaryMessage::Probed { number });
             }
-            PrimaryMessage::Confirmed { number, lost, unserved, is_full } => {
+            PrimaryMessage::Confirmed { number, lost, unserved, is_full, is_cramped } => {
+                match is_cramped {
+                    true => cx.cramped_followers.insert(from),
+                    false => cx.cramped_followers.remove(&from),
+                };
                 cx.note_follower_memory(from, is_full);
                 self.rivals.note(cx, from);
                 self.degraded_at.extend((!unserved.is_empty()).then_some((from, cx.now)));
                 self.unserved.insert(from, unserved);
                 self.on_confirmed(cx, from, number, &lost);
             }
-            PrimaryMessage::Covered { number, shards } => {
-                self.on_covered(cx, from, number, &shards);
-            }
+            PrimaryMessage::Probed { number } => self.on_probed(cx, from, number),
             PrimaryMessage::Wanted => self.note_wanted(cx.now, from),
             PrimaryMessage::Terms { terms } => self.on_terms(cx, from, terms),
             PrimaryMessage::Released { count, to, shards } => {
@@ -134,15 +136,27 @@ impl Primaries {
 
     /// Becomes primary where this node is the sole owner, and hands over shards that it has lost.
     pub(crate) fn on_view_changed(&mut self, cx: &mut Context) {
-        for shard in 0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX) {
-            let (count, me, now) = (self.highest + 1, cx.config.me, cx.now);
+        let term = Term { count: self.highest + 1, node: cx.config.me };
+        let now = cx.now;
+        let all = 0..cx.topology.shard_count();
+        let may_differ = !has_one_primary(cx) || all.clone().all(|shard| is_sole(cx, shard));
+        // What it holds of an earlier term is decided as after any election.
+        let has_undecided = cx.replicas.values().any(|it| it.has_undecided() && !it.is_ahead());
+        let sole = all.filter(|shard| may_differ && is_sole(cx, *shard));
+        for shard in Vec::from_iter(sole.filter(|shard| self.won_term(*shard..shard + 1).is_none()))
+        {
             let Some(state) = self.state_mut(shard) else { return };
-            if is_sole(cx, shard) && !state.is_primary() {
-                assert!(count > state.term.count, "no known term is above the highest");
-                state.term = Term { count, node: me };
-                (state.heard, state.vacancy) = (cx.now, Vacancy::No);
+            assert!(term > state.term, "no known term is above the highest");
+            state.term = term;
+            (state.heard, state.vacancy) = (cx.now, Vacancy::No);
+            state.role = Role::CatchingUp { since: cx.now };
+            self.highest = term.count;
+            if !has_undecided {
                 self.lead(cx, shard, now);
             }
+        }
+        if self.highest == term.count {
+            cx.emit(Effect::Elected);
         }
         self.renew_leases(cx);
         self.schedule_now();

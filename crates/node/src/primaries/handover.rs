@@ -14,6 +14,7 @@ use causality::{Instant, NodeId};
 use super::messages::{NO_NODE, PrimaryMessage, Term};
 use super::{Primaries, Role, ShardPrimary, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
+use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
@@ -85,7 +86,7 @@ impl Primaries {
             let degraded_at = self.degraded_at.get(node).filter(|_| !is_mutated);
             let degraded_at = degraded_at.copied().unwrap_or_default();
             peer.is_some_and(|peer| peer.linked_since.max(degraded_at).plus(FAILBACK_MS) <= now)
-                && self.in_sync.contains(&(*node, shard))
+                && self.is_in_sync(*node, shard)
                 && !is_behind(node)
                 && self.unserved.get(node).is_some_and(|unserved| !unserved.contains(shard))
         };
@@ -100,13 +101,32 @@ impl Primaries {
         best.filter(|node| *node != me && (!is_choosy || is_chosen(*node)))
     }
 
+    /// The same where all shards have one primary, and go together.
+    fn successor_of_all(&self, cx: &Context, now: Instant) -> Option<NodeId> {
+        let me = cx.config.me;
+        if self.won_term(0..cx.topology.shard_count()).is_none() {
+            // The shards have just been joined. Their terms end, and one election follows.
+            let mut candidates = cx.topology.candidates(0).iter().copied();
+            return Some(candidates.find(|node| cx.is_reachable(*node)).unwrap_or(NO_NODE));
+        }
+        // Owners that are all damaged would pass the shards round.
+        let may_stay = !self.is_leaving && cx.topology.reads_all();
+        let is_better =
+            |node: &NodeId| !(may_stay && self.is_degraded(me) && self.is_degraded(*node));
+        let mut shards = 0..cx.topology.shard_count();
+        shards.find_map(|shard| self.successor(cx, shard, now).filter(is_better))
+    }
+
     /// Whether another owner could take a shard over at once.
     pub(super) fn has_successor(&self, cx: &Context, shard: u16) -> bool {
-        self.successor(cx, shard, AT_ONCE).is_some()
+        match has_one_primary(cx) {
+            true => self.successor_of_all(cx, AT_ONCE).is_some(),
+            false => self.successor(cx, shard, AT_ONCE).is_some(),
+        }
     }
 
     /// Whether a node owns a shard that it cannot serve.
-    fn is_degraded(&self, node: NodeId) -> bool {
+    pub(super) fn is_degraded(&self, node: NodeId) -> bool {
         self.unserved.get(&node).is_some_and(|unserved| !unserved.is_empty())
     }
 
@@ -117,16 +137,13 @@ impl Primaries {
         let unserved = held.filter(|shard| cx.topology.is_reader(*shard, me) && !cx.serves(*shard));
         self.unserved.insert(me, unserved.collect());
         let led = self.shards_where(ShardPrimary::is_primary);
-        // Multi-shard commands wait while the primary role is split, so skip the usual delay.
-        let is_of_other =
-            |state: &ShardPrimary| state.holder(cx.now).is_some_and(|node| node != me);
-        let is_split =
-            !led.is_empty() && self.shards.iter().any(is_of_other) && has_one_primary(cx);
-        let is_urgent = self.is_leaving || is_split || self.is_degraded(me);
+        let is_urgent = self.is_leaving || self.is_degraded(me);
         let at = if is_urgent { AT_ONCE } else { cx.now };
+        let of_all =
+            (has_one_primary(cx) && !led.is_empty()).then(|| self.successor_of_all(cx, at));
         let mut released: BTreeMap<(u64, NodeId), ShardSet> = BTreeMap::new();
         for shard in led.iter() {
-            let successor = self.successor(cx, shard, at);
+            let successor = of_all.unwrap_or_else(|| self.successor(cx, shard, at));
             let Some(state) = self.state_mut(shard) else { continue };
             let Role::Primary { handing_to, .. } = &mut state.role else { continue };
             if *handing_to != successor {
@@ -136,7 +153,8 @@ impl Primaries {
             let Some(to) = successor else { continue };
             let is_hasty = cx.is_mutated(Mutation::LostShardReleasedEarly)
                 && !cx.topology.is_reader(shard, me);
-            if busy.contains(shard) && !is_hasty {
+            let is_busy = if of_all.is_some() { !busy.is_empty() } else { busy.contains(shard) };
+            if is_busy && !is_hasty {
                 continue;
             }
             let Some(state) = self.state_mut(shard) else { continue };
@@ -146,6 +164,7 @@ impl Primaries {
             // The successor's voters do not wait for silence, so the lease must have ended by now.
             state.assert_consistent(me);
             self.counts.handed_over += 1;
+            cx.emit(Effect::Deposed { shard });
             released.entry((count, to)).or_default().insert(shard);
         }
         if self.primary_count() == 0 {
@@ -155,7 +174,6 @@ impl Primaries {
             return;
         }
         self.update_tenure_end(cx);
-        self.in_sync.retain(|(_, shard)| !released.values().any(|shards| shards.contains(*shard)));
         for ((count, to), shards) in released {
             announce_release(cx, count, Some(to), shards);
         }

@@ -6,10 +6,10 @@
 use api::Level;
 use causality::{Actor, Clock, NodeId};
 
-use super::route::DOUBT_MS;
 use super::{Primaries, is_majority};
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
+use crate::timing::DOUBT_MS;
 
 impl Primaries {
     /// Whether this node began its term with all that a former primary had at some moment of its
@@ -39,7 +39,7 @@ impl Primaries {
 
     /// Whether a majority, and enough owners for a level, have all that this node has inherited.
     pub(crate) fn is_passed_on(&self, cx: &Context, shard: u16, level: Level) -> bool {
-        let has = |node| node == cx.config.me || self.in_sync.contains(&(node, shard));
+        let has = |node| node == cx.config.me || self.is_in_sync(node, shard);
         is_majority(cx, shard, has) && meet_level(level, cx.write_sets(shard), has)
     }
 }

@@ -1,7 +1,7 @@
 //! Which owners are behind, and so should not become primary.
 //!
-//! The primary judges: an owner is behind if it lacks a part of any shard, or is slow to answer the
-//! clocks that follow the writes over its link and through its log. Claims spread the verdict,
+//! The primary judges: an owner is behind if it has not accepted its term, or is slow to answer the
+//! probes that follow the writes over its link and through its log. Claims spread the verdict,
 //! since it is needed when the primary is gone. A node that has heard no claim can still tell that
 //! it fetches much.
 //!
@@ -12,16 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Instant, NodeId};
 use wire::RequestId;
 
-use super::covering::Clocks;
 use super::{Primaries, ShardPrimary, near_peers};
 use crate::context::Context;
 use crate::fetch::Fetched;
 use crate::mutation::Mutation;
 
-/// The most clocks that one claim carries.
-const CLOCKS_MAX: usize = 256;
-
-/// An owner that has not covered a claim for this long does not keep up.
+/// An owner that has not answered a probe for this long does not keep up.
 const LAG_MS: u64 = 500;
 
 /// For how long after an answer that was cut short a node counts as catching up.
@@ -34,7 +30,7 @@ pub(super) struct Lag {
     pub(super) behind: BTreeSet<NodeId>,
     /// Whether a write has been replicated since the last claim.
     pub(super) has_written: bool,
-    /// By follower, when the oldest claim was made that it has not covered.
+    /// By follower, when the oldest probe was sent that it has not answered.
     owing: BTreeMap<NodeId, Instant>,
     /// By primary, when its last claim came, and which owners were behind then.
     verdicts: BTreeMap<NodeId, (Instant, Vec<NodeId>)>,
@@ -78,44 +74,35 @@ impl Primaries {
         }
     }
 
-    /// Judges the followers for a claim. Returns those that must answer it, with their clocks.
-    pub(super) fn clocks_to_cover(&mut self, cx: &Context) -> Vec<(NodeId, Clocks)> {
+    /// Judges the followers for a claim. Returns those to probe.
+    pub(super) fn judge_followers(&mut self, cx: &Context) -> Vec<NodeId> {
         let has_written = std::mem::take(&mut self.lag.has_written);
         let led = self.shards_where(ShardPrimary::is_primary);
-        let mut asked = Vec::new();
+        let mut probed = Vec::new();
         self.lag.behind.clear();
         for peer in near_peers(cx) {
-            let mut owned = led.iter().filter(|at| cx.topology.is_owner(*at, peer)).peekable();
-            if owned.peek().is_none() {
+            if !led.iter().any(|shard| cx.topology.is_owner(shard, peer)) {
                 self.lag.owing.remove(&peer);
                 continue;
             }
-            let lacking = owned.filter(|shard| !self.in_sync.contains(&(peer, *shard)));
-            let clock = |shard| Some((shard, cx.finished_clock(shard, cx.replicas.get(shard)?)));
-            let clocks: Clocks = lacking.take(CLOCKS_MAX).filter_map(clock).collect();
             let is_slow = self.lag.is_slow(cx.now, peer);
             if is_slow {
                 self.degraded_at.insert(peer, cx.now);
             }
-            if is_slow || !clocks.is_empty() {
+            let is_catching_up = self.is_catching_up(cx, peer);
+            if is_slow || is_catching_up {
                 self.lag.behind.insert(peer);
             }
-            if has_written || !clocks.is_empty() || self.lag.owing.contains_key(&peer) {
+            if has_written || is_catching_up || self.lag.owing.contains_key(&peer) {
                 self.lag.owing.entry(peer).or_insert(cx.now);
-                asked.push((peer, clocks));
+                probed.push(peer);
             }
         }
-        asked
+        probed
     }
 
-    /// Notes that a follower has answered the clocks of a claim.
-    pub(super) fn note_covered(&mut self, cx: &Context, follower: NodeId, claim: RequestId) {
-        let lacks = |(shard, state): (u16, &ShardPrimary)| {
-            state.is_primary()
-                && cx.topology.is_owner(shard, follower)
-                && !self.in_sync.contains(&(follower, shard))
-        };
-        if self.numbered().any(lacks) {
+    pub(super) fn on_probed(&mut self, cx: &Context, follower: NodeId, claim: RequestId) {
+        if self.is_catching_up(cx, follower) {
             return;
         }
         match self.claims.iter().find(|(number, _)| *number > claim) {
@@ -125,6 +112,14 @@ impl Primaries {
         if !self.lag.is_slow(cx.now, follower) {
             self.lag.behind.remove(&follower);
         }
+    }
+
+    fn is_catching_up(&self, cx: &Context, follower: NodeId) -> bool {
+        self.numbered().any(|(shard, state)| {
+            state.is_primary()
+                && cx.topology.is_owner(shard, follower)
+                && !self.is_in_sync(follower, shard)
+        })
     }
 
     /// Whether an owner seems to lack much of what a shard's last primary had.

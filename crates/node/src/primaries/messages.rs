@@ -5,7 +5,7 @@
 //! shards: count of runs, then for each run its distance from the one before and its length
 //! ```
 
-use causality::{Clock, NodeId};
+use causality::NodeId;
 use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
 use placement::SLOT_COUNT;
 use wire::RequestId;
@@ -26,15 +26,21 @@ pub(crate) enum PrimaryMessage {
     /// The sender is primary of these shards, listed by term, and the owners in `behind` do not
     /// keep up with it. Responses repeat `number`.
     Claimed { number: RequestId, terms: Vec<(u64, ShardSet)>, behind: Vec<NodeId> },
-    /// The part of a claim that travels behind the sender's writes. The receiver answers at once,
-    /// and again whenever it covers more of `clocks`.
-    Clocks { number: RequestId, terms: Vec<(u64, ShardSet)>, clocks: Vec<(u16, Clock)> },
+    /// Follows claim `number` behind the sender's writes, to measure the receiver's lag.
+    Probe { number: RequestId },
     /// The receiver is still the primary of all that it claimed, apart from shards for which
     /// the sender has promised a later term. The sender cannot take over the `unserved` shards.
-    /// It `is_full` if it is above `maxmemory`, and can evict nothing.
-    Confirmed { number: RequestId, lost: Vec<(u16, Term)>, unserved: ShardSet, is_full: bool },
-    /// The sender covers the clocks of claim `number` in these shards.
-    Covered { number: RequestId, shards: ShardSet },
+    /// It `is_full` if it is above `maxmemory`, and can evict nothing, and `is_cramped` if its disk
+    /// is too low for clients' writes.
+    Confirmed {
+        number: RequestId,
+        lost: Vec<(u16, Term)>,
+        unserved: ShardSet,
+        is_full: bool,
+        is_cramped: bool,
+    },
+    /// The sender's log has all that came before a probe.
+    Probed { number: RequestId },
     /// The terms that the sender follows or has voted for, each with its shards.
     Terms { terms: Vec<(Term, ShardSet)> },
     /// The sender is not, or no longer, primary of shards under a term of this count; `to` is its
@@ -48,11 +54,11 @@ coded_enum!(PrimaryMessage {
     0 => VoteRequest { count, shards },
     1 => Voted { count, shards, highest },
     2 => Claimed { number, terms, behind },
-    3 => Confirmed { number, lost, unserved, is_full },
-    4 => Covered { number, shards },
+    3 => Confirmed { number, lost, unserved, is_full, is_cramped },
+    4 => Probed { number },
     5 => Released { count, to, shards },
     6 => Terms { terms },
-    12 => Clocks { number, terms, clocks },
+    12 => Probe { number },
     13 => Wanted,
 });
 
@@ -64,29 +70,32 @@ impl PrimaryMessage {
         matches!(self, Claimed { .. } | Confirmed { .. } | VoteRequest { .. } | Voted { .. })
     }
 
-    /// Whether an election can have given every count in it. A far higher one would leave no room
-    /// for later terms.
+    /// Whether an election can have given every count in it.
     pub(super) fn has_valid_terms(&self) -> bool {
-        let is_valid = |count: u64| (1..=u64::MAX / 2).contains(&count);
+        let is_valid = is_valid_term;
         match self {
             Self::VoteRequest { count, .. } | Self::Released { count, .. } => is_valid(*count),
             Self::Voted { count, highest, .. } => is_valid(*count.max(highest)),
-            Self::Claimed { terms, .. } | Self::Clocks { terms, .. } => {
-                terms.iter().all(|(count, _)| is_valid(*count))
-            }
+            Self::Claimed { terms, .. } => terms.iter().all(|(count, _)| is_valid(*count)),
             Self::Confirmed { lost, .. } => lost.iter().all(|(_, term)| is_valid(term.count)),
             Self::Terms { terms } => terms.iter().all(|(term, _)| is_valid(term.count)),
-            Self::Covered { .. } | Self::Wanted => true,
+            Self::Probe { .. } | Self::Probed { .. } | Self::Wanted => true,
         }
     }
+}
+
+/// Whether an election can have given a count. A far higher one would leave no room for later
+/// terms.
+pub(crate) fn is_valid_term(count: u64) -> bool {
+    (1..=u64::MAX / 2).contains(&count)
 }
 
 /// The number of a term, and the node that holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term {
     /// 0 for no term.
-    pub(super) count: u64,
-    pub(super) node: NodeId,
+    pub(crate) count: u64,
+    pub(crate) node: NodeId,
 }
 
 coded_struct!(Term { count, node });
@@ -118,14 +127,10 @@ impl Coded for ShardSet {
 
 #[cfg(test)]
 mod tests {
-    use causality::{Actor, Dot};
-
     use super::*;
 
     #[test]
     fn messages_round_trip_and_truncation_is_an_error() {
-        let mut clock = Clock::new();
-        clock.insert(Dot::new(Actor::from_bits(3), 4));
         let shards = ShardSet::from_iter([0, 1, 2, 7, 9, 10, SLOT_COUNT - 1]);
         let term = Term { count: 900, node: NodeId(3) };
         let all = [
@@ -136,18 +141,15 @@ mod tests {
                 terms: vec![(3, shards.clone())],
                 behind: vec![NodeId(2)],
             },
-            PrimaryMessage::Clocks {
-                number: RequestId(1 << 40),
-                terms: vec![(3, shards.clone()), (4, ShardSet::from_iter([5]))],
-                clocks: vec![(5, clock)],
-            },
+            PrimaryMessage::Probe { number: RequestId(1 << 40) },
             PrimaryMessage::Confirmed {
                 number: RequestId(1),
                 lost: vec![(7, term)],
                 unserved: shards.clone(),
                 is_full: true,
+                is_cramped: false,
             },
-            PrimaryMessage::Covered { number: RequestId(1), shards: ShardSet::from_iter([3]) },
+            PrimaryMessage::Probed { number: RequestId(1) },
             PrimaryMessage::Released { count: 3, to: NodeId(2), shards: shards.clone() },
             PrimaryMessage::Terms { terms: vec![(term, shards)] },
         ];

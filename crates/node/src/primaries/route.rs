@@ -3,20 +3,15 @@
 //! Calls wait during a failover, and never run twice. A write that the lost primary had begun is
 //! answered from its receipt, or has an unknown end.
 
-use api::{Call, CallOrder, Level, Operation};
+use api::{Call, CallOrder, Level};
 use causality::NodeId;
 
-use super::{
-    Primaries, SILENCE_MS, ShardPrimary, UNANSWERED_MS, Vacancy, has_one_primary, is_majority,
-    near, near_peers,
-};
+use super::{Primaries, ShardPrimary, Vacancy, has_one_primary, is_majority, near, near_peers};
 use crate::cluster::levels::Requirement;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
-
-/// After how long without a claim calls wait for the next one, or for another primary.
-pub(crate) const DOUBT_MS: u64 = 450;
+use crate::timing::{DOUBT_MS, SILENCE_MS, UNANSWERED_MS};
 
 /// How long after a primary's link breaks calls wait before they are sent through a proxy.
 const BROKEN_MS: u64 = 100;
@@ -138,15 +133,13 @@ fn without_primary(cx: &Context, shard: u16, call: &Call) -> Route {
     if needs_primary(cx, shard, call) { Route::Later } else { Route::Near }
 }
 
-/// Whether a call must wait for a primary, however long there is none: its effect or its reply
-/// depends on earlier writes, and a majority of the datacenter could acknowledge it. Any other
-/// owner might then answer from stale data, and hand an id or a lock out twice.
+/// Whether a call must wait for a primary, however long there is none: it writes, and a majority of
+/// the datacenter could acknowledge it. Any other owner might then answer from stale data, and hand
+/// an id or a lock out twice; and its write could take effect long after it has failed.
 pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
     let operation = &call.operation;
     let is_ordered = call.order == CallOrder::Primary;
-    // Other blind writes reply with a length, or with how many of their members were new.
-    let is_plain_set = operation.is_blind() && matches!(operation, Operation::Set { .. });
-    if !is_ordered || !operation.is_write() || is_plain_set {
+    if !is_ordered || !operation.is_write() {
         return false;
     }
     if cx.is_mutated(Mutation::AnsweredWithoutPrimary) || cx.is_mutated(Mutation::PrimaryBypassed) {

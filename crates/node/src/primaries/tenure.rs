@@ -7,15 +7,11 @@
 
 use causality::{Instant, NodeId};
 
-use super::{FORGOTTEN_MS, Primaries, Role, ShardPrimary, Vacancy, near};
+use super::{Primaries, Role, ShardPrimary, Vacancy, near};
 use crate::context::{Context, PATIENCE_MS};
 use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
-
-/// After how long without a confirmed claim a primary steps down.
-const TENURE_MS: u64 = 1_000;
-
-const _: () = assert!(TENURE_MS < FORGOTTEN_MS);
+use crate::timing::TENURE_MS;
 
 impl Primaries {
     /// Handles a peer's word that it is busy. If it is primary, that stands for its claims, but
@@ -61,7 +57,6 @@ impl Primaries {
         }
         if is_prolonged {
             self.prolonged_at = cx.now;
-            self.resync_followers(cx);
         }
         self.update_tenure_end(cx);
     }

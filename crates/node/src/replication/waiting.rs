@@ -13,13 +13,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use causality::{Clock, Dot, Instant, NodeId};
 use wire::{Outcome, RequestId, ShardDot, ShardOps, Unit};
 
-use super::apply::{acknowledge, apply_unit};
+use super::apply::apply_unit;
 use super::relays::relay;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
-use crate::primaries::Primaries;
 
 /// The most units that wait in one queue, and the most bytes in all beyond one unit.
 const COUNT_MAX: usize = 4_096;
@@ -62,17 +61,11 @@ impl WaitingUnits {
 
     /// Applies a unit, now or when its causes are here.
     #[inline]
-    pub(crate) fn receive(
-        &mut self,
-        cx: &mut Context,
-        primaries: &mut Primaries,
-        sender: NodeId,
-        unit: Unit,
-    ) {
+    pub(crate) fn receive(&mut self, cx: &mut Context, sender: NodeId, unit: Unit) {
         let origin = unit.origin.unwrap_or(sender);
         unit.parts.iter().for_each(|part| note_dependencies(cx, part));
-        let Some(cause) = awaited_cause(cx, &unit) else {
-            return take(cx, primaries, origin, &unit);
+        let Some(cause) = awaited_cause(cx, &unit.parts, |_, _| false) else {
+            return take(cx, origin, &unit);
         };
         let (shard, request) = (unit.parts[0].shard.0, unit.parts[0].request);
         let queue = self.queues.entry((cx.scope(shard).start, origin)).or_default();
@@ -89,31 +82,29 @@ impl WaitingUnits {
             && let Some(oldest) = queue.pop_front()
         {
             self.size -= oldest.size;
-            refuse(cx, primaries, origin, &oldest.unit);
+            refuse(cx, origin, &oldest.unit);
         }
     }
 
     /// Applies the units whose causes have arrived.
     #[inline]
-    pub(crate) fn apply_ready(&mut self, cx: &mut Context, primaries: &mut Primaries) {
+    pub(crate) fn apply_ready(&mut self, cx: &mut Context) {
         if self.queues.is_empty() {
             return;
         }
         for ((_, origin), queue) in &mut self.queues {
-            while let Some(first) =
-                queue.pop_front_if(|first| awaited_cause(cx, &first.unit).is_none())
+            while let Some(first) = queue
+                .pop_front_if(|first| awaited_cause(cx, &first.unit.parts, |_, _| false).is_none())
             {
                 self.size -= first.size;
-                if !primaries.has_stale(cx, *origin, &first.unit.parts) {
-                    take(cx, primaries, *origin, &first.unit);
-                }
+                take(cx, *origin, &first.unit);
             }
         }
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
     /// Fetches overdue causes, and refuses the units that have timed out.
-    pub(crate) fn time_out(&mut self, cx: &mut Context, primaries: &mut Primaries) {
+    pub(crate) fn time_out(&mut self, cx: &mut Context) {
         if self.next_deadline().is_none_or(|deadline| cx.now < deadline) {
             return;
         }
@@ -121,16 +112,16 @@ impl WaitingUnits {
             while let Some(first) = queue.pop_front_if(|first| cx.due(first.deadline) <= cx.now) {
                 self.size -= first.size;
                 match cx.is_mutated(Mutation::AppliedWhenOverdue) {
-                    true => take(cx, primaries, *origin, &first.unit),
-                    false => refuse(cx, primaries, *origin, &first.unit),
+                    true => take(cx, *origin, &first.unit),
+                    false => refuse(cx, *origin, &first.unit),
                 }
             }
         }
-        self.apply_ready(cx, primaries);
+        self.apply_ready(cx);
         for first in self.queues.values_mut().filter_map(VecDeque::front_mut) {
             first.deadline = cx.due(first.deadline);
             // It may have waited for the unit before it, and now for a cause on another path.
-            if let Some(cause) = awaited_cause(cx, &first.unit) {
+            if let Some(cause) = awaited_cause(cx, &first.unit.parts, |_, _| false) {
                 let due = first.arrived.plus(patience_ms(cx, first.sender, cause));
                 first.asks_at = first.asks_at.max(due);
             }
@@ -150,23 +141,23 @@ impl Waiting {
 }
 
 #[inline]
-fn take(cx: &mut Context, primaries: &mut Primaries, origin: NodeId, unit: &Unit) {
+fn take(cx: &mut Context, origin: NodeId, unit: &Unit) {
     if !unit.targets.is_empty() {
         relay(cx, origin, unit);
     }
-    apply_unit(cx, primaries, origin, &unit.parts);
+    apply_unit(cx, origin, &unit.parts);
 }
 
-fn refuse(cx: &mut Context, primaries: &Primaries, origin: NodeId, unit: &Unit) {
+fn refuse(cx: &mut Context, origin: NodeId, unit: &Unit) {
     let requests = unit.parts.chunk_by(|one, next| one.request == next.request);
     for part in requests.filter_map(<[ShardOps]>::last) {
-        acknowledge(cx, primaries, origin, part.batch(), Outcome::Busy);
+        cx.emit(Effect::Acknowledge { origin, batch: part.batch(), outcome: Outcome::Busy });
     }
 }
 
 /// Makes a bootstrap wait for what a part supersedes.
 #[inline]
-pub(super) fn note_dependencies(cx: &mut Context, part: &ShardOps) {
+pub(crate) fn note_dependencies(cx: &mut Context, part: &ShardOps) {
     let shard = part.shard.0;
     if cx.transfers.lacks(shard)
         && let Some(replica) = cx.replicas.get(shard)
@@ -177,18 +168,25 @@ pub(super) fn note_dependencies(cx: &mut Context, part: &ShardOps) {
     }
 }
 
-/// A dot for which a unit must wait.
+/// A dot for which a unit must wait. It need not for those that `precedes`, by shard.
 #[inline]
-fn awaited_cause(cx: &Context, unit: &Unit) -> Option<Dot> {
+pub(crate) fn awaited_cause(
+    cx: &Context,
+    parts: &[ShardOps],
+    precedes: impl Fn(u16, Dot) -> bool,
+) -> Option<Dot> {
     let mut is_anchored = true;
-    for (at, part) in unit.parts.iter().enumerate() {
+    for (at, part) in parts.iter().enumerate() {
         is_anchored &= at > 0 || !part.after.is_empty();
-        for cause in part.after.iter().filter(|cause| !is_within(&unit.parts[..at], **cause)) {
+        for cause in part.after.iter().filter(|cause| !is_within(&parts[..at], **cause)) {
+            if precedes(cause.shard.0, cause.dot) {
+                continue;
+            }
             match cx.find_cause(*cause) {
                 Cause::Here => {}
-                // A fetch may have brought the unit without a cause that was withdrawn.
-                Cause::Awaited if is_applied(cx, unit) => return None,
-                Cause::Awaited if !ignores_causes(cx) => {
+                // A fetch may have brought the unit without a cause that was never committed.
+                Cause::Awaited if is_applied(cx, parts) => return None,
+                Cause::Awaited if !cx.is_mutated(Mutation::DependenciesIgnored) => {
                     return Some(cause.dot);
                 }
                 Cause::Awaited | Cause::Unreachable => is_anchored = false,
@@ -196,13 +194,7 @@ fn awaited_cause(cx: &Context, unit: &Unit) -> Option<Dot> {
         }
     }
     let is_trusted = is_anchored && cx.order.unordered_at().is_none();
-    if is_trusted { None } else { superseded_dot(cx, &unit.parts) }
-}
-
-/// Waiting would hide the wrong rules about which acknowledgements count.
-fn ignores_causes(cx: &Context) -> bool {
-    let rules = [Mutation::DependenciesIgnored, Mutation::GapsCount, Mutation::TermsIgnored];
-    rules.into_iter().any(|rule| cx.is_mutated(rule))
+    if is_trusted { None } else { superseded_dot(cx, parts, &precedes) }
 }
 
 /// Whether a cause is the last operation of one of some parts.
@@ -212,8 +204,8 @@ pub(super) fn is_within(parts: &[ShardOps], cause: ShardDot) -> bool {
     parts.iter().rev().any(|part| part.shard == cause.shard && is_last(part))
 }
 
-fn is_applied(cx: &Context, unit: &Unit) -> bool {
-    unit.parts.iter().rev().all(|ShardOps { shard, ops, .. }| {
+fn is_applied(cx: &Context, parts: &[ShardOps]) -> bool {
+    parts.iter().rev().all(|ShardOps { shard, ops, .. }| {
         let replica = cx.replicas.get(shard.0).filter(|_| !ops.is_empty());
         replica.is_some_and(|replica| ops.iter().rev().all(|op| replica.is_applied(op.dot)))
     })
@@ -221,14 +213,21 @@ fn is_applied(cx: &Context, unit: &Unit) -> bool {
 
 /// A dot that an operation supersedes, and that has not arrived and still may. Even out of order a
 /// write waits for that: applied alone, it would be a sibling of what that one has superseded.
-fn superseded_dot(cx: &Context, parts: &[ShardOps]) -> Option<Dot> {
+fn superseded_dot(
+    cx: &Context,
+    parts: &[ShardOps],
+    precedes: &dyn Fn(u16, Dot) -> bool,
+) -> Option<Dot> {
     let mut with: BTreeSet<(u16, Dot)> = BTreeSet::new();
     for ShardOps { shard: wire::ShardId(shard), ops, .. } in parts {
         let is_waiting = cx.will_serve(*shard) && !cx.is_mutated(Mutation::DependenciesIgnored);
         let Some(replica) = cx.replicas.get(*shard).filter(|_| is_waiting) else { continue };
         for op in ops.iter().filter(|op| !replica.is_applied(op.dot)) {
-            let is_missing =
-                |dot: &&Dot| !with.contains(&(*shard, **dot)) && replica.may_arrive(**dot);
+            let is_missing = |dot: &&Dot| {
+                !with.contains(&(*shard, **dot))
+                    && !precedes(*shard, **dot)
+                    && replica.may_arrive(**dot)
+            };
             if let Some(dot) = op.removed.iter().find(is_missing) {
                 return Some(*dot);
             }

@@ -4,9 +4,9 @@ use api::Level;
 use causality::{Instant, NodeId};
 use storage::Store;
 
+use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::levels::meet_level;
 use crate::cluster::liveness::Liveness;
-use crate::coordinator::fallback_nodes::fallback_nodes;
 use crate::node::Node;
 
 /// The reported levels, weakest first.

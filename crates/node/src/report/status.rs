@@ -9,7 +9,7 @@ use crate::anti_entropy::read_repair::RepairCounts;
 use crate::anti_entropy::verification::report::VerificationStatus;
 use crate::cluster::liveness::Liveness;
 use crate::context::{Delivered, LeftoverCounts};
-use crate::coordinator::forwards::HedgeCounts;
+use crate::forwarding::HedgeCounts;
 use crate::node::Node;
 use crate::order::CausalOrder;
 use crate::primaries::PrimaryCounts;
@@ -110,7 +110,7 @@ impl Node<dyn Store> {
             datacenter: self.cx.config.datacenter.clone(),
             shard_count: self.cx.replicas.values().count(),
             element_count: elements.sum(),
-            waiting_count: self.coordinator.calls.len(),
+            waiting_count: self.coordinator.calls.pending_count(),
             causal_order: self.causal_order(),
             delivered: self.cx.counts.delivered,
             exchange: self.anti_entropy.exchange.counts,

@@ -109,6 +109,9 @@ fn read_while_retiring((seed, after_ms): (u64, u64), mutation: Option<Mutation>)
     net.slow_down(id(2), 400);
     net.run(after_ms);
     net.starve(id(3), false);
+    // Otherwise the read would wait for a fetch whose answer was lost.
+    net.cut(id(1), id(3));
+    net.rejoin(id(1), id(3));
     net.ask(id(3), at(Level::Quorum, "k", Operation::Get))
 }
 

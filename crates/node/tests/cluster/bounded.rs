@@ -192,21 +192,33 @@ fn fallback_nodes_do_not_count() {
     assert_eq!(rights(&mut net), [10]);
 }
 
-/// Has node 1 open a snapshot, after which it cannot withdraw what it has written.
-fn prevent_withdrawal(net: &mut Net) {
-    let (shard, request) = (wire::ShardId(net.shard_of(KEY)), wire::RequestId(1));
-    let message = wire::Message::SnapshotRequest { shard, request };
-    net.event(id(1), Event::Received { from: id(2), message });
-    net.event(id(1), Event::Woken);
+/// Has node 1 commit a call with node 2 alone, whose disk then loses it. Node 1 is left cut off
+/// with a write that the next primary begins without.
+fn commit_and_lose(net: &mut Net, call: Call) {
+    let (copy, incarnation) = net.backup(id(2));
+    let drop_all = |net: &mut Net, from: u32| {
+        (from + 1..=6)
+            .filter(|other| *other > 2)
+            .for_each(|other| net.drop_between(id(from), id(other)));
+    };
+    drop_all(net, 1);
+    drop_all(net, 2);
+    let outcome = net.ask(id(1), call);
+    assert!(!matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
+    net.stop_dropping();
+    drop_all(net, 1);
+    net.drop_between(id(1), id(2));
+    net.isolate(id(2));
+    net.restore(id(2), (copy, causality::Incarnation(incarnation.0 + 1)));
+    net.rejoin(id(2), id(3));
 }
 
 /// A long script takes the whole stock, while its node is replaced as primary. Returns its outcome.
-fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
+fn outcome_of_deposed_script() -> Outcome {
     let mut net = start(&[3], 10);
     net.run(10_000);
     net.ask(id(1), add(10));
     net.run(100);
-    net.mutate(mutation);
     let (now, mut out) = (net.instant(), Outbox::default());
     let primary = net.nodes.get_mut(&id(1)).unwrap();
     let call = ordered(Operation::Atomic {
@@ -217,7 +229,6 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
         needs_room: false,
         reads: api::Reads::Shard,
     });
-    // At this level its writes are not withdrawn.
     let call = Call { write: Level::One, ..call };
     primary.handle(now, Event::Called { request: RequestId(1 << 40), call }, &mut out);
     let script = out.commands.pop().expect("node 1 is primary");
@@ -242,9 +253,7 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
 
 #[test]
 fn a_script_whose_node_was_deposed_meanwhile_does_not_report_its_take() {
-    assert_eq!(outcome_of_deposed_script(None), Outcome::Failed(CallError::Unanswered));
-    let careless = outcome_of_deposed_script(Some(Mutation::BoundedWithoutPrimary));
-    assert_eq!(careless, Outcome::Value(b"1".to_vec()));
+    assert_eq!(outcome_of_deposed_script(), Outcome::Failed(CallError::NoPrimary));
 }
 
 /// A lost primary's take turns up after its successor has given the same rights away.
@@ -254,11 +263,9 @@ fn value_in_debt(mutation: Option<Mutation>) -> Outcome {
     net.mutate(mutation);
     net.ask(id(1), add(10));
     net.run(1_000);
-    (2..=6).for_each(|other| net.drop_between(id(1), id(other)));
-    net.ask_later(id(1), take(5));
-    prevent_withdrawal(&mut net);
+    commit_and_lose(&mut net, take(5));
+    (4..=6).for_each(|other| net.rejoin(id(2), id(other)));
     net.run(10_000);
-    assert!(matches!(net.take_replies()[..], [(_, Outcome::Failed(_), _)]));
     assert_eq!(net.ask(id(4), take(10)), TAKEN);
     net.stop_dropping();
     net.run(20_000);
@@ -271,16 +278,35 @@ fn a_debt_does_not_make_the_value_negative() {
     assert_eq!(value_in_debt(Some(Mutation::BoundedValueIsNet)), Outcome::Integer(-5));
 }
 
-/// Node 1 has given half of ten units away, and then the rest without an acknowledgement: it is cut
-/// off from all others. Returns a call that gives whatever is left.
-fn unacknowledged_gift(mutation: Option<Mutation>) -> (Net, Call) {
+#[test]
+fn the_accounts_of_two_primaries_are_merged() {
+    let sold = |mutation| {
+        let mut net = start(&[3, 3], 11);
+        net.run(10_000);
+        net.mutate(mutation);
+        net.ask(id(1), add(10));
+        assert_eq!(rights(&mut net), [5, 5]);
+        commit_and_lose(&mut net, take_locally(1));
+        net.run(10_000);
+        assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
+        net.stop_dropping();
+        net.rejoin(id(1), id(2));
+        cut(&mut net);
+        net.run(10_000);
+        net.ask(id(2), take_locally(4))
+    };
+    assert_eq!([None, Some(Mutation::AccountSiblingsIgnored)].map(sold), [NO_RIGHTS, TAKEN]);
+}
+
+/// Node 1 has given half of ten units away, and is cut off from the other datacenter. Returns a
+/// call that gives whatever is left.
+fn second_gift(mutation: Option<Mutation>) -> (Net, Call) {
     let mut net = start(&[3, 3], 11);
     net.run(10_000);
     net.mutate(mutation);
     net.ask(id(1), add(10));
     assert_eq!(rights(&mut net), [5, 5]);
     cut(&mut net);
-    (2..=3).for_each(|other| net.drop_between(id(1), id(other)));
     let (now, key) = (net.instant(), KeyAddress { keyspace: add(0).keyspace, key: KEY.as_bytes() });
     let versions = net.nodes.get_mut(&id(1)).expect("it is up").trace(now, key).versions;
     let mut versions = versions.into_iter().flatten();
@@ -289,30 +315,32 @@ fn unacknowledged_gift(mutation: Option<Mutation>) -> (Net, Call) {
     let (generation, to) = (GenerationId { birth, expiry: None }, net.datacenter_of(id(4)));
     let from = net.datacenter_of(id(1));
     let give = ordered(BoundedOperation::Give { generation, from, to, amount: 5, beside: id(1) });
-    net.ask_later(id(1), give.clone());
-    net.run(10);
-    prevent_withdrawal(&mut net);
     (net, give)
 }
 
 #[test]
 fn a_gift_of_nothing_does_not_tell_of_an_unacknowledged_one() {
     let told = |mutation| {
-        let (mut net, give) = unacknowledged_gift(mutation);
+        let (mut net, give) = second_gift(mutation);
+        (2..=3).for_each(|other| net.drop_between(id(1), id(other)));
+        net.ask_later(id(1), give.clone());
         net.ask(id(1), give)
     };
     assert!(matches!(told(None), Outcome::Failed(_)));
-    assert_eq!(told(Some(Mutation::EmptyGiftNotWritten)), Outcome::Integer(10));
+    assert_eq!(told(Some(Mutation::UnchangedAnsweredAtOnce)), Outcome::Integer(10));
     assert_eq!(told(Some(Mutation::GiftToldEarly)), Outcome::Integer(10));
 }
 
 #[test]
 fn a_gift_that_is_only_seen_in_the_givers_account_is_not_sold() {
     let sold = |mutation| {
-        let (mut net, _) = unacknowledged_gift(mutation);
+        let (mut net, give) = second_gift(mutation);
+        commit_and_lose(&mut net, give);
         net.run(10_000);
         assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
         // The other datacenter learns of the gift, but not that its units have been sold.
+        net.stop_dropping();
+        (2..=3).for_each(|node| net.drop_between(id(1), id(node)));
         (4..=6).for_each(|node| net.rejoin(id(1), id(node)));
         net.run(20_000);
         net.ask(id(4), take_locally(10))
@@ -324,7 +352,8 @@ fn a_gift_that_is_only_seen_in_the_givers_account_is_not_sold() {
 #[test]
 fn a_gift_that_the_next_primary_has_sold_is_not_told() {
     let told = |mutation| {
-        let (mut net, give) = unacknowledged_gift(mutation);
+        let (mut net, give) = second_gift(mutation);
+        commit_and_lose(&mut net, give.clone());
         net.run(10_000);
         assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
         net.stop_dropping();

@@ -84,10 +84,6 @@ impl Store for CountingStore {
         self.inner.forget(shard, actor, through)
     }
 
-    fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
-        self.inner.discard(shard, is_discarded);
-    }
-
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
         self.inner.set_state(shard, state)
     }

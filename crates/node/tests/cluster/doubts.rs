@@ -90,7 +90,10 @@ fn a_receipt_without_its_write_is_not_believed() {
 fn a_write_that_waits_for_a_winner_to_catch_up_is_not_in_doubt() {
     let mut net = start();
     let lost = net.nodes[&id(2)].primary_of(net.instant(), 0).unwrap();
-    net.fetch_delay_ms = 5_000;
+    let laggard = (1..=3).map(id).find(|node| *node != lost).unwrap();
+    net.starve(laggard, true);
+    assert_eq!(net.ask(lost, increment()), Outcome::Integer(2));
+    net.run(100);
     net.kill(lost);
     net.run(1_000);
     for _ in 0..40 {

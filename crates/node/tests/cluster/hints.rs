@@ -241,7 +241,7 @@ pub fn a_hint_outlives_an_owner_that_dies(
     net.freeze(owners[0]);
     net.run(2_000);
     net.thaw(owners[0]);
-    net.restore(owners[0], (MemoryStore::new(), Incarnation(2)));
+    net.restore(owners[0], (MemoryStore::rewindable(), Incarnation(2)));
     net.heal();
     net.run(20_000);
     match net.ask(owners[2], at(Level::All, "k", Operation::Get)) {

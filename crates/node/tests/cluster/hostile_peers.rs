@@ -36,6 +36,10 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
         Message::Primaries(bytes) | Message::Heartbeat(bytes) => {
             Message::Primaries(garble(bytes, rng))
         }
+        Message::Proposal { step, series, parts } => {
+            Message::Proposal { step: garble(step, rng), series: *series, parts: parts.clone() }
+        }
+        Message::Held(bytes) => Message::Held(garble(bytes, rng)),
         Message::Forward { request, bytes, .. } if rng.bool() => {
             Message::Forwarded { request: near(request), bytes: garble(bytes, rng) }
         }
@@ -48,7 +52,7 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
         Message::Acknowledged { shard, request, .. } => Message::Acknowledged {
             shard: if rng.bool() { *shard } else { ShardId(rng.u16(0..20)) },
             request: near(request),
-            outcome: if rng.bool() { Outcome::Applied } else { Outcome::Unordered },
+            outcome: if rng.bool() { Outcome::Applied } else { Outcome::Refused },
             is_primary: false,
         },
         Message::Unit(unit) => {

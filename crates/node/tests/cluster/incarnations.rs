@@ -163,7 +163,7 @@ fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> CheckRe
     net.mutate(mutation);
     (1..=3).try_for_each(|node| write(&mut net, node, 20, &mut acknowledged))?;
     net.run(10_000);
-    net.restore(id(2), (MemoryStore::default(), Incarnation(9)));
+    net.restore(id(2), (MemoryStore::rewindable(), Incarnation(9)));
     // Read early: once a snapshot sync starts, reads are forwarded anyway.
     net.run(20);
     for (key, value) in &acknowledged {

@@ -133,7 +133,8 @@ fn the_floors_of_other_owners_are_no_writes_for_watch() {
     net.run(2 * SECOND_MS);
     let watch = |net: &mut Net| net.ask(id(1), at(Level::One, "k", Operation::Watch));
     net.ask(id(1), at(Level::All, "k", Operation::Increment { by: 5 }));
-    // Both find the race, and mint a floor.
+    // Both find the race, and mint a floor. That of node 1 is there first.
+    net.slow_down(id(2), 20);
     for (node, operation) in [(1, Operation::Increment { by: 2 }), (2, Operation::Delete)] {
         let near = api::Call { order: api::CallOrder::Near, ..at(Level::One, "k", operation) };
         net.ask_later(id(node), near);
@@ -378,7 +379,7 @@ fn an_increment_outlives_its_owner(
     check(is_in_a_clock(&net), || "the actor was retired with an undelivered increment".into())?;
     // The fallback node loses its disk, which is restored after the actor is retired.
     let (store, incarnation) = net.backup(fallback);
-    net.restore(fallback, (MemoryStore::new(), incarnation));
+    net.restore(fallback, (MemoryStore::rewindable(), incarnation));
     net.heal();
     net.run(120_000);
     check(!is_in_a_clock(&net), || "a clock still lists the removed node".into())?;

@@ -10,6 +10,7 @@ mod bounded;
 mod busy;
 mod causal;
 mod clocks;
+mod commits;
 mod contexts;
 mod costs;
 mod damage;
@@ -48,7 +49,6 @@ mod verification;
 mod views;
 mod waits;
 mod windows;
-mod withdrawals;
 
 // Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]

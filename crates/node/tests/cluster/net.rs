@@ -6,7 +6,7 @@ use api::{Call, CallOrder, Level, Operation, Outcome};
 use causality::{Actor, ContextKey, Dot, Incarnation, Instant, Millis, NodeId};
 use cells::{Keyspace, OwnedOp};
 use node::{Clocks, Config, Event, MemberConfig, Mutation, Node, Notice, Outbox, RequestId};
-use storage::MemoryStore;
+use storage::{MemoryStore, Proposal, Store};
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
 
 /// Orders in-flight messages by arrival time, then by send order.
@@ -107,7 +107,7 @@ pub fn call(key: &str, operation: Operation) -> Call {
 
 /// Whether a message carries a write, directly or through a relay.
 fn is_batch(message: &Message) -> bool {
-    matches!(message, Message::Unit(_)) && message.ops().next().is_some()
+    matches!(message, Message::Unit(_) | Message::Proposal { .. }) && message.ops().next().is_some()
 }
 
 impl Net {
@@ -172,8 +172,9 @@ impl Net {
         };
         let configs: BTreeMap<NodeId, Config> =
             members.iter().map(|member| (member.id, config_of(member))).collect();
-        let open =
-            |config: &Config| Node::open(config.clone(), MemoryStore::new(), Clocks::at(now));
+        let open = |config: &Config| {
+            Node::open(config.clone(), MemoryStore::rewindable(), Clocks::at(now))
+        };
         let nodes = configs.iter().map(|(id, config)| (*id, open(config).unwrap())).collect();
         let mut net = Self {
             nodes,
@@ -349,7 +350,7 @@ impl Net {
         let mut held = self.nodes.remove(&node).unwrap();
         held.save_states().unwrap();
         let mut store = held.into_store();
-        storage::Store::drop_shard(&mut store, shard).unwrap();
+        store.drop_shard(shard).unwrap();
         self.configs.get_mut(&node).unwrap().incarnation.0 += 1;
         self.open_again(node, store);
     }
@@ -367,7 +368,16 @@ impl Net {
         self.nodes.get_mut(&node).unwrap().set_wall_clock(now, wall);
     }
 
-    fn open_again(&mut self, node: NodeId, store: MemoryStore) {
+    fn open_again(&mut self, node: NodeId, mut store: MemoryStore) {
+        // No checkpoint has a proposal.
+        let count = self.configs[&node].shard_count;
+        let is_ahead =
+            |shard: &u16| store.undecided(*shard).ranges(Proposal::Applied).next().is_some();
+        let ahead = Vec::from_iter((0..count).filter(is_ahead));
+        for shard in ahead {
+            store.hold_proposals(shard);
+            store.rewind(&[shard, 2 * count + 1 + shard]);
+        }
         let config = self.configs[&node].clone();
         let ahead_ms = self.walls_ahead_ms.get(&node).copied().unwrap_or_default();
         let clocks = Clocks { wall: self.now.plus(ahead_ms), ..Clocks::at(self.now) };
@@ -401,7 +411,7 @@ impl Net {
 
     /// Restarts a node with an empty disk.
     pub fn empty(&mut self, node: NodeId) {
-        self.restore(node, (MemoryStore::new(), Incarnation(self.incarnation_of(node) + 1)));
+        self.restore(node, (MemoryStore::rewindable(), Incarnation(self.incarnation_of(node) + 1)));
     }
 
     /// The configuration of a node's next start.
@@ -658,7 +668,7 @@ impl Net {
             if matches!(message.kind(), Kind::Summary | Kind::TreeRequest | Kind::CellsRequest) {
                 self.verifying.push((self.now, to));
             }
-            if matches!(message.kind(), Kind::Unit | Kind::Hints) {
+            if matches!(message.kind(), Kind::Unit | Kind::Hints) || is_batch(&message) {
                 *self.batches_sent_to.entry(peer).or_default() += 1;
             }
             if matches!(message, Message::SnapshotRequest { .. }) {
@@ -668,7 +678,9 @@ impl Net {
                 *self.forwards_sent_to.entry(peer).or_default() += 1;
             }
             let is_answer = matches!(message.kind(), Kind::OpsResponse | Kind::LogResponse);
-            let is_bringing = is_answer || matches!(message.kind(), Kind::Unit | Kind::Hints);
+            let is_bringing = is_answer
+                || matches!(message.kind(), Kind::Unit | Kind::Hints)
+                || is_batch(&message);
             if self.withheld == Some(to) && is_answer {
                 continue;
             }
@@ -701,8 +713,9 @@ impl Net {
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
         let is_fetched = matches!(message, Message::OpsResponse { .. });
         let mut arrives = self.now.plus(delay + if is_fetched { self.fetch_delay_ms } else { 0 });
-        if matches!(message, Message::Forward { .. }) || self.keeps_order && is_batch(&message) {
-            // Pipelines rely on link order; other messages may be reordered.
+        let is_in_order = matches!(message, Message::Forward { .. } | Message::Proposal { .. });
+        if is_in_order || self.keeps_order && is_batch(&message) {
+            // Pipelines and proposals rely on link order; other messages may be reordered.
             let last = self.last_forward.entry((from, to)).or_default();
             arrives = arrives.max(*last);
             *last = arrives;

@@ -6,7 +6,8 @@ use std::ops::Range;
 
 use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
 use api::{
-    Call, CallOrder, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition,
+    Call, CallOrder, Level, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule,
+    SetCondition,
 };
 use causality::{Millis, NodeId};
 use kit::Mutant;
@@ -312,13 +313,9 @@ pub fn mutants() -> [Mutant; 3] {
     ]
 }
 
-/// A primary makes a write that reaches no peer, restarts, and issues the next id. Only that write
-/// replicates. The primary is then isolated. Returns its reply and the next primary's.
-fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
-    let mut net = Net::start_with(&[3], 1, |config| {
-        config.request_timeout_ms = 2_000;
-    });
-    net.mutate(mutation);
+#[test]
+fn an_id_that_rests_on_a_write_from_before_a_restart_is_not_issued_again() {
+    let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
     net.run(500);
     let next = || ordered("ids", Operation::Increment { by: 1 });
     net.drop_replication(1.0);
@@ -328,16 +325,7 @@ fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
     net.restart_as(id(1), 2);
     let first = net.ask(id(1), next());
     net.isolate(id(1));
-    [first, net.ask(id(2), next())]
-}
-
-#[test]
-fn an_acknowledgement_counts_only_if_the_owner_has_all_earlier_writes() {
-    let [first, next] = ids_around_a_restart(None);
-    assert!(matches!(first, Outcome::Failed(_)), "{first:?}");
-    assert_eq!(next, Outcome::Integer(1), "no follower has applied it without its cause");
-    let [first, next] = ids_around_a_restart(Some(Mutation::GapsCount));
-    assert_eq!(first, next, "the mutation duplicates an id");
+    assert_eq!([first, net.ask(id(2), next())], [2, 3].map(Outcome::Integer));
 }
 
 /// Three nodes without a periodic exchange; the first is primary.
@@ -376,8 +364,8 @@ fn a_primary_that_only_seems_dead_is_not_replaced_within_its_lease() {
 }
 
 /// A busy primary hears no owner and is replaced. Then it reaches a voter that has restarted, and
-/// not the successor. Returns the ids that the successor and then the former one issue.
-fn ids_around_a_forgotten_vote(mutation: Option<Mutation>) -> [Outcome; 2] {
+/// not the successor. Returns what it reads of the successor's write.
+fn read_after_a_forgotten_vote(mutation: Option<Mutation>) -> Outcome {
     let mut net = Net::start_with(&[3], 1, |config| {
         (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 10_000_000);
     });
@@ -390,24 +378,27 @@ fn ids_around_a_forgotten_vote(mutation: Option<Mutation>) -> [Outcome; 2] {
             net.run(100);
         }
     };
-    let next = || ordered("ids", Operation::Increment { by: 1 });
     [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
     run_busy(&mut net);
-    let missed = net.ask(id(2), next());
+    assert_eq!(net.ask(id(2), ordered("ids", Operation::Increment { by: 1 })), Outcome::Integer(1));
+    net.run(100);
     net.kill(id(2));
     net.stop_dropping();
+    // Heartbeats overtake the voter's refusal of the old term.
+    net.tap =
+        Some(Box::new(|from, _, message| from == id(3) && message.kind() == wire::Kind::Proposal));
     net.starve(id(1), true);
     net.restart(id(3));
     run_busy(&mut net);
-    net.starve(id(1), false);
-    [missed, net.ask(id(1), next())]
+    let now = net.instant();
+    let is_primary = net.nodes[&id(1)].primary_of(now, 0) == Some(id(1));
+    if is_primary { net.ask(id(1), ordered("ids", Operation::Get)) } else { Outcome::Done }
 }
 
 #[test]
 fn a_busy_primary_steps_down_when_a_voter_may_have_restarted() {
-    assert_eq!(ids_around_a_forgotten_vote(None), [1, 2].map(Outcome::Integer));
-    let [missed, next] = ids_around_a_forgotten_vote(Some(Mutation::BusyOutlastsRestart));
-    assert_eq!(missed, next, "the mutation duplicates an id");
+    assert_ne!(read_after_a_forgotten_vote(None), Outcome::Nothing);
+    assert_eq!(read_after_a_forgotten_vote(Some(Mutation::BusyOutlastsRestart)), Outcome::Nothing);
 }
 
 #[test]
@@ -450,29 +441,18 @@ fn a_lost_fetch_does_not_keep_a_follower_busy() {
 }
 
 #[test]
-fn hints_of_other_shards_commit_no_stream_entry() {
+fn a_complete_read_is_given_no_entry_that_only_the_primary_has() {
     let mut net = without_exchange();
-    let key_in = |shard| {
-        (0..1_000).map(|at| format!("k{at}")).find(|key| net.shard_of(key) == shard).unwrap()
-    };
-    let (counter, stream) = (key_in(1), key_in(2));
-    let on_stream = |operation| ordered(&stream, Operation::Stream(Box::new(operation)));
+    let on_stream = |operation| ordered("stream", Operation::Stream(Box::new(operation)));
     let fields = vec![b"f".to_vec(), b"v".to_vec()];
     let add = on_stream(StreamOperation::Add { id: NewId::Any, fields, trim: None, creates: true });
-    net.starve(id(3), true);
     net.ask(id(1), add.clone());
-    (0..20).for_each(|_| _ = net.ask(id(1), ordered(&counter, Operation::Increment { by: 1 })));
-    net.starve(id(3), false);
-    net.run(20_000);
-    assert!(net.nodes[&id(1)].status().handoff.hints.replayed > 20);
-
-    net.drop_replication(1.0);
-    net.ask_later(id(1), add);
+    net.ask(id(1), Call { write: Level::One, ..add });
     let from = ReadFrom::After(StreamId { millis: 0, sequence: 0 });
     let read = on_stream(StreamOperation::Read { from, limit: 10, reads: StreamReads::Complete });
     let Outcome::Stream(outcome) = net.ask(id(1), read) else { panic!("entries") };
-    let StreamOutcome::Read { entries, .. } = *outcome else { panic!("entries") };
-    assert_eq!(entries.len(), 1, "only the primary has the second one");
+    let StreamOutcome::Read { entries, fences, .. } = *outcome else { panic!("entries") };
+    assert!(entries.len() == 1 && fences.is_some(), "the second needs a fence");
 }
 
 #[test]

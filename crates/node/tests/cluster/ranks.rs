@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
-use causality::Incarnation;
 use node::{Event, Mutation, Notice, Wait};
 use wire::{ControlMessage, Message, Standing};
 
@@ -165,29 +164,25 @@ fn a_crash_beside_a_node_that_is_down_costs_only_a_restart() {
     });
 }
 
-/// The primary's reports have told of a write that it withdraws later.
+/// The primary's rows have had a write that the next primary drops.
 #[test]
-fn a_withdrawal_is_no_rollback() {
-    check(Mutation::WithdrawalTakenForRollback, |mutation| {
-        let mut net = Net::start_with(&[3], 1, |config| {
-            (config.exchange_interval_ms, config.request_timeout_ms) = (100, 2_000);
-        });
-        net.mutate(mutation);
-        net.run(2_000);
-        net.starve(id(2), true);
-        net.starve(id(3), true);
-        net.ask_later(id(1), Call { order: CallOrder::Primary, ..set(Level::LocalQuorum) });
-        net.run(600);
-        net.isolate(id(1));
-        net.run(2_000);
-        assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::Withdrawn { .. })));
-        let last = net.incarnation_of(id(1));
-        net.config_mut(id(1)).previous_incarnation = Some(Incarnation(last));
-        net.restart_as(id(1), last + 1);
-        net.rejoin(id(1), id(2));
-        net.run(3_000);
-        !net.nodes[&id(1)].has_forgotten()
+fn a_rewind_is_no_rollback() {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        (config.exchange_interval_ms, config.request_timeout_ms) = (100, 2_000);
     });
+    net.run(2_000);
+    net.starve(id(2), true);
+    net.starve(id(3), true);
+    net.ask_later(id(1), Call { order: CallOrder::Primary, ..set(Level::LocalQuorum) });
+    net.run(600);
+    net.isolate(id(1));
+    net.run(2_000);
+    assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::Rewound { .. })));
+    let last = net.incarnation_of(id(1));
+    net.restart_as(id(1), last + 1);
+    net.rejoin(id(1), id(2));
+    net.run(3_000);
+    assert!(!net.nodes[&id(1)].has_forgotten());
 }
 
 /// The old copy lacks what the node has written and reported itself, and nothing else.

@@ -229,7 +229,8 @@ fn peers_get_nothing_of_an_open_transaction_and_their_writes_wait_for_it() {
         suspend(&mut net, node);
         net.ask(id(2), Call { order: CallOrder::Near, write: Level::One, ..call("b", INCREMENT) });
         net.run(5_000);
-        let seen = net.ask(id(2), near_get("a"));
+        assert_eq!(net.ask(id(2), near_get("a")), Outcome::Nothing);
+        let seen = run(&mut net, node, &call("b", Operation::Get));
         assert_eq!(seen == Outcome::Nothing, mutation.is_none(), "{seen:?}");
         let replies = commit(&mut net, (node, command));
         assert_eq!(replies[0].1, Outcome::Value(Vec::new()), "it is still primary");

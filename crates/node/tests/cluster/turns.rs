@@ -5,8 +5,8 @@ use node::{Event, Mutation, Node, Notice, Outbox, RequestId, RunTime, UnitId};
 use storage::MemoryStore;
 use wire::{Kind, Message};
 
+use crate::commits::{add, begin, finish, heal, ordered, set, silence, start, start_five};
 use crate::net::{Net, id};
-use crate::withdrawals::{add, begin, finish, heal, ordered, set, silence, start};
 
 fn primary(net: &mut Net) -> &mut Node<MemoryStore> {
     net.nodes.get_mut(&id(1)).unwrap()
@@ -35,11 +35,6 @@ fn endings(net: &Net) -> Vec<bool> {
     net.confirmations.iter().map(|one| one.error.is_none()).collect()
 }
 
-/// Claims would let a follower catch up.
-fn is_claim(message: &Message) -> bool {
-    matches!(message.kind(), Kind::Primaries | Kind::Heartbeat)
-}
-
 #[test]
 fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
     let mut net = start(&[3], None);
@@ -50,22 +45,23 @@ fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
     net.ask_later(id(2), add("a", 1));
     let forward = net.take_in_flight(Kind::Forward);
     net.event(id(1), Event::Received { from: id(2), message: forward });
-    assert_eq!(in_flight(&net, Kind::Unit), 0);
+    assert_eq!(in_flight(&net, Kind::Proposal), 0);
     end_turn(&mut net);
-    assert_eq!(in_flight(&net, Kind::Unit), 2);
+    assert_eq!(in_flight(&net, Kind::Proposal), 2);
     [2, 3].into_iter().for_each(|node| net.slow_down(id(node), 20));
     net.run(10);
-    assert_eq!(in_flight(&net, Kind::Acknowledged), 2);
+    assert_eq!(in_flight(&net, Kind::Held), 2);
     assert!(endings(&net).is_empty() && net.take_replies().is_empty());
     net.run(40);
     assert_eq!(endings(&net), [true]);
     let replies = [(request, 101), (RequestId(request.0 + 1), 102)];
     assert_eq!(net.take_replies(), replies.map(|(to, sum)| (to, Outcome::Integer(sum), false)));
+    net.run(60);
     assert!(net.is_converged() && primary(&mut net).open_writes() == 0);
 }
 
 #[test]
-fn a_failed_turn_is_withdrawn_whole_and_fails_what_rests_on_it() {
+fn a_failed_turn_is_rewound_whole_and_fails_what_rests_on_it() {
     for datacenters in [&[3][..], &[3, 3]] {
         let mut net = start(datacenters, None);
         silence(&mut net);
@@ -90,23 +86,23 @@ fn writes_of_another_level_or_beyond_the_size_begin_another_unit() {
     let units = calls.map(|call| write(&mut net, call).unwrap());
     assert!(units.is_sorted_by(|one, next| one < next));
     end_turn(&mut net);
-    assert_eq!(endings(&net), [true]);
+    assert!(endings(&net).is_empty(), "the last rests on the proposals before it");
     net.run(100);
     assert_eq!(endings(&net), [true; 4]);
 }
 
 #[test]
-fn a_follower_counts_only_if_every_part_is_in_order() {
+fn an_owner_counts_only_if_it_has_taken_every_part() {
     let is_confirmed = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start_five(mutation);
         net.tap = Some(Box::new(|_, _, message| {
             if let Message::Unit(unit) = message {
-                unit.parts[0].ops = unit.parts[0].ops[1..].to_vec().into();
+                unit.parts[0].shard = wire::ShardId(999);
             }
-            is_claim(message)
+            false
         }));
-        for key in ["{a}1", "{a}2", "{b}1", "{b}2"] {
-            write(&mut net, set(key, "v")).unwrap();
+        for key in ["a", "b"] {
+            write(&mut net, Call { write: Level::Two, ..set(key, "v") }).unwrap();
         }
         end_turn(&mut net);
         net.run(50);
@@ -116,46 +112,18 @@ fn a_follower_counts_only_if_every_part_is_in_order() {
 }
 
 #[test]
-fn a_follower_counts_once_it_has_caught_up_in_every_shard() {
-    let is_confirmed_early = |mutation| {
-        let mut net = start(&[3], mutation);
-        net.tap = Some(Box::new(|_, _, message| {
-            if let Message::Acknowledged { outcome, .. } = message {
-                *outcome = wire::Outcome::Unordered;
-            }
-            is_claim(message)
-        }));
-        net.ask_later(id(1), add("b", 1));
-        net.run(20);
-        net.tap = Some(Box::new(|_, _, message| is_claim(message)));
-        assert_eq!(write(&mut net, add("a", 1)), write(&mut net, add("b", 1)));
-        end_turn(&mut net);
-        net.run(20);
-        let is_early = endings(&net) == [true];
-        net.tap = None;
-        net.run(500);
-        assert_eq!(endings(&net), [true]);
-        is_early
-    };
-    assert_eq!([None, Some(Mutation::OneShardInSync)].map(is_confirmed_early), [false, true]);
-}
-
-#[test]
-fn a_write_that_cannot_be_undone_keeps_no_later_one() {
-    let value = |mutation| {
-        let mut net = Net::start_with(&[3], 1, |config| config.coordination.bulk_clear_min = 8);
-        net.mutate(mutation);
-        net.run(2_000);
-        let members = (0..=255).map(|member| vec![member]).collect();
-        net.ask(id(1), ordered("a", Operation::SetAdd { members }));
-        silence(&mut net);
-        write(&mut net, ordered("a", Operation::Delete)).unwrap();
-        write(&mut net, add("b", 1)).unwrap();
-        end_turn(&mut net);
-        net.run(2_500);
-        heal(&mut net, &["b"]).concat()
-    };
-    assert_eq!([None, Some(Mutation::IrrevocableJoinsUnit)].map(value), ["-", "1"]);
+fn a_bulk_clear_is_dropped_with_the_rest_of_its_turn() {
+    let mut net = Net::start_with(&[3], 1, |config| config.coordination.bulk_clear_min = 8);
+    net.run(2_000);
+    let members = (0..=255).map(|member| vec![member]).collect();
+    net.ask(id(1), ordered("a", Operation::SetAdd { members }));
+    silence(&mut net);
+    write(&mut net, ordered("a", Operation::Delete)).unwrap();
+    write(&mut net, add("b", 1)).unwrap();
+    end_turn(&mut net);
+    net.run(2_500);
+    assert_eq!(heal(&mut net, &["b"]), ["-"]);
+    assert_eq!(net.ask(id(1), ordered("a", Operation::Exists)), Outcome::Integer(1));
 }
 
 #[test]
@@ -215,13 +183,25 @@ fn a_turn_leaves_before_a_call_that_asks_other_owners() {
         let mut net = start(&[3], mutation);
         write(&mut net, add("a", 1)).unwrap();
         net.ask_later(id(1), Call { read: Level::Quorum, ..ordered("a", Operation::Get) });
-        in_flight(&net, Kind::Unit)
+        in_flight(&net, Kind::Proposal)
     };
     assert_eq!([None, Some(Mutation::CallBeforeSeal)].map(sent_count), [2, 0]);
 }
 
+/// What the event brings may rest on the turn's writes, so it must not become one of their causes.
 #[test]
-fn a_primary_that_is_paused_in_a_turn_writes_no_more_and_withdraws_the_rest() {
+fn a_turn_leaves_before_an_event_that_is_no_call() {
+    let sent_count = |mutation| {
+        let mut net = start(&[3], mutation);
+        write(&mut net, add("a", 1)).unwrap();
+        net.event(id(1), Event::Woken);
+        in_flight(&net, Kind::Proposal)
+    };
+    assert_eq!([None, Some(Mutation::EventBeforeSeal)].map(sent_count), [2, 0]);
+}
+
+#[test]
+fn a_primary_that_is_paused_in_a_turn_writes_no_more_and_rewinds_the_rest() {
     let run = |mutation| {
         let mut net = start(&[3], mutation);
         silence(&mut net);
@@ -235,13 +215,12 @@ fn a_primary_that_is_paused_in_a_turn_writes_no_more_and_withdraws_the_rest() {
         net.thaw(id(1));
         net.run(1);
         end_turn(&mut net);
-        let is_withdrawn = net.notices.iter().any(|it| matches!(it.1, Notice::Withdrawn { .. }));
-        if is_withdrawn {
+        let is_rewound = net.notices.iter().any(|it| matches!(it.1, Notice::Rewound { .. }));
+        if is_rewound {
             assert_eq!(heal(&mut net, &["a"]), ["100"]);
         }
-        (has_written, is_withdrawn)
+        (has_written, is_rewound)
     };
     assert_eq!(run(None), (false, true));
     assert_eq!(run(Some(Mutation::LeaseOfTurn)), (true, true));
-    assert_eq!(run(Some(Mutation::EventBeforeSeal)), (false, false));
 }

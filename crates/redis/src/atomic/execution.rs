@@ -37,18 +37,10 @@ use crate::whole_value::checked_batch;
 /// How much of a busy command is shown. It is sent to every node five times a second.
 const BUSY_COMMAND_SIZE_MAX: usize = 16 << 10;
 
-const NOT_FINISHED: &str = "ERR not finished: the time limit was reached, or it was killed";
+const NOT_FINISHED: &str = "ERR not finished: it was killed";
 const MALFORMED: &str = "ERR this command was forwarded by an incompatible release";
 const PRIMARIES_SPLIT: &str =
     "TRYAGAIN the keys got different primaries while the command was under way; nothing was run";
-
-/// What may still run, as far as time goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TimeLeft {
-    ForAll,
-    ForWrites,
-    None,
-}
 
 /// A command, transaction or script in progress.
 #[derive(Debug)]
@@ -67,11 +59,9 @@ pub struct Execution {
     paused: Option<Box<RunningCommand>>,
     /// The offset in the reply where that of the current item begins.
     reply_start: usize,
-    time_left: TimeLeft,
+    /// Whether all that is left fails.
+    is_ended: bool,
     is_killed: bool,
-    /// The offset of the item that last paused, and how long the execution had taken by its first
-    /// pause, in milliseconds.
-    paused_since: (usize, u64),
     answer: Answer,
 }
 
@@ -115,9 +105,8 @@ impl Execution {
             script: None,
             paused: None,
             reply_start: 0,
-            time_left: TimeLeft::ForAll,
+            is_ended: false,
             is_killed: false,
-            paused_since: (0, 0),
             answer,
         };
         if is_malformed {
@@ -248,7 +237,7 @@ impl Execution {
             Item::Call(call) => {
                 let is_read = !call.operation.is_write();
                 let mut outcome = match self.is_over_budget() && is_read {
-                    _ if self.is_too_late(is_read) => Outcome::Failed(CallError::HeldUp),
+                    _ if self.is_ended => Outcome::Failed(CallError::HeldUp),
                     true => Outcome::Failed(too_large()),
                     false => world.call(self.call_of(call)),
                 };
@@ -271,7 +260,7 @@ impl Execution {
         let table = table();
         let command = table.find(args)?;
         let is_read = command.flags.contains(&Flag::Readonly);
-        if self.is_too_late(is_read) {
+        if self.is_ended {
             return Err(Refusal::text(NOT_FINISHED));
         }
         if self.is_over_budget() && is_read {
@@ -315,10 +304,6 @@ impl Execution {
     /// transaction half done.
     const fn is_over_budget(&self) -> bool {
         self.reply_start > ANSWER_SIZE_MAX
-    }
-
-    const fn is_too_late(&self, is_read: bool) -> bool {
-        matches!((self.time_left, is_read), (TimeLeft::None, _) | (TimeLeft::ForWrites, true))
     }
 
     fn call_of(&self, Part { keyspace, key, operation }: Part) -> Call {
@@ -399,26 +384,8 @@ impl Execution {
     /// free for the next.
     pub fn abandon(&mut self, now: Now, view: &ClusterView, world: &mut dyn World) {
         (self.next, self.paused, self.brought) = (self.items.len(), None, Brought::Nothing);
-        self.kill("Script abandoned.");
+        self.script.iter_mut().for_each(|script| script.kill("Script abandoned."));
         while self.resume(now, view, world).is_none() {}
-    }
-
-    /// Applies the time limit at a pause. What has not written ends. What has written must not be
-    /// left half done, so its writes go on, unless one script alone outlasts the limit: that may
-    /// never end.
-    pub fn limit_time(&mut self, took_ms: u64, limit_ms: u64, has_written: bool) {
-        if self.paused_since.0 != self.current {
-            self.paused_since = (self.current, took_ms);
-        }
-        if took_ms < limit_ms {
-            return;
-        }
-        let is_endless = self.script.is_some() && took_ms - self.paused_since.1 >= limit_ms;
-        if has_written && !is_endless && self.time_left != TimeLeft::None {
-            self.time_left = TimeLeft::ForWrites;
-            return;
-        }
-        self.end("Script ended at its time limit; what it wrote stays.");
     }
 
     /// Fixes the user's permissions at a pause, so that a change of users cannot leave the
@@ -436,7 +403,7 @@ impl Execution {
 
     /// Makes all that is left fail; a script fails with `why`.
     pub fn end(&mut self, why: &'static str) {
-        self.time_left = TimeLeft::None;
+        self.is_ended = true;
         self.kill(why);
         if self.paused.take().is_some() {
             self.answer.reply.truncate(self.reply_start);

@@ -155,8 +155,7 @@ fn prepare(
     let mut running =
         RunningScript::new(session, Some(callee.clone()), RunOptions { is_readonly, by });
     running.allow_oom = flags.is_some_and(|flags| flags.allow_oom);
-    // A function can keep variables in its library. A script that catches errors could go on until
-    // it is killed, which costs its user's Lua state.
-    running.is_repeatable = matches!(callee, Callee::Script(script) if !script.mentions_pcall());
+    // A function can keep variables in its library.
+    running.is_repeatable = matches!(callee, Callee::Script(_));
     Ok((running, run))
 }

@@ -14,46 +14,39 @@ fn after(lines: &[&str]) -> (Client, Lone) {
     (client, node)
 }
 
-/// Times a transaction out at one of its pauses; returns its replies, each of which is one line.
-fn timed_out(queued: &[&str], pause: u64) -> (Vec<String>, Client, Lone) {
+/// Times a transaction out at one of its pauses; returns its reply.
+fn timed_out(queued: &[&str], pause: u64) -> (String, Client, Lone) {
     let (mut client, mut node) = after(&[&["RPUSH from v", "MULTI"], queued].concat());
     (node.pause_period, node.time_out_at) = (1, Some(pause));
-    let reply = client.execute("EXEC", &mut node).replace("$1\\r\\n", "");
+    let reply = client.execute("EXEC", &mut node);
     node.time_out_at = None;
-    let mut lines = reply.split_terminator("\\r\\n").map(str::to_owned);
-    assert_eq!(lines.next(), Some(format!("*{}", queued.len())));
-    (lines.collect(), client, node)
+    (reply, client, node)
 }
 
 #[test]
-fn a_transaction_that_times_out_makes_all_its_writes_or_none() {
-    let queued = ["LLEN from", "EXISTS from a b", "MSET a 1 b 2", "LLEN from", "DEL a b", "INCR n"];
-    let mut kinds = Vec::new();
+fn a_transaction_that_times_out_leaves_nothing() {
+    let queued = ["LLEN from", "MSET a 1 b 2", "LPOP from", "DEL a", "INCR n"];
+    let mut endings = Vec::new();
     for pause in 0..14 {
-        let (replies, mut client, mut node) = timed_out(&queued, pause);
-        let is_late = |at: usize| replies[at].starts_with("-ERR") && replies[at].contains("limit");
-        let is_done = client.reply_to("EXISTS n", &mut node) == b":1\r\n";
-        for (at, whole) in [(2, "+OK"), (4, ":2"), (5, ":1")] {
-            assert!(if is_done { replies[at] == whole } else { is_late(at) }, "{replies:?}");
-        }
-        assert!(replies[3] == ":1" || is_late(3), "{replies:?}");
-        assert_eq!(client.reply_to("EXISTS a b", &mut node), b":0\r\n");
-        kinds.push((is_done, is_late(3)));
+        let (reply, mut client, mut node) = timed_out(&queued, pause);
+        let is_done = reply.starts_with("*5");
+        assert!(is_done || reply.contains("time limit"), "{reply}");
+        let left = ["a", "b", "n", "from"]
+            .map(|key| client.reply_to(&format!("EXISTS {key}"), &mut node) == b":1\r\n");
+        assert_eq!(left, [false, is_done, is_done, !is_done], "at pause {pause}");
+        endings.push(is_done);
     }
-    kinds.dedup();
-    assert_eq!(kinds, [(false, true), (true, true), (true, false)]);
+    endings.dedup();
+    assert_eq!(endings, [false, true]);
 }
 
 #[test]
-fn a_script_in_a_transaction_has_the_whole_time_limit() {
+fn an_endless_script_takes_its_transaction_with_it() {
     let short = r#"EVAL "for i = 1, 4 do redis.call('mset', 'c', i, 'd', i) end return 7" 0"#;
-    let (replies, ..) = timed_out(&[short; 20], 12);
-    assert_eq!(replies, [":7"; 20]);
-
-    let endless = r#"EVAL "while true do end" 0"#;
-    let (replies, mut client, mut node) = timed_out(&[short, endless, "INCR n"], 12);
-    assert_eq!(replies[0], ":7");
-    assert!(replies[1..].iter().all(|reply| reply.contains("time limit")), "{replies:?}");
+    let endless = r#"EVAL "while true do pcall(redis.call, 'incr', 'n') end" 0"#;
+    let (reply, mut client, mut node) = timed_out(&[short, endless, "INCR n"], 40);
+    assert!(reply.starts_with('-') && reply.contains("time limit"), "{reply}");
+    assert_eq!(client.reply_to("EXISTS c d n", &mut node), b":0\r\n");
     assert_eq!(client.reply_to(short, &mut node), b":7\r\n");
 }
 

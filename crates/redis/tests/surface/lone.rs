@@ -62,8 +62,8 @@ impl Lone {
             ..Config::new(&member, ContextKey::new([1; 16]))
         };
         let started = now.minus(5_000);
-        let mut node =
-            Node::open(config, MemoryStore::new(), Clocks::at(started)).expect("an empty store");
+        let mut node = Node::open(config, MemoryStore::rewindable(), Clocks::at(started))
+            .expect("an empty store");
         // It looks for others first.
         for now in (started.0..=now.0).step_by(250) {
             node.handle(Instant(now), Event::Woken, &mut Outbox::default());
@@ -147,7 +147,11 @@ impl Lone {
                     break reply;
                 }
                 self.node.suspend_transaction(node::RunTime::Long, &mut out);
-                carried.limit_time(pauses, limit, self.node.has_unfinished_writes());
+                if pauses >= limit {
+                    self.node.abort_transaction(CallError::TimeLimit, &mut out);
+                    carried.abandon(now, &view, self);
+                    break Vec::new();
+                }
                 pauses += 1;
             };
             self.node.finish_transaction(self.now, command, reply, &mut out);

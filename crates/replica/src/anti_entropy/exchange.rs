@@ -59,7 +59,7 @@ impl Replica {
             SealedDetail::Whole => SealedPart::Whole(self.state.sealed.clone()),
         };
         OpsRequest {
-            applied: self.state.applied.clone(),
+            applied: self.without_proposed(self.state.applied.clone()),
             sealed,
             horizon: self.state.horizon,
             budget,

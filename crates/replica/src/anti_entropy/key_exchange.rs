@@ -126,8 +126,11 @@ impl Replica {
         keys: &[KeySum],
     ) -> Result<OpsResponse, ReplicaError> {
         let horizon = self.state.horizon;
+        // A proposal may hide a committed version that the requester lacks.
+        let differs =
+            |key: &&KeySum| !self.is_leaf_equal(key) || self.may_show_proposal(key.address());
         let differing: Vec<KeyAddress<'_>> =
-            keys.iter().filter(|key| !self.is_leaf_equal(key)).map(KeySum::address).collect();
+            keys.iter().filter(differs).map(KeySum::address).collect();
         if differing.is_empty() {
             let (groups, rest, sealed) = (Vec::new(), Remaining::Nothing, None);
             return Ok(OpsResponse::Groups { groups, rest, horizon, sealed });

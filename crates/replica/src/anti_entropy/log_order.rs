@@ -27,9 +27,10 @@ impl Replica {
         query: &OpsRequest,
         moment: Option<Millis>,
     ) -> Result<OpsResponse, ReplicaError> {
-        let Missed::These { mut dots, sealed } = self.missed(query) else {
+        let Missed::These { dots, sealed } = self.missed(query) else {
             return Ok(OpsResponse::SealedNeeded);
         };
+        let mut dots = self.without_proposed(dots);
         if moment.is_some_and(|moment| !first_dots(&dots).any(|dot| self.is_before(dot, moment))) {
             dots = Clock::new();
         }
@@ -44,11 +45,12 @@ impl Replica {
         Ok(OpsResponse::Dots { dots, oldest: None, horizon: self.state.horizon, sealed })
     }
 
-    /// Returns the dots that a requester lacks; `None` if it must list its retired actors.
+    /// Returns the committed dots that a requester lacks; `None` if it must list its retired
+    /// actors.
     #[must_use]
     pub fn lacking_at(&self, query: &OpsRequest) -> Option<Clock> {
         match self.missed(query) {
-            Missed::These { dots, .. } => Some(dots),
+            Missed::These { dots, .. } => Some(self.without_proposed(dots)),
             Missed::Unknown => None,
         }
     }

@@ -44,7 +44,7 @@ impl Replica {
     /// Returns the counter up to which every owner has all of an actor's operations.
     #[must_use]
     pub fn stable_base(&self, actor: Actor, owners: &[NodeId]) -> u64 {
-        let mine = self.state.counters(actor).base();
+        let mine = self.state.counters(actor).base().min(self.proposals.decided_through(actor));
         let theirs = owners.iter().filter(|node| **node != self.me.node()).map(|node| {
             let clock = self.reported.get(node);
             clock.and_then(|clock| clock.get(actor)).map_or(0, Counters::base)
@@ -146,7 +146,6 @@ impl Replica {
     /// Ends the replay of the log. A truncation is durable at once, but its floor only with the
     /// next checkpoint; and a search for a race must know whether the log is whole.
     pub fn end_replay(&mut self, store: &mut dyn Store) {
-        self.discard_withdrawn(store);
         if self.is_mutated(Mutation::FloorsStaleAfterStart) {
             return;
         }

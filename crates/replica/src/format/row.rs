@@ -16,9 +16,6 @@ use super::{ITEMS_MAX, put_dot, read_dot};
 /// The header of a row with one live version and no gone dots.
 const ONLY: u8 = 1 << 1;
 
-/// The encoding of a cell without versions and gone dots.
-pub(crate) const EMPTY_ROW: &[u8] = &[0];
-
 /// Writes a cell's row into `out`, which is cleared first.
 pub(crate) fn encode_cell(cell: &Cell<'_>, out: &mut Vec<u8>) {
     out.clear();

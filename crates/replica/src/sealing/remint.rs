@@ -60,7 +60,6 @@ impl Replica {
         derive_dot: impl Fn(Dot) -> Option<Dot>,
     ) -> Result<Reminted, ReplicaError> {
         self.check_serving()?;
-        self.undo.settle_all();
         self.abort_snapshot_sync();
         let mut live = self.unlogged_versions(store, uncounted)?;
         let mut reminted = Reminted::default();

@@ -90,7 +90,6 @@ impl Replica {
 
     /// Puts a staged replica that has caught up in this one's place.
     pub(super) fn install(&mut self, store: &mut dyn Store, staged: Self) {
-        self.undo.settle_all();
         store.drop_rows(self.rows);
         self.time.note(staged.time.newest());
         let Self { rows, state, tree, totals, ranks, races, .. } = staged;

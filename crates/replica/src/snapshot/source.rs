@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use causality::Dot;
 use storage::{Pin, Pinned, Row, RowKey, Store};
 
 use crate::error::ReplicaError;
@@ -66,15 +65,11 @@ impl Replica {
         };
         let Saved { state, sums } =
             Saved::from_bytes(&blob).map_err(|source| self.damaged("state", source))?;
-        // Operations may have been withdrawn since, or a horizon taken back.
+        // The replica may have been rebuilt since, or its horizon taken back.
         let is_past = self.covers(&state.whole_clock()) && state.horizon <= self.state.horizon;
         let has_losses = state.has_losses && !self.is_mutated(Mutation::SourceUnverified);
         if !is_past || has_losses || sums.is_none() {
             return Err(ReplicaError::SnapshotGone);
-        }
-        // The receiver cannot tell which of its operations are tentative.
-        if let Some(minted) = state.applied.get(self.me) {
-            self.undo.settle_through(Dot::new(self.me, minted.highest()));
         }
         let (rows, starts) = (state.rows(self.shard, &self.settings), [Default::default()].into());
         Ok(Some(Snapshot { pin, rows, state: blob, page_size: page_size.max(1), starts }))

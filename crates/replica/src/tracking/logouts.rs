@@ -172,11 +172,9 @@ impl Replica {
         while minted.len() < count_max
             && let Some((address, logins)) = self.races.logouts.0.pop_first()
         {
-            // A write would make the key's tentative ones final.
-            let is_free = !self.has_tentative(address.borrow().key);
-            match is_free.then(|| self.end_logins(store, now, address.borrow(), &logins)) {
-                Some(Ok(removal)) => minted.extend(removal),
-                None | Some(Err(_)) => _ = postponed.0.insert(address, logins),
+            match self.end_logins(store, now, address.borrow(), &logins) {
+                Ok(removal) => minted.extend(removal),
+                Err(_) => _ = postponed.0.insert(address, logins),
             }
         }
         self.races.logouts.extend(postponed);

@@ -124,10 +124,7 @@ impl Replica {
         while minted.len() < SETTLED_COUNT_MAX
             && let Some((address, reset)) = self.races.reset.pop_first()
         {
-            // A write would make the key's tentative ones final.
-            if self.has_tentative(address.borrow().key)
-                || self.settle_cell(store, now, (address.borrow(), &reset), &mut minted).is_err()
-            {
+            if self.settle_cell(store, now, (address.borrow(), &reset), &mut minted).is_err() {
                 postponed.reset.insert(address, reset);
             }
         }

@@ -60,7 +60,6 @@ impl Replica {
         };
         let Some(others) = others else { return Ok(false) };
 
-        self.undo.settle_all();
         let mut survivors = Vec::new();
         for (column, bytes) in &others {
             let address = CellAddress { key, column };

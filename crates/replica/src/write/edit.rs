@@ -112,7 +112,6 @@ impl Replica {
         if dropped.is_empty() && inserted.is_empty() && old.gone == new.gone {
             return Ok(());
         }
-        self.undo.note_row(address, old);
         let before = &CellSummary::of(address, old);
         let after = &CellSummary::of(address, new);
         let edit = Edit { address, dropped, inserted, before, after };

@@ -216,7 +216,7 @@ impl Replica {
             totals = Observed::totals_for(cell.family(), before, removed, &body);
             let op = Op { dot, time, cell, removed, totals: &totals, body };
             self.check_form(&op)?;
-            self.log(store, &op, Some(row))?;
+            self.log(store, &op)?;
             let done = self.apply_to(store, now, key, &op, before);
             done.inspect_err(|error| self.note_failure(error, &op))?;
         }

@@ -103,10 +103,6 @@ impl Store for RecordingStore {
         self.now.forget(shard, actor, through)
     }
 
-    fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
-        self.now.discard(shard, is_discarded);
-    }
-
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
         self.now.set_state(shard, state)
     }

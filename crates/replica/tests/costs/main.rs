@@ -66,12 +66,7 @@ fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize, usize) {
         let (shard, request) = (SHARD, REQUEST);
         bytes += receiver.send(&Message::OpsRequest { shard, request, query: query.clone() });
         let response = source.replica.serve_groups(&mut source.store, &query).unwrap();
-        bytes += source.send(&Message::OpsResponse {
-            shard,
-            request,
-            term: 0,
-            response: response.clone(),
-        });
+        bytes += source.send(&Message::OpsResponse { shard, request, response: response.clone() });
         let OpsResponse::Groups { groups, rest, horizon, .. } = response else {
             panic!("{response:?}")
         };

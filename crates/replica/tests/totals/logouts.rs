@@ -113,7 +113,8 @@ fn a_logout_is_found_beside_an_entry_that_the_log_has_lost() {
         let lost = other.replica.next_dot();
         other.save();
         other.log_out();
-        other.store.discard(0, &|id| (id.actor, id.counter) == (lost.actor.bits(), lost.counter));
+        let (first, last) = (lost.counter, lost.counter);
+        other.store.void(0, storage::EntryRange { actor: lost.actor.bits(), first, last });
         other.follow_log(&mut saver);
         assert_eq!(other.replica.presumed_logouts_count(), 0);
         other.is_logged_in()

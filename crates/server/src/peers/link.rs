@@ -186,6 +186,7 @@ impl Link {
         };
         let piece_of = match message {
             Message::Piece { transaction, .. } => Some(*transaction),
+            Message::Proposal { series, .. } if series.0 != 0 => Some(*series),
             _ => None,
         };
         // The pieces of a transaction count as one message: some of them are of no use.

@@ -1,7 +1,7 @@
 //! What an archive promises. A restore to a moment that is listed as whole
 //!
 //! - has whole transactions, each with its causes, and gives the same whenever it is made;
-//! - has the writes that a majority had by then, and none that was made later or withdrawn;
+//! - has the writes that a majority had by then, and none that was made later or never committed;
 //! - has the rows of its clock, by the cluster's own digests.
 //!
 //! When the faults have ended the archive reaches the cluster's state, and the feed folds to it.
@@ -73,7 +73,7 @@ impl Seen {
                     && is_running
                     && node.has_lease(*shard)
                 {
-                    let is_settled = |it: &u64| !node.is_tentative(*shard, Dot::new(actor, *it));
+                    let is_settled = |it: &u64| !node.is_proposed(*shard, Dot::new(actor, *it));
                     let settled = Counters::up_to((1..=*base).rfind(is_settled).unwrap_or(0));
                     committed.entry(*shard).or_default().insert_all(actor, &settled);
                 }
@@ -158,8 +158,9 @@ impl Backups {
         clocks: &Clocks,
     ) -> Result<(), String> {
         let is_repeatable = !world.setup.faults.contains(&"date");
-        if is_repeatable && self.seen.restored.get(&date).is_some_and(|earlier| earlier != clocks) {
-            return Err("differs from an earlier one".into());
+        let earlier = self.seen.restored.get(&date).filter(|_| is_repeatable);
+        if let Some(earlier) = earlier.filter(|earlier| *earlier != clocks) {
+            return Err(format!("has {clocks:?}, and an earlier one had {earlier:?}"));
         }
         self.seen.check_moment(world, date, clocks)?;
         world.check_whole(clocks, &|shard, dot| catalog.clock(shard).contains(dot))

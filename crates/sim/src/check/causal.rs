@@ -3,7 +3,7 @@
 //! not; it is checked for all that has come meanwhile when it stops saying so.
 //!
 //! An operation's past is what its minter had after its turn before. That is read from the node's
-//! clocks, whatever its messages name. A withdrawn write is no cause, nor is one that is lost.
+//! clocks, whatever its messages name. A dropped proposal is no cause, nor is one that is lost.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -30,10 +30,10 @@ pub(super) struct Causal {
     minted: BTreeMap<(u16, Actor, u64), Minted>,
     /// The parts of each unit, by the last dot of each.
     units: BTreeMap<(u16, Dot), Rc<[Part]>>,
-    /// By shard, the dots that were withdrawn or lost.
-    withdrawn: BTreeMap<u16, Clock>,
-    /// By machine, what it has withdrawn in the turn in which its store failed.
-    withdrawn_last: BTreeMap<usize, Vec<(u16, Clock)>>,
+    /// By shard, the dots that were dropped or lost.
+    dropped: BTreeMap<u16, Clock>,
+    /// By machine, what it has rewound in the turn in which its store failed.
+    dropped_last: BTreeMap<usize, Vec<(u16, Clock)>>,
 }
 
 struct Minted {
@@ -47,16 +47,16 @@ impl Causal {
     pub(super) fn started(&mut self, world: &World<'_>, at: usize) {
         let Some(node) = world.machines[at].node() else { return };
         let now = clocks_of(&node, &Clocks::new());
-        for (shard, dots) in self.withdrawn_last.remove(&at).into_iter().flatten() {
+        for (shard, dots) in self.dropped_last.remove(&at).into_iter().flatten() {
             let Some(kept) = now.get(&shard) else { continue };
-            self.withdrawn.entry(shard).or_default().union(&dots.difference(kept));
+            self.dropped.entry(shard).or_default().union(&dots.difference(kept));
         }
         self.held.insert(at, Rc::new(now));
         self.checked.remove(&at);
     }
 
     /// A checkpoint that has failed may be on the disk all the same. The next start shows whether
-    /// its withdrawal holds.
+    /// its rewind holds.
     pub(super) fn failed(&mut self, world: &World<'_>, at: usize) {
         let Some((node, before)) = world.machines[at].node().zip(self.held.get(&at)) else {
             return;
@@ -64,7 +64,7 @@ impl Causal {
         let gone = node
             .clocks()
             .filter_map(|(shard, clock)| Some((shard, before.get(&shard)?.difference(clock))));
-        self.withdrawn_last.insert(at, gone.collect());
+        self.dropped_last.insert(at, gone.collect());
     }
 
     /// What was only there is lost. A backup may bring it back, after its effects.
@@ -72,17 +72,21 @@ impl Causal {
         for (shard, clock) in self.held.remove(&at).iter().flat_map(|held| held.iter()) {
             let others = self.held.values().filter_map(|held| held.get(shard));
             let lost = others.fold(Clock::clone(clock), |left, other| left.difference(other));
-            self.withdrawn.entry(*shard).or_default().union(&lost);
+            self.dropped.entry(*shard).or_default().union(&lost);
         }
     }
 
-    pub(super) fn is_withdrawn(&self, shard: u16, dot: Dot) -> bool {
-        self.withdrawn.get(&shard).is_some_and(|gone| gone.contains(dot))
+    pub(super) fn is_dropped(&self, shard: u16, dot: Dot) -> bool {
+        self.dropped.get(&shard).is_some_and(|gone| gone.contains(dot))
     }
 
     /// Notes what a node has written together.
     pub(super) fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) {
-        let Message::Unit(Unit { origin: None, parts, .. }) = message else { return };
+        let (Message::Unit(Unit { origin: None, parts, .. }) | Message::Proposal { parts, .. }) =
+            message
+        else {
+            return;
+        };
         let ends = parts
             .iter()
             .filter_map(|part| Some((part.shard.0, part.ops.first()?.dot, part.ops.last()?.dot)));
@@ -135,7 +139,7 @@ impl Causal {
         survived: &dyn Fn(u16, Dot) -> bool,
     ) -> Result<(), String> {
         let lacking = |shard, dots: &Clock| {
-            let counts = |dot: &Dot| survived(shard, *dot) && !self.is_withdrawn(shard, *dot);
+            let counts = |dot: &Dot| survived(shard, *dot) && !self.is_dropped(shard, *dot);
             let lacking: Clock = dots.difference(&clocks[&shard]).dots().filter(counts).collect();
             (!lacking.is_empty()).then(|| format!("{} of shard {shard}", describe::clock(&lacking)))
         };
@@ -153,7 +157,7 @@ impl Causal {
             let Some(old) = before.get(&shard) else { continue };
             for (actor, counters) in old.difference(clock).iter() {
                 if !node.has_retired(shard, actor) {
-                    self.withdrawn.entry(shard).or_default().insert_all(actor, counters);
+                    self.dropped.entry(shard).or_default().insert_all(actor, counters);
                 }
             }
             for (actor, counters) in clock.difference(old).iter() {
@@ -212,7 +216,7 @@ impl Causal {
         };
         let counts = |dot: &Dot| {
             !node.has_retired(shard, dot.actor)
-                && !self.is_withdrawn(shard, *dot)
+                && !self.is_dropped(shard, *dot)
                 && is_somewhere(*dot)
         };
         let lacking: Clock = dots.difference(here).dots().filter(counts).collect();

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use causality::{Clock, Dot, Incarnation, NodeId};
 
-use super::causal::Causal;
 use crate::machine::SimStore;
 use crate::world::World;
 
@@ -25,7 +24,7 @@ impl Starts {
         self.0.insert(machine.id, (Incarnation(machine.files.incarnation.get()), clocks));
     }
 
-    /// Whether its minter started without an operation, as after withdrawing it. If it comes back,
+    /// Whether its minter started without an operation, as one that it only held. If it comes back,
     /// the ledger does not track it: it was never acknowledged.
     fn is_forgotten(&self, shard: u16, dot: Dot) -> bool {
         self.0.get(&dot.actor.node()).is_some_and(|(incarnation, clocks)| {
@@ -35,16 +34,12 @@ impl Starts {
     }
 }
 
-pub(super) fn check(world: &World<'_>, starts: &Starts, causal: &Causal) -> Result<(), String> {
+pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
     let up: Vec<NodeClocks<'_>> =
         world.processes().map(|process| (Ref::clone(&process), process.open_clocks())).collect();
     for mine in &up {
         let me = mine.0.id();
-        // A slow message may bring a withdrawn write back after its minter has forgotten it.
-        let is_untracked = |shard, dot| {
-            starts.is_forgotten(shard, dot)
-                || !mine.0.keeps_withdrawn() && causal.is_withdrawn(shard, dot)
-        };
+        let is_untracked = |shard, dot| starts.is_forgotten(shard, dot);
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
             let peer = theirs.0.id();
             let (lacking, behind) =

@@ -2,8 +2,8 @@
 //! have run them, whatever the faults. `histories` searches it; this says what faults excuse.
 //!
 //! - A call that ran without a primary may read stale data.
-//! - A write with an unknown end takes effect whole or not at all, unless [`super::late`] has seen
-//!   why it may merge.
+//! - A write with an unknown end takes effect whole or not at all, unless a disk has lost data
+//!   and [`super::late`] has seen it merge.
 //! - An acknowledged write is on a majority of the datacenter's owners. It may be gone if as many
 //!   disks are emptied before they are equal again, or if one goes back in time unnoticed.
 
@@ -47,8 +47,11 @@ pub(crate) const fn since_start(time: Millis) -> Duration {
 impl World<'_> {
     pub(crate) fn watch_order(&mut self, observed: Observed<'_>) {
         let (now, mut late) = (since_start(self.now), std::mem::take(&mut self.order.late));
-        late.observe(self, observed);
+        let checked = late.observe(self, observed);
         self.order.late = late;
+        if let Err(text) = checked {
+            self.fail("late write", text);
+        }
         match observed {
             Observed::Turned { at } => {
                 let Some(node) = self.machines[at].node() else { return };

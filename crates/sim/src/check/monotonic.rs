@@ -1,16 +1,16 @@
 //! Monotonic reads: an item once returned by a node that owns every shard, or to a session by any
-//! node, is returned again until a client tries to remove it, its failed write is withdrawn, or a
+//! node, is returned again until a client tries to remove it or a
 //! disk loses data. A node that is far behind on a shard forwards reads, so its replies do not
 //! count as its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Level, SessionId};
+use api::SessionId;
 use causality::Millis;
 use wire::Message;
 
 use super::shows;
-use crate::actions::{Action, Place, Seen, command};
+use crate::actions::{Action, Place, Seen};
 use crate::history::Record;
 use crate::world::World;
 
@@ -35,6 +35,14 @@ pub(super) struct Monotonic {
 impl Monotonic {
     pub(super) fn data_lost(&mut self, at: usize) {
         self.shown.retain(|(viewer, _), _| matches!(viewer, Viewer::Node(node) if *node != at));
+    }
+
+    /// A primary that crashes may lose the record of its last commits. It holds those writes, and
+    /// shows them again when a term has been opened.
+    pub(super) fn started(&mut self, world: &World<'_>, at: usize) {
+        if world.machines[at].node().is_some_and(|node| node.has_undecided()) {
+            self.shown.retain(|(viewer, _), _| *viewer != Viewer::Node(at));
+        }
     }
 
     pub(super) fn turned(&mut self, world: &World<'_>, at: usize) {
@@ -78,17 +86,12 @@ fn is_fetching(world: &World<'_>, at: usize) -> bool {
         .is_some_and(|process| process.clocks().any(|(shard, _)| !process.serves(shard)))
 }
 
-/// Returns whether an item may have been removed, may have expired, or was withdrawn.
+/// Returns whether an item may have been removed, or may have expired.
 fn may_go(world: &World<'_>, place: Place, item: u64) -> bool {
     world.history.of(place).any(|record| match record.action {
         Action::Remove { item: removed, .. } => removed == item,
         Action::Clear { .. } => true,
-        Action::Put { item: put, .. } if put == item => {
-            let has_failed = record.succeeded_at().is_none();
-            let key = command(&record.action, (Level::One, Level::One), None).key;
-            shows::may_expire(world, record, world.now)
-                || has_failed && world.machines.iter().any(|one| one.files.lists_withdrawn(&key))
-        }
+        Action::Put { item: put, .. } if put == item => shows::may_expire(world, record, world.now),
         _ => false,
     })
 }

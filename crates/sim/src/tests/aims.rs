@@ -7,7 +7,7 @@ use node::{CoordinationConfig, Mutation as M};
 
 use super::profile;
 use super::transactions::long_transactions;
-use crate::{Delay, Mix, Mutation, Noise, Setup};
+use crate::{Mix, Mutation, Noise, Setup};
 
 /// Returns a world in which a mutation is likely to be caught, if it needs one.
 pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
@@ -77,16 +77,20 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         },
         // A replica has writes that are neither in the snapshot nor in its own log.
         M::SnapshotNotJoined => by_snapshots(seed),
-        // Primaries change often, on fast links that reorder messages.
-        M::TermsIgnored => Setup {
-            shards: 4,
-            faults: vec!["primary", "primary", "primary", "primary", "split", "move"],
-            fault_every_ms: Some(1_000),
-            near: Delay::between(1, 2),
-            noise: Noise { lost_permille: 20, overtaking_permille: 100, ..Noise::default() },
-            ..variant("failover", seed)
+        // Leaders are lost often, also between a proposal and its decision.
+        M::ProposalDropped => Setup {
+            faults: vec!["primary", "primary", "kill"],
+            fault_every_ms: Some(1_500),
+            ..variant("linearizable", seed)
         },
-        M::TentativeArchived => variant("deposed", seed),
+        // A primary answers without its followers, and dies before they hear of it.
+        M::MergingCommitUnlogged => Setup {
+            datacenters: vec![3],
+            faults: vec!["kill"],
+            fault_every_ms: Some(700),
+            noise: Noise { lost_permille: 300, ..Noise::default() },
+            ..at(Level::One, Level::One)
+        },
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
         _ => return None,
@@ -96,7 +100,7 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
 fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
     let deposed = Setup { shards: 4, ..variant("deposed", seed) };
     Some(match mutation {
-        A::WithdrawnTaken => Setup { faults: vec!["split"], ask_every_ms: 10, ..deposed },
+        A::ProposalTaken => Setup { faults: vec!["split"], ask_every_ms: 10, ..deposed },
         // Followers lag, so the archiver gets writes long after they were acknowledged.
         A::LatenessUnsaid | A::FollowerTrusted => {
             Setup { noise: Noise { lost_permille: 150, ..Noise::default() }, ..deposed }

@@ -40,14 +40,14 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("homes", ANY, &M::OF_HOMES);
     add("linearizable", ANY, &M::OF_AGREEMENT);
     add("sellout", ANY, &M::OF_BOUNDED);
-    add("backups", ANY, &[M::TentativeArchived]);
     add("applications", ANY, &[M::PrimaryBypassed, M::WatermarkIgnored, M::FencedLocally]);
-    add("failover", ANY, &[M::OldRowsNotRestored, M::WithdrawnDotsReused, M::UnfinishedReplayed]);
+    add("failover", ANY, &[M::NothingRewound, M::UnfinishedReplayed]);
+    add("failover", ANY, &[M::MergingCommitUnlogged]);
 
     // These test the search for an order, so neither another checker nor an assertion counts.
     let no_order = "linearizability: no order";
     add("failover", no_order, &[M::PrimaryBypassed, M::PrimaryNotCaughtUp]);
-    add("failover", no_order, &[M::LeaseTooLong, M::RefusalEndsLease, M::TermsIgnored]);
+    add("failover", no_order, &[M::LeaseTooLong, M::RefusalEndsLease]);
 
     // All these rules converge, so only the named check counts.
     let causal = "causal order";

@@ -29,10 +29,10 @@ fn a_disk_that_is_low_full_or_torn_leaves_all_of_a_transaction_or_none() {
     }
 }
 
-/// The primary hears nobody, and withdraws writes that the others have. Its writes at `one` stay.
+/// The primary hears nobody, and rewinds writes that the others hold.
 #[test]
 #[ignore = "runs in CI"]
-fn a_primary_may_die_at_any_point_of_its_withdrawal() {
+fn a_primary_may_die_at_any_point_of_its_rewind() {
     let setup = Setup {
         datacenters: vec![3],
         levels: vec![(Level::One, Level::One), (Level::One, Level::LocalQuorum)],

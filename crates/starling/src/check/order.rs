@@ -80,7 +80,7 @@ fn write(plan: &Plan, client: &mut Client, index: usize, round: usize) -> Option
         [&[b"MULTI"], &[b"DECR", from], &[b"INCR", to], &[b"EXEC"], &[b"INCR", own.as_bytes()]];
     commands.into_iter().try_for_each(|command| client.call(command).ok().map(drop))?;
     let [copy, cause] = plan.copy_and_cause(index);
-    // The last increment may not have been acknowledged yet, and may still be withdrawn.
+    // The last increment may not have been acknowledged yet, and may be lost with its primary.
     let seen = read(client, &[cause])?[0] - 1;
     client.call(&[b"SET", copy.as_bytes(), seen.to_string().as_bytes()]).ok().map(drop)
 }

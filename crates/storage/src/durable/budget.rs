@@ -82,8 +82,10 @@ impl DurableStore {
         let is_behind = self.checkpointing.is_some() || self.memtable.changed_count() > 0;
         let reserve = self.memory_bytes() / RESERVE_PART;
         // A transaction has a budget of its own, and no checkpoint could end the stall.
+        // Nor could one that waits for acknowledgements, which a stall would keep out.
         is_behind
             && !self.is_in_transaction()
+            && !self.checkpointing.as_ref().is_some_and(|running| running.is_written)
             && self.memtable.bytes() > self.rows_bytes_max + reserve / 2
     }
 

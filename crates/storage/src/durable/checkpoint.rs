@@ -1,7 +1,8 @@
 //! Checkpoints: the changed rows go to a new table, in slices, and the manifest commits it.
 //!
 //! A checkpoint captures the rows, states and log position at its start. What is written while it
-//! runs belongs to the next one.
+//! runs belongs to the next one. If those rows have proposals, it ends only once they are
+//! committed, so no write has to pause for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +12,9 @@ use crate::disk::give_back;
 use crate::log;
 use crate::manifest::Manifest;
 use crate::memtable::Slice;
+use crate::proposals::Proposal;
 use crate::range_tombstones::Ranges;
-use crate::store::StoreError;
+use crate::store::{EntryId, StoreError};
 use crate::table::{Table, TableInfo, TableWriter, file_name};
 
 /// Write amplification: a changed byte is written once by the checkpoint and about twice by
@@ -54,6 +56,10 @@ pub(super) struct Checkpointing {
     states: BTreeMap<u16, Arc<[u8]>>,
     ranges: Ranges,
     writer: TableWriter,
+    /// The last proposals that its rows have, with their shards.
+    proposals: Vec<(u16, EntryId)>,
+    /// All rows are in the table.
+    pub(super) is_written: bool,
 }
 
 impl Checkpointing {
@@ -71,7 +77,9 @@ impl DurableStore {
     /// has changed, or much log would have to be replayed.
     #[must_use]
     pub fn is_checkpoint_due(&self) -> bool {
-        let log_bytes = self.log.bytes_since(self.manifest.log.position);
+        // Another checkpoint would only carry the same proposals over again.
+        let log_bytes =
+            self.log.bytes_since(self.manifest.log.position).saturating_sub(self.carried_bytes);
         let age_ms = self.times.now.abs_diff(self.times.checkpointed);
         // A segment is freed only once a checkpoint has begun behind it.
         let has_new_segment = self.manifest.log.position.segment() < self.log.segment();
@@ -94,13 +102,17 @@ impl DurableStore {
     /// Begins a checkpoint of the current rows and the states last set. Does nothing while one is
     /// running.
     ///
+    /// # Errors
+    /// The held proposals cannot be read; no checkpoint has begun.
+    ///
     /// # Panics
     /// In a transaction, of which it would hold a part.
-    pub fn begin_checkpoint(&mut self) {
+    pub fn begin_checkpoint(&mut self) -> Result<(), StoreError> {
         assert!(!self.is_in_transaction(), "a checkpoint begins at a mark");
         if self.checkpointing.is_some() {
-            return;
+            return Ok(());
         }
+        let held = self.log.read_held(&mut *self.disk)?;
         self.log.mark();
         self.times.checkpointed = self.times.now;
         (self.is_checkpoint_asked, self.has_new_range_tombstone) = (false, false);
@@ -116,7 +128,26 @@ impl DurableStore {
         let more = self.memtable.changed_bytes().saturating_mul(WORK_PER_CHANGE);
         (self.owed_bytes, self.worked_bytes) = (left.saturating_add(more), 0);
         self.memtable.freeze();
-        self.checkpointing = Some(Checkpointing { log, states, ranges, writer });
+        self.log.carry_over(&held);
+        self.carried_bytes = self.log.bytes_since(log.position);
+        let applied = self.log.proposals(Proposal::Applied);
+        let lasts = applied.filter_map(|(shard, range)| Some((shard, range.ids().next_back()?)));
+        let proposals = lasts.collect();
+        self.checkpointing =
+            Some(Checkpointing { log, states, ranges, writer, proposals, is_written: false });
+        Ok(())
+    }
+
+    /// Whether the rows have the effect of a proposal, so that [`Self::checkpoint`] cannot run.
+    #[must_use]
+    pub fn has_applied_proposals(&self) -> bool {
+        self.log.proposals(Proposal::Applied).next().is_some()
+    }
+
+    /// Whether the running checkpoint has a proposal that is still undecided.
+    pub(super) fn awaits_commits(&self) -> bool {
+        let mut proposals = self.checkpointing.iter().flat_map(|running| &running.proposals);
+        proposals.any(|(shard, id)| self.log.is_undecided(*shard, *id))
     }
 
     /// Returns how much background work is due by now, for [`DurableStore::maintain`]; 0 when it is
@@ -189,8 +220,11 @@ impl DurableStore {
     /// so it may use the disk reserve.
     ///
     /// # Errors
-    /// As [`DurableStore::maintain`].
+    /// As [`DurableStore::maintain`], and `Undecided`.
     pub fn checkpoint(&mut self) -> Result<(), StoreError> {
+        if self.has_applied_proposals() {
+            return Err(StoreError::Undecided);
+        }
         match self.run_checkpoint() {
             Err(StoreError::Full { .. }) if give_back(&mut *self.disk) => self.run_checkpoint(),
             outcome => outcome,
@@ -201,7 +235,7 @@ impl DurableStore {
         while self.checkpointing.is_some() {
             self.work(usize::MAX)?;
         }
-        self.begin_checkpoint();
+        self.begin_checkpoint()?;
         while self.checkpointing.is_some() {
             self.work(usize::MAX)?;
         }
@@ -211,15 +245,19 @@ impl DurableStore {
     fn checkpoint_slice(&mut self, bytes: usize) -> Result<(), StoreError> {
         let Some(checkpointing) = &mut self.checkpointing else { return Ok(()) };
         let (writer, disk) = (&mut checkpointing.writer, &mut *self.disk);
-        match self.memtable.frozen(bytes, |row, value| writer.add(disk, row, value))? {
-            Slice::More => Ok(()),
-            Slice::Last => self.end_checkpoint(),
+        if !checkpointing.is_written {
+            let slice = self.memtable.frozen(bytes, |row, value| writer.add(disk, row, value))?;
+            checkpointing.is_written = matches!(slice, Slice::Last);
         }
+        if checkpointing.is_written && !self.awaits_commits() {
+            self.end_checkpoint()?;
+        }
+        Ok(())
     }
 
     fn end_checkpoint(&mut self) -> Result<(), StoreError> {
         let Some(ended) = self.checkpointing.take() else { return Ok(()) };
-        let Checkpointing { log, states, ranges, writer } = ended;
+        let Checkpointing { log, states, ranges, writer, .. } = ended;
         let table = writer.finish(&mut *self.disk)?.map(Arc::new);
         let info = table.as_ref().map(|table| table.info);
         let older = self.joining_tables().chain(self.tables.iter().cloned());
@@ -236,7 +274,7 @@ impl DurableStore {
         Ok(())
     }
 
-    fn abort_checkpoint(&mut self) {
+    pub(super) fn abort_checkpoint(&mut self) {
         self.memtable.freeze_failed();
         if let Some(checkpointing) = self.checkpointing.take() {
             checkpointing.writer.abandon(&mut *self.disk);

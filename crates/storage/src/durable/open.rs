@@ -51,7 +51,6 @@ impl DurableStore {
         let tables = open_tables(&mut *disk, &manifest, &mut report)?;
         let (run, durable) = (identity.run, identity.durable);
         let opened = Log::open(&mut *disk, &options, run, &manifest.log, durable, &mut report)?;
-
         report.is_tail_lost |=
             closed_at.is_some_and(|closed| closed > opened.end) && report.unfinished_count == 0;
         let is_at_end = closed_at == Some(opened.end);
@@ -79,6 +78,7 @@ impl DurableStore {
             fruitless_age: None,
             owed_bytes: 0,
             worked_bytes: 0,
+            carried_bytes: 0,
             disk,
             identity_disk,
             options,

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::record::Position;
+use crate::proposals::EntryRange;
+use crate::store::EntryId;
 
 /// The log metadata stored in a checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,6 +15,42 @@ pub(crate) struct Checkpoint {
     pub(crate) segments: Vec<u32>,
     /// The discarded entries, by shard.
     pub(crate) shards: BTreeMap<u16, ShardMarks>,
+    /// The void entries of the log and its history, in the order of their records.
+    pub(crate) voids: Vec<Void>,
+    pub(crate) notes: BTreeMap<u16, Vec<u8>>,
+}
+
+/// Entries before a position that do not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Void {
+    pub(crate) shard: u16,
+    pub(crate) range: EntryRange,
+    pub(crate) before: Position,
+}
+
+impl Void {
+    pub(super) fn covers(&self, shard: u16, id: EntryId, at: Position) -> bool {
+        self.shard == shard && self.range.contains(id) && at < self.before
+    }
+}
+
+/// Void entries by shard, for a reader of the log.
+#[derive(Debug, Default)]
+pub(super) struct Voids(BTreeMap<u16, Vec<Void>>);
+
+impl Voids {
+    /// Those that may lie at a position or after it.
+    pub(super) fn since(all: &[Void], position: Position) -> Self {
+        let mut voids = Self::default();
+        for void in &all[all.partition_point(|void| void.before <= position)..] {
+            voids.0.entry(void.shard).or_default().push(*void);
+        }
+        voids
+    }
+
+    pub(super) fn covers(&self, shard: u16, id: EntryId, at: Position) -> bool {
+        self.0.get(&shard).is_some_and(|voids| voids.iter().any(|it| it.covers(shard, id, at)))
+    }
 }
 
 /// Which earlier entries of a shard are discarded.

@@ -9,6 +9,7 @@ use std::io;
 use std::ops::Range;
 
 use super::Log;
+use super::checkpoint::Voids;
 use super::record::{self, Body, HEADER_BYTES, Position};
 use super::segment::file_name;
 use crate::disk::{Disk, read_exact_at};
@@ -36,6 +37,10 @@ impl History {
             Some((number, u32::try_from(disk.len(name).ok()?).ok()?))
         });
         Self { segments: kept.collect(), bytes_max: None }
+    }
+
+    pub(super) fn oldest(&self) -> Option<u32> {
+        self.segments.keys().next().copied()
     }
 
     /// Takes a segment out of the log.
@@ -110,6 +115,7 @@ impl Log {
         let damaged = || StoreError::Damaged { shard: 0, what: name.clone() };
         let bytes = read_records(disk, &name, &rest, size)
             .map_err(|source| StoreError::Disk { doing: "reading the log", source })?;
+        let voids = Voids::since(&self.voids, rest.start);
         let mut offset = 0;
         loop {
             let at = Position(rest.start.0 + offset as u64);
@@ -118,7 +124,10 @@ impl Log {
                 return if offset > 0 { Ok(rest.start..at) } else { Err(damaged()) };
             };
             let control = match record.body {
-                Body::Entry { id, record: held } => {
+                Body::Entry { id, .. } if voids.covers(record.shard, id, at) => {
+                    ScanControl::Continue
+                }
+                Body::Entry { id, record: held, .. } => {
                     visit(Logged::Entry { shard: record.shard, id, record: held })
                 }
                 Body::Mark { time } => {

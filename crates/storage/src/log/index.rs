@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::record::Position;
+use crate::proposals::EntryRange;
 use crate::store::EntryId;
 
 /// A counter this far outside the window goes to the stragglers instead of widening it.
@@ -78,14 +79,16 @@ impl ShardIndex {
         }
     }
 
-    /// Removes some entries, and returns their positions.
-    pub(crate) fn discard(&mut self, is_discarded: &dyn Fn(EntryId) -> bool) -> Vec<Position> {
-        let mut positions = Vec::new();
-        self.for_each(|id, at| positions.extend(is_discarded(id).then_some(at)));
-        if !positions.is_empty() {
-            std::mem::take(self).for_each(|id, at| _ = is_discarded(id) || self.insert(id, at));
+    /// Removes some entries, and calls `removed` with the position of each.
+    pub(crate) fn remove(&mut self, range: EntryRange, mut removed: impl FnMut(Position)) {
+        let Ok(place) = self.actors.binary_search_by_key(&range.actor, |(actor, _)| *actor) else {
+            return;
+        };
+        let held = &mut self.actors[place].1;
+        held.remove(range, &mut removed);
+        if held.is_empty() {
+            self.actors.remove(place);
         }
-        positions
     }
 
     /// Visits every entry, by actor: first its window, then its stragglers, each by counter.
@@ -190,6 +193,22 @@ impl ActorIndex {
             .collect();
         for counter in obsolete {
             forgotten(self.stragglers.remove(&counter).expect("it was listed just now"));
+        }
+    }
+
+    fn remove(&mut self, range: EntryRange, removed: &mut impl FnMut(Position)) {
+        let last = range.last.min(self.base.saturating_add(self.window.len() as u64));
+        for counter in range.first.max(self.base)..=last {
+            if let Some(position) = self.slot(counter).filter(|position| **position != NONE) {
+                removed(std::mem::replace(position, NONE));
+            }
+        }
+        let is_removed = |counter: &u64, _: &mut _| (range.first..=range.last).contains(counter);
+        self.stragglers.extract_if(.., is_removed).for_each(|(_, position)| removed(position));
+        while self.window.pop_back_if(|position| *position == NONE).is_some() {}
+        // They may be appended again, and are then still in order.
+        if let Some(position) = self.window.back().filter(|_| self.stragglers.is_empty()) {
+            self.last = (self.base + (self.window.len() as u64 - 1), *position);
         }
     }
 

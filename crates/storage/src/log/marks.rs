@@ -116,6 +116,7 @@ impl Log {
     /// ends.
     pub(crate) fn begin_transaction(&mut self) {
         if self.is_mark_due() {
+            self.log_commits();
             self.stamp();
             let reserved = TransactionStart::Reserved { at: self.end(), time: self.marks.next() };
             self.marks.start = Some(reserved);
@@ -187,6 +188,7 @@ impl Log {
     /// Appends a mark if there is news since the last one, unless a transaction is open.
     pub(crate) fn mark(&mut self) {
         if self.is_mark_due() {
+            self.log_commits();
             self.stamp();
             self.push(0, Body::Mark { time: self.marks.next() });
             self.note_mark(self.end(), self.marks.next());

@@ -12,11 +12,13 @@
 //!
 //! Integers are little-endian. Decoding is total: anything but a valid record is `None`.
 
+use crate::proposals::EntryRange;
 use crate::store::EntryId;
 
 pub(crate) const HEADER_BYTES: usize = 16;
 pub(crate) const MARK_BYTES: u64 = HEADER_BYTES as u64 + 8;
 const ENTRY_BYTES: usize = 16;
+pub(super) const COMMIT_BYTES: usize = 18;
 const MARKER: u8 = 0xD7;
 /// The maximum body size; a larger length field means corruption.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 30;
@@ -52,7 +54,13 @@ pub(crate) enum Body<'a> {
     /// and the next sequence number of each shard (encoded by `Log`).
     Start { run: u64, previous_end: Position, sequences: &'a [u8] },
     /// One operation.
-    Entry { id: EntryId, record: &'a [u8] },
+    Entry { id: EntryId, record: &'a [u8], is_proposal: bool },
+    /// Proposals are committed: a shard, an actor and its last counter, any number of times.
+    Commits(&'a [u8]),
+    /// Earlier entries of the shard do not count.
+    Void(EntryRange),
+    /// Replaces the shard's note.
+    Note(&'a [u8]),
     /// Entries of an actor up to a counter are not needed any more.
     Forget { actor: u64, through: u64 },
     /// Discards all earlier records of the shard.
@@ -77,7 +85,8 @@ pub(crate) struct Record<'a> {
 impl Record<'_> {
     /// Returns whether the record takes a sequence number of its shard.
     pub(crate) fn is_counted(&self) -> bool {
-        matches!(self.body, Body::Entry { .. } | Body::Forget { .. } | Body::DropShard)
+        use Body::{DropShard, Entry, Forget, Note, Void};
+        matches!(self.body, Entry { .. } | Forget { .. } | DropShard | Void(_) | Note(_))
     }
 }
 
@@ -89,10 +98,16 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
             start[..8].copy_from_slice(&run.to_le_bytes());
             (1, [&start, &previous_end.0.to_le_bytes(), sequences])
         }
-        Body::Entry { id, record: bytes } => {
+        Body::Entry { id, record: bytes, is_proposal } => {
             let id = [id.actor, id.counter].map(u64::to_le_bytes);
-            return put(out, at, record, 2, [id.as_flattened(), bytes]);
+            let kind = if *is_proposal { 8 } else { 2 };
+            return put(out, at, record, kind, [id.as_flattened(), bytes]);
         }
+        Body::Commits(commits) => (9, [commits, &[], &[]]),
+        Body::Void(EntryRange { actor, first, last }) => {
+            (10, [&actor.to_le_bytes(), &first.to_le_bytes(), &last.to_le_bytes()])
+        }
+        Body::Note(note) => (11, [note, &[], &[]]),
         Body::Forget { actor, through } => (3, [&actor.to_le_bytes(), &through.to_le_bytes(), &[]]),
         Body::DropShard => (4, [&[], &[], &[]]),
         Body::Synced { through } => (5, [&through.0.to_le_bytes(), &[], &[]]),
@@ -150,15 +165,23 @@ fn decode_body(kind: u8, body: &[u8]) -> Option<Body<'_>> {
             previous_end: Position(u64_at(body, 16)?),
             sequences: &body[24..],
         },
-        2 => Body::Entry {
+        2 | 8 => Body::Entry {
             id: EntryId { actor: u64_at(body, 0)?, counter: u64_at(body, 8)? },
             record: &body[ENTRY_BYTES..],
+            is_proposal: kind == 8,
         },
         3 => Body::Forget { actor: u64_at(body, 0)?, through: u64_at(body, 8)? },
         4 => Body::DropShard,
         5 => Body::Synced { through: Position(u64_at(body, 0)?) },
         6 => Body::DropSegment { segment: u32_at(body, 0)? },
         7 => Body::Mark { time: u64_at(body, 0)? },
+        9 => Body::Commits(body),
+        10 => Body::Void(EntryRange {
+            actor: u64_at(body, 0)?,
+            first: u64_at(body, 8)?,
+            last: u64_at(body, 16)?,
+        }),
+        11 => Body::Note(body),
         _ => return None,
     })
 }
@@ -186,8 +209,15 @@ mod tests {
     fn every_kind_round_trips_and_any_flipped_bit_is_detected() {
         let bodies = [
             Body::Start { run: 7, previous_end: Position::new(3, 99), sequences: &[1, 2, 3] },
-            Body::Entry { id: EntryId { actor: 5, counter: u64::MAX }, record: b"payload" },
-            Body::Entry { id: EntryId { actor: 0, counter: 0 }, record: b"" },
+            Body::Entry {
+                id: EntryId { actor: 5, counter: u64::MAX },
+                record: b"payload",
+                is_proposal: false,
+            },
+            Body::Entry { id: EntryId { actor: 0, counter: 0 }, record: b"", is_proposal: true },
+            Body::Commits(&[7; 18]),
+            Body::Void(crate::EntryRange { actor: 1, first: 2, last: 3 }),
+            Body::Note(b"terms"),
             Body::Forget { actor: 1, through: 2 },
             Body::DropShard,
             Body::Synced { through: Position::new(1, 2) },

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codec::Reader;
 
-use super::checkpoint::{Checkpoint, Forgotten, ShardMarks};
+use super::checkpoint::{Checkpoint, Forgotten, ShardMarks, Void};
+use super::decisions::commits_in;
 use super::history::{History, UNORDERED};
 use super::marks::{MarkIndex, Marks, cut_after};
 use super::record::{Body, MARK_BYTES, Position, Record};
@@ -21,6 +22,7 @@ use super::{Log, Preallocation, Replay, Segment, ShardLog, WrittenOffset};
 use crate::by_shard::ByShard;
 use crate::disk::{Disk, read_file};
 use crate::options::{Millis, Options};
+use crate::proposals::{Proposal, Undecided};
 use crate::report::{Affected, Cut, Damage, Report};
 use crate::store::StoreError;
 
@@ -75,6 +77,9 @@ struct Scan<'a> {
     is_unordered: bool,
     /// How many records follow the last mark.
     unfinished_count: u64,
+    /// Those of the checkpoint that the scan has passed, and then those of later records.
+    voids: Vec<Void>,
+    notes: BTreeMap<u16, Vec<u8>>,
     run: u64,
     is_last_half_created: bool,
     /// A reused segment buffer: allocating costs more than reading.
@@ -143,6 +148,9 @@ impl Log {
             obsolete: Vec::new(),
             marks: Marks::recovered(end, scan.mark_index, scan.is_unordered),
             history,
+            unlogged_commits: Vec::new(),
+            voids: scan.voids,
+            notes: scan.notes,
             is_full: false,
             is_failed: false,
         };
@@ -174,6 +182,8 @@ impl<'a> Scan<'a> {
             mark_index: MarkIndex::new(options),
             is_unordered: false,
             unfinished_count: 0,
+            voids: Vec::new(),
+            notes: checkpoint.notes.clone(),
             run: 0,
             is_last_half_created: false,
             buffer: Vec::new(),
@@ -217,6 +227,7 @@ impl<'a> Scan<'a> {
             }
             self.segment(Position::new(number, end), place, parsed, report);
         }
+        self.pass_voids(Position(u64::MAX));
         self.buffer = bytes;
         if !self.gaps.is_empty() && self.holes.is_empty() {
             report.damage.push(Damage {
@@ -289,6 +300,8 @@ impl<'a> Scan<'a> {
     }
 
     fn record(&mut self, at: Position, record: &Record<'_>, number: u32, report: &mut Report) {
+        self.pass_voids(at);
+        let is_after_checkpoint = at >= self.checkpoint.position;
         if record.is_counted() {
             self.unfinished_count += 1;
             let held = self.shards.get_or_default(record.shard);
@@ -303,8 +316,22 @@ impl<'a> Scan<'a> {
                 self.run = self.run.max(run);
                 self.start(sequences, number, report);
             }
-            Body::Entry { id, .. } => {
+            Body::Commits(commits) => {
+                for (shard, through) in commits_in(commits) {
+                    self.shards.get_or_default(shard).undecided.commit(through);
+                }
+            }
+            Body::Void(range) if is_after_checkpoint => {
+                self.void(Void { shard: record.shard, range, before: at });
+            }
+            Body::Note(note) if is_after_checkpoint => {
+                self.notes.insert(record.shard, note.to_vec());
+            }
+            Body::Entry { id, is_proposal, .. } => {
                 let held = self.shards.get_or_default(record.shard);
+                if is_proposal && is_after_checkpoint {
+                    held.undecided.push(id, Proposal::Held);
+                }
                 if !held.marks.discards(id.actor, id.counter, at) && held.index.insert(id, at) {
                     self.segments.entry(number).and_modify(|segment| segment.entries += 1);
                 }
@@ -314,6 +341,7 @@ impl<'a> Scan<'a> {
                 let held = self.shards.get_or_default(record.shard);
                 if held.marks.dropped < at {
                     let index = std::mem::take(&mut held.index);
+                    held.undecided = Undecided::default();
                     held.marks = ShardMarks { dropped: at, ..ShardMarks::default() };
                     index.for_each(|_, at| {
                         self.segments.entry(at.segment()).and_modify(|held| held.entries -= 1);
@@ -328,8 +356,22 @@ impl<'a> Scan<'a> {
                 (self.mark, self.unfinished_count) = (Some(Position(at.0 + MARK_BYTES)), 0);
                 self.mark_index.note(Position(at.0 + MARK_BYTES), time);
             }
-            Body::Synced { .. } => {}
+            Body::Synced { .. } | Body::Void(_) | Body::Note(_) => {}
         }
+    }
+
+    /// Applies the checkpoint's voids up to a position: their own records may be gone.
+    fn pass_voids(&mut self, at: Position) {
+        while let Some(void) = self.checkpoint.voids.get(self.voids.len())
+            && void.before <= at
+        {
+            self.void(*void);
+        }
+    }
+
+    fn void(&mut self, void: Void) {
+        self.shards.get_or_default(void.shard).void(&void, &mut self.segments);
+        self.voids.push(void);
     }
 
     fn forget(&mut self, shard: u16, actor: u64, through: u64, at: Position) {
@@ -425,7 +467,7 @@ impl<'a> Scan<'a> {
         let ends = self.segments.iter().map(|(number, held)| (*number, held.end));
         let (ends, dropped) = (ends.collect(), marks.collect());
         let buffer = std::mem::take(&mut self.buffer);
-        Replay::new(self.checkpoint.position, ends, dropped, buffer)
+        Replay::new(self.checkpoint.position, ends, dropped, &self.voids, buffer)
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::checkpoint::{Void, Voids};
 use super::record::{Body, Position};
 use super::segment::{file_name, parse_some};
 use crate::disk::{Disk, read_exact_into};
@@ -18,6 +19,9 @@ pub(crate) struct Replay {
     next: Position,
     ends: BTreeMap<u32, u32>,
     dropped: BTreeMap<u16, Position>,
+    voids: Voids,
+    /// The records that follow the last segment's, and are not on disk yet.
+    unwritten: Vec<u8>,
     /// The bytes of a segment.
     buffer: Vec<u8>,
     /// The number of the segment in `buffer`.
@@ -31,9 +35,15 @@ impl Replay {
         next: Position,
         ends: BTreeMap<u32, u32>,
         dropped: BTreeMap<u16, Position>,
+        voids: &[Void],
         buffer: Vec<u8>,
     ) -> Self {
-        Self { next, ends, dropped, buffer, loaded: None }
+        let voids = Voids::since(voids, next);
+        Self { next, ends, dropped, voids, unwritten: Vec::new(), buffer, loaded: None }
+    }
+
+    pub(super) fn followed_by(self, unwritten: &[u8]) -> Self {
+        Self { unwritten: unwritten.to_vec(), ..self }
     }
 
     /// Appends the next entries. False when there are no more.
@@ -45,21 +55,26 @@ impl Replay {
         let count = out.len();
         while out.len() == count {
             let Some((&segment, &end)) = self.ends.range(self.next.segment()..).next() else {
-                self.buffer = Vec::new();
+                *self = Self::default();
                 return Ok(false);
             };
             let from = if segment == self.next.segment() { self.next.offset() } else { 0 };
             if self.loaded != Some(segment) {
                 read_exact_into(disk, &file_name(segment), 0, end as usize, &mut self.buffer)
                     .map_err(|source| StoreError::Disk { doing: "replaying the log", source })?;
+                if self.ends.keys().next_back() == Some(&segment) {
+                    self.buffer.append(&mut self.unwritten);
+                }
                 self.loaded = Some(segment);
             }
             let (parsed, next) = parse_some(&self.buffer, segment, from, PART_BYTES);
             self.next = next.unwrap_or(Position::new(segment + 1, 0));
             for (offset, record) in parsed.records {
                 let dropped = self.dropped.get(&record.shard).copied().unwrap_or_default();
-                if let Body::Entry { id, record: held } = record.body
-                    && Position::new(segment, offset) >= dropped
+                let at = Position::new(segment, offset);
+                if let Body::Entry { id, record: held, .. } = record.body
+                    && at >= dropped
+                    && !self.voids.covers(record.shard, id, at)
                 {
                     out.push(Entry { shard: record.shard, id, record: held.to_vec() });
                 }

@@ -77,7 +77,7 @@ fn check_larger_than_memory(group_len: usize) {
             store.forget(1, 1, u64::from(step).saturating_sub(1000)).unwrap();
             store.commit_turn(Millis(0)).unwrap();
             if store.is_checkpoint_due() {
-                store.begin_checkpoint();
+                store.begin_checkpoint().unwrap();
             }
             store.maintain(store.due_work()).unwrap();
             most = most.max(held(&store));
@@ -121,7 +121,7 @@ fn put_with_backpressure(
         }
         store.commit_turn(Millis(0)).unwrap();
         if store.is_checkpoint_due() {
-            store.begin_checkpoint();
+            store.begin_checkpoint().unwrap();
         }
         store.maintain(store.due_work()).unwrap();
         assert!(held(store) <= MEMORY_BYTES + MEMORY_BYTES / 10, "{:?}", store.usage());
@@ -197,7 +197,7 @@ fn a_write_stall_clears_through_maintenance_and_loses_nothing() {
         assert!(count < ROWS, "writes never stalled");
     }
     assert!(store.is_checkpoint_due());
-    store.begin_checkpoint();
+    store.begin_checkpoint().unwrap();
     let turns = (0..1000).take_while(|_| {
         store.maintain(store.due_work()).unwrap();
         store.commit_turn(Millis(0)).unwrap();
@@ -224,7 +224,7 @@ fn checkpoint_and_compaction_slices_write_a_bounded_amount() {
             let key = key(number);
             store.put(row(&key, PLAIN), b"v").unwrap();
         }
-        store.begin_checkpoint();
+        store.begin_checkpoint().unwrap();
         let (mut used, mut changes) = (disk.used(), disk.change_count());
         while store.maintain(SLICE_BYTES).unwrap() == Work::More {
             // A slice adds at most one write, or frees a replaced table.
@@ -357,7 +357,7 @@ fn deleted_groups_leave_memory_without_a_shortage() {
             store.put(row, &[0; 100]).unwrap();
             store.delete(Row { group: &(number - 2_000).to_be_bytes(), ..row }).unwrap();
         }
-        store.begin_checkpoint();
+        store.begin_checkpoint().unwrap();
         while store.maintain(1 << 20).unwrap() == Work::More {}
         store.write_turn().unwrap();
         sizes.push(store.usage().rows_bytes);
@@ -371,7 +371,7 @@ fn a_tombstone_does_not_keep_the_memory_of_its_value() {
     let mut store = open(&SimDisk::new(0));
     let row = Row { shard: 0, group: b"large", column: b"c" };
     store.put(row, &vec![0; 500_000]).unwrap();
-    store.begin_checkpoint();
+    store.begin_checkpoint().unwrap();
     while store.maintain(1 << 20).unwrap() == Work::More {}
     store.delete(row).unwrap();
     assert!(store.usage().rows_bytes < 10_000, "{:?}", store.usage());

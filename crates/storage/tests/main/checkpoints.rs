@@ -58,7 +58,7 @@ fn a_checkpoint_excludes_concurrent_changes() {
             }
             store.set_state(SHARD, b"at the moment").unwrap();
             let snapshot = rows.clone();
-            store.begin_checkpoint();
+            store.begin_checkpoint().unwrap();
             store.set_state(SHARD, b"later").unwrap();
             loop {
                 for _ in 0..rng.usize(..6) {
@@ -90,7 +90,7 @@ fn the_memory_of_what_is_dropped_comes_back_in_slices() {
         for column in (0..50_000_u32).map(u32::to_be_bytes) {
             store.put(Row { shard: SHARD, group: b"a", column: &column }, b"value").unwrap();
         }
-        is_checkpointing.then(|| store.begin_checkpoint());
+        is_checkpointing.then(|| store.begin_checkpoint().unwrap());
         let full = store.usage().rows_bytes;
         store.drop_groups(SHARD, from, if from.is_empty() { b"b" } else { b"a\0" }).unwrap();
         assert!(store.usage().rows_bytes >= full, "nothing is freed at once");
@@ -170,7 +170,7 @@ fn a_large_group_keeps_exactly_its_rows_across_checkpoints_and_crashes() {
                 large.change(&mut store, &mut rng, deleted_in_ten);
             }
             let snapshot = large.rows.clone();
-            store.begin_checkpoint();
+            store.begin_checkpoint().unwrap();
             while store.maintain(rng.usize(1..400)).unwrap() == Work::More {
                 for _ in 0..rng.usize(..10) {
                     large.change(&mut store, &mut rng, deleted_in_ten);

@@ -78,7 +78,7 @@ impl<D: storage::Disk + 'static> Subject for OnDisk<D> {
         }
         match rng.u8(..100) {
             0..20 => store.commit_turn(now).unwrap(),
-            20..30 => store.begin_checkpoint(),
+            20..30 => store.begin_checkpoint().unwrap(),
             30..60 => drop(store.maintain(rng.usize(1..400)).unwrap()),
             60..62 => store.compact_all().unwrap(),
             62 => {

@@ -28,7 +28,7 @@ fn row(number: &[u8; 4]) -> Row<'_> {
 fn end_turn(store: &mut DurableStore) {
     store.commit_turn(Millis(0)).unwrap();
     if store.is_checkpoint_due() {
-        store.begin_checkpoint();
+        store.begin_checkpoint().unwrap();
     }
     // Maintenance is postponed if there is no space for a table.
     let _ = store.maintain(store.due_work());

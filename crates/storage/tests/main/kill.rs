@@ -69,7 +69,7 @@ fn write_forever(path: &Path) {
         store.commit_turn(Millis(0)).unwrap();
         acks.write_all(&number.to_le_bytes()).unwrap();
         if store.is_checkpoint_due() {
-            store.begin_checkpoint();
+            store.begin_checkpoint().unwrap();
         }
         store.maintain(store.due_work()).unwrap();
     }

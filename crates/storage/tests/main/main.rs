@@ -16,6 +16,7 @@ mod large;
 mod marks;
 mod parts;
 mod preallocation;
+mod proposals;
 mod workload;
 
 // Use the server's allocator: with the system one, a fifth of the test time goes to allocation.

@@ -197,7 +197,7 @@ impl Workload {
                         self.store.end_flush(flush.run())?;
                     }
                 }
-                80..86 => self.store.begin_checkpoint(),
+                80..86 => self.store.begin_checkpoint().unwrap(),
                 86..97 => drop(self.store.maintain(rng.usize(1..200))?),
                 97 => while self.store.maintain(1000)? == Work::More {},
                 98 => self.store.checkpoint()?,

@@ -64,7 +64,7 @@ messages! {
     8 => RootDigest { now, handed_over, root, is_ordered },
     9 => ShardDigests { now, shards },
     10 => OpsRequest { shard, request, query },
-    11 => OpsResponse { shard, request, term, response },
+    11 => OpsResponse { shard, request, response },
     12 => SnapshotRequest { shard, request },
     13 => SnapshotOpened { shard, request, session, state },
     14 => CellsRequest { shard, request, query },
@@ -95,10 +95,12 @@ messages! {
     43 => Unit(unit),
     44 => LogRequest { request, shards },
     45 => LogResponse { request, page },
+    46 => Proposal { series, parts, step },
+    47 => Held(bytes),
 }
 
 fields!(Unit { origin, targets, parts });
-fields!(ShardOps { shard, request, term, after, ops } at least 5);
+fields!(ShardOps { shard, request, after, ops } at least 4);
 fields!(ShardDot { shard, dot } at least 3);
 fields!(ShardQuery { shard, query } at least 6);
 fields!(LogPage { end, incarnation, unordered_at, skipped, parts });

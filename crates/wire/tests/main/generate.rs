@@ -54,6 +54,11 @@ impl Generator {
             Kind::Busy => Message::Busy,
             Kind::Primaries => Message::Primaries(self.bytes(300)),
             Kind::Receipts => Message::Receipts(self.bytes(300)),
+            Kind::Held => Message::Held(self.bytes(300)),
+            Kind::Proposal => {
+                let parts = [self.part(shard, request)].into();
+                Message::Proposal { step: self.bytes(300), series: request, parts }
+            }
             Kind::Inquiry => Message::Inquiry(self.bytes(300)),
             Kind::Clients => {
                 let change = api::KeyChange { key: self.bytes(30).into(), ..api::KeyChange::ANY };
@@ -116,7 +121,7 @@ impl Generator {
                 Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
             }
             Kind::OpsResponse => {
-                Message::OpsResponse { shard, request, term: 3, response: self.ops_response() }
+                Message::OpsResponse { shard, request, response: self.ops_response() }
             }
             Kind::SnapshotRequest => Message::SnapshotRequest { shard, request },
             Kind::SnapshotOpened => {
@@ -236,7 +241,7 @@ impl Generator {
 
     fn part(&mut self, shard: ShardId, request: RequestId) -> wire::ShardOps {
         let ops = (0..self.small()).map(|_| self.op()).collect();
-        wire::ShardOps { shard, request, term: self.rng.u64(..4), after: self.after(shard), ops }
+        wire::ShardOps { shard, request, after: self.after(shard), ops }
     }
 
     fn ops_response(&mut self) -> OpsResponse {

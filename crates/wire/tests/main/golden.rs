@@ -88,7 +88,7 @@ fn ops() -> Vec<OwnedOp> {
 
 fn part() -> wire::ShardOps {
     let after = [wire::ShardDot { shard: ShardId(2), dot: Dot::new(actor(1), 44) }].into();
-    wire::ShardOps { shard: SHARD, request: REQUEST, term: 3, after, ops: ops().into() }
+    wire::ShardOps { shard: SHARD, request: REQUEST, after, ops: ops().into() }
 }
 
 fn groups() -> Vec<Group> {
@@ -128,6 +128,10 @@ fn sample(kind: Kind) -> Message {
         Kind::Busy => Message::Busy,
         Kind::Primaries => Message::Primaries(Box::from(*b"mine")),
         Kind::Receipts => Message::Receipts(Box::from(*b"mine")),
+        Kind::Held => Message::Held(Box::from(*b"held")),
+        Kind::Proposal => {
+            Message::Proposal { step: Box::from(*b"step"), series: request, parts: [part()].into() }
+        }
         Kind::Inquiry => Message::Inquiry(Box::from(*b"mine")),
         Kind::Clients => {
             let (kind, origin) = (api::ChangeKind::Set, Some((NodeId(2), 9)));
@@ -190,7 +194,7 @@ fn sample(kind: Kind) -> Message {
         Kind::OpsResponse => {
             let (groups, rest, sealed) = (groups(), Remaining::More, Some(sealed()));
             let response = OpsResponse::Groups { groups, rest, horizon, sealed };
-            Message::OpsResponse { shard, request, term: 3, response }
+            Message::OpsResponse { shard, request, response }
         }
         Kind::SnapshotRequest => Message::SnapshotRequest { shard, request },
         Kind::SnapshotOpened => {
@@ -305,13 +309,13 @@ fn rare_variants_match_their_golden_bytes() {
         assert_eq!(body, expected, "{message:?}");
     };
     let (shard, request) = (ShardId(1), RequestId(2));
-    let response = |response| Message::OpsResponse { shard, request, term: 0, response };
-    check(response(OpsResponse::SnapshotNeeded), "01020001");
-    check(response(OpsResponse::SealedNeeded), "01020002");
+    let response = |response| Message::OpsResponse { shard, request, response };
+    check(response(OpsResponse::SnapshotNeeded), "010201");
+    check(response(OpsResponse::SealedNeeded), "010202");
     let (dots, horizon) = (Clock::new(), Millis(5));
     check(
         response(OpsResponse::Dots { dots, oldest: None, horizon, sealed: None }),
-        "01020003050000",
+        "010203050000",
     );
     let query = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";

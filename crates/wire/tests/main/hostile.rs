@@ -38,7 +38,7 @@ fn assert_round_trips(message: &Message, note: &str) {
 fn is_opaque(kind: Kind) -> bool {
     let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
     let of_primaries = [Kind::Primaries, Kind::Heartbeat, Kind::Receipts, Kind::Inquiry];
-    [Kind::Gossip, Kind::SnapshotOpened, Kind::Page].contains(&kind)
+    [Kind::Gossip, Kind::SnapshotOpened, Kind::Page, Kind::Proposal, Kind::Held].contains(&kind)
         || of_primaries.contains(&kind)
         || of_surfaces.contains(&kind)
 }
@@ -150,7 +150,7 @@ fn invalid_operations_are_refused() {
 
     // One operation: cell (keyspace 0, key "k"), head, actor, counter, time, payload.
     let op = |column: u8, head: u8, counter: &[u8], tail: &[u8]| {
-        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
+        join(&[&[0, 0, 1, 0, 0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
     };
     assert!(decode(Kind::Unit, &op(3, 1, &[10], &[0, 1, b'v'])).is_ok(), "valid baseline");
     let check = |body: &[u8], expected| check(Kind::Unit, body, expected);
@@ -167,16 +167,15 @@ fn invalid_operations_are_refused() {
     check(&counted, Inconsistent("count of removed dots"));
     check(&op(3, 1 | 3 << 3, &[10], &[0, 1, 0, 1, b'v']), Inconsistent("totals"));
     let no_column =
-        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
+        join(&[&[0, 0, 1, 0, 0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_column, Inconsistent("column"));
-    let no_key_before =
-        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let no_key_before = join(&[&[0, 0, 1, 0, 0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_key_before, Inconsistent("cell"));
     let marked =
-        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
+        join(&[&[0, 0, 1, 0, 0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&marked, Unknown("mark of a cell"));
-    check(&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
-    let no_actor_before = [0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
+    check(&[0, 0, 1, 0, 0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
+    let no_actor_before = [0, 0, 1, 0, 0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
     check(&no_actor_before, Inconsistent("actor of a stamp"));
     check(&op(3, 1 | 1 << 5, &[10], &[0, 0, 1, b'v']), Inconsistent("time"));
     check(&op(3, 1, &[10], &[1, 1, b'v']), Inconsistent("time"));
@@ -184,11 +183,11 @@ fn invalid_operations_are_refused() {
 
 #[test]
 fn broken_clocks_are_refused() {
-    let clock = |entries: &[u8]| [&[0, 0, 0, 3, 0, 0], entries].concat();
+    let clock = |entries: &[u8]| [&[0, 0, 3, 0, 0], entries].concat();
     let full_actor = |tail: &[u8]| [&[0, 0, 1, 0, 0, 0, 1, 0, 0, 0], tail].concat();
     let one = |tail: &[u8]| clock(&[&[1][..], &full_actor(tail)].concat());
     assert!(decode(Kind::OpsResponse, &one(&[40])).is_ok(), "valid baseline");
-    check(Kind::Acknowledged, &[0, 0, 4, 0], Unknown("Outcome"));
+    check(Kind::Acknowledged, &[0, 0, 3, 0], Unknown("Outcome"));
     let check = |body: &[u8], expected| check(Kind::OpsResponse, body, expected);
     check(&one(&[0]), Inconsistent("clock"));
     check(&clock(&[&[2][..], &full_actor(&[40, 1, 40])].concat()), Inconsistent("clock"));
@@ -200,7 +199,7 @@ fn broken_clocks_are_refused() {
         Inconsistent("counter"),
     );
     check(&one(&[7, 2, 0, 0]), Inconsistent("count of runs"));
-    check(&[0, 0, 0, 3, 0, 2], Unknown("presence"));
+    check(&[0, 0, 3, 0, 2], Unknown("presence"));
 }
 
 #[test]
@@ -209,7 +208,7 @@ fn broken_lists_are_refused() {
     let join = |parts: &[&[u8]]| parts.concat();
     // Two members, or versions, with one dot.
     let twice = join(&[&[0], &full_actor, &[10, 0], &[1 << 6, 0, 0]]);
-    let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 0, 1], cell, members]);
+    let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 1], cell, members]);
     check(Kind::OpsResponse, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
     check(Kind::OpsResponse, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));
     let cells = |cell: &[u8], rest: &[u8]| join(&[&[0; 5], &[1], cell, rest]);
@@ -223,7 +222,7 @@ fn broken_lists_are_refused() {
     check(Kind::TreeRequest, &[0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0x0f], Truncated);
     check(
         Kind::OpsResponse,
-        &[0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
+        &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
         Truncated,
     );
 }
@@ -240,7 +239,7 @@ fn unknown_forms_are_refused() {
     check(Kind::TreeRequest, &[0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
     check(Kind::TreeRequest, &[0, 0, 2], Unknown("WalkRequest"));
     check(Kind::OpsRequest, &[0, 0, 2], Unknown("form of a sealed clock"));
-    check(Kind::OpsResponse, &[0, 0, 0, 5], Unknown("form of an ops response"));
+    check(Kind::OpsResponse, &[0, 0, 5], Unknown("form of an ops response"));
     check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("Sealing"));
     check(Kind::CellsRequest, &[[0; 4].as_slice(), &[2]].concat(), Unknown("Detail"));
     check(Kind::SnapshotClosed, &[0, 0, 0, 0], Trailing);

@@ -31,7 +31,7 @@ pub(crate) fn frame(bytes: &[u8]) -> Frame<'_> {
 pub(crate) const fn naming(request: RequestId, dots: Clock) -> Message {
     let horizon = causality::Millis(0);
     let response = wire::shard::OpsResponse::Dots { dots, oldest: None, horizon, sealed: None };
-    Message::OpsResponse { shard: ShardId(0), request, term: 0, response }
+    Message::OpsResponse { shard: ShardId(0), request, response }
 }
 
 #[test]

@@ -250,7 +250,7 @@ fn query(budget: u32) -> Message {
 fn response(groups: Vec<Group>) -> Message {
     let (rest, horizon) = (Remaining::More, Millis(NOW));
     let response = OpsResponse::Groups { groups, rest, horizon, sealed: None };
-    Message::OpsResponse { shard: SHARD, request: REQUEST, term: 0, response }
+    Message::OpsResponse { shard: SHARD, request: REQUEST, response }
 }
 
 #[test]

@@ -74,12 +74,7 @@ impl Pair {
             self.receiver.send(&Message::OpsRequest { shard, request, query: query.clone() });
             let Side { replica, store, .. } = &mut self.source;
             let response = replica.serve_groups(store, &query).expect("the source is serving");
-            self.source.send(&Message::OpsResponse {
-                shard,
-                request,
-                term: 0,
-                response: response.clone(),
-            });
+            self.source.send(&Message::OpsResponse { shard, request, response: response.clone() });
             let OpsResponse::Groups { groups, rest, horizon, .. } = response else {
                 panic!("the log has everything: {response:?}")
             };

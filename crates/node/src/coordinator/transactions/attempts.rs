@@ -8,9 +8,9 @@ use cells::Keyspace;
 use storage::ReadId;
 
 use super::{Admitted, Transactions};
+use crate::calls::call::IncomingCall;
 use crate::context::Context;
 use crate::coordinator::Coordinator;
-use crate::coordinator::call::IncomingCall;
 use crate::coordinator::disk_reads::{Miss, attempt};
 use crate::event::AtomicCommand;
 
@@ -90,6 +90,6 @@ impl Coordinator {
         let Some(Attempt { incoming: Some(incoming), missed: Some(read) }) = running.attempt else {
             unreachable!("only a transaction that has missed a row is given up");
         };
-        self.wait_for_disk(cx, Miss::Attempted(read), *incoming, command.reply_to.ack_policy);
+        self.wait_for_disk(cx, Miss::Attempted(read), *incoming, command.reply_to.run_as);
     }
 }

@@ -6,15 +6,15 @@
 
 use api::{Call, Operation};
 
-use super::Finality;
 use super::attempts::Attempt;
+use crate::calls::admission::admit_call;
 use crate::cluster::homes::Place;
-use crate::cluster::levels::AckPolicy;
+use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::coordinator::Coordinator;
 use crate::coordinator::pipelines::{Access, Sender};
 use crate::coordinator::turn::{consistency_of, is_local_transaction};
-use crate::coordinator::writes::{admit_call, are_shards_united};
+use crate::coordinator::writes::are_shards_united;
 use crate::event::{AtomicCommand, ReplyTo, RequestId, Requester, UnitId};
 use crate::fallbacks::ReplicaKind;
 use crate::ledger::tracking::track_unreplicated;
@@ -44,7 +44,7 @@ impl Coordinator {
         {
             return None;
         }
-        self.add_admitted(cx, (shard, ReplicaKind::Owned), call, AckPolicy::WithPrimary, None);
+        self.add_admitted(cx, (shard, ReplicaKind::Owned), call, RunAs::Primary, None);
         self.transactions.admitted[0].attempt =
             cx.store.has_any_rows_on_disk().then(Attempt::default);
         self.sampler.sample(cx, shard, call);
@@ -67,7 +67,7 @@ impl Coordinator {
 
     pub(crate) fn may_commit_in_place(&self, cx: &Context) -> bool {
         let running = &self.transactions.admitted[0];
-        cx.topology.is_sole_owner(running.at.0) && running.finality == Finality::Final
+        cx.topology.is_sole_owner(running.at.0) && running.aborted.is_none()
             || self.may_commit_in_turn(cx)
     }
 
@@ -75,8 +75,8 @@ impl Coordinator {
     pub(crate) fn commit_in_place(&mut self, cx: &mut Context, call: &Call) -> Option<UnitId> {
         let ended = self.take_running(cx, call.session);
         let is_alone = cx.topology.is_sole_owner(ended.at.0);
-        if let Some((shard, promise)) = ended.promise().filter(|_| !is_alone) {
-            let unit = self.turn.join(cx, shard, promise, ended.written.into_parts(), None);
+        if let Some((shard, level)) = ended.joins_at().filter(|_| !is_alone) {
+            let unit = self.turn.join(cx, shard, level, ended.written.into_parts(), None);
             return Some(unit).filter(|_| !cx.is_mutated(Mutation::TransactionAheadOfUnit));
         }
         for (shard, ops) in ended.written.iter() {
@@ -94,6 +94,7 @@ impl Coordinator {
         request: RequestId,
         call: &Call,
     ) -> AtomicCommand {
+        self.calls.note_begun(request);
         let requester = Requester::Client(request);
         if let Some(session) = call.session {
             let position = self.pipelines.next_position(Sender::Session(session));
@@ -101,7 +102,7 @@ impl Coordinator {
         }
         let running = &mut self.transactions.admitted[0];
         running.attempt = None;
-        let ack_policy = AckPolicy::WithPrimary;
+        let run_as = RunAs::Primary;
         AtomicCommand {
             id: running.id,
             command: Vec::new(),
@@ -109,7 +110,7 @@ impl Coordinator {
             is_from_afar: false,
             is_killed: false,
             session: call.session,
-            reply_to: ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, ack_policy },
+            reply_to: ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, run_as },
         }
     }
 }

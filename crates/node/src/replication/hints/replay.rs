@@ -224,7 +224,7 @@ fn replay_action(cx: &Context, owner: NodeId, hint: &Hint) -> ReplayAction {
         ReplicaKind::Owned => match cx.replicas.get(shard) {
             _ if !cx.topology.is_owner(shard, owner) => ReplayAction::Covered,
             Some(replica) if replica.is_reported(owner, dot) => ReplayAction::Covered,
-            // It was withdrawn.
+            // The replica has been rebuilt since.
             Some(replica) if !replica.is_applied(dot) => ReplayAction::Covered,
             Some(_) if has_expired => ReplayAction::Expired,
             Some(_) => ReplayAction::Send,

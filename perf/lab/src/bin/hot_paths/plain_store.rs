@@ -159,8 +159,6 @@ impl Store for PlainStore {
         unreachable!("no scenario forgets entries")
     }
 
-    fn discard(&mut self, _: u16, _: &dyn Fn(EntryId) -> bool) {}
-
     fn set_state(&mut self, _: u16, _: &[u8]) -> Result<(), StoreError> {
         unreachable!("no scenario saves its state")
     }

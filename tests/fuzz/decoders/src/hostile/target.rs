@@ -200,7 +200,9 @@ impl Target {
             let view = self.view.clone();
             let reply = (0..).find_map(|turn| {
                 if turn >= TURNS_COUNT_MAX {
-                    run.limit_time(1, 0, false);
+                    self.node.abort_transaction(api::CallError::TimeLimit, &mut out);
+                    run.abandon(Now::at(NOW), &view, self);
+                    return Some(Vec::new());
                 }
                 let reply = run.resume(Now::at(NOW), &view, self);
                 self.end_turn();
@@ -254,7 +256,7 @@ fn lone_node() -> (Node<MemoryStore>, ClusterView) {
     };
     let started = NOW.minus(5_000);
     let mut node =
-        Node::open(config, MemoryStore::new(), Clocks::at(started)).expect("it is empty");
+        Node::open(config, MemoryStore::rewindable(), Clocks::at(started)).expect("it is empty");
     // It looks for other nodes first.
     for now in (started.0..=NOW.0).step_by(250) {
         node.handle(Instant(now), Event::Woken, &mut Outbox::default());

@@ -62,6 +62,7 @@ fn answer(honest: &mut Honest, cluster: &Cluster, now: Instant, request: &Reques
             Response::Head(Box::new(Head {
                 actor: replica.actor(),
                 position: now.0 + 1,
+                bookmark: now.0 + 1,
                 time: NOW.plus(now.0),
                 calendar_ahead_ms: 0,
                 is_unordered: false,

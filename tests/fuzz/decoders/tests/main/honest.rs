@@ -122,7 +122,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
             query: query.clone(),
         },
         Message::OpsRequest { shard, request, query },
-        Message::OpsResponse { shard, request, term: 0, response },
+        Message::OpsResponse { shard, request, response },
         Message::Unit(
             wire::ShardOps::new(
                 wire::Batch { shard, request },

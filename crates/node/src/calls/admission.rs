@@ -1,0 +1,103 @@
+//! What a call needs before it may run: enough owners in reach for its level, and room.
+
+use api::{Call, CallError, Level, Operation, PARAMETERS_KEY};
+use cells::Keyspace;
+use storage::StoreError;
+
+use super::fallback_nodes::fallback_nodes;
+use crate::cluster::levels::{FallbackNode, Requirement, implies_local_quorum, meet_level};
+use crate::context::Context;
+use crate::effect::Need;
+use crate::mutation::Mutation;
+
+/// Refuses a write whose level cannot be met, or for which there is no room. A transaction is
+/// admitted as one call.
+pub(crate) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
+    if !call.operation.is_write() {
+        return Ok(());
+    }
+    let refusal = refusal(cx, shard, call.write, &fallback_nodes(cx, shard));
+    refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
+}
+
+/// Returns an error if the store has no room for a call. Repair and removals have a reserve,
+/// and so has `CONFIG SET`: an operator needs it to get out of the shortage.
+pub(crate) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
+    let is_parameters = call.keyspace == Keyspace::OWN && call.key == PARAMETERS_KEY.as_bytes();
+    if !call.operation.needs_room() || is_parameters {
+        let fits = !call.operation.is_write() || cx.store.has_room_for_removals();
+        return (!fits).then(|| CallError::Full { what: "disk".into() });
+    }
+    match cx.store.admit() {
+        Ok(()) if are_followers_cramped(cx, call) => Some(CallError::Full { what: "disk".into() }),
+        Ok(()) => cx.lacks_memory_for(call).then_some(CallError::AboveMemoryLimit),
+        Err(StoreError::Full { what }) => Some(CallError::Full { what: what.into() }),
+        Err(error) => Some(CallError::Storage(error.to_string())),
+    }
+}
+
+/// Whether so many followers are low on disk that a proposal would hold up the deletes behind it.
+fn are_followers_cramped(cx: &Context, call: &Call) -> bool {
+    let is_cramped = |shard: u16| {
+        let has_room = |node| !cx.cramped_followers.contains(&node) && cx.is_reachable(node);
+        cx.replicas.get(shard).is_some_and(replica::Replica::is_proposing)
+            && need_of(cx, shard, call.write) != Need::Nothing
+            && !meet_level(Level::LocalQuorum, cx.write_sets(shard), has_room)
+    };
+    !cx.cramped_followers.is_empty() && shard_of_call(cx, call).is_some_and(is_cramped)
+}
+
+/// Returns an error if too few nodes are reachable for a write's level.
+pub(crate) fn refusal(
+    cx: &Context,
+    shard: u16,
+    level: Level,
+    fallback_nodes: &[FallbackNode],
+) -> Option<CallError> {
+    let sets = cx.write_sets(shard);
+    let participates = |node| {
+        cx.may_count_for(node, shard, level)
+            || cx.is_mutated(Mutation::HintCountsAsOwner)
+            || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
+    };
+    let is_met = meet_level(level, sets, participates);
+    (!is_met).then(|| Requirement::across(level, sets).missed(participates))
+}
+
+/// What a primary's write at a level needs of its followers.
+#[inline]
+pub(crate) fn need_of(cx: &Context, shard: u16, level: Level) -> Need {
+    if level == Level::LocalQuorum {
+        Need::Held
+    } else if !implies_local_quorum(level, cx.write_sets(shard)) {
+        Need::Nothing
+    } else if level == Level::Quorum && is_met_by_primary(cx, shard, level) {
+        Need::Held
+    } else {
+        Need::Applied
+    }
+}
+
+/// Whether a level asks for no more than a majority of the primary's datacenter.
+pub(crate) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
+    if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
+        return true;
+    }
+    let owners = cx.topology.owners(shard);
+    let local_quorum = Requirement::new(Level::LocalQuorum, &owners);
+    // Another datacenter counts this one's followers without their primary.
+    let is_alone = level == Level::Any || owners.iter().all(|owner| owner.is_local);
+    is_alone && local_quorum.implies(&Requirement::new(level, &owners))
+}
+
+pub(crate) const fn is_one(level: Level) -> bool {
+    matches!(level, Level::One | Level::LocalOne)
+}
+
+/// Returns a call's shard; `None` if the call needs a key and has none.
+pub(crate) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
+    match call.operation {
+        Operation::OnShard { shard, .. } => Some(shard),
+        _ => (!call.key.is_empty()).then(|| cx.topology.shard_of(&call.key)),
+    }
+}

@@ -1,0 +1,48 @@
+//! Chooses fallback nodes for owners that are down, if sloppy quorums are enabled.
+//!
+//! The fallback nodes of a datacenter's owners are the next healthy nodes there in placement order.
+//! So nodes that agree on members and liveness choose the same ones, and reads find the writes.
+
+use causality::NodeId;
+
+use crate::cluster::levels::FallbackNode;
+use crate::cluster::liveness::Liveness;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// Finds a fallback node for each owner that is down, one node for one owner; none in strict
+/// mode.
+pub(crate) fn fallback_nodes(cx: &Context, shard: u16) -> Vec<FallbackNode> {
+    let mut found: Vec<FallbackNode> = Vec::new();
+    if !cx.is_sloppy() && !cx.is_mutated(Mutation::FallbacksCountAsOwners) {
+        return found;
+    }
+    for owner in cx.topology.owners(shard).iter() {
+        if !is_down(cx, owner.node) {
+            continue;
+        }
+        let mut nodes = cx.topology.successors(shard, owner.node).into_iter();
+        let is_for_all = cx.is_mutated(Mutation::OneFallbackForAll);
+        let is_free = |node: &NodeId| {
+            is_for_all || found.iter().all(|fallback_node| fallback_node.node != *node)
+        };
+        if let Some(node) = nodes.find(|node| is_free(node) && is_healthy(cx, *node)) {
+            found.push(FallbackNode { node, owner: owner.node });
+        }
+    }
+    found
+}
+
+/// The first healthy fallback node in this datacenter, for when no owner is reachable.
+pub(crate) fn first_fallback_node(cx: &Context, shard: u16) -> NodeId {
+    let nodes = cx.topology.successors(shard, cx.config.me);
+    nodes.into_iter().find(|node| is_healthy(cx, *node)).unwrap_or(cx.config.me)
+}
+
+fn is_down(cx: &Context, node: NodeId) -> bool {
+    node != cx.config.me && cx.liveness(node) == Liveness::Down
+}
+
+fn is_healthy(cx: &Context, node: NodeId) -> bool {
+    node == cx.config.me || cx.liveness(node) == Liveness::Up
+}

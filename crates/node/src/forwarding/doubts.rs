@@ -1,0 +1,312 @@
+//! Forwarded writes whose primary was lost before it answered.
+//!
+//! ```text
+//! wait for a primary -> ask the owners for the receipt -> ask the primary whether it is true
+//! ```
+//!
+//! Invariants: such a write never runs again. It gets the outcome of its receipt only if the next
+//! primary began with the write, and enough owners have it; otherwise its end is unknown.
+
+use std::collections::BTreeMap;
+
+use causality::{Dot, Instant, NodeId};
+use codec::{Coded, coded_enum};
+use wire::{Message, RequestId};
+
+use super::Forwarder;
+use super::receipts::{Basis, Receipt};
+use crate::calls::WaitingFor;
+use crate::calls::call::{Forwarded, IncomingCall};
+use crate::calls::envelope::{ForwardedAnswer, Role};
+use crate::calls::next::Next;
+use crate::cluster::homes::Place;
+use crate::cluster::levels::Nodes;
+use crate::context::Context;
+use crate::event::Requester;
+use crate::mutation::Mutation;
+use crate::timing::{AFAR_MS, SEARCH_MS, UNANSWERED_MS, VERDICT_MS};
+
+/// The least time for which a receipt is looked for.
+const SEARCH_MS_MIN: u64 = 100;
+
+/// How often questions are repeated.
+const ASK_EVERY_MS: u64 = 20;
+
+/// The questions about writes that ran at a `former` primary, and their answers. Each write is
+/// named by the asking node's request.
+#[derive(Debug)]
+enum Inquiry {
+    /// Which receipts does the receiver have? The answer is final if there is a next primary.
+    Wanted {
+        former: NodeId,
+        is_final: bool,
+        requests: Vec<u64>,
+    },
+    Found {
+        requests: Vec<u64>,
+        is_final: bool,
+        receipts: Vec<(u64, Receipt)>,
+    },
+    /// Has the receiver, as primary, inherited these writes? It answers those that it can tell.
+    Inherited {
+        former: NodeId,
+        writes: Vec<(u64, Basis)>,
+    },
+    Verdicts {
+        verdicts: Vec<(u64, bool)>,
+    },
+}
+coded_enum!(Inquiry {
+    0 => Wanted { former, is_final, requests },
+    1 => Found { requests, is_final, receipts },
+    2 => Inherited { former, writes },
+    3 => Verdicts { verdicts },
+});
+
+/// The writes in doubt, by request.
+#[derive(Debug, Default)]
+pub(crate) struct Doubts {
+    open: BTreeMap<u64, Doubt>,
+    next_ask: Instant,
+}
+
+#[derive(Debug)]
+struct Doubt {
+    shard: u16,
+    role: Role,
+    /// The nodes that it was sent to.
+    tried: Vec<NodeId>,
+    former: NodeId,
+    /// When that node was last heard.
+    lost_at: Instant,
+    receipt: Option<Receipt>,
+    /// The owners that have no receipt.
+    without: Nodes,
+}
+
+impl Doubts {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        (!self.open.is_empty()).then_some(self.next_ask)
+    }
+}
+
+impl Doubt {
+    /// The datacenter in which the write was to run, if that is another.
+    fn home<'a>(&self, cx: &'a Context) -> Option<&'a str> {
+        cx.datacenter_of(self.former).filter(|_| matches!(self.role, Role::Home(_)))
+    }
+
+    /// The other owners that can be asked.
+    fn witnesses(&self, cx: &Context) -> Nodes {
+        let owners = cx.topology.owners(self.shard);
+        let home = self.home(cx);
+        let near = owners.iter().filter(|owner| match home {
+            Some(_) => cx.datacenter_of(owner.node) == home,
+            None => owner.is_local,
+        });
+        let near = near.map(|owner| owner.node);
+        near.filter(|node| *node != self.former && cx.is_reachable(*node)).collect()
+    }
+}
+
+impl Forwarder<'_> {
+    /// Takes a call that may have run at a node which will not tell. Only primaries leave receipts.
+    pub(super) fn doubt(
+        &mut self,
+        cx: &mut Context,
+        (former, request): (NodeId, RequestId),
+        forwarded: Box<Forwarded>,
+    ) {
+        let (requester, operation) =
+            (forwarded.incoming.requester, &forwarded.incoming.call.operation);
+        let is_afar = matches!(forwarded.role, Role::Home(_));
+        let has_receipt = (is_afar || matches!(forwarded.role, Role::Primary(_)))
+            && operation.is_write()
+            && !matches!(cx.place_of(&forwarded.incoming.call), Place::Agreed(..));
+        if !has_receipt || matches!(requester, Requester::Mover(_)) {
+            return self.give_up(cx, &forwarded);
+        }
+        let lost_at = cx.peers.get(&former).map_or(cx.now, |peer| peer.last_heard);
+        let deadline = lost_at
+            .plus(SEARCH_MS + if is_afar { AFAR_MS } else { 0 })
+            .max(cx.now.plus(SEARCH_MS_MIN));
+        let doubt = Doubt {
+            shard: forwarded.incoming.shard,
+            role: forwarded.role,
+            tried: forwarded.tried.clone(),
+            former,
+            lost_at,
+            receipt: None,
+            without: Nodes::new(),
+        };
+        if is_afar && doubt.witnesses(cx).is_empty() {
+            return self.give_up(cx, &forwarded);
+        }
+        if is_afar {
+            self.forwards.keep_peer_waiting(cx, requester);
+        }
+        let incoming = IncomingCall { deadline, size: Some(forwarded.size), ..forwarded.incoming };
+        self.calls.queue_as(request, incoming, WaitingFor::Receipt);
+        self.forwards.doubts.open.insert(request.0, doubt);
+    }
+
+    /// Asks the next question about each write in doubt, and gives up those that have none left.
+    pub(crate) fn inquire(&mut self, cx: &mut Context) {
+        if self.forwards.doubts.next_deadline().is_none_or(|due| cx.now < due) {
+            return;
+        }
+        self.forwards.doubts.next_ask = cx.now.plus(ASK_EVERY_MS);
+        let (mut wanted, mut writes) = (BTreeMap::new(), BTreeMap::new());
+        let mut unknown = Vec::new();
+        for (request, doubt) in &self.forwards.doubts.open {
+            let shard = doubt.shard;
+            let primary = match doubt.home(cx) {
+                Some(home) => self.homing.primary_at(cx, home, shard),
+                None => self.primaries.primary_of(cx.now, shard),
+            };
+            let primary = primary.filter(|node| cx.is_reachable(*node));
+            let mut asked = doubt.witnesses(cx);
+            match (primary, &doubt.receipt) {
+                (None, Some(_)) if cx.now < doubt.lost_at.plus(UNANSWERED_MS) => {}
+                (_, Some(receipt)) => {
+                    for node in primary.map_or(asked, |node| [node].into_iter().collect()) {
+                        let writes = writes.entry((node, doubt.former)).or_insert_with(Vec::new);
+                        writes.push((*request, receipt.basis.clone()));
+                    }
+                }
+                (_, None) => {
+                    asked.retain(|node| !doubt.without.contains(node));
+                    unknown.extend((asked.is_empty() && primary.is_some()).then_some(*request));
+                    for owner in asked {
+                        let question = (owner, doubt.former, primary.is_some());
+                        wanted.entry(question).or_insert_with(Vec::new).push(*request);
+                    }
+                }
+            }
+        }
+        unknown.into_iter().for_each(|request| self.end_doubt(cx, request, None));
+        for ((to, former, is_final), requests) in wanted {
+            self.send_inquiry(cx, to, Inquiry::Wanted { former, is_final, requests });
+        }
+        for ((to, former), writes) in writes {
+            self.send_inquiry(cx, to, Inquiry::Inherited { former, writes });
+        }
+    }
+
+    /// Handles a peer's question or answer. Malformed ones are dropped: questions are repeated.
+    pub(crate) fn on_inquiry(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
+        if let Ok(inquiry) = Inquiry::from_bytes(bytes) {
+            self.handle_inquiry(cx, from, inquiry);
+        }
+    }
+
+    fn send_inquiry(&mut self, cx: &mut Context, to: NodeId, inquiry: Inquiry) {
+        if to == cx.config.me {
+            self.handle_inquiry(cx, to, inquiry);
+        } else {
+            cx.send(to, Message::Inquiry(inquiry.to_bytes().into()));
+        }
+    }
+
+    fn handle_inquiry(&mut self, cx: &mut Context, from: NodeId, inquiry: Inquiry) {
+        match inquiry {
+            Inquiry::Wanted { former, is_final, requests } => {
+                let receipts = self.forwards.receipts.find((former, from), &requests);
+                self.send_inquiry(cx, from, Inquiry::Found { requests, is_final, receipts });
+            }
+            Inquiry::Found { requests, is_final, receipts } => {
+                let mut receipts = BTreeMap::from_iter(receipts);
+                for request in requests {
+                    let Some(doubt) = self.forwards.doubts.open.get_mut(&request) else { continue };
+                    match receipts.remove(&request) {
+                        _ if doubt.receipt.is_some() => {}
+                        // Until there is a next primary, receipts may still be on their way.
+                        None if !is_final || doubt.without.contains(&from) => {}
+                        None => doubt.without.push(from),
+                        found => {
+                            doubt.receipt = found;
+                            let deadline = cx.now.plus(VERDICT_MS);
+                            self.calls.update(RequestId(request), |it| it.deadline = deadline);
+                        }
+                    }
+                }
+            }
+            Inquiry::Inherited { former, writes } => {
+                let verdict = |(request, basis)| Some((request, self.verdict(cx, former, &basis)?));
+                let verdicts = writes.into_iter().filter_map(verdict).collect();
+                self.send_inquiry(cx, from, Inquiry::Verdicts { verdicts });
+            }
+            Inquiry::Verdicts { verdicts } => {
+                for (request, is_inherited) in verdicts {
+                    self.end_doubt(cx, request, is_inherited.then_some(from));
+                }
+            }
+        }
+    }
+
+    /// Whether a receipt is true; `None` if this node cannot tell yet.
+    fn verdict(&self, cx: &Context, former: NodeId, basis: &Basis) -> Option<bool> {
+        if cx.is_mutated(Mutation::ReceiptTrusted) {
+            return Some(true);
+        }
+        for ((shard, clock), term) in basis.written.iter().zip(&basis.terms) {
+            // Only the link to the asking node has failed, and no other primary is coming.
+            if self.primaries.still_follows(cx, *shard, former) {
+                return Some(false);
+            }
+            if !self.primaries.has_inherited(cx, *shard, (former, *term), clock)? {
+                return Some(false);
+            }
+        }
+        let is_met = |(shard, _): &(u16, _)| self.primaries.is_passed_on(cx, *shard, basis.level);
+        basis.written.iter().all(is_met).then_some(true)
+    }
+
+    /// Answers a write from its receipt, if a primary has found that true.
+    fn end_doubt(&mut self, cx: &mut Context, request: u64, heir: Option<NodeId>) {
+        if self.forwards.doubts.open.contains_key(&request)
+            && let Some(incoming) = self.calls.take(RequestId(request))
+        {
+            self.resolve_doubt(cx, RequestId(request), incoming, heir);
+        }
+    }
+
+    /// The same for a call that has left the table. Without an heir its end stays unknown.
+    pub(crate) fn resolve_doubt(
+        &mut self,
+        cx: &mut Context,
+        request: RequestId,
+        incoming: IncomingCall,
+        heir: Option<NodeId>,
+    ) {
+        let doubt = self.forwards.doubts.open.remove(&request.0).expect("it waits for its receipt");
+        let Doubt { role, tried, receipt, .. } = doubt;
+        let size = incoming.size.unwrap_or_default();
+        let mut forwarded =
+            Forwarded { incoming, role, attempts: Vec::new(), hedge_at: None, tried, size };
+        let Some((Receipt { basis: Basis { written, .. }, outcome }, heir)) = receipt.zip(heir)
+        else {
+            return self.give_up(cx, &forwarded);
+        };
+        let mut answer = ForwardedAnswer {
+            outcome,
+            seen: None,
+            written,
+            read: Vec::new(),
+            is_sloppy: false,
+            causes: Vec::new(),
+        };
+        if !matches!(role, Role::Home(_)) {
+            return cx.then(Next::Answer { incoming: forwarded.incoming, from: None, answer });
+        }
+        // Like any answer of a home, it waits until this datacenter has the write.
+        for (shard, clock) in &answer.written {
+            let lasts = clock.iter().map(|(actor, all)| (*shard, Dot::new(actor, all.highest())));
+            answer.causes.extend(lasts);
+        }
+        forwarded.attempts.push((heir, cx.steady_time()));
+        self.calls.insert_forwarded(request, Box::new(forwarded));
+        self.wait_longer(cx, request);
+        cx.then(Next::AwaitCauses { from: heir, request, answer, size: 0 });
+    }
+}

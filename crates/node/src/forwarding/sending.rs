@@ -1,0 +1,279 @@
+//! Forwards calls to an owner or to the primary, and returns their answers.
+//!
+//! A call is retried at another owner if it is a read, or if the first owner is known to have done
+//! nothing. A read that exceeds its owner's 99th percentile is hedged to a second owner, for a few
+//! percent of calls at most; the first answer counts. Invariant: a write runs on at most one owner,
+//! and not at all if it is dequeued after its timeout.
+
+use api::{CallError, Outcome};
+use causality::NodeId;
+use codec::Coded;
+use wire::Message;
+
+use super::Forwarder;
+use crate::calls::call::{Forwarded, IncomingCall};
+use crate::calls::envelope::{ForwardedAnswer, Role, had_no_effect, note_taken};
+use crate::calls::next::Next;
+use crate::context::Context;
+use crate::event::Requester;
+use crate::mutation::Mutation;
+use crate::timing::SILENT_MS;
+
+/// Tells whether a call's session has sent a write after it.
+type IsBeforeWrite<'a> = &'a dyn Fn(Requester) -> bool;
+
+impl Forwarder<'_> {
+    /// Sends a call to a node. `tried` are those that have refused it.
+    pub(crate) fn forward_to(
+        &mut self,
+        cx: &mut Context,
+        to: NodeId,
+        incoming: IncomingCall,
+        role: Role,
+        mut tried: Vec<NodeId>,
+    ) {
+        tried.push(to);
+        let request = cx.new_request();
+        let causes = match role {
+            Role::Home(_) => self.homing.causes_for(cx, to, incoming.shard),
+            _ => Vec::new(),
+        };
+        let bytes = self.forwards.envelope(cx.now, &incoming, (role, &causes));
+        let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
+        // Calls for the primary are not hedged: no other node can answer them.
+        let is_hedged = !role.is_ordered()
+            && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
+        let p99_ms = self.forwards.latencies.p99_ms(to).filter(|_| is_hedged);
+        let hedge_at = p99_ms.map(|p99_ms| cx.now.plus(p99_ms));
+        self.forwards.budget.asked();
+        let user = self.forwards.user_of(incoming.requester);
+        let forwarded = Forwarded { incoming, role, attempts, hedge_at, tried, size };
+        self.calls.insert_forwarded(request, Box::new(forwarded));
+        cx.send(to, Message::Forward { request, user, bytes });
+    }
+
+    /// Sends the reads that take longer than usual to a second owner.
+    pub(crate) fn hedge_forwards(&mut self, cx: &mut Context) {
+        while let Some((due, request)) = self.calls.forward_hedges.first()
+            && due <= cx.now
+        {
+            let mut forwarded = self.calls.remove_forwarded(request).expect("its hedge is noted");
+            forwarded.hedge_at = None;
+            assert!(!forwarded.role.is_ordered(), "only its primary can answer an ordered call");
+            let next =
+                self.forwards.next_owner(cx, self.calls, &forwarded.incoming, &forwarded.tried);
+            if let Some(to) = next.filter(|_| cx.now < forwarded.incoming.deadline)
+                && self.forwards.budget.take()
+            {
+                let role = (forwarded.role, &Vec::new());
+                let bytes = self.forwards.envelope(cx.now, &forwarded.incoming, role);
+                forwarded.tried.push(to);
+                forwarded.attempts.push((to, cx.steady_time()));
+                self.forwards.counts.asked += 1;
+                let user = self.forwards.user_of(forwarded.incoming.requester);
+                cx.send(to, Message::Forward { request, user, bytes });
+            }
+            self.calls.insert_forwarded(request, forwarded);
+        }
+    }
+
+    /// Retries a call that had no effect at the next owner, or replies with `outcome`. A call for
+    /// the primary is parked until the primary is known again.
+    fn forward_to_next(&mut self, cx: &mut Context, forwarded: Box<Forwarded>, outcome: Outcome) {
+        assert!(forwarded.attempts.is_empty(), "a call moves on only when nobody may still run it");
+        if let requester @ Requester::Bundle(_) = forwarded.incoming.requester {
+            return self.calls.reply(requester, outcome, false);
+        }
+        if forwarded.role.is_ordered() {
+            match outcome {
+                Outcome::Failed(CallError::Busy) => {
+                    self.calls.reply(forwarded.incoming.requester, outcome, false);
+                }
+                // A proxy leaves the retry to the node that knows the order.
+                _ if forwarded.role.sequence().is_some()
+                    && forwarded.incoming.call.session.is_none() =>
+                {
+                    self.calls.reply(forwarded.incoming.requester, outcome, false);
+                }
+                _ if forwarded.role.sequence().is_some() => {
+                    cx.then(Next::Retry(forwarded.incoming));
+                }
+                _ => cx.then(Next::Park(forwarded.incoming)),
+            }
+            return;
+        }
+        let next = self.forwards.next_owner(cx, self.calls, &forwarded.incoming, &forwarded.tried);
+        match next.filter(|_| cx.now < forwarded.incoming.deadline) {
+            Some(to) => {
+                self.forward_to(cx, to, forwarded.incoming, forwarded.role, forwarded.tried);
+            }
+            None => self.calls.reply(forwarded.incoming.requester, outcome, false),
+        }
+    }
+
+    /// Handles the answer to a forwarded call.
+    pub(crate) fn on_forwarded(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        request: wire::RequestId,
+        bytes: &[u8],
+    ) {
+        let is_of_home = |forwarded: &Forwarded| matches!(forwarded.role, Role::Home(_));
+        match ForwardedAnswer::from_bytes(bytes) {
+            Ok(answer) if self.calls.forwarded().get(request).is_some_and(is_of_home) => {
+                cx.then(Next::AwaitCauses { from, request, answer, size: bytes.len() });
+            }
+            decoded => {
+                note_taken(cx, from, request, bytes.len());
+                decoded.into_iter().for_each(|answer| self.on_answer(cx, from, request, answer));
+            }
+        }
+    }
+
+    pub(crate) fn on_answer(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        request: wire::RequestId,
+        answer: ForwardedAnswer,
+    ) {
+        let request = self.answered_forward(cx, request);
+        // The answer may come after the timeout, or after that of a hedged request.
+        let Some(mut forwarded) = self.calls.remove_forwarded(request) else { return };
+        // A primary that was deposed meanwhile cannot tell either.
+        if answer.outcome == Outcome::Failed(CallError::Unanswered) {
+            return self.doubt(cx, (from, request), forwarded);
+        }
+        if had_no_effect(&answer.outcome) {
+            let outcome = answer.outcome;
+            forwarded.attempts.retain(|(to, _)| *to != from);
+            forwarded.incoming.is_ahead = outcome == Outcome::Failed(CallError::SessionAhead);
+            if forwarded.attempts.is_empty() {
+                self.forward_to_next(cx, forwarded, outcome);
+            } else {
+                self.calls.insert_forwarded(request, forwarded);
+            }
+            return;
+        }
+        self.forwards.note_latencies(cx, from, &forwarded);
+        let Forwarded { incoming, role, .. } = *forwarded;
+        cx.then(Next::Answer { incoming, from: Some((from, role)), answer });
+    }
+
+    /// Restarts a forwarded call's timeout, here and at the node that it came from.
+    pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
+        let Some(mut forwarded) = self.calls.remove_forwarded(request) else { return };
+        forwarded.incoming.deadline = cx.deadline();
+        self.forwards.keep_peer_waiting(cx, forwarded.incoming.requester);
+        self.calls.insert_forwarded(request, forwarded);
+    }
+
+    /// The forwarded call that an answer belongs to.
+    fn answered_forward(&self, cx: &Context, request: wire::RequestId) -> wire::RequestId {
+        let is_any = cx.is_mutated(Mutation::AnswerToAnyCall);
+        if is_any {
+            self.calls.forwarded().iter().next().map_or(request, |(oldest, _)| oldest)
+        } else {
+            request
+        }
+    }
+
+    /// Ends a call whose result is unknown. A write may be stuck on the link to a silent peer, and
+    /// would run when that heals, on top of what its client has done since. So that link is reset.
+    pub(crate) fn give_up(&mut self, cx: &mut Context, forwarded: &Forwarded) {
+        let is_silent = |to: &&NodeId| {
+            let peer = cx.peers.get(to).filter(|peer| peer.is_linked);
+            peer.is_some_and(|peer| peer.last_heard.plus(SILENT_MS) <= cx.now)
+        };
+        if let Some(to) = forwarded.tried.last().filter(is_silent)
+            && (cx.topology.is_near(*to) || matches!(forwarded.role, Role::Home(_)))
+            && forwarded.incoming.call.operation.is_write()
+            && !cx.out.resets.contains(to)
+            && !cx.is_mutated(Mutation::SilentLinkKept)
+        {
+            cx.out.resets.push(*to);
+        }
+        self.calls.fail(forwarded.incoming.requester, CallError::Unanswered);
+    }
+
+    /// Handles a lost link to an owner. Reads are retried; writes are in doubt.
+    pub(crate) fn lose_forwards(
+        &mut self,
+        cx: &mut Context,
+        owner: NodeId,
+        is_before_write: IsBeforeWrite<'_>,
+    ) {
+        let lost = self.calls.sent_to(owner).collect();
+        self.lose(cx, owner, lost, is_before_write);
+        self.forwards.windows.close(owner);
+    }
+
+    /// Handles calls that were forwarded to a replaced primary, which may never answer.
+    pub(crate) fn lose_forwards_of(
+        &mut self,
+        cx: &mut Context,
+        owner: NodeId,
+        shard: u16,
+        is_before_write: IsBeforeWrite<'_>,
+    ) {
+        let is_of_shard = |request: &wire::RequestId| {
+            let forwarded = self.calls.forwarded().get(*request);
+            forwarded.is_some_and(|forwarded| {
+                forwarded.incoming.shard == shard && forwarded.role.is_ordered()
+            })
+        };
+        let lost = self.calls.sent_to(owner).filter(is_of_shard).collect();
+        self.lose(cx, owner, lost, is_before_write);
+    }
+
+    /// Stops waiting for silent nodes of homes: for reads, which can be repeated, and for writes
+    /// once another node is primary there.
+    pub(crate) fn leave_silent_homes(
+        &mut self,
+        cx: &mut Context,
+        is_before_write: IsBeforeWrite<'_>,
+    ) {
+        let silent = cx.linked_peers().into_iter().filter(|it| !cx.is_heard_within(*it, SILENT_MS));
+        for node in Vec::from_iter(silent) {
+            let is_lost = |Forwarded { role, incoming, .. }: &Forwarded| {
+                let home = cx.datacenter_of(node).unwrap_or_default();
+                let primary = self.homing.primary_at(cx, home, incoming.shard);
+                let may_repeat =
+                    !incoming.call.operation.is_write() && !is_before_write(incoming.requester);
+                matches!(role, Role::Home(_))
+                    && (may_repeat || primary.is_some_and(|it| it != node))
+            };
+            let sent = self.calls.sent_to(node);
+            let lost =
+                sent.filter(|it| self.calls.forwarded().get(*it).is_some_and(is_lost)).collect();
+            self.lose(cx, node, lost, is_before_write);
+        }
+    }
+
+    fn lose(
+        &mut self,
+        cx: &mut Context,
+        owner: NodeId,
+        lost: Vec<wire::RequestId>,
+        is_before_write: IsBeforeWrite<'_>,
+    ) {
+        for request in lost {
+            let Some(mut forwarded) = self.calls.remove_forwarded(request) else { continue };
+            forwarded.attempts.retain(|(to, _)| *to != owner);
+            if !forwarded.attempts.is_empty() {
+                self.calls.insert_forwarded(request, forwarded);
+                continue;
+            }
+            let outcome = Outcome::Failed(CallError::Unanswered);
+            let is_write = forwarded.incoming.call.operation.is_write();
+            let may_have_run = is_write && !cx.is_mutated(Mutation::LostWriteRetried);
+            // A repeated read could see a write that its session sent after it.
+            if may_have_run || is_before_write(forwarded.incoming.requester) {
+                self.doubt(cx, (owner, request), forwarded);
+            } else {
+                self.forward_to_next(cx, forwarded, outcome);
+            }
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Proposals: a primary's write takes effect once a majority of its datacenter has logged it, and
+//! never if the next primary begins without it. This is Viewstamped Replication (Liskov and
+//! Cowling, 2012) for the last few writes only; `docs/commit.md` states the whole protocol.
+//!
+//! ```text
+//! elected -> Prepare -> a majority promises -> Accept -> a majority accepts -> the term is open
+//!            a write -> Propose -> a majority holds it -> it is committed, applied, passed on
+//! ```
+//!
+//! [`crate::primaries`] decides who should lead, and keeps the leases. Nothing here rests on time.
+//!
+//! Invariants: only a primary's replicas show a write that is not committed, and nothing that they
+//! show of it leaves the node but the proposal itself. A node that ceases to be primary rewinds
+//! them at once. An owner holds nothing for a term below the one that it has promised.
+
+mod following;
+mod held;
+mod leading;
+mod opening;
+mod steps;
+mod terms;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use causality::{Instant, Millis, NodeId};
+use codec::{Coded, coded_struct};
+use wire::{Parts, RequestId};
+
+use crate::context::Context;
+use crate::primaries::{Primaries, has_one_primary};
+use following::Following;
+use held::Waiters;
+use leading::Leading;
+use opening::Candidacy;
+use steps::{Pieces, Step};
+use terms::Terms;
+
+pub(crate) use steps::may_leave_unlogged;
+
+/// The shards that have one primary, and one order of proposals: all, or a single one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Scope {
+    first: u16,
+    end: u16,
+}
+coded_struct!(Scope { first, end });
+
+/// What this node does in a scope.
+#[derive(Debug)]
+enum Role {
+    Candidate(Candidacy),
+    Primary(Leading),
+    Follower(Following),
+}
+
+/// This node's part in committing the writes of its datacenter.
+#[derive(Debug, Default)]
+pub(crate) struct Proposals {
+    /// By the first shard of scopes that do not overlap.
+    roles: BTreeMap<u16, Role>,
+    terms: Terms,
+    waiters: Waiters,
+    pieces: Pieces,
+    /// The writes of the transaction that is being submitted, which become one proposal.
+    transaction: Option<Vec<crate::effect::Write>>,
+    /// No role has anything due before this.
+    due: Option<Instant>,
+    /// The first shards of the scopes in which a commit may be waiting for this node's own flush.
+    unflushed: Vec<u16>,
+}
+
+impl Scope {
+    /// The scope of a shard in this node's view.
+    #[inline]
+    fn of(cx: &Context, shard: u16) -> Self {
+        if has_one_primary(cx) {
+            Self { first: 0, end: cx.topology.shard_count() }
+        } else {
+            Self { first: shard, end: shard + 1 }
+        }
+    }
+
+    const fn shards(self) -> Range<u16> {
+        self.first..self.end
+    }
+
+    /// The other nodes of this datacenter that own some of its shards.
+    fn followers(self, cx: &Context) -> Vec<NodeId> {
+        let owners = self.shards().flat_map(|shard| cx.topology.all_owners(shard));
+        let local = owners.filter(|owner| owner.is_local && owner.node != cx.config.me);
+        let mut nodes = Vec::from_iter(local.map(|owner| owner.node));
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+}
+
+impl Role {
+    const fn scope(&self) -> Scope {
+        match self {
+            Self::Candidate(candidacy) => candidacy.scope,
+            Self::Primary(leading) => leading.scope,
+            Self::Follower(following) => following.scope,
+        }
+    }
+
+    fn next_deadline(&self, cx: &Context) -> Option<Instant> {
+        match self {
+            Self::Candidate(candidacy) => Some(candidacy.due),
+            Self::Primary(leading) => leading.next_deadline(cx),
+            Self::Follower(following) => following.next_deadline(),
+        }
+    }
+}
+
+impl Proposals {
+    pub(crate) fn new(cx: &Context) -> Self {
+        Self { terms: Terms::read(cx), ..Self::default() }
+    }
+
+    /// The highest term that this node has promised, in this process or an earlier one.
+    pub(crate) fn highest_promised(&self) -> u64 {
+        self.terms.highest()
+    }
+
+    pub(crate) const fn next_deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Has this node follow the term of a step, which may end its own. The step is handled only
+    /// after the effects of that, so that it finds no replica ahead.
+    pub(crate) fn learn_term(
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        from: NodeId,
+        step: &[u8],
+    ) {
+        if steps::begins_a_term(step)
+            && let Some(Step::Prepare { scope, count } | Step::Accept { scope, count, .. }) =
+                Step::decode(cx, from, step)
+        {
+            primaries.learn_opening(cx, scope.shards(), from, count);
+        }
+    }
+
+    /// Handles a peer's step. A malformed one is dropped like a lost one.
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        from: NodeId,
+        step: &[u8],
+        (series, parts): (RequestId, Parts),
+    ) {
+        let Some((step, parts)) = self.pieces.collect(cx, from, step, series, parts) else {
+            return;
+        };
+        match step {
+            Step::Prepare { scope, count } => self.on_prepare(cx, from, scope, count),
+            Step::Promise { scope, count, reports } => {
+                self.on_promise(cx, primaries, (from, scope, count), reports, parts);
+            }
+            Step::Refuse { scope, count, promised } => {
+                if self.term_in(scope).is_some_and(|own| own == count) {
+                    primaries.outbid(cx, scope.shards(), promised);
+                }
+            }
+            Step::Accept { .. } | Step::Propose { .. } | Step::Commit { .. } => {
+                self.follow(cx, primaries, from, step, parts);
+            }
+            Step::Piece | Step::Last { .. } => {}
+        }
+    }
+
+    /// Goes on with whatever may have waited for operations of a shard.
+    #[inline]
+    pub(crate) fn on_applied(&mut self, cx: &mut Context, primaries: &mut Primaries, shard: u16) {
+        if let Some(replica) = cx.replicas.get(shard).filter(|replica| replica.has_undecided()) {
+            let proven = replica.held_within(replica.clock());
+            held::commit_proven(cx, shard, proven);
+        }
+        let is_waiting = |role: &Role| match role {
+            Role::Candidate(_) => true,
+            Role::Follower(following) => following.is_waiting(),
+            Role::Primary(_) => false,
+        };
+        if let Some(role) = self.role_of(shard).filter(|role| is_waiting(role)) {
+            self.advance(cx, primaries, role.scope().first);
+        }
+        self.waiters.release(cx);
+    }
+
+    /// Does what is due, or with `is_forced` all that may have become possible.
+    pub(crate) fn tick(&mut self, cx: &mut Context, primaries: &mut Primaries, is_forced: bool) {
+        if !is_forced && self.due.is_none_or(|due| cx.now < due) {
+            return;
+        }
+        self.due = None;
+        for first in Vec::from_iter(self.roles.keys().copied()) {
+            let Some(role) = self.roles.get(&first) else { continue };
+            if is_forced || role.next_deadline(cx).is_some_and(|due| due <= cx.now) {
+                self.advance(cx, primaries, first);
+            }
+            self.schedule(cx, first);
+        }
+    }
+
+    /// Takes a role as far as it can go.
+    fn advance(&mut self, cx: &mut Context, primaries: &mut Primaries, first: u16) {
+        match self.roles.get(&first) {
+            Some(Role::Primary(_)) => self.advance_leading(cx, primaries, first),
+            // Nothing but the transaction may change a replica or the log.
+            Some(_) if cx.has_unfinished_writes() => {}
+            Some(Role::Candidate(_)) => self.advance_candidacy(cx, primaries, first),
+            Some(Role::Follower(_)) => self.advance_following(cx, first),
+            None => {}
+        }
+        self.schedule(cx, first);
+    }
+
+    #[inline]
+    fn schedule(&mut self, cx: &Context, first: u16) {
+        let Some(role) = self.roles.get(&first) else { return };
+        let is_put_off = cx.has_unfinished_writes() && !matches!(role, Role::Primary(_));
+        let due = role.next_deadline(cx);
+        let due = if is_put_off { due.map(|_| cx.now.plus(crate::order::AGAIN_MS)) } else { due };
+        self.due = self.due.into_iter().chain(due).min();
+    }
+
+    /// Tells the exchange since when each shard has had undecided proposals.
+    pub(crate) fn note_ages(&self, cx: &mut Context) {
+        let undecided = cx.replicas.iter().filter(|(_, replica)| replica.has_undecided());
+        let since = |shard| match self.role_of(shard) {
+            Some(Role::Primary(leading)) => leading.oldest().unwrap_or(Millis(u64::MAX)),
+            Some(Role::Follower(following)) => following.oldest().unwrap_or_default(),
+            Some(Role::Candidate(_)) | None => Millis(0),
+        };
+        cx.undecided_since = undecided.map(|(shard, _)| (shard, since(shard))).collect();
+    }
+
+    #[inline]
+    fn role_of(&self, shard: u16) -> Option<&Role> {
+        let (_, role) = self.roles.range(..=shard).next_back()?;
+        role.scope().shards().contains(&shard).then_some(role)
+    }
+
+    /// The number of the term that this node holds or opens in exactly a scope.
+    fn term_in(&self, scope: Scope) -> Option<u64> {
+        match self.roles.get(&scope.first).filter(|role| role.scope() == scope)? {
+            Role::Candidate(candidacy) => Some(candidacy.term.count),
+            Role::Primary(leading) => Some(leading.term.count),
+            Role::Follower(_) => None,
+        }
+    }
+
+    /// Ends the roles that overlap a scope. Returns false, and ends none, if one is a primary's.
+    fn vacate(&mut self, scope: Scope) -> bool {
+        let first = self.role_of(scope.first).map_or(scope.first, |role| role.scope().first);
+        let mut overlapping = self.roles.range(first..scope.end);
+        if overlapping.any(|(_, role)| matches!(role, Role::Primary(_))) {
+            return false;
+        }
+        self.roles.extract_if(first..scope.end, |_, _| true).for_each(drop);
+        true
+    }
+}
+
+fn encode(value: &impl Coded) -> Box<[u8]> {
+    let mut bytes = Vec::with_capacity(32);
+    value.put(&mut bytes);
+    bytes.into()
+}

@@ -1,0 +1,354 @@
+//! A follower accepts a term, holds its proposals in order, and applies those that are committed.
+//!
+//! Invariant: it says that it holds a proposal only when it has all that the primary had before:
+//! the clocks of the `Accept`, every proposal since, and their causes.
+
+use std::collections::VecDeque;
+
+use causality::{Clock, Instant, Millis, NodeId};
+use wire::{Message, Parts, Rank, ShardOps};
+
+use super::held::{commit_held, commit_within, replace_held};
+use super::steps::{ALONE, Held, Position, Progress, Step};
+use super::{Proposals, Role, Scope, encode};
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::mutation::Mutation;
+use crate::order::{AGAIN_MS, patience_ms};
+use crate::primaries::{Primaries, Term};
+use crate::replication::apply::has_room_for;
+use crate::replication::waiting::{awaited_cause, note_dependencies};
+
+/// The most bytes of proposals that wait behind the first. Then the follower starts over.
+const QUEUE_SIZE_MAX: usize = 64 << 20;
+
+/// How often a follower tries again to count for a shard that it has had to leave out.
+const LACKING_MS: u64 = 500;
+
+/// The proposals of one term, as far as they have come here.
+#[derive(Debug)]
+pub(super) struct Following {
+    pub(super) scope: Scope,
+    term: Term,
+    /// What the primary has said last.
+    position: Position,
+    /// Set until the term is accepted.
+    accept: Option<Accept>,
+    /// The proposals that have arrived and are not held yet.
+    queue: VecDeque<Parts>,
+    queue_size: usize,
+    /// Those that are held and not applied yet.
+    tail: VecDeque<Parts>,
+    progress: Progress,
+    /// What the primary has been told.
+    told: Option<(u64, u64)>,
+    /// When to fetch what it waits for.
+    due: Option<Instant>,
+    /// When to try again to count for the shards that it lacks.
+    retry_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Accept {
+    clocks: Vec<(u16, Clock)>,
+    /// The last proposal that comes with it.
+    last: u64,
+}
+
+/// Whether a follower can go on with the proposals that the primary sends next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stream {
+    Intact,
+    Broken,
+}
+
+impl Following {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.due.into_iter().chain(self.retry_at).min()
+    }
+
+    /// Has it try at once to count for the shards that it lacks: it may have gained them.
+    pub(super) fn retry_lacking(&mut self, now: Instant) {
+        self.retry_at = self.retry_at.map(|_| now);
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.accept.is_some() || self.queue_size > 0
+    }
+
+    pub(super) fn has_accepted(&self, primary: NodeId) -> bool {
+        self.term.node == primary && self.accept.is_none()
+    }
+
+    /// The time of the oldest proposal that is held.
+    pub(super) fn oldest(&self) -> Option<Millis> {
+        let mut ops = self.tail.iter().flatten().flat_map(|part| part.ops.iter());
+        ops.next().map(|op| op.time.millis())
+    }
+
+    const fn received(&self) -> u64 {
+        self.position.last
+    }
+
+    /// Takes a proposal, or only news of commits.
+    fn receive(&mut self, position: Position, parts: Option<Parts>) -> Stream {
+        let expected = self.received().saturating_add(u64::from(parts.is_some()));
+        if position.attempt > self.position.attempt || position.last > expected {
+            return Stream::Broken;
+        }
+        if position.attempt < self.position.attempt {
+            return Stream::Intact;
+        }
+        self.position.committed = self.position.committed.max(position.committed);
+        match parts.filter(|_| position.last == expected) {
+            Some(_) if self.queue_size > QUEUE_SIZE_MAX => return Stream::Broken,
+            Some(mut parts) => {
+                parts.retain(|part| self.scope.shards().contains(&part.shard.0));
+                self.position.last = expected;
+                self.queue_size += if self.queue.is_empty() { 1 } else { size_of_parts(&parts) };
+                self.queue.push_back(parts);
+            }
+            None => self.told = None,
+        }
+        Stream::Intact
+    }
+
+    /// Catches up with an `Accept`. Returns whether that is done.
+    fn has_caught_up(&mut self, cx: &mut Context) -> bool {
+        let Some(accept) = &self.accept else { return true };
+        let mut behind = Vec::new();
+        self.progress.lacking = crate::shard_set::ShardSet::default();
+        for (shard, clock) in &accept.clocks {
+            let Some(replica) = cx.replicas.get(*shard).filter(|_| cx.is_writable(*shard)) else {
+                self.progress.lacking.insert(*shard);
+                continue;
+            };
+            // An owner that gains the shard catches up before it counts for anything else.
+            let is_gaining =
+                cx.transfers.lacks(*shard) && !cx.topology.is_reader(*shard, cx.config.me);
+            if replica.covers_except_retired(clock)
+                || is_gaining
+                || cx.is_mutated(Mutation::AcceptedBeforeCatchingUp)
+            {
+                continue;
+            }
+            if cx.ranks.of(*shard) == Rank::None {
+                self.progress.lacking.insert(*shard);
+            } else {
+                behind.push(*shard);
+            }
+        }
+        if !behind.is_empty() && self.due.is_none_or(|due| due <= cx.now) {
+            self.due = Some(cx.now.plus(AGAIN_MS));
+            for shard in &behind {
+                cx.emit(Effect::CausesMissing { sender: self.term.node, shard: *shard });
+            }
+        }
+        behind.is_empty() && self.received() >= accept.last
+    }
+
+    /// Holds the proposals whose causes are here.
+    #[inline]
+    fn hold_queued(&mut self, cx: &mut Context) -> Stream {
+        while let Some(parts) = self.queue.front() {
+            let lacking = &self.progress.lacking;
+            parts.iter().for_each(|part| note_dependencies(cx, part));
+            let is_near = |shard: u16, dot| {
+                lacking.contains(shard) || cx.replicas.get(shard).is_some_and(|it| it.is_held(dot))
+            };
+            if let Some(cause) = awaited_cause(cx, parts, is_near) {
+                let asks_at = cx.now.plus(patience_ms(cx, self.term.node, cause));
+                if *self.due.get_or_insert(asks_at) <= cx.now {
+                    self.due = Some(cx.now.plus(AGAIN_MS));
+                    cx.emit(Effect::CausesMissing {
+                        sender: self.term.node,
+                        shard: parts[0].shard.0,
+                    });
+                }
+                return Stream::Intact;
+            }
+            if !parts.iter().all(|part| has_room_for(cx, &part.ops)) {
+                return Stream::Broken;
+            }
+            self.hold_first(cx);
+            self.due = None;
+        }
+        Stream::Intact
+    }
+
+    #[inline]
+    fn hold_first(&mut self, cx: &mut Context) {
+        let Some(mut parts) = self.queue.pop_front() else { return };
+        let next_size = self.queue.front().map(size_of_parts);
+        self.queue_size = next_size.map_or(0, |size| self.queue_size - size);
+        let lacking = &mut self.progress.lacking;
+        parts.retain(|ShardOps { shard, ops, .. }| {
+            let replica = cx.replicas.get_mut(shard.0).filter(|_| !lacking.contains(shard.0));
+            let is_held = replica.is_some_and(|replica| replica.hold(&mut cx.store, ops).is_ok());
+            if !is_held {
+                lacking.insert(shard.0);
+            }
+            is_held
+        });
+        self.tail.push_back(parts);
+        self.progress.held += 1;
+    }
+
+    #[inline]
+    fn apply_committed(&mut self, cx: &mut Context) {
+        let is_mutated = cx.is_mutated(Mutation::AppliedWhenHeld);
+        while (self.progress.applied < self.position.committed || is_mutated)
+            && let Some(parts) = self.tail.pop_front()
+        {
+            commit_held(cx, self.term.node, &parts);
+            self.progress.applied += 1;
+        }
+    }
+
+    fn tell(&mut self, cx: &mut Context) {
+        let told = Some((self.progress.held, self.progress.applied));
+        if std::mem::replace(&mut self.told, told) != told {
+            let progress = Some(self.progress.clone());
+            answer(cx, self.scope, self.term, self.position.attempt, progress);
+        }
+    }
+}
+
+impl Proposals {
+    /// Handles a step of a primary.
+    pub(super) fn follow(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        from: NodeId,
+        step: Step,
+        parts: Parts,
+    ) {
+        let (scope, count, position, parts) = match step {
+            Step::Accept { scope, count, position, clocks } => {
+                let term = Term { count, node: from };
+                return self.on_accept(cx, primaries, (scope, term), position, clocks);
+            }
+            Step::Propose { scope, count, position } => (scope, count, position, Some(parts)),
+            Step::Commit { scope, count, position } => (scope, count, position, None),
+            _ => return,
+        };
+        let term = Term { count, node: from };
+        if let Some(Role::Follower(following)) = self.roles.get_mut(&scope.first)
+            && following.scope == scope
+            && following.term == term
+        {
+            if following.receive(position, parts) == Stream::Intact {
+                return self.advance(cx, primaries, scope.first);
+            }
+            self.roles.remove(&scope.first);
+        }
+        if self.admits(cx, scope, term) {
+            answer(cx, scope, term, position.attempt, None);
+        }
+    }
+
+    /// Whether a term is not below this node's promise; otherwise its primary is told so.
+    fn admits(&self, cx: &mut Context, scope: Scope, term: Term) -> bool {
+        let promised = self.terms.promised(scope);
+        if term < promised {
+            let refusal = Step::Refuse { scope, count: term.count, promised: promised.count };
+            refusal.send(cx, term.node, ALONE, Parts::new());
+        }
+        term >= promised
+    }
+
+    fn on_accept(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        (scope, term): (Scope, Term),
+        position: Position,
+        mut clocks: Vec<(u16, Clock)>,
+    ) {
+        let is_known = match self.roles.get(&scope.first) {
+            Some(Role::Follower(known)) if known.term == term && known.scope == scope => {
+                known.position.attempt >= position.attempt
+            }
+            _ => false,
+        };
+        if is_known || !self.admits(cx, scope, term) || !self.vacate(scope) {
+            return;
+        }
+        self.terms.promise(cx, scope, term);
+        clocks.retain(|(shard, _)| scope.shards().contains(shard));
+        commit_within(cx, clocks.iter().map(|(shard, clock)| (*shard, clock)));
+        let Position { committed, last, .. } = position;
+        let following = Following {
+            scope,
+            term,
+            position: Position { last: committed, ..position },
+            accept: Some(Accept { clocks, last }),
+            queue: VecDeque::new(),
+            queue_size: 0,
+            tail: VecDeque::new(),
+            progress: Progress { held: committed, applied: committed, ..Progress::default() },
+            told: None,
+            due: None,
+            retry_at: None,
+        };
+        self.roles.insert(scope.first, Role::Follower(following));
+        self.advance(cx, primaries, scope.first);
+    }
+
+    pub(super) fn advance_following(&mut self, cx: &mut Context, first: u16) {
+        let Some(Role::Follower(following)) = self.roles.get_mut(&first) else { return };
+        // A node that has just started may find that its disk is an old copy.
+        if following.accept.is_some() && (cx.is_starting() || !following.has_caught_up(cx)) {
+            following.due =
+                following.due.filter(|due| cx.now < *due).or(Some(cx.now.plus(AGAIN_MS)));
+            return;
+        }
+        if let Some(Accept { clocks, last }) = following.accept.take() {
+            // The tail changes in one turn, and may use the reserve of the disk: a term that cannot
+            // be opened would keep out the deletes that make room.
+            let count = usize::try_from(last - following.progress.held).unwrap_or(usize::MAX);
+            for (shard, _) in
+                clocks.iter().filter(|(it, _)| !following.progress.lacking.contains(*it))
+            {
+                // Within one term a tail only grows, and this `Accept` may be an old one.
+                if self.terms.accepted(*shard) < following.term
+                    && replace_held(cx, *shard, following.queue.iter().take(count).flatten())
+                {
+                    self.terms.accept(cx, *shard, following.term);
+                }
+            }
+            let unaccepted =
+                following.scope.shards().filter(|it| self.terms.accepted(*it) != following.term);
+            following.progress.lacking.extend(unaccepted);
+            (0..count).for_each(|_| following.hold_first(cx));
+            following.due = None;
+        }
+        following.apply_committed(cx);
+        let mut stream = following.hold_queued(cx);
+        following.apply_committed(cx);
+        if !following.progress.lacking.is_empty() {
+            let may_count = following.progress.lacking.iter().any(|shard| cx.is_writable(shard));
+            if following.retry_at.take_if(|due| *due <= cx.now).is_some() && may_count {
+                stream = Stream::Broken;
+            }
+            following.retry_at.get_or_insert(cx.now.plus(LACKING_MS));
+        }
+        following.tell(cx);
+        if stream == Stream::Broken {
+            answer(cx, following.scope, following.term, following.position.attempt, None);
+            self.roles.remove(&first);
+        }
+        self.waiters.release(cx);
+    }
+}
+
+fn answer(cx: &mut Context, scope: Scope, term: Term, attempt: u64, progress: Option<Progress>) {
+    cx.tell_who_has_forgotten(term.node);
+    let held = Held { scope, count: term.count, attempt, progress };
+    cx.send(term.node, Message::Held(encode(&held)));
+}
+
+fn size_of_parts(parts: &Parts) -> usize {
+    size_of::<Parts>() + parts.iter().map(ShardOps::size).sum::<usize>()
+}

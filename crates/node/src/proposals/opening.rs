@@ -1,0 +1,239 @@
+//! Opening a term: the winner of a vote finds out which proposals of earlier terms may have been
+//! committed, and has a majority hold exactly those.
+//!
+//! Any majority meets the one that has logged a committed write, so that survives. It also meets
+//! the one that has accepted a later term, so what that term has dropped never wins again.
+
+use std::collections::BTreeMap;
+
+use api::Level;
+use causality::{Instant, NodeId};
+use wire::{Parts, ShardOps};
+
+use super::held::{commit_within, read_held, replace_held};
+use super::steps::{ALONE, Report, Step};
+use super::{Proposals, Role, Scope};
+use crate::cluster::levels::meet_level;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::mutation::Mutation;
+use crate::order::AGAIN_MS;
+use crate::primaries::{Primaries, Term};
+
+/// A term whose promises are being collected.
+#[derive(Debug)]
+pub(super) struct Candidacy {
+    pub(super) scope: Scope,
+    pub(super) term: Term,
+    promises: BTreeMap<NodeId, Promise>,
+    /// When to ask again for promises and operations.
+    pub(super) due: Instant,
+    /// How long it waits next. Promises may be large, and must not pile up on a slow link.
+    pause_ms: u64,
+}
+
+#[derive(Debug)]
+struct Promise {
+    /// By shard.
+    reports: BTreeMap<u16, Report>,
+    held: Parts,
+    is_fetched: bool,
+}
+
+impl Promise {
+    /// The shards of which this node lacks something that the owner has applied. A damaged replica
+    /// serves nothing until it has been rebuilt from witnesses.
+    fn lacking_shards(&self, cx: &Context) -> Vec<u16> {
+        let lacks = |report: &&Report| {
+            cx.is_writable(report.shard)
+                && !cx.replicas[report.shard].covers_except_retired(&report.clock)
+                && !cx.is_mutated(Mutation::PrimaryNotCaughtUp)
+        };
+        self.reports.values().filter(lacks).map(|report| report.shard).collect()
+    }
+
+    fn parts_of(&self, shard: u16) -> impl Iterator<Item = &ShardOps> {
+        self.held.iter().filter(move |part| part.shard.0 == shard)
+    }
+}
+
+impl Candidacy {
+    /// The owners whose promises decide, if they are enough: a majority of witnesses in each shard,
+    /// or else all owners, of which some have lost their data.
+    fn quorum(&self, cx: &Context) -> Option<Vec<NodeId>> {
+        let is_usable = |(node, promise): &(&NodeId, &Promise)| {
+            cx.shares_view(**node) && promise.lacking_shards(cx).is_empty()
+        };
+        let usable = Vec::from_iter(self.promises.iter().filter(is_usable).map(|(node, _)| *node));
+        let is_witness = |node: NodeId, shard| {
+            usable.contains(&node)
+                && self.promises[&node].reports.contains_key(&shard)
+                && cx.counts_for(node, shard, Level::LocalQuorum)
+        };
+        let has_majority = |shard| {
+            meet_level(Level::LocalQuorum, cx.write_sets(shard), |it| is_witness(it, shard))
+        };
+        let has_all = || {
+            let mut followers = self.scope.followers(cx).into_iter();
+            followers.all(|node| usable.contains(&node) || !cx.is_member(node))
+        };
+        (self.scope.shards().all(has_majority) || has_all()).then_some(usable)
+    }
+
+    /// Chooses for each shard the longest tail of the latest accepted term. The tails of one term
+    /// are beginnings of one sequence, so the same owner's is longest in every shard.
+    fn choose(&self, cx: &Context, quorum: &[NodeId]) -> Parts {
+        let mut chosen = Parts::new();
+        for shard in self.scope.shards() {
+            let rank = |node: &NodeId| {
+                let promise = &self.promises[node];
+                let ops = promise.parts_of(shard).flat_map(|part| part.ops.iter());
+                let is_new = |dot| cx.replicas.get(shard).is_none_or(|it| !it.is_applied(dot));
+                let length = ops.filter(|op| is_new(op.dot)).count();
+                let accepted = promise.reports.get(&shard).map(|report| report.accepted);
+                // An owner that only gains the shard accepts a term before it has caught up.
+                let is_reader = accepted.is_some() && cx.topology.is_reader(shard, *node);
+                (is_reader, accepted.filter(|_| !cx.is_mutated(Mutation::LongestTailWins)), length)
+            };
+            let Some(best) = quorum.iter().max_by_key(|node| rank(node)) else { continue };
+            if !cx.is_mutated(Mutation::TailNotInherited) {
+                chosen.extend(self.promises[best].parts_of(shard).cloned());
+            }
+        }
+        chosen
+    }
+}
+
+impl Proposals {
+    /// Begins to open the terms that this node has won.
+    pub(crate) fn on_elected(&mut self, cx: &mut Context, primaries: &mut Primaries) {
+        let mut shard = 0;
+        while shard < cx.topology.shard_count() {
+            let scope = Scope::of(cx, shard);
+            shard = scope.end;
+            if let Some(term) = primaries.won_term(scope.shards())
+                && self.term_in(scope) != Some(term.count)
+            {
+                self.prepare(cx, primaries, scope, term);
+            }
+        }
+    }
+
+    fn prepare(&mut self, cx: &mut Context, primaries: &mut Primaries, scope: Scope, term: Term) {
+        let promised = self.terms.promised(scope);
+        if term < promised {
+            return primaries.outbid(cx, scope.shards(), promised.count);
+        }
+        if !self.vacate(scope) {
+            return;
+        }
+        if primaries.own_term(scope.first).is_some() {
+            // The only owner has nobody to ask, and leads already.
+            return self.lead_alone(cx, scope, term);
+        }
+        let candidacy =
+            Candidacy { scope, term, promises: BTreeMap::new(), due: cx.now, pause_ms: AGAIN_MS };
+        self.roles.insert(scope.first, Role::Candidate(candidacy));
+        self.advance(cx, primaries, scope.first);
+    }
+
+    pub(super) fn on_prepare(&mut self, cx: &mut Context, from: NodeId, scope: Scope, count: u64) {
+        let term = Term { count, node: from };
+        let promised = self.terms.promised(scope);
+        if term < promised {
+            let refusal = Step::Refuse { scope, count, promised: promised.count };
+            return refusal.send(cx, from, ALONE, Parts::new());
+        }
+        // A repeated request must not end what has followed its first answer.
+        if term > promised && !cx.is_mutated(Mutation::OldTermHeld) && !self.vacate(scope) {
+            return;
+        }
+        let Promise { reports, held, .. } = self.promise(cx, scope, term);
+        let reports = reports.into_values().collect();
+        cx.tell_who_has_forgotten(from);
+        Step::Promise { scope, count, reports }.send(cx, from, ALONE, held);
+    }
+
+    fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) -> Promise {
+        self.terms.promise(cx, scope, term);
+        let mut promise =
+            Promise { reports: BTreeMap::new(), held: Parts::new(), is_fetched: false };
+        for shard in scope.shards() {
+            let Some(replica) = cx.replicas.get(shard).filter(|_| cx.is_writable(shard)) else {
+                continue;
+            };
+            assert!(!replica.is_ahead(), "a node that promises is primary no more");
+            let clock = replica.clock().clone();
+            let held = replica.held();
+            if let Some(parts) = read_held(cx, shard, &held) {
+                let accepted = self.terms.accepted(shard);
+                promise.reports.insert(shard, Report { shard, accepted, clock });
+                promise.held.extend(parts);
+            }
+        }
+        promise
+    }
+
+    pub(super) fn on_promise(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        (from, scope, count): (NodeId, Scope, u64),
+        reports: Vec<Report>,
+        held: Parts,
+    ) {
+        let Some(Role::Candidate(candidacy)) = self.roles.get_mut(&scope.first) else { return };
+        if candidacy.scope != scope || candidacy.term.count != count {
+            return;
+        }
+        let reports = reports.into_iter().filter(|report| scope.shards().contains(&report.shard));
+        let reports: BTreeMap<u16, Report> = reports.map(|report| (report.shard, report)).collect();
+        commit_within(cx, reports.iter().map(|(shard, report)| (*shard, &report.clock)));
+        candidacy.promises.insert(from, Promise { reports, held, is_fetched: false });
+        self.advance(cx, primaries, scope.first);
+    }
+
+    pub(super) fn advance_candidacy(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        first: u16,
+    ) {
+        let Some(Role::Candidate(mut candidacy)) = self.roles.remove(&first) else { return };
+        let Candidacy { scope, term, .. } = candidacy;
+        if primaries.won_term(scope.shards()) != Some(term) {
+            return;
+        }
+        if Scope::of(cx, first) != scope {
+            return primaries.release_won(cx, scope.shards());
+        }
+        candidacy.promises.entry(cx.config.me).or_insert_with(|| self.promise(cx, scope, term));
+        if let Some(quorum) = candidacy.quorum(cx) {
+            let inherited = candidacy.choose(cx, &quorum);
+            for shard in scope.shards() {
+                if replace_held(cx, shard, inherited.iter()) {
+                    self.terms.accept(cx, shard, term);
+                }
+            }
+            self.waiters.release(cx);
+            return self.begin_leading(cx, primaries, scope, term, inherited);
+        }
+        let is_due = candidacy.due <= cx.now;
+        for (node, promise) in &mut candidacy.promises {
+            if !std::mem::replace(&mut promise.is_fetched, true) || is_due {
+                for shard in promise.lacking_shards(cx) {
+                    cx.emit(Effect::CausesMissing { sender: *node, shard });
+                }
+            }
+        }
+        if is_due {
+            candidacy.due = cx.now.plus(candidacy.pause_ms);
+            candidacy.pause_ms += candidacy.pause_ms / 2;
+            let followers = scope.followers(cx).into_iter();
+            for node in followers.filter(|node| !candidacy.promises.contains_key(node)) {
+                Step::Prepare { scope, count: term.count }.send(cx, node, ALONE, Parts::new());
+            }
+        }
+        self.roles.insert(first, Role::Candidate(candidacy));
+    }
+}

@@ -1,0 +1,196 @@
+//! The messages of the protocol. A term is named by its number: its node is the sender of a
+//! primary's step, and the receiver of an answer.
+
+use std::collections::BTreeMap;
+
+use causality::{Clock, NodeId};
+use codec::{Coded, coded_enum, coded_struct};
+use wire::{Message, Parts, RequestId, ShardOps};
+
+use super::{Scope, encode};
+use crate::context::Context;
+use crate::effect::MESSAGE_SIZE_MAX;
+use crate::primaries::{Term, is_valid_term};
+use crate::shard_set::ShardSet;
+
+/// The series of a message that stands alone.
+pub(super) const ALONE: RequestId = RequestId(0);
+
+/// Travels in order with the sender's writes. Proposals are numbered from 1 in each term.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// The sender has won the vote, and asks for promises.
+    Prepare { scope: Scope, count: u64 },
+    /// The sender takes no step of an earlier term any more. The parts are what it holds.
+    Promise { scope: Scope, count: u64, reports: Vec<Report> },
+    /// The sender has promised a later term.
+    Refuse { scope: Scope, count: u64, promised: u64 },
+    /// The receiver catches up with the clocks, which have the proposals up to `committed`. Those
+    /// from there to `last` follow, and replace what it holds.
+    Accept { scope: Scope, count: u64, position: Position, clocks: Vec<(u16, Clock)> },
+    /// The parts are proposal `last`.
+    Propose { scope: Scope, count: u64, position: Position },
+    /// The same without a new proposal. It is always answered.
+    Commit { scope: Scope, count: u64, position: Position },
+    /// The parts belong to the next [`Step::Last`] of the series.
+    Piece,
+    /// An encoded step whose parts have come in so many pieces.
+    Last { pieces_count: u64, step: Vec<u8> },
+}
+coded_enum!(Step {
+    0 => Prepare { scope, count },
+    1 => Promise { scope, count, reports },
+    2 => Refuse { scope, count, promised },
+    3 => Accept { scope, count, position, clocks },
+    4 => Propose { scope, count, position },
+    5 => Commit { scope, count, position },
+    6 => Piece,
+    7 => Last { pieces_count, step },
+});
+
+/// How far a primary has come.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Position {
+    /// How often it has sent this follower an `Accept`.
+    pub(super) attempt: u64,
+    pub(super) committed: u64,
+    pub(super) last: u64,
+}
+coded_struct!(Position { attempt, committed, last });
+
+/// What an owner has of a shard when it promises.
+#[derive(Clone, Debug)]
+pub(super) struct Report {
+    pub(super) shard: u16,
+    pub(super) accepted: Term,
+    pub(super) clock: Clock,
+}
+coded_struct!(Report { shard, accepted, clock });
+
+/// A follower's answer. It leaves when its log is flushed.
+#[derive(Debug)]
+pub(super) struct Held {
+    pub(super) scope: Scope,
+    pub(super) count: u64,
+    pub(super) attempt: u64,
+    /// `None` if it needs another `Accept`.
+    pub(super) progress: Option<Progress>,
+}
+coded_struct!(Held { scope, count, attempt, progress });
+
+/// How far a follower has come since it has accepted the term.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Progress {
+    pub(super) held: u64,
+    pub(super) applied: u64,
+    /// The shards for which it does not count, since they are damaged or being rebuilt.
+    pub(super) lacking: ShardSet,
+}
+coded_struct!(Progress { held, applied, lacking });
+
+/// By peer, the pieces of the step that is arriving.
+#[derive(Debug, Default)]
+pub(super) struct Pieces(BTreeMap<NodeId, Collected>);
+
+#[derive(Debug)]
+struct Collected {
+    series: RequestId,
+    count: u64,
+    parts: Parts,
+}
+
+impl Step {
+    /// Decodes a step, unless no honest node of this datacenter can have sent it.
+    pub(super) fn decode(cx: &Context, from: NodeId, bytes: &[u8]) -> Option<Self> {
+        let step = Self::from_bytes(bytes).ok()?;
+        let is_valid = match &step {
+            Self::Refuse { scope, count, promised } => is_valid(cx, *scope, *count.max(promised)),
+            Self::Prepare { scope, count } | Self::Promise { scope, count, .. } => {
+                is_valid(cx, *scope, *count)
+            }
+            Self::Accept { scope, count, position, .. }
+            | Self::Propose { scope, count, position }
+            | Self::Commit { scope, count, position } => {
+                is_valid(cx, *scope, *count) && position.committed <= position.last
+            }
+            Self::Piece | Self::Last { .. } => true,
+        };
+        (is_valid && from != cx.config.me && cx.topology.is_near(from)).then_some(step)
+    }
+
+    /// Sends it, in pieces if it is too large for one message.
+    #[inline]
+    pub(super) fn send(&self, cx: &mut Context, to: NodeId, series: RequestId, parts: Parts) {
+        let step = encode(self);
+        if parts.len() <= 1 || parts.iter().map(ShardOps::size).sum::<usize>() <= MESSAGE_SIZE_MAX {
+            return cx.send(to, Message::Proposal { step, series, parts });
+        }
+        let series = if series == ALONE { cx.new_request() } else { series };
+        let last = Self::Last { pieces_count: parts.len() as u64, step: step.into() };
+        for part in parts {
+            cx.send(
+                to,
+                Message::Proposal { step: encode(&Self::Piece), series, parts: [part].into() },
+            );
+        }
+        cx.send(to, Message::Proposal { step: encode(&last), series, parts: Parts::new() });
+    }
+}
+
+impl Pieces {
+    /// Returns a step with all its parts, once they have come.
+    #[inline]
+    pub(super) fn collect(
+        &mut self,
+        cx: &Context,
+        from: NodeId,
+        step: &[u8],
+        series: RequestId,
+        parts: Parts,
+    ) -> Option<(Step, Parts)> {
+        match Step::decode(cx, from, step)? {
+            Step::Piece => {
+                let earlier = self.0.remove(&from).filter(|earlier| earlier.series == series);
+                let mut all =
+                    earlier.unwrap_or(Collected { series, count: 0, parts: Parts::new() });
+                all.count += 1;
+                all.parts.extend(parts);
+                self.0.insert(from, all);
+                None
+            }
+            Step::Last { pieces_count, step } => {
+                let all = self.0.remove(&from)?;
+                (all.series == series && all.count == pieces_count).then_some(())?;
+                Some((Step::decode(cx, from, &step)?, all.parts))
+            }
+            step => Some((step, parts)),
+        }
+    }
+
+    pub(super) fn forget(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+}
+
+fn is_valid(cx: &Context, Scope { first, end }: Scope, count: u64) -> bool {
+    let shard_count = cx.topology.shard_count();
+    let is_scope = first == 0 && end == shard_count || first < shard_count && end == first + 1;
+    is_scope && is_valid_term(count)
+}
+
+/// Whether an encoded step is a `Prepare` or an `Accept`.
+pub(super) const fn begins_a_term(step: &[u8]) -> bool {
+    matches!(step, [0 | 3, ..])
+}
+
+/// Whether an encoded step may leave before this node's log is flushed. Those of a primary promise
+/// nothing: it counts itself only once its own flush has ended.
+pub(crate) fn may_leave_unlogged(step: &[u8]) -> bool {
+    if matches!(step, [3..=6, ..]) {
+        return true;
+    }
+    match Step::from_bytes(step) {
+        Ok(Step::Last { step, .. }) => may_leave_unlogged(&step[..step.len().min(1)]),
+        _ => false,
+    }
+}

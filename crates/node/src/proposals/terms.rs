@@ -1,0 +1,66 @@
+//! The two terms that an owner keeps on disk for each shard.
+
+use codec::{Coded, coded_struct};
+
+use super::Scope;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::primaries::Term;
+
+/// By shard.
+#[derive(Debug, Default)]
+pub(super) struct Terms(Vec<ShardTerms>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct ShardTerms {
+    /// The owner takes no step of an earlier term.
+    promised: Term,
+    /// Its held proposals are those of this term, and it has all that was committed before them.
+    accepted: Term,
+}
+coded_struct!(ShardTerms { promised, accepted });
+
+impl Terms {
+    pub(super) fn read(cx: &Context) -> Self {
+        let read = |shard| ShardTerms::from_bytes(cx.store.note(shard)).unwrap_or_default();
+        Self((0..cx.topology.shard_count()).map(read).collect())
+    }
+
+    pub(super) fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) {
+        for shard in scope.shards() {
+            self.set(cx, shard, ShardTerms { promised: term, accepted: self.accepted(shard) });
+        }
+    }
+
+    pub(super) fn accept(&mut self, cx: &mut Context, shard: u16, term: Term) {
+        self.set(cx, shard, ShardTerms { promised: term, accepted: term });
+    }
+
+    fn set(&mut self, cx: &mut Context, shard: u16, terms: ShardTerms) {
+        let known = &mut self.0[usize::from(shard)];
+        assert!(known.promised <= terms.promised, "a promise is kept");
+        assert!(!cx.has_unfinished_writes(), "a crash in a transaction would take it back");
+        if std::mem::replace(known, terms) != terms && cx.replicas.contains(shard) {
+            let is_mutated = cx.is_mutated(Mutation::PromiseForgotten);
+            let promised = if is_mutated { terms.accepted } else { terms.promised };
+            cx.store.set_note(shard, &ShardTerms { promised, ..terms }.to_bytes());
+            // A weaker flush policy may lose the last writes, but must not let two primaries
+            // commit.
+            cx.store.require_flush();
+        }
+    }
+
+    /// The highest promise in a scope.
+    pub(super) fn promised(&self, scope: Scope) -> Term {
+        let of = |shard: u16| self.0[usize::from(shard)].promised;
+        scope.shards().map(of).max().unwrap_or_default()
+    }
+
+    pub(super) fn accepted(&self, shard: u16) -> Term {
+        self.0[usize::from(shard)].accepted
+    }
+
+    pub(super) fn highest(&self) -> u64 {
+        self.0.iter().map(|terms| terms.promised.count).max().unwrap_or(0)
+    }
+}

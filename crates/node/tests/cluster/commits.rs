@@ -1,0 +1,521 @@
+//! A write takes effect once a majority has logged it, and never if the next primary begins without
+//! it. A transaction that the node stops leaves nothing.
+
+use std::collections::BTreeMap;
+
+use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
+use causality::NodeId;
+use node::{Event, Mutation, Notice, Outbox, RunTime};
+use wire::Message;
+use wire::shard::OpsResponse;
+
+use crate::net::{Net, call, id};
+
+pub fn ordered(key: &str, operation: Operation) -> Call {
+    Call { order: CallOrder::Primary, ..call(key, operation) }
+}
+
+pub fn add(key: &str, by: i64) -> Call {
+    ordered(key, Operation::Increment { by })
+}
+
+pub fn set(key: &str, value: &str) -> Call {
+    let (value, lifetime) = (value.into(), Lifetime::Forever);
+    ordered(key, Operation::Set { value, lifetime, condition: SetCondition::Always })
+}
+
+/// A cluster whose first node is primary, and has 100 in `a`.
+pub fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
+    start_with_owners(datacenters, 3, mutation)
+}
+
+/// The same with five nodes that all own everything.
+pub fn start_five(mutation: Option<Mutation>) -> Net {
+    start_with_owners(&[5], 5, mutation)
+}
+
+fn start_with_owners(datacenters: &[u32], count: u8, mutation: Option<Mutation>) -> Net {
+    let mut net = Net::start_with(datacenters, 1, |config| {
+        config.replication = count;
+        (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 500);
+    });
+    net.mutate(mutation);
+    net.run(2_000);
+    assert_eq!(net.nodes[&id(1)].primary_of(net.instant(), 0), Some(id(1)));
+    assert_eq!(net.ask(id(1), add("a", 100)), Outcome::Integer(100));
+    net.run(100);
+    net
+}
+
+/// Loses all that the primary and its followers send each other; the links stay up.
+pub fn silence(net: &mut Net) {
+    net.drop_between(id(1), id(2));
+    net.drop_between(id(1), id(3));
+}
+
+/// Ends all faults, and returns the values of some keys, on which all nodes must agree.
+pub fn heal(net: &mut Net, keys: &[&str]) -> Vec<String> {
+    net.stop_dropping();
+    net.heal();
+    net.run(8_000);
+    assert!(net.is_converged() && net.reused_dots.is_empty());
+    assert!(net.nodes.values().all(|node| node.open_writes() == 0), "the ledger is closed");
+    let value = |key: &&str| match net.ask(id(1), call(key, Operation::Get)) {
+        Outcome::Value(bytes) => String::from_utf8(bytes).unwrap(),
+        Outcome::Nothing => "-".to_owned(),
+        other => panic!("{other:?}"),
+    };
+    keys.iter().map(value).collect()
+}
+
+/// Begins a transaction at the primary, and runs its calls.
+pub fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
+    net.ask_later(id(1), transaction());
+    let ((_, command), now) = (net.commands.pop().unwrap(), net.instant());
+    for call in calls {
+        net.nodes.get_mut(&id(1)).unwrap().run_in_transaction(now, call);
+    }
+    command
+}
+
+fn transaction() -> Call {
+    let (command, reads) = (Vec::new(), Reads::All);
+    let unit = Operation::Atomic {
+        command,
+        is_write: true,
+        spans_all: true,
+        needs_room: true,
+        reads,
+        keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
+    };
+    ordered("a", unit)
+}
+
+pub fn finish(net: &mut Net, command: node::AtomicCommand) -> Outbox {
+    let (now, mut out) = (net.instant(), Outbox::default());
+    net.nodes.get_mut(&id(1)).unwrap().finish_transaction(now, command, Vec::new(), &mut out);
+    out
+}
+
+/// Moves the 100 from `a` to `b` at the primary; returns its messages, by receiver.
+fn transfer(net: &mut Net) -> BTreeMap<NodeId, Message> {
+    let command = begin(net, &[add("a", -100), add("b", 100)]);
+    let out = finish(net, command);
+    let sent = out.sends.iter().filter(|(_, message)| message.ops().next().is_some());
+    let sent = sent.cloned().collect();
+    net.take_outbox(id(1), out);
+    sent
+}
+
+/// Waits for the failover, in which every call fails.
+fn fail_over(net: &mut Net) {
+    net.run(2_500);
+    let replies = net.take_replies();
+    assert!(replies.iter().all(|(_, it, _)| matches!(it, Outcome::Failed(_))), "{replies:?}");
+}
+
+fn receive(net: &mut Net, to: NodeId, message: Message) {
+    net.event(to, Event::Received { from: id(1), message });
+}
+
+/// Moves the 100 to `c` at the next primary, and returns the three balances once all is healed.
+fn transfer_again(net: &mut Net, at: u32) -> Vec<String> {
+    assert_eq!(net.ask(id(at), add("a", -100)), Outcome::Integer(0));
+    assert_eq!(net.ask(id(at), add("c", 100)), Outcome::Integer(100));
+    heal(net, &["a", "b", "c"])
+}
+
+/// Loses all messages between two groups of nodes.
+fn split(net: &mut Net, one: &[u32], other: &[u32]) {
+    for (from, to) in one.iter().flat_map(|from| other.iter().map(move |to| (from, to))) {
+        net.drop_between(id(*from), id(*to));
+    }
+}
+
+const RIGHT: [&str; 3] = ["0", "-", "100"];
+const WRONG: [&str; 3] = ["-100", "100", "100"];
+
+#[test]
+fn a_failed_transfer_does_not_come_after_the_next_primarys() {
+    let balances = |datacenters: &[u32], mutation| {
+        let mut net = start(datacenters, mutation);
+        silence(&mut net);
+        let stalled = transfer(&mut net);
+        fail_over(&mut net);
+        receive(&mut net, id(2), stalled[&id(2)].clone());
+        net.ask(id(2), add("a", -100));
+        net.ask(id(2), add("c", 100));
+        heal(&mut net, &["a", "b", "c"])
+    };
+    assert_eq!(balances(&[3], None), RIGHT);
+    assert_eq!(balances(&[3, 3], None), RIGHT);
+    assert_eq!(balances(&[3], Some(Mutation::NothingRewound)), WRONG);
+}
+
+#[test]
+fn nor_if_its_primary_crashes() {
+    let mut net = start(&[3], None);
+    silence(&mut net);
+    transfer(&mut net);
+    net.restart(id(1));
+    net.run(2_500);
+    assert_eq!(transfer_again(&mut net, 2), RIGHT);
+}
+
+#[test]
+fn nor_if_another_datacenter_increments_its_counter() {
+    let mut net = start(&[3, 3], None);
+    silence(&mut net);
+    transfer(&mut net);
+    assert_eq!(net.ask(id(4), add("b", 1)), Outcome::Integer(1));
+    fail_over(&mut net);
+    assert_eq!(transfer_again(&mut net, 2), ["0", "1", "100"]);
+}
+
+#[test]
+fn a_failed_clear_of_a_whole_keyspace_takes_nothing() {
+    let mut net = start(&[3], None);
+    silence(&mut net);
+    let (shard, operation) =
+        (net.shard_of("a"), api::ShardOperation::Clear { keyspaces: vec![cells::Keyspace(1)] });
+    net.ask_later(id(1), ordered("", Operation::OnShard { shard, operation }));
+    fail_over(&mut net);
+    assert!(net.notices.iter().any(|(_, notice)| matches!(notice, Notice::Rewound { .. })));
+    assert_eq!(heal(&mut net, &["a"]), ["100"]);
+}
+
+#[test]
+fn a_failed_transfer_stays_away_if_the_follower_that_has_it_misses_the_election() {
+    let balances = |mutation| {
+        let mut net = start_five(mutation);
+        split(&mut net, &[1, 2], &[3, 4, 5]);
+        transfer(&mut net);
+        fail_over(&mut net);
+        transfer_again(&mut net, 3)
+    };
+    assert_eq!(balances(None), RIGHT);
+    assert_eq!(balances(Some(Mutation::AppliedWhenHeld)), WRONG);
+}
+
+/// As in figure 8 of the paper on Raft: the owners that hold it take part in a still later
+/// election.
+#[test]
+fn a_dropped_write_does_not_win_a_later_election() {
+    let balances = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        transfer(&mut net);
+        fail_over(&mut net);
+        net.ask(id(2), add("a", -100));
+        net.ask(id(2), add("c", 100));
+        net.run(100);
+        net.stop_dropping();
+        split(&mut net, &[2], &[1, 3]);
+        net.run(4_000);
+        heal(&mut net, &["a", "b", "c"])
+    };
+    assert_eq!(balances(None), RIGHT);
+    assert_eq!(balances(Some(Mutation::LongestTailWins)), WRONG);
+}
+
+/// Commits a write with node 3 alone, which is not told of that before the primary falls silent.
+fn commit_and_fall_silent(net: &mut Net) {
+    net.drop_between(id(1), id(2));
+    assert_eq!(net.ask(id(1), add("b", 1)), Outcome::Integer(1));
+    silence(net);
+}
+
+#[test]
+fn the_next_primary_begins_with_a_write_that_one_follower_only_holds() {
+    let read = |mutation| {
+        let mut net = start(&[3], mutation);
+        commit_and_fall_silent(&mut net);
+        net.run(2_500);
+        net.ask(id(2), ordered("b", Operation::Get))
+    };
+    assert_eq!(read(None), Outcome::Value(b"1".into()));
+    assert_eq!(read(Some(Mutation::TailNotInherited)), Outcome::Nothing);
+}
+
+/// The second term has no proposal of the write, since its primary knows that it is committed.
+#[test]
+fn an_owner_accepts_a_term_only_with_all_that_was_committed_before() {
+    let read = |mutation| {
+        let mut net = start(&[3], mutation);
+        commit_and_fall_silent(&mut net);
+        net.starve(id(2), true);
+        net.stop_dropping();
+        split(&mut net, &[3], &[1, 2]);
+        let is_candidacy = |it: &Message| matches!(it, Message::Heartbeat(bytes) if bytes[0] == 0);
+        net.tap = Some(Box::new(move |from, _, it| from == id(2) && is_candidacy(it)));
+        net.restart_as(id(1), 2);
+        net.run(8_000);
+        net.tap = None;
+        net.stop_dropping();
+        net.kill(id(1));
+        net.starve(id(2), false);
+        net.run(8_000);
+        net.ask(id(2), ordered("b", Operation::Get))
+    };
+    assert_eq!(read(None), Outcome::Value(b"1".into()));
+    assert_eq!(read(Some(Mutation::AcceptedBeforeCatchingUp)), Outcome::Nothing);
+}
+
+/// Loses every `Accept`, so that elections end with the promises.
+fn lose_accepts(net: &mut Net) {
+    net.tap =
+        Some(Box::new(|_, _, it| matches!(it, Message::Proposal { step, .. } if step[0] == 3)));
+}
+
+#[test]
+fn an_owner_that_has_promised_holds_nothing_for_the_old_term() {
+    let is_refused = |mutation, restarts: bool| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        let stalled = transfer(&mut net);
+        lose_accepts(&mut net);
+        let voter = loop {
+            net.run(1);
+            let is_promise =
+                |it: &Message| matches!(it, Message::Proposal { step, .. } if step[0] == 1);
+            if let Some((from, ..)) = net.in_flight().find(|(.., it)| is_promise(it)) {
+                break *from;
+            }
+        };
+        if restarts {
+            net.restart(voter);
+        }
+        net.stop_dropping();
+        receive(&mut net, voter, stalled[&voter].clone());
+        !net.in_flight().any(|(from, _, it)| *from == voter && matches!(it, Message::Held(_)))
+    };
+    assert_eq!([false, true].map(|restarts| is_refused(None, restarts)), [true; 2]);
+    assert!(!is_refused(Some(Mutation::OldTermHeld), false));
+    assert!(!is_refused(Some(Mutation::PromiseForgotten), true));
+}
+
+#[test]
+fn a_term_that_no_majority_has_accepted_answers_nothing() {
+    let seen = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        transfer(&mut net);
+        lose_accepts(&mut net);
+        fail_over(&mut net);
+        let seen = net.ask(id(2), add("a", 0));
+        let is_led = [2, 3].iter().any(|at| net.nodes[&id(*at)].status().primaries.won > 0);
+        assert!(matches!(seen, Outcome::Failed(_)), "{seen:?}");
+        is_led
+    };
+    assert_eq!([None, Some(Mutation::OpenedAlone)].map(seen), [false, true]);
+}
+
+#[test]
+fn a_former_primary_drops_what_the_next_term_begins_without() {
+    let holds = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        transfer(&mut net);
+        fail_over(&mut net);
+        net.stop_dropping();
+        net.run(1_000);
+        net.nodes[&id(1)].has_undecided()
+    };
+    assert_eq!([None, Some(Mutation::DroppedProposalsKept)].map(holds), [false, true]);
+}
+
+/// Its own disk and one follower's are a majority only once both have the write.
+#[test]
+fn a_primary_counts_itself_once_its_log_is_flushed() {
+    let is_answered = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.drop_between(id(1), id(2));
+        net.nodes.get_mut(&id(1)).unwrap().store_mut().stall_flushes(true);
+        let request = net.ask_later(id(1), add("b", 1));
+        net.run(100);
+        net.has_reply(request)
+    };
+    assert_eq!([None, Some(Mutation::CountedUnflushed)].map(is_answered), [false, true]);
+}
+
+#[test]
+fn a_quorum_of_followers_shows_a_write_that_they_only_hold() {
+    let read = |mutation, at| {
+        let mut net = start(&[3], mutation);
+        commit_and_fall_silent(&mut net);
+        net.ask(id(at), Call { read: Level::Quorum, ..call("b", Operation::Get) })
+    };
+    for at in [2, 3] {
+        assert_eq!(read(None, at), Outcome::Value(b"1".into()), "at node {at}");
+        assert_eq!(read(Some(Mutation::HeldIgnoredByReads), at), Outcome::Nothing, "at node {at}");
+    }
+}
+
+#[test]
+fn a_failed_transfer_does_not_leave_with_the_answer_to_a_read() {
+    let answer = |mutation| {
+        let mut net = start(&[3, 3], mutation);
+        silence(&mut net);
+        transfer(&mut net);
+        net.ask_later(id(4), Call { read: Level::All, ..call("b", Operation::Get) });
+        let (sender, named) = std::sync::mpsc::channel();
+        net.tap = Some(Box::new(move |from, _, message| {
+            if let Message::OpsResponse { response: OpsResponse::Dots { dots, .. }, .. } = message {
+                sender.send(from == id(1) && !dots.is_empty()).unwrap();
+            }
+            false
+        }));
+        net.run(200);
+        named.try_iter().any(|has_named| has_named)
+    };
+    assert_eq!([None, Some(Mutation::ProposalsServed)].map(answer), [false, true]);
+}
+
+#[test]
+fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
+    let mut net = start(&[3], None);
+    let members = ["x", "y"].map(Into::into).into();
+    net.ask(id(1), set("text", "old"));
+    net.ask(id(1), ordered("set", Operation::SetAdd { members }));
+    let actor =
+        net.nodes[&id(1)].open_clocks().iter().find_map(|(_, it)| it.dots().next()).unwrap();
+    silence(&mut net);
+    for key in ["text", "text", "new"] {
+        net.ask_later(id(1), set(key, "lost"));
+    }
+    for key in ["a", "set"] {
+        net.ask_later(id(1), ordered(key, Operation::Delete));
+    }
+    fail_over(&mut net);
+    assert_eq!(heal(&mut net, &["a", "text", "new"]), ["100", "old", "-"]);
+    assert_eq!(net.ask(id(1), call("set", Operation::SetCount)), Outcome::Integer(2));
+    let clocks: Vec<_> = net.nodes.values().flat_map(|node| node.open_clocks()).collect();
+    assert!(clocks.iter().all(|(_, clock)| clock.get(actor.actor).is_none()), "{clocks:?}");
+    assert!(net.nodes.values().all(|node| !node.has_undecided()));
+}
+
+#[test]
+fn a_write_at_a_lower_level_needs_no_majority_but_shares_the_fate_of_the_proposals_before_it() {
+    let values = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        let weak = |call| Call { write: Level::One, ..call };
+        assert_eq!(net.ask(id(1), weak(add("c", 1))), Outcome::Integer(1));
+        net.ask_later(id(1), add("a", -100));
+        net.ask_later(id(1), weak(add("a", 1)));
+        net.run(2_500);
+        let is_answered =
+            net.take_replies().iter().any(|(_, it, _)| !matches!(it, Outcome::Failed(_)));
+        assert_eq!(
+            net.ask(id(1), Call { order: CallOrder::Near, ..weak(add("d", 1)) }),
+            Outcome::Integer(1)
+        );
+        (is_answered, heal(&mut net, &["a", "c", "d"]))
+    };
+    assert_eq!(values(None), (false, ["100", "1", "1"].map(String::from).into()));
+    assert!(values(Some(Mutation::MergingWriteOvertakes)).0);
+}
+
+#[test]
+fn a_call_that_changes_nothing_waits_for_the_proposals_on_its_key_only() {
+    let answered = |mutation| {
+        let mut net = start(&[3], mutation);
+        silence(&mut net);
+        (0..2).for_each(|_| _ = net.ask_later(id(1), ordered("a", Operation::Delete)));
+        for key in ["a", "other"] {
+            net.ask_later(id(1), ordered(key, Operation::Get));
+        }
+        net.run(2_500);
+        let replies = net.take_replies();
+        assert_eq!(heal(&mut net, &["a"]), ["100"]);
+        Vec::from_iter(replies.iter().map(|(_, it, _)| !matches!(it, Outcome::Failed(_))))
+    };
+    assert_eq!(answered(None), [false, false, false, true]);
+    assert_eq!(answered(Some(Mutation::UnchangedAnsweredAtOnce)), [false, true, true, true]);
+}
+
+#[test]
+fn a_running_transaction_is_aborted_when_its_primary_is_deposed() {
+    let mut net = start(&[3], None);
+    silence(&mut net);
+    let (command, mut out) = (begin(&mut net, &[add("a", -100)]), Outbox::default());
+    net.nodes.get_mut(&id(1)).unwrap().suspend_transaction(RunTime::Long, &mut out);
+    net.run(2_500);
+    let now = net.instant();
+    let credit = net.nodes.get_mut(&id(1)).unwrap().run_in_transaction(now, &add("b", 100));
+    assert_eq!(credit, Outcome::Failed(CallError::NoPrimary));
+    let out = finish(&mut net, command);
+    net.take_outbox(id(1), out);
+    fail_over(&mut net);
+    assert_eq!(heal(&mut net, &["a", "b"]), ["100", "-"]);
+}
+
+#[test]
+fn an_aborted_transaction_leaves_nothing_and_spares_the_proposals_before_it() {
+    let values = |datacenters: &[u32], mutation| {
+        let mut net = start(datacenters, mutation);
+        net.ask_later(id(1), add("a", 1));
+        let (command, mut out) =
+            (begin(&mut net, &[add("a", -100), add("b", 100)]), Outbox::default());
+        net.nodes.get_mut(&id(1)).unwrap().abort_transaction(CallError::TimeLimit, &mut out);
+        let out = finish(&mut net, command);
+        net.take_outbox(id(1), out);
+        net.ask(id(1), add("a", 1));
+        heal(&mut net, &["a", "b"])
+    };
+    assert_eq!(values(&[1], None), ["102", "-"]);
+    assert_eq!(values(&[3, 3], None), ["102", "-"]);
+    assert_eq!(values(&[3], Some(Mutation::AbortKeepsWrites)), ["2", "100"]);
+}
+
+#[test]
+fn a_new_link_brings_the_tail_again() {
+    let mut net = start(&[3], None);
+    silence(&mut net);
+    transfer(&mut net);
+    net.stop_dropping();
+    net.cut(id(1), id(2));
+    net.heal();
+    net.run(50);
+    assert!(matches!(net.take_replies()[..], [(_, Outcome::Value(_), _)]));
+    assert_eq!(heal(&mut net, &["a", "b"]), ["0", "100"]);
+}
+
+#[test]
+fn a_killed_script_is_not_run_again_at_the_next_primary() {
+    let is_run_again = |is_killed| {
+        let mut net = start(&[3], None);
+        net.ask_later(id(2), transaction());
+        net.run(10);
+        let (_, mut command) = net.commands.pop().unwrap();
+        silence(&mut net);
+        net.run(1_000);
+        net.stop_dropping();
+        command.is_killed = is_killed;
+        let out = finish(&mut net, command);
+        net.take_outbox(id(1), out);
+        net.run(900);
+        !net.commands.is_empty()
+    };
+    assert!(is_run_again(false));
+    assert!(!is_run_again(true));
+}
+
+/// Seed 5006 of `ordeal`: the answer was stale, although the client's node had given up no order.
+#[test]
+fn a_deposed_primary_does_not_answer_a_forwarded_read_by_itself() {
+    let unordered_count = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.ask_later(id(2), ordered("a", Operation::Get));
+        let forward = net.take_in_flight(wire::Kind::Forward);
+        silence(&mut net);
+        while net.nodes[&id(1)].has_lease(0) {
+            net.run(1);
+        }
+        net.event(id(1), Event::Received { from: id(2), message: forward });
+        net.isolate(id(1));
+        net.run(1_400);
+        net.nodes[&id(1)].primary_counts().unordered
+    };
+    assert_eq!([None, Some(Mutation::ParkedRunUnordered)].map(unordered_count), [0, 1]);
+}
