@@ -239,8 +239,9 @@ fn succession(seed: u64, mutation: Option<M>) -> Checked {
     let leading = (0..3).find_map(|at| Some((at, term_at(&load, at)?)));
     let (primary, term) = leading.ok_or("there is no primary")?;
     load.world.inject(Fault::Pause { node: primary, span_ms: 10_000 }.into());
-    // The silence, one turn, and five messages: the last claim, the vote, and the fetch.
-    load.world.run_for(1_000 + 50 + 5 * (delay_ms + 1));
+    // The silence, one turn, and seven messages: the last claim, and the round trips of the vote,
+    // the promise and the acceptance.
+    load.world.run_for(1_000 + 50 + 7 * (delay_ms + 1));
     match term_at(&load, usize::from(primary == 0)) {
         Some(next) if next == term + 1 => Ok(()),
         next => Err(format!("term {term} is followed by {next:?}")),
