@@ -29,7 +29,7 @@ pub(crate) fn race(addresses: &[SocketAddr], slots: Slots, happen: impl FnOnce()
         }
     }
     let verdict = History { calls, clock_error: Duration::from_millis(50), ..History::default() }
-        .judge(OpenCalls::Merge);
+        .judge(OpenCalls::RunWhole);
     assert!(verdict.failure().is_none(), "{}", verdict.failure().unwrap());
     assert!(verdict.ordered_count > 1_500, "{verdict:?}");
 }
