@@ -78,6 +78,15 @@ pub(crate) enum Effect {
     },
     /// A snapshot sync has ended, for which repairs may have waited.
     SyncsEnded,
+    /// A replica is new, or has lost data: it may lack proposals that it has held.
+    Forgot {
+        shard: u16,
+    },
+    /// A replica has caught up with its sources, and with the latest term that they have reported.
+    Bootstrapped {
+        shard: u16,
+        term: (u64, NodeId),
+    },
     /// A replica was handed off and deleted.
     ShardDropped {
         shard: u16,

@@ -269,6 +269,10 @@ pub enum Mutation {
     HeldIgnoredByReads,
     /// A transaction that the node stops keeps what it has written.
     AbortKeepsWrites,
+    /// A new or emptied owner knows nothing of the terms that its sources have accepted.
+    TermNotBootstrapped,
+    /// A term inherits from a follower that has left a damaged shard out of its proposals.
+    PartialTailInherited,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

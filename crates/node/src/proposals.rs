@@ -28,7 +28,8 @@ use codec::{Coded, coded_struct};
 use wire::{Parts, RequestId};
 
 use crate::context::Context;
-use crate::primaries::{Primaries, has_one_primary};
+use crate::mutation::Mutation;
+use crate::primaries::{Primaries, Term, has_one_primary, is_valid_term};
 use following::Following;
 use held::Waiters;
 use leading::Leading;
@@ -191,6 +192,40 @@ impl Proposals {
         self.waiters.release(cx);
     }
 
+    /// Notes that a replica may lack proposals that it has held.
+    pub(crate) fn on_forgot(&mut self, cx: &mut Context, shard: u16) {
+        self.terms.note_gap(cx, shard);
+        if let Some(following) = self.following_of(shard) {
+            following.note_lacking(cx.now, shard);
+            self.due = Some(cx.now);
+        }
+    }
+
+    /// Takes over what a replica's sources knew of earlier terms. It stands in for owners that have
+    /// dropped proposals, and must keep those out of later terms as they would have.
+    pub(crate) fn on_bootstrapped(&mut self, cx: &mut Context, shard: u16, term: (u64, NodeId)) {
+        let (count, node) = term;
+        if is_valid_term(count) && !cx.is_mutated(Mutation::TermNotBootstrapped) {
+            self.terms.learn(cx, shard, Term { count, node });
+        }
+        if let Some(following) = self.following_of(shard) {
+            following.retry_lacking(cx.now);
+            self.due = Some(cx.now);
+        }
+    }
+
+    /// The latest term of whose predecessors a replica has applied all that takes effect. `None`
+    /// while it holds what its term may have inherited.
+    pub(crate) fn decided_term(&self, cx: &Context, shard: u16) -> Option<(u64, NodeId)> {
+        let Some(replica) = cx.replicas.get(shard) else { return Some(Default::default()) };
+        let is_open = match self.role_of(shard) {
+            Some(Role::Follower(following)) => following.has_applied_any(),
+            _ => replica.is_ahead(),
+        };
+        let Term { count, node } = self.terms.latest(shard);
+        (is_open || !replica.has_undecided()).then_some((count, node))
+    }
+
     /// Does what is due, or with `is_forced` all that may have become possible.
     pub(crate) fn tick(&mut self, cx: &mut Context, primaries: &mut Primaries, is_forced: bool) {
         if !is_forced && self.due.is_none_or(|due| cx.now < due) {
@@ -243,6 +278,13 @@ impl Proposals {
     fn role_of(&self, shard: u16) -> Option<&Role> {
         let (_, role) = self.roles.range(..=shard).next_back()?;
         role.scope().shards().contains(&shard).then_some(role)
+    }
+
+    fn following_of(&mut self, shard: u16) -> Option<&mut Following> {
+        match self.roles.range_mut(..=shard).next_back()? {
+            (_, Role::Follower(it)) if it.scope.shards().contains(&shard) => Some(it),
+            _ => None,
+        }
     }
 
     /// The number of the term that this node holds or opens in exactly a scope.

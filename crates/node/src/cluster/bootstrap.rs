@@ -62,7 +62,7 @@ pub(crate) fn resume_transfers(
         if owned.contains(shard) {
             mark_bootstrapping(cx, *shard, *lack);
         } else if *lack == Lack::Forgotten {
-            cx.ranks.set(*shard, Rank::None);
+            note_forgotten(cx, *shard);
         }
     }
     finish_bootstrap(cx);
@@ -100,8 +100,13 @@ fn mark_bootstrapping(cx: &mut Context, shard: u16, lack: Lack) {
     cx.transfers.bootstrapping.insert(shard, Bootstrap { lack, ..Bootstrap::default() });
     cx.transfers.catching_up.entry(shard).and_modify(|it| it.reports.clear());
     if lack == Lack::Forgotten {
-        cx.ranks.set(shard, Rank::None);
+        note_forgotten(cx, shard);
     }
+}
+
+fn note_forgotten(cx: &mut Context, shard: u16) {
+    cx.ranks.set(shard, Rank::None);
+    cx.emit(Effect::Forgot { shard });
 }
 
 /// Bootstraps every shard again, because peers have operations that the store has lost.
@@ -111,7 +116,7 @@ pub(super) fn refill(cx: &mut Context, lack: Lack) {
             mark_bootstrapping(cx, shard, lack);
             cx.transfers.bootstrapping.entry(shard).and_modify(|it| it.is_refill = true);
         } else if lack == Lack::Forgotten {
-            cx.ranks.set(shard, Rank::None);
+            note_forgotten(cx, shard);
         }
     }
     finish_bootstrap(cx);
@@ -179,7 +184,9 @@ pub(super) fn finish_bootstrap(cx: &mut Context) {
     let shards = complete.iter().map(|(shard, _)| *shard);
     let lost: Vec<u16> = shards.filter(|shard| has_lost_quorum(cx, *shard)).collect();
     for (shard, rank) in &complete {
-        cx.transfers.bootstrapping.remove(shard);
+        if let Some(bootstrap) = cx.transfers.bootstrapping.remove(shard) {
+            cx.emit(Effect::Bootstrapped { shard: *shard, term: latest_term(cx, &bootstrap) });
+        }
         cx.ranks.set(*shard, *rank);
         if *rank == Rank::Local {
             cx.transfers.catching_up.insert(*shard, Bootstrap::default());
@@ -197,6 +204,13 @@ pub(super) fn finish_bootstrap(cx: &mut Context) {
         cx.ranks.set(shard, Rank::Whole);
     }
     announce_ranks(cx);
+}
+
+/// The latest term that a complete replica in this datacenter has reported.
+fn latest_term(cx: &Context, bootstrap: &Bootstrap) -> (u64, NodeId) {
+    let reports = bootstrap.reports.iter();
+    let near = reports.filter(|(node, report)| report.is_complete && cx.topology.is_near(**node));
+    near.map(|(_, report)| report.term).max().unwrap_or_default()
 }
 
 /// The rank with which a bootstrap may end now; `None` if it must go on.

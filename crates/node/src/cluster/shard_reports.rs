@@ -40,12 +40,14 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     }
 }
 
-/// Reports on some shards, if both nodes use the same view.
+/// Reports on some shards, if both nodes use the same view. A shard without a `term_of` is left
+/// out, and asked about again.
 pub(crate) fn on_reports_request(
     cx: &mut Context,
     from: NodeId,
     view: ViewHash,
     shards: &[ShardId],
+    term_of: impl Fn(&Context, u16) -> Option<(u64, NodeId)>,
 ) {
     if view != cx.view_hash() {
         return;
@@ -61,15 +63,16 @@ pub(crate) fn on_reports_request(
         // A replica is dropped only when all its owners have everything, so a former owner has
         // forgotten nothing that matters.
         let rank = if cx.is_starting() { Rank::None } else { cx.ranks.of(shard.0) };
-        ShardReport {
+        Some(ShardReport {
             shard: *shard,
             status,
             rank,
             clock: replica.map(|it| cx.finished_clock(shard.0, it)).unwrap_or_default(),
             element_count: replica.map_or(0, |replica| replica.summary().element_count),
-        }
+            term: term_of(cx, shard.0)?,
+        })
     };
-    let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
+    let reports = shards.iter().take(SHARDS_PER_REQUEST).filter_map(report).collect();
     cx.tell_who_has_forgotten(from);
     send_control(cx, from, ControlMessage::ReportsResponse { view, reports });
 }
@@ -77,7 +80,7 @@ pub(crate) fn on_reports_request(
 /// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.
 pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
     for report in reports {
-        let ShardReport { shard, status, rank, clock, element_count } = report;
+        let ShardReport { shard, status, rank, clock, element_count, term } = report;
         if !cx.is_reachable(from) {
             if status == ReplicaStatus::Ready {
                 note_held_by(cx, from, shard.0, &clock);
@@ -95,7 +98,8 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
             // Keep the first report of each rank, or further writes would keep moving the target.
             if bootstrapping.reports.get(&from).is_none_or(|known| known.rank < rank) {
                 let is_complete = status == ReplicaStatus::Ready;
-                let report = SourceReport { incarnation, at: cx.now, rank, is_complete, clock };
+                let report =
+                    SourceReport { incarnation, at: cx.now, rank, is_complete, clock, term };
                 bootstrapping.reports.insert(from, report);
             }
         } else if let Some(heard) = cx.transfers.leaving.get_mut(&shard.0)

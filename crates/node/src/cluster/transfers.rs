@@ -180,4 +180,6 @@ pub(super) struct SourceReport {
     pub(super) is_complete: bool,
     /// `None` if it had no replica.
     pub(super) clock: Option<Clock>,
+    /// See [`wire::ShardReport::term`].
+    pub(super) term: (u64, NodeId),
 }

@@ -72,6 +72,19 @@ impl Following {
         self.retry_at = self.retry_at.map(|_| now);
     }
 
+    /// Has it leave a shard out until it has accepted the term again.
+    pub(super) fn note_lacking(&mut self, now: Instant, shard: u16) {
+        if self.accept.is_none() {
+            self.progress.lacking.insert(shard);
+            self.retry_at = Some(now);
+        }
+    }
+
+    /// Whether it has applied a proposal of this term. The first is what that has inherited.
+    pub(super) const fn has_applied_any(&self) -> bool {
+        self.accept.is_none() && self.progress.applied > 0
+    }
+
     pub(super) const fn is_waiting(&self) -> bool {
         self.accept.is_some() || self.queue_size > 0
     }
@@ -312,8 +325,8 @@ impl Proposals {
                 clocks.iter().filter(|(it, _)| !following.progress.lacking.contains(*it))
             {
                 // Within one term a tail only grows, and this `Accept` may be an old one.
-                if self.terms.accepted(*shard) < following.term
-                    && replace_held(cx, *shard, following.queue.iter().take(count).flatten())
+                if self.terms.accepted(*shard) == following.term
+                    || replace_held(cx, *shard, following.queue.iter().take(count).flatten())
                 {
                     self.terms.accept(cx, *shard, following.term);
                 }
@@ -328,6 +341,9 @@ impl Proposals {
         let mut stream = following.hold_queued(cx);
         following.apply_committed(cx);
         if !following.progress.lacking.is_empty() {
+            for shard in following.progress.lacking.iter() {
+                self.terms.note_gap(cx, shard);
+            }
             let may_count = following.progress.lacking.iter().any(|shard| cx.is_writable(shard));
             if following.retry_at.take_if(|due| *due <= cx.now).is_some() && may_count {
                 stream = Stream::Broken;

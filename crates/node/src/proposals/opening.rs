@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use api::Level;
-use causality::{Instant, NodeId};
+use causality::{Clock, Instant, NodeId};
 use wire::{Parts, ShardOps};
 
 use super::held::{commit_within, read_held, replace_held};
@@ -52,21 +52,32 @@ impl Promise {
         self.reports.values().filter(lacks).map(|report| report.shard).collect()
     }
 
+    /// Whether no transaction in the tail lacks a part, as one may if a shard was damaged.
+    fn is_whole(&self, cx: &Context, scope: Scope, owner: NodeId) -> bool {
+        let mut owned = scope.shards().filter(|shard| cx.topology.is_reader(*shard, owner));
+        self.held.is_empty()
+            || scope.shards().len() == 1
+            || owned.all(|shard| self.reports.get(&shard).is_some_and(|report| report.is_whole))
+            || cx.is_mutated(Mutation::PartialTailInherited)
+    }
+
     fn parts_of(&self, shard: u16) -> impl Iterator<Item = &ShardOps> {
         self.held.iter().filter(move |part| part.shard.0 == shard)
     }
 }
 
 impl Candidacy {
-    /// The owners whose promises decide, if they are enough: a majority of witnesses in each shard,
-    /// or else all owners, of which some have lost their data.
+    /// The owners whose promises decide, if they are enough: a majority of witnesses with whole
+    /// tails in each shard, or else all owners, of which some have lost their data.
     fn quorum(&self, cx: &Context) -> Option<Vec<NodeId>> {
         let is_usable = |(node, promise): &(&NodeId, &Promise)| {
             cx.shares_view(**node) && promise.lacking_shards(cx).is_empty()
         };
         let usable = Vec::from_iter(self.promises.iter().filter(is_usable).map(|(node, _)| *node));
+        let is_whole = |node: &NodeId| self.promises[node].is_whole(cx, self.scope, *node);
+        let whole = Vec::from_iter(usable.iter().copied().filter(is_whole));
         let is_witness = |node: NodeId, shard| {
-            usable.contains(&node)
+            whole.contains(&node)
                 && self.promises[&node].reports.contains_key(&shard)
                 && cx.counts_for(node, shard, Level::LocalQuorum)
         };
@@ -77,7 +88,11 @@ impl Candidacy {
             let mut followers = self.scope.followers(cx).into_iter();
             followers.all(|node| usable.contains(&node) || !cx.is_member(node))
         };
-        (self.scope.shards().all(has_majority) || has_all()).then_some(usable)
+        if self.scope.shards().all(has_majority) {
+            Some(whole)
+        } else {
+            has_all().then_some(usable)
+        }
     }
 
     /// Chooses for each shard the longest tail of the latest accepted term. The tails of one term
@@ -164,10 +179,13 @@ impl Proposals {
             };
             assert!(!replica.is_ahead(), "a node that promises is primary no more");
             let clock = replica.clock().clone();
-            let held = replica.held();
+            let accepted = self.terms.latest(shard);
+            // A later term has decided on them, and its bootstrap has brought those that count.
+            let is_outdated = self.terms.accepted(shard) < accepted;
+            let held = if is_outdated { Clock::new() } else { replica.held() };
             if let Some(parts) = read_held(cx, shard, &held) {
-                let accepted = self.terms.accepted(shard);
-                promise.reports.insert(shard, Report { shard, accepted, clock });
+                let is_whole = self.terms.is_whole(shard) && !is_outdated;
+                promise.reports.insert(shard, Report { shard, accepted, clock, is_whole });
                 promise.held.extend(parts);
             }
         }
@@ -206,6 +224,11 @@ impl Proposals {
         }
         if Scope::of(cx, first) != scope {
             return primaries.release_won(cx, scope.shards());
+        }
+        let promised = self.terms.promised(scope);
+        if term < promised {
+            // A bootstrap has ended meanwhile.
+            return primaries.outbid(cx, scope.shards(), promised.count);
         }
         candidacy.promises.entry(cx.config.me).or_insert_with(|| self.promise(cx, scope, term));
         if let Some(quorum) = candidacy.quorum(cx) {

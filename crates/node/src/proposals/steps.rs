@@ -64,8 +64,10 @@ pub(super) struct Report {
     pub(super) shard: u16,
     pub(super) accepted: Term,
     pub(super) clock: Clock,
+    /// It has this shard's part of every proposal that it holds.
+    pub(super) is_whole: bool,
 }
-coded_struct!(Report { shard, accepted, clock });
+coded_struct!(Report { shard, accepted, clock, is_whole });
 
 /// A follower's answer. It leaves when its log is flushed.
 #[derive(Debug)]

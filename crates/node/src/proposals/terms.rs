@@ -1,4 +1,4 @@
-//! The two terms that an owner keeps on disk for each shard.
+//! The terms that an owner keeps on disk for each shard.
 
 use codec::{Coded, coded_struct};
 
@@ -17,8 +17,12 @@ struct ShardTerms {
     promised: Term,
     /// Its held proposals are those of this term, and it has all that was committed before them.
     accepted: Term,
+    /// The same for the sources of its bootstrap, whose proposals it has not taken.
+    learnt: Term,
+    /// It has this shard's part of every proposal that it holds.
+    is_whole: bool,
 }
-coded_struct!(ShardTerms { promised, accepted });
+coded_struct!(ShardTerms { promised, accepted, learnt, is_whole });
 
 impl Terms {
     pub(super) fn read(cx: &Context) -> Self {
@@ -27,19 +31,32 @@ impl Terms {
     }
 
     pub(super) fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) {
+        assert!(!cx.has_unfinished_writes(), "a crash in a transaction would take it back");
         for shard in scope.shards() {
-            self.set(cx, shard, ShardTerms { promised: term, accepted: self.accepted(shard) });
+            self.set(cx, shard, ShardTerms { promised: term, ..self.of(shard) });
         }
     }
 
     pub(super) fn accept(&mut self, cx: &mut Context, shard: u16, term: Term) {
-        self.set(cx, shard, ShardTerms { promised: term, accepted: term });
+        assert!(!cx.has_unfinished_writes(), "a crash in a transaction would take it back");
+        let terms = ShardTerms { promised: term, accepted: term, is_whole: true, ..self.of(shard) };
+        self.set(cx, shard, terms);
+    }
+
+    pub(super) fn learn(&mut self, cx: &mut Context, shard: u16, term: Term) {
+        if term > self.latest(shard) {
+            self.set(cx, shard, ShardTerms { learnt: term, ..self.of(shard) });
+        }
+    }
+
+    /// Notes that a shard lacks its part of proposals, until it accepts a term again.
+    pub(super) fn note_gap(&mut self, cx: &mut Context, shard: u16) {
+        self.set(cx, shard, ShardTerms { is_whole: false, ..self.of(shard) });
     }
 
     fn set(&mut self, cx: &mut Context, shard: u16, terms: ShardTerms) {
         let known = &mut self.0[usize::from(shard)];
         assert!(known.promised <= terms.promised, "a promise is kept");
-        assert!(!cx.has_unfinished_writes(), "a crash in a transaction would take it back");
         if std::mem::replace(known, terms) != terms && cx.replicas.contains(shard) {
             let is_mutated = cx.is_mutated(Mutation::PromiseForgotten);
             let promised = if is_mutated { terms.accepted } else { terms.promised };
@@ -50,9 +67,9 @@ impl Terms {
         }
     }
 
-    /// The highest promise in a scope.
+    /// The highest promise in a scope. Those of a bootstrap's sources are kept like its own.
     pub(super) fn promised(&self, scope: Scope) -> Term {
-        let of = |shard: u16| self.0[usize::from(shard)].promised;
+        let of = |shard: u16| self.of(shard).promised.max(self.of(shard).learnt);
         scope.shards().map(of).max().unwrap_or_default()
     }
 
@@ -60,7 +77,20 @@ impl Terms {
         self.0[usize::from(shard)].accepted
     }
 
+    /// The latest term that it has accepted, or that its sources have.
+    pub(super) fn latest(&self, shard: u16) -> Term {
+        self.accepted(shard).max(self.of(shard).learnt)
+    }
+
+    pub(super) fn is_whole(&self, shard: u16) -> bool {
+        self.of(shard).is_whole
+    }
+
     pub(super) fn highest(&self) -> u64 {
-        self.0.iter().map(|terms| terms.promised.count).max().unwrap_or(0)
+        self.0.iter().map(|terms| terms.promised.max(terms.learnt).count).max().unwrap_or(0)
+    }
+
+    fn of(&self, shard: u16) -> ShardTerms {
+        self.0[usize::from(shard)]
     }
 }

@@ -218,6 +218,59 @@ fn a_dropped_write_does_not_win_a_later_election() {
     assert_eq!(balances(Some(Mutation::LongestTailWins)), WRONG);
 }
 
+/// Of the majority that has dropped it, only emptied owners take part in the next election.
+#[test]
+fn nor_through_an_owner_that_was_emptied_and_has_accepted_no_term_since() {
+    let balances = |mutation| {
+        let mut net = start_five(mutation);
+        split(&mut net, &[1, 2], &[3, 4, 5]);
+        transfer(&mut net);
+        fail_over(&mut net);
+        net.ask(id(3), add("a", -100));
+        net.ask(id(3), add("c", 100));
+        net.run(100);
+        // Node 2 never hears of the second term. Node 1 does, and is a source for node 5.
+        net.stop_dropping();
+        net.isolate(id(2));
+        net.run(1_000);
+        net.tap = Some(Box::new(|_, to, it| {
+            [id(1), id(5)].contains(&to) && matches!(it, Message::Proposal { .. })
+        }));
+        for emptied in [5, 1] {
+            net.empty(id(emptied));
+            net.run(4_000);
+        }
+        net.tap = None;
+        split(&mut net, &[1, 2, 5], &[3, 4]);
+        net.heal();
+        net.run(6_000);
+        heal(&mut net, &["a", "b", "c"])
+    };
+    assert_eq!(balances(None), RIGHT);
+    assert_eq!(balances(Some(Mutation::TermNotBootstrapped)), WRONG);
+}
+
+/// Of the owners that elect, only node 2 has heard of the transfer, and it has lost the debit.
+#[test]
+fn a_follower_that_has_lost_a_shard_passes_on_no_half_of_a_transaction() {
+    let sum = |mutation| {
+        let mut net = start_five(mutation);
+        split(&mut net, &[1], &[3, 4, 5]);
+        transfer(&mut net);
+        net.run(20);
+        net.isolate(id(1));
+        net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Proposal { .. })));
+        net.restart_emptied(id(2), net.shard_of("a"));
+        net.run(5_000);
+        net.tap = None;
+        net.isolate(id(5));
+        net.run(5_000);
+        let balances = heal(&mut net, &["a", "b"]);
+        balances.iter().map(|it| it.parse().unwrap_or(0)).sum::<i64>()
+    };
+    assert_eq!([None, Some(Mutation::PartialTailInherited)].map(sum), [100, 200]);
+}
+
 /// Commits a write with node 3 alone, which is not told of that before the primary falls silent.
 fn commit_and_fall_silent(net: &mut Net) {
     net.drop_between(id(1), id(2));

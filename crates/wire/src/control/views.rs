@@ -96,6 +96,9 @@ pub struct ShardReport {
     pub clock: Clock,
     /// The number of live versions in the replica.
     pub element_count: u64,
+    /// The number and the primary of a term in the node's datacenter. Of the proposals of earlier
+    /// terms, the clock has all that will ever be committed.
+    pub term: (u64, NodeId),
 }
 
 /// What one node has minted in one shard, as far as another knows.
@@ -167,7 +170,7 @@ coded_struct!(Past { is_founded, ranked, losses });
 coded_struct!(Fitness { has_room, datacenter_count, node_count });
 coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful, unlinked });
 coded_struct!(Contact { stamp, incarnation, redis, peers, ports });
-coded_struct!(ShardReport { shard, status, rank, clock, element_count });
+coded_struct!(ShardReport { shard, status, rank, clock, element_count, term });
 coded_struct!(MintedIn { shard, clock });
 
 impl Coded for Roster {
@@ -246,7 +249,9 @@ mod tests {
         let actor = Actor::new(NodeId(1), Incarnation(5));
         clock.insert_all(actor, &Counters::up_to(900));
         let (shard, status) = (ShardId(1023), ReplicaStatus::Bootstrap);
-        let report = ShardReport { shard, status, rank: Rank::Local, clock, element_count: 5 };
+        let term = (3, NodeId(2));
+        let report =
+            ShardReport { shard, status, rank: Rank::Local, clock, element_count: 5, term };
         let standing = Standing {
             version: 3,
             is_starting: true,

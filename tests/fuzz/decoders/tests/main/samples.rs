@@ -210,6 +210,7 @@ fn views(rng: &mut Rng) -> Vec<u8> {
                 rank: wire::Rank::Whole,
                 clock,
                 element_count,
+                term: (rng.u64(..9), NodeId(1)),
             };
             ControlMessage::ReportsResponse { view, reports: vec![report; rng.usize(..4)] }
         }
