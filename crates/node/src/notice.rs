@@ -80,6 +80,11 @@ pub enum Notice {
         /// An upper bound on the number of those operations.
         unknown: u64,
     },
+    /// A peer has writes that this node had sent, and not yet logged, when its process ended.
+    Unlogged {
+        /// The peer that has them.
+        peer: NodeId,
+    },
     /// This node had operations of an incarnation that the others retired without them, as after
     /// restoring a backup. They were minted again, so that every owner accepts them.
     Reminted {
@@ -166,18 +171,18 @@ impl fmt::Display for Notice {
                  space: it is no longer kept for that node, which will need a snapshot sync",
                 owner.0
             ),
-            Self::RolledBack { shard, peer, unknown } => write!(
+            Self::RolledBack { shard, peer: NodeId(peer), unknown } => write!(
                 f,
-                "node {} has up to {unknown} writes to shard {shard} that this node once had: its \
-                 data is an old copy, or they were lost before they were \
-                 acknowledged. {REFETCH}",
-                peer.0
+                "node {peer} has up to {unknown} writes to shard {shard} that this node once had: \
+                 {OLD}, or its log has lost them. {REFETCH}"
             ),
-            Self::Reminted { shard, peer, count } => write!(
+            Self::Unlogged { peer: NodeId(peer) } => {
+                write!(f, "a crash has cut the log short: its end is fetched from node {peer}")
+            }
+            Self::Reminted { shard, peer: NodeId(peer), count } => write!(
                 f,
-                "{count} writes to shard {shard} are only here, and node {} no longer accepts \
-                 their incarnation: the data here is an old copy. They are written again",
-                peer.0
+                "{count} writes to shard {shard} are only here, and node {peer} no longer accepts \
+                 their incarnation: {OLD}. They are written again"
             ),
             Self::Rewound { count } => write!(
                 f,

@@ -111,7 +111,8 @@ impl Startup {
                 reported.iter().find_map(|(shard, clock)| lacking(cx, from, shard.0, clock));
             unreported.or_else(|| minted.iter().find_map(|one| used_as_fallback(cx, from, one)))
         };
-        let unlogged = minted.iter().find_map(|one| lacking(cx, from, one.shard.0, &one.clock));
+        let is_unlogged = |one: &MintedIn| lacking(cx, from, one.shard.0, &one.clock).is_some();
+        let unlogged = minted.iter().any(is_unlogged).then_some(Notice::Unlogged { peer: from });
         let after_crash =
             if cx.is_mutated(Mutation::CrashForgets) { Lack::Forgotten } else { Lack::Unlogged };
         let evidence = match forgotten {

@@ -159,7 +159,7 @@ fn a_crash_beside_a_node_that_is_down_costs_only_a_restart() {
         incarnation.0 += 1;
         net.restore(id(1), (store, incarnation));
         net.run(3_000);
-        assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::RolledBack { .. })));
+        assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::Unlogged { .. })));
         get(&mut net, 1, Level::LocalQuorum) == Outcome::Value("v".into())
     });
 }
