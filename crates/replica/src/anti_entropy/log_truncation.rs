@@ -6,6 +6,7 @@
 //!
 //! A report counts only once all its operations are applied here. So an operation stays in the log
 //! until all that is concurrent with it has arrived, and [races](crate::tracking::races) are found.
+//! Reports leave proposals out, so those that are undecided here are waited for too.
 
 use causality::{Actor, Clock, Counters, Dot, NodeId};
 use storage::Store;
@@ -20,6 +21,8 @@ pub(crate) struct CoveredReport {
     clock: Clock,
     /// The report that takes its place once it is covered. Under load the latest one never is.
     next: Option<Clock>,
+    /// The last proposals that were undecided when `next` was set.
+    undecided: Vec<Dot>,
 }
 
 impl Replica {
@@ -109,17 +112,21 @@ impl Replica {
         let mut all = std::mem::take(&mut self.covered_reports);
         for (node, latest) in &self.reported {
             let covered = all.entry(*node).or_default();
-            if self.covers_except_retired(latest) {
+            if self.covers_except_retired(latest) && !self.has_undecided() {
                 covered.clock.clone_from(latest);
                 covered.next = None;
                 continue;
             }
-            if let Some(next) = covered.next.take_if(|next| self.covers_except_retired(next)) {
+            covered.undecided.retain(|dot| self.is_held(*dot) || self.is_proposed(*dot));
+            if covered.undecided.is_empty()
+                && let Some(next) = covered.next.take_if(|next| self.covers_except_retired(next))
+            {
                 covered.clock = next;
             }
             // An owner that has lost operations may have been the only one with them.
             if covered.next.as_ref().is_none_or(|next| !latest.covers(next)) {
                 covered.next = Some(latest.clone());
+                covered.undecided = self.proposals.lasts().collect();
             }
         }
         self.covered_reports = all;

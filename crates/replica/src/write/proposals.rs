@@ -42,8 +42,13 @@ impl Proposals {
 
     /// Whether some proposal of an actor is undecided.
     pub(crate) fn has_any_of(&self, actor: Actor) -> bool {
-        let mut all = [Proposal::Held, Proposal::Applied].into_iter();
-        all.any(|kind| self.undecided.ranges(kind).any(|range| range.actor == actor.bits()))
+        self.lasts().any(|last| last.actor == actor)
+    }
+
+    /// The end of each run of undecided proposals.
+    pub(crate) fn lasts(&self) -> impl Iterator<Item = Dot> {
+        let kinds = [Proposal::Held, Proposal::Applied].into_iter();
+        kinds.flat_map(|kind| self.undecided.ranges(kind)).map(last_of)
     }
 
     /// The counter before an actor's first proposal that is applied here.
@@ -286,4 +291,43 @@ fn slot_of(key: KeyAddress<'_>) -> usize {
 #[expect(clippy::cast_possible_truncation, reason = "the low half is meant")]
 const fn low_half(number: u64) -> u32 {
     number as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use causality::{Incarnation, Millis, NodeId};
+    use cells::{Change, Keyspace};
+    use storage::MemoryStore;
+
+    use super::*;
+    use crate::Settings;
+
+    #[test]
+    fn a_delete_stays_in_the_log_while_an_increment_that_has_raced_it_is_held() {
+        let owners = [NodeId(1), NodeId(2)];
+        let [(mut primary, mut its_store), (mut follower, mut store)] = owners.map(|node| {
+            let me = Actor::new(node, Incarnation(1));
+            let mut store = MemoryStore::new();
+            (Replica::open(0, me, Settings::default(), &mut store).unwrap(), store)
+        });
+        let key = KeyAddress { keyspace: Keyspace(1), key: b"hits" };
+        let now = Millis(1);
+        let mut ops = Vec::new();
+        for by in [5, 2] {
+            primary
+                .add(&mut its_store, now, key, by, &mut |op| ops.push(OwnedOp::from(op)))
+                .unwrap();
+        }
+        follower.apply(&mut store, now, &ops[0].borrow()).unwrap();
+        follower.hold(&mut store, &ops[1..]).unwrap();
+        let column = ops[0].cell.column.to_vec();
+        let delete = Change { column, removed: [ops[0].dot][..].into(), insert: None };
+        follower.mint(&mut store, now, key, delete).unwrap();
+        for _ in 0..3 {
+            follower.report(NodeId(1), follower.clock().clone());
+            follower.prune_log(&mut store, &owners, &owners).unwrap();
+        }
+        follower.apply(&mut store, now, &ops[1].borrow()).unwrap();
+        assert_eq!(follower.settle_races(&mut store, now).len(), 1, "the floor of 5");
+    }
 }
