@@ -8,7 +8,7 @@ use cells::OwnedOp;
 
 use super::{Group, Groups, Leader};
 use crate::calls::WaitingFor;
-use crate::calls::admission::{lack_of_space, shard_of_call};
+use crate::calls::admission::{Target, admit, shard_of_call};
 use crate::calls::call::{IncomingCall, Touch};
 use crate::calls::next::Next;
 use crate::cluster::levels::RunAs;
@@ -134,7 +134,7 @@ impl Leader<'_> {
     }
 
     fn try_call(&mut self, cx: &mut Context, group: &mut Group, call: &Call) -> Outcome {
-        let mut trial = match admit(cx, group, call) {
+        let mut trial = match trial_for(cx, group, call) {
             Ok(trial) => trial,
             Err(error) => {
                 return Outcome::Failed(group.batch.running().refusal.insert(error).clone());
@@ -208,11 +208,13 @@ impl Leader<'_> {
 }
 
 /// Returns the trial on which a call may run.
-fn admit(cx: &mut Context, group: &mut Group, call: &Call) -> Result<Box<Trial>, CallError> {
+fn trial_for(cx: &mut Context, group: &mut Group, call: &Call) -> Result<Box<Trial>, CallError> {
     let (keyspace, shard) = group.id;
-    if let Some(error) = group.batch.running().refusal.clone().or_else(|| lack_of_space(cx, call)) {
+    if let Some(error) = group.batch.running().refusal.clone() {
         return Err(error);
-    } else if call.keyspaces() != Keyspaces::of(keyspace) {
+    }
+    admit(cx, call, Target::Admitted)?;
+    if call.keyspaces() != Keyspaces::of(keyspace) {
         return Err(CallError::OtherHome);
     } else if shard_of_call(cx, call).is_some_and(|own| own != shard) {
         return Err(CallError::OtherShard);

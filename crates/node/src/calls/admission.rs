@@ -4,25 +4,59 @@ use api::{Call, CallError, Level, Operation, PARAMETERS_KEY};
 use cells::Keyspace;
 use storage::StoreError;
 
-use super::fallback_nodes::fallback_nodes;
+use super::fallback_nodes::{fallback_nodes, fallback_nodes_with_me};
 use crate::cluster::levels::{FallbackNode, Requirement, implies_local_quorum, meet_level};
 use crate::context::Context;
 use crate::effect::Need;
 use crate::mutation::Mutation;
 
-/// Refuses a write whose level cannot be met, or for which there is no room. A transaction is
-/// admitted as one call.
-pub(crate) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
-    if !call.operation.is_write() {
-        return Ok(());
-    }
-    let refusal = refusal(cx, shard, call.write, &fallback_nodes(cx, shard));
+/// Where a call is about to run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Target {
+    /// On this node's replica of a shard.
+    Owned(u16),
+    /// On a fallback replica, since no owner of the shard is in reach.
+    Fallback(u16),
+    /// In a turn, a transaction or a linearizable batch, which answers for its level.
+    Admitted,
+}
+
+/// Refuses a call whose level cannot be met, or for which there is no room. A transaction is
+/// admitted as one call, and once more at its first write.
+#[inline]
+pub(crate) fn admit(cx: &mut Context, call: &Call, target: Target) -> Result<(), CallError> {
+    let refusal = match target {
+        Target::Fallback(shard) => fallback_refusal(cx, shard, call),
+        _ if !call.operation.is_write() => return Ok(()),
+        Target::Owned(shard) => refusal(cx, shard, call.write, &fallback_nodes(cx, shard)),
+        Target::Admitted => None,
+    };
     refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
+}
+
+/// Returns an error unless a call's level or the quorum mode allows a fallback replica.
+#[cold]
+fn fallback_refusal(cx: &Context, shard: u16, call: &Call) -> Option<CallError> {
+    let is_write = call.operation.is_write();
+    let is_at_any = is_write && call.write == Level::Any;
+    let is_of_shard =
+        matches!(call.operation, Operation::OnShard { .. }) || call.operation.spans_all();
+    if is_of_shard || !cx.is_sloppy() && !is_at_any {
+        Some(CallError::NoOwner)
+    } else if !is_write {
+        cx.fallbacks.replica(shard).is_none().then_some(CallError::NoOwner)
+    } else if cx.fallbacks.bytes() > cx.config.coordination.hint_bytes_max {
+        Some(CallError::Busy)
+    } else if is_at_any {
+        None
+    } else {
+        refusal(cx, shard, call.write, &fallback_nodes_with_me(cx, shard))
+    }
 }
 
 /// Returns an error if the store has no room for a call. Repair and removals have a reserve,
 /// and so has `CONFIG SET`: an operator needs it to get out of the shortage.
-pub(crate) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
+fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
     let is_parameters = call.keyspace == Keyspace::OWN && call.key == PARAMETERS_KEY.as_bytes();
     if !call.operation.needs_room() || is_parameters {
         let fits = !call.operation.is_write() || cx.store.has_room_for_removals();

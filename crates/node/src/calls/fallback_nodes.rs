@@ -46,3 +46,13 @@ fn is_down(cx: &Context, node: NodeId) -> bool {
 fn is_healthy(cx: &Context, node: NodeId) -> bool {
     node == cx.config.me || cx.liveness(node) == Liveness::Up
 }
+
+/// The fallback nodes of a shard that this node does not own, with this node among them.
+pub(crate) fn fallback_nodes_with_me(cx: &Context, shard: u16) -> Vec<FallbackNode> {
+    let mut fallback_nodes = fallback_nodes(cx, shard);
+    let is_in = fallback_nodes.iter().any(|fallback_node| fallback_node.node == cx.config.me);
+    if let (false, Some(last)) = (is_in, fallback_nodes.last_mut()) {
+        last.node = cx.config.me;
+    }
+    fallback_nodes
+}

@@ -21,7 +21,7 @@ impl Coordinator {
     ) {
         if is_ready(cx, &waiting) {
             note_level_met(cx, waiting.shard, request);
-            self.finish(cx, waiting);
+            self.end_phase(cx, waiting);
         } else {
             self.calls.insert(request, waiting);
         }
@@ -51,7 +51,7 @@ impl Coordinator {
             note_level_met(cx, waiting.shard, request);
             let steady = cx.steady_time();
             self.calls.note_slow(&waiting, steady);
-            self.finish(cx, waiting);
+            self.end_phase(cx, waiting);
         }
     }
 
@@ -98,7 +98,7 @@ impl Coordinator {
         self.take_arrivals(cx);
     }
 
-    fn finish(&mut self, cx: &mut Context, waiting: Box<PendingCall>) {
+    fn end_phase(&mut self, cx: &mut Context, waiting: Box<PendingCall>) {
         assert!(waiting.requirement.is_met(), "a call goes on only when its level is met");
         match waiting.phase {
             Phase::Replicating(outcome) => {

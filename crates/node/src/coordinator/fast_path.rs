@@ -16,7 +16,7 @@ use super::Coordinator;
 use super::disk_reads::attempt;
 use super::turn::{consistency_of, is_plain};
 use super::writes::{has_seen_proposal, shows_proposal};
-use crate::calls::admission::{is_one, lack_of_space, refusal};
+use crate::calls::admission::{Target, admit, is_one, refusal};
 use crate::calls::call::DiskWaits;
 use crate::cluster::levels::RunAs;
 use crate::context::Context;
@@ -167,7 +167,7 @@ impl Coordinator {
         };
         if !self.has_all(cx, shard, session)
             || !self.turn.is_open && has_seen_proposal(cx, shard, call)
-            || lack_of_space(cx, call).is_some()
+            || admit(cx, call, Target::Admitted).is_err()
             || self.disk_reads.begin(cx, shard, call).is_some()
         {
             return None;

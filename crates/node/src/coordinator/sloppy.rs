@@ -4,13 +4,14 @@ use api::{Call, CallError, Level, Operation, SessionId};
 use causality::NodeId;
 use smallvec::smallvec;
 
+use super::finishing::Ran;
 use super::{Coordinator, role_without_primary};
-use crate::calls::admission::{lack_of_space, refusal};
+use crate::calls::admission::{Target, admit};
 use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase};
-use crate::calls::fallback_nodes::fallback_nodes;
+use crate::calls::fallback_nodes::fallback_nodes_with_me;
 use crate::cluster::homes::Place;
 use crate::cluster::incarnations::advance_incarnation;
-use crate::cluster::levels::{FallbackNode, Requirement};
+use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::event::ReplyTo;
 use crate::execute::execute;
@@ -41,7 +42,7 @@ impl Coordinator {
         let (deadline, run_as) = (incoming.deadline, role_without_primary(cx, call));
         let reply_to = ReplyTo { requester, deadline, is_sloppy: true, run_as };
         let at = (shard, ReplicaKind::Fallback);
-        let executed = match Self::admit_on_fallback(cx, shard, call) {
+        let executed = match open_fallback(cx, shard, call) {
             Ok(()) if matches!(call.operation, Operation::Atomic { .. }) => {
                 return self.begin_transaction(cx, reply_to, at, (call, reply_to.requester));
             }
@@ -52,11 +53,10 @@ impl Coordinator {
             Err(error) => return self.fail(requester, error),
         };
         self.saw_fallback(cx, call.session, shard);
-        if ops.is_empty() {
-            return self.reply(requester, outcome, true);
+        if !ops.is_empty() {
+            self.sessions.wrote(call.session, shard);
         }
-        self.sessions.wrote(call.session, shard);
-        self.replicate_from_fallback(cx, reply_to, shard, call.write, (outcome, ops));
+        self.finish(cx, reply_to, Ran::on(shard, ReplicaKind::Fallback, call.write, ops), outcome);
     }
 
     /// Notes that a session has seen a fallback replica.
@@ -64,39 +64,6 @@ impl Coordinator {
         if let Some((session, fallback)) = session.zip(cx.fallbacks.replica(shard)) {
             self.sessions.saw(session, shard, &fallback.whole_clock());
         }
-    }
-
-    /// Checks that a call may run on a fallback replica, which is opened for a write.
-    fn admit_on_fallback(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
-        let is_write = call.operation.is_write();
-        let is_of_shard =
-            matches!(call.operation, Operation::OnShard { .. }) || call.operation.spans_all();
-        let is_allowed = cx.is_sloppy() || (is_write && call.write == Level::Any);
-        let is_allowed = is_allowed && !is_of_shard;
-        if !is_allowed || (!is_write && cx.fallbacks.replica(shard).is_none()) {
-            return Err(CallError::NoOwner);
-        }
-        if let Some(error) = lack_of_space(cx, call) {
-            return Err(error);
-        }
-        if is_write {
-            if cx.fallbacks.bytes() > cx.config.coordination.hint_bytes_max {
-                return Err(CallError::Busy);
-            }
-            if call.write != Level::Any {
-                let fallback_nodes = fallback_nodes_with_me(cx, shard);
-                if let Some(error) = refusal(cx, shard, call.write, &fallback_nodes) {
-                    return Err(error);
-                }
-            }
-            if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackActorReused) {
-                advance_incarnation(cx);
-                cx.fallbacks.delay_sealing(cx.now);
-            }
-            let fallback = cx.fallbacks.fallback(&mut cx.store, shard);
-            fallback.map_err(|error| replica_error(&error))?;
-        }
-        Ok(())
     }
 
     pub(super) fn replicate_from_fallback(
@@ -151,12 +118,15 @@ fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
     }
 }
 
-/// The fallback nodes of a shard that this node does not own, with this node among them.
-fn fallback_nodes_with_me(cx: &Context, shard: u16) -> Vec<FallbackNode> {
-    let mut fallback_nodes = fallback_nodes(cx, shard);
-    let is_in = fallback_nodes.iter().any(|fallback_node| fallback_node.node == cx.config.me);
-    if let (false, Some(last)) = (is_in, fallback_nodes.last_mut()) {
-        last.node = cx.config.me;
+/// Admits a call to a fallback replica, which is opened for a write.
+fn open_fallback(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
+    admit(cx, call, Target::Fallback(shard))?;
+    if call.operation.is_write() {
+        if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackActorReused) {
+            advance_incarnation(cx);
+            cx.fallbacks.delay_sealing(cx.now);
+        }
+        cx.fallbacks.fallback(&mut cx.store, shard).map_err(|error| replica_error(&error))?;
     }
-    fallback_nodes
+    Ok(())
 }

@@ -15,13 +15,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, SessionId};
 use cells::{Keyspace, OwnedOp};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::Coordinator;
 use super::fast_path::execute_point;
-use super::writes::{Written, are_shards_united, has_seen_proposal, writes_account};
+use super::finishing::{Ran, may_span_shards};
+use super::writes::{Written, has_seen_proposal, writes_account};
 use crate::calls::Queued;
-use crate::calls::admission::{admit_call, lack_of_space, shard_of_call};
+use crate::calls::admission::{Target, admit, shard_of_call};
 use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::levels::{RunAs, implies_local_quorum};
 use crate::context::Context;
@@ -157,10 +158,10 @@ impl Admitted {
     fn admit_write(&mut self, cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
         // A script that cannot be stored still runs, and storing it is not its first write.
         if call.keyspace == Keyspace::OWN {
-            return admit_call(cx, shard, call);
+            return admit(cx, call, Target::Owned(shard));
         }
         if self.refusal.is_none() && self.level.is_none() {
-            self.refusal = lack_of_space(cx, call);
+            self.refusal = admit(cx, call, Target::Admitted).err();
         }
         self.refusal.clone().map_or(Ok(()), Err)
     }
@@ -187,20 +188,15 @@ impl Admitted {
         kind == ReplicaKind::Owned
             && self.group.is_none()
             && self.written.size < MESSAGE_SIZE_MAX
-            && (self.written.len() <= 1
-                || are_shards_united(cx) && fallback_nodes(cx, shard).is_empty())
+            && (self.written.len() <= 1 || may_span_shards(cx, shard, kind, self.written.size))
     }
 
-    /// The level of its writes. Scripts and libraries are stored at `local_quorum`.
-    fn level(&self) -> Level {
-        self.level.unwrap_or(Level::LocalQuorum)
-    }
-
-    /// The shard by which it joins a unit, and the level of its writes; `None` if its reply waits
-    /// for nothing.
-    fn joins_at(&self) -> Option<(u16, Option<Level>)> {
-        let written = self.written.shards().next().map(|shard| (shard, Some(self.level())));
-        written.or(self.rests_on.map(|shard| (shard, None)))
+    #[inline]
+    fn into_ran(self) -> Ran {
+        let Self { at: (shard, kind), written, rests_on, .. } = self;
+        // Scripts and libraries are stored at this level.
+        let level = self.level.unwrap_or(Level::LocalQuorum);
+        Ran { shard, kind, level, written: written.into_parts(), rests_on }
     }
 
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
@@ -484,100 +480,24 @@ impl Coordinator {
         reply: Vec<u8>,
     ) {
         let ended = self.end_running(cx, command);
-        let ReplyTo { requester, is_sloppy, .. } = command.reply_to;
-        let outcome = Outcome::Value(reply);
-        let Some((shard, level)) = ended.joins_at() else {
-            cx.changes.hold(Some(requester));
-            return self.reply(requester, outcome, is_sloppy);
-        };
-        let written = self.take_written(cx, command, ended, &outcome);
-        self.turn.join(cx, shard, level, written, Some(Queued { requester, outcome, is_sloppy }));
+        self.finish_in_turn(cx, command.reply_to, ended.into_ran(), Outcome::Value(reply));
     }
 
     /// Replicates a transaction's writes by themselves.
     pub(crate) fn commit(&mut self, cx: &mut Context, command: &AtomicCommand, reply: Vec<u8>) {
         let ended = self.end_running(cx, command);
-        let AtomicCommand { id, reply_to, is_killed, .. } = *command;
-        let Admitted { at: (_, kind), ref written, .. } = ended;
-        // Another primary may have spent the same rights meanwhile.
-        let is_lost =
-            |shard| !self.primaries.leads(cx.now, shard) && !cx.topology.is_sole_owner(shard);
-        let is_deposed = written.iter().any(|(shard, ops)| writes_account(ops) && is_lost(*shard));
-        let requester = reply_to.requester;
-        cx.changes.hold(Some(requester));
-        let outcome = if is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
-            Outcome::Failed(CallError::Unanswered)
-        } else if let Some(error) = ended.aborted.clone() {
-            // One that was killed must not run again at the next primary.
-            Outcome::Failed(if is_killed && error == CallError::NoPrimary {
-                CallError::Killed
-            } else {
-                error
-            })
-        } else {
-            Outcome::Value(reply)
+        let AtomicCommand { reply_to, is_killed, .. } = *command;
+        let outcome = match ended.aborted.clone() {
+            // It must not run again at the next primary.
+            Some(CallError::NoPrimary) if is_killed => Outcome::Failed(CallError::Killed),
+            Some(error) => Outcome::Failed(error),
+            None => Outcome::Value(reply),
         };
         // The transaction may have run past the caller's deadline.
         let reply_to = ReplyTo { deadline: reply_to.deadline.max(cx.deadline()), ..reply_to };
-        if let Some(shard) = ended.rests_on.filter(|_| written.is_empty()) {
-            return self.await_tail(cx, reply_to, shard, outcome);
-        }
-        if written.is_empty() {
-            return self.reply(requester, outcome, reply_to.is_sloppy);
-        }
-        let level = ended.level();
-        let is_one_request = ended.is_one_request(cx);
-        let written = self.take_written(cx, command, ended, &outcome);
-        if is_one_request {
-            let level = level_for(cx, level, &written);
-            self.replicate_unit(cx, reply_to, level, outcome, written);
-        } else {
-            let reply = Queued { requester, outcome, is_sloppy: false };
-            self.transactions.await_parts(id, written.len(), reply);
-            let reply_to = ReplyTo { requester: Requester::Transaction(id), ..reply_to };
-            self.replicate_parts(cx, kind, reply_to, level, written);
-        }
-    }
-
-    /// Issues the receipt of a transaction that has written, and returns its writes.
-    fn take_written(
-        &mut self,
-        cx: &Context,
-        command: &AtomicCommand,
-        ended: Admitted,
-        outcome: &Outcome,
-    ) -> Written {
-        if !ended.written.is_empty() {
-            let shards = ended.written.shards();
-            self.forwarder().issue_receipt(
-                cx,
-                command.reply_to,
-                (ended.at.0, shards),
-                ended.level(),
-                outcome,
-            );
-        }
-        ended.written.into_parts()
-    }
-
-    /// Replicates a transaction with a request for each part.
-    fn replicate_parts(
-        &mut self,
-        cx: &mut Context,
-        kind: ReplicaKind,
-        reply_to: ReplyTo,
-        level: Level,
-        written: Written,
-    ) {
-        for (shard, ops) in written {
-            if kind == ReplicaKind::Fallback {
-                self.replicate_from_fallback(cx, reply_to, shard, level, (Outcome::Done, ops));
-            } else {
-                let part = smallvec![(shard, ops)];
-                let level = level_for(cx, level, &part);
-                self.replicate_unit(cx, reply_to, level, Outcome::Done, part);
-            }
-        }
+        let mut ran = ended.into_ran();
+        ran.level = level_for(cx, ran.level, &ran.written);
+        self.finish(cx, reply_to, ran, outcome);
     }
 }
 

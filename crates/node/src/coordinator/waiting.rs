@@ -5,6 +5,7 @@ use causality::NodeId;
 use wire::RequestId;
 
 use super::Coordinator;
+use super::finishing::Ran;
 use super::routing::RELEASE_WORK_MAX;
 use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase};
 use crate::calls::envelope::LONG_SIZE_MIN;
@@ -38,8 +39,8 @@ impl Coordinator {
             }
             Next::Read(incoming, level) => _ = self.read_and_run(cx, incoming, level, RunAs::Owner),
             Next::FetchShard { id, shard, level } => self.gather_for_home(cx, id, shard, level),
-            Next::Replicate { reply_to, shard, level, written } => {
-                self.replicate(cx, reply_to, shard, level, written);
+            Next::Replicate { reply_to, shard, level, written: (outcome, ops) } => {
+                self.finish(cx, reply_to, Ran::on(shard, ReplicaKind::Owned, level, ops), outcome);
             }
             Next::RunTransaction { reply_to, shard, call, caller } => {
                 self.begin_transaction(cx, reply_to, (shard, ReplicaKind::Owned), (&call, caller));

@@ -6,15 +6,15 @@
 use api::{Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
 use cells::{Family, KeyAddress, OwnedOp};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use storage::ReadId;
 use wire::{After, Batch, Message, Ops, Parts, ShardId, ShardOps};
 
 use super::Coordinator;
 use super::disk_reads::attempt;
 use super::fast_path::execute_point;
-use crate::calls::Queued;
-use crate::calls::admission::{admit_call, need_of};
+use super::finishing::Ran;
+use crate::calls::admission::{Target, admit, need_of};
 use crate::calls::call::{PendingCall, Phase, Touch};
 use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::homes::Place;
@@ -54,7 +54,7 @@ impl Coordinator {
             self.leader().join_group(cx, (keyspace, shard), reply_to, call);
             return Ok(false);
         }
-        if let Err(error) = admit_call(cx, shard, call) {
+        if let Err(error) = admit(cx, call, Target::Owned(shard)) {
             self.sessions.touch(call.session, shard, Touch::Read);
             self.fail(reply_to.requester, error);
             return Ok(true);
@@ -70,54 +70,24 @@ impl Coordinator {
         }
         let withheld = self.rights.withheld(cx, shard, call);
         let call = withheld.as_ref().unwrap_or(call);
-        let done = execute_call(cx, &self.primaries, (shard, call), ahead_size)?;
-        let is_changed = !done.1.is_empty();
+        let (outcome, ops) = execute_call(cx, &self.primaries, (shard, call), ahead_size)?;
+        let is_changed = !ops.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
-        if self.rights.hold(cx, &mut self.calls, reply_to, (shard, call), &done.0) {
+        if self.rights.hold(cx, &mut self.calls, reply_to, (shard, call), &outcome) {
             return Ok(false);
         }
-        let level = answered_level(cx, call);
-        if is_changed {
-            self.forwarder().issue_receipt(
-                cx,
-                reply_to,
-                (shard, [shard].into_iter()),
-                level,
-                &done.0,
-            );
+        let mut ran = Ran::on(shard, ReplicaKind::Owned, answered_level(cx, call), ops);
+        ran.rests_on = (!is_changed && has_seen_proposal(cx, shard, call)).then_some(shard);
+        if self.turn.is_joining && reply_to.run_as == RunAs::Primary && is_changed {
+            self.finish_in_turn(cx, reply_to, ran, outcome);
+            return Ok(true);
         }
-        if is_changed || has_seen_proposal(cx, shard, call) {
-            self.await_level(cx, reply_to, shard, level, done);
-        } else {
-            self.replicate(cx, reply_to, shard, level, done);
+        if is_changed || ran.rests_on.is_some() {
+            self.seal(cx);
         }
+        self.finish(cx, reply_to, ran, outcome);
         Ok(true)
-    }
-
-    /// Answers a write once enough owners have it, and any other call once the proposals that
-    /// it may have seen are committed.
-    fn await_level(
-        &mut self,
-        cx: &mut Context,
-        reply_to: ReplyTo,
-        shard: u16,
-        level: Level,
-        (outcome, ops): Executed,
-    ) {
-        let ReplyTo { requester, is_sloppy, run_as, .. } = reply_to;
-        if self.turn.is_joining && run_as == RunAs::Primary && !ops.is_empty() {
-            let reply = Queued { requester, outcome, is_sloppy };
-            self.turn.join(cx, shard, Some(level), [(shard, ops)], Some(reply));
-            return;
-        }
-        self.seal(cx);
-        if ops.is_empty() {
-            cx.changes.hold(Some(requester));
-            self.await_tail(cx, reply_to, shard, outcome);
-        } else {
-            self.replicate(cx, reply_to, shard, level, (outcome, ops));
-        }
     }
 
     /// Answers a call that has changed nothing once the proposals before it are committed.
@@ -143,23 +113,6 @@ impl Coordinator {
     /// Whether a primary's write at a level would find the followers that it needs.
     pub(super) fn may_propose(&self, cx: &Context, shard: u16, level: Level) -> bool {
         need_of(cx, shard, level) == Need::Nothing || self.proposals.may_propose(cx, shard)
-    }
-
-    /// Sends a call's operations to the other owners; replies once enough of them have
-    /// acknowledged.
-    pub(super) fn replicate(
-        &mut self,
-        cx: &mut Context,
-        reply_to: ReplyTo,
-        shard: u16,
-        level: Level,
-        (outcome, ops): Executed,
-    ) {
-        cx.changes.hold(Some(reply_to.requester));
-        if ops.is_empty() {
-            return self.reply(reply_to.requester, outcome, reply_to.is_sloppy);
-        }
-        self.replicate_unit(cx, reply_to, level, outcome, smallvec![(shard, ops)]);
     }
 
     /// Sends what was written to the shards of one scope as one request, which each owner

@@ -7,7 +7,7 @@
 use api::{Call, Operation};
 
 use super::attempts::Attempt;
-use crate::calls::admission::admit_call;
+use crate::calls::admission::{Target, admit};
 use crate::cluster::homes::Place;
 use crate::cluster::levels::RunAs;
 use crate::context::Context;
@@ -17,7 +17,6 @@ use crate::coordinator::turn::{consistency_of, is_local_transaction};
 use crate::coordinator::writes::are_shards_united;
 use crate::event::{AtomicCommand, ReplyTo, RequestId, Requester, UnitId};
 use crate::fallbacks::ReplicaKind;
-use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 
@@ -39,7 +38,7 @@ impl Coordinator {
             || self.pipelines.is_open(Sender::Session(session))
             || *spans_all && !has_all_shards()
             || !self.has_all(cx, shard, session)
-            || admit_call(cx, shard, call).is_err()
+            || admit(cx, call, Target::Owned(shard)).is_err()
             || self.disk_reads.begin(cx, shard, call).is_some()
         {
             return None;
@@ -74,17 +73,8 @@ impl Coordinator {
     /// Returns the unit that the reply must wait for.
     pub(crate) fn commit_in_place(&mut self, cx: &mut Context, call: &Call) -> Option<UnitId> {
         let ended = self.take_running(cx, call.session);
-        let is_alone = cx.topology.is_sole_owner(ended.at.0);
-        if let Some((shard, level)) = ended.joins_at().filter(|_| !is_alone) {
-            let unit = self.turn.join(cx, shard, level, ended.written.into_parts(), None);
-            return Some(unit).filter(|_| !cx.is_mutated(Mutation::TransactionAheadOfUnit));
-        }
-        for (shard, ops) in ended.written.iter() {
-            cx.unstable.insert(*shard);
-            track_unreplicated(cx, ops.len() as u64);
-        }
-        cx.changes.hold(None);
-        None
+        let unit = self.finish_in_place(cx, ended.into_ran());
+        if cx.is_mutated(Mutation::TransactionAheadOfUnit) { None } else { unit }
     }
 
     #[cold]

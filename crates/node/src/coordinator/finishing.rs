@@ -1,0 +1,148 @@
+//! How every call ends that has run on a replica: alone or as a transaction, in place or from the
+//! inbox, on an owned replica or a fallback.
+//!
+//! ```text
+//!                     in a turn            otherwise
+//! it has written      it joins a unit      its writes are replicated, and it waits for their level
+//! it saw a proposal   it joins a unit      it waits for the tail
+//! neither             it is answered       it is answered
+//! ```
+//!
+//! Invariant: what it has said of keys and channels leaves with its reply, and no sooner.
+
+use api::{Level, Outcome};
+use cells::OwnedOp;
+use smallvec::smallvec;
+
+use super::Coordinator;
+use super::writes::{Written, are_shards_united};
+use crate::calls::Queued;
+use crate::calls::fallback_nodes::fallback_nodes;
+use crate::context::Context;
+use crate::effect::MESSAGE_SIZE_MAX;
+use crate::event::{ReplyTo, Requester, UnitId};
+use crate::fallbacks::ReplicaKind;
+use crate::ledger::tracking::track_unreplicated;
+
+/// What a call has done, on which its reply depends.
+#[derive(Debug)]
+pub(super) struct Ran {
+    /// The shard by which it was routed.
+    pub(super) shard: u16,
+    pub(super) kind: ReplicaKind,
+    pub(super) level: Level,
+    pub(super) written: Written,
+    /// A shard in which it may have seen a proposal.
+    pub(super) rests_on: Option<u16>,
+}
+
+impl Ran {
+    /// A call on one shard that has seen no proposal.
+    #[inline]
+    pub(super) fn on(shard: u16, kind: ReplicaKind, level: Level, ops: Vec<OwnedOp>) -> Self {
+        let written = if ops.is_empty() { Written::new() } else { smallvec![(shard, ops)] };
+        Self { shard, kind, level, written, rests_on: None }
+    }
+
+    /// The shard by which it joins a unit, and the level of its writes; `None` if its reply waits
+    /// for nothing.
+    #[inline]
+    fn joins_at(&self) -> Option<(u16, Option<Level>)> {
+        let written = self.written.first().map(|(shard, _)| (*shard, Some(self.level)));
+        written.or(self.rests_on.map(|shard| (shard, None)))
+    }
+}
+
+impl Coordinator {
+    /// Ends a call by itself. The turn must be sealed, unless its reply waits for nothing.
+    pub(super) fn finish(
+        &mut self,
+        cx: &mut Context,
+        reply_to: ReplyTo,
+        ran: Ran,
+        outcome: Outcome,
+    ) {
+        self.issue_receipt(cx, reply_to, &ran, &outcome);
+        let ReplyTo { requester, is_sloppy, .. } = reply_to;
+        let Ran { shard, kind, level, ref written, rests_on } = ran;
+        cx.changes.hold(Some(requester));
+        if written.is_empty() {
+            return match rests_on {
+                Some(shard) => self.await_tail(cx, reply_to, shard, outcome),
+                None => self.reply(requester, outcome, is_sloppy),
+            };
+        }
+        let size = || written.iter().flat_map(|(_, ops)| ops).map(OwnedOp::size).sum();
+        if written.len() == 1 || may_span_shards(cx, shard, kind, size()) {
+            return self.replicate(cx, reply_to, ran, outcome);
+        }
+        let reply = Queued { requester, outcome, is_sloppy };
+        let id = self.transactions.new_id();
+        self.transactions.await_parts(id, written.len(), reply);
+        let reply_to = ReplyTo { requester: Requester::Transaction(id), ..reply_to };
+        for (shard, ops) in ran.written {
+            self.replicate(cx, reply_to, Ran::on(shard, kind, level, ops), Outcome::Done);
+        }
+    }
+
+    /// Ends a primary's call together with the rest of its turn.
+    #[inline]
+    pub(super) fn finish_in_turn(
+        &mut self,
+        cx: &mut Context,
+        reply_to: ReplyTo,
+        ran: Ran,
+        outcome: Outcome,
+    ) {
+        let Some((shard, level)) = ran.joins_at() else {
+            return self.finish(cx, reply_to, ran, outcome);
+        };
+        self.issue_receipt(cx, reply_to, &ran, &outcome);
+        let ReplyTo { requester, is_sloppy, .. } = reply_to;
+        let reply = Queued { requester, outcome, is_sloppy };
+        self.turn.join(cx, shard, level, ran.written, Some(reply));
+    }
+
+    /// The same for a call whose reply the driver holds. Returns the unit that it must wait for.
+    #[inline]
+    pub(super) fn finish_in_place(&mut self, cx: &mut Context, ran: Ran) -> Option<UnitId> {
+        if !cx.topology.is_sole_owner(ran.shard)
+            && let Some((shard, level)) = ran.joins_at()
+        {
+            return Some(self.turn.join(cx, shard, level, ran.written, None));
+        }
+        for (shard, ops) in &ran.written {
+            cx.unstable.insert(*shard);
+            track_unreplicated(cx, ops.len() as u64);
+        }
+        cx.changes.hold(None);
+        None
+    }
+
+    #[inline]
+    fn issue_receipt(&mut self, cx: &Context, reply_to: ReplyTo, ran: &Ran, outcome: &Outcome) {
+        if !ran.written.is_empty() {
+            let shards = ran.written.iter().map(|(shard, _)| *shard);
+            self.forwarder().issue_receipt(cx, reply_to, (ran.shard, shards), ran.level, outcome);
+        }
+    }
+
+    /// Replicates writes as one request.
+    fn replicate(&mut self, cx: &mut Context, reply_to: ReplyTo, ran: Ran, outcome: Outcome) {
+        let Ran { kind, level, mut written, .. } = ran;
+        if kind == ReplicaKind::Fallback {
+            let (shard, ops) = written.remove(0);
+            assert!(written.is_empty(), "a fallback replica sends each part by itself");
+            return self.replicate_from_fallback(cx, reply_to, shard, level, (outcome, ops));
+        }
+        self.replicate_unit(cx, reply_to, level, outcome, written);
+    }
+}
+
+/// Whether writes of some bytes to several shards go to the same nodes, in one message.
+pub(super) fn may_span_shards(cx: &Context, shard: u16, kind: ReplicaKind, size: usize) -> bool {
+    kind == ReplicaKind::Owned
+        && size < MESSAGE_SIZE_MAX
+        && are_shards_united(cx)
+        && fallback_nodes(cx, shard).is_empty()
+}
