@@ -2,6 +2,7 @@
 
 pub(crate) mod freshness;
 mod members;
+pub(crate) mod pauses;
 pub(crate) mod shard_state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +33,7 @@ use crate::rewrites::Rewrites;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
 use freshness::Settling;
+use pauses::Pauses;
 
 /// The longest that anything waits because a node is busy.
 pub(crate) const PATIENCE_MS: u64 = 30_000;
@@ -50,10 +52,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) steady: Option<Micros>,
     /// How long the event has waited in the driver's queue.
     pub(crate) waited_ms: u64,
-    /// Until when nothing times out, because this node or one nearby has been busy.
-    pub(crate) busy_until: Instant,
-    /// When that began.
-    pub(crate) busy_since: Instant,
+    pub(crate) pauses: Pauses,
     /// When the next exchange round begins.
     pub(crate) next_round: Instant,
     pub(crate) next_request: u64,
@@ -224,18 +223,6 @@ impl Context {
         wire::RequestId(self.next_request)
     }
 
-    /// Returns what is left of a peer's timeout after the time in the queue; `None` if nothing.
-    pub(crate) fn time_left(&mut self, timeout_ms: u64) -> Option<u64> {
-        // The peer has been told that this node is busy, and still waits.
-        let is_excused = self.now < self.busy_until && self.waited_ms < PATIENCE_MS;
-        if is_excused || self.is_mutated(Mutation::DeadlineIgnored) {
-            return Some(timeout_ms);
-        }
-        let left = timeout_ms.checked_sub(self.waited_ms).filter(|left| *left > 0);
-        self.counts.late_count += u64::from(left.is_none());
-        left
-    }
-
     /// Whether a known-wrong rule is switched on; constantly false outside the test suite.
     #[inline]
     pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
@@ -244,23 +231,6 @@ impl Context {
 
     pub(crate) fn deadline(&self) -> Instant {
         self.now.plus(self.config.request_timeout_ms)
-    }
-
-    /// Notes that large data or a long command has delayed messages in this datacenter.
-    pub(crate) fn note_busy(&mut self, since: Instant) {
-        if !self.is_mutated(Mutation::BusyIgnored) {
-            if self.busy_until <= since {
-                self.busy_since = since;
-            }
-            // What has queued up meanwhile is handled first, and grows with the delay.
-            let backlog_ms = self.now.since(self.busy_since).min(PATIENCE_MS) / 4;
-            self.busy_until = self.deadline().plus(backlog_ms);
-        }
-    }
-
-    /// Returns when a wait with this deadline ends: later, while a node is busy.
-    pub(crate) fn due(&self, deadline: Instant) -> Instant {
-        deadline.max(self.busy_until.min(deadline.plus(PATIENCE_MS)))
     }
 
     /// Returns cluster time.

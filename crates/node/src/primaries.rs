@@ -158,8 +158,6 @@ pub(crate) struct Primaries {
     lag: Lag,
     rivals: Rivals,
     next_claim: Instant,
-    /// When this node last read a message about primaries, or ran the periodic work.
-    listened_at: Instant,
     last_tick: Instant,
     next_tick: Instant,
     /// The owner that has asked to take over, and when it last did.
@@ -227,13 +225,7 @@ impl ShardPrimary {
 impl Primaries {
     pub(crate) fn new(now: Instant, shard_count: u16, highest: u64) -> Self {
         let shards = (0..shard_count).map(|_| ShardPrimary::default()).collect();
-        Self {
-            shards,
-            sure_from: now.plus(FORGOTTEN_MS),
-            listened_at: now,
-            highest,
-            ..Self::default()
-        }
+        Self { shards, sure_from: now.plus(FORGOTTEN_MS), highest, ..Self::default() }
     }
 
     /// Whether this node runs the calls on a shard.

@@ -273,7 +273,7 @@ impl LogFetches {
             }
             open.patience_ms *= 2;
             // The answer may be among the messages that wait here, or behind large data.
-            let is_late = cx.waited_ms < RESEND_MS && cx.busy_until <= cx.now;
+            let is_late = cx.waited_ms < RESEND_MS && !cx.pauses.is_busy(cx.now);
             cx.now < cx.due(open.since.plus(SILENCE_MS)) && (!is_late || open.ask(cx, *key))
         });
         if self.due.take_if(|due| *due <= cx.now).is_none() {

@@ -47,7 +47,7 @@ impl Context {
         let was_busy = || {
             let busy_at = self.peers.get(&node).and_then(|peer| peer.busy_at);
             // If this node has been busy too, the peer's later word may be unread.
-            let is_unread = |at| self.busy_since <= at && self.now < self.busy_until;
+            let is_unread = |at| self.pauses.is_busy_since(at, self.now);
             busy_at.is_some_and(|at| {
                 self.now.since(at) < self.rounds_ms(REFUTING_ROUNDS) || is_unread(at)
             })

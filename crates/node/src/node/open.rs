@@ -25,6 +25,7 @@ use crate::cluster::topology::Topology;
 use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::freshness::Settling;
+use crate::context::pauses::Pauses;
 use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
@@ -77,8 +78,7 @@ impl<S: Store + 'static> Node<S> {
             clock,
             steady: None,
             waited_ms: 0,
-            busy_until: Instant(0),
-            busy_since: Instant(0),
+            pauses: Pauses::new(now),
             next_round: now,
             next_request: first_request(started),
             peers: unlinked_peers(&membership, &config),

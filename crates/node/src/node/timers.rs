@@ -252,7 +252,6 @@ impl Node<dyn Store> {
     pub(super) fn run_timers(&mut self) {
         let cx = &mut self.cx;
         if cx.now >= cx.next_round {
-            cx.clock.detect_suspend(cx.now, cx.next_round);
             clock_sync::sync_time(cx);
             cx.next_round = cx.now.plus(cx.config.exchange_interval_ms);
             self.run_round();

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
-use crate::timing::{DOUBT_MS, UNANSWERED_MS};
+use crate::timing::UNANSWERED_MS;
 
 impl Primaries {
     /// Handles a message about primaries. Malformed ones are dropped: the protocol retries.
@@ -20,7 +20,6 @@ impl Primaries {
         if from == cx.config.me || !cx.topology.is_near(from) || !message.has_valid_terms() {
             return;
         }
-        self.discount_pause(cx);
         match message {
             PrimaryMessage::VoteRequest { count, shards } => {
                 self.on_vote_request(cx, from, count, &shards);
@@ -57,7 +56,6 @@ impl Primaries {
 
     /// Hands shards over, apart from the `busy` ones, stands for election, and renews claims.
     pub(crate) fn run_elections(&mut self, cx: &mut Context, busy: &ShardSet) {
-        self.discount_pause(cx);
         self.announce_wanted(cx);
         self.hand_over(cx, busy);
         self.stand_for_election(cx);
@@ -68,12 +66,11 @@ impl Primaries {
     }
 
     /// Keeps a pause of this node from counting as silence of its primaries, whose claims may only
-    /// be unread: all followers apply a large write at the same time, and would elect each other. A
-    /// part of each pause does count, so a node that pauses again and again still votes in the end.
-    fn discount_pause(&mut self, cx: &Context) {
-        let listened_at = std::mem::replace(&mut self.listened_at, cx.now);
-        let pause_ms = cx.now.since(listened_at).saturating_sub(DOUBT_MS);
-        if pause_ms == 0 || cx.is_mutated(Mutation::PauseTakenForSilence) {
+    /// be unread: all followers apply a large write at the same time, and would elect each other.
+    pub(crate) fn discount_pause(&mut self, cx: &Context, pause_ms: u64) {
+        // Nor does it give up on their answers.
+        self.last_tick = cx.now;
+        if cx.is_mutated(Mutation::PauseTakenForSilence) {
             return;
         }
         for state in &mut self.shards {
@@ -87,8 +84,7 @@ impl Primaries {
     /// link to them may have failed, and a proxy can reach them.
     fn give_up_on_silent(&mut self, cx: &mut Context) {
         let last_tick = std::mem::replace(&mut self.last_tick, cx.now);
-        // After a pause of this node, the claims and the answers may only be unread.
-        if last_tick.plus(DOUBT_MS) <= cx.now || cx.is_mutated(Mutation::SilentPrimaryAwaited) {
+        if cx.is_mutated(Mutation::SilentPrimaryAwaited) {
             return;
         }
         for (shard, state) in self.numbered() {

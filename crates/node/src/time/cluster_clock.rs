@@ -37,9 +37,6 @@ const CALENDAR_PERCENT: i64 = 1;
 const KNOWN_MS: u64 = 30_000;
 const KNOWN_ROUNDS: u64 = 4;
 
-/// If a timer fires this late, the monotonic clock may have jumped.
-const LEAP_MS: u64 = 30_000;
-
 /// How far two clocks drift apart while a reading is kept.
 const DRIFT_MS: u64 = 5;
 
@@ -277,14 +274,11 @@ impl ClusterClock {
         self.readings.remove(&peer);
     }
 
-    /// Checks how late a timer for `due` has fired. If very late, the machine was suspended or its
-    /// monotonic clock has jumped, and the time is not trusted until peers confirm it.
-    pub(crate) fn detect_suspend(&mut self, now: Instant, due: Instant) {
-        if now.since(due) > LEAP_MS {
-            self.trust = Trust::Own;
-            self.readings.clear();
-            self.compared = now;
-        }
+    /// Distrusts the time until peers confirm it: the monotonic clock may have jumped.
+    pub(crate) fn doubt(&mut self, now: Instant) {
+        self.trust = Trust::Own;
+        self.readings.clear();
+        self.compared = now;
     }
 
     /// Compares clocks with the other members, of which `near` are in this datacenter. Returns by

@@ -270,10 +270,11 @@ fn a_node_started_alone_with_a_wrong_clock_adopts_the_majority_time() {
 fn a_monotonic_clock_jump_makes_time_uncertain() {
     let mut cluster = Cluster::new(7, &[0; 3]);
     cluster.rounds(5);
-    let due = cluster.nodes[0].instant(cluster.now);
+    let mut pauses = crate::context::pauses::Pauses::new(cluster.nodes[0].instant(cluster.now));
     cluster.nodes[0].base += 3_600_000;
     let now = cluster.nodes[0].instant(cluster.now);
-    cluster.nodes[0].clock.detect_suspend(now, due);
+    assert!(pauses.wake(now).unwrap().is_leap);
+    cluster.nodes[0].clock.doubt(now);
     assert!(!cluster.nodes[0].clock.is_certain());
     cluster.rounds(2);
     cluster.check(0, 50);
