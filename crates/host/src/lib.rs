@@ -47,5 +47,5 @@ pub use metadata::passwords::hash_password;
 pub use mutation::Mutation;
 pub use problems::symptoms::span;
 pub use throttle::Throttle;
-pub use turns::delay::{BUSY_INTERVAL, writing_time};
 pub use turns::inbox::Inbox;
+pub use turns::pauses::{Activity, BUSY_INTERVAL, Watch};

@@ -15,7 +15,7 @@ use wire::Message;
 
 use crate::platform::Platform;
 use crate::signal::{Signal, Waiters};
-use crate::turns::stall::Stall;
+use crate::turns::pauses::Stall;
 
 /// Reading stops at this many queued events; one read may exceed it.
 const EVENTS_COUNT_MAX: usize = 65_536;

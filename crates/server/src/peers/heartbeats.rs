@@ -1,9 +1,7 @@
 //! The connections on which heartbeats leave, so that they do not wait behind data, and the thread
 //! that speaks for the node while a turn keeps it from speaking.
 //!
-//! That thread says only that the node is busy, and only while the node computes, waits for a write
-//! as long as its size explains, or a large message is making progress. A process that is stopped,
-//! or hangs on its disk, falls silent.
+//! That thread only looks at the node's thread; [`Watch`] decides whether it is busy.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -14,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use causality::NodeId;
-use host::{BUSY_INTERVAL, writing_time};
+use host::{Activity, BUSY_INTERVAL, Watch};
 use tokio::sync::Notify;
 use wire::Message;
 
@@ -22,9 +20,6 @@ use super::handshake::Framed;
 
 /// Heartbeats are dropped while this many bytes wait for a peer that does not read.
 const UNSENT_SIZE_MAX: usize = 64 * 1024;
-
-/// The longest wait that writes explain, and so the longest that a hung disk delays a failover.
-const EXCUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The outgoing connections for heartbeats.
 #[derive(Debug, Default)]
@@ -132,34 +127,22 @@ impl Drop for InUse<'_> {
 
 #[expect(clippy::disallowed_methods, reason = "a thread of its own, which may wait")]
 fn watch(heartbeats: &Weak<Heartbeats>, thread: &Path) {
-    let (stat, io, mut excuse) = (thread.join("stat"), thread.join("io"), Excuse::default());
+    let stat = thread.join("stat");
+    let io = thread.join("io");
+    let mut watch = Watch::default();
     loop {
         std::thread::sleep(BUSY_INTERVAL);
         let Some(heartbeats) = heartbeats.upgrade() else { return };
         let has_turned = heartbeats.has_turned.swap(false, Relaxed);
-        let is_excused = excuse.after_interval(written_size(&io).unwrap_or(0));
-        let is_in_long_turn = !has_turned && (is_excused || is_computing(&stat));
-        if heartbeats.has_sent_large.swap(false, Relaxed) || is_in_long_turn {
+        let activity = Activity {
+            has_turned,
+            is_computing: !has_turned && is_computing(&stat),
+            has_sent_large: heartbeats.has_sent_large.swap(false, Relaxed),
+            written_size: written_size(&io).unwrap_or(0),
+        };
+        if watch.is_busy(activity) {
             heartbeats.report_busy();
         }
-    }
-}
-
-/// How long a slow disk would still take for what the thread has written. A turn waits for that
-/// when it ends a segment of the log, or a table.
-#[derive(Debug, Default)]
-struct Excuse {
-    written_size: u64,
-    left: Duration,
-}
-
-impl Excuse {
-    /// Takes all that the thread has ever written; returns whether a wait is still explained.
-    fn after_interval(&mut self, written_size: u64) -> bool {
-        let size =
-            written_size.saturating_sub(std::mem::replace(&mut self.written_size, written_size));
-        self.left = (self.left + writing_time(size)).min(EXCUSE_MAX).saturating_sub(BUSY_INTERVAL);
-        !self.left.is_zero()
     }
 }
 
@@ -174,21 +157,4 @@ fn is_computing(stat: &Path) -> bool {
     let Ok(stat) = std::fs::read_to_string(stat) else { return true };
     // The state follows the thread's name, which may contain anything.
     stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('R'))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// For how many intervals a turn is excused that hangs after ten in which `size` was written.
-    fn excused_count(size: u64) -> usize {
-        let mut excuse = Excuse::default();
-        (1..=10).for_each(|count| _ = excuse.after_interval(count * size));
-        (0..100).filter(|_| excuse.after_interval(10 * size)).count()
-    }
-
-    #[test]
-    fn only_a_backlog_of_writes_excuses_a_turn_that_waits() {
-        assert_eq!([4_000, 1_000_000, 3_000_000, 1 << 30].map(excused_count), [0, 0, 9, 32]);
-    }
 }
