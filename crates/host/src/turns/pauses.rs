@@ -50,6 +50,7 @@ pub(crate) struct Stall {
 impl Stall {
     /// Records that the thread sleeps until `due` at the latest.
     pub(crate) fn sleep_begins(&self, now: Instant, due: Option<Instant>) {
+        self.sleep_ended(now);
         self.due.set(due.map(|due| due.max(now)));
     }
 
@@ -62,6 +63,8 @@ impl Stall {
 
     /// Detects a stall in the middle of a turn, where a busy node spends most of its time.
     pub(crate) fn turn_ended(&self, began: Instant, now: Instant, busy_time: Duration) {
+        // Other tasks may run, and read sockets, before the thread goes to sleep.
+        self.due.set(Some(now));
         let took_ms = now.since(began);
         if u128::from(took_ms.saturating_sub(LATE_MS_MAX)) > busy_time.as_millis() {
             self.last.set(Some((began, now)));
@@ -156,6 +159,15 @@ mod tests {
         stall.turn_ended(Instant(9_000), Instant(9_400), Duration::ZERO);
         assert_eq!(stall.since(Instant(9_400)), Some(Instant(5_000)), "nothing was read yet");
         assert_eq!(stall.since(Instant(9_401 + DRAINING_MS)), None);
+    }
+
+    #[test]
+    fn a_stall_between_a_turn_and_its_sleep_is_one_too() {
+        let stall = Stall::default();
+        stall.turn_ended(Instant(0), Instant(1), Duration::ZERO);
+        assert_eq!(stall.since(Instant(3_000)), Some(Instant(1)));
+        stall.sleep_begins(Instant(3_000), Some(Instant(3_000)));
+        assert_eq!(stall.since(Instant(3_001)), Some(Instant(1)));
     }
 
     #[test]
