@@ -62,7 +62,7 @@ function one(node, cluster) {
           ["Errors", rate(report.load?.errors_per_s)],
           ["Latency, p50 and p99", `${span(report.load?.p50_ms)}, ${span(report.load?.p99_ms)}`],
           ["Clients", whole(report.clients)],
-          ["Calls waiting", whole(report.waiting)],
+          ["Calls waiting", waitingText(report.waiting)],
           ["Address", h("code", {}, node.redis)],
           ["Version", report.version],
           ["Up for", age(report.uptime_ms)],
@@ -115,4 +115,10 @@ function peers(node, cluster) {
     ["Oldest", (row) => span(row.lackingMs), "number"],
     ["Messages dropped", (row) => whole(row.dropped), "number"],
   ], node.answers ? "It has none." : "Not known while it does not answer.");
+}
+
+/** What a node's calls wait for, as in "commit 3, disk 1". */
+function waitingText(counts) {
+  const parts = Object.entries(counts).map(([reason, count]) => `${reason} ${whole(count)}`);
+  return parts.join(", ") || "0";
 }

@@ -119,6 +119,50 @@ pub(crate) struct Queued {
     pub(crate) is_sloppy: bool,
 }
 
+/// What the calls at a node wait for, as operators see it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WaitingCounts {
+    startup: usize,
+    primary: usize,
+    pipeline: usize,
+    flow_control: usize,
+    disk: usize,
+    replicas: usize,
+    commit: usize,
+    forwarded: usize,
+    causes: usize,
+    rights: usize,
+    agreement: usize,
+    receipt: usize,
+}
+
+impl WaitingCounts {
+    /// Each reason with its count.
+    #[must_use]
+    pub const fn by_reason(&self) -> [(&'static str, usize); 12] {
+        [
+            ("startup", self.startup),
+            ("primary", self.primary),
+            ("pipeline", self.pipeline),
+            ("flow_control", self.flow_control),
+            ("disk", self.disk),
+            ("replicas", self.replicas),
+            ("commit", self.commit),
+            ("forwarded", self.forwarded),
+            ("causes", self.causes),
+            ("rights", self.rights),
+            ("agreement", self.agreement),
+            ("receipt", self.receipt),
+        ]
+    }
+
+    /// How many wait for other owners.
+    #[must_use]
+    pub const fn for_owners(&self) -> usize {
+        self.replicas + self.commit
+    }
+}
+
 impl QueuedCall {
     /// `None` if it waits for other calls, which have deadlines of their own, or for the startup,
     /// which ends by itself.
@@ -134,6 +178,32 @@ impl Calls {
     /// The number and the bytes of all waiting calls.
     pub(crate) const fn load(&self) -> (usize, usize) {
         (self.queued.len() + self.forwarded.len() + self.pending.len(), self.size)
+    }
+
+    pub(crate) fn counts(&self) -> WaitingCounts {
+        let commit = self.pending.iter().filter(|(_, pending)| pending.is_undecided).count();
+        let mut counts = WaitingCounts {
+            commit,
+            replicas: self.pending.len() - commit,
+            forwarded: self.forwarded.len(),
+            ..WaitingCounts::default()
+        };
+        for (_, queued) in self.queued.iter() {
+            let count = match queued.reason {
+                WaitingFor::Startup => &mut counts.startup,
+                WaitingFor::Primary => &mut counts.primary,
+                WaitingFor::EarlierCall => &mut counts.pipeline,
+                WaitingFor::Window(_) => &mut counts.flow_control,
+                WaitingFor::Disk(_) => &mut counts.disk,
+                WaitingFor::Reads => &mut counts.replicas,
+                WaitingFor::Causes { .. } => &mut counts.causes,
+                WaitingFor::Rights => &mut counts.rights,
+                WaitingFor::Batch => &mut counts.agreement,
+                WaitingFor::Receipt => &mut counts.receipt,
+            };
+            *count += 1;
+        }
+        counts
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Instant> {

@@ -37,11 +37,15 @@ impl Status {
         let nodes = all["nodes"].as_array().context("the node's status lists no nodes")?;
         let asked = nodes.iter().find(|node| node["node"] == all["node"]);
         let settings = asked.map(|node| summary(&node["settings"])).unwrap_or_default();
+        // In a healthy cluster some calls always wait, and never for long.
+        let is_well = all["health"] == "well";
+        let waits =
+            if is_well { String::new() } else { nodes.iter().filter_map(waiting).collect() };
         output::line(match self.json {
             true => all.to_string(),
-            false => format!("{}\n\n{}\n{settings}", problems(&all), table(nodes).text()),
+            false => format!("{}\n\n{}\n{waits}{settings}", problems(&all), table(nodes).text()),
         })?;
-        Ok(if all["health"] == "well" { Exit::Done } else { Exit::Degraded })
+        Ok(if is_well { Exit::Done } else { Exit::Degraded })
     }
 }
 
@@ -99,6 +103,13 @@ fn convergence(node: &Value) -> (Value, Value) {
     let p99 = times["p99"].as_u64().filter(|_| times["count"] != 0);
     let text = p99.map(|micros| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100));
     (node["convergence"]["open"].clone(), json!(text))
+}
+
+/// A line that says what a node's calls wait for, if any do.
+fn waiting(node: &Value) -> Option<String> {
+    let counts = node["waiting"].as_object().filter(|counts| !counts.is_empty())?;
+    let parts = Vec::from_iter(counts.iter().map(|(reason, count)| format!("{reason} {count}")));
+    Some(format!("calls waiting at node {}: {}\n", node["node"], parts.join(", ")))
 }
 
 fn table(nodes: &[Value]) -> Table {

@@ -147,7 +147,12 @@ impl Shared {
             clients: self.clients_count.get(),
             shards: status.shard_count,
             elements: status.element_count,
-            waiting: status.waiting_count,
+            waiting: status
+                .waiting
+                .by_reason()
+                .into_iter()
+                .filter(|(_, count)| *count > 0)
+                .collect(),
             delivered: delivered(status),
             handoff: describe_handoff(&status.handoff),
             verification: describe_verification(&status.verification, self.platform.now()),

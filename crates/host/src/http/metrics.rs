@@ -113,8 +113,8 @@ families! { |it|
     Gauge "starling_time_certain"
         "1 while most members agree on the time, so that data may be removed when it has expired."
         => count(it.clock.is_certain.into());
-    Gauge "starling_calls_waiting" "Calls that wait for other owners."
-        => count(it.status.waiting_count as u64);
+    Gauge "starling_calls_waiting" "Calls that wait, by what they wait for."
+        => by("reason", it.status.waiting.by_reason().map(|(name, count)| (name, count as u64)));
     Counter "starling_delivered" "Operations of others applied here, by the path they came."
         => by("path", [
             ("write", it.status.delivered.by_write),

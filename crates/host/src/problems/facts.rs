@@ -43,7 +43,7 @@ impl Shared {
             damaged_count: verification.damaged_count,
             fetching: self.fetching(),
             is_order_suspended: status.causal_order == CausalOrder::Suspended,
-            waiting_count: status.waiting_count,
+            waiting_count: status.waiting.for_owners(),
             clock: Some(node.clock_status().agreement),
             backup_age_ms: self.cluster_backup_age_ms(),
             backup_losses: self.backup_losses(),

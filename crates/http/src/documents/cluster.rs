@@ -40,7 +40,8 @@ pub struct Basics {
     /// The shards of which it is the primary in its datacenter.
     pub primary_shards: usize,
     pub elements: u64,
-    pub waiting: usize,
+    /// How many calls wait, by the reasons of the metric `starling_calls_waiting`.
+    pub waiting: BTreeMap<&'static str, usize>,
     pub delivered: Value,
     pub handoff: Value,
     pub verification: Value,

@@ -7,6 +7,7 @@ use wire::shard::Summary;
 use crate::anti_entropy::exchange::ExchangeCounts;
 use crate::anti_entropy::read_repair::RepairCounts;
 use crate::anti_entropy::verification::report::VerificationStatus;
+use crate::calls::WaitingCounts;
 use crate::cluster::liveness::Liveness;
 use crate::context::{Delivered, LeftoverCounts};
 use crate::forwarding::HedgeCounts;
@@ -42,8 +43,8 @@ pub struct Status {
     pub shard_count: usize,
     /// How many live versions it holds.
     pub element_count: u64,
-    /// How many calls wait for other owners.
-    pub waiting_count: usize,
+    /// The calls that wait.
+    pub waiting: WaitingCounts,
     /// How far causal order holds here.
     pub causal_order: CausalOrder,
     /// How the operations of other nodes have arrived.
@@ -110,7 +111,7 @@ impl Node<dyn Store> {
             datacenter: self.cx.config.datacenter.clone(),
             shard_count: self.cx.replicas.values().count(),
             element_count: elements.sum(),
-            waiting_count: self.coordinator.calls.pending_count(),
+            waiting: self.coordinator.calls.counts(),
             causal_order: self.causal_order(),
             delivered: self.cx.counts.delivered,
             exchange: self.anti_entropy.exchange.counts,

@@ -572,3 +572,21 @@ fn a_deposed_primary_does_not_answer_a_forwarded_read_by_itself() {
     };
     assert_eq!([None, Some(Mutation::ParkedRunUnordered)].map(unordered_count), [0, 1]);
 }
+
+#[test]
+fn status_says_what_calls_wait_for() {
+    let reasons_at = |net: &Net, at| {
+        let all = net.nodes[&id(at)].status().waiting.by_reason();
+        Vec::from_iter(all.into_iter().filter(|(_, count)| *count > 0))
+    };
+    let mut net = start(&[3], None);
+    silence(&mut net);
+    net.ask_later(id(1), add("a", 1));
+    net.ask_later(id(2), add("a", 1));
+    net.run(500);
+    net.ask_later(id(3), add("a", 1));
+    let expected = [[("commit", 1)], [("forwarded", 1)], [("primary", 1)]];
+    assert_eq!([1, 2, 3].map(|at| reasons_at(&net, at)), expected);
+    heal(&mut net, &[]);
+    assert!((1..=3).all(|at| reasons_at(&net, at).is_empty()));
+}
