@@ -27,6 +27,14 @@ pub struct Publication {
 }
 coded_struct!(Publication { kind, channel, payload });
 
+impl Publication {
+    /// Returns about how many bytes it takes in memory.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        size_of::<Self>() + self.channel.len() + self.payload.len()
+    }
+}
+
 /// How many clients of a node have a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriberCount {

@@ -8,16 +8,19 @@
 //! A call's changes leave with its reply, and take all earlier ones with them: no change overtakes
 //! another, and none is later than its reply because an earlier write waits for a distant owner.
 //!
+//! The messages that a transaction publishes wait for its own reply, so no subscriber hears of a
+//! write that never takes effect.
+//!
 //! Bound: the queue holds the changes of the pending calls. Of one call, changes beyond
 //! [`SAID_SIZE_MAX`] become [`KeyChange::ANY`].
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{ChangeKind, KeyChange, Listeners};
+use api::{ChangeKind, KeyChange, Listeners, Outcome, Publication};
 use causality::{Millis, NodeId};
 use cells::{KeyAddress, Keyspace};
 
-use crate::event::Requester;
+use crate::event::{Outbox, Requester};
 
 const SAID_SIZE_MAX: usize = 64 << 20;
 
@@ -32,13 +35,28 @@ pub(crate) struct Changes {
     /// The changes of the call or transaction that is running.
     said: Vec<KeyChange>,
     said_size: usize,
+    published: Vec<Publication>,
+    /// The bytes of the messages in the queue.
+    pub(crate) published_size: usize,
     /// The changes in order, each with the call that made it.
-    queue: VecDeque<(Option<Requester>, KeyChange)>,
+    queue: VecDeque<(Option<Requester>, News)>,
     /// The calls whose changes wait for their replies, each with the number of those.
     awaited: BTreeMap<Requester, usize>,
 }
 
+/// One item of the stream.
+#[derive(Debug)]
+pub(crate) enum News {
+    Change(KeyChange),
+    Message(Publication),
+}
+
 impl Changes {
+    /// Records the messages that the running transaction has published.
+    pub(crate) fn publish(&mut self, publications: Vec<Publication>) {
+        self.published.extend(publications);
+    }
+
     /// Records a change that the running call has made.
     pub(crate) fn say(&mut self, KeyAddress { keyspace, key }: KeyAddress<'_>, kind: ChangeKind) {
         if !self.listeners.is_any() || keyspace == Keyspace::OWN || self.said_size > SAID_SIZE_MAX {
@@ -84,7 +102,7 @@ impl Changes {
     /// earlier changes.
     #[inline]
     pub(crate) fn hold(&mut self, requester: Option<Requester>) {
-        if !self.said.is_empty() {
+        if !self.said.is_empty() || !self.published.is_empty() {
             self.queue_said(requester);
         }
     }
@@ -92,39 +110,54 @@ impl Changes {
     #[inline(never)]
     fn queue_said(&mut self, requester: Option<Requester>) {
         if let Some(requester) = requester {
-            *self.awaited.entry(requester).or_default() += self.said.len();
+            *self.awaited.entry(requester).or_default() += self.said.len() + self.published.len();
         }
-        self.queue.extend(self.said.drain(..).map(|change| (requester, change)));
+        self.queue.extend(self.said.drain(..).map(|change| (requester, News::Change(change))));
+        self.published_size += self.published.iter().map(Publication::size).sum::<usize>();
+        self.queue.extend(self.published.drain(..).map(|it| (requester, News::Message(it))));
         self.said_size = 0;
     }
 
     /// Takes what the running call has said, until it is known to have happened.
-    pub(crate) fn take_said(&mut self) -> Vec<KeyChange> {
+    pub(crate) fn take_said(&mut self) -> Vec<News> {
         self.said_size = 0;
-        std::mem::take(&mut self.said)
+        let changes = self.said.drain(..).map(News::Change);
+        changes.chain(self.published.drain(..).map(News::Message)).collect()
     }
 
     /// Queues what was taken.
-    pub(crate) fn add_said(&mut self, said: Vec<KeyChange>) {
-        self.queue.extend(said.into_iter().map(|change| (None, change)));
+    pub(crate) fn add_said(&mut self, said: Vec<News>) {
+        for news in said {
+            if let News::Message(publication) = &news {
+                self.published_size += publication.size();
+            }
+            self.queue.push_back((None, news));
+        }
     }
 
     /// Queues a change that no call at this node has made.
     pub(crate) fn add(&mut self, keyspace: Keyspace, key: Vec<u8>, kind: ChangeKind) {
-        self.queue.push_back((None, KeyChange { keyspace, key, kind, origin: None }));
+        self.queue.push_back((None, News::Change(KeyChange { keyspace, key, kind, origin: None })));
     }
 
-    /// Releases the changes of a call that is answered now, and all earlier ones. Those of its keys
-    /// that `is_in_doubt` names have no event.
+    /// Releases the changes of a call that is answered now, and all earlier ones. If it has failed,
+    /// its messages are dropped, and the keys that `is_in_doubt` names have no event.
     #[inline]
     pub(crate) fn answer(
         &mut self,
         requester: Requester,
+        outcome: &Outcome,
         is_in_doubt: impl Fn(&[u8]) -> bool,
-        out: &mut Vec<KeyChange>,
+        out: &mut Outbox,
     ) {
+        let mut kept = Vec::new();
         while self.awaited.contains_key(&requester) {
-            let (by, mut change) = self.queue.pop_front().expect("awaited changes are queued");
+            let (by, news) = self.queue.pop_front().expect("awaited changes are queued");
+            // In a sharded cluster an earlier transaction may not be committed yet.
+            if matches!(news, News::Message(_)) && by.is_some_and(|by| by != requester) {
+                kept.push((by, news));
+                continue;
+            }
             if let Some(by) = by
                 && let Some(count) = self.awaited.get_mut(&by)
             {
@@ -133,19 +166,38 @@ impl Changes {
                     self.awaited.remove(&by);
                 }
             }
-            if by == Some(requester) && is_in_doubt(&change.key) {
-                change.kind = change.kind.unnamed();
+            let has_failed = by == Some(requester) && matches!(outcome, Outcome::Failed(_));
+            match news {
+                News::Change(change) if has_failed && is_in_doubt(&change.key) => {
+                    out.changes.push(KeyChange { kind: change.kind.unnamed(), ..change });
+                }
+                News::Message(publication) if has_failed => {
+                    self.published_size -= publication.size();
+                }
+                news => self.hand_out(news, out),
             }
-            out.push(change);
+        }
+        while let Some(message) = kept.pop() {
+            self.queue.push_front(message);
         }
         self.release(out);
     }
 
     /// Releases the changes that wait for no reply.
     #[inline]
-    pub(crate) fn release(&mut self, out: &mut Vec<KeyChange>) {
-        while let Some((_, change)) = self.queue.pop_front_if(|(by, _)| by.is_none()) {
-            out.push(change);
+    pub(crate) fn release(&mut self, out: &mut Outbox) {
+        while let Some((_, news)) = self.queue.pop_front_if(|(by, _)| by.is_none()) {
+            self.hand_out(news, out);
+        }
+    }
+
+    fn hand_out(&mut self, news: News, out: &mut Outbox) {
+        match news {
+            News::Change(change) => out.changes.push(change),
+            News::Message(publication) => {
+                self.published_size -= publication.size();
+                out.publications.push(publication);
+            }
         }
     }
 
@@ -187,11 +239,11 @@ mod tests {
         ] {
             let mut changes = three_calls();
             let released = order.map(|number| {
-                let mut out = Vec::new();
+                let mut out = Outbox::default();
                 changes.release(&mut out);
-                assert_eq!(out, [], "nothing leaves without a reply");
-                changes.answer(call(number), |_| false, &mut out);
-                out.iter().map(|change| char::from(change.key[0])).collect::<String>()
+                assert_eq!(out.changes, [], "nothing leaves without a reply");
+                changes.answer(call(number), &Outcome::Done, |_| false, &mut out);
+                out.changes.iter().map(|change| char::from(change.key[0])).collect::<String>()
             });
             assert_eq!(released, expected);
             assert!(changes.queue.is_empty() && changes.awaited.is_empty());
@@ -199,10 +251,32 @@ mod tests {
     }
 
     #[test]
+    fn a_reply_takes_no_message_of_another_call_with_it() {
+        let mut changes = Changes::default();
+        let mut out = Outbox::default();
+        for number in 1..=3 {
+            let kind = api::ChannelKind::Channel;
+            changes.publish(vec![Publication { kind, channel: vec![], payload: vec![number] }]);
+            changes.hold(Some(call(number.into())));
+        }
+        let failed = Outcome::Failed(api::CallError::Unanswered);
+        for (number, outcome) in [(3, Outcome::Done), (1, failed), (2, Outcome::Done)] {
+            changes.answer(call(number), &outcome, |_| false, &mut out);
+        }
+        assert_eq!(Vec::from_iter(out.publications.iter().map(|it| it.payload[0])), [3, 2]);
+        assert_eq!(changes.published_size, 0);
+    }
+
+    #[test]
     fn only_the_changes_in_doubt_lose_their_event() {
-        let mut out = Vec::new();
-        three_calls().answer(call(2), |_| true, &mut out);
-        let kinds: Vec<_> = out.iter().map(|change| change.kind).collect();
+        let mut out = Outbox::default();
+        three_calls().answer(
+            call(2),
+            &Outcome::Failed(api::CallError::Unanswered),
+            |_| true,
+            &mut out,
+        );
+        let kinds: Vec<_> = out.changes.iter().map(|change| change.kind).collect();
         assert_eq!(kinds, [ChangeKind::Set, ChangeKind::Other, ChangeKind::Entries]);
     }
 }

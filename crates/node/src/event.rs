@@ -115,6 +115,8 @@ pub struct Outbox {
     pub waits: Vec<WaitProgress>,
     /// What has happened to keys, in order. Like replies, valid only once the turn is flushed.
     pub changes: Vec<KeyChange>,
+    /// The same for the messages that transactions have published.
+    pub publications: Vec<api::Publication>,
     /// Transactions that the driver must run, all of them and in this order.
     pub commands: Vec<AtomicCommand>,
     /// Commands of a peer's clients, which the driver must hand to [`crate::Node::run_bundle`].
@@ -144,6 +146,7 @@ impl Outbox {
             confirmations,
             waits,
             changes,
+            publications,
             commands,
             bundles,
             notices,
@@ -163,6 +166,8 @@ impl Outbox {
         waits.clear();
         changes.clear();
         changes.shrink_to(count_max);
+        publications.clear();
+        publications.shrink_to(count_max);
         notices.clear();
         resets.clear();
         *refused = None;

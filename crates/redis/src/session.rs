@@ -56,6 +56,8 @@ pub struct Session {
     pub(crate) info: Rc<ClientInfo>,
     /// This is a temporary session that executes a forwarded command.
     pub(crate) is_atomic: bool,
+    /// What its transaction has published. Subscribers get that once the writes are committed.
+    pub(crate) published: Vec<api::Publication>,
     /// The shard to which a forwarded command is confined, if any.
     pub(crate) only_shard: Option<u16>,
     /// What scripts have called, if the client's node has monitors.
@@ -109,6 +111,7 @@ impl Session {
         Self {
             id,
             is_atomic: false,
+            published: Vec::new(),
             only_shard: None,
             script_lines: None,
             read_keys: None,

@@ -257,6 +257,7 @@ impl Clients {
                 reply = run.resume(at, view, &mut here);
             }
         }
+        here.node.publish(run.take_published());
         // Whatever it has made of its failed calls counts for nothing.
         if here.is_stopped() {
             run.abandon(at, view, &mut here);

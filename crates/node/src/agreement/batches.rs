@@ -2,7 +2,7 @@
 //!
 //! A call or transaction that is refused halfway leaves nothing: its operations are dropped.
 
-use api::{Call, CallError, KeyChange, Keyspaces, Operation, Outcome};
+use api::{Call, CallError, Keyspaces, Operation, Outcome};
 use causality::Millis;
 use cells::OwnedOp;
 
@@ -11,6 +11,7 @@ use crate::calls::WaitingFor;
 use crate::calls::admission::{Target, admit, shard_of_call};
 use crate::calls::call::{IncomingCall, Touch};
 use crate::calls::next::Next;
+use crate::changes::News;
 use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::ReplyTo;
@@ -47,7 +48,7 @@ pub(super) struct Batch {
 pub(super) struct Tried {
     incoming: IncomingCall,
     outcome: Outcome,
-    said: Vec<KeyChange>,
+    said: Vec<News>,
     /// The index of its first operation, and the bytes of all.
     first: usize,
     size: usize,
@@ -167,8 +168,11 @@ impl Leader<'_> {
         let running = batch.running();
         running.outcome = running.refusal.take().map_or(outcome, Outcome::Failed);
         let (first, size) = (running.first, running.size + running.outcome.size());
+        if matches!(running.outcome, Outcome::Failed(_)) {
+            running.said.clear();
+        }
         if matches!(running.outcome, Outcome::Failed(_)) && running.size > 0 {
-            (running.size, running.said) = (0, Vec::new());
+            running.size = 0;
             batch.ops.truncate(first);
             batch.forget_trial();
         }

@@ -85,11 +85,10 @@ impl Coordinator {
         // any other write it is unknown whether they ever will.
         let is_in_doubt = |key: &[u8]| {
             let shard = cx.topology.shard_of(key);
-            matches!(outcome, Outcome::Failed(_))
-                && (!self.primaries.leads(cx.now, shard)
-                    || cx.replicas.get(shard).is_some_and(replica::Replica::is_ahead))
+            !self.primaries.leads(cx.now, shard)
+                || cx.replicas.get(shard).is_some_and(replica::Replica::is_ahead)
         };
-        cx.changes.answer(requester, is_in_doubt, &mut cx.out.changes);
+        cx.changes.answer(requester, &outcome, is_in_doubt, &mut cx.out);
         match requester {
             Requester::Client(request) => {
                 self.pipelines.end_answered(cx, requester, &outcome);

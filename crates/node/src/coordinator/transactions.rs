@@ -13,8 +13,11 @@ mod parts;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, SessionId};
+use api::{
+    Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, Publication, SessionId,
+};
 use cells::{Keyspace, OwnedOp};
+use replica::Replica;
 use smallvec::SmallVec;
 
 use super::Coordinator;
@@ -38,6 +41,9 @@ use parts::Parts;
 /// The most bytes that a transaction may write, buffered until commit. Removals may take four times
 /// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
+
+/// The same for its messages, checked whenever it pauses.
+const PUBLISHED_SIZE_MAX: usize = 64 << 20;
 
 /// The transactions that are to run, and those that wait for acknowledgements.
 #[derive(Debug, Default)]
@@ -65,6 +71,9 @@ struct Admitted {
     /// The shards that it has read or written.
     used: SmallVec<[u16; 16]>,
     written: Parts,
+    /// Its messages to subscribers, and their bytes.
+    published: Vec<Publication>,
+    published_size: usize,
     /// The level of its writes, once it has made one besides storing a script.
     level: Option<Level>,
     /// Why it may write no more.
@@ -106,6 +115,13 @@ impl Transactions {
     /// Whether the running one has been aborted.
     pub(crate) fn is_aborted(&self) -> bool {
         self.admitted.front().is_some_and(|running| running.aborted.is_some())
+    }
+
+    /// Keeps messages of the running one until it ends.
+    pub(crate) fn publish(&mut self, publications: Vec<Publication>) {
+        let running = self.admitted.front_mut().expect("a transaction is running");
+        running.published_size += publications.iter().map(Publication::size).sum::<usize>();
+        running.published.extend(publications);
     }
 
     /// How many the driver has yet to finish.
@@ -263,6 +279,8 @@ impl Coordinator {
             is_ordered: call.order == CallOrder::Primary && call.staleness.is_none(),
             used: SmallVec::new(),
             written: Parts::default(),
+            published: Vec::new(),
+            published_size: 0,
             level: None,
             refusal: None,
             aborted: None,
@@ -400,6 +418,11 @@ impl Coordinator {
     /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
     /// wait. Once it has written, so must everything that touches a replica.
     pub(crate) fn suspend_transaction(&mut self, cx: &mut Context, run_time: RunTime) {
+        let running = self.transactions.admitted.front();
+        if running.is_some_and(|running| running.published_size > PUBLISHED_SIZE_MAX) {
+            let what = "what a transaction publishes".into();
+            self.abort_running(cx, CallError::TooLarge { what });
+        }
         self.forwards.keep_forwards_waiting(cx);
         self.transactions.run_time = run_time;
         // Their time would be over before they could run again.
@@ -444,7 +467,15 @@ impl Coordinator {
             self.turn.close_units();
         }
         cx.order.transaction_time = None;
-        let ended = self.transactions.admitted.pop_front().expect("a transaction is running");
+        let mut ended = self.transactions.admitted.pop_front().expect("a transaction is running");
+        if !ended.published.is_empty() && ended.aborted.is_none() {
+            cx.changes.publish(std::mem::take(&mut ended.published));
+            // Even without a write, they must not overtake the messages of those in the tail.
+            let is_proposing = cx.replicas.get(ended.at.0).is_some_and(Replica::is_proposing);
+            if is_proposing && ended.group.is_none() {
+                ended.rests_on.get_or_insert(ended.at.0);
+            }
+        }
         ended.written.shards().for_each(|shard| self.sessions.wrote(session, shard));
         if ended.at.1 == ReplicaKind::Owned {
             ended.used.iter().for_each(|shard| self.sessions.used(session, *shard));

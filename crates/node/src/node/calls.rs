@@ -74,6 +74,14 @@ impl Node<dyn Store> {
         self.coordinator.run_in_transaction(&mut self.cx, call)
     }
 
+    /// Has the current transaction's messages leave with its reply, unless that is an error.
+    #[inline]
+    pub fn publish(&mut self, publications: Vec<api::Publication>) {
+        if !publications.is_empty() {
+            self.coordinator.transactions.publish(publications);
+        }
+    }
+
     /// Whether a map of this node's replicas surely has a field. No session has seen it by that.
     pub fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {
         let cx = &mut self.cx;

@@ -590,3 +590,25 @@ fn status_says_what_calls_wait_for() {
     heal(&mut net, &[]);
     assert!((1..=3).all(|at| reasons_at(&net, at).is_empty()));
 }
+
+#[test]
+fn a_transactions_messages_leave_only_when_it_is_committed() {
+    let published_count = |fault: fn(&mut Net)| {
+        let mut net = start(&[3], None);
+        let command = begin(&mut net, &[add("a", -100)]);
+        let kind = api::ChannelKind::Channel;
+        let message = api::Publication { kind, channel: "paid".into(), payload: "100".into() };
+        net.nodes.get_mut(&id(1)).unwrap().publish(vec![message]);
+        fault(&mut net);
+        let out = finish(&mut net, command);
+        assert_eq!(out.publications, []);
+        net.take_outbox(id(1), out);
+        net.run(2_500);
+        net.publications.len()
+    };
+    let abort = |net: &mut Net| {
+        let primary = net.nodes.get_mut(&id(1)).unwrap();
+        primary.abort_transaction(CallError::TimeLimit, &mut Outbox::default());
+    };
+    assert_eq!([|_: &mut Net| (), abort, silence].map(published_count), [1, 0, 0]);
+}

@@ -34,6 +34,7 @@ pub struct Net {
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, (Outcome, bool)>,
     pub confirmations: Vec<node::Confirmation>,
+    pub publications: Vec<api::Publication>,
     pub waits: Vec<node::WaitProgress>,
     /// The transactions that nodes have handed to their drivers.
     pub commands: Vec<(NodeId, node::AtomicCommand)>,
@@ -189,6 +190,7 @@ impl Net {
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
             confirmations: Vec::new(),
+            publications: Vec::new(),
             waits: Vec::new(),
             commands: Vec::new(),
             configs,
@@ -636,6 +638,7 @@ impl Net {
             self.replies.insert(request, (outcome, is_sloppy));
         }
         self.confirmations.extend(out.confirmations);
+        self.publications.extend(out.publications);
         self.waits.extend(out.waits);
         self.commands.extend(out.commands.into_iter().map(|command| (to, command)));
         self.failed.extend(out.failed_shard.map(|shard| (to, shard)));

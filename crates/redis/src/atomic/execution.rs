@@ -340,6 +340,11 @@ impl Execution {
         ))
     }
 
+    /// Takes the messages that were published since the last call. None has been delivered.
+    pub fn take_published(&mut self) -> Vec<api::Publication> {
+        std::mem::take(&mut self.session.published)
+    }
+
     /// Returns the client, if it has tracking enabled.
     #[must_use]
     pub const fn origin(&self) -> Option<Origin> {

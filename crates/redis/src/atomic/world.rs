@@ -37,7 +37,7 @@ pub trait World {
         0
     }
 
-    /// Announces an effect besides calls, such as a message to subscribers. Up to the first effect
+    /// Announces an effect besides calls, such as a line in the log. Up to the first effect
     /// or write, the node may give an execution up and begin it anew; false if it has.
     fn begin_side_effect(&mut self) -> bool {
         true

@@ -141,12 +141,19 @@ fn remove_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Ste
 }
 
 /// Publishes once all earlier commands are answered, so that subscribers see their writes.
-fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
+fn publish_to(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let [channel, payload] = request.fixed_args();
     let channel = parse_pattern(channel)?.to_vec();
     let publication = Publication { kind, channel, payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
     let role = request.session.role();
+    if request.session.is_atomic {
+        let elsewhere = hub.recipients_elsewhere(role, kind, &publication.channel);
+        request.writer.count(hub.recipients_here(kind, &publication.channel) + elsewhere);
+        hub.work.spend_step(publication.size(), 0);
+        request.session.published.push(publication);
+        return Ok(Step::Reply);
+    }
     let act = move |writer: &mut Writer<'_>| {
         let elsewhere = hub.recipients_elsewhere(role, kind, &publication.channel);
         writer.count(hub.publish(publication) + elsewhere);

@@ -86,10 +86,28 @@ impl Queue {
 impl ClientHub {
     /// Publishes a message here and at all other nodes. Returns the number of its subscribers here,
     /// less those whose patterns are compared in a later turn.
-    pub(crate) fn publish(&self, publication: Publication) -> usize {
+    pub fn publish(&self, publication: Publication) -> usize {
         let message = self.message_of(publication);
         let count = self.deliver(&message);
         self.add_action(ClientAction::Publish(message));
+        count
+    }
+
+    /// Counts the subscribers here that a message would have now, as far as a turn's allowance
+    /// reaches.
+    pub(crate) fn recipients_here(&self, kind: Kind, channel: &[u8]) -> usize {
+        let channels = self.channels.borrow();
+        let mut count = channels.subscribers(kind, channel).len();
+        if kind == Kind::Channel {
+            let share = self.work.share(ALLOWANCE);
+            let patterns =
+                channels.pattern_users().flat_map(|it| channels.patterns_after(it, None));
+            for (pattern, clients) in patterns.take_while(|_| !self.work.has_used(share)) {
+                if glob::matches_counted(pattern, channel, &self.work) {
+                    count += clients.len();
+                }
+            }
+        }
         count
     }
 

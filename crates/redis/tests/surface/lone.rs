@@ -154,7 +154,11 @@ impl Lone {
                 }
                 pauses += 1;
             };
+            self.node.publish(carried.take_published());
             self.node.finish_transaction(self.now, command, reply, &mut out);
+        }
+        for publication in out.publications {
+            self.hub.publish(publication);
         }
         let answered = out.replies.into_iter().find(|reply| reply.request == request);
         answered.expect("a single node answers at once").outcome

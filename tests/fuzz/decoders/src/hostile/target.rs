@@ -205,6 +205,7 @@ impl Target {
                     return Some(Vec::new());
                 }
                 let reply = run.resume(Now::at(NOW), &view, self);
+                run.take_published().into_iter().for_each(|it| _ = self.hub.publish(it));
                 self.end_turn();
                 reply
             });
