@@ -8,6 +8,7 @@ pub(crate) mod shard_state;
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
+use cells::types::counter::SharedWriter;
 use placement::QuorumMode;
 use replica::Replica;
 use storage::{ByShard, Store};
@@ -84,6 +85,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) undecided_since: BTreeMap<u16, Millis>,
     /// The followers that have said that their disks are too low for clients' writes.
     pub(crate) cramped_followers: BTreeSet<NodeId>,
+    /// While a write runs that will need a majority: whose entries its increments continue.
+    pub(crate) shared_writer: Option<SharedWriter>,
     /// While a call runs on a trial: the rows that it has changed, and the earliest time.
     pub(crate) overlay: Option<storage::Overlay>,
     pub(crate) not_before: Millis,
@@ -216,6 +219,19 @@ impl Context {
         let batch = wire::Batch { shard: wire::ShardId(shard), request: self.new_request() };
         let part = wire::ShardOps::new(batch, after, ops.into());
         self.emit(Effect::Replicate(Write::background([part].into())));
+    }
+
+    /// Runs a call whose increments are those of a shared writer, if there is one.
+    #[inline]
+    pub(crate) fn writing_as<T>(
+        &mut self,
+        writer: Option<SharedWriter>,
+        run: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.shared_writer = writer;
+        let result = run(self);
+        self.shared_writer = None;
+        result
     }
 
     pub(crate) const fn new_request(&mut self) -> wire::RequestId {

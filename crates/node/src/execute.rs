@@ -215,10 +215,11 @@ fn execute_on_key(
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let contexts = Contexts { config: &cx.config, shard, key };
     let history = cx.history_of(call.keyspace, kind);
-    let deletes_win = cx.winning_deletes.contains(call.keyspace);
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
-    let mut draft =
-        Draft::new(replica.next_dot()).with_history(history).with_deletes_winning(deletes_win);
+    let mut draft = Draft::new(replica.next_dot())
+        .with_history(history)
+        .with_deletes_winning(cx.winning_deletes.contains(call.keyspace))
+        .with_shared_writer(cx.shared_writer);
     let elements_max = cx.config.coordination.command_elements_max;
     let gathered_min = cx.config.coordination.bulk_clear_min.saturating_mul(GATHERED_FACTOR);
     if stored_count(&call.operation) > elements_max {

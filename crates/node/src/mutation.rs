@@ -273,6 +273,10 @@ pub enum Mutation {
     TermNotBootstrapped,
     /// A term inherits from a follower that has left a damaged shard out of its proposals.
     PartialTailInherited,
+    /// A primary continues the counters' entries of the last term, whoever has elected it.
+    LineageInheritedInDoubt,
+    /// An increment that needs no majority continues the entry of its datacenter's primaries.
+    MergingWriteShared,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -16,6 +16,7 @@
 mod following;
 mod held;
 mod leading;
+mod lineage;
 mod opening;
 mod steps;
 mod terms;
@@ -190,6 +191,11 @@ impl Proposals {
             self.advance(cx, primaries, role.scope().first);
         }
         self.waiters.release(cx);
+    }
+
+    /// Notes that every member has found this node's disk up to date at its start.
+    pub(crate) fn on_disk_confirmed(&mut self) {
+        self.terms.confirm();
     }
 
     /// Notes that a replica may lack proposals that it has held.

@@ -51,6 +51,8 @@ pub(crate) struct Startup {
     last_incarnation: Incarnation,
     /// Evidence that the store has lost something, the gravest so far.
     evidence: Option<(Notice, Lack)>,
+    /// Every member has answered, and none has found that the store has lost something.
+    pub(crate) is_confirmed: bool,
     /// A primary fetches as soon as a link is up, and its transactions wait for the answers.
     pub(crate) fetches: Vec<(NodeId, Message)>,
 }
@@ -63,6 +65,7 @@ impl Startup {
             heard: BTreeSet::new(),
             last_incarnation: Incarnation(0),
             evidence: None,
+            is_confirmed: false,
             fetches: Vec::new(),
         }
     }
@@ -140,6 +143,7 @@ impl Startup {
             }
             return false;
         }
+        self.is_confirmed = unheard.is_empty() && self.evidence.is_none();
         // Ranks fall before any peer is told that they count.
         if let Some((notice, lack)) = self.evidence.take() {
             cx.out.notices.push(notice);

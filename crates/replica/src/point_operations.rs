@@ -137,7 +137,7 @@ impl Replica {
     }
 
     /// Increments a string that does not exist, or that was never set, does not expire and that
-    /// only this actor has incremented. Returns the operation's dot and the new value.
+    /// only this writer has incremented. Returns the operation's dot and the new value.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -146,7 +146,7 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         key: KeyAddress<'_>,
-        by: i64,
+        (by, writer): (i64, Option<counter::SharedWriter>),
         on_minted: &mut dyn FnMut(&Op<'_>),
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         self.check_serving()?;
@@ -159,8 +159,10 @@ impl Replica {
             let only = only_version(row).filter(|only| only.expiry.is_none());
             let payload = &mut open.payload;
             let sum = match only {
-                Some(only) => counter::grow(only.payload, this.me, by, payload),
-                None if row.is_empty() => counter::begin(this.next_dot(), by, payload).map(|()| by),
+                Some(only) => counter::grow(only.payload, this.me, writer, by, payload),
+                None if row.is_empty() => {
+                    counter::begin(this.next_dot(), writer, by, payload).map(|()| by)
+                }
                 None => None,
             };
             let Some(sum) = sum else { return Ok(None) };

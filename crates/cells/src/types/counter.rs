@@ -1,8 +1,9 @@
 //! The counter that is part of strings, map fields and scores: every increment counts once.
 //!
-//! Each actor that increments has an *entry*: a version beside the written ones, with the totals
+//! Each writer that increments has an *entry*: a version beside the written ones, with the totals
 //! that it has added and subtracted. An entry is named by its *birth*, the dot of its first
-//! increment. An increment supersedes one version, its predecessor.
+//! increment. An increment supersedes one version, its predecessor. A writer is one actor, or the
+//! successive primaries of a datacenter: a [`SharedWriter`].
 //!
 //! A *reset* (a removal, an overwrite or a clear) removes entries like any other version. Only if
 //! an increment was concurrent with it does the entry survive, and with its whole totals. It then
@@ -12,7 +13,7 @@
 //! versions of one birth are merged by maximum, and a copy under a new dot changes nothing.
 //!
 //! ```text
-//! entry:  4 | birth | added | subtracted | last increment
+//! entry:  4 | birth | added | subtracted | last increment | [shared writer 4 B]
 //! floor:  5 | birth | added | subtracted
 //! birth:  actor 8 B, big-endian | counter varint
 //! amount: places 1 B (+ 32: has high digits; + 64: subtracted) | digits varint | [high varint]
@@ -22,8 +23,10 @@ mod amounts;
 mod integer;
 mod races;
 
+use std::num::NonZeroU32;
+
 use causality::{Actor, Dot, Dots, Millis};
-use codec::{DecodeError, Reader, put_varint};
+use codec::{Coded, DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
 use super::deadline::{self, SETTING, STAMPED};
@@ -40,7 +43,25 @@ const FLOOR: u8 = 5;
 const STAMPED_ENTRY: u8 = ENTRY + STAMPED;
 
 /// The encoded size of an entry with small integer amounts.
-const ENTRY_SIZE_USUAL: usize = 24;
+const ENTRY_SIZE_USUAL: usize = 32;
+
+/// Names actors that continue each other's entries. Each must have every increment of the earlier
+/// ones that will ever take effect: of two branches of an entry, only the larger counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharedWriter(pub NonZeroU32);
+
+impl Coded for SharedWriter {
+    #[inline]
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0.get().to_le_bytes());
+    }
+
+    #[inline]
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let id = NonZeroU32::new(u32::from_le_bytes(reader.array()?));
+        id.map(Self).ok_or(DecodeError::Inconsistent("writer"))
+    }
+}
 
 /// One version of an entry, or a floor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +70,8 @@ struct Part {
     totals: Amounts,
     /// An entry's totals before its last increment; `None` for a floor.
     before: Option<Amounts>,
+    /// `None` for a floor, and for an entry that only the actor of its birth continues.
+    writer: Option<SharedWriter>,
 }
 
 /// All versions of one birth.
@@ -59,9 +82,10 @@ struct Entry {
     /// The version with those totals; `None` if there are only floors.
     latest: Option<Dot>,
     floor: Amounts,
+    writer: Option<SharedWriter>,
 }
 
-/// All entries of one counter; about one for each actor that increments it.
+/// All entries of one counter; about one for each writer that increments it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     entries: SmallVec<[Entry; 1]>,
@@ -110,7 +134,7 @@ pub(super) fn total_of(version: &Version<'_>) -> Option<Fixed> {
 /// Describes an entry or a floor for operators; `None` for any other payload.
 #[must_use]
 pub fn show_version(payload: &[u8]) -> Option<String> {
-    let Part { birth, totals, before } = Part::decode(payload).ok()??;
+    let Part { birth, totals, before, .. } = Part::decode(payload).ok()??;
     let sum = Fixed::of_units(totals.difference());
     let verb = if before.is_some() { "added" } else { "reset" };
     Some(format!("{sum} {verb} since {birth}"))
@@ -127,10 +151,11 @@ impl Part {
         let birth = read_birth(reader)?;
         let totals = Amounts::read(reader)?;
         let before = is_entry(payload).then(|| totals.read_before(reader)).transpose()?;
+        let writer = if before.is_some() { read_writer(reader)? } else { None };
         if !reader.is_empty() || totals == Amounts::default() {
             return Err(DecodeError::Inconsistent("counter"));
         }
-        Ok(Some(Self { birth, totals, before }))
+        Ok(Some(Self { birth, totals, before, writer }))
     }
 
     /// Decodes a version, unless it is no counter's, or malformed.
@@ -144,6 +169,7 @@ impl Part {
         put_birth(&mut out, self.birth);
         self.totals.put(&mut out);
         self.before.inspect(|before| self.totals.put_step_from(*before, &mut out));
+        self.writer.inspect(|writer| writer.put(&mut out));
         out
     }
 }
@@ -175,11 +201,11 @@ impl Tally {
         Ok(tally)
     }
 
-    fn include(&mut self, dot: Dot, Part { birth, totals, before }: Part) {
+    fn include(&mut self, dot: Dot, Part { birth, totals, before, writer }: Part) {
         let known = self.entries.iter().position(|entry| entry.birth == birth);
         let at = known.unwrap_or_else(|| {
             let zero = Amounts::default();
-            self.entries.push(Entry { birth, counted: zero, latest: None, floor: zero });
+            self.entries.push(Entry { birth, counted: zero, latest: None, floor: zero, writer });
             self.entries.len() - 1
         });
         let entry = &mut self.entries[at];
@@ -187,6 +213,7 @@ impl Tally {
             entry.floor = entry.floor.join(totals);
             return;
         }
+        entry.writer = writer;
         entry.counted = entry.counted.join(totals);
         if entry.counted == totals {
             entry.latest = Some(dot);
@@ -210,7 +237,7 @@ impl Tally {
         Some(Fixed::of_sum(counting.map(|entry| entry.excess().difference())))
     }
 
-    /// Adds to the counter through the minter's own entry, or a new one. `stamp` is the deadline
+    /// Adds to the counter through the writer's own entry, or a new one. `stamp` is the deadline
     /// of a field.
     pub(crate) fn add(
         &self,
@@ -220,17 +247,21 @@ impl Tally {
         draft: &mut Draft,
     ) {
         let zero = Amounts::default();
+        let writer = draft.shared_writer();
+        let is_own = |it: &Entry| {
+            it.writer == writer && (writer.is_some() || it.birth.actor == draft.actor())
+        };
         // An entry with a floor is not continued. If it were, a later race whose logs are lost
         // would bring back what this floor hides, too.
-        let is_open = |entry: &&Entry| entry.birth.actor == draft.actor() && entry.floor == zero;
+        let is_open = |entry: &&Entry| is_own(entry) && entry.floor == zero;
         let continued = self.entries.iter().filter(is_open).find_map(|entry| {
             let totals = entry.counted.add(amount)?;
-            let part = Part { birth: entry.birth, totals, before: Some(entry.counted) };
+            let part = Part { birth: entry.birth, totals, before: Some(entry.counted), writer };
             Some((Dots::from_slice(&[entry.latest?]), part))
         });
         let (removed, part) = continued.unwrap_or_else(|| {
             let totals = zero.add(amount).expect("one increment fits a new entry");
-            (Dots::new(), Part { birth: draft.next_dot(), totals, before: Some(zero) })
+            (Dots::new(), Part { birth: draft.next_dot(), totals, before: Some(zero), writer })
         });
         let mut payload = part.encode();
         deadline::stamp_field(&mut payload, stamp);
@@ -247,6 +278,12 @@ fn put_birth(out: &mut Vec<u8>, birth: Dot) {
 fn read_birth(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
     let actor = Actor::from_bits(u64::from_be_bytes(reader.array()?));
     Ok(Dot::new(actor, reader.varint()?))
+}
+
+/// Reads the end of an entry.
+#[inline]
+fn read_writer(reader: &mut Reader<'_>) -> Result<Option<SharedWriter>, DecodeError> {
+    (!reader.is_empty()).then(|| SharedWriter::read(reader)).transpose()
 }
 
 #[cfg(test)]

@@ -431,12 +431,18 @@ pub(super) const fn is_part(family: Family, payload: &[u8]) -> bool {
 /// The versions whose stamps count. Of a writer's entries that is the newest: an older one exists
 /// only because of a floor, of which clients know nothing.
 fn parts<'c, 'a>(family: Family, cell: &'c Cell<'a>) -> impl Iterator<Item = &'c Version<'a>> {
-    let birth = |version: &Version<'_>| Some(Increment::of_payload(version.payload)?.birth);
+    let entry = |it: &Version<'_>| Some((Increment::of_payload(it.payload)?, it.time));
     let has_several = family.has_counters()
         && cell.live.iter().filter(|version| counter::is_entry(version.payload)).nth(1).is_some();
     let is_outgrown = move |version: &Version<'_>| {
-        let mut all = cell.live.iter().filter_map(birth);
-        birth(version).is_some_and(|old| all.any(|new| new.actor == old.actor && new > old))
+        let Some((old, old_time)) = entry(version) else { return false };
+        let all = cell.live.iter().filter_map(entry);
+        let mut others = all.filter(|(new, _)| new.writer == old.writer && new.birth != old.birth);
+        others.any(|(new, new_time)| match old.writer {
+            // The dots of different primaries have no order.
+            Some(_) => (new_time, new.birth) > (old_time, old.birth),
+            None => new.birth.actor == old.birth.actor && new.birth > old.birth,
+        })
     };
     let all = cell.live.iter().filter(move |version| is_part(family, version.payload));
     all.filter(move |version| !has_several || !is_outgrown(version))

@@ -6,6 +6,7 @@
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
 
+use super::counter::SharedWriter;
 use crate::{Change, Family, ReadCells, TypeError};
 
 /// A clear reads all of its key, so it takes the place of no fewer removals than this part of it.
@@ -21,6 +22,7 @@ pub struct Draft {
     scope: Scope,
     history: History,
     deletes_win: bool,
+    shared_writer: Option<SharedWriter>,
     changes: Vec<Change>,
     /// The deadline that the key keeps, although it is deleted and written anew.
     kept_deadline: Option<Millis>,
@@ -65,6 +67,7 @@ impl Draft {
             scope: Scope::Cells,
             history: History::Shared,
             deletes_win: false,
+            shared_writer: None,
             changes: Vec::new(),
             kept_deadline: None,
             is_deleted: false,
@@ -84,6 +87,17 @@ impl Draft {
     pub const fn with_deletes_winning(mut self, deletes_win: bool) -> Self {
         self.deletes_win = deletes_win;
         self
+    }
+
+    /// Sets whose entries its increments continue, if not those of its actor.
+    #[must_use]
+    pub const fn with_shared_writer(mut self, writer: Option<SharedWriter>) -> Self {
+        self.shared_writer = writer;
+        self
+    }
+
+    pub(crate) const fn shared_writer(&self) -> Option<SharedWriter> {
+        self.shared_writer
     }
 
     pub(crate) const fn deletes_win(&self) -> bool {

@@ -145,7 +145,13 @@ impl Coordinator {
                 ops = vec![OwnedOp::from(op)];
             }
         };
-        let result = mint_point(cx, &self.primaries, (shard, key), operation, keep)?;
+        let writer = match operation {
+            PointOperation::Add(_) => self.proposals.writer_at(cx, shard, consistency.write),
+            _ => None,
+        };
+        let result = cx.writing_as(writer, |cx| {
+            mint_point(cx, &self.primaries, (shard, key), operation, keep)
+        })?;
         note_point(cx, operation, result, &ops);
         let awaited = if count == 0 { self.unit_awaited_by(cx, shard, key) } else { None };
         Some((result, self.note_written(cx, (shard, session), admission, ops, count).or(awaited)))
@@ -175,7 +181,8 @@ impl Coordinator {
         let run =
             |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
         let ahead_size = Some(DiskWaits::default().ahead_size());
-        let done = attempt(cx, (shard, call), ahead_size, run);
+        let writer = admission.and_then(|_| self.proposals.writer_at(cx, shard, call.write));
+        let done = cx.writing_as(writer, |cx| attempt(cx, (shard, call), ahead_size, run));
         let (outcome, ops) =
             done.ok()?.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()));
         let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
@@ -351,7 +358,7 @@ fn mint_point(
             (PointResult::Written { is_new: done.is_new }, done.dot.is_some(), done.is_created)
         }
         PointOperation::Add(by) => {
-            let (_, sum) = replica.add(store, time, key, by, keep).ok()??;
+            let (_, sum) = replica.add(store, time, key, (by, cx.shared_writer), keep).ok()??;
             (PointResult::Sum(sum), true, sum == by)
         }
     };

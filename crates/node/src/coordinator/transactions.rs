@@ -333,7 +333,10 @@ impl Coordinator {
             let point = may_be_point.then(|| execute_point(cx, &self.primaries, shard, call));
             point.flatten().map_or_else(|| execute(cx, &self.primaries, at, call), Ok)
         };
-        let executed = running.attempt(cx, (shard, call), run);
+        let is_ordered = running.is_run_as_primary && is_write && call.keyspace != Keyspace::OWN;
+        let writer =
+            if is_ordered { self.proposals.writer_at(cx, shard, call.write) } else { None };
+        let executed = cx.writing_as(writer, |cx| running.attempt(cx, (shard, call), run));
         if at.1 == ReplicaKind::Owned
             && running.written.is_empty()
             && has_seen_proposal(cx, shard, call)

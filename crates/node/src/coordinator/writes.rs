@@ -70,7 +70,12 @@ impl Coordinator {
         }
         let withheld = self.rights.withheld(cx, shard, call);
         let call = withheld.as_ref().unwrap_or(call);
-        let (outcome, ops) = execute_call(cx, &self.primaries, (shard, call), ahead_size)?;
+        let is_ordered = reply_to.run_as == RunAs::Primary && call.operation.is_write();
+        let writer =
+            if is_ordered { self.proposals.writer_at(cx, shard, call.write) } else { None };
+        let (outcome, ops) = cx.writing_as(writer, |cx| {
+            execute_call(cx, &self.primaries, (shard, call), ahead_size)
+        })?;
         let is_changed = !ops.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);

@@ -74,8 +74,10 @@ mod tests {
         });
         let key = KeyAddress { keyspace: Keyspace(1), key: b"hits" };
         for by in [5, 2] {
-            let (dot, _) =
-                minter.add(&mut minter_store, Millis(1), key, by, &mut |_| ()).unwrap().unwrap();
+            let (dot, _) = minter
+                .add(&mut minter_store, Millis(1), key, (by, None), &mut |_| ())
+                .unwrap()
+                .unwrap();
             let op = minter.logged(&mut minter_store, dot).unwrap().unwrap();
             apply_late(&mut owner, &mut store, Millis(1), &op.borrow()).unwrap();
         }

@@ -98,6 +98,7 @@ impl<S: Store + 'static> Node<S> {
             order: Order::default(),
             handouts: Handouts::default(),
             rewrites: Rewrites::default(),
+            shared_writer: None,
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),

@@ -276,6 +276,13 @@ impl Node<dyn Store> {
 
     fn finish_startup(&mut self) {
         if self.startup.try_finish(&mut self.cx) {
+            self.run_effects();
+            let Self { coordinator, startup, cx, .. } = self;
+            if startup.is_confirmed {
+                coordinator.proposals.on_disk_confirmed();
+            }
+            coordinator.proposals.tick(cx, &mut coordinator.primaries, true);
+            self.run_effects();
             for id in self.coordinator.calls.find(|queued| queued.reason == WaitingFor::Startup) {
                 if let Some(incoming) = self.coordinator.calls.take(id)
                     && let Requester::Client(request) = incoming.requester

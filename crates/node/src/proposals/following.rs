@@ -9,6 +9,7 @@ use causality::{Clock, Instant, Millis, NodeId};
 use wire::{Message, Parts, Rank, ShardOps};
 
 use super::held::{commit_held, commit_within, replace_held};
+use super::lineage::Lineage;
 use super::steps::{ALONE, Held, Position, Progress, Step};
 use super::{Proposals, Role, Scope, encode};
 use crate::context::Context;
@@ -53,6 +54,7 @@ struct Accept {
     clocks: Vec<(u16, Clock)>,
     /// The last proposal that comes with it.
     last: u64,
+    lineage: Option<Lineage>,
 }
 
 /// Whether a follower can go on with the proposals that the primary sends next.
@@ -238,9 +240,10 @@ impl Proposals {
         parts: Parts,
     ) {
         let (scope, count, position, parts) = match step {
-            Step::Accept { scope, count, position, clocks } => {
+            Step::Accept { scope, count, position, clocks, lineage } => {
                 let term = Term { count, node: from };
-                return self.on_accept(cx, primaries, (scope, term), position, clocks);
+                let accept = Accept { clocks, last: position.last, lineage };
+                return self.on_accept(cx, primaries, (scope, term), position, accept);
             }
             Step::Propose { scope, count, position } => (scope, count, position, Some(parts)),
             Step::Commit { scope, count, position } => (scope, count, position, None),
@@ -277,7 +280,7 @@ impl Proposals {
         primaries: &mut Primaries,
         (scope, term): (Scope, Term),
         position: Position,
-        mut clocks: Vec<(u16, Clock)>,
+        mut accept: Accept,
     ) {
         let is_known = match self.roles.get(&scope.first) {
             Some(Role::Follower(known)) if known.term == term && known.scope == scope => {
@@ -289,14 +292,14 @@ impl Proposals {
             return;
         }
         self.terms.promise(cx, scope, term);
-        clocks.retain(|(shard, _)| scope.shards().contains(shard));
-        commit_within(cx, clocks.iter().map(|(shard, clock)| (*shard, clock)));
-        let Position { committed, last, .. } = position;
+        accept.clocks.retain(|(shard, _)| scope.shards().contains(shard));
+        commit_within(cx, accept.clocks.iter().map(|(shard, clock)| (*shard, clock)));
+        let committed = position.committed;
         let following = Following {
             scope,
             term,
             position: Position { last: committed, ..position },
-            accept: Some(Accept { clocks, last }),
+            accept: Some(accept),
             queue: VecDeque::new(),
             queue_size: 0,
             tail: VecDeque::new(),
@@ -317,7 +320,7 @@ impl Proposals {
                 following.due.filter(|due| cx.now < *due).or(Some(cx.now.plus(AGAIN_MS)));
             return;
         }
-        if let Some(Accept { clocks, last }) = following.accept.take() {
+        if let Some(Accept { clocks, last, lineage }) = following.accept.take() {
             // The tail changes in one turn, and may use the reserve of the disk: a term that cannot
             // be opened would keep out the deletes that make room.
             let count = usize::try_from(last - following.progress.held).unwrap_or(usize::MAX);
@@ -328,7 +331,7 @@ impl Proposals {
                 if self.terms.accepted(*shard) == following.term
                     || replace_held(cx, *shard, following.queue.iter().take(count).flatten())
                 {
-                    self.terms.accept(cx, *shard, following.term);
+                    self.terms.accept(cx, *shard, following.term, lineage);
                 }
             }
             let unaccepted =

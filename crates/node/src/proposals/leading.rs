@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use api::Level;
 use causality::{Dot, Instant, Millis, NodeId};
+use cells::types::counter::SharedWriter;
 use codec::Coded;
 use placement::ViewHash;
 use smallvec::{SmallVec, smallvec};
@@ -15,8 +16,10 @@ use wire::shard::OpsResponse;
 use wire::{Batch, Message, Parts, RequestId, ShardOps};
 
 use super::held::commit_held;
+use super::lineage::{Assurance, Lineage};
 use super::steps::{ALONE, Held, Position, Progress, Step};
 use super::{Proposals, Role, Scope};
+use crate::calls::admission::need_of;
 use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{Nodes, meet_level};
 use crate::context::Context;
@@ -45,6 +48,8 @@ const UNAPPLIED_COUNT_MAX: usize = 4_096;
 pub(super) struct Leading {
     pub(super) scope: Scope,
     pub(super) term: Term,
+    /// `None` while a sole owner has not saved its term.
+    lineage: Option<Lineage>,
     /// False until a majority has accepted the term. Its first proposal is what it has inherited.
     is_open: bool,
     tail: VecDeque<Proposal>,
@@ -142,11 +147,12 @@ impl Proposal {
 }
 
 impl Leading {
-    fn new(cx: &Context, scope: Scope, term: Term) -> Self {
+    pub(super) fn new(cx: &Context, scope: Scope, term: Term, lineage: Option<Lineage>) -> Self {
         let followers = scope.followers(cx).into_iter().map(|node| Follower::new(node, cx.now));
         Self {
             scope,
             term,
+            lineage,
             is_open: false,
             tail: VecDeque::new(),
             size: 0,
@@ -351,18 +357,14 @@ impl Leading {
 
     /// Sends a follower the clocks of what is committed, and the tail.
     fn send_accept(&self, cx: &mut Context, follower: &Follower) {
-        let Self { scope, term: Term { count, .. }, .. } = *self;
+        let Self { scope, term: Term { count, .. }, lineage, .. } = *self;
         let owned = scope.shards().filter(|shard| cx.topology.is_owner(*shard, follower.node));
         let clock = |shard| cx.replicas.get(shard).map(|it| cx.finished_live_clock(shard, it));
         let clocks = owned.map(|shard| (shard, clock(shard).unwrap_or_default())).collect();
         let series = cx.new_request();
         let position = self.position(follower, self.last());
-        Step::Accept { scope, count, position, clocks }.send(
-            cx,
-            follower.node,
-            series,
-            Parts::new(),
-        );
+        let accept = Step::Accept { scope, count, position, clocks, lineage };
+        accept.send(cx, follower.node, series, Parts::new());
         for (last, proposal) in (self.committed + 1..).zip(&self.tail) {
             let step = Step::Propose { scope, count, position: self.position(follower, last) };
             let parts = proposal.parts_for(cx, follower.node);
@@ -452,11 +454,10 @@ impl Proposals {
         &mut self,
         cx: &mut Context,
         primaries: &mut Primaries,
-        scope: Scope,
-        term: Term,
+        mut leading: Leading,
         inherited: Parts,
     ) {
-        let mut leading = Leading::new(cx, scope, term);
+        let scope = leading.scope;
         let write = Write { need: Need::Applied, ..Write::background(inherited) };
         let first = Proposal::new(cx, smallvec![write]);
         leading.size = first.size;
@@ -466,8 +467,14 @@ impl Proposals {
     }
 
     /// Takes up a term that is open, and has no tail.
-    pub(super) fn lead_alone(&mut self, cx: &mut Context, scope: Scope, term: Term) {
-        let leading = Leading { is_open: true, ..Leading::new(cx, scope, term) };
+    pub(super) fn lead_alone(
+        &mut self,
+        cx: &mut Context,
+        scope: Scope,
+        term: Term,
+        lineage: Option<Lineage>,
+    ) {
+        let leading = Leading { is_open: true, ..Leading::new(cx, scope, term, lineage) };
         leading.start_proposing(cx);
         self.roles.insert(scope.first, Role::Primary(leading));
         self.schedule(cx, scope.first);
@@ -485,14 +492,16 @@ impl Proposals {
             self.roles.remove(&first);
             return;
         }
-        let is_saved = self.terms.accepted(first) == term || !leading.is_open;
-        if !is_saved && !leading.followers.is_empty() {
+        if leading.lineage.is_none() && (!leading.followers.is_empty() || !cx.is_starting()) {
             if cx.has_unfinished_writes() {
                 leading.followers.iter_mut().for_each(|it| it.accept_at = Some(cx.now));
                 return;
             }
-            // It has been the only owner, and had to tell nobody.
-            scope.shards().for_each(|shard| self.terms.accept(cx, shard, term));
+            // It has won as the only owner, and had to tell nobody.
+            let is_sure = scope.shards().all(|it| self.terms.assurance(it) >= Assurance::Confirmed);
+            let inherited = if is_sure { self.terms.lineage(first) } else { None };
+            leading.lineage = Some(Lineage::after(cx, inherited, term));
+            scope.shards().for_each(|shard| self.terms.accept(cx, shard, term, leading.lineage));
         }
         leading.commit_ready(cx, primaries);
         if let Some(last) = leading.tail.front()
@@ -537,7 +546,9 @@ impl Proposals {
         for shard in shards {
             if self.role_of(shard).is_none() {
                 let scope = Scope::of(cx, shard);
-                self.lead_alone(cx, scope, term);
+                let is_saved = self.terms.accepted(shard) == term;
+                let lineage = if is_saved { self.terms.lineage(shard) } else { None };
+                self.lead_alone(cx, scope, term, lineage);
             }
         }
     }
@@ -667,6 +678,19 @@ impl Proposals {
         leading.size < SIZE_MAX
             && leading.scope == Scope::of(cx, shard)
             && meet_level(Level::LocalQuorum, cx.write_sets(shard), takes)
+    }
+
+    /// The writer of this primary's increments at a level, if they need a majority. Any others may
+    /// arrive after those of the next primary, and have entries of their own.
+    #[inline]
+    pub(crate) fn writer_at(&self, cx: &Context, shard: u16, level: Level) -> Option<SharedWriter> {
+        let Some(Role::Primary(leading)) = self.role_of(shard) else { return None };
+        // In a sloppy quorum, fallback nodes may stand in for the majority.
+        let needs_majority = need_of(cx, shard, level) != Need::Nothing && !cx.is_sloppy()
+            || cx.is_mutated(Mutation::MergingWriteShared);
+        // A replica that has lost data may lack the last increments of this very term.
+        let is_shared = leading.is_open && needs_majority && self.terms.is_whole(shard);
+        is_shared.then_some(leading.lineage?.writer)
     }
 
     /// The time of the oldest write in the tails of this node's open terms.

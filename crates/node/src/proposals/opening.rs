@@ -11,6 +11,8 @@ use causality::{Clock, Instant, NodeId};
 use wire::{Parts, ShardOps};
 
 use super::held::{commit_within, read_held, replace_held};
+use super::leading::Leading;
+use super::lineage::{Assurance, Lineage};
 use super::steps::{ALONE, Report, Step};
 use super::{Proposals, Role, Scope};
 use crate::cluster::levels::meet_level;
@@ -30,6 +32,7 @@ pub(super) struct Candidacy {
     pub(super) due: Instant,
     /// How long it waits next. Promises may be large, and must not pile up on a slow link.
     pause_ms: u64,
+    since: Instant,
 }
 
 #[derive(Debug)]
@@ -95,6 +98,46 @@ impl Candidacy {
         }
     }
 
+    /// The least that an owner has assured of a shard that it owns.
+    fn assurance_of(&self, cx: &Context, node: NodeId) -> Assurance {
+        let of = |shard| Some(self.promises.get(&node)?.reports.get(&shard)?.assurance);
+        let owned = self.scope.shards().filter(|shard| cx.topology.is_owner(*shard, node));
+        owned.map(of).min().flatten().unwrap_or_default()
+    }
+
+    /// The lineage of the latest term, if this one surely begins with all its committed writes.
+    fn inherited_lineage(&self, cx: &Context, quorum: &[NodeId]) -> Option<Lineage> {
+        let having = |least| {
+            Vec::from_iter(quorum.iter().copied().filter(|it| self.assurance_of(cx, *it) >= least))
+        };
+        let running = having(Assurance::Running);
+        let confirmed = having(Assurance::Confirmed);
+        let is_majority = |shard| {
+            meet_level(Level::LocalQuorum, cx.write_sets(shard), |it| running.contains(&it))
+        };
+        let are_all = || self.scope.followers(cx).iter().all(|node| confirmed.contains(node));
+        let is_sure = confirmed.contains(&cx.config.me)
+            && (self.scope.shards().all(is_majority) || are_all());
+        if !is_sure && !cx.is_mutated(Mutation::LineageInheritedInDoubt) {
+            return None;
+        }
+        let reports = quorum.iter().flat_map(|node| self.promises[node].reports.values());
+        reports.max_by_key(|report| report.accepted)?.lineage
+    }
+
+    /// Whether the promises of the other owners are worth a short wait, since they would save the
+    /// lineage: as after a restart of all.
+    fn awaits_all(&self, cx: &Context, quorum: &[NodeId]) -> bool {
+        let may_promise =
+            |node: &NodeId| quorum.contains(node) || cx.is_heard_within(*node, AGAIN_MS);
+        let followers = self.scope.followers(cx);
+        cx.now < self.since.plus(AGAIN_MS)
+            && quorum.len() <= followers.len()
+            && followers.iter().all(may_promise)
+            && quorum.iter().map(|it| self.assurance_of(cx, *it)).min()
+                == Some(Assurance::Confirmed)
+    }
+
     /// Chooses for each shard the longest tail of the latest accepted term. The tails of one term
     /// are beginnings of one sequence, so the same owner's is longest in every shard.
     fn choose(&self, cx: &Context, quorum: &[NodeId]) -> Parts {
@@ -144,10 +187,16 @@ impl Proposals {
         }
         if primaries.own_term(scope.first).is_some() {
             // The only owner has nobody to ask, and leads already.
-            return self.lead_alone(cx, scope, term);
+            return self.lead_alone(cx, scope, term, None);
         }
-        let candidacy =
-            Candidacy { scope, term, promises: BTreeMap::new(), due: cx.now, pause_ms: AGAIN_MS };
+        let candidacy = Candidacy {
+            scope,
+            term,
+            promises: BTreeMap::new(),
+            due: cx.now,
+            pause_ms: AGAIN_MS,
+            since: cx.now,
+        };
         self.roles.insert(scope.first, Role::Candidate(candidacy));
         self.advance(cx, primaries, scope.first);
     }
@@ -185,7 +234,10 @@ impl Proposals {
             let held = if is_outdated { Clock::new() } else { replica.held() };
             if let Some(parts) = read_held(cx, shard, &held) {
                 let is_whole = self.terms.is_whole(shard) && !is_outdated;
-                promise.reports.insert(shard, Report { shard, accepted, clock, is_whole });
+                let lineage = self.terms.lineage(shard);
+                let assurance = self.terms.assurance(shard);
+                let report = Report { shard, accepted, clock, is_whole, lineage, assurance };
+                promise.reports.insert(shard, report);
                 promise.held.extend(parts);
             }
         }
@@ -231,15 +283,19 @@ impl Proposals {
             return primaries.outbid(cx, scope.shards(), promised.count);
         }
         candidacy.promises.entry(cx.config.me).or_insert_with(|| self.promise(cx, scope, term));
-        if let Some(quorum) = candidacy.quorum(cx) {
+        if let Some(quorum) = candidacy.quorum(cx)
+            && !candidacy.awaits_all(cx, &quorum)
+        {
+            let lineage = Some(Lineage::after(cx, candidacy.inherited_lineage(cx, &quorum), term));
             let inherited = candidacy.choose(cx, &quorum);
             for shard in scope.shards() {
                 if replace_held(cx, shard, inherited.iter()) {
-                    self.terms.accept(cx, shard, term);
+                    self.terms.accept(cx, shard, term, lineage);
                 }
             }
             self.waiters.release(cx);
-            return self.begin_leading(cx, primaries, scope, term, inherited);
+            let leading = Leading::new(cx, scope, term, lineage);
+            return self.begin_leading(cx, primaries, leading, inherited);
         }
         let is_due = candidacy.due <= cx.now;
         for (node, promise) in &mut candidacy.promises {

@@ -7,6 +7,7 @@ use causality::{Clock, NodeId};
 use codec::{Coded, coded_enum, coded_struct};
 use wire::{Message, Parts, RequestId, ShardOps};
 
+use super::lineage::{Assurance, Lineage};
 use super::{Scope, encode};
 use crate::context::Context;
 use crate::effect::MESSAGE_SIZE_MAX;
@@ -27,7 +28,13 @@ pub(super) enum Step {
     Refuse { scope: Scope, count: u64, promised: u64 },
     /// The receiver catches up with the clocks, which have the proposals up to `committed`. Those
     /// from there to `last` follow, and replace what it holds.
-    Accept { scope: Scope, count: u64, position: Position, clocks: Vec<(u16, Clock)> },
+    Accept {
+        scope: Scope,
+        count: u64,
+        position: Position,
+        clocks: Vec<(u16, Clock)>,
+        lineage: Option<Lineage>,
+    },
     /// The parts are proposal `last`.
     Propose { scope: Scope, count: u64, position: Position },
     /// The same without a new proposal. It is always answered.
@@ -41,7 +48,7 @@ coded_enum!(Step {
     0 => Prepare { scope, count },
     1 => Promise { scope, count, reports },
     2 => Refuse { scope, count, promised },
-    3 => Accept { scope, count, position, clocks },
+    3 => Accept { scope, count, position, clocks, lineage },
     4 => Propose { scope, count, position },
     5 => Commit { scope, count, position },
     6 => Piece,
@@ -66,8 +73,10 @@ pub(super) struct Report {
     pub(super) clock: Clock,
     /// It has this shard's part of every proposal that it holds.
     pub(super) is_whole: bool,
+    pub(super) lineage: Option<Lineage>,
+    pub(super) assurance: Assurance,
 }
-coded_struct!(Report { shard, accepted, clock, is_whole });
+coded_struct!(Report { shard, accepted, clock, is_whole, lineage, assurance });
 
 /// A follower's answer. It leaves when its log is flushed.
 #[derive(Debug)]

@@ -3,13 +3,17 @@
 use codec::{Coded, coded_struct};
 
 use super::Scope;
+use super::lineage::{Assurance, Lineage};
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::primaries::Term;
 
-/// By shard.
 #[derive(Debug, Default)]
-pub(super) struct Terms(Vec<ShardTerms>);
+pub(super) struct Terms {
+    /// Both by shard.
+    saved: Vec<ShardTerms>,
+    assurances: Vec<Assurance>,
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ShardTerms {
@@ -21,13 +25,22 @@ struct ShardTerms {
     learnt: Term,
     /// It has this shard's part of every proposal that it holds.
     is_whole: bool,
+    /// That of the accepted term.
+    lineage: Option<Lineage>,
 }
-coded_struct!(ShardTerms { promised, accepted, learnt, is_whole });
+coded_struct!(ShardTerms { promised, accepted, learnt, is_whole, lineage });
 
 impl Terms {
     pub(super) fn read(cx: &Context) -> Self {
         let read = |shard| ShardTerms::from_bytes(cx.store.note(shard)).unwrap_or_default();
-        Self((0..cx.topology.shard_count()).map(read).collect())
+        let saved = Vec::from_iter((0..cx.topology.shard_count()).map(read));
+        Self { assurances: vec![Assurance::None; saved.len()], saved }
+    }
+
+    pub(super) fn confirm(&mut self) {
+        for assurance in &mut self.assurances {
+            *assurance = Assurance::Confirmed.max(*assurance);
+        }
     }
 
     pub(super) fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) {
@@ -37,10 +50,23 @@ impl Terms {
         }
     }
 
-    pub(super) fn accept(&mut self, cx: &mut Context, shard: u16, term: Term) {
+    pub(super) fn accept(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        term: Term,
+        lineage: Option<Lineage>,
+    ) {
         assert!(!cx.has_unfinished_writes(), "a crash in a transaction would take it back");
-        let terms = ShardTerms { promised: term, accepted: term, is_whole: true, ..self.of(shard) };
+        let terms = ShardTerms {
+            promised: term,
+            accepted: term,
+            is_whole: true,
+            lineage,
+            ..self.of(shard)
+        };
         self.set(cx, shard, terms);
+        self.assurances[usize::from(shard)] = Assurance::Running;
     }
 
     pub(super) fn learn(&mut self, cx: &mut Context, shard: u16, term: Term) {
@@ -55,7 +81,7 @@ impl Terms {
     }
 
     fn set(&mut self, cx: &mut Context, shard: u16, terms: ShardTerms) {
-        let known = &mut self.0[usize::from(shard)];
+        let known = &mut self.saved[usize::from(shard)];
         assert!(known.promised <= terms.promised, "a promise is kept");
         if std::mem::replace(known, terms) != terms && cx.replicas.contains(shard) {
             let is_mutated = cx.is_mutated(Mutation::PromiseForgotten);
@@ -74,7 +100,7 @@ impl Terms {
     }
 
     pub(super) fn accepted(&self, shard: u16) -> Term {
-        self.0[usize::from(shard)].accepted
+        self.saved[usize::from(shard)].accepted
     }
 
     /// The latest term that it has accepted, or that its sources have.
@@ -86,11 +112,21 @@ impl Terms {
         self.of(shard).is_whole
     }
 
+    /// The lineage of the latest term, if it knows that.
+    pub(super) fn lineage(&self, shard: u16) -> Option<Lineage> {
+        let ShardTerms { accepted, learnt, lineage, .. } = self.of(shard);
+        if learnt <= accepted { lineage } else { None }
+    }
+
+    pub(super) fn assurance(&self, shard: u16) -> Assurance {
+        if self.is_whole(shard) { self.assurances[usize::from(shard)] } else { Assurance::None }
+    }
+
     pub(super) fn highest(&self) -> u64 {
-        self.0.iter().map(|terms| terms.promised.max(terms.learnt).count).max().unwrap_or(0)
+        self.saved.iter().map(|terms| terms.promised.max(terms.learnt).count).max().unwrap_or(0)
     }
 
     fn of(&self, shard: u16) -> ShardTerms {
-        self.0[usize::from(shard)]
+        self.saved[usize::from(shard)]
     }
 }

@@ -25,6 +25,7 @@ mod lasting;
 mod ledger;
 mod leftovers;
 mod levels;
+mod lineages;
 mod liveness;
 mod long_partition;
 mod mutations;

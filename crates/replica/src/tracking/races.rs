@@ -203,9 +203,10 @@ impl Replica {
         let any = |holds: &dyn Fn(Dot) -> bool| op.removed.iter().copied().any(holds);
         let was_here = any(&|dot| self.state.is_applied(dot));
         let is_absent = was_here && !increment.has_entry_in(cell) && !self.has_losses();
-        // One that has a new dot was minted long before that.
+        // One that has a new dot was minted long before that. A majority has logged those of a
+        // shared writer, so they keep theirs.
         let is_log_whole = || {
-            op.dot.actor == increment.birth.actor
+            (op.dot.actor == increment.birth.actor || increment.writer.is_some())
                 && self.logs_all_concurrent_with(op.dot.actor)
                 && !self.is_mutated(Mutation::AbsenceIsEvidence)
                 || self.is_mutated(Mutation::AbsenceIsNoEvidence)

@@ -315,7 +315,7 @@ mod tests {
         let mut ops = Vec::new();
         for by in [5, 2] {
             primary
-                .add(&mut its_store, now, key, by, &mut |op| ops.push(OwnedOp::from(op)))
+                .add(&mut its_store, now, key, (by, None), &mut |op| ops.push(OwnedOp::from(op)))
                 .unwrap();
         }
         follower.apply(&mut store, now, &ops[0].borrow()).unwrap();

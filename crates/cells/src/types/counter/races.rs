@@ -13,7 +13,7 @@ use codec::{DecodeError, Reader};
 use smallvec::SmallVec;
 
 use super::amounts::Amounts;
-use super::{Part, Tally, has_entry, is_floor, is_written, put_birth, read_birth};
+use super::{Part, SharedWriter, Tally, has_entry, is_floor, is_written, put_birth, read_birth};
 use crate::{Body, Cell, Change, Family, Op, TypeError};
 
 /// The totals that a reset has seen of a counter's entries, by birth.
@@ -25,6 +25,8 @@ pub struct Observed(SmallVec<[(Dot, Amounts); 1]>);
 pub struct Increment {
     /// The name of the entry.
     pub birth: Dot,
+    /// Who continues the entry, if not the actor of its birth.
+    pub writer: Option<SharedWriter>,
     before: Amounts,
 }
 
@@ -40,8 +42,8 @@ impl Increment {
     /// Reads a payload, if it is an entry's.
     #[must_use]
     pub fn of_payload(payload: &[u8]) -> Option<Self> {
-        let Part { birth, before, .. } = Part::decode(payload).ok()??;
-        Some(Self { birth, before: before? })
+        let Part { birth, before, writer, .. } = Part::decode(payload).ok()??;
+        Some(Self { birth, writer, before: before? })
     }
 
     /// Whether it begins its entry. No reset can then have seen a part of its totals.
@@ -87,7 +89,7 @@ impl Observed {
 
     /// Adds the totals of a payload, if it is an entry's.
     pub fn include(&mut self, payload: &[u8]) {
-        if let Ok(Some(Part { birth, totals, before: Some(_) })) = Part::decode(payload) {
+        if let Ok(Some(Part { birth, totals, before: Some(_), .. })) = Part::decode(payload) {
             self.raise(birth, totals);
         }
     }
@@ -156,7 +158,8 @@ pub fn settle(column: &[u8], cell: &Cell<'_>, reset: &Observed) -> Result<Vec<Ch
             spent.extend(parts.map(|(dot, _)| dot));
         } else if entry.floor != old_floor {
             let removed = parts.filter(|(_, part)| part.before.is_none()).map(|(dot, _)| dot);
-            let floor = Part { birth: entry.birth, totals: entry.floor, before: None };
+            let floor =
+                Part { birth: entry.birth, totals: entry.floor, before: None, writer: None };
             let insert = Some((floor.encode(), None));
             floors.push(Change { column: column.to_vec(), removed: removed.collect(), insert });
         }

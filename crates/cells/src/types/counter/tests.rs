@@ -5,8 +5,16 @@ use super::*;
 
 const BIRTH: Dot = Dot::new(Actor::from_bits(7), 1);
 
-fn entry(before: Amounts, by: Fixed) -> Option<Part> {
-    Some(Part { birth: BIRTH, totals: before.add(by)?, before: Some(before) })
+const WRITERS: [Option<SharedWriter>; 3] =
+    [None, Some(SharedWriter(NonZeroU32::MIN)), Some(SharedWriter(NonZeroU32::MAX))];
+
+fn entry(before: Amounts, by: i64, writer: Option<SharedWriter>) -> Option<Part> {
+    Some(Part {
+        birth: BIRTH,
+        totals: before.add(Fixed::from_integer(by))?,
+        before: Some(before),
+        writer,
+    })
 }
 
 #[test]
@@ -20,11 +28,12 @@ fn entries_and_floors_round_trip_and_whole_ones_are_small() {
             false => Amounts { plus, minus: minus + step },
         };
         for before in [Some(before), None] {
-            let part = Part { birth: BIRTH, totals, before };
+            let part =
+                Part { birth: BIRTH, totals, before, writer: before.and(WRITERS[rng.usize(..3)]) };
             assert_eq!(Part::decode(&part.encode()), Ok(Some(part)));
         }
     }
-    let one = entry(Amounts::default(), Fixed::from_integer(1)).unwrap();
+    let one = entry(Amounts::default(), 1, None).unwrap();
     assert_eq!(one.encode(), [4, 0, 0, 0, 0, 0, 0, 0, 7, 1, 0, 1, 0, 0, 0, 1]);
 }
 
@@ -56,20 +65,24 @@ fn the_integer_fast_path_matches_exact_arithmetic() {
         bits => rng.i64(..) >> (rng.u32(..40) + bits),
     };
     let mut fast_count = 0;
-    for _ in 0..20_000 {
+    for writer in WRITERS.into_iter().cycle().take(20_000) {
         let [plus, minus] = [(); 2].map(|()| edge(&[0, 1, i64::MAX]).unsigned_abs());
         let by = edge(&[0, 1, -1, i64::MIN, i64::MAX]);
         let totals = Amounts { plus: u128::from(plus) * ONE, minus: u128::from(minus) * ONE };
-        let only = Part { birth: BIRTH, totals, before: Some(totals) }.encode();
+        let only = Part { birth: BIRTH, totals, before: Some(totals), writer }.encode();
         let mut out = Vec::new();
-        if let Some(sum) = grow(&only, BIRTH.actor, by, &mut out) {
+        if let Some(sum) = grow(&only, BIRTH.actor, writer, by, &mut out) {
             assert_eq!(i128::from(sum), i128::from(plus) - i128::from(minus) + i128::from(by));
-            assert_eq!(out, entry(totals, Fixed::from_integer(by)).unwrap().encode());
+            assert_eq!(out, entry(totals, by, writer).unwrap().encode());
             fast_count += 1;
+            for other in WRITERS {
+                let mut grows = |actor| grow(&only, actor, other, by, &mut out).is_some();
+                assert_eq!(grows(BIRTH.actor), other == writer);
+                assert_eq!(grows(Actor::from_bits(8)), other == writer && writer.is_some());
+            }
         }
-        assert_eq!(grow(&only, Actor::from_bits(8), by, &mut out), None);
-        if begin(BIRTH, by, &mut out).is_some() {
-            assert_eq!(out, entry(Amounts::default(), Fixed::from_integer(by)).unwrap().encode());
+        if begin(BIRTH, writer, by, &mut out).is_some() {
+            assert_eq!(out, entry(Amounts::default(), by, writer).unwrap().encode());
         }
     }
     assert!(fast_count > 15_000, "{fast_count}");
