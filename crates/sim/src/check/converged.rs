@@ -32,7 +32,7 @@ pub(crate) fn is_settled(world: &World<'_>) -> bool {
     difference(world).is_none() && unserved(world).is_none()
 }
 
-/// Describes a node that is down, a difference between owners, or a remaining fallback replica.
+/// Describes a node that is down, a difference between owners, a proposal or a fallback replica.
 /// Digests are compared only at equal expiry horizons.
 fn difference(world: &World<'_>) -> Option<String> {
     let mut first = BTreeMap::new();
@@ -51,6 +51,9 @@ fn difference(world: &World<'_>) -> Option<String> {
                     "n{other} and n{id} differ in shard {shard} with equal clocks"
                 ));
             }
+        }
+        if process.has_undecided() {
+            return Some(format!("n{id} has proposals that are not decided"));
         }
         let kept = process.handoff().fallback_count;
         if kept > 0 {
