@@ -361,6 +361,29 @@ fn stuck_write(seed: u64, mutation: Option<M>) -> Checked {
     }
 }
 
+/// A write at `one` waits behind a proposal, and is committed with that in a turn which logs
+/// nothing else. The primary answers, and dies before any follower has heard of it.
+fn merging_write_behind_a_proposal(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = Setup { near: Delay::between(30, 30), ..few_shards(3, mutation) };
+    let mut load = Load::start(seed, &setup);
+    let [mut ordered, mut merging, mut reader] = [0, 0, 1].map(|at| load.connect(at).connection);
+    ask(&mut load, &mut merging, "STARLING LEVEL WRITE one");
+    load.world.send(&mut ordered, &["SET first 1"]);
+    load.world.run_for(35);
+    for to in [1, 2] {
+        load.world.inject(Fault::Clog { from: 0, to, span_ms: 3_000 }.into());
+    }
+    let answer = ask(&mut load, &mut merging, "INCR second");
+    load.crash(&[0], Crash::Process, 4_000);
+    load.run_for(8_000)?;
+    let found = ask(&mut load, &mut reader, "INCRBY second 0");
+    if found == answer {
+        Ok(())
+    } else {
+        Err(format!("{answer} was answered, and {found} is left"))
+    }
+}
+
 /// A value that takes five seconds to reach each owner, through the primary or a follower.
 fn large_value(seed: u64, mutation: Option<M>) -> Checked {
     let setup = few_shards(3, mutation);
@@ -496,6 +519,12 @@ fn a_follower_that_starts_does_not_hold_up_transactions() {
 #[test]
 fn a_write_that_was_given_up_does_not_run_when_its_link_heals() {
     check(stuck_write, 4, &[M::SilentLinkKept]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn an_answered_write_at_one_survives_the_crash_of_its_primary() {
+    check(merging_write_behind_a_proposal, 1, &[M::MergingCommitUnlogged]);
 }
 
 #[test]

@@ -133,7 +133,8 @@ fn split(net: &mut Net, one: &[u32], other: &[u32]) {
 }
 
 const RIGHT: [&str; 3] = ["0", "-", "100"];
-const WRONG: [&str; 3] = ["-100", "100", "100"];
+/// The two debits are branches of one entry, and count once.
+const WRONG: [&str; 3] = ["0", "100", "100"];
 
 #[test]
 fn a_failed_transfer_does_not_come_after_the_next_primarys() {
@@ -290,6 +291,32 @@ fn the_next_primary_begins_with_a_write_that_one_follower_only_holds() {
     assert_eq!(read(Some(Mutation::TailNotInherited)), Outcome::Nothing);
 }
 
+#[test]
+fn and_with_one_that_a_voter_has_applied() {
+    let read = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.starve(id(2), true);
+        assert_eq!(net.ask(id(1), add("b", 1)), Outcome::Integer(1));
+        net.run(50);
+        net.kill(id(1));
+        net.tap = Some(Box::new(|from, _, it| from == id(3) && is_candidacy(it)));
+        for step in 0..800 {
+            net.starve(id(2), step < 400);
+            net.run(10);
+            if net.nodes[&id(2)].has_lease(0) {
+                return net.ask(id(2), ordered("b", Operation::Get));
+            }
+        }
+        panic!("node 2 is not elected");
+    };
+    assert_eq!(read(None), Outcome::Value(b"1".into()));
+    assert_eq!(read(Some(Mutation::PrimaryNotCaughtUp)), Outcome::Nothing);
+}
+
+fn is_candidacy(message: &Message) -> bool {
+    matches!(message, Message::Heartbeat(bytes) if bytes[0] == 0)
+}
+
 /// The second term has no proposal of the write, since its primary knows that it is committed.
 #[test]
 fn an_owner_accepts_a_term_only_with_all_that_was_committed_before() {
@@ -299,7 +326,6 @@ fn an_owner_accepts_a_term_only_with_all_that_was_committed_before() {
         net.starve(id(2), true);
         net.stop_dropping();
         split(&mut net, &[3], &[1, 2]);
-        let is_candidacy = |it: &Message| matches!(it, Message::Heartbeat(bytes) if bytes[0] == 0);
         net.tap = Some(Box::new(move |from, _, it| from == id(2) && is_candidacy(it)));
         net.restart_as(id(1), 2);
         net.run(8_000);
@@ -583,7 +609,7 @@ fn status_says_what_calls_wait_for() {
     silence(&mut net);
     net.ask_later(id(1), add("a", 1));
     net.ask_later(id(2), add("a", 1));
-    net.run(500);
+    net.cut(id(1), id(3));
     net.ask_later(id(3), add("a", 1));
     let expected = [[("commit", 1)], [("forwarded", 1)], [("primary", 1)]];
     assert_eq!([1, 2, 3].map(|at| reasons_at(&net, at)), expected);

@@ -299,7 +299,7 @@ fn no_fault_duplicates_an_id_a_lock_or_a_pop_in_more_seeds() {
 }
 
 /// Wrong rules of primaries, each under the faults that expose it.
-pub fn mutants() -> [Mutant; 3] {
+pub fn mutants() -> [Mutant; 2] {
     let mutant = |mutation: Mutation, faults: &'static [Fault], loss| {
         Mutant::new(format!("{mutation:?}"), mutation, move |seed, mutation| {
             let race = run_with_faults(&[3], seed, (faults, loss, mutation));
@@ -307,7 +307,6 @@ pub fn mutants() -> [Mutant; 3] {
         })
     };
     [
-        mutant(Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.4),
         mutant(Mutation::VotesForgotten, &[Fault::Forgotten], 0.0),
         mutant(Mutation::LeaseTooLong, &[Fault::Mute], 0.0),
     ]
@@ -317,6 +316,8 @@ pub fn mutants() -> [Mutant; 3] {
 fn an_id_that_rests_on_a_write_from_before_a_restart_is_not_issued_again() {
     let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
     net.run(500);
+    // Without a checkpoint, the restart would take the shard for lost.
+    net.nodes.get_mut(&id(1)).unwrap().save_states().unwrap();
     let next = || ordered("ids", Operation::Increment { by: 1 });
     net.drop_replication(1.0);
     net.ask_later(id(1), next());

@@ -83,14 +83,6 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             fault_every_ms: Some(1_500),
             ..variant("linearizable", seed)
         },
-        // A primary answers without its followers, and dies before they hear of it.
-        M::MergingCommitUnlogged => Setup {
-            datacenters: vec![3],
-            faults: vec!["kill"],
-            fault_every_ms: Some(700),
-            noise: Noise { lost_permille: 300, ..Noise::default() },
-            ..at(Level::One, Level::One)
-        },
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
         _ => return None,

@@ -42,11 +42,10 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("sellout", ANY, &M::OF_BOUNDED);
     add("applications", ANY, &[M::PrimaryBypassed, M::WatermarkIgnored, M::FencedLocally]);
     add("failover", ANY, &[M::NothingRewound, M::UnfinishedReplayed]);
-    add("failover", ANY, &[M::MergingCommitUnlogged]);
 
     // These test the search for an order, so neither another checker nor an assertion counts.
     let no_order = "linearizability: no order";
-    add("failover", no_order, &[M::PrimaryBypassed, M::PrimaryNotCaughtUp]);
+    add("failover", no_order, &[M::PrimaryBypassed]);
     add("failover", no_order, &[M::LeaseTooLong, M::RefusalEndsLease]);
 
     // All these rules converge, so only the named check counts.
