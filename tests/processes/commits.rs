@@ -36,6 +36,8 @@ fn transfer_to_c(client: &mut Client) {
 
 /// Reads the balances at the former primary, together with all other owners.
 fn check_balances(mut former: Client, in_b: &str) {
+    // Nodes that have just resumed may fail a read, and cause another election.
+    assert_eq!(ask(&mut former, "STARLING DOUBT error"), "OK");
     until("all owners are in reach", TIMEOUT, || {
         ask(&mut former, "STARLING LEVEL READ all");
         let all = former.call(&["MGET", "a", "b", "c"]).unwrap();

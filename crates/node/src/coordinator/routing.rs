@@ -331,7 +331,6 @@ impl Coordinator {
         let Ok(forwarded) = envelope::decode_call(bytes) else { return };
         let ForwardedCall { mut call, role, needs, wants_seen, timeout_ms, causes } = forwarded;
         order_at_home(cx, &mut call);
-        let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
         let seen_of = shard.filter(|_| wants_seen);
         let (written, read) = (Vec::new(), Vec::new());
@@ -349,6 +348,12 @@ impl Coordinator {
             at_home,
         };
         let requester = self.forwards.accept(peer_call);
+        let Some(timeout_ms) = cx.time_left(timeout_ms) else {
+            // After a stall the age of a call is a guess. A peer that still waits sends it again.
+            self.forwards.pin_sequence(cx, from, role, requester, None);
+            let error = if is_ordered { CallError::NoPrimary } else { CallError::NoOwner };
+            return self.fail(requester, error);
+        };
         if let Operation::Commands(commands) = call.operation {
             return self.admit_bundle(cx, requester, call.write, &needs, commands);
         }

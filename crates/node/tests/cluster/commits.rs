@@ -638,3 +638,15 @@ fn a_transactions_messages_leave_only_when_it_is_committed() {
     };
     assert_eq!([|_: &mut Net| (), abort, silence].map(published_count), [1, 0, 0]);
 }
+
+/// A process that resumes takes all that it reads at first for as old as its stall.
+#[test]
+fn a_forwarded_call_that_only_seems_late_is_sent_again() {
+    let mut net = start(&[3], None);
+    net.ask_later(id(2), add("a", 1));
+    let message = net.take_in_flight(wire::Kind::Forward);
+    net.nodes.get_mut(&id(1)).unwrap().set_waited(3_000);
+    net.event(id(1), Event::Received { from: id(2), message });
+    net.run(200);
+    assert!(matches!(net.take_replies()[..], [(_, Outcome::Integer(101), _)]));
+}
