@@ -164,6 +164,28 @@ fn a_crash_beside_a_node_that_is_down_costs_only_a_restart() {
     });
 }
 
+#[test]
+fn a_crash_that_takes_a_write_which_has_left_suspends_no_causal_order() {
+    check(Mutation::RefilledByCell, |mutation| {
+        let mut net = start(&[3], mutation);
+        let (store, mut incarnation) = net.backup(id(1));
+        net.ask_later(id(1), set(Level::One));
+        net.run(8);
+        incarnation.0 += 1;
+        net.restore(id(1), (store, incarnation));
+        // Until it knows what it lacks, it fetches like any node.
+        net.starve(id(1), true);
+        net.run(200);
+        net.starve(id(1), false);
+        let is_ordered = (0..5_000).all(|_| {
+            net.run(1);
+            !net.nodes[&id(1)].is_unordered()
+        });
+        assert!(net.notices.iter().any(|(_, it)| matches!(it, Notice::Unlogged { .. })));
+        is_ordered && net.is_converged()
+    });
+}
+
 /// The primary's rows have had a write that the next primary drops.
 #[test]
 fn a_rewind_is_no_rollback() {

@@ -73,7 +73,8 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             faults: vec!["tear"],
             fault_every_ms: Some(100),
             mix: Mix::values(1),
-            ..lossy(seed)
+            order: api::CallOrder::Near,
+            ..at(Level::One, Level::One)
         },
         // A replica has writes that are neither in the snapshot nor in its own log.
         M::SnapshotNotJoined => by_snapshots(seed),

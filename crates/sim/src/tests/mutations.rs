@@ -75,10 +75,10 @@ fn recorded_seeds_catch_their_mutations() {
 #[test]
 #[ignore = "runs in CI"]
 fn crashes_and_cuts_alone_suspend_no_causal_order() {
-    let was_unordered = |seed: u64, mutation| {
+    let was_unordered = |seed: u64| {
         let mut setup = profile("failover").variant(seed);
         setup.datacenters = vec![3; 1 + usize::from(seed.is_multiple_of(2))];
-        (setup.faults, setup.mutation) = (vec!["crash", "kill", "cut"], mutation);
+        setup.faults = vec!["crash", "kill", "cut"];
         (setup.clients, setup.duration_ms, setup.flush_ms_max) = (8, 6_000, 10);
         setup.coordination.ops_given_max = 1 << 30;
         // A founder that misses the first writes is bootstrapped like any new owner.
@@ -87,8 +87,6 @@ fn crashes_and_cuts_alone_suspend_no_causal_order() {
         plan.begin_when_ready();
         run_plan(&plan).unwrap().was_unordered
     };
-    let suspended: Vec<u64> = (0..24).filter(|seed| was_unordered(*seed, None)).collect();
+    let suspended: Vec<u64> = (0..24).filter(|seed| was_unordered(*seed)).collect();
     assert!(suspended.is_empty(), "seeds {suspended:?}");
-    let by_cell = Some(Mutation::Node(node::Mutation::RefilledByCell));
-    assert!((0..24).any(|seed| was_unordered(seed, by_cell)));
 }
