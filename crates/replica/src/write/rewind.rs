@@ -105,3 +105,38 @@ fn replay(
     }
     Ok(reopened)
 }
+
+#[cfg(test)]
+mod tests {
+    use causality::{Actor, Clock, Counters, Incarnation, NodeId};
+    use cells::{KeyAddress, Keyspace};
+    use storage::MemoryStore;
+    use wire::shard::Sealing;
+
+    use super::*;
+    use crate::Settings;
+
+    #[test]
+    fn what_peers_were_promised_outlasts_a_rewind() {
+        let [me, frozen, sealed] = [1, 2, 3].map(|node| Actor::new(NodeId(node), Incarnation(1)));
+        let store = &mut MemoryStore::rewindable();
+        let mut replica = Replica::open(0, me, Settings::default(), store).unwrap();
+        replica.save_state(store).unwrap();
+        let key = KeyAddress { keyspace: Keyspace(1), key: b"hits" };
+        let now = Millis(9);
+        replica.add(store, now, key, (1, None), &mut |_| ()).unwrap();
+        replica.handle_sealing(store, &Sealing::Freeze { actor: frozen, ballot: 1 }).unwrap();
+        replica.seal(store, sealed, &Counters::default()).unwrap();
+        replica.advance_horizon(store, Millis(5)).unwrap();
+        replica.report(NodeId(2), Clock::new());
+        let before = replica.summary();
+
+        let (dot, _) = replica.add(store, now, key, (1, None), &mut |_| ()).unwrap().unwrap();
+        replica.take_back(store, dot);
+        rewind(store, now, &mut [&mut replica]);
+        assert_eq!(replica.summary(), before);
+        assert!(replica.is_frozen(Dot::new(frozen, 1)));
+        assert!(replica.sealed().is_retired(sealed));
+        assert!(replica.reported_by(NodeId(2)).is_some());
+    }
+}
