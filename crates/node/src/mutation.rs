@@ -277,6 +277,8 @@ pub enum Mutation {
     LineageInheritedInDoubt,
     /// An increment that needs no majority continues the entry of its datacenter's primaries.
     MergingWriteShared,
+    /// A bootstrap waits for the proposals of its sources, although no term may ever decide them.
+    BootstrapAwaitsPrimary,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -40,6 +40,13 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     }
 }
 
+/// Whether a report to a peer waits until the proposals that are held here are decided. Only the
+/// owners of this datacenter hold them for each other, and no other must depend on its majority.
+pub(crate) fn awaits_proposals(cx: &Context, peer: NodeId, shard: u16) -> bool {
+    cx.topology.is_near(peer) && cx.may_accept_terms(shard)
+        || cx.is_mutated(Mutation::BootstrapAwaitsPrimary)
+}
+
 /// Reports on some shards, if both nodes use the same view. A shard without a `term_of` is left
 /// out, and asked about again.
 pub(crate) fn on_reports_request(
@@ -62,14 +69,22 @@ pub(crate) fn on_reports_request(
         };
         // A replica is dropped only when all its owners have everything, so a former owner has
         // forgotten nothing that matters.
-        let rank = if cx.is_starting() { Rank::None } else { cx.ranks.of(shard.0) };
+        let mut rank = if cx.is_starting() { Rank::None } else { cx.ranks.of(shard.0) };
+        // A primary that has crashed only holds its last writes, for which it may have counted.
+        let held = replica.map(replica::Replica::held).unwrap_or_default();
+        if held.iter().any(|(actor, _)| actor.node() == cx.config.me) {
+            rank = rank.min(Rank::Local);
+        }
+        let term = term_of(cx, shard.0);
+        let term =
+            if awaits_proposals(cx, from, shard.0) { term? } else { term.unwrap_or_default() };
         Some(ShardReport {
             shard: *shard,
             status,
             rank,
             clock: replica.map(|it| cx.finished_clock(shard.0, it)).unwrap_or_default(),
             element_count: replica.map_or(0, |replica| replica.summary().element_count),
-            term: term_of(cx, shard.0)?,
+            term,
         })
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).filter_map(report).collect();

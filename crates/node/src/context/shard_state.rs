@@ -94,6 +94,11 @@ impl Context {
         self.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving)
     }
 
+    /// Whether a term can still decide the proposals that the replica holds.
+    pub(crate) fn may_accept_terms(&self, shard: u16) -> bool {
+        self.is_writable(shard) && self.topology.is_owner(shard, self.config.me)
+    }
+
     /// Whether the replica is writable and bootstrapped, whether or not it serves reads.
     pub(crate) fn is_complete(&self, shard: u16) -> bool {
         self.is_writable(shard) && !self.transfers.is_bootstrapping(shard)

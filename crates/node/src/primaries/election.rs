@@ -70,7 +70,7 @@ impl Primaries {
         for (shard, state) in self.numbered() {
             let is_open = state.may_vote_for(cx, cx.config.me);
             let opens_soon = is_open || state.free_from(cx) <= cx.now.plus(IDLE_MS);
-            if !matches!(state.role, Role::Owner) || !opens_soon || !cx.serves(shard) {
+            if !matches!(state.role, Role::Owner) || !opens_soon || !may_stand(cx, shard) {
                 continue;
             }
             let turn = self.turn_in(cx, shard, state);
@@ -118,7 +118,7 @@ impl Primaries {
                 (free, if is_unfit { wait_ms + UNFIT_MS } else { wait_ms })
             }
         };
-        free.plus(wait_ms)
+        free.plus(if cx.serves(shard) { wait_ms } else { wait_ms + BEHIND_MS + UNFIT_MS })
     }
 
     /// Repeats the requests of a winner that is still catching up. Its voters would take its
@@ -318,6 +318,15 @@ impl Primaries {
         self.update_lease(cx, shard);
         self.update_tenure_end(cx);
     }
+}
+
+/// Whether this node may ask for votes. One that cannot serve yet does so last, and only to have
+/// its proposals decided: bootstraps wait for that, so otherwise no owner might ever serve.
+fn may_stand(cx: &Context, shard: u16) -> bool {
+    cx.serves(shard)
+        || cx.may_accept_terms(shard)
+            && cx.replicas[shard].has_undecided()
+            && !cx.is_mutated(Mutation::BootstrapAwaitsPrimary)
 }
 
 /// Whether this node has stood at the same moment as a rival, and ranks before it. If both gave

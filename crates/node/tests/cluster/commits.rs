@@ -650,3 +650,38 @@ fn a_forwarded_call_that_only_seems_late_is_sent_again() {
     net.run(200);
     assert!(matches!(net.take_replies()[..], [(_, Outcome::Integer(101), _)]));
 }
+
+/// Seed 500031 of `small`: each waited for the reports of the others, and those for a primary.
+#[test]
+fn owners_that_are_all_restored_decide_the_proposals_on_their_disks() {
+    let is_served = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.nodes.get_mut(&id(1)).unwrap().save_states().unwrap();
+        net.ask_later(id(1), add("b", 1));
+        net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Held(_))));
+        net.run(100);
+        net.tap = None;
+        for node in [1, 2, 3].map(id) {
+            net.config_mut(node).is_old_copy = true;
+            net.restart_as(node, net.incarnation_of(node) + 1);
+        }
+        net.run(10_000);
+        net.ask(id(2), add("b", 1)) == Outcome::Integer(2)
+    };
+    assert_eq!([None, Some(Mutation::BootstrapAwaitsPrimary)].map(is_served), [true, false]);
+}
+
+#[test]
+fn a_datacenter_that_never_decides_its_proposals_holds_up_no_bootstrap_in_another() {
+    let is_served = |mutation| {
+        let mut net = start(&[3, 3], mutation);
+        silence(&mut net);
+        transfer(&mut net);
+        [2, 3].into_iter().for_each(|node| net.kill(id(node)));
+        net.run(2_000);
+        net.empty(id(5));
+        net.run(10_000);
+        net.nodes[&id(5)].serves(net.shard_of("a"))
+    };
+    assert_eq!([None, Some(Mutation::BootstrapAwaitsPrimary)].map(is_served), [true, false]);
+}
