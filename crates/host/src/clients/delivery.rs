@@ -24,8 +24,7 @@ impl Clients {
         confirmations: &[Confirmation],
         outcomes: impl IntoIterator<Item = Reply>,
     ) {
-        let put_off = self.put_off.take().into_iter().flatten();
-        let mut touched = Vec::from_iter(put_off.filter_map(|action| self.run(action)));
+        let mut touched = Vec::new();
         // An invalidation must find the write that has caused it still open.
         self.deliver();
         let now = self.shared.platform.steady();
@@ -91,12 +90,6 @@ impl Clients {
 
     /// Runs an action; returns the client that it touched.
     fn run(&self, action: ClientAction) -> Option<Rc<Client>> {
-        if let ClientAction::Push(..) | ClientAction::Publish(_) = action
-            && let Some(put_off) = &mut *self.put_off.borrow_mut()
-        {
-            put_off.push(action);
-            return None;
-        }
         let client = |id: ClientId| self.connected.borrow().get(&id).map(Rc::clone);
         match action {
             ClientAction::Push(id, push) => {

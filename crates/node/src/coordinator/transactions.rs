@@ -17,7 +17,6 @@ use api::{
     Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, Publication, SessionId,
 };
 use cells::{Keyspace, OwnedOp};
-use replica::Replica;
 use smallvec::SmallVec;
 
 use super::Coordinator;
@@ -42,7 +41,7 @@ use parts::Parts;
 /// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
 
-/// The same for its messages, checked whenever it pauses.
+/// The same for its messages.
 const PUBLISHED_SIZE_MAX: usize = 64 << 20;
 
 /// The transactions that are to run, and those that wait for acknowledgements.
@@ -115,13 +114,6 @@ impl Transactions {
     /// Whether the running one has been aborted.
     pub(crate) fn is_aborted(&self) -> bool {
         self.admitted.front().is_some_and(|running| running.aborted.is_some())
-    }
-
-    /// Keeps messages of the running one until it ends.
-    pub(crate) fn publish(&mut self, publications: Vec<Publication>) {
-        let running = self.admitted.front_mut().expect("a transaction is running");
-        running.published_size += publications.iter().map(Publication::size).sum::<usize>();
-        running.published.extend(publications);
     }
 
     /// How many the driver has yet to finish.
@@ -358,6 +350,17 @@ impl Coordinator {
         }
     }
 
+    /// Keeps messages of the running transaction until it ends.
+    pub(crate) fn publish(&mut self, cx: &mut Context, publications: Vec<Publication>) {
+        let running = self.transactions.admitted.front_mut().expect("a transaction is running");
+        running.published_size += publications.iter().map(Publication::size).sum::<usize>();
+        running.published.extend(publications);
+        if running.published_size > PUBLISHED_SIZE_MAX {
+            let what = "what a transaction publishes".into();
+            self.abort_running(cx, CallError::TooLarge { what });
+        }
+    }
+
     /// Takes back all that the running transaction has written, and has it fail.
     #[cold]
     pub(crate) fn abort_running(&mut self, cx: &mut Context, error: CallError) {
@@ -421,11 +424,6 @@ impl Coordinator {
     /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
     /// wait. Once it has written, so must everything that touches a replica.
     pub(crate) fn suspend_transaction(&mut self, cx: &mut Context, run_time: RunTime) {
-        let running = self.transactions.admitted.front();
-        if running.is_some_and(|running| running.published_size > PUBLISHED_SIZE_MAX) {
-            let what = "what a transaction publishes".into();
-            self.abort_running(cx, CallError::TooLarge { what });
-        }
         self.forwards.keep_forwards_waiting(cx);
         self.transactions.run_time = run_time;
         // Their time would be over before they could run again.
@@ -474,8 +472,7 @@ impl Coordinator {
         if !ended.published.is_empty() && ended.aborted.is_none() {
             cx.changes.publish(std::mem::take(&mut ended.published));
             // Even without a write, they must not overtake the messages of those in the tail.
-            let is_proposing = cx.replicas.get(ended.at.0).is_some_and(Replica::is_proposing);
-            if is_proposing && ended.group.is_none() {
+            if ended.is_run_as_primary && !cx.topology.is_sole_owner(ended.at.0) {
                 ended.rests_on.get_or_insert(ended.at.0);
             }
         }

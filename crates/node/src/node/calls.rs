@@ -78,7 +78,7 @@ impl Node<dyn Store> {
     #[inline]
     pub fn publish(&mut self, publications: Vec<api::Publication>) {
         if !publications.is_empty() {
-            self.coordinator.transactions.publish(publications);
+            self.coordinator.publish(&mut self.cx, publications);
         }
     }
 

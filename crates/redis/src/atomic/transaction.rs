@@ -56,6 +56,12 @@ enum Piece {
     Alone(Vec<Call>, Pending),
 }
 
+impl Piece {
+    const fn is_round(&self) -> bool {
+        matches!(self, Self::Decide(_) | Self::Send(_) | Self::Alone(..))
+    }
+}
+
 /// Turns the queued commands into pieces.
 struct Planner<'r, 't, 'w> {
     request: &'r mut Request<'t, 'w>,
@@ -112,8 +118,14 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // The calls of each command were checked as it started, or will be where it runs.
     request.permissions = None;
     let (hub, replies, none) = (Rc::clone(&request.session.hub), Vec::new(), Answers::new());
+    let acts = |piece: &Piece| matches!(piece, Piece::Spread(_, pending) if pending.only_acts());
+    let only_acts = pieces.iter().any(acts) && !pieces.iter().any(Piece::is_round);
     let progress = Progress { pieces, count, only_reads, replies, hub, client, database };
     let next = match scripts.is_empty() {
+        // Like a `PUBLISH` by itself, it waits for the commands before it.
+        true if only_acts => {
+            Next::Call(Vec::new(), Then::act(|writer| drop(progress.next(none, writer))))
+        }
         true => progress.next(none, request.writer),
         false => scripts.run(|brought, writer| progress.bringing(&brought).next(none, writer)),
     };
@@ -271,10 +283,8 @@ impl Progress {
 
     /// Takes pieces until one needs a round, or writes the reply.
     fn next(mut self, mut answers: Answers<'_>, writer: &mut Writer<'_>) -> Next {
-        let is_round =
-            |piece: &Piece| matches!(piece, Piece::Decide(_) | Piece::Send(_) | Piece::Alone(..));
         // After the last round each reply goes out as it is made, and is not collected first.
-        let (is_last, mut written_size) = (!self.pieces.iter().any(is_round), 0);
+        let (is_last, mut written_size) = (!self.pieces.iter().any(Piece::is_round), 0);
         if is_last {
             writer.array(self.count);
             let left = answers.values().flatten().flatten().map(|reply| reply.len());

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use node::Mutation as M;
 use storage::Crash;
 
-use super::{Checked, Load, ask, check, few_shards};
+use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
 use crate::mutation::Mutation;
@@ -212,13 +212,26 @@ fn a_session_keeps_its_guarantees_in_a_bundle_of_one_shard() {
 #[test]
 #[ignore = "runs in CI"]
 fn a_message_that_waits_for_a_write_is_not_overtaken_by_its_own_connection() {
-    let setup = few_shards(3, None);
-    let mut load = Load::start(0, &setup);
-    let [mut listener, client] = [0, 0].map(|at| load.connect(at).connection);
-    ask(&mut load, &mut listener, "SUBSCRIBE c");
-    load.world.send(&client, &["SET k 1", "PUBLISH c 1", "EVAL redis.call('publish','c',2) 0"]);
-    load.world.send(&client, &["SET k 2", "PUBLISH c 3", "MULTI", "INCR k", "PUBLISH c 4", "EXEC"]);
-    load.world.run_for(1_000);
-    let heard = Vec::from_iter(std::iter::from_fn(|| listener.reply()).map(|reply| show(&reply)));
-    assert_eq!(heard, [1, 2, 3, 4].map(|number| format!("[message c {number}]")));
+    let forms: [&[&str]; 6] = [
+        &["PUBLISH c #"],
+        &["SET k 1", "PUBLISH c #"],
+        &["EVAL redis.call('publish','c',#) 0"],
+        &["EVAL redis.call('incr','k')redis.call('publish','c',#) 0"],
+        &["MULTI", "PUBLISH c #", "EXEC"],
+        &["MULTI", "INCR k", "PUBLISH c #", "EXEC"],
+    ];
+    for (datacenters, at) in [(vec![1], 0), (vec![1, 1], 0), (vec![3], 0), (vec![3], 1)] {
+        let setup = Setup { datacenters, ..few_shards(3, None) };
+        let mut load = Load::start(0, &setup);
+        let [mut listener, mut client] = [at, at].map(|at| load.connect(at).connection);
+        ask(&mut load, &mut listener, "SUBSCRIBE c");
+        for (first, second) in forms.iter().flat_map(|first| forms.map(|second| (first, second))) {
+            let mut lines = Vec::from_iter(first.iter().map(|line| line.replace('#', "1")));
+            lines.extend(second.iter().map(|line| line.replace('#', "2")));
+            ask_all(&mut load, &mut client, &lines);
+            let heard = Vec::from_iter(std::iter::from_fn(|| listener.reply()).map(|it| show(&it)));
+            let expected = ["[message c 1]", "[message c 2]"];
+            assert_eq!(heard, expected, "{lines:?} at {at} of {:?}", setup.datacenters);
+        }
+    }
 }
