@@ -81,7 +81,10 @@ impl Archive {
         let label = match find_label(&*bucket, LABEL) {
             Err(error @ (Error::NoArchive | Error::Damaged { .. } | Error::Bucket { .. })) => {
                 match (find_label(&*bucket, LABELS[1]), error) {
-                    (Err(of_copy), Error::NoArchive) => return Err(of_copy),
+                    // A copy that could not be fetched may be sound, so the caller tries again.
+                    (Err(of_copy), Error::NoArchive) | (Err(of_copy @ Error::Bucket { .. }), _) => {
+                        return Err(of_copy);
+                    }
                     (copy, error) => copy.map_err(|_| error)?,
                 }
             }

@@ -308,3 +308,14 @@ fn fourteen_days_of_constant_writes_are_fewer_than_50_000_objects() {
         assert!(bases_count + count < 50_000, "{per_second}, {rate}: {bases_count} + {count}");
     }
 }
+
+/// Seed 600002 of `backups`: an archiver gave up for good on one failed request.
+#[test]
+fn a_damaged_label_is_not_final_while_its_copy_cannot_be_fetched() {
+    let sound = Arc::new(MemoryBucket::default());
+    sound.put(crate::LABELS[0], b"damaged").unwrap();
+    let hook: Hook = Box::new(|call| if call == 2 { Err("no answer".into()) } else { Ok(()) });
+    let bucket = Arc::new(Hooked(sound, Mutex::new((0, hook))));
+    let opened = Archive::open(bucket, None, Arc::new(Default::default));
+    assert!(matches!(opened, Err(Error::Bucket { .. })), "{opened:?}");
+}
