@@ -279,6 +279,8 @@ pub enum Mutation {
     MergingWriteShared,
     /// A bootstrap waits for the proposals of its sources, although no term may ever decide them.
     BootstrapAwaitsPrimary,
+    /// Held proposals are applied as far as a rebuilt peer has them, and causal order is claimed.
+    UnevenClocksTrusted,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

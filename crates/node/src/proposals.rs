@@ -160,8 +160,8 @@ impl Proposals {
         };
         match step {
             Step::Prepare { scope, count } => self.on_prepare(cx, from, scope, count),
-            Step::Promise { scope, count, reports } => {
-                self.on_promise(cx, primaries, (from, scope, count), reports, parts);
+            Step::Promise { scope, count, reports, cut } => {
+                self.on_promise(cx, primaries, (from, scope, count), (cut, reports), parts);
             }
             Step::Refuse { scope, count, promised } => {
                 if self.term_in(scope).is_some_and(|own| own == count) {

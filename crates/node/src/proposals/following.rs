@@ -10,7 +10,7 @@ use wire::{Message, Parts, Rank, ShardOps};
 
 use super::held::{commit_held, commit_within, replace_held};
 use super::lineage::Lineage;
-use super::steps::{ALONE, Held, Position, Progress, Step};
+use super::steps::{ALONE, Cut, Held, Position, Progress, Step};
 use super::{Proposals, Role, Scope, encode};
 use crate::context::Context;
 use crate::effect::Effect;
@@ -52,6 +52,7 @@ pub(super) struct Following {
 #[derive(Debug)]
 struct Accept {
     clocks: Vec<(u16, Clock)>,
+    cut: Cut,
     /// The last proposal that comes with it.
     last: u64,
     lineage: Option<Lineage>,
@@ -240,9 +241,9 @@ impl Proposals {
         parts: Parts,
     ) {
         let (scope, count, position, parts) = match step {
-            Step::Accept { scope, count, position, clocks, lineage } => {
+            Step::Accept { scope, count, position, clocks, cut, lineage } => {
                 let term = Term { count, node: from };
-                let accept = Accept { clocks, last: position.last, lineage };
+                let accept = Accept { clocks, cut, last: position.last, lineage };
                 return self.on_accept(cx, primaries, (scope, term), position, accept);
             }
             Step::Propose { scope, count, position } => (scope, count, position, Some(parts)),
@@ -293,7 +294,7 @@ impl Proposals {
         }
         self.terms.promise(cx, scope, term);
         accept.clocks.retain(|(shard, _)| scope.shards().contains(shard));
-        commit_within(cx, accept.clocks.iter().map(|(shard, clock)| (*shard, clock)));
+        commit_within(cx, accept.cut, accept.clocks.iter().map(|(shard, clock)| (*shard, clock)));
         let committed = position.committed;
         let following = Following {
             scope,
@@ -320,7 +321,7 @@ impl Proposals {
                 following.due.filter(|due| cx.now < *due).or(Some(cx.now.plus(AGAIN_MS)));
             return;
         }
-        if let Some(Accept { clocks, last, lineage }) = following.accept.take() {
+        if let Some(Accept { clocks, last, lineage, .. }) = following.accept.take() {
             // The tail changes in one turn, and may use the reserve of the disk: a term that cannot
             // be opened would keep out the deletes that make room.
             let count = usize::try_from(last - following.progress.held).unwrap_or(usize::MAX);

@@ -7,6 +7,7 @@ use causality::{Clock, Dot, Instant, NodeId};
 use cells::OwnedOp;
 use wire::{After, Batch, Parts, ShardId, ShardOps};
 
+use super::steps::Cut;
 use super::{Proposals, Role};
 use crate::context::Context;
 use crate::effect::{Effect, Waiter};
@@ -122,11 +123,18 @@ pub(super) fn commit_proven(cx: &mut Context, shard: u16, lasts: Vec<Dot>) {
     }
 }
 
-/// Commits what a peer's clocks prove of the held proposals. They are of one moment, so they end
-/// between two transactions.
-pub(super) fn commit_within<'a>(cx: &mut Context, clocks: impl Iterator<Item = (u16, &'a Clock)>) {
+/// Commits what a peer's clocks prove of the held proposals. Uneven ones may prove a write without
+/// its causes, or a part of a transaction; the rest follows when the term opens.
+pub(super) fn commit_within<'a>(
+    cx: &mut Context,
+    cut: Cut,
+    clocks: impl Iterator<Item = (u16, &'a Clock)>,
+) {
     for (shard, clock) in clocks {
         let proven = cx.replicas.get(shard).map(|it| it.held_within(clock)).unwrap_or_default();
+        if cut == Cut::Uneven && !proven.is_empty() {
+            cx.note_unordered();
+        }
         commit_proven(cx, shard, proven);
         commit_applied(cx, shard);
     }

@@ -17,7 +17,7 @@ use wire::{Batch, Message, Parts, RequestId, ShardOps};
 
 use super::held::commit_held;
 use super::lineage::{Assurance, Lineage};
-use super::steps::{ALONE, Held, Position, Progress, Step};
+use super::steps::{ALONE, Cut, Held, Position, Progress, Step};
 use super::{Proposals, Role, Scope};
 use crate::calls::admission::need_of;
 use crate::cluster::incarnations::advance_incarnation;
@@ -363,7 +363,8 @@ impl Leading {
         let clocks = owned.map(|shard| (shard, clock(shard).unwrap_or_default())).collect();
         let series = cx.new_request();
         let position = self.position(follower, self.last());
-        let accept = Step::Accept { scope, count, position, clocks, lineage };
+        let cut = Cut::here(cx, scope);
+        let accept = Step::Accept { scope, count, position, clocks, cut, lineage };
         accept.send(cx, follower.node, series, Parts::new());
         for (last, proposal) in (self.committed + 1..).zip(&self.tail) {
             let step = Step::Propose { scope, count, position: self.position(follower, last) };

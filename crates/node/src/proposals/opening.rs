@@ -13,7 +13,7 @@ use wire::{Parts, ShardOps};
 use super::held::{commit_within, read_held, replace_held};
 use super::leading::Leading;
 use super::lineage::{Assurance, Lineage};
-use super::steps::{ALONE, Report, Step};
+use super::steps::{ALONE, Cut, Report, Step};
 use super::{Proposals, Role, Scope};
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
@@ -215,7 +215,8 @@ impl Proposals {
         let Promise { reports, held, .. } = self.promise(cx, scope, term);
         let reports = reports.into_values().collect();
         cx.tell_who_has_forgotten(from);
-        Step::Promise { scope, count, reports }.send(cx, from, ALONE, held);
+        Step::Promise { scope, count, reports, cut: Cut::here(cx, scope) }
+            .send(cx, from, ALONE, held);
     }
 
     fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) -> Promise {
@@ -249,7 +250,7 @@ impl Proposals {
         cx: &mut Context,
         primaries: &mut Primaries,
         (from, scope, count): (NodeId, Scope, u64),
-        reports: Vec<Report>,
+        (cut, reports): (Cut, Vec<Report>),
         held: Parts,
     ) {
         let Some(Role::Candidate(candidacy)) = self.roles.get_mut(&scope.first) else { return };
@@ -258,7 +259,7 @@ impl Proposals {
         }
         let reports = reports.into_iter().filter(|report| scope.shards().contains(&report.shard));
         let reports: BTreeMap<u16, Report> = reports.map(|report| (report.shard, report)).collect();
-        commit_within(cx, reports.iter().map(|(shard, report)| (*shard, &report.clock)));
+        commit_within(cx, cut, reports.iter().map(|(shard, report)| (*shard, &report.clock)));
         candidacy.promises.insert(from, Promise { reports, held, is_fetched: false });
         self.advance(cx, primaries, scope.first);
     }

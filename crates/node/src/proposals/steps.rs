@@ -11,6 +11,7 @@ use super::lineage::{Assurance, Lineage};
 use super::{Scope, encode};
 use crate::context::Context;
 use crate::effect::MESSAGE_SIZE_MAX;
+use crate::mutation::Mutation;
 use crate::primaries::{Term, is_valid_term};
 use crate::shard_set::ShardSet;
 
@@ -23,7 +24,7 @@ pub(super) enum Step {
     /// The sender has won the vote, and asks for promises.
     Prepare { scope: Scope, count: u64 },
     /// The sender takes no step of an earlier term any more. The parts are what it holds.
-    Promise { scope: Scope, count: u64, reports: Vec<Report> },
+    Promise { scope: Scope, count: u64, reports: Vec<Report>, cut: Cut },
     /// The sender has promised a later term.
     Refuse { scope: Scope, count: u64, promised: u64 },
     /// The receiver catches up with the clocks, which have the proposals up to `committed`. Those
@@ -33,6 +34,7 @@ pub(super) enum Step {
         count: u64,
         position: Position,
         clocks: Vec<(u16, Clock)>,
+        cut: Cut,
         lineage: Option<Lineage>,
     },
     /// The parts are proposal `last`.
@@ -46,14 +48,34 @@ pub(super) enum Step {
 }
 coded_enum!(Step {
     0 => Prepare { scope, count },
-    1 => Promise { scope, count, reports },
+    1 => Promise { scope, count, reports, cut },
     2 => Refuse { scope, count, promised },
-    3 => Accept { scope, count, position, clocks, lineage },
+    3 => Accept { scope, count, position, clocks, cut, lineage },
     4 => Propose { scope, count, position },
     5 => Commit { scope, count, position },
     6 => Piece,
     7 => Last { pieces_count, step },
 });
+
+/// Whether the clocks of a scope's shards end at one point in the order of its writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cut {
+    Consistent,
+    /// Their node is being rebuilt, or has a damaged shard.
+    Uneven,
+}
+coded_enum!(Cut { 0 => Consistent, 1 => Uneven });
+
+impl Cut {
+    /// That of this node's clocks.
+    pub(super) fn here(cx: &Context, scope: Scope) -> Self {
+        let is_damaged = scope.shards().any(|shard| cx.is_damaged(shard));
+        let is_uneven = scope.shards().len() > 1
+            && (is_damaged || cx.order.unordered_at().is_some())
+            && !cx.is_mutated(Mutation::UnevenClocksTrusted);
+        if is_uneven { Self::Uneven } else { Self::Consistent }
+    }
+}
 
 /// How far a primary has come.
 #[derive(Clone, Copy, Debug)]

@@ -685,3 +685,33 @@ fn a_datacenter_that_never_decides_its_proposals_holds_up_no_bootstrap_in_anothe
     };
     assert_eq!([None, Some(Mutation::BootstrapAwaitsPrimary)].map(is_served), [true, false]);
 }
+
+/// Seed 1798836196045 of `narrow`. Node 3 is emptied, and gets the credit before the debit.
+#[test]
+fn an_owner_that_applies_half_of_a_held_transaction_says_that_it_is_unordered() {
+    let is_honest = |mutation| {
+        let mut net = start(&[3], mutation);
+        let sent = transfer(&mut net);
+        let dots = Vec::from_iter(sent[&id(2)].ops().map(|(shard, op)| (shard.0, op.dot)));
+        net.tap = Some(Box::new(|_, to, it| {
+            to == id(2) && matches!(it, Message::Proposal { step, .. } if step[0] != 1)
+        }));
+        net.starve(id(2), true);
+        net.run(50);
+        net.stalled_fetch = Some((id(3), net.shard_of("a")));
+        net.empty(id(3));
+        net.run(3_000);
+        net.kill(id(1));
+        let mut has_had_half = false;
+        let is_honest = (0..5_000).all(|_| {
+            net.run(1);
+            let node = &net.nodes[&id(2)];
+            let count = dots.iter().filter(|(shard, dot)| node.has_applied(*shard, *dot)).count();
+            has_had_half |= count == 1;
+            count != 1 || node.is_unordered()
+        });
+        assert!(has_had_half);
+        is_honest
+    };
+    assert_eq!([None, Some(Mutation::UnevenClocksTrusted)].map(is_honest), [true, false]);
+}
