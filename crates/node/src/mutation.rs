@@ -281,6 +281,8 @@ pub enum Mutation {
     BootstrapAwaitsPrimary,
     /// Held proposals are applied as far as a rebuilt peer has them, and causal order is claimed.
     UnevenClocksTrusted,
+    /// A follower that is behind in some shards holds proposals in others, and claims causal order.
+    HeldWithoutCauses,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -191,6 +191,14 @@ impl Context {
             && !(self.topology.is_one_scope() && self.transfers.is_syncing(shard))
     }
 
+    /// Whether [`Self::takes_in_order`] surely holds for every owned replica that is not damaged.
+    #[inline]
+    pub(crate) fn takes_all_in_order(&self) -> bool {
+        self.transfers.has_all()
+            && !self.transfers.is_any_syncing()
+            && self.store.has_room_for_copies()
+    }
+
     /// Where one of a unit's causes is.
     #[inline]
     pub(crate) fn find_cause(&self, ShardDot { shard, dot }: ShardDot) -> Cause {

@@ -74,6 +74,10 @@ impl Transfers {
         self.syncing.contains(&shard)
     }
 
+    pub(crate) fn is_any_syncing(&self) -> bool {
+        !self.syncing.is_empty()
+    }
+
     /// Ends the startup check: all shards may be used, except those still bootstrapping.
     pub(crate) const fn confirm(&mut self) {
         self.is_unconfirmed = false;

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use causality::{Clock, Instant, Millis, NodeId};
-use wire::{Message, Parts, Rank, ShardOps};
+use wire::{Message, Parts, Rank, ShardDot, ShardOps};
 
 use super::held::{commit_held, commit_within, replace_held};
 use super::lineage::Lineage;
@@ -15,7 +15,7 @@ use super::{Proposals, Role, Scope, encode};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
-use crate::order::{AGAIN_MS, patience_ms};
+use crate::order::{AGAIN_MS, Cause, patience_ms};
 use crate::primaries::{Primaries, Term};
 use crate::replication::apply::has_room_for;
 use crate::replication::waiting::{awaited_cause, note_dependencies};
@@ -139,11 +139,8 @@ impl Following {
                 self.progress.lacking.insert(*shard);
                 continue;
             };
-            // An owner that gains the shard catches up before it counts for anything else.
-            let is_gaining =
-                cx.transfers.lacks(*shard) && !cx.topology.is_reader(*shard, cx.config.me);
             if replica.covers_except_retired(clock)
-                || is_gaining
+                || is_gaining(cx, *shard)
                 || cx.is_mutated(Mutation::AcceptedBeforeCatchingUp)
             {
                 continue;
@@ -197,6 +194,12 @@ impl Following {
         let Some(mut parts) = self.queue.pop_front() else { return };
         let next_size = self.queue.front().map(size_of_parts);
         self.queue_size = next_size.map_or(0, |size| self.queue_size - size);
+        // The log does not keep a proposal's causes, so this cannot wait until it is applied.
+        if (!self.progress.lacking.is_empty() || !cx.takes_all_in_order())
+            && self.lacks_causes(cx, &parts)
+        {
+            cx.note_unordered();
+        }
         let lacking = &mut self.progress.lacking;
         parts.retain(|ShardOps { shard, ops, .. }| {
             let replica = cx.replicas.get_mut(shard.0).filter(|_| !lacking.contains(shard.0));
@@ -208,6 +211,25 @@ impl Following {
         });
         self.tail.push_back(parts);
         self.progress.held += 1;
+    }
+
+    /// Whether a proposal would be held without all that precedes it, or only in part.
+    #[cold]
+    fn lacks_causes(&self, cx: &Context, parts: &Parts) -> bool {
+        let lacking = &self.progress.lacking;
+        if parts.iter().all(|part| lacking.contains(part.shard.0))
+            || cx.is_mutated(Mutation::HeldWithoutCauses)
+        {
+            return false;
+        }
+        let is_near = |cause: &ShardDot| {
+            let replica = cx.replicas.get(cause.shard.0);
+            cx.find_cause(*cause) == Cause::Here || replica.is_some_and(|it| it.is_held(cause.dot))
+        };
+        let mut owned = self.scope.shards().filter(|it| cx.topology.is_owner(*it, cx.config.me));
+        // What a term has inherited names no causes: it follows the clocks of the `Accept`.
+        owned.any(|shard| lacking.contains(shard) || is_gaining(cx, shard))
+            || parts[0].after.iter().any(|it| !is_near(it) && !cx.takes_in_order(it.shard.0))
     }
 
     #[inline]
@@ -361,6 +383,12 @@ impl Proposals {
         }
         self.waiters.release(cx);
     }
+}
+
+/// Whether this node accepts a term without catching up. An owner that gains the shard does that
+/// before it counts for anything else.
+fn is_gaining(cx: &Context, shard: u16) -> bool {
+    cx.transfers.lacks(shard) && !cx.topology.is_reader(shard, cx.config.me)
 }
 
 fn answer(cx: &mut Context, scope: Scope, term: Term, attempt: u64, progress: Option<Progress>) {

@@ -715,3 +715,29 @@ fn an_owner_that_applies_half_of_a_held_transaction_says_that_it_is_unordered() 
     };
     assert_eq!([None, Some(Mutation::UnevenClocksTrusted)].map(is_honest), [true, false]);
 }
+
+/// Seed 1798836196525 of `small`. It learns of the commit from an `Accept`, which names no causes.
+#[test]
+fn so_does_one_that_holds_a_write_without_its_cause() {
+    let is_unordered = |mutation| {
+        let mut net = start(&[3], mutation);
+        let copy = net.backup(id(3));
+        net.ask(id(1), add("a", 1));
+        net.run(100);
+        net.tap = Some(Box::new(|_, to, it| match it {
+            Message::Proposal { step, .. } => to == id(3) && step[0] == 5,
+            Message::Unit(_) | Message::LogResponse { .. } | Message::OpsResponse { .. } => {
+                to == id(3)
+            }
+            _ => false,
+        }));
+        net.config_mut(id(3)).is_old_copy = true;
+        net.restore(id(3), copy);
+        net.run(1_300);
+        net.ask(id(1), add("b", 1));
+        net.run(1_000);
+        assert_eq!(net.nodes[&id(3)].status().element_count, 2);
+        net.nodes[&id(3)].is_unordered()
+    };
+    assert_eq!([None, Some(Mutation::HeldWithoutCauses)].map(is_unordered), [true, false]);
+}
