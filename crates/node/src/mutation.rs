@@ -283,6 +283,8 @@ pub enum Mutation {
     UnevenClocksTrusted,
     /// A follower that is behind in some shards holds proposals in others, and claims causal order.
     HeldWithoutCauses,
+    /// A write that began without a majority runs without the primary, although one is back.
+    StandInAfterReading,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -1,16 +1,19 @@
 //! Counts the owners that have answered a call, and resumes it when its level is met.
 
+use api::Call;
 use causality::NodeId;
 use wire::Batch;
 
 use super::Coordinator;
 use crate::calls::call::{PendingCall, Phase};
+use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::effect::{Commit, Need};
 use crate::event::ReplyTo;
 use crate::homes::may_run_here;
 use crate::ledger::tracking::note_level_met;
 use crate::mutation::Mutation;
+use crate::primaries::route::needs_primary;
 
 impl Coordinator {
     pub(super) fn wait(
@@ -106,7 +109,9 @@ impl Coordinator {
                 self.reply(requester, outcome, is_sloppy);
             }
             Phase::Reading { ref call, .. }
-                if self.is_held_up(waiting.reply_to.run_as) || !may_run_here(cx, call) =>
+                if self.is_held_up(waiting.reply_to.run_as)
+                    || !may_run_here(cx, call)
+                    || has_found_majority(cx, &waiting, call) =>
             {
                 if let Ok(incoming) = waiting.into_incoming() {
                     self.park_for_home(cx, incoming);
@@ -159,6 +164,13 @@ impl Coordinator {
             self.owner_answered(cx, owner, batch.request);
         }
     }
+}
+
+/// Whether a write that was let in without a primary, for want of a majority, now needs one.
+fn has_found_majority(cx: &Context, waiting: &PendingCall, call: &Call) -> bool {
+    waiting.reply_to.run_as == RunAs::StandIn
+        && needs_primary(cx, waiting.shard, call)
+        && !cx.is_mutated(Mutation::StandInAfterReading)
 }
 
 /// Whether a call can proceed, counting only witnesses that use this node's view.

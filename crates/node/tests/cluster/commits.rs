@@ -741,3 +741,26 @@ fn so_does_one_that_holds_a_write_without_its_cause() {
     };
     assert_eq!([None, Some(Mutation::HeldWithoutCauses)].map(is_unordered), [true, false]);
 }
+
+/// Seed 1798836196566 of `small`: it was acknowledged by two followers, and the primary lacked it.
+#[test]
+fn a_write_that_has_waited_for_its_session_goes_to_the_primary_once_a_majority_is_back() {
+    let read = |mutation| {
+        let mut net = start(&[3], mutation);
+        let in_session = |call| Call { session: Some(api::SessionId(1)), ..call };
+        net.starve(id(3), true);
+        net.ask(id(3), in_session(set("k", "first")));
+        net.isolate(id(3));
+        net.starve(id(3), false);
+        net.run(100);
+        let request = net.ask_later(id(3), in_session(set("k", "second")));
+        net.rejoin(id(2), id(3));
+        while !net.has_reply(request) {
+            net.run(1);
+        }
+        assert!(matches!(net.take_replies()[..], [(_, Outcome::Done, _)]));
+        net.ask(id(1), ordered("k", Operation::Get))
+    };
+    assert_eq!(read(None), Outcome::Value(b"second".into()));
+    assert_eq!(read(Some(Mutation::StandInAfterReading)), Outcome::Value(b"first".into()));
+}
