@@ -20,6 +20,7 @@ pub(super) fn long_transactions(seed: u64, nodes: u32, fault: &'static str) -> S
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_disk_that_is_low_full_or_torn_leaves_all_of_a_transaction_or_none() {
     for (nodes, fault) in [(3, "low"), (3, "full"), (3, "tear"), (1, "tear"), (1, "crash")] {
         for seed in [0, 1] {
