@@ -366,9 +366,9 @@ fn stuck_write(seed: u64, mutation: Option<M>) -> Checked {
 fn merging_write_behind_a_proposal(seed: u64, mutation: Option<M>) -> Checked {
     let setup = Setup { near: Delay::between(30, 30), ..few_shards(3, mutation) };
     let mut load = Load::start(seed, &setup);
-    let [mut ordered, mut merging, mut reader] = [0, 0, 1].map(|at| load.connect(at).connection);
+    let [ordered, mut merging, mut reader] = [0, 0, 1].map(|at| load.connect(at).connection);
     ask(&mut load, &mut merging, "STARLING LEVEL WRITE one");
-    load.world.send(&mut ordered, &["SET first 1"]);
+    load.world.send(&ordered, &["SET first 1"]);
     load.world.run_for(35);
     for to in [1, 2] {
         load.world.inject(Fault::Clog { from: 0, to, span_ms: 3_000 }.into());
