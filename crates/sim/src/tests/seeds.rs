@@ -136,7 +136,7 @@ profiles! {
     linearizable: 4 seeds, 40 % acknowledged;
     members: 8 seeds, 40 % acknowledged;
     mixed: 24 seeds, 40 % acknowledged;
-    narrow: 12 seeds, 40 % acknowledged;
+    narrow: 32 seeds, 40 % acknowledged;
     ordeal: 8 seeds, 40 % acknowledged;
     ordered: 8 seeds, 40 % acknowledged;
     sellout: 4 seeds, 40 % acknowledged;
