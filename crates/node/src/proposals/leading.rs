@@ -34,7 +34,7 @@ use crate::timing::STUCK_MS;
 const SIZE_MAX: usize = 32 << 20;
 
 /// How long the news of a commit waits for a proposal to travel with.
-const ANNOUNCE_MS: u64 = 2;
+const ANNOUNCE_MS: u64 = 1;
 
 /// After how long a follower that owes an answer is asked for it, and the least time between two
 /// `Accept`s to one follower.
