@@ -5,11 +5,12 @@
 //! expiry, operations from elsewhere -----------------------^
 //! ```
 //!
-//! A call's changes leave with its reply, and take all earlier ones with them: no change overtakes
-//! another, and none is later than its reply because an earlier write waits for a distant owner.
+//! A call's changes leave with its reply, and take the earlier ones of their scope with them, which
+//! were committed before. So no event overtakes another of its scope, and none is later than its
+//! reply because an earlier write waits for a distant owner. The messages that a transaction
+//! publishes wait for its own reply.
 //!
-//! The messages that a transaction publishes wait for its own reply, so no subscriber hears of a
-//! write that never takes effect.
+//! Invariant: no subscriber hears of a write that never takes effect.
 //!
 //! Bound: the queue holds the changes of the pending calls. Of one call, changes beyond
 //! [`SAID_SIZE_MAX`] become [`KeyChange::ANY`].
@@ -21,6 +22,7 @@ use causality::{Millis, NodeId};
 use cells::{KeyAddress, Keyspace};
 
 use crate::event::{Outbox, Requester};
+use crate::shard_set::ShardSet;
 
 const SAID_SIZE_MAX: usize = 64 << 20;
 
@@ -140,21 +142,38 @@ impl Changes {
         self.queue.push_back((None, News::Change(KeyChange { keyspace, key, kind, origin: None })));
     }
 
-    /// Releases the changes of a call that is answered now, and all earlier ones. If it has failed,
-    /// its messages are dropped, and the keys that `is_in_doubt` names have no event.
+    /// Releases the changes of a call that is answered now, and the earlier ones that this proves
+    /// committed. If it has failed, its messages are dropped, and the keys that `is_in_doubt` names
+    /// have no event. `scope_of` gives one shard for all keys whose writes commit in one order.
     #[inline]
     pub(crate) fn answer(
         &mut self,
         requester: Requester,
         outcome: &Outcome,
+        scope_of: impl Fn(&[u8]) -> u16,
         is_in_doubt: impl Fn(&[u8]) -> bool,
         out: &mut Outbox,
     ) {
+        let Some(&own_count) = self.awaited.get(&requester) else { return self.release(out) };
+        let mut scopes = ShardSet::default();
+        for (_, news) in self.queue.iter().filter(|(by, _)| *by == Some(requester)).take(own_count)
+        {
+            if let News::Change(change) = news {
+                scopes.insert(scope_of(&change.key));
+            }
+        }
+        let has_failed = matches!(outcome, Outcome::Failed(_));
         let mut kept = Vec::new();
         while self.awaited.contains_key(&requester) {
             let (by, news) = self.queue.pop_front().expect("awaited changes are queued");
-            // In a sharded cluster an earlier transaction may not be committed yet.
-            if matches!(news, News::Message(_)) && by.is_some_and(|by| by != requester) {
+            let is_own = by == Some(requester);
+            let is_committed = match &news {
+                News::Change(KeyChange { key, .. }) => {
+                    (is_own || scopes.contains(scope_of(key))) && !(has_failed && is_in_doubt(key))
+                }
+                News::Message(_) => by.is_none() || is_own && !has_failed,
+            };
+            if !is_own && !is_committed {
                 kept.push((by, news));
                 continue;
             }
@@ -166,19 +185,16 @@ impl Changes {
                     self.awaited.remove(&by);
                 }
             }
-            let has_failed = by == Some(requester) && matches!(outcome, Outcome::Failed(_));
             match news {
-                News::Change(change) if has_failed && is_in_doubt(&change.key) => {
+                news if is_committed => self.hand_out(news, out),
+                News::Change(change) => {
                     out.changes.push(KeyChange { kind: change.kind.unnamed(), ..change });
                 }
-                News::Message(publication) if has_failed => {
-                    self.published_size -= publication.size();
-                }
-                news => self.hand_out(news, out),
+                News::Message(publication) => self.published_size -= publication.size(),
             }
         }
-        while let Some(message) = kept.pop() {
-            self.queue.push_front(message);
+        while let Some(news) = kept.pop() {
+            self.queue.push_front(news);
         }
         self.release(out);
     }
@@ -242,7 +258,7 @@ mod tests {
                 let mut out = Outbox::default();
                 changes.release(&mut out);
                 assert_eq!(out.changes, [], "nothing leaves without a reply");
-                changes.answer(call(number), &Outcome::Done, |_| false, &mut out);
+                changes.answer(call(number), &Outcome::Done, |_| 0, |_| false, &mut out);
                 out.changes.iter().map(|change| char::from(change.key[0])).collect::<String>()
             });
             assert_eq!(released, expected);
@@ -261,22 +277,25 @@ mod tests {
         }
         let failed = Outcome::Failed(api::CallError::Unanswered);
         for (number, outcome) in [(3, Outcome::Done), (1, failed), (2, Outcome::Done)] {
-            changes.answer(call(number), &outcome, |_| false, &mut out);
+            changes.answer(call(number), &outcome, |_| 0, |_| false, &mut out);
         }
         assert_eq!(Vec::from_iter(out.publications.iter().map(|it| it.payload[0])), [3, 2]);
         assert_eq!(changes.published_size, 0);
     }
 
     #[test]
-    fn only_the_changes_in_doubt_lose_their_event() {
-        let mut out = Outbox::default();
-        three_calls().answer(
-            call(2),
-            &Outcome::Failed(api::CallError::Unanswered),
-            |_| true,
-            &mut out,
-        );
-        let kinds: Vec<_> = out.changes.iter().map(|change| change.kind).collect();
-        assert_eq!(kinds, [ChangeKind::Set, ChangeKind::Other, ChangeKind::Entries]);
+    fn a_failure_decides_nothing_about_earlier_calls() {
+        let failed = Outcome::Failed(api::CallError::Unanswered);
+        for (first, kind) in [(&Outcome::Done, ChangeKind::Set), (&failed, ChangeKind::Entries)] {
+            let mut changes = three_calls();
+            let mut out = Outbox::default();
+            changes.answer(call(2), &failed, |_| 0, |_| true, &mut out);
+            changes.answer(call(1), first, |_| 0, |_| true, &mut out);
+            let kinds = Vec::from_iter(out.changes.iter().map(|it| (it.key[0], it.kind)));
+            assert_eq!(
+                kinds,
+                [(b'b', ChangeKind::Entries), (b'a', kind), (b'm', ChangeKind::Other)]
+            );
+        }
     }
 }

@@ -285,6 +285,8 @@ pub enum Mutation {
     HeldWithoutCauses,
     /// A write that began without a majority runs without the primary, although one is back.
     StandInAfterReading,
+    /// A reply releases the earlier events of all shards, also of those that commit apart.
+    EventsOfOtherScopes,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

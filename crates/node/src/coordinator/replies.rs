@@ -11,6 +11,8 @@ use crate::calls::call::IncomingCall;
 use crate::calls::envelope::{ForwardedAnswer, Role, had_no_effect};
 use crate::context::Context;
 use crate::event::{Reply, Requester};
+use crate::mutation::Mutation;
+use crate::primaries::has_one_primary;
 
 impl Coordinator {
     #[inline]
@@ -88,7 +90,9 @@ impl Coordinator {
             !self.primaries.leads(cx.now, shard)
                 || cx.replicas.get(shard).is_some_and(replica::Replica::is_ahead)
         };
-        cx.changes.answer(requester, &outcome, is_in_doubt, &mut cx.out);
+        let is_one_scope = has_one_primary(cx) || cx.is_mutated(Mutation::EventsOfOtherScopes);
+        let scope_of = |key: &[u8]| if is_one_scope { 0 } else { cx.topology.shard_of(key) };
+        cx.changes.answer(requester, &outcome, scope_of, is_in_doubt, &mut cx.out);
         match requester {
             Requester::Client(request) => {
                 self.pipelines.end_answered(cx, requester, &outcome);

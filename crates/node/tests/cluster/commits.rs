@@ -639,6 +639,32 @@ fn a_transactions_messages_leave_only_when_it_is_committed() {
     assert_eq!([|_: &mut Net| (), abort, silence].map(published_count), [1, 0, 0]);
 }
 
+#[test]
+fn a_commit_in_one_shard_publishes_no_event_of_a_failed_write_in_another() {
+    let events_count = |mutation| {
+        let mut net = Net::start_with(&[4], 1, |config| config.request_timeout_ms = 2_000);
+        net.mutate(mutation);
+        net.run(3_000);
+        let keys = (0..100).map(|number| format!("k{number}"));
+        let mut own = keys.filter(|key| net.nodes[&id(1)].has_lease(net.shard_of(key)));
+        let lost = own.next().unwrap();
+        let shard = net.shard_of(&lost);
+        let written = own.find(|key| net.shard_of(key) != shard).unwrap();
+        let now = net.instant();
+        let listeners = api::Listeners { has_subscribers: true, has_readers: false };
+        net.nodes.get_mut(&id(1)).unwrap().listen(now, listeners);
+        net.tap = Some(Box::new(move |_, _, it| it.ops().any(|(of, _)| of.0 == shard)));
+        net.ask_later(id(1), set(&lost, "1"));
+        net.ask(id(1), set(&written, "2"));
+        net.isolate(id(1));
+        fail_over(&mut net);
+        net.tap = None;
+        assert_eq!(heal(&mut net, &[&lost, &written]), ["-", "2"]);
+        net.changes.iter().filter(|change| change.kind == api::ChangeKind::Set).count()
+    };
+    assert_eq!([None, Some(Mutation::EventsOfOtherScopes)].map(events_count), [1, 2]);
+}
+
 /// A process that resumes takes all that it reads at first for as old as its stall.
 #[test]
 fn a_forwarded_call_that_only_seems_late_is_sent_again() {

@@ -34,6 +34,7 @@ pub struct Net {
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, (Outcome, bool)>,
     pub confirmations: Vec<node::Confirmation>,
+    pub changes: Vec<api::KeyChange>,
     pub publications: Vec<api::Publication>,
     pub waits: Vec<node::WaitProgress>,
     /// The transactions that nodes have handed to their drivers.
@@ -190,6 +191,7 @@ impl Net {
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
             confirmations: Vec::new(),
+            changes: Vec::new(),
             publications: Vec::new(),
             waits: Vec::new(),
             commands: Vec::new(),
@@ -638,6 +640,7 @@ impl Net {
             self.replies.insert(request, (outcome, is_sloppy));
         }
         self.confirmations.extend(out.confirmations);
+        self.changes.extend(out.changes);
         self.publications.extend(out.publications);
         self.waits.extend(out.waits);
         self.commands.extend(out.commands.into_iter().map(|command| (to, command)));
