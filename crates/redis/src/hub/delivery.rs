@@ -15,7 +15,7 @@ use crate::glob;
 use crate::work::Work;
 
 /// The work that channels may take in one turn, and the patterns of all users together.
-const ALLOWANCE: u64 = 10 * Work::PHASE;
+pub(super) const ALLOWANCE: u64 = 10 * Work::PHASE;
 /// The cost of a push to one subscriber.
 const PUSH_WORK: u64 = 15;
 
@@ -90,24 +90,6 @@ impl ClientHub {
         let message = self.message_of(publication);
         let count = self.deliver(&message);
         self.add_action(ClientAction::Publish(message));
-        count
-    }
-
-    /// Counts the subscribers here that a message would have now, as far as a turn's allowance
-    /// reaches.
-    pub(crate) fn recipients_here(&self, kind: Kind, channel: &[u8]) -> usize {
-        let channels = self.channels.borrow();
-        let mut count = channels.subscribers(kind, channel).len();
-        if kind == Kind::Channel {
-            let share = self.work.share(ALLOWANCE);
-            let patterns =
-                channels.pattern_users().flat_map(|it| channels.patterns_after(it, None));
-            for (pattern, clients) in patterns.take_while(|_| !self.work.has_used(share)) {
-                if glob::matches_counted(pattern, channel, &self.work) {
-                    count += clients.len();
-                }
-            }
-        }
         count
     }
 

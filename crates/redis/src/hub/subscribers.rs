@@ -10,8 +10,8 @@ use causality::NodeId;
 
 use super::ClientHub;
 use super::channels::{Name, PeerSubscribers, Topic};
+use super::delivery::ALLOWANCE;
 use crate::glob;
-use crate::work::Work;
 
 /// The memory of a count besides its name.
 const ENTRY_SIZE: usize = 96;
@@ -102,20 +102,40 @@ impl ClientHub {
         peers.filter_map(|peer| peer.counts[kind as usize].get(name)).sum()
     }
 
-    /// Counts those that a message reaches at other nodes. Like the patterns here, theirs count as
-    /// far as they can be compared in a turn.
+    /// Counts those that a message would reach at this node.
+    pub(crate) fn recipients_here(&self, kind: Kind, name: &[u8]) -> usize {
+        let channels = self.channels.borrow();
+        let mut total = channels.subscribers(kind, name).len();
+        if kind == Kind::Channel {
+            let patterns =
+                channels.pattern_users().flat_map(|it| channels.patterns_after(it, None));
+            total += self.count_matches(name, patterns.map(|(pattern, all)| (pattern, all.len())));
+        }
+        total
+    }
+
+    /// Counts those that it reaches at other nodes.
     pub(crate) fn recipients_elsewhere(&self, role: PortRole, kind: Kind, name: &[u8]) -> usize {
         let mut total = self.count_elsewhere(role, kind, name);
         if role == PortRole::Standalone && kind == Kind::Channel {
-            let share = self.work.share(10 * Work::PHASE);
             let peers = self.peer_subscribers.borrow();
             let patterns = peers.values().flat_map(|peer| &peer.counts[Kind::Pattern as usize]);
-            for (pattern, count) in patterns.take_while(|_| !self.work.has_used(share)) {
-                if glob::matches_counted(pattern, name, &self.work) {
-                    total += count;
-                }
-            }
+            total += self.count_matches(name, patterns.map(|(pattern, count)| (pattern, *count)));
         }
         total
+    }
+
+    /// Sums the subscribers of the patterns that match, as far as a turn can compare them.
+    fn count_matches<'a>(
+        &self,
+        name: &[u8],
+        patterns: impl Iterator<Item = (&'a Name, usize)>,
+    ) -> usize {
+        let share = self.work.share(ALLOWANCE);
+        patterns
+            .take_while(|_| !self.work.has_used(share))
+            .filter(|(pattern, _)| glob::matches_counted(pattern, name, &self.work))
+            .map(|(_, count)| count)
+            .sum()
     }
 }
