@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 
 use super::Coordinator;
 use super::disk_reads::attempt;
+use super::finishing::Admission;
 use super::turn::{consistency_of, is_plain};
 use super::writes::{has_seen_proposal, shows_proposal};
 use crate::calls::admission::{Target, admit, is_one, refusal};
@@ -26,17 +27,8 @@ use crate::execute::outcomes::Executed;
 use crate::execute::said::{Before, say};
 use crate::fallbacks::ReplicaKind;
 use crate::handouts::note_ids;
-use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::calls::call_time;
 use crate::primaries::Primaries;
-
-/// What becomes of a write that runs in place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Admission {
-    /// Its shard has no other owner.
-    Alone,
-    InTurn(Level),
-}
 
 impl Coordinator {
     /// Returns the unit that the reply to a point read must wait for, because its key may show a
@@ -154,7 +146,8 @@ impl Coordinator {
         })?;
         note_point(cx, operation, result, &ops);
         let awaited = if count == 0 { self.unit_awaited_by(cx, shard, key) } else { None };
-        Some((result, self.note_written(cx, (shard, session), admission, ops, count).or(awaited)))
+        let joined = self.finish_key_in_place(cx, (shard, session), admission, ops, count);
+        Some((result, joined.or(awaited)))
     }
 
     /// Runs a call of one key in place.
@@ -193,7 +186,8 @@ impl Coordinator {
             return Some((outcome, awaited));
         };
         let count = ops.len();
-        Some((outcome, self.note_written(cx, (shard, session), admission, ops, count).or(awaited)))
+        let joined = self.finish_key_in_place(cx, (shard, session), admission, ops, count);
+        Some((outcome, joined.or(awaited)))
     }
 
     /// Decides whether a write may run in place. Only events change who is in reach, and they seal
@@ -238,29 +232,6 @@ impl Coordinator {
         !matches!(level, Level::Two | Level::Three)
             && cx.topology.is_sole_owner(shard)
             && !self.is_in_transaction()
-    }
-
-    /// Records the `count` operations of a session's write, and returns the unit that they have
-    /// joined. A sole owner need not have kept them.
-    #[inline]
-    fn note_written(
-        &mut self,
-        cx: &mut Context,
-        (shard, session): (u16, SessionId),
-        admission: Admission,
-        ops: Vec<OwnedOp>,
-        count: usize,
-    ) -> Option<UnitId> {
-        if count > 0 {
-            self.sessions.wrote(Some(session), shard);
-            if let Admission::InTurn(level) = admission {
-                return Some(self.turn.join(cx, shard, Some(level), [(shard, ops)], None));
-            }
-            cx.unstable.insert(shard);
-            track_unreplicated(cx, count as u64);
-        }
-        cx.changes.hold(None);
-        None
     }
 
     /// Whether this replica alone answers a read.

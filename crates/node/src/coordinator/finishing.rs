@@ -10,7 +10,7 @@
 //!
 //! Invariant: what it has said of keys and channels leaves with its reply, and no sooner.
 
-use api::{Level, Outcome};
+use api::{Level, Outcome, SessionId};
 use cells::OwnedOp;
 use smallvec::smallvec;
 
@@ -23,6 +23,14 @@ use crate::effect::MESSAGE_SIZE_MAX;
 use crate::event::{ReplyTo, Requester, UnitId};
 use crate::fallbacks::ReplicaKind;
 use crate::ledger::tracking::track_unreplicated;
+
+/// What becomes of a write that runs in place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// Its shard has no other owner.
+    Alone,
+    InTurn(Level),
+}
 
 /// What a call has done, on which its reply depends.
 #[derive(Debug)]
@@ -111,9 +119,28 @@ impl Coordinator {
         {
             return Some(self.turn.join(cx, shard, level, ran.written, None));
         }
-        for (shard, ops) in &ran.written {
-            cx.unstable.insert(*shard);
-            track_unreplicated(cx, ops.len() as u64);
+        ran.written.iter().for_each(|(shard, ops)| note_unreplicated(cx, *shard, ops.len()));
+        cx.changes.hold(None);
+        None
+    }
+
+    /// The same for a session's write of one key, with `count` operations. A sole owner need not
+    /// have kept them.
+    #[inline]
+    pub(super) fn finish_key_in_place(
+        &mut self,
+        cx: &mut Context,
+        (shard, session): (u16, SessionId),
+        admission: Admission,
+        ops: Vec<OwnedOp>,
+        count: usize,
+    ) -> Option<UnitId> {
+        if count > 0 {
+            self.sessions.wrote(Some(session), shard);
+            if let Admission::InTurn(level) = admission {
+                return Some(self.turn.join(cx, shard, Some(level), [(shard, ops)], None));
+            }
+            note_unreplicated(cx, shard, count);
         }
         cx.changes.hold(None);
         None
@@ -137,6 +164,12 @@ impl Coordinator {
         }
         self.replicate_unit(cx, reply_to, level, outcome, written);
     }
+}
+
+#[inline]
+fn note_unreplicated(cx: &mut Context, shard: u16, ops_count: usize) {
+    cx.unstable.insert(shard);
+    track_unreplicated(cx, ops_count as u64);
 }
 
 /// Whether writes of some bytes to several shards go to the same nodes, in one message.
