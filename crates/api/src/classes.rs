@@ -245,6 +245,7 @@ fn of_zset(operation: &ZsetOperation) -> Class {
         | O::Range { .. }
         | O::Ranges { .. }
         | O::Pick { .. }
+        | O::Operand { .. }
         | O::All => (Read, Content),
         O::Count => (Read, Metadata),
         O::Pop { .. } => (Removal, Content),

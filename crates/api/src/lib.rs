@@ -60,8 +60,8 @@ pub use strings::{
 };
 pub use text::{Splice, TextError, TextOperation};
 pub use zset::{
-    Amount, Bound, Comparison, Counted, LexBound, Order, Pick, Presence, Score, ScoreRule,
-    ZsetOperation, ZsetRange,
+    Amount, Bound, Comparison, Counted, LexBound, OperandPart, Order, Pick, Presence, Score,
+    ScoreRule, ZsetOperation, ZsetRange,
 };
 
 #[cfg(test)]

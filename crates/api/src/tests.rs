@@ -267,6 +267,8 @@ fn zsets() -> Vec<ZsetOperation> {
         ZsetOperation::Pop { order: Order::Falling, limit: 3 },
         ZsetOperation::Pick { pick },
         ZsetOperation::All,
+        ZsetOperation::Operand { is_plain: true, part: OperandPart::AllUpTo(7) },
+        ZsetOperation::Operand { is_plain: false, part: OperandPart::Among(vec![vec![1]]) },
     ]
 }
 

@@ -104,6 +104,14 @@ pub enum ZsetOperation {
     },
     /// Returns all members as `Scored`. Also accepts a plain set, whose members get the score 1.
     All,
+    /// Reads an input of a union, an intersection or a difference as `Scored`. The members of a
+    /// plain set get the score 1.
+    Operand {
+        /// A sorted set is of the wrong type.
+        is_plain: bool,
+        /// The members that are needed.
+        part: OperandPart,
+    },
 }
 coded_enum!(ZsetOperation {
     0 => Add { members, rule, counted },
@@ -120,7 +128,18 @@ coded_enum!(ZsetOperation {
     11 => Pop { order, limit },
     12 => Pick { pick },
     13 => All,
+    14 => Operand { is_plain, part },
 });
+
+/// What is read of an [operand](ZsetOperation::Operand).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OperandPart {
+    /// All members, if there are at most so many; otherwise only their number, as `Integer`.
+    AllUpTo(u64),
+    /// Those of these members that it has.
+    Among(Vec<Vec<u8>>),
+}
+coded_enum!(OperandPart { 0 => AllUpTo(count), 1 => Among(members) });
 
 /// A range of members in a sorted set.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod bounded;
 mod client;
 mod cluster;
 mod collection_scans;
+mod combining;
 mod command_info;
 mod config;
 mod connection;

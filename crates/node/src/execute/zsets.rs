@@ -5,8 +5,8 @@ mod ranges;
 use std::collections::BTreeMap;
 
 use api::{
-    CallError, ChangeKind, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule,
-    ZsetOperation, ZsetRange,
+    CallError, ChangeKind, Comparison, Counted, OperandPart, Order, Outcome, Pick, Presence, Score,
+    ScoreRule, ZsetOperation, ZsetRange,
 };
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key, set, zset};
@@ -30,7 +30,8 @@ pub(super) fn run(
 ) -> Evaluated {
     match operation {
         ZsetOperation::Replace { members } => return replace(cells, members, draft, said),
-        ZsetOperation::All => return all(cells),
+        ZsetOperation::All => return operand(cells, false, &OperandPart::AllUpTo(u64::MAX)),
+        ZsetOperation::Operand { is_plain, part } => return operand(cells, *is_plain, part),
         _ => expect_kind(cells, Kind::Zset)?,
     }
     if operation.is_write() { write(cells, operation, draft, said) } else { read(cells, operation) }
@@ -203,18 +204,37 @@ fn replace(
     Ok(count(members.len() as u64))
 }
 
-/// Returns all members with their scores, in order; members of a plain set have a score of 1.
-fn all(cells: &mut Reader<'_>) -> Evaluated {
-    let found = match key::kinds(cells)?.map(|kinds| kinds.shown) {
-        Some(Kind::Set) => {
-            let one = Score::new(1.0).expect("one is a number");
-            set::members(cells)?.into_iter().map(|member| (member, one)).collect()
-        }
-        Some(Kind::Zset) | None => {
+/// Returns members with their scores; those of a plain set have a score of 1.
+fn operand(cells: &mut Reader<'_>, is_plain: bool, part: &OperandPart) -> Evaluated {
+    let is_sorted = match key::kinds(cells)?.map(|kinds| kinds.shown) {
+        None => return Ok(Outcome::Scored(Vec::new())),
+        Some(Kind::Set) => false,
+        Some(Kind::Zset) if !is_plain => true,
+        Some(_) => return Err(CallError::WrongType),
+    };
+    let total = if is_sorted { zset::count(cells)? } else { set::count(cells)? };
+    let one = Score::new(1.0).expect("one is a number");
+    let found = match part {
+        OperandPart::AllUpTo(count_max) if total > *count_max => return Ok(count(total)),
+        OperandPart::AllUpTo(_) if is_sorted => {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
             ranges::select(cells, &range, Window::whole(Order::Rising))?
         }
-        Some(_) => return Err(CallError::WrongType),
+        OperandPart::AllUpTo(_) => {
+            set::members(cells)?.into_iter().map(|member| (member, one)).collect()
+        }
+        OperandPart::Among(members) => {
+            let mut found = Vec::new();
+            for member in members {
+                let score = if is_sorted {
+                    zset::score(cells, member)?.and_then(Score::new)
+                } else {
+                    set::contains(cells, member)?.then_some(one)
+                };
+                found.extend(score.map(|score| (member.clone(), score)));
+            }
+            found
+        }
     };
     Ok(Outcome::Scored(found))
 }

@@ -1,25 +1,16 @@
 //! Unions, intersections and differences of sets, which may be in different shards.
 
-use std::collections::BTreeSet;
+use api::{ChangeKind, Operation};
 
-use api::{CallError, ChangeKind, Operation, Outcome};
-
+use super::combining::{Algebra, Combination};
 use crate::args::{counted_keys, is_keyword, parse_limit};
-use crate::continuation::{Then, on_each};
+use crate::continuation::Next;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;
 use crate::whole_value::KeyRef;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Algebra {
-    Union,
-    Intersection,
-    Difference,
-}
 
 /// A row of the commands that return a set.
 const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Row {
@@ -61,65 +52,12 @@ pub(crate) const COMMANDS: &[Row] = &[
         .run(|request| store(request, Algebra::Difference)),
 ];
 
-impl Algebra {
-    fn combine(self, outcomes: &[Outcome]) -> Result<BTreeSet<&[u8]>, Refusal> {
-        let mut sets = outcomes.iter().map(|outcome| match outcome {
-            Outcome::Values(members) => Ok(members),
-            _ => Err(unexpected_outcome()),
-        });
-        let first = sets.next().ok_or_else(unexpected_outcome)??;
-        let mut result: BTreeSet<&[u8]> = first.iter().map(Vec::as_slice).collect();
-        for set in sets {
-            let set = set?.iter().map(Vec::as_slice);
-            match self {
-                Self::Union => result.extend(set),
-                Self::Difference => set.for_each(|member| _ = result.remove(member)),
-                Self::Intersection => {
-                    let other: BTreeSet<&[u8]> = set.collect();
-                    result.retain(|member| other.contains(member));
-                }
-            }
-        }
-        Ok(result)
-    }
-}
-
-/// Reads the inputs of a set operation, and refuses it if they are too large together.
-pub(crate) fn read_inputs(
-    request: &Request<'_, '_>,
-    keys: &[&[u8]],
-    read: &Operation,
-    then: Then,
-) -> Result<Step, Refusal> {
-    let count_max = request.view.command_elements_max;
-    let is_last = then.is_last();
-    let checked = move |outcomes: &[Outcome], writer: &mut resp::Writer<'_>| {
-        let counts = outcomes.iter().map(|outcome| match outcome {
-            Outcome::Values(members) => members.len(),
-            Outcome::Scored(members) => members.len(),
-            _ => 0,
-        });
-        if counts.sum::<usize>() > count_max {
-            return Err(CallError::TooManyElements.into());
-        }
-        then.run(outcomes, writer)
-    };
-    let then = match is_last {
-        true => Then::write(|outcomes, writer| checked(outcomes, writer).map(drop)),
-        false => Then::next(checked),
-    };
-    request.run_round(on_each(keys, read), then)
-}
-
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let keys = request.args_after_name();
-    let then = Then::write(move |outcomes, writer| {
-        let result = algebra.combine(outcomes)?;
+    Combination::of_sets(algebra).run(request, request.args_after_name(), |result, writer| {
         writer.set(result.len());
-        result.iter().for_each(|member| writer.bulk(member));
-        Ok(())
-    });
-    read_inputs(request, keys, &Operation::SetMembers, then)
+        result.keys().for_each(|member| writer.bulk(member));
+        Next::Answered
+    })
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
@@ -130,12 +68,9 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
         Algebra::Intersection => ChangeKind::SetIntersection,
         Algebra::Difference => ChangeKind::SetDifference,
     };
-    let then = Then::next(move |outcomes, _| {
-        let result = algebra.combine(outcomes)?;
-        let members = result.into_iter().map(<[u8]>::to_vec).collect();
-        Ok(target.store(Operation::SetReplace { members }, name))
-    });
-    read_inputs(request, keys, &Operation::SetMembers, then)
+    Combination::of_sets(algebra).run(request, keys, move |result, _| {
+        target.store(Operation::SetReplace { members: result.into_keys().collect() }, name)
+    })
 }
 
 fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -143,17 +78,25 @@ fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let most = Refusal::text("ERR Number of keys can't be greater than number of args");
     let args = request.args_after_name();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
-    let limit = parse_limit_option(words)?;
-    let then = Then::write(move |outcomes, writer| {
-        let count = Algebra::Intersection.combine(outcomes)?.len();
-        writer.count(count.min(limit));
-        Ok(())
-    });
-    read_inputs(request, keys, &Operation::SetMembers, then)
+    count(request, Combination::of_sets(Algebra::Intersection), keys, words)
+}
+
+/// Answers with the size of a result, up to the limit that `options` give.
+pub(super) fn count(
+    request: &Request<'_, '_>,
+    how: Combination,
+    keys: &[&[u8]],
+    options: &[&[u8]],
+) -> Result<Step, Refusal> {
+    let limit = parse_limit_option(options)?;
+    how.run(request, keys, move |result, writer| {
+        writer.count(result.len().min(limit));
+        Next::Answered
+    })
 }
 
 /// Parses `LIMIT n`, where 0 means no limit. The last occurrence wins.
-pub(crate) fn parse_limit_option(words: &[&[u8]]) -> Result<usize, Refusal> {
+fn parse_limit_option(words: &[&[u8]]) -> Result<usize, Refusal> {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };

@@ -6,6 +6,7 @@
 mod bloom;
 mod calls;
 mod client;
+mod combining;
 mod crossing;
 mod differences;
 mod edges;

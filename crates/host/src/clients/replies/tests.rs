@@ -226,7 +226,8 @@ fn a_multi_round_command_continues_until_it_replies() {
     let ticket = begin(&mut replies, &[b"SUNIONSTORE", b"d", b"a", b"b"]);
     assert!(replies.is_in_rounds());
     for key in [0, 1] {
-        let more = close(&mut replies, ticket, key, Outcome::Values(vec![b"m".into()]));
+        let members = vec![(b"m".into(), api::Score::new(1.0).unwrap())];
+        let more = close(&mut replies, ticket, key, Outcome::Scored(members));
         assert!(more.is_none(), "what came before is not answered yet");
     }
     let (ticket, calls) =
