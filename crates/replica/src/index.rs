@@ -1,6 +1,7 @@
 //! Data derived from the cells. It is local: neither replicated nor part of the digest.
 
 pub(crate) mod expiry;
+pub(crate) mod field_ends;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;
 mod rebuild;

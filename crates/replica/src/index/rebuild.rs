@@ -1,10 +1,10 @@
-//! Rebuilds key metadata and score indexes after rows were lost: they still count the lost cells,
+//! Rebuilds the metadata and indexes of keys after rows were lost: they still count the lost cells,
 //! and would count them twice once those are reinstated.
 
 use std::collections::BTreeMap;
 
 use cells::types::{counter, zset};
-use cells::{Family, KeyAddress};
+use cells::{CellAddress, Family, KeyAddress};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
@@ -14,9 +14,10 @@ use crate::index::expiry::settings_of;
 use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::{SCORE_COLUMN, score_column};
 use crate::replica::Replica;
+use crate::write::edit::CellSummary;
 
 impl Replica {
-    /// Derives the key metadata and score indexes of the shard from its cells.
+    /// Derives the metadata and the indexes of each key from its cells.
     pub(crate) fn reindex(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let mut by_key: BTreeMap<Vec<u8>, KeyMetadata> = BTreeMap::new();
         scan_keys(store, self.rows, &[], &mut |row, _, bytes| {
@@ -60,9 +61,32 @@ impl Replica {
         for (member, score) in members.unwrap_or_default() {
             store.put(Row { shard, group, column: &score_column(score, &member) }, &[])?;
         }
+        if metadata.has_expiring_fields() {
+            for column in &self.columns_of(store, group, Family::MapField)? {
+                let field = CellAddress { key, column };
+                let row = self.read_row(store, field)?;
+                let end = CellSummary::of(field, &self.decode_row(&row)?).field_end;
+                self.index_field_end(store, group, field, None, end)?;
+            }
+        }
         if metadata.summed_count() >= self.settings.bulk_clear_min {
             metadata.sums = self.sum_elements(store, key, group).ok();
         }
         self.write_metadata(store, group, &metadata)
+    }
+
+    fn columns_of(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+        family: Family,
+    ) -> Result<Vec<Vec<u8>>, ReplicaError> {
+        let mut columns = Vec::new();
+        self.scan_key(store, group, &[family as u8], |column, _| {
+            let is_of_family = column[0] == family as u8;
+            columns.extend(is_of_family.then(|| column.to_vec()));
+            is_of_family
+        })?;
+        Ok(columns)
     }
 }

@@ -359,10 +359,12 @@ impl ReadCells for Reader<'_> {
         let may_expire = family == Family::MapField
             && metadata.has_expiring_fields()
             && !self.expiries.shows_all;
-        if !may_expire && !metadata.has_spent() && !self.expiries.hides_key() {
-            return Ok(metadata.count(family));
+        if !metadata.has_spent() && !self.expiries.hides_key() {
+            let stored = metadata.count(family);
+            let ended = if may_expire { self.count_ended_fields(self.expiries.now)? } else { 0 };
+            return Ok(stored.saturating_sub(ended));
         }
-        // Some of the cells may have expired: look at each.
+        // Some of the cells may have no value: look at each.
         let (mut count, prefix) = (0, [family as u8]);
         self.visit_visible(&prefix, &prefix, Toward::Up, |_| ROW, &mut |_, _| {
             count += 1;

@@ -1,5 +1,5 @@
 //! The fast path for clearing a large key: the sums of its elements leave the digests, and one
-//! range tombstone drops its rows, the metadata and the score index included. The metadata has the
+//! range tombstone drops its rows, the metadata and its own indexes included. The metadata has the
 //! sums, and the log shows which elements are newer than the clear, so usually none is read.
 //!
 //! Invariant: the result equals that of dropping cell by cell. Cells that survive the clear, or are
@@ -212,7 +212,7 @@ impl Replica {
     }
 
     /// Visits the rows of a key's cells from a column on, while `goes_on` says so.
-    fn scan_key(
+    pub(crate) fn scan_key(
         &self,
         store: &mut dyn Store,
         group: &[u8],

@@ -17,6 +17,7 @@ use crate::error::ReplicaError;
 use crate::format::encode_cell;
 use crate::format::layout::{Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column};
 use crate::index::expiry::settings_of;
+use crate::index::field_ends::end_of;
 use crate::index::key_metadata::{ElementSums, KeyMetadata, Traits};
 use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
@@ -41,6 +42,8 @@ pub(crate) struct CellSummary {
     pub(crate) traits: Traits,
     /// Under which it is in the index of deadlines.
     deadline: Option<Millis>,
+    /// The [end](end_of) of a field that is in that index.
+    pub(crate) field_end: Option<Millis>,
     written_until: Millis,
     /// The digest of the gone dots; usually 0.
     gone_digest: u128,
@@ -67,6 +70,9 @@ impl CellSummary {
         if !is_ordinary {
             summary.deadline = deadline::listed(address.family(), cell);
             summary.traits = Traits::of(address.family(), cell, summary.deadline);
+            if summary.deadline.is_some() && address.family() == Some(Family::MapField) {
+                summary.field_end = end_of(cell);
+            }
         }
         summary
     }
@@ -153,6 +159,9 @@ impl Replica {
         }
         if before.deadline != after.deadline {
             self.index_deadline(store, address, before.deadline, after.deadline)?;
+        }
+        if before.field_end != after.field_end {
+            self.index_field_end(store, &key.group, address, before.field_end, after.field_end)?;
         }
         if after.traits.has_spent() {
             self.races.note(address);
