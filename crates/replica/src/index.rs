@@ -2,8 +2,12 @@
 
 pub(crate) mod expiry;
 pub(crate) mod field_ends;
+mod holders;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;
 mod rebuild;
 pub(crate) mod scores;
 pub(crate) mod totals;
+
+#[cfg(test)]
+mod tests;

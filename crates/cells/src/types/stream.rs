@@ -21,6 +21,7 @@
 mod copying;
 mod entries;
 mod groups;
+mod holders;
 mod id;
 mod info;
 mod pending;
@@ -37,11 +38,12 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::{Draft, TypeError};
-use crate::{Cell, Family, ReadCells, ReadControl};
+use crate::{Cell, Family, ReadControl};
 pub use copying::StreamCopy;
 use entries::Tail;
 pub use entries::{Entry, IdRange};
 pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX};
+pub use holders::{DeliveryCell, ReadStream};
 pub use id::{NewId, StreamId, Writers};
 pub use info::{ConsumerInfo, GroupInfo, StreamInfo};
 pub use pending::{Claim, Claimed, Deliveries, EarlierDeliveries, Pending, PendingFilter};
@@ -146,7 +148,7 @@ pub struct Stream<'r, R> {
     has_new_consumer: bool,
 }
 
-impl<'r, R: ReadCells> Stream<'r, R> {
+impl<'r, R: ReadStream> Stream<'r, R> {
     /// Opens the stream of a key; where there is none it reads as empty.
     pub fn open(cells: &'r mut R) -> Result<Self, TypeError> {
         let families = cells.families();

@@ -69,6 +69,9 @@ impl Replica {
                 self.index_field_end(store, group, field, None, end)?;
             }
         }
+        for column in &self.columns_of(store, group, Family::StreamState)? {
+            self.reindex_holder(store, Row { shard, group, column })?;
+        }
         if metadata.summed_count() >= self.settings.bulk_clear_min {
             metadata.sums = self.sum_elements(store, key, group).ok();
         }

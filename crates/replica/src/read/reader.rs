@@ -261,6 +261,35 @@ impl Reader<'_> {
         budget.check()
     }
 
+    /// Visits the derived rows whose columns have a prefix, and charges the budget for each. `from`
+    /// and the columns that `visit` gets are without the prefix.
+    pub(crate) fn scan_derived(
+        &mut self,
+        prefix: &[u8],
+        from: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<ReadControl, TypeError>,
+    ) -> Result<(), TypeError> {
+        if self.expiries.hides_key() {
+            return Ok(());
+        }
+        let column = &[prefix, from].concat();
+        let at = Row { shard: self.replica.rows, group: &self.open.0.key.group, column };
+        let mut last = Ok(ReadControl::Stop);
+        let scanned = self.store.scan_group(at, &mut |column, row| {
+            last = match column.strip_prefix(prefix) {
+                Some(rest) if self.budget.spend(cost_of_element(column.len())) => visit(rest, row),
+                _ => Ok(ReadControl::Stop),
+            };
+            if last == Ok(ReadControl::Continue) {
+                ScanControl::Continue
+            } else {
+                ScanControl::Stop
+            }
+        });
+        scanned.map_err(ReplicaError::from)?;
+        last.and(self.budget.check())
+    }
+
     /// Visits the visible cells whose columns have a prefix, each at the `cost` of its size.
     fn visit_visible(
         &mut self,
@@ -283,7 +312,7 @@ impl Reader<'_> {
             };
             let Some(subkey) = subkey else { return Ok(ReadControl::Stop) };
             if !is_cell_column(column) {
-                // After the cells are derived rows, one per member of a sorted set.
+                // After the cells are the key's indexes.
                 let is_past = column.first() >= Some(&SCORE_COLUMN);
                 return Ok(if is_past { ReadControl::Stop } else { ReadControl::Continue });
             }

@@ -8,6 +8,7 @@
 
 use causality::{Dots, Millis};
 use cells::types::deadline;
+use cells::types::stream::DeliveryCell;
 use cells::{Cell, CellAddress, CellHash, Family, Version, element_digest, version_digest};
 use merkle::Digest;
 use smallvec::SmallVec;
@@ -137,6 +138,9 @@ impl Replica {
         let Edit { address, before, after, .. } = *edit;
         let did_exist = self.existence_before(store, key, edit)?;
         let at = Row { shard: self.rows, group: &key.group, column: address.column };
+        if let Some(delivery) = DeliveryCell::of(address.column) {
+            self.index_holder(store, at, delivery, cell)?;
+        }
         if after.live || after.gone {
             encode_cell(cell, &mut key.encoded);
             store.put(at, &key.encoded)?;

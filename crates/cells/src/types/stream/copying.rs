@@ -9,12 +9,12 @@ use super::entries::{EntryAddress, insert};
 use super::groups::{Activity, NAME_SIZE_MAX, Position, below, group_column};
 use super::pending::{FIRST, column};
 use super::{
-    CONSUMERS, ConsumerInfo, Entry, GROUPS, GroupInfo, HEADER, Header, IdRange, Pending, Stream,
-    StreamId, StreamInfo,
+    CONSUMERS, ConsumerInfo, Entry, GROUPS, GroupInfo, HEADER, Header, IdRange, Pending,
+    ReadStream, Stream, StreamId, StreamInfo,
 };
+use crate::ReadControl;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
-use crate::{ReadCells, ReadControl};
 
 /// A complete copy of a stream. Entries keep their partitions, which group positions refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl GroupCopy {
     }
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Reads all of the stream.
     pub fn copy(&mut self) -> Result<StreamCopy, TypeError> {
         let starts = self.starts(|_| Some(StreamId::ZERO));

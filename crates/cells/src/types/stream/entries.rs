@@ -4,10 +4,10 @@ use causality::{Dot, Dots, HybridTime, NodeId};
 use codec::{Coded, coded_struct};
 use smallvec::SmallVec;
 
-use super::{MALFORMED, NewId, Stream, StreamError, StreamId, Trim, Writers, decode};
+use super::{MALFORMED, NewId, ReadStream, Stream, StreamError, StreamId, Trim, Writers, decode};
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
-use crate::{Cell, Family, ReadCells, ReadControl};
+use crate::{Cell, Family, ReadControl};
 
 /// The memory limit for the entries of one reply, and the overhead per field.
 const ANSWER_SIZE_MAX: usize = 128 << 20;
@@ -119,7 +119,7 @@ pub(super) fn grow(size: &mut usize, entry: &Entry) -> Result<(), StreamError> {
     if *size > ANSWER_SIZE_MAX { Err(StreamError::AnswerTooLarge) } else { Ok(()) }
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Appends an entry and trims; returns its id and how many entries were trimmed. Refuses an id
     /// that is not above the last one.
     pub fn add(

@@ -9,10 +9,9 @@ use codec::{Coded, DecodeError, Reader, coded_struct, put_slice};
 
 use super::entries::Stored;
 use super::{
-    CONSUMERS, Entry, GROUPS, IdRange, Merge, Offsets, PENDING, Stream, StreamError, StreamId,
-    raise,
+    CONSUMERS, Entry, GROUPS, IdRange, Merge, Offsets, PENDING, ReadStream, Stream, StreamError,
+    StreamId, raise,
 };
-use crate::ReadCells;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 
@@ -134,7 +133,7 @@ impl Consumer {
     }
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Creates a group, and the stream if there is none. Refuses a name that is taken.
     pub fn create_group(
         &mut self,

@@ -7,9 +7,10 @@ use causality::Millis;
 use codec::coded_struct;
 
 use super::groups::{Activity, Position, below};
-use super::{CONSUMERS, Entry, GROUPS, IdRange, Pending, Stream, StreamId};
+use super::{
+    CONSUMERS, Entry, GROUPS, IdRange, Pending, PendingFilter, ReadStream, Stream, StreamId,
+};
 use crate::types::TypeError;
-use crate::{ReadCells, ReadControl};
 
 /// Statistics of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +129,7 @@ impl Extent {
     }
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Describes the stream.
     pub fn info(&mut self) -> Result<StreamInfo, TypeError> {
         self.expect_stream()?;
@@ -169,18 +170,22 @@ impl<R: ReadCells> Stream<'_, R> {
         let consumers = self.get_all(&below(CONSUMERS, &name))?.into_iter();
         let idle = |(name, Activity { seen, active })| (name, ConsumerInfo::idle(seen, active));
         let mut consumers: BTreeMap<_, _> = consumers.map(idle).collect();
-        let (mut pending, mut pending_range) = (Vec::new(), None);
-        self.visit_pending(&name, StreamId::ZERO, &mut |one| {
-            pending_range.get_or_insert(IdRange::from(one.id)).last = one.id;
-            // Its consumer may have been removed in another datacenter meanwhile.
-            let unknown = ConsumerInfo::idle(one.delivered, Some(one.delivered));
-            let consumer = consumers.entry(one.consumer.clone()).or_insert(unknown);
-            consumer.pending_count += 1;
-            for list in [&mut consumer.pending, &mut pending] {
-                list.extend(((list.len() as u64) < limit).then(|| one.clone()));
+        let filter = PendingFilter::first(limit);
+        for (holder, pending_count) in self.cells.held_counts(&name)? {
+            // It may have been removed in another datacenter meanwhile.
+            if !consumers.contains_key(&holder)
+                && let [first] = &self.held_by(&name, &holder, &PendingFilter::first(1))?[..]
+            {
+                let unknown = ConsumerInfo::idle(first.delivered, Some(first.delivered));
+                consumers.insert(holder.clone(), unknown);
             }
-            ReadControl::Continue
-        })?;
+            if let Some(consumer) = consumers.get_mut(&holder) {
+                consumer.pending_count = pending_count;
+                consumer.pending = self.held_by(&name, &holder, &filter)?;
+            }
+        }
+        let pending = self.pending(&name, &filter)?;
+        let pending_range = self.pending_range(&name)?;
         let (last, read_count) = (position.last, position.read_count);
         let lag = self.extent_with_first()?.lag(position);
         Ok(GroupInfo { name, last, read_count, lag, pending_range, pending, consumers })

@@ -11,12 +11,12 @@ use codec::{coded_enum, coded_struct};
 
 use super::entries::grow;
 use super::groups::{below, group_column};
-use super::{Consumer, Entry, IdRange, MALFORMED, Merge, PENDING, Stream, StreamId};
+use super::{Consumer, Entry, IdRange, MALFORMED, Merge, PENDING, ReadStream, Stream, StreamId};
+use crate::ReadControl;
 use crate::types::{Draft, TypeError};
-use crate::{ReadCells, ReadControl};
 
 pub(super) const FIRST: u8 = 0;
-const LATER: u8 = 1;
+pub(super) const LATER: u8 = 1;
 
 /// How many pending entries are examined for each one that may be claimed, as in Redis.
 const ATTEMPTS_FACTOR: u64 = 10;
@@ -41,6 +41,10 @@ impl Pending {
     pub const fn is_released(&self) -> bool {
         self.consumer.is_empty() && self.delivered.0 == 0
     }
+
+    pub(super) const fn is_idle_for(&self, idle_ms: u64, now: Millis) -> bool {
+        now.minus(self.delivered.0).0 >= idle_ms
+    }
 }
 
 /// Selects pending entries.
@@ -56,6 +60,12 @@ pub struct PendingFilter {
     pub consumer: Option<Vec<u8>>,
 }
 coded_struct!(PendingFilter { range, limit, idle_ms, consumer });
+
+impl PendingFilter {
+    pub(super) const fn first(limit: u64) -> Self {
+        Self { range: IdRange::ALL, limit, idle_ms: 0, consumer: None }
+    }
+}
 
 /// What a claim does to the count of deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +145,7 @@ pub(super) fn column(group: &[u8], id: StreamId, which: u8) -> Vec<u8> {
     column
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Records that entries were delivered to a consumer for the first time. Those that this
     /// draft has `claimed` for it are pending already.
     pub fn add_pending(
@@ -315,7 +325,11 @@ impl<R: ReadCells> Stream<'_, R> {
         Ok(released_count)
     }
 
-    fn last_delivery(&mut self, group: &[u8], id: StreamId) -> Result<Option<Pending>, TypeError> {
+    pub(super) fn last_delivery(
+        &mut self,
+        group: &[u8],
+        id: StreamId,
+    ) -> Result<Option<Pending>, TypeError> {
         let first = self.get(&column(group, id, FIRST))?;
         let later = self.get(&column(group, id, LATER))?;
         Ok(first.map(|first| later.unwrap_or(first)))
@@ -328,16 +342,15 @@ impl<R: ReadCells> Stream<'_, R> {
         filter: &PendingFilter,
     ) -> Result<Vec<Pending>, TypeError> {
         self.expect_group(group)?;
+        if let Some(consumer) = &filter.consumer {
+            return self.held_by(group, consumer, filter);
+        }
         let (mut found, now) = (Vec::new(), self.cells.now());
         self.visit_pending(group, filter.range.first, &mut |pending| {
             if pending.id > filter.range.last || found.len() as u64 == filter.limit {
                 return ReadControl::Stop;
             }
-            let is_own = filter
-                .consumer
-                .as_ref()
-                .is_none_or(|name| *name == pending.consumer && !pending.is_released());
-            if is_own && now.minus(pending.delivered.0).0 >= filter.idle_ms {
+            if pending.is_idle_for(filter.idle_ms, now) {
                 found.push(pending);
             }
             ReadControl::Continue
@@ -392,7 +405,7 @@ impl<R: ReadCells> Stream<'_, R> {
             claimed.deleted.extend((self.acknowledge(group, &[id], draft)? > 0).then_some(id));
             return Ok(());
         }
-        let is_idle = |before: &Pending| now.minus(before.delivered.0).0 >= claim.idle_ms;
+        let is_idle = |before: &Pending| before.is_idle_for(claim.idle_ms, now);
         if !before.as_ref().map_or(claim.is_forced, is_idle) {
             return Ok(());
         }

@@ -6,10 +6,10 @@ use codec::coded_enum;
 
 use super::groups::Position;
 use super::pending::{FIRST, column};
-use super::{GROUPS, Keep, Pending, Stream, StreamId};
+use super::{GROUPS, Keep, Pending, ReadStream, Stream, StreamId};
+use crate::ReadControl;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
-use crate::{ReadCells, ReadControl};
 
 /// What a deletion does about the groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ const ABSENT: i64 = -1;
 const DELETED: i64 = 1;
 const REFERENCED: i64 = 2;
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Deletes entries; with a group, only those that it acknowledges now. Returns Redis's reply
     /// for each id, and how many entries were deleted.
     pub fn delete_with(

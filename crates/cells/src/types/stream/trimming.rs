@@ -10,10 +10,10 @@ use causality::{Clock, NodeId};
 use codec::{coded_enum, coded_struct};
 
 use super::entries::EntryAddress;
-use super::{Merge, Offsets, References, Stream, StreamId, TRIMMED, raise};
+use super::{Merge, Offsets, ReadStream, References, Stream, StreamId, TRIMMED, raise};
+use crate::ReadControl;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
-use crate::{ReadCells, ReadControl};
 
 /// The most entries that are removed one by one.
 const REMOVED_COUNT_MAX: u64 = 256;
@@ -77,7 +77,7 @@ pub fn leaves_trimmed(draft: &Draft) -> bool {
     draft.changes().iter().any(|change| change.column == TRIMMED && change.insert.is_some())
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Trims as if the entry `added` were already appended; returns how many are removed.
     pub fn trim(
         &mut self,

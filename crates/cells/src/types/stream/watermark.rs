@@ -15,8 +15,7 @@ use causality::{Clock, Dot, Millis};
 use codec::coded_struct;
 
 use super::entries::Stored;
-use super::{Entry, FENCES, IdRange, Merge, Stream, StreamId, WATERMARKS};
-use crate::ReadCells;
+use super::{Entry, FENCES, IdRange, Merge, ReadStream, Stream, StreamId, WATERMARKS};
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 
@@ -62,7 +61,7 @@ impl Merge for StreamId {
     }
 }
 
-impl<R: ReadCells> Stream<'_, R> {
+impl<R: ReadStream> Stream<'_, R> {
     /// Returns the entries after an id, up to the point where an earlier entry could still arrive,
     /// and whether more were withheld. A `new` watermark is used and stored for later readers.
     pub fn read(

@@ -1,0 +1,131 @@
+//! The indexes of a key say what its cells say, in whatever order two replicas' writes arrive.
+
+use std::collections::BTreeMap;
+
+use causality::{Actor, Incarnation, Millis, NodeId};
+use cells::types::stream::{
+    Consumer, Deliveries, Entry, GroupStart, IdRange, PendingFilter, Stream, StreamId,
+};
+use cells::types::{Draft, key, map};
+use cells::{KeyAddress, Keyspace, OwnedOp, ReadCells};
+use fastrand::Rng;
+use storage::{MemoryStore, ScanControl, Store};
+
+use crate::{Reader, Replica, Settings};
+
+const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
+
+type Write = fn(&mut Reader<'_>, &mut Draft, &mut Rng);
+
+/// Runs random histories of writes and deletes, with a check after each step.
+fn explore(write: Write, check: fn(&mut Reader<'_>)) {
+    for seed in 0..40 {
+        let rng = &mut Rng::with_seed(seed);
+        let mut sides = [1, 2].map(|node| {
+            let me = Actor::new(NodeId(node), Incarnation(1));
+            let mut store = MemoryStore::new();
+            let settings = Settings { bulk_clear_min: 4, ..Settings::default() };
+            (Replica::open(0, me, settings, &mut store).unwrap(), store)
+        });
+        let mut inboxes: [Vec<OwnedOp>; 2] = Default::default();
+        for step in 1_000..1_400 {
+            let at = rng.usize(..2);
+            let (replica, store) = &mut sides[at];
+            // The clocks differ.
+            let now = Millis(step + 20 * at as u64);
+            if rng.bool() && !inboxes[at].is_empty() {
+                let op = inboxes[at].swap_remove(rng.usize(..inboxes[at].len()));
+                replica.apply(store, now, &op.borrow()).unwrap();
+            } else {
+                let mut draft = Draft::new(replica.next_dot());
+                let mut reader = replica.reader(store, KEY, now).unwrap();
+                if rng.u8(..60) == 0 {
+                    key::delete(&mut reader, &mut draft).unwrap();
+                } else {
+                    write(&mut reader, &mut draft, rng);
+                }
+                let open = reader.into_key();
+                inboxes[1 - at].extend(replica.mint_draft(store, now, KEY, open, draft).unwrap());
+            }
+            check(&mut replica.reader(store, KEY, now).unwrap());
+            if step % 20 == 0 {
+                let maintained = index_rows(store);
+                replica.reindex(store).unwrap();
+                assert_eq!(maintained, index_rows(store), "seed {seed}, step {step}");
+            }
+        }
+    }
+}
+
+fn index_rows(store: &mut MemoryStore) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    let mut rows = BTreeMap::new();
+    let scanned = store.scan_shard(0, &[], &mut |row, value| {
+        if row.column[0] >= super::scores::SCORE_COLUMN {
+            rows.insert(row.column.to_vec(), value.to_vec());
+        }
+        ScanControl::Continue
+    });
+    scanned.map(|()| rows).unwrap()
+}
+
+#[test]
+fn a_map_counts_the_fields_that_it_shows() {
+    let write: Write = |cells, draft, rng| {
+        let field = [rng.u8(..12)];
+        let end = rng.bool().then(|| cells.now().plus(rng.u64(..40)));
+        match rng.u8(..5) {
+            0 => map::set(cells, &field, b"1", draft).map(drop),
+            1 => map::set_until(cells, &field, b"1", end, draft),
+            2 => map::expire(cells, &field, end, draft),
+            3 => map::increment(cells, &field, 1, draft).map(drop),
+            _ => map::remove(cells, &field, draft).map(drop),
+        }
+        .unwrap();
+    };
+    explore(write, |cells| {
+        assert_eq!(map::count(cells).unwrap(), map::fields(cells).unwrap().len() as u64);
+    });
+}
+
+#[test]
+fn consumers_hold_what_is_pending_in_their_group() {
+    let write: Write = |cells, draft, rng| {
+        let by = Consumer { group: vec![b'g'; rng.usize(1..3)], name: vec![b'c'; rng.usize(..3)] };
+        let id = StreamId::from_bits(rng.u128(1..8));
+        let entries = [Entry { id, fields: Vec::new() }];
+        let mut stream = Stream::open(cells).unwrap();
+        let start = GroupStart { after: None, read_count: None };
+        if stream.create_group(&by.group, start, draft).is_ok() {
+            return;
+        }
+        match rng.u8(..12) {
+            0 => stream.remove_consumer(&by, draft).map(drop),
+            1..4 => stream.acknowledge(&by.group, &[id], draft).map(drop),
+            4..7 => {
+                stream.release_pending(&by.group, &[id], Deliveries::Undo, false, draft).map(drop)
+            }
+            _ => stream.add_pending(&by, &entries, &[], draft),
+        }
+        .unwrap();
+    };
+    explore(write, |cells| {
+        let mut stream = Stream::open(cells).unwrap();
+        let groups = if stream.exists() { stream.groups(None, 99).unwrap() } else { Vec::new() };
+        for group in groups {
+            let all = &group.pending;
+            assert_eq!(group.pending_count(), all.len() as u64);
+            let ends = all.first().zip(all.last());
+            let range = ends.map(|(first, last)| IdRange { first: first.id, last: last.id });
+            assert_eq!(group.pending_range, range);
+            for (name, consumer) in group.consumers {
+                let own = all.iter().filter(|pending| pending.consumer == name);
+                assert!(consumer.pending.iter().eq(own.clone()));
+                assert_eq!(consumer.pending_count, own.clone().count() as u64);
+                let consumer = Some(name.clone());
+                let filter = PendingFilter { range: IdRange::ALL, limit: 2, idle_ms: 0, consumer };
+                let found = stream.pending(&group.name, &filter).unwrap();
+                assert!(found.iter().eq(own.filter(|it| !it.is_released()).take(2)));
+            }
+        }
+    });
+}
