@@ -65,7 +65,7 @@ pub use disk::{
 pub use durable::{DurableStore, PendingRead, ReadResult, Ticket, Usage, Work};
 pub use history::{LogHistory, LogMark, Logged};
 pub use log::{FlushResult, GroupCommit, PendingFlush};
-pub use memory::MemoryStore;
+pub use memory::{Effort, MemoryStore};
 pub use options::{FlushPolicy, Millis, Options};
 pub use overlay::{Overlaid, Overlay};
 pub use proposals::{EntryRange, Proposal, Undecided};

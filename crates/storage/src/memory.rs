@@ -29,6 +29,16 @@ pub struct MemoryStore {
     /// By shard, what a rewind returns to; `None` unless the store is rewindable.
     checkpoints: Option<BTreeMap<u16, Checkpoint>>,
     unreplayed: Vec<Entry>,
+    effort: Effort,
+}
+
+/// What a [`MemoryStore`] has been asked to do.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Effort {
+    /// The rows that were looked up, visited, written or deleted. A range deletion counts as none.
+    pub rows_count: u64,
+    /// The bytes that were written to rows and to the log. Reading copies none.
+    pub written_size: u64,
 }
 
 /// A shard as it was when its state was last set without applied proposals, and what came since.
@@ -76,6 +86,11 @@ impl MemoryStore {
         self.do_reads_fail = do_reads_fail;
     }
 
+    /// Returns the effort since this was last called.
+    pub fn take_effort(&mut self) -> Effort {
+        std::mem::take(&mut self.effort)
+    }
+
     /// How often a flush was required.
     #[must_use]
     pub const fn required_flushes_count(&self) -> u64 {
@@ -108,10 +123,10 @@ impl MemoryStore {
     pub fn entry_count(&self, shard: u16) -> usize {
         self.shards.get(&shard).map_or(0, |shard| shard.log.len())
     }
+}
 
-    fn columns(&self, row: Row<'_>) -> Option<&Columns> {
-        self.shards.get(&row.shard)?.groups.get(row.group)
-    }
+fn columns_of<'a>(shards: &'a BTreeMap<u16, Shard>, row: Row<'_>) -> Option<&'a Columns> {
+    shards.get(&row.shard)?.groups.get(row.group)
 }
 
 impl LogOrder for MemoryStore {
@@ -134,21 +149,27 @@ impl LogOrder for MemoryStore {
 
 impl Store for MemoryStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
+        self.effort.rows_count += 1;
         if self.do_reads_fail {
             let source = std::io::ErrorKind::Other.into();
             return Err(StoreError::Disk { doing: "reading a row", source });
         }
-        Ok(self.columns(row).and_then(|columns| columns.get(row.column)).map(Vec::as_slice))
+        Ok(columns_of(&self.shards, row)
+            .and_then(|columns| columns.get(row.column))
+            .map(Vec::as_slice))
     }
 
     fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
-        let columns = self.columns(Row { shard, group, column: &[] });
+        self.effort.rows_count += 1;
+        let columns = columns_of(&self.shards, Row { shard, group, column: &[] });
         let mut rows = columns.into_iter().flatten();
         let mut next = || rows.next().map(|(column, value)| (column.as_slice(), value.as_slice()));
         Some([next(), next()])
     }
 
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
+        self.effort.rows_count += 1;
+        self.effort.written_size += (row.column.len() + value.len()) as u64;
         let groups = &mut self.shards.entry(row.shard).or_default().groups;
         if let Some(columns) = groups.get_mut(row.group) {
             match columns.get_mut(row.column) {
@@ -168,6 +189,7 @@ impl Store for MemoryStore {
     }
 
     fn delete(&mut self, row: Row<'_>) -> Result<(), StoreError> {
+        self.effort.rows_count += 1;
         let Some(shard) = self.shards.get_mut(&row.shard) else { return Ok(()) };
         let Some(columns) = shard.groups.get_mut(row.group) else { return Ok(()) };
         columns.remove(row.column);
@@ -182,9 +204,10 @@ impl Store for MemoryStore {
         from: Row<'_>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
     ) -> Result<(), StoreError> {
-        let Some(columns) = self.columns(from) else { return Ok(()) };
+        let Some(columns) = columns_of(&self.shards, from) else { return Ok(()) };
         let range = (Bound::Included(from.column), Bound::Unbounded);
         for (column, value) in columns.range::<[u8], _>(range) {
+            self.effort.rows_count += 1;
             if visit(column, value) == ScanControl::Stop {
                 break;
             }
@@ -197,9 +220,10 @@ impl Store for MemoryStore {
         from: Row<'_>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
     ) -> Result<(), StoreError> {
-        let Some(columns) = self.columns(from) else { return Ok(()) };
+        let Some(columns) = columns_of(&self.shards, from) else { return Ok(()) };
         let range = (Bound::Unbounded, Bound::Included(from.column));
         for (column, value) in columns.range::<[u8], _>(range).rev() {
+            self.effort.rows_count += 1;
             if visit(column, value) == ScanControl::Stop {
                 break;
             }
@@ -217,6 +241,7 @@ impl Store for MemoryStore {
         let range = (Bound::Included(from_group), Bound::Unbounded);
         for (group, columns) in held.groups.range::<[u8], _>(range) {
             for (column, value) in columns {
+                self.effort.rows_count += 1;
                 if visit(Row { shard, group, column }, value) == ScanControl::Stop {
                     return Ok(());
                 }
@@ -236,6 +261,7 @@ impl Store for MemoryStore {
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
         let entry = (self.appended_count, record.to_vec());
         self.appended_count += 1;
+        self.effort.written_size += record.len() as u64;
         if let Some(checkpoint) = self.checkpoint_of(shard) {
             checkpoint.entries.push(Entry { shard, id, record: record.to_vec() });
         }

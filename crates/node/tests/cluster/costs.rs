@@ -7,129 +7,14 @@ use api::{
 use causality::{ContextKey, Instant, Millis, NodeId};
 use cells::Keyspace;
 use node::{Clocks, Config, Event, MemberConfig, Node, Outbox, RequestId};
-use storage::{EntryId, MemoryStore, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError};
+use storage::MemoryStore;
 
 /// How many elements the large collections have.
 const LARGE: u32 = 4_000;
 
-/// A store that counts the rows it touches.
-#[derive(Debug)]
-struct CountingStore {
-    inner: MemoryStore,
-    touched: u64,
-}
-
-impl Store for CountingStore {
-    fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
-        self.touched += 1;
-        self.inner.get(row)
-    }
-
-    fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
-        self.touched += 1;
-        self.inner.put(row, value)
-    }
-
-    fn delete(&mut self, row: Row<'_>) -> Result<(), StoreError> {
-        self.touched += 1;
-        self.inner.delete(row)
-    }
-
-    fn scan_group(
-        &mut self,
-        from: Row<'_>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
-    ) -> Result<(), StoreError> {
-        let touched = &mut self.touched;
-        self.inner.scan_group(from, &mut |column, row| {
-            *touched += 1;
-            visit(column, row)
-        })
-    }
-
-    fn scan_group_back(
-        &mut self,
-        from: Row<'_>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
-    ) -> Result<(), StoreError> {
-        let touched = &mut self.touched;
-        self.inner.scan_group_back(from, &mut |column, row| {
-            *touched += 1;
-            visit(column, row)
-        })
-    }
-
-    fn scan_shard(
-        &mut self,
-        shard: u16,
-        from_group: &[u8],
-        visit: &mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl,
-    ) -> Result<(), StoreError> {
-        let touched = &mut self.touched;
-        self.inner.scan_shard(shard, from_group, &mut |row, value| {
-            *touched += 1;
-            visit(row, value)
-        })
-    }
-
-    fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
-        self.inner.append(shard, id, record)
-    }
-
-    fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError> {
-        self.inner.entry(shard, id, record)
-    }
-
-    fn forget(&mut self, shard: u16, actor: u64, through: u64) -> Result<(), StoreError> {
-        self.inner.forget(shard, actor, through)
-    }
-
-    fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
-        self.inner.set_state(shard, state)
-    }
-
-    fn state(&mut self, shard: u16) -> Result<Option<Vec<u8>>, StoreError> {
-        self.inner.state(shard)
-    }
-
-    fn drop_rows(&mut self, shard: u16) {
-        self.inner.drop_rows(shard);
-    }
-
-    fn pin(&mut self) -> Pin {
-        self.inner.pin()
-    }
-
-    fn unpin(&mut self, pin: Pin) {
-        self.inner.unpin(pin);
-    }
-
-    fn pinned(&self, pin: Pin, shard: u16) -> Pinned {
-        self.inner.pinned(pin, shard)
-    }
-
-    fn scan_pinned(
-        &mut self,
-        pin: Pin,
-        from: Row<'_>,
-        size: usize,
-        visit: &mut dyn FnMut(Row<'_>, &[u8]),
-    ) -> Result<Option<RowKey>, StoreError> {
-        self.inner.scan_pinned(pin, from, size, visit)
-    }
-
-    fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError> {
-        self.inner.drop_groups(shard, from, to)
-    }
-
-    fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
-        self.inner.drop_shard(shard)
-    }
-}
-
 /// One node that owns everything.
 struct SingleNode {
-    node: Node<CountingStore>,
+    node: Node<MemoryStore>,
     asked: u64,
 }
 
@@ -138,7 +23,7 @@ impl SingleNode {
         let me = NodeId(1);
         let member = MemberConfig { id: me, datacenter: "d".into(), rack: "r".into() };
         let config = Config { shard_count: 16, ..Config::new(&member, ContextKey::new([1; 16])) };
-        let store = CountingStore { inner: MemoryStore::new(), touched: 0 };
+        let store = MemoryStore::new();
         let mut node = Node::open(config, store, Clocks::at(Millis(990_000))).unwrap();
         // Let startup peer discovery finish.
         for now in (990_000..=1_000_000).step_by(250) {
@@ -161,12 +46,12 @@ impl SingleNode {
             order: CallOrder::Near,
             operation,
         };
-        let before = self.node.store_mut().touched;
+        self.node.store_mut().take_effort();
         let mut out = Outbox::default();
         self.node.handle(Instant(1_000_000), Event::Called { request, call }, &mut out);
         let failed = out.replies.iter().any(|reply| matches!(reply.outcome, Outcome::Failed(_)));
         assert!(!failed && out.replies.len() == 1, "{:?}", out.replies);
-        self.node.store_mut().touched - before
+        self.node.store_mut().take_effort().rows_count
     }
 }
 
