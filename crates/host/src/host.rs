@@ -189,7 +189,7 @@ impl Host {
     /// Whether the node has progress that only a checkpoint keeps, and none is written yet.
     #[must_use]
     pub fn owes_checkpoint(&self) -> bool {
-        self.shared.owes_checkpoint.get() || self.node().has_unsaved_progress()
+        self.shared.has_unsaved_changes()
     }
 
     /// Accepts the remaining rows of a damaged shard as correct, durably; false if it cannot.

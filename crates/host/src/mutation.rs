@@ -12,6 +12,8 @@ pub enum Mutation {
     AllSentAhead,
     /// A checkpoint stores the current rows with the clocks of an earlier checkpoint.
     CheckpointWithoutClocks,
+    /// An operator's change of the cluster is answered before its checkpoint.
+    OrderAnsweredUnsaved,
     /// A checkpoint begins while a transaction is open.
     CheckpointInTransaction,
     /// The reply to a write on the fast path leaves before the write is logged.

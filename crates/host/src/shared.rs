@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::error::HostError;
 use crate::metadata::Metadata;
 use crate::metadata::accounts::Knowledge;
+use crate::mutation::Mutation;
 use crate::platform::{Directory, Links, Platform};
 use crate::problems::state::Problems;
 use crate::requests::Requests;
@@ -27,8 +28,8 @@ use crate::turns::caller::Caller;
 use crate::turns::inbox::Inbox;
 use crate::turns::profile::Profile;
 
-/// How often a waiting request checks whether the node has finished starting.
-const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
+/// How often a waiting request checks whether the node has started, or has saved a change.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The components of one host.
 pub(crate) struct Shared {
@@ -92,10 +93,25 @@ impl Shared {
     pub(crate) async fn wait_until_started(&self) -> bool {
         let mut has_waited = false;
         while self.node.borrow().is_starting() {
-            self.platform.sleep(STARTUP_INTERVAL).await;
+            self.platform.sleep(POLL_INTERVAL).await;
             has_waited = true;
         }
         has_waited
+    }
+
+    /// Whether a crash would undo a change that only a checkpoint keeps.
+    pub(crate) fn has_unsaved_changes(&self) -> bool {
+        self.owes_checkpoint.get() || self.node.borrow().has_unsaved_progress()
+    }
+
+    /// Waits until an operator's change would survive a crash. Its answer is no output of a turn,
+    /// so nothing else holds it back.
+    pub(crate) async fn wait_until_saved(&self) {
+        while self.has_unsaved_changes()
+            && !self.platform.is_mutated(Mutation::OrderAnsweredUnsaved)
+        {
+            self.platform.sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Returns the store's use of disk and memory.

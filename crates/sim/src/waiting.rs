@@ -466,6 +466,23 @@ fn script_at_the_disk(seed: u64, mutation: Option<M>) -> Checked {
     }
 }
 
+/// The checkpoint of a new view waits for a proposal. The node dies as soon as it has answered.
+fn leave_before_a_crash(seed: u64, mutation: Option<host::Mutation>) -> Checked {
+    let mutation = mutation.map(Mutation::Host);
+    let setup = Setup { near: Delay::between(30, 30), mutation, ..few_shards(4, None) };
+    let mut load = Load::start(seed, &setup);
+    let [writer, mut operator] = [0, 0].map(|at| load.connect(at).connection);
+    load.world.send(&writer, &["SET first 1"]);
+    load.world.run_for(5);
+    let answer = ask(&mut load, &mut operator, "STARLING NODE LEAVE 4");
+    load.crash(&[0], Crash::Process, 100);
+    load.run_for(4_000)?;
+    let operator = &mut load.connect(1).connection;
+    let list = ask(&mut load, operator, "STARLING NODE LIST");
+    let has_begun = list.contains("leaving") || list.contains("removed");
+    if has_begun { Ok(()) } else { Err(format!("{answer} was answered, and then {list}")) }
+}
+
 /// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.
 fn check<Rule: Copy + Debug>(
     scene: impl Fn(u64, Option<Rule>) -> Checked,
@@ -546,4 +563,10 @@ fn a_long_command_causes_no_election_and_no_error() {
 #[test]
 fn a_script_that_waits_for_the_disk_runs_once_and_in_its_place() {
     check(script_at_the_disk, 4, &[M::AttemptOvertaken]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_change_of_members_that_was_answered_survives_a_crash() {
+    check(leave_before_a_crash, 2, &[host::Mutation::OrderAnsweredUnsaved]);
 }

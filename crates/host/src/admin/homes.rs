@@ -27,6 +27,7 @@ impl Shared {
             _ => format!("TRYAGAIN {error}"),
         })?;
         self.inbox.push(Event::Woken);
+        self.wait_until_saved().await;
         let in_force = async {
             loop {
                 let choice = self.node.borrow().home_choice(keyspace);

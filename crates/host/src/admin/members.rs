@@ -110,6 +110,10 @@ impl Shared {
         let after = if let MemberChange::Set(after) = change { after } else { before };
         let warnings = self.warn_of_queues(&change).await;
         let mut answer = if is_plan { self.plan(&change) } else { self.begin(&change) }?;
+        // A new node keeps the roster itself, and the checkpoint may need it for a commit.
+        if !is_plan && !matches!(change, MemberChange::Admit(_)) {
+            self.wait_until_saved().await;
+        }
         warnings.iter().filter(|_| !is_plan).for_each(|text| self.platform.warn(text));
         answer["warnings"] = json!(warnings);
         answer["settings_before"] = settings::describe(&before);

@@ -156,7 +156,11 @@ impl Http {
             }
             Query::Members => Response::json(200, &self.shared.describe_members().await),
             Query::Backups => Response::json(200, &self.shared.describe_backups().await),
-            Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
+            Query::AcceptLosses { shard } => {
+                let response = repairs::accept(&self.shared, shard);
+                self.shared.wait_until_saved().await;
+                response
+            }
             Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
             Query::Repairs => repairs::list(&self.shared),
             Query::Repair { id } => repairs::get(&self.shared, id),

@@ -24,7 +24,7 @@ pub(crate) fn begin(shared: &Shared, shards: Option<&BTreeSet<u16>>) -> Response
     }
 }
 
-/// Accepts the remaining rows of a damaged shard as correct, and persists that before responding.
+/// Accepts the remaining rows of a damaged shard as correct, and persists that as soon as it can.
 pub(crate) fn accept(shared: &Shared, shard: u16) -> Response {
     let mut node = shared.node.borrow_mut();
     if node.store_mut().is_in_transaction() {

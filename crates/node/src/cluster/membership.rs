@@ -41,7 +41,7 @@ pub(crate) struct Membership {
     /// Whether there is progress that a restart would lose without a checkpoint.
     pub(crate) is_unsaved: bool,
     /// The roster of a change that an operator has requested since the last turn.
-    pub(super) ordered: Option<Roster>,
+    pub(crate) ordered: Option<Roster>,
     /// Counts the changes of the roster, for drivers.
     pub(crate) version: u64,
 }

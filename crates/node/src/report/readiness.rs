@@ -102,10 +102,11 @@ impl Node<dyn Store> {
         self.cx.ranks.lacks_any()
     }
 
-    /// Whether the next event will ask for a checkpoint, to keep a rank that has been earned.
+    /// Whether the next event will ask for a checkpoint, to keep a rank that has been earned or a
+    /// change that an operator has ordered.
     #[must_use]
     pub const fn has_unsaved_progress(&self) -> bool {
-        self.cx.membership.is_unsaved
+        self.cx.membership.is_unsaved || self.cx.membership.ordered.is_some()
     }
 
     /// Whether this node and the owners with which it has caught up form a majority of its
