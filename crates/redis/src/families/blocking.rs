@@ -17,7 +17,7 @@ use crate::atomic::units::needs_only_primary;
 use crate::command::Flag;
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
-use crate::hub::outage::{Telling, are_put_off};
+use crate::hub::outage::{Telling, is_put_off};
 use crate::hub::{BlockedKey, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::{Refusal, failure_text};
@@ -187,7 +187,10 @@ impl Blocking {
     pub(crate) fn outlasting(&self, outcomes: &[Outcome]) -> Option<String> {
         let Some(Outcome::Failed(error)) = outcomes.first() else { return None };
         let text = || format!("{}{}", self.telling.prefix(), failure_text(error));
-        (!self.is_atomic && are_put_off(outcomes)).then(text)
+        // An earlier attempt may have seen more at a primary that is now out of reach.
+        let may_pass =
+            |it: &Outcome| is_put_off(it) || *it == Outcome::Failed(CallError::SessionAhead);
+        (!self.is_atomic && outcomes.iter().all(may_pass)).then(text)
     }
 
     /// Blocks on `keys`; `retry` builds the retry.

@@ -200,3 +200,14 @@ fn a_reply_keeps_the_protocol_its_command_came_in() {
     client.local("HELLO 3");
     assert_eq!(finish(pending, &[Outcome::Nothing]), "$-1\\r\\n");
 }
+
+#[test]
+fn a_blocking_command_waits_for_the_owners_that_its_session_has_read() {
+    for line in ["BLPOP k 0", "BZPOPMIN k 0", "XREADGROUP GROUP g c BLOCK 0 STREAMS k >"] {
+        let Begun::Called(_, pending) = Client::new().begin(line) else { panic!("{line}") };
+        let mut reply = Vec::new();
+        let writer = &mut resp::Writer::new(&mut reply, resp::Protocol::Resp2);
+        let step = redis::finish(pending, &[Outcome::Failed(CallError::SessionAhead)], writer);
+        assert!(matches!(step, redis::Step::Wait(_)), "{line}: {}", reply.escape_ascii());
+    }
+}
