@@ -63,7 +63,9 @@ fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
         return (!fits).then(|| CallError::Full { what: "disk".into() });
     }
     match cx.store.admit() {
-        Ok(()) if are_followers_cramped(cx, call) => Some(CallError::Full { what: "disk".into() }),
+        Ok(()) if are_followers_cramped(cx, call) => {
+            Some(CallError::Full { what: "disk at its followers".into() })
+        }
         Ok(()) => cx.lacks_memory_for(call).then_some(CallError::AboveMemoryLimit),
         Err(StoreError::Full { what }) => Some(CallError::Full { what: what.into() }),
         Err(error) => Some(CallError::Storage(error.to_string())),
