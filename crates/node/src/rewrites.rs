@@ -1,14 +1,13 @@
 //! `SADD` of a member, and `ZADD` of its score, write it again, so that it survives a concurrent
 //! removal. That changes the key's version, but must not abort a transaction that watches it.
 //!
-//! A version is a sum over dots, so the node remembers what its last rewrites have added to it.
+//! A version is a sum of digests, so the node remembers what its last rewrites have added to it.
 //! Forgetting one, as in a failover, only makes a transaction abort.
 
 use std::collections::VecDeque;
 
-use causality::{Dot, Instant};
-use cells::{KeyAddress, OwnedOp};
-use xxhash_rust::xxh3::xxh3_64;
+use causality::Instant;
+use cells::{CellHash, KeyAddress, OwnedOp, element_digest};
 
 const COUNT_MAX: usize = 4_096;
 
@@ -25,17 +24,21 @@ pub(crate) struct Rewrites {
 #[derive(Debug)]
 struct Rewrite {
     key_hash: u64,
-    added: u64,
-}
-
-/// What a live dot adds to the sum of its key.
-pub(crate) fn summand_of(dot: Dot) -> u64 {
-    xxh3_64([dot.counter, dot.actor.bits()].map(u64::to_le_bytes).as_flattened())
+    added: u128,
 }
 
 /// The version of a key that exists: positive.
-pub(crate) fn version_of(sum: u64) -> i64 {
-    (sum.cast_signed() & i64::MAX).max(1)
+#[expect(clippy::cast_possible_truncation, reason = "the low half is meant")]
+pub(crate) fn version_of(sum: u128) -> i64 {
+    (sum as i64 & i64::MAX).max(1)
+}
+
+/// What an operation adds to the sum of its key.
+#[cold]
+fn added_by(op: &OwnedOp) -> u128 {
+    let hash = CellHash::new(op.cell.borrow());
+    let removed = op.removed.iter().map(|dot| element_digest(hash, *dot, 0));
+    removed.fold(element_digest(hash, op.dot, 0), u128::wrapping_sub)
 }
 
 impl Rewrites {
@@ -47,9 +50,7 @@ impl Rewrites {
     #[inline]
     pub(crate) fn note(&mut self, now: Instant, ops: &[OwnedOp]) {
         let Some(first) = ops.first().filter(|_| now < self.noted_until) else { return };
-        let added = ops.iter().map(|op| summand_of(op.dot)).fold(0, u64::wrapping_add);
-        let removed = ops.iter().flat_map(|op| op.removed.iter().copied());
-        let added = removed.map(summand_of).fold(added, u64::wrapping_sub);
+        let added = ops.iter().map(added_by).fold(0, u128::wrapping_add);
         self.recent.truncate(COUNT_MAX - 1);
         self.recent.push_front(Rewrite { key_hash: first.cell.borrow().key.hash(), added });
     }
@@ -57,7 +58,7 @@ impl Rewrites {
     /// Whether only rewrites lie between two versions of a key.
     pub(crate) fn explain(&self, key: KeyAddress<'_>, watched: i64, current: i64) -> bool {
         let key_hash = key.hash();
-        let mut sum = current.cast_unsigned();
+        let mut sum = u128::from(current.cast_unsigned());
         self.recent.iter().filter(|one| one.key_hash == key_hash).any(|one| {
             sum = sum.wrapping_sub(one.added);
             version_of(sum) == watched

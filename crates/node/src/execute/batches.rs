@@ -7,7 +7,10 @@
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
 use cells::types::counter::{self, Tally};
 use cells::types::key;
-use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl, Version};
+use cells::{
+    Cell, CellAddress, CellHash, Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl,
+    TypeError, Version, version_digest,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::execute;
@@ -15,11 +18,11 @@ use super::outcomes::{Executed, stored_count};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
-use crate::rewrites::{summand_of, version_of};
-use crate::trial::{Rows, is_group_actor};
+use crate::rewrites::version_of;
+use crate::trial::Rows;
 
-/// The most cells hashed into a key's version; a larger key uses the hash of the shard's clock.
-const CELLS_MAX: usize = 4_096;
+/// From so many elements on, a key's version comes from the sum that its metadata keeps.
+const SUMMED_COUNT_MIN: u64 = 1_024;
 
 /// After this many written bytes a batch may add no more data; it travels as one message.
 const WRITTEN_SIZE_MAX: usize = 64 << 20;
@@ -163,33 +166,36 @@ pub(super) fn version(
     if !key::exists(&mut reader)? {
         return Ok(0);
     }
-    let (mut sum, mut count) = (0_u64, 0);
-    let mut add = |term: u64| sum = sum.wrapping_add(term);
-    reader.scan_prefix(&[], |column, cell| {
-        let family = Family::of_column(column);
-        // Stream reads write these marks, which must not change the version.
-        if family == Some(Family::StreamMark) {
-            return Ok(ReadControl::Continue);
-        }
-        // Nor must a floor that another owner has minted too; the first one changes the sum.
-        let has_counter = family.is_some_and(Family::has_counters);
-        let is_floor = |version: &&Version<'_>| has_counter && counter::is_floor(version.payload);
-        for Version { dot, .. } in cell.live.iter().filter(|version| !is_floor(version)) {
-            add(summand_of(*dot));
-        }
-        if cell.live.iter().any(|version| is_floor(&version)) {
-            let total = Tally::of(cell)?.total().unwrap_or_default();
-            add(xxh3_64(&[column, total.to_string().as_bytes()].concat()));
-        }
-        count += 1;
-        Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
-    })?;
-    if count >= CELLS_MAX && is_group_actor(replica.actor()) {
-        // The clock changes with each batch, for the group's record.
-        return Ok(replica.next_dot().counter.cast_signed());
-    }
-    if count >= CELLS_MAX {
-        return Ok((replica::clock_hash(&replica.whole_clock()) >> 1).max(1).cast_signed());
+    let elements = reader.elements_digest(SUMMED_COUNT_MIN)?;
+    let mut sum = elements.unwrap_or(0);
+    let families = reader.families();
+    // Stream reads write marks, which must not change the version.
+    let is_read = |family: &Family| {
+        families.may_have(*family)
+            && *family != Family::StreamMark
+            && (elements.is_none() || !family.is_collection())
+    };
+    for family in (0..=u8::MAX).filter_map(Family::from_byte).filter(is_read) {
+        reader.scan_prefix(&[family as u8], |subkey, cell| {
+            let of_cell = |column: &[u8]| digest_of(CellAddress { key, column }, cell);
+            sum = sum.wrapping_add(family.with_column(subkey, of_cell)?);
+            Ok(ReadControl::Continue)
+        })?;
     }
     Ok(version_of(sum))
+}
+
+/// What a cell adds to its key's version. A floor that another owner has minted too adds nothing;
+/// the first one changes the counter's total.
+fn digest_of(address: CellAddress<'_>, cell: &Cell<'_>) -> Result<u128, TypeError> {
+    let has_counter = address.family().is_some_and(Family::has_counters);
+    let is_floor = |version: &Version<'_>| has_counter && counter::is_floor(version.payload);
+    let hash = CellHash::new(address);
+    let values = cell.live.iter().filter(|version| !is_floor(version));
+    let sum = values.map(|version| version_digest(hash, version)).fold(0, u128::wrapping_add);
+    if !cell.live.iter().any(is_floor) {
+        return Ok(sum);
+    }
+    let total = Tally::of(cell)?.total().unwrap_or_default();
+    Ok(sum.wrapping_add(xxh3_64(&[address.column, total.to_string().as_bytes()].concat()).into()))
 }

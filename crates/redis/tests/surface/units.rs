@@ -132,3 +132,36 @@ fn reads_in_parts_get_one_error_when_an_answer_is_too_large() {
     };
     assert_eq!((reply("GET b"), reply("GETDEL b")), (b'-', b'*'));
 }
+
+#[test]
+fn a_watch_notices_the_changes_of_its_key_only_at_any_size() {
+    for count in [10, 1_024, 5_000] {
+        let mut client = Client::new();
+        let mut node = Lone::start(NOW);
+        for number in 0..count {
+            client.execute(&format!("HSET h {number} 1"), &mut node);
+            client.execute(&format!("ZADD z 1 {number}"), &mut node);
+        }
+        client.view.has_one_primary = true;
+        for (between, pause_ms, is_change) in [
+            ("SET {h}other 1", 0, false),
+            ("ZADD z 1 7", 0, false),
+            ("ZADD z 2 7", 0, true),
+            ("HSET h 7 1", 0, true),
+            ("HINCRBY h 7 1", 0, true),
+            ("EXPIRE z 900", 0, true),
+            ("HPEXPIRE h 50 FIELDS 1 7", 0, true),
+            ("HLEN h", 40, false),
+            ("HLEN h", 20, true),
+            ("ZREM z 7", 0, true),
+        ] {
+            for line in ["WATCH h z", between, "MULTI", "INCR n"] {
+                client.execute(line, &mut node);
+            }
+            client.now = client.now.plus(pause_ms);
+            node.wake(client.now);
+            let reply = client.execute("EXEC", &mut node);
+            assert_eq!(reply.starts_with("*-1"), is_change, "{count}, {between}: {reply}");
+        }
+    }
+}

@@ -205,6 +205,21 @@ impl Reader<'_> {
         self.families != Families::from_bits(0, 0) && !self.expiries.is_expired
     }
 
+    /// Returns the sum of the digests of a key's stored elements, plus a term for its fields
+    /// that have expired; `None` if it has fewer than `count_min` elements, or keeps no sum.
+    ///
+    /// # Errors
+    /// Reading failed.
+    pub fn elements_digest(&mut self, count_min: u64) -> Result<Option<u128>, TypeError> {
+        let metadata = &self.open.0.key.metadata;
+        let Some(sums) = metadata.sums.filter(|_| metadata.summed_count() >= count_min) else {
+            return Ok(None);
+        };
+        let ended = u128::from(self.count_ended_fields(self.expiries.now)?);
+        // A caller may keep only some of the bits, so the number is spread over many.
+        Ok(Some(sums.digest.wrapping_add(ended * 0x9e37_79b9_7f4a_7c15)))
+    }
+
     /// Returns the key, with what has been read of it.
     #[must_use]
     #[inline]
