@@ -43,6 +43,25 @@ impl Replica {
         }
         Ok(())
     }
+
+    /// Returns the columns of a key's fields that have an end.
+    pub(crate) fn expiring_fields(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+    ) -> Result<Vec<Vec<u8>>, ReplicaError> {
+        let mut columns = Vec::new();
+        store.scan_group(
+            Row { shard: self.rows, group, column: &[END_COLUMN] },
+            &mut |column, _| {
+                let subkey =
+                    column.strip_prefix(&[END_COLUMN]).and_then(|it| it.get(size_of::<u64>()..));
+                columns.extend(subkey.map(|subkey| Family::MapField.column(subkey)));
+                if subkey.is_some() { ScanControl::Continue } else { ScanControl::Stop }
+            },
+        )?;
+        Ok(columns)
+    }
 }
 
 impl Reader<'_> {

@@ -149,7 +149,7 @@ impl Replica {
         metadata: &KeyMetadata,
         covered: &Clock,
     ) -> Result<Option<Others>, ReplicaError> {
-        if metadata.has_expiring_fields() || key.keyspace == Keyspace::OWN {
+        if key.keyspace == Keyspace::OWN {
             return Ok(None);
         }
         let mut others = Others::new();
@@ -160,7 +160,9 @@ impl Replica {
             })?;
         }
         let unseen = self.whole_clock().difference(covered);
-        if unseen.dot_count() > metadata.summed_count() / OTHERS_PART_MAX {
+        if unseen.dot_count() + metadata.expiring_fields_count()
+            > metadata.summed_count() / OTHERS_PART_MAX
+        {
             return Ok(None);
         }
         let is_wanted = |cell: CellAddress<'_>| {
@@ -168,7 +170,8 @@ impl Replica {
         };
         let Some(newer) = self.group_by_cell(store, &unseen, is_wanted)? else { return Ok(None) };
         let newer = newer.into_keys().map(|(_, cell)| cell.column.into_vec());
-        for column in self.columns_with_gone(store, key)?.into_iter().chain(newer) {
+        let expiring = self.expiring_fields(store, group)?;
+        for column in self.columns_with_gone(store, key)?.into_iter().chain(newer).chain(expiring) {
             let row = self.read_row(store, CellAddress { key, column: &column })?;
             others.insert(column, row);
         }
