@@ -27,8 +27,6 @@ use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
 /// Redis's size limit for the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;
-/// No longer list fits a listpack.
-const PACKED_LIST_COUNT_MAX: i64 = 32_768;
 /// How many elements `MEMORY USAGE` reads by default, and at most.
 const SAMPLES_COUNT: u64 = 32;
 const SAMPLES_COUNT_MAX: u64 = 1024;
@@ -67,21 +65,20 @@ pub(crate) const SERVER_COMMANDS: &[Row] =
     ])];
 
 /// A key's type and size.
-struct KeySummary<'a> {
+struct KeySummary {
     kind: KeyType,
-    /// The value, if the key holds a string.
-    string: Option<&'a [u8]>,
+    /// Of its elements, or of a string's bytes.
     count: i64,
 }
 
 /// Reads a key's type and size, and continues with them if the key exists.
 fn read_summary(
     request: &Request<'_, '_>,
-    next: impl FnOnce(KeySummary<'_>, &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+    next: impl FnOnce(KeySummary, &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
 ) -> Result<Step, Refusal> {
     let batch = KeyRef::of(request, request.first_arg()).batch([
         Operation::Type,
-        Operation::String(StringOperation::Stored),
+        Operation::String(StringOperation::Length),
         Operation::List(ListOperation::Count),
         Operation::SetCount,
         Operation::MapCount,
@@ -89,19 +86,18 @@ fn read_summary(
     ]);
     let then = Then::next(move |outcomes, writer| {
         let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
-        let [Outcome::Type(kind), string, counts @ ..] = parts.as_slice() else {
+        let [Outcome::Type(kind), counts @ ..] = parts.as_slice() else {
             return Err(unexpected_outcome());
         };
         if *kind == KeyType::None {
             writer.null();
             return Ok(Next::Answered);
         }
-        let string = if let Outcome::Value(value) = string { Some(&value[..]) } else { None };
         let count = counts.iter().find_map(|count| match count {
             Outcome::Integer(count) => Some(*count),
             _ => None,
         });
-        next(KeySummary { kind: *kind, string, count: count.unwrap_or(0) }, writer)
+        next(KeySummary { kind: *kind, count: count.unwrap_or(0) }, writer)
     });
     request.call(request.first_arg(), batch, then)
 }
@@ -112,8 +108,8 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     read_summary(request, move |found, writer| {
         let exceeds = |name| found.count > hub.settings.borrow().number(name);
         let name = match found.kind {
-            KeyType::String => encoding_of_string(found.string),
-            KeyType::List if found.count > PACKED_LIST_COUNT_MAX => "quicklist",
+            KeyType::String if found.count > integer(EMBEDDED_SIZE_MAX) => "raw",
+            KeyType::List if !fits_listpack(&hub, found.count, 0) => "quicklist",
             KeyType::Stream => "stream",
             KeyType::Text => "text",
             KeyType::Bounded => "raw",
@@ -131,7 +127,7 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     })
 }
 
-/// Reads a small collection, whose encoding depends on its elements.
+/// Reads a small key, whose encoding depends on its content.
 fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
     let then = Then::write(move |outcomes, writer| {
         writer.optional(StoredValue::read(outcomes)?.map(|one| encoding_of(&one.content, &hub)));
@@ -140,13 +136,13 @@ fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
     Next::one(key_ref.key.clone(), key_ref.read_all(), then)
 }
 
-fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
-    match value {
-        // A bitmap, or a `HyperLogLog`.
-        None => "raw",
-        Some(value) if resp::parse_integer(value).is_some() => "int",
-        Some(value) if value.len() <= EMBEDDED_SIZE_MAX => "embstr",
-        Some(_) => "raw",
+/// Whether Redis would pack a list of `count` elements, which have `size` bytes together.
+fn fits_listpack(hub: &ClientHub, count: i64, size: i64) -> bool {
+    let packed_size = 7 + 2 * count + size;
+    // A negative limit stands for a size: -1 for 4 KiB, up to -5 for 64.
+    match hub.settings.borrow().number("list-max-listpack-size") {
+        limit @ ..0 => packed_size <= 2048 << limit.unsigned_abs().min(5),
+        limit => count <= limit && packed_size <= 8192,
     }
 }
 
@@ -155,15 +151,12 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
     let settings = hub.settings.borrow();
     let number = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
     match content {
-        WholeValue::String(value) => encoding_of_string(Some(value)),
-        WholeValue::Bitmap(_) | WholeValue::Sketch(_) => "raw",
+        WholeValue::String(value) if resp::parse_integer(value).is_some() => "int",
+        WholeValue::String(value) if value.len() <= EMBEDDED_SIZE_MAX => "embstr",
+        WholeValue::String(_) | WholeValue::Bitmap(_) | WholeValue::Sketch(_) => "raw",
         WholeValue::List(values) => {
-            let size = 7 + values.iter().map(|value| value.len() + 2).sum::<usize>();
-            // A negative limit stands for a size: -1 for 4 KiB, up to -5 for 64.
-            let is_small = match settings.number("list-max-listpack-size") {
-                limit @ ..0 => size <= 2048 << limit.unsigned_abs().min(5),
-                limit => integer(values.len()) <= limit && size <= 8192,
-            };
+            let size = values.iter().map(Vec::len).sum::<usize>();
+            let is_small = fits_listpack(hub, integer(values.len()), integer(size));
             if is_small { "listpack" } else { "quicklist" }
         }
         WholeValue::Stream(_) => "stream",
@@ -275,7 +268,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             Some([Outcome::Failed(error), _] | [_, Outcome::Failed(error)]) => {
                 return Err(error.clone().into());
             }
-            Some([_, Outcome::Nothing]) => writer.null(),
+            Some([Outcome::Integer(0), Outcome::Integer(_)]) => writer.null(),
             Some([Outcome::Integer(count), sample]) => {
                 let sizes = element_sizes(sample);
                 let scaled = integer(sizes.iter().sum::<usize>()).saturating_mul(*count);
@@ -288,20 +281,21 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, read_sample(&KeyRef::of(request, key), limit), then)
 }
 
-/// Builds a batch with two parts for each type: the number of elements, and the first `limit`.
+/// Builds a batch with two parts for each type: the number of elements, and the first `limit`. A
+/// string or a text is one element, of which only the length is read.
 fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
     let page = |of| Operation::Page { of, after: None, limit };
     let elements = ListOperation::Range { start: 0, stop: limit.cast_signed() - 1 };
     let entries = StreamOperation::Range { range: IdRange::ALL, is_reversed: false, limit };
     let pairs = [
-        [Operation::Exists, Operation::String(StringOperation::Stored)],
+        [Operation::Exists, Operation::String(StringOperation::Length)],
         [Operation::Exists, Operation::SketchGet],
         [Operation::List(ListOperation::Count), Operation::List(elements)],
         [Operation::SetCount, page(Paged::Set)],
         [Operation::MapCount, page(Paged::Map)],
         [Operation::Zset(ZsetOperation::Count), page(Paged::Zset)],
         [StreamOperation::Length.into(), entries.into()],
-        [Operation::Exists, Operation::Text(TextOperation::Get)],
+        [Operation::Exists, Operation::Text(TextOperation::Length)],
         [Operation::Exists, BoundedOperation::Info.into()],
     ];
     key_ref.batch(pairs.into_iter().flatten())
@@ -310,7 +304,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
 fn element_sizes(sample: &Outcome) -> Vec<usize> {
     match sample {
         Outcome::Value(value) => vec![value.len()],
-        Outcome::Bitmap(value) => vec![value.size()],
+        Outcome::Integer(length) => Vec::from_iter(usize::try_from(*length)),
         Outcome::Values(values) => values.iter().map(Vec::len).collect(),
         Outcome::Pairs(pairs) => {
             pairs.iter().map(|(field, value)| field.len() + value.len()).collect()
