@@ -85,6 +85,10 @@ impl Lone {
         }
     }
 
+    pub(crate) fn take_effort(&mut self) -> storage::Effort {
+        self.node.store_mut().take_effort()
+    }
+
     /// Advances the clock.
     pub(crate) fn wake(&mut self, now: Millis) {
         self.now = Instant(now.0);

@@ -7,6 +7,7 @@ mod bloom;
 mod calls;
 mod client;
 mod combining;
+mod complexity;
 mod crossing;
 mod differences;
 mod edges;
