@@ -204,8 +204,8 @@ pub enum Operation {
     },
     /// Returns an `Integer` that changes whenever the key does; 0 if the key does not exist.
     Version,
-    /// Like `Version`, but negative if the key does not exist. A later check then also fails if the
-    /// key was created and removed in between.
+    /// Like `Version`, but a later check also fails if the key or an element was added and removed
+    /// in between.
     Watch,
     /// Runs several operations on keys of one shard, in isolation. Returns `Batch`, or `Nothing` if
     /// a check failed.

@@ -41,6 +41,7 @@ use crate::handouts::{note_handouts, note_queue};
 use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
+use crate::rewrites::watch_mark;
 use crate::trial::Rows;
 use batches::{execute_batch, version};
 use bounded::{Accounting, accounting};
@@ -104,7 +105,9 @@ fn read_version(
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     cx.rewrites.note_watch(cx.now);
     let version = match (version(cx, shard, kind, key)?, cx.replicas.get_mut(shard)) {
-        (0, Some(replica)) if call.operation == Operation::Watch => replica.watch_absent(key),
+        (version, Some(replica)) if call.operation == Operation::Watch => {
+            watch_mark(version, cx.config.me, replica.watch(key))
+        }
         (version, _) => version,
     };
     Ok((Outcome::Integer(version), Vec::new()))

@@ -6,13 +6,17 @@
 
 use std::collections::VecDeque;
 
-use causality::Instant;
+use causality::{Instant, NodeId};
 use cells::{CellHash, KeyAddress, OwnedOp, element_digest};
 
 const COUNT_MAX: usize = 4_096;
 
 /// For how long after a `WATCH` they are noted.
 const WATCHED_MS: u64 = 60_000;
+
+/// The parts of a [mark](watch_mark), below its sign.
+const VERSION_BITS: i64 = i64::MAX & !NODE_BITS & !0xffff;
+const NODE_BITS: i64 = 0x7f << u16::BITS;
 
 #[derive(Debug, Default)]
 pub(crate) struct Rewrites {
@@ -25,12 +29,23 @@ pub(crate) struct Rewrites {
 struct Rewrite {
     key_hash: u64,
     added: u128,
+    insertions_count: u16,
 }
 
 /// The version of a key that exists: positive.
 #[expect(clippy::cast_possible_truncation, reason = "the low half is meant")]
 pub(crate) fn version_of(sum: u128) -> i64 {
     (sum as i64 & i64::MAX).max(1)
+}
+
+/// What `WATCH` keeps of a key: the high 40 bits of its version, the end of a node's id, and the
+/// [count of insertions](replica::Replica::watch) at that node. Unlike a version it is negative.
+pub(crate) fn watch_mark(version: i64, node: NodeId, count: u16) -> i64 {
+    i64::MIN | (version & VERSION_BITS) | node_bits(node) | i64::from(count)
+}
+
+fn node_bits(NodeId(id): NodeId) -> i64 {
+    (i64::from(id) << u16::BITS) & NODE_BITS
 }
 
 /// What an operation adds to the sum of its key.
@@ -52,16 +67,35 @@ impl Rewrites {
         let Some(first) = ops.first().filter(|_| now < self.noted_until) else { return };
         let added = ops.iter().map(added_by).fold(0, u128::wrapping_add);
         self.recent.truncate(COUNT_MAX - 1);
-        self.recent.push_front(Rewrite { key_hash: first.cell.borrow().key.hash(), added });
+        let key_hash = first.cell.borrow().key.hash();
+        let insertions_count = u16::try_from(ops.len()).unwrap_or(0);
+        self.recent.push_front(Rewrite { key_hash, added, insertions_count });
     }
 
-    /// Whether only rewrites lie between two versions of a key.
-    pub(crate) fn explain(&self, key: KeyAddress<'_>, watched: i64, current: i64) -> bool {
+    /// Whether nothing but rewrites lies between a version or a mark, and a key's current version.
+    /// `counted` is this node with its count of the key's insertions, if it has one.
+    pub(crate) fn explain(
+        &self,
+        key: KeyAddress<'_>,
+        watched: i64,
+        current: i64,
+        counted: Option<(NodeId, u16)>,
+    ) -> bool {
+        let is_watched = |version: i64, rewritten: u16| match counted {
+            _ if watched >= 0 => version == watched,
+            Some((node, count)) if node_bits(node) == watched & NODE_BITS => {
+                watch_mark(version, node, count.wrapping_sub(rewritten)) == watched
+            }
+            _ => version & VERSION_BITS == watched & VERSION_BITS,
+        };
         let key_hash = key.hash();
         let mut sum = u128::from(current.cast_unsigned());
-        self.recent.iter().filter(|one| one.key_hash == key_hash).any(|one| {
-            sum = sum.wrapping_sub(one.added);
-            version_of(sum) == watched
-        })
+        let mut rewritten = 0_u16;
+        is_watched(current, 0)
+            || self.recent.iter().filter(|one| one.key_hash == key_hash).any(|one| {
+                sum = sum.wrapping_sub(one.added);
+                rewritten = rewritten.wrapping_add(one.insertions_count);
+                is_watched(version_of(sum), rewritten)
+            })
     }
 }

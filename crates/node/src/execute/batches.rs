@@ -107,13 +107,9 @@ fn is_unchanged(
 ) -> Result<bool, CallError> {
     for check in &batch.checks {
         let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
-        let is_unchanged = match version(cx, shard, kind, key)? {
-            0 if check.version < 0 => {
-                cx.replicas.get(shard).is_none_or(|one| !one.was_written_since(key, check.version))
-            }
-            version => version == check.version || cx.rewrites.explain(key, check.version, version),
-        };
-        if !is_unchanged {
+        let version = version(cx, shard, kind, key)?;
+        let count = cx.replicas.get(shard).and_then(|replica| replica.insertions_count(key));
+        if !cx.rewrites.explain(key, check.version, version, count.map(|it| (cx.config.me, it))) {
             return Ok(false);
         }
     }

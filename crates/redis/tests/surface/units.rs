@@ -147,6 +147,9 @@ fn a_watch_notices_the_changes_of_its_key_only_at_any_size() {
             ("SET {h}other 1", 0, false),
             ("ZADD z 1 7", 0, false),
             ("ZADD z 2 7", 0, true),
+            ("ZADD z 1 new; ZREM z new", 0, true),
+            ("ZADD z 1 new; ZADD z 1 8; ZREM z new", 0, true),
+            ("ZADD z 1 8 1 9; ZADD z 1 8", 0, false),
             ("HSET h 7 1", 0, true),
             ("HINCRBY h 7 1", 0, true),
             ("EXPIRE z 900", 0, true),
@@ -155,7 +158,7 @@ fn a_watch_notices_the_changes_of_its_key_only_at_any_size() {
             ("HLEN h", 20, true),
             ("ZREM z 7", 0, true),
         ] {
-            for line in ["WATCH h z", between, "MULTI", "INCR n"] {
+            for line in format!("WATCH h z; {between}; MULTI; INCR n").split("; ") {
                 client.execute(line, &mut node);
             }
             client.now = client.now.plus(pause_ms);

@@ -1,61 +1,75 @@
-//! Absent keys under `WATCH`. A key that is created and deleted leaves no version to compare, so
-//! the writes to it are counted, in memory.
+//! Keys under `WATCH`. An element or a key that is added and removed again leaves no version to
+//! compare, so the insertions are counted, in memory.
 
 use std::collections::BTreeMap;
 
-use cells::{Body, KeyAddress, Op};
+use causality::Dot;
+use cells::types::counter;
+use cells::{Body, Family, KeyAddress, Op};
 
 use crate::replica::Replica;
 
 /// A key is remembered until at least this many others have been watched.
 const KEYS_COUNT: usize = 4_096;
 
-/// Counts of writes by the hash of the key, in two generations.
+/// The watched keys by their hashes, in two generations.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    new: BTreeMap<u64, u32>,
-    old: BTreeMap<u64, u32>,
+    new: BTreeMap<u64, Watched>,
+    old: BTreeMap<u64, Watched>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Watched {
+    count: u16,
+    /// What this replica was to mint next at the last `WATCH`. The operations of a trial are
+    /// applied a second time, and those from before it must not count then.
+    next: Dot,
 }
 
 impl Watches {
     #[inline]
     pub(crate) fn note(&mut self, op: &Op<'_>) {
-        if !self.new.is_empty() && matches!(op.body, Body::Insert { .. }) {
-            std::hint::cold_path();
-            let hash = op.cell.key.hash();
-            if let Some(count) = self.new.get_mut(&hash).or_else(|| self.old.get_mut(&hash)) {
-                *count = count.wrapping_add(1);
-            }
+        if !self.new.is_empty() {
+            self.count(op);
         }
     }
 
-    fn count(&self, hash: u64) -> Option<u32> {
-        self.new.get(&hash).or_else(|| self.old.get(&hash)).copied()
+    #[cold]
+    fn count(&mut self, op: &Op<'_>) {
+        let (Body::Insert(insert), Some(family)) = (&op.body, op.cell.family()) else { return };
+        // No client writes these.
+        if family == Family::StreamMark
+            || family.has_counters() && counter::is_floor(insert.payload)
+        {
+            return;
+        }
+        let hash = op.cell.key.hash();
+        if let Some(Watched { count, next }) =
+            self.new.get_mut(&hash).or_else(|| self.old.get_mut(&hash))
+            && (op.dot.actor != next.actor || op.dot.counter >= next.counter)
+        {
+            *count = count.wrapping_add(1);
+        }
     }
 }
 
 impl Replica {
-    /// Counts the writes to a key from now on. Returns a negative mark: this node's id and the
-    /// count.
-    pub fn watch_absent(&mut self, key: KeyAddress<'_>) -> i64 {
-        let (watches, hash) = (&mut self.watches, key.hash());
-        let count = watches.count(hash).unwrap_or(0);
-        if watches.new.len() >= KEYS_COUNT {
-            watches.old = std::mem::take(&mut watches.new);
+    /// Counts the insertions into a key from now on, and returns the count so far.
+    pub fn watch(&mut self, key: KeyAddress<'_>) -> u16 {
+        let count = self.insertions_count(key).unwrap_or(0);
+        if self.watches.new.len() >= KEYS_COUNT {
+            self.watches.old = std::mem::take(&mut self.watches.new);
         }
-        watches.new.insert(hash, count);
-        self.mark(count)
+        self.watches.new.insert(key.hash(), Watched { count, next: self.next_dot() });
+        count
     }
 
-    /// Returns whether a key is known to have been written since a mark. Marks of other nodes give
-    /// false.
+    /// Returns the count of a key that is still watched. It wraps around.
     #[must_use]
-    pub fn was_written_since(&self, key: KeyAddress<'_>, mark: i64) -> bool {
-        let now = self.watches.count(key.hash()).map(|count| self.mark(count));
-        now.is_some_and(|now| now >> u32::BITS == mark >> u32::BITS && now != mark)
-    }
-
-    fn mark(&self, count: u32) -> i64 {
-        i64::MIN | i64::from(self.actor().node().0) << u32::BITS | i64::from(count)
+    pub fn insertions_count(&self, key: KeyAddress<'_>) -> Option<u16> {
+        let Watches { new, old } = &self.watches;
+        let hash = key.hash();
+        Some(new.get(&hash).or_else(|| old.get(&hash))?.count)
     }
 }
