@@ -22,6 +22,8 @@ pub(crate) struct World {
     sessions: BTreeMap<usize, Session>,
     now: Instant,
     flights: BTreeMap<(Instant, u64), (NodeId, NodeId, Event)>,
+    /// By link within a datacenter.
+    last_arrivals: BTreeMap<(NodeId, NodeId), Instant>,
     sent: u64,
     is_cut: bool,
     asked: u64,
@@ -96,6 +98,7 @@ impl World {
             sessions: NODES.map(session).collect(),
             now: clocks.now,
             flights: BTreeMap::new(),
+            last_arrivals: BTreeMap::new(),
             sent: 0,
             is_cut: false,
             asked: 0,
@@ -146,7 +149,14 @@ impl World {
         for (to, message) in out.sends {
             if !self.is_cut || datacenter(at) == datacenter(to) {
                 self.sent += 1;
-                let arrives = self.now.plus(self.rng.u64(1..8));
+                let mut arrives = self.now.plus(self.rng.u64(1..8));
+                // A follower takes a proposal that is overtaken for lost, and starts over. If that
+                // went on, its primary would step down, and failovers are not the subject here.
+                if datacenter(at) == datacenter(to) {
+                    let last = self.last_arrivals.entry((at, to)).or_insert(arrives);
+                    arrives = arrives.max(*last);
+                    *last = arrives;
+                }
                 let event = Event::Received { from: at, message };
                 self.flights.insert((arrives, self.sent), (at, to, event));
             }
