@@ -10,9 +10,10 @@ use api::{
     SetCondition,
 };
 use causality::{Millis, NodeId};
-use kit::Mutant;
 use node::{Config, Event, Mutation, Outbox, RequestId};
+use wire::Kind;
 
+use crate::commits::{silence, start};
 use crate::net::{Net, call, id};
 
 /// A client request.
@@ -205,13 +206,8 @@ const FAULTS: [Fault; 8] = [
 ];
 
 /// Injects a series of faults while clients run on all nodes and some replication is dropped.
-fn run_with_faults(
-    datacenters: &[u32],
-    seed: u64,
-    (faults, loss, mutation): (&[Fault], f64, Option<Mutation>),
-) -> Race {
+fn run_with_faults(datacenters: &[u32], seed: u64, loss: f64) -> Race {
     let mut race = Race::start(datacenters, seed);
-    race.net.mutate(mutation);
     race.net.drop_replication(loss);
     let count: u32 = datacenters.iter().sum();
     let all: Vec<u32> = (1..=count).collect();
@@ -221,7 +217,7 @@ fn run_with_faults(
         let [one, other] = [0, 1].map(|step| id((first + step) % count + 1));
         let others = all.iter().map(|node| id(*node)).filter(|node| *node != one);
         let others: Vec<NodeId> = others.collect();
-        let fault = faults[usize::try_from(race.net.random(0..faults.len() as u64)).unwrap()];
+        let fault = FAULTS[usize::try_from(race.net.random(0..FAULTS.len() as u64)).unwrap()];
         match fault {
             Fault::Frozen => {
                 race.net.freeze(one);
@@ -281,7 +277,7 @@ fn check_races(seeds: Range<u64>) {
     for seed in seeds {
         let datacenters: &[u32] = if seed % 5 > 2 { &[5] } else { &[3] };
         let loss = [0.0, 0.1, 0.4][usize::try_from(seed % 3).unwrap()];
-        let race = run_with_faults(datacenters, seed, (&FAULTS, loss, None));
+        let race = run_with_faults(datacenters, seed, loss);
         assert_eq!(race.violations, Vec::<String>::new(), "seed {seed}");
         race.assert_no_violations();
     }
@@ -298,18 +294,43 @@ fn no_fault_duplicates_an_id_a_lock_or_a_pop_in_more_seeds() {
     check_races(3..std::env::var("STARLING_SEEDS").map_or(20, |count| count.parse().unwrap()));
 }
 
-/// Wrong rules of primaries, each under the faults that expose it.
-pub fn mutants() -> [Mutant; 2] {
-    let mutant = |mutation: Mutation, faults: &'static [Fault], loss| {
-        Mutant::new(format!("{mutation:?}"), mutation, move |seed, mutation| {
-            let race = run_with_faults(&[3], seed, (faults, loss, mutation));
-            race.violations.into_iter().next().map_or(Ok(()), Err)
+/// Whether two nodes have a lease at once within the next three seconds.
+fn do_leases_overlap(net: &mut Net) -> bool {
+    (0..3_000).any(|_| {
+        net.run(1);
+        net.nodes.values().filter(|node| node.has_lease(0)).count() > 1
+    })
+}
+
+#[test]
+fn a_lease_ends_before_a_silent_primary_is_replaced() {
+    let overlap = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.keeps_order = true;
+        silence(&mut net);
+        do_leases_overlap(&mut net)
+    };
+    assert_eq!([None, Some(Mutation::LeaseTooLong)].map(overlap), [false, true]);
+}
+
+/// Node 2 is standing for election when node 3, on which alone the lease rests, restarts.
+#[test]
+fn a_restarted_owner_does_not_vote_against_a_lease_that_it_has_confirmed() {
+    let overlap = |mutation| {
+        (1_300..1_500).step_by(50).any(|silent_ms| {
+            let mut net = start(&[3], mutation);
+            net.keeps_order = true;
+            net.drop_between(id(1), id(2));
+            net.run(silent_ms);
+            net.tap = Some(Box::new(|from, _, it| {
+                from == id(1)
+                    && matches!(it.kind(), Kind::Heartbeat | Kind::Primaries | Kind::Proposal)
+            }));
+            net.restart(id(3));
+            do_leases_overlap(&mut net)
         })
     };
-    [
-        mutant(Mutation::VotesForgotten, &[Fault::Forgotten], 0.0),
-        mutant(Mutation::LeaseTooLong, &[Fault::Mute], 0.0),
-    ]
+    assert_eq!([None, Some(Mutation::VotesForgotten)].map(overlap), [false, true]);
 }
 
 #[test]
@@ -386,8 +407,7 @@ fn read_after_a_forgotten_vote(mutation: Option<Mutation>) -> Outcome {
     net.kill(id(2));
     net.stop_dropping();
     // Heartbeats overtake the voter's refusal of the old term.
-    net.tap =
-        Some(Box::new(|from, _, message| from == id(3) && message.kind() == wire::Kind::Proposal));
+    net.tap = Some(Box::new(|from, _, message| from == id(3) && message.kind() == Kind::Proposal));
     net.starve(id(1), true);
     net.restart(id(3));
     run_busy(&mut net);
