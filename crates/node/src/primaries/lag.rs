@@ -66,7 +66,7 @@ impl Lag {
 }
 
 impl Primaries {
-    /// Notes the answer to any fetch, which has brought `count` new operations.
+    /// Notes the answer to a fetch, which has brought `count` new operations.
     pub(crate) fn note_fetched(&mut self, cx: &Context, peer: NodeId, how: Fetched, count: u64) {
         let is_much = how == Fetched::SnapshotNeeded || how == Fetched::Partly && count > 0;
         if is_much && cx.topology.is_near(peer) {

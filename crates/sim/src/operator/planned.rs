@@ -129,7 +129,7 @@ fn join_and_leave(seed: u64, mutation: Option<node::Mutation>) -> Result<(), Str
 #[test]
 #[ignore = "runs in CI"]
 fn no_call_fails_or_stalls_while_a_member_joins_and_leaves() {
-    let count = std::env::var("STARLING_SEEDS").map_or(4, |text| text.parse::<u64>().unwrap() / 10);
+    let count = std::env::var("STARLING_SEEDS").map_or(8, |text| text.parse::<u64>().unwrap() / 10);
     for seed in 0..count {
         assert_eq!(join_and_leave(seed, None), Ok(()), "seed {seed}");
     }
