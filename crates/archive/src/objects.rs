@@ -28,7 +28,7 @@ use crate::series::runs_of;
 
 const LABEL: &str = LABELS[0];
 const MAGIC: &[u8] = b"starling archive";
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 const SALT_SIZE: usize = 16;
 /// LZ4 expands nothing by more than this factor.
 const RATIO_MAX: usize = 255;

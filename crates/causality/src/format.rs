@@ -32,7 +32,15 @@ pub fn put_dot(out: &mut Vec<u8>, dot: Dot) {
 /// The bytes are malformed.
 #[inline]
 pub fn read_dot(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
-    let actor = Actor::read(reader)?;
+    read_dot_of(Actor::read(reader)?, reader)
+}
+
+/// Reads the counter of a dot.
+///
+/// # Errors
+/// The bytes are malformed.
+#[inline]
+pub fn read_dot_of(actor: Actor, reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
     let counter = reader.varint()?;
     if counter == 0 || counter > COUNTER_MAX {
         return Err(DecodeError::Inconsistent("counter"));

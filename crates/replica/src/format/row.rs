@@ -1,15 +1,18 @@
 //! The row of one cell: its live versions, then the dots known to be superseded.
 //!
 //! ```text
-//! live count * 2 + (any gone) varint
-//!   | count x (dot, time 8 B, payload length * 2 + (has expiry) varint, [expiry varint], payload)
-//!   | [gone count varint, count x dot]
-//! dot = actor 8 B, counter varint
+//! row      live count * 2 + (any gone) varint | count x version | [gone count varint, count x dot]
+//! version  actor 8 B | time 8 B BE | counter varint
+//!          | payload length * 2 + (has expiry) varint | [expiry varint] | payload
+//! dot      actor 8 B | counter varint
 //! ```
+//!
+//! What neighbouring rows have in common comes first: the store keeps that only once.
 
-use causality::{HybridTime, Millis};
+use causality::format::read_dot_of;
+use causality::{Actor, HybridTime, Millis};
 use cells::{Cell, Version};
-use codec::{DecodeError, Reader, put_varint};
+use codec::{Coded as _, DecodeError, Reader, put_varint};
 
 use super::{ITEMS_MAX, put_dot, read_dot};
 
@@ -39,8 +42,9 @@ pub(crate) fn encode_only(version: &Version<'_>, out: &mut Vec<u8>) {
 #[expect(clippy::inline_always, reason = "cells of many versions take a tenth longer otherwise")]
 #[inline(always)]
 fn put_version(version: &Version<'_>, out: &mut Vec<u8>) {
-    put_dot(out, version.dot);
-    out.extend_from_slice(&version.time.bits().to_le_bytes());
+    version.dot.actor.put(out);
+    out.extend_from_slice(&version.time.bits().to_be_bytes());
+    put_varint(out, version.dot.counter);
     put_varint(out, (version.payload.len() as u64) << 1 | u64::from(version.expiry.is_some()));
     if let Some(Millis(expiry)) = version.expiry {
         put_varint(out, expiry);
@@ -97,8 +101,9 @@ pub(crate) fn only_version(bytes: &[u8]) -> Option<Version<'_>> {
 #[expect(clippy::inline_always, reason = "cells of many versions take a tenth longer otherwise")]
 #[inline(always)]
 fn read_version<'a>(reader: &mut Reader<'a>) -> Result<Version<'a>, DecodeError> {
-    let dot = read_dot(reader)?;
-    let time = HybridTime::from_bits(reader.u64()?);
+    let actor = Actor::read(reader)?;
+    let time = HybridTime::from_bits(u64::from_be_bytes(reader.array()?));
+    let dot = read_dot_of(actor, reader)?;
     let header = reader.varint()?;
     let expiry = (header & 1 == 1).then(|| reader.varint()).transpose()?.map(Millis);
     let length = usize::try_from(header >> 1).map_err(|_| DecodeError::Limit("payload"))?;
