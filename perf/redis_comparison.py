@@ -18,6 +18,7 @@ import tempfile
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from zlib import crc32
 from statistics import median
 
 import redis_report as report
@@ -274,19 +275,28 @@ FIVE = [b"number:%d" % at for at in range(5)]
 VALUE = os.urandom(VALUE_SIZE)
 SHAPES = {
     "a string of 100 bytes": lambda key: [b"SET", key, VALUE],
+    "the same with an expiry": lambda key: [b"SET", key, VALUE, b"EX", 3600],
     "a counter": lambda key: [b"INCR", key],
     "a hash of five fields": lambda key: [b"HSET", key, *FIVE, *FIVE],
     "a set of ten members": lambda key: [b"SADD", key, *FIVE, *(one + b"0" for one in FIVE)],
+    "an element of 100 bytes in a large list": lambda key: [b"RPUSH", crc32(key) % 16, VALUE],
+    "a member of a large set": lambda key: [b"SADD", crc32(key) % 16, key],
+    "a member of a large sorted set": lambda key: [b"ZADD", crc32(key) % 16, crc32(key) >> 12, key],
 }
 
 
+def scattered(at, count):
+    """Each of `count` names once, in no order: sorted ones would fill a tree best."""
+    return b"key:%012d" % (at * 2_654_435_761 % count)
+
+
 def memory(plan):
-    """The resident bytes that a key of 16 bytes adds, by its value."""
+    """The resident bytes that a key or member of 16 bytes adds, by its value."""
     found, count = {}, int(report.MEMORY_KEYS_COUNT * plan.part)
     for shape, words in SHAPES.items():
         with running(plan.alone()) as rivals:
             before = {name: server.resident_bytes() for name, server in rivals.items()}
-            servers.insert(rivals.values(), count, lambda at, of=words: of(b"key:%012d" % at))
+            servers.insert(rivals.values(), count, lambda at, of=words: of(scattered(at, count)))
             grown = {name: one.resident_bytes() - before[name] for name, one in rivals.items()}
         found[shape] = {name: size / count for name, size in grown.items()}
     return found

@@ -264,8 +264,9 @@ def memory(found):
     ]
     return [
         "## Memory",
-        f"The resident bytes that each of {MEMORY_KEYS_COUNT:,} keys of 16 bytes adds to one node.",
-        table(["a key with", US, VALKEY, REDIS, f"over {VALKEY}", f"over {REDIS}"], rows),
+        f"The resident bytes that each of {MEMORY_KEYS_COUNT:,} keys or elements adds to one node. "
+        "Keys and members have 16 bytes.",
+        table(["what", US, VALKEY, REDIS, f"over {VALKEY}", f"over {REDIS}"], rows),
     ]
 
 
