@@ -7,7 +7,7 @@
 use causality::{Dot, Millis};
 use cells::types::{History, Item, counter, deadline, logins};
 use cells::{Body, CellAddress, Family, Insert, KeyAddress, Op, Version};
-use storage::{Row, Store};
+use storage::{Opening, Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
@@ -152,8 +152,8 @@ impl Replica {
         self.check_serving()?;
         self.with_key(store, key, |this, store, open| {
             let row = match store.opening(this.rows, &open.key.group) {
-                Some([Some((REGISTER, row)), _]) => row,
-                Some([None, _]) => &[],
+                Opening::Row { column: REGISTER, value, .. } => value,
+                Opening::Empty => &[],
                 _ => return Ok(None),
             };
             let only = only_version(row).filter(|only| only.expiry.is_none());
@@ -194,13 +194,13 @@ fn with_row<T>(
         KeyMetadata::only(metadata).is_some_and(|(kind, _)| kind == item.family() as u8)
     };
     let is_plain = match (item, store.opening(start.shard, start.group)) {
-        (_, Some([None, _])) => return Ok(Some(see(Found::NoKey))),
-        (Item::String, Some([Some((first, value)), _])) => {
+        (_, Opening::Empty) => return Ok(Some(see(Found::NoKey))),
+        (Item::String, Opening::Row { column: first, value, .. }) => {
             return Ok((first == REGISTER).then(|| see(Found::Row(value))));
         }
-        (Item::String, None) => store.get(row(METADATA_COLUMN))?.is_none(),
-        (_, Some([Some((METADATA_COLUMN, metadata)), second]))
-            if second.is_none_or(|(column, _)| column > REGISTER) =>
+        (Item::String, Opening::Unknown) => store.get(row(METADATA_COLUMN))?.is_none(),
+        (_, Opening::Row { column: METADATA_COLUMN, value: metadata, next_family })
+            if next_family.is_none_or(|family| family > REGISTER[0]) =>
         {
             is_only(metadata)
         }

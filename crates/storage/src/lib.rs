@@ -71,6 +71,6 @@ pub use overlay::{Overlaid, Overlay};
 pub use proposals::{EntryRange, Proposal, Undecided};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
-    Entry, EntryId, FirstRows, LogOrder, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,
-    ScanControl, Store, StoreError,
+    Entry, EntryId, LogOrder, LogPosition, Opening, Pin, Pinned, Prefetched, Ranking, ReadId, Row,
+    RowKey, ScanControl, Store, StoreError,
 };

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::proposals::{EntryRange, Proposal, Undecided};
 use crate::store::{
-    Entry, EntryId, FirstRows, LogOrder, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
+    Entry, EntryId, LogOrder, Opening, Pin, Pinned, Ranking, Row, RowKey, ScanControl, Store,
+    StoreError,
 };
 
 type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -18,6 +19,7 @@ pub struct MemoryStore {
     pins: BTreeMap<Pin, Arc<BTreeMap<u16, Shard>>>,
     last_pin: u64,
     do_reads_fail: bool,
+    has_ranks: bool,
     is_log_too_large: bool,
     appended_count: u64,
     required_flushes_count: u64,
@@ -86,6 +88,12 @@ impl MemoryStore {
         self.do_reads_fail = do_reads_fail;
     }
 
+    /// Makes it answer [`Store::ranking`] at the effort of one row, as a durable store does while
+    /// all is in memory. Otherwise it is like one whose rows are on disk.
+    pub const fn offer_ranks(&mut self) {
+        self.has_ranks = true;
+    }
+
     /// Returns the effort since this was last called.
     pub fn take_effort(&mut self) -> Effort {
         std::mem::take(&mut self.effort)
@@ -129,6 +137,25 @@ fn columns_of<'a>(shards: &'a BTreeMap<u16, Shard>, row: Row<'_>) -> Option<&'a 
     shards.get(&row.shard)?.groups.get(row.group)
 }
 
+fn of_family(columns: &Columns, family: u8) -> impl Iterator<Item = &Vec<u8>> {
+    columns.range(vec![family]..).map(|row| row.0).take_while(move |column| column[0] == family)
+}
+
+impl Ranking for Columns {
+    fn count(&self, family: u8) -> u64 {
+        of_family(self, family).count() as u64
+    }
+
+    fn rank_of(&self, column: &[u8]) -> u64 {
+        let held = column.first().into_iter().flat_map(|family| of_family(self, *family));
+        held.take_while(|held| held[..] < *column).count() as u64
+    }
+
+    fn column_with_rank(&self, family: u8, rank: u64) -> Option<Vec<u8>> {
+        of_family(self, family).nth(usize::try_from(rank).ok()?).cloned()
+    }
+}
+
 impl LogOrder for MemoryStore {
     fn position(&self, shard: u16, id: EntryId) -> Option<u64> {
         Some(self.shards.get(&shard)?.log.get(&id)?.0)
@@ -159,12 +186,16 @@ impl Store for MemoryStore {
             .map(Vec::as_slice))
     }
 
-    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
+    fn opening(&mut self, shard: u16, group: &[u8]) -> Opening<'_> {
         self.effort.rows_count += 1;
         let columns = columns_of(&self.shards, Row { shard, group, column: &[] });
-        let mut rows = columns.into_iter().flatten();
-        let mut next = || rows.next().map(|(column, value)| (column.as_slice(), value.as_slice()));
-        Some([next(), next()])
+        Opening::of(columns.into_iter().flatten().map(|(column, value)| (&column[..], &value[..])))
+    }
+
+    fn ranking(&mut self, shard: u16, group: &[u8]) -> Option<&dyn Ranking> {
+        self.effort.rows_count += 1;
+        let columns = columns_of(&self.shards, Row { shard, group, column: &[] })?;
+        self.has_ranks.then_some(columns)
     }
 
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {

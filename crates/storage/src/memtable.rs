@@ -5,36 +5,43 @@
 //! changes before it is written, its old value is saved as a pre-image. Rows covered by a finished
 //! checkpoint are clean: the tables have them, so they may be evicted.
 
-mod bytes;
-mod column_key;
 mod drop;
 mod evict;
 mod few;
 mod freeze;
 mod group;
 mod hash_index;
+mod heads;
 mod leaf;
 mod many;
-mod one;
 mod partitioned_index;
 mod pre_images;
 mod prefetch;
+mod record;
 mod shard;
+mod slots;
 mod sorting;
+mod tree;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::by_shard::ByShard;
-use crate::store::{FirstRows, Prefetched, Row};
+use crate::store::{Opening, Prefetched, Row};
 use drop::Dropped;
 use evict::Eviction;
 use freeze::Freeze;
-use group::{Body, Epoch, Group, LOADED};
-use one::One;
+use group::Flag;
+use record::Unpacked;
 use shard::ShardRows;
 
 pub(crate) use freeze::Slice;
-pub(crate) use group::Columns;
+pub(crate) use group::{Group, Wanted};
+
+/// The number of checkpoints begun. Each row is stamped with the epoch of its last change.
+pub(crate) type Epoch = u32;
+
+/// The epoch of rows that came from the tables.
+const LOADED: Epoch = 0;
 
 /// Sorting this many groups takes about 15 ms.
 const UNSORTED_COUNT_MAX: usize = 1 << 16;
@@ -57,20 +64,14 @@ impl HashSeed {
         xxh3_64_with_seed(group, self.0 ^ u64::from(shard))
     }
 
-    /// As [`HashSeed::hash`], for a row within its group.
-    #[inline]
-    fn hash_column(self, column: &[u8]) -> u64 {
-        // Strings and metadata have the shortest columns, and each command hashes one of them.
-        match column {
-            [] => self.0,
-            [only] => (self.0 ^ !u64::from(*only)).wrapping_mul(0x9e37_79b9_7f4a_7c15),
-            _ => xxh3_64_with_seed(column, self.0),
-        }
-    }
-
     pub(crate) fn prefetched(self, Row { shard, group, column }: Row<'_>) -> Prefetched {
-        let (hash, column_hash) = (self.hash(shard, group), self.hash_column(column));
-        Prefetched { shard, hash, column_hash }
+        let mut row = Prefetched { shard, hash: self.hash(shard, group), column: None };
+        if column.len() > 1 {
+            let kept = row.column.insert([0; _]);
+            let len = column.len().min(kept.len());
+            kept[..len].copy_from_slice(&column[..len]);
+        }
+        row
     }
 }
 
@@ -136,6 +137,8 @@ pub(crate) struct Memtable {
     /// The shard, slot and hash of the group that was found last. A command uses its key's group
     /// many times in a row.
     recent: (u16, u32, u64),
+    /// The value that was read last, if it is stored packed.
+    unpacked: Unpacked,
 }
 
 impl Memtable {
@@ -158,34 +161,29 @@ impl Memtable {
             dropped: Vec::new(),
             emptied: Vec::new(),
             recent: (0, u32::MAX, 0),
+            unpacked: Unpacked::default(),
         }
     }
 
     /// Finds the group of a row, and notes that it is in use.
     #[inline]
     pub(crate) fn locate<'a>(&mut self, row: Row<'a>) -> Located<'a> {
-        let rows = self.shards.shard_mut(row.shard);
-        let (hash, slot) = match self.recent {
-            (shard, slot, hash) if shard == row.shard && rows.has_at(slot, row.group) => {
-                debug_assert_eq!(
-                    rows.find(hash, row.group),
-                    Some(slot),
-                    "only groups are in slots"
-                );
-                (hash, Some(slot))
-            }
-            _ => {
-                let hash = self.seed.hash(row.shard, row.group);
-                let slot = rows.find(hash, row.group);
-                self.recent = (row.shard, slot.unwrap_or(u32::MAX), hash);
-                (hash, slot)
-            }
-        };
-        let mut is_complete = rows.is_resident;
-        if let Some(group) = slot.map(|slot| rows.group_mut(slot)) {
-            group.is_used = true;
-            is_complete |= group.is_complete;
+        let (shard, slot, hash) = self.recent;
+        if shard == row.shard
+            && let Some(rows) = self.shards.rows.get_mut(shard)
+            && let Some(is_complete) = rows.use_at(slot, row.group)
+        {
+            debug_assert_eq!(rows.find(hash, row.group), Some(slot), "only groups are in slots");
+            return Located { at: Hashed { row, hash }, slot: Some(slot), is_complete };
         }
+        self.locate_by_hash(row)
+    }
+
+    #[inline(never)]
+    fn locate_by_hash<'a>(&mut self, row: Row<'a>) -> Located<'a> {
+        let hash = self.seed.hash(row.shard, row.group);
+        let (slot, is_complete) = self.shards.shard_mut(row.shard).find_and_use(hash, row.group);
+        self.recent = (row.shard, slot.unwrap_or(u32::MAX), hash);
         Located { at: Hashed { row, hash }, slot, is_complete }
     }
 
@@ -195,16 +193,29 @@ impl Memtable {
         Some(self.shards.rows.get(located.at.row.shard)?.group(located.slot?))
     }
 
-    /// Returns the first live rows of a group that is in memory as a whole.
-    pub(crate) fn opening(&self, located: Located<'_>) -> Option<FirstRows<'_>> {
-        let rows = || self.group(located).map_or(Some([None, None]), Group::opening);
-        located.is_complete.then(rows)?
+    /// Returns how a group begins, if it is in memory as a whole.
+    pub(crate) fn opening(&self, located: Located<'_>) -> Opening<'_> {
+        if !located.is_complete {
+            return Opening::Unknown;
+        }
+        self.group(located).map_or(Opening::Empty, Group::opening)
     }
 
     /// Returns the value of a row, if it is live and in memory.
     #[inline]
-    pub(crate) fn value(&self, located: Located<'_>) -> Option<&[u8]> {
-        self.group(located)?.value(located.at.row.column)
+    pub(crate) fn value(&mut self, located: Located<'_>) -> Option<&[u8]> {
+        self.row(located)?.1
+    }
+
+    /// Whether a row or its tombstone is in memory.
+    pub(crate) fn has_row(&mut self, located: Located<'_>) -> bool {
+        self.row(located).is_some()
+    }
+
+    #[inline]
+    fn row(&mut self, Located { at, slot, .. }: Located<'_>) -> Option<(Epoch, Option<&[u8]>)> {
+        let group = self.shards.rows.get_mut(at.row.shard)?.group_mut(slot?);
+        group.row(at.row.column, &mut self.unpacked)
     }
 
     /// Changes a row; `below` is called only when its group is not in memory yet.
@@ -214,22 +225,11 @@ impl Memtable {
         value: &[u8],
         below: impl FnOnce() -> InTables,
     ) {
-        let rows = self.shards.shard_mut(at.row.shard);
-        let Some(slot) = slot else {
-            let below = if rows.is_resident { InTables::Absent } else { below() };
-            self.insert(at, Some(value), self.epoch, below);
-            return;
-        };
-        if let Some(freeze) = &mut self.freeze {
-            freeze.keep(slot, rows.group(slot), at.row);
+        if let Some(slot) = slot {
+            return self.change(slot, at.row, Some(value));
         }
-        let group = rows.changing(slot, self.epoch);
-        let before = group.bytes();
-        let changed = group.set(self.seed, at.row.column, Some(value), self.epoch);
-        self.bytes = self.bytes + group.bytes() - before;
-        if changed != Some(self.epoch) {
-            self.count_change(row_bytes(at.row, value.len()));
-        }
+        let below = if self.is_resident(at.row.shard) { InTables::Absent } else { below() };
+        self.insert(at, Some(value), self.epoch, below);
     }
 
     /// Removes a row; `below` is called only when its group is not in memory yet.
@@ -245,13 +245,13 @@ impl Memtable {
             }
             return;
         };
-        let group = rows.group(slot);
-        if group.is_memory_only && self.freeze.is_none() || group.is_new(at.row.column, self.epoch)
-        {
+        let group = rows.group_mut(slot);
+        let is_memory_only = group.is(Flag::MemoryOnly) && self.freeze.is_none();
+        if is_memory_only || group.is_new(at.row.column, self.epoch) {
             return self.take(at, slot);
         }
-        if !group.is_complete || group.row(at.row.column).is_some() {
-            self.put_tombstone(slot, at.row);
+        if !group.is(Flag::Complete) || group.row(at.row.column, &mut self.unpacked).is_some() {
+            self.change(slot, at.row, None);
         }
     }
 
@@ -261,7 +261,7 @@ impl Memtable {
         if let Some(slot) = rows.find(at.hash, at.row.group) {
             let group = rows.group_mut(slot);
             let before = group.bytes();
-            group.set(self.seed, at.row.column, Some(value), LOADED);
+            group.set((at.row.column, LOADED, Some(value)), self.flushed);
             self.bytes = self.bytes + group.bytes() - before;
             return slot;
         }
@@ -272,7 +272,7 @@ impl Memtable {
     pub(crate) fn load_group(&mut self, at: Hashed<'_>, rows: &[(Vec<u8>, Vec<u8>)]) {
         let of = |column| Hashed { row: Row { column, ..at.row }, ..at };
         if let Some(slot) = rows.iter().map(|(column, value)| self.load(of(column), value)).last() {
-            self.shards.shard_mut(at.row.shard).group_mut(slot).is_complete = true;
+            self.shards.shard_mut(at.row.shard).group_mut(slot).mark(Flag::Complete, true);
         }
     }
 
@@ -283,11 +283,9 @@ impl Memtable {
     }
 
     /// Returns whether a lookup of a row needs no table.
-    pub(crate) fn knows_row(&self, at: Hashed<'_>) -> bool {
-        let rows = self.shards.rows.get(at.row.shard);
-        let group = rows.and_then(|rows| Some(rows.group(rows.find(at.hash, at.row.group)?)));
-        self.is_resident(at.row.shard)
-            || group.is_some_and(|group| group.is_complete || group.row(at.row.column).is_some())
+    pub(crate) fn knows_row(&mut self, row: Row<'_>) -> bool {
+        let located = self.locate(row);
+        located.is_complete || self.has_row(located)
     }
 
     /// Returns whether all live rows of the store have always been in memory.
@@ -306,7 +304,7 @@ impl Memtable {
             return self.shards.are_resident;
         };
         let slot = rows.find(at.hash, at.row.group);
-        rows.is_resident || slot.is_some_and(|slot| rows.group(slot).is_complete)
+        rows.is_resident || slot.is_some_and(|slot| rows.group(slot).is(Flag::Complete))
     }
 
     /// Sorts a shard's groups before a scan.
@@ -342,7 +340,7 @@ impl Memtable {
         let slots = rows.into_iter().flat_map(move |rows| {
             (start..).map_while(|place| rows.at_place(place)).map(|slot| rows.group(slot))
         });
-        slots.filter(|group| !group.is_gone())
+        slots.filter(|group| !group.is(Flag::Gone))
     }
 
     /// Returns the memory held, estimated.
@@ -372,13 +370,7 @@ impl Memtable {
         epoch: Epoch,
         below: InTables,
     ) -> u32 {
-        let group = Group {
-            epoch,
-            is_used: true,
-            is_complete: below == InTables::Absent,
-            is_memory_only: below == InTables::Absent,
-            body: Body::One(One::new(at.row.group, at.row.column, value)),
-        };
+        let group = Group::new(at.row.group, (at.row.column, epoch, value), below);
         self.bytes += group.bytes();
         if epoch == self.epoch {
             self.count_change(row_bytes(at.row, value.map_or(0, <[u8]>::len)));
@@ -393,16 +385,17 @@ impl Memtable {
         slot
     }
 
-    fn put_tombstone(&mut self, slot: u32, row: Row<'_>) {
+    /// Writes a row or its tombstone into a group that is in memory.
+    fn change(&mut self, slot: u32, row: Row<'_>, value: Option<&[u8]>) {
         let group = self.shards.shard_mut(row.shard).changing(slot, self.epoch);
         if let Some(freeze) = &mut self.freeze {
             freeze.keep(slot, group, row);
         }
         let before = group.bytes();
-        let changed = group.set(self.seed, row.column, None, self.epoch);
+        let changed = group.set((row.column, self.epoch, value), self.flushed);
         self.bytes = self.bytes + group.bytes() - before;
         if changed != Some(self.epoch) {
-            self.count_change(row_bytes(row, 0));
+            self.count_change(row_bytes(row, value.map_or(0, <[u8]>::len)));
         }
     }
 
@@ -426,6 +419,7 @@ impl Memtable {
     }
 }
 
+/// What a changed row counts for towards the next checkpoint: its bytes, and the work of a row.
 fn row_bytes(row: Row<'_>, value_len: usize) -> usize {
     row.group.len() + row.column.len() + value_len + 80
 }

@@ -14,7 +14,7 @@ const CASES: &str = include_str!("complexity.txt");
 const SMALL: Sizes = Sizes { key: 2_200, database: 1_200 };
 const GROWTH: u64 = 3;
 
-/// What any command may cost more, for where ranks have their marks and random choices fall.
+/// What any command may cost more, for where random choices fall.
 const SCATTER: Effort = Effort { rows_count: 260, written_size: 500 };
 
 #[derive(Clone, Copy)]
@@ -50,6 +50,7 @@ fn lines(text: &'static str) -> impl Iterator<Item = Line> {
 fn measure(filling: Line, cases: &[Line], sizes: Sizes) -> Vec<Effort> {
     let mut client = Client::new();
     let mut node = Lone::start(NOW);
+    node.offer_ranks();
     client.view.has_one_primary = true;
     let mut run = |commands: &str, count: u64| {
         for command in commands.split("; ") {

@@ -85,6 +85,10 @@ impl Lone {
         }
     }
 
+    pub(crate) fn offer_ranks(&mut self) {
+        self.node.store_mut().offer_ranks();
+    }
+
     pub(crate) fn take_effort(&mut self) -> storage::Effort {
         self.node.store_mut().take_effort()
     }

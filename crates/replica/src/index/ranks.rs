@@ -1,7 +1,7 @@
 //! Ranks in large sorted sets and lists without counting from the beginning.
 //!
-//! Their order is stored without counts, so that a write costs the same however large the
-//! key is. A rank query leaves a mark at regular intervals, with the number of members before it;
+//! The store knows the ranks of a key that is wholly in memory. Tables have no counts, so for any
+//! other key a rank query leaves a mark at regular intervals, with the number of members before it;
 //! later queries count from the nearest mark. A write only updates the count of the following mark.
 //!
 //! Marks are kept in memory only, and rebuilt on demand.
@@ -9,9 +9,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use cells::ReadControl;
 use cells::types::zset::Toward;
-use storage::{Row, ScanControl};
+use cells::{Family, ReadControl};
+use storage::{Ranking, Row, ScanControl};
 
 use crate::error::ReplicaError;
 use crate::format::has_live_version;
@@ -21,9 +21,6 @@ use crate::write::edit::Listed;
 
 /// The number of members between two marks when they are created.
 const STEP: u64 = 128;
-
-/// More members than this after a mark are scanned, which leaves marks between them.
-const COUNTED_MAX: usize = 256;
 
 /// The most keys with marks; exceeding it drops all marks.
 const SETS_MAX: usize = 1_024;
@@ -184,22 +181,29 @@ impl Count {
 }
 
 impl Reader<'_> {
-    /// Whether earlier queries have left marks for [`Reader::count_before`].
-    #[must_use]
-    pub fn has_rank_marks(&self) -> bool {
+    /// Whether [`Reader::count_before`] need not count from the beginning.
+    pub fn has_ranks(&mut self) -> bool {
         let sets = self.replica.ranks.sets.borrow();
-        sets.get(&self.open.0.key.group).is_some_and(|marks| marks.is_of(SCORE_COLUMN))
+        self.ranking(SCORE_COLUMN).is_some()
+            || sets.get(&self.open.0.key.group).is_some_and(|marks| marks.is_of(SCORE_COLUMN))
+    }
+
+    /// The store's ranks, unless they count the row of an element that has only gone dots.
+    fn ranking(&mut self, kind: u8) -> Option<&dyn Ranking> {
+        let key = &self.open.0.key;
+        let ranking = self.store.ranking(self.replica.rows, &key.group)?;
+        let is_exact =
+            kind == SCORE_COLUMN || ranking.count(kind) == key.metadata.count(Family::ListItem);
+        is_exact.then_some(ranking)
     }
 
     /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
     pub(crate) fn rank_of(&mut self, index_key: &[u8]) -> Result<u64, ReplicaError> {
         let place = [&[SCORE_COLUMN], index_key].concat();
-        let known = self.replica.ranks.near_place(&self.open.0.key.group, &place);
-        let from =
-            Row { shard: self.replica.rows, group: &self.open.0.key.group, column: &known.place };
-        if let Some(count) = self.store.count_rows(from, &place, COUNTED_MAX) {
-            return Ok(known.rank + count as u64);
+        if let Some(ranking) = self.ranking(SCORE_COLUMN) {
+            return Ok(ranking.rank_of(&place));
         }
+        let known = self.replica.ranks.near_place(&self.open.0.key.group, &place);
         Ok(self.count_on(&known, |_, here| here >= &place[..])?.0)
     }
 
@@ -209,6 +213,9 @@ impl Reader<'_> {
         kind: u8,
         rank: u64,
     ) -> Result<Option<Vec<u8>>, ReplicaError> {
+        if let Some(ranking) = self.ranking(kind) {
+            return Ok(ranking.column_with_rank(kind, rank));
+        }
         let known = self.replica.ranks.near_rank(&self.open.0.key.group, kind, rank);
         Ok(self.count_on(&known, |here, _| here == rank)?.1)
     }

@@ -10,7 +10,7 @@ use causality::{Millis, SKEW_BOUND_MS};
 use cells::types::deadline::{self, Deadline};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use codec::{Coded, DecodeError, Reader};
-use storage::{Row, Store};
+use storage::{Opening, Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, REGISTER};
@@ -338,10 +338,10 @@ impl Replica {
         key: &mut Key,
     ) -> Result<StringRow, ReplicaError> {
         let (metadata, string) = match store.opening(self.rows, &key.group) {
-            Some([None, _]) => (&[][..], StringRow::Absent),
-            Some([Some((REGISTER, row)), _]) => (&[][..], StringRow::alone(row)),
-            Some([Some((METADATA_COLUMN, row)), second])
-                if second.is_none_or(|(column, _)| column.first() > REGISTER.first()) =>
+            Opening::Empty => (&[][..], StringRow::Absent),
+            Opening::Row { column: REGISTER, value: row, .. } => (&[][..], StringRow::alone(row)),
+            Opening::Row { column: METADATA_COLUMN, value: row, next_family }
+                if next_family.is_none_or(|family| family > REGISTER[0]) =>
             {
                 (row, StringRow::Absent)
             }

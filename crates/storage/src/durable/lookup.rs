@@ -39,11 +39,11 @@ impl DurableStore {
     /// Looks up a row of a group that may have further rows in the tables.
     #[inline(never)]
     fn look_up_in_part(&mut self, located: Located<'_>) -> Result<Option<&[u8]>, StoreError> {
-        let (at, group) = (located.at, self.memtable.group(located));
-        if group.is_some_and(|group| group.row(at.row.column).is_some()) {
+        let at = located.at;
+        if self.memtable.has_row(located) {
             return Ok(self.memtable.value(located));
         }
-        if group.is_none() {
+        if self.memtable.group(located).is_none() {
             // Damage next to the row is left to the reads that need what is damaged.
             match self.load_group(at) {
                 Ok(Loaded::Whole) => return self.look_up(at.row),

@@ -191,7 +191,7 @@ impl DurableStore {
 
     /// Asks for what each table would have to read next for a row; returns the last such read.
     pub(super) fn begin_reads(&mut self, at: Hashed<'_>) -> Option<ReadId> {
-        if self.memtable.knows_row(at) {
+        if self.memtable.knows_row(at.row) {
             return None;
         }
         let Self { tables, range_tombstones, caches, reads, disk, .. } = self;

@@ -1,11 +1,10 @@
 //! Scans: merge the memtable and the tables; the memtable wins where both have a row.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use super::DurableStore;
 use super::lookup::tables_of_group;
-use crate::memtable::{Columns, Located};
+use crate::memtable::{Group, Located, Wanted};
 use crate::range_tombstones::Ranges;
 use crate::store::{Row, ScanControl, StoreError};
 use crate::table::{Blocks, Direction, Extent, Merge};
@@ -25,13 +24,15 @@ impl DurableStore {
         visit: VisitColumn<'_>,
     ) -> Result<(), StoreError> {
         let located = self.memtable.locate(from);
-        match self.memtable.group(located) {
-            Some(group) if located.is_complete && group.has_few_tombstones() => {
-                group.scan(from.column, direction, visit);
-                Ok(())
-            }
-            _ => self.merge_columns(located, direction, visit),
+        if !located.is_complete {
+            return self.merge_columns(located, direction, visit);
         }
+        if let Some(group) = self.memtable.group(located) {
+            group.scan(from.column, direction, Wanted::Live, |(column, _, value)| {
+                visit(column, value.unwrap_or_default())
+            });
+        }
+        Ok(())
     }
 
     /// Visits a group's rows in memory and in the tables, and notes long runs of tombstones for the
@@ -52,8 +53,7 @@ impl DurableStore {
         loop {
             let start = skipped_to.take();
             let from = Row { column: start.as_deref().unwrap_or(from.column), ..from };
-            let mut merge =
-                if located.is_complete { None } else { self.seek_group(from, direction)? };
+            let mut merge = self.seek_group(from, direction)?;
             let (tombstone_runs, mut passed_count) = (&mut self.tombstone_runs, 0);
             let step = |column: &[u8], value: Option<&[u8]>| {
                 if let Some(value) = value {
@@ -73,10 +73,7 @@ impl DurableStore {
                 if skipped_to.is_some() { ScanControl::Stop } else { ScanControl::Continue }
             };
             let mut blocks = Blocks { disk: &mut *self.disk, caches: Some(&mut self.caches) };
-            let in_memory = match self.memtable.group(located) {
-                Some(group) => group.columns(Bound::Included(from.column), direction),
-                None => Columns::One(None),
-            };
+            let in_memory = self.memtable.group(located);
             walk_group(from, in_memory, merge.as_mut(), &mut blocks, direction, step)?;
             if skipped_to.is_none() {
                 break;
@@ -103,15 +100,17 @@ impl DurableStore {
         let mut merge = Merge::seek(&mut blocks, tables, from, Direction::Up, Extent::Shard)?;
         let ranges = &self.range_tombstones.ranges;
         merge.skip_dropped(&mut blocks, ranges)?;
+        let wanted = if is_resident { Wanted::Live } else { Wanted::All };
         for group in self.memtable.groups(shard, from_group) {
-            for (column, _, value) in group.columns(Bound::Unbounded, Direction::Up) {
+            let control = try_scan(group, &[], Direction::Up, wanted, |column, value| {
                 let row = Row { shard, group: group.key(), column };
-                if walk_before(row, &mut merge, ranges, &mut blocks, visit)? == ScanControl::Stop {
-                    return Ok(());
-                }
-                if value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
-                    return Ok(());
-                }
+                Ok(match (walk_before(row, &mut merge, ranges, &mut blocks, visit)?, value) {
+                    (ScanControl::Continue, Some(value)) => visit(row, value),
+                    (control, _) => control,
+                })
+            })?;
+            if control == ScanControl::Stop {
+                return Ok(());
             }
         }
         while let Some((row, value)) = merge.row().filter(|(row, _)| row.shard == shard) {
@@ -159,47 +158,56 @@ impl DurableStore {
 /// Visits one group's rows from the memtable and the tables in column order, including tombstones.
 fn walk_group(
     from: Row<'_>,
-    mut in_memory: Columns<'_>,
-    merge: Option<&mut Merge>,
+    in_memory: Option<&Group>,
+    mut merge: Option<&mut Merge>,
     blocks: &mut Blocks<'_>,
     direction: Direction,
     mut visit: impl FnMut(&[u8], Option<&[u8]>) -> ScanControl,
 ) -> Result<(), StoreError> {
-    let Some(merge) = merge else {
-        in_memory.all(|(column, _, value)| visit(column, value) == ScanControl::Continue);
-        return Ok(());
-    };
-    let mut in_memory = in_memory.map(|(column, _, value)| (column, value)).peekable();
-    loop {
-        let stored = merge.row();
-        let stored = stored.filter(|(row, _)| row.shard == from.shard && row.group == from.group);
-        let is_memory_next = match (in_memory.peek(), &stored) {
-            (None, None) => return Ok(()),
-            (Some(_), None) => true,
-            (None, Some(_)) => false,
-            (Some((column, _)), Some((row, _))) if direction == Direction::Up => {
-                *column <= row.column
-            }
-            (Some((column, _)), Some((row, _))) => *column >= row.column,
-        };
-        let is_stored_taken = if is_memory_next {
-            let (column, value) = in_memory.next().expect("it was looked at just now");
-            let is_hidden = stored.is_some_and(|(row, _)| row.column == column);
-            if visit(column, value) == ScanControl::Stop {
-                return Ok(());
-            }
-            is_hidden
-        } else {
-            let (row, value) = stored.expect("one of the two is next");
+    // Visits the tables' rows up to one in memory and then that, or else all that are left.
+    let mut walk_to = |held: Option<(&[u8], Option<&[u8]>)>| {
+        while let Some(merge) = &mut merge
+            && let Some((row, stored)) = merge.row()
+            && (row.shard, row.group) == (from.shard, from.group)
+        {
+            let (is_shadowed, value) = match held {
+                Some((column, value)) if column == row.column => (true, value),
+                Some((column, _)) if (column < row.column) == (direction == Direction::Up) => break,
+                _ => (false, stored),
+            };
             if visit(row.column, value) == ScanControl::Stop {
-                return Ok(());
+                return Ok(ScanControl::Stop);
             }
-            true
-        };
-        if is_stored_taken {
             merge.step(blocks)?;
+            if is_shadowed {
+                return Ok(ScanControl::Continue);
+            }
+        }
+        Ok(held.map_or(ScanControl::Stop, |(column, value)| visit(column, value)))
+    };
+    if let Some(group) = in_memory {
+        let walk = |column: &[u8], value: Option<&[u8]>| walk_to(Some((column, value)));
+        if try_scan(group, from.column, direction, Wanted::All, walk)? == ScanControl::Stop {
+            return Ok(());
         }
     }
+    walk_to(None).map(drop)
+}
+
+/// Scans a group in memory with a visitor that may fail.
+fn try_scan(
+    group: &Group,
+    from: &[u8],
+    direction: Direction,
+    wanted: Wanted,
+    mut visit: impl FnMut(&[u8], Option<&[u8]>) -> Result<ScanControl, StoreError>,
+) -> Result<ScanControl, StoreError> {
+    let mut last = Ok(ScanControl::Continue);
+    group.scan(from, direction, wanted, |(column, _, value)| {
+        last = visit(column, value);
+        ScanControl::continue_if(matches!(last, Ok(ScanControl::Continue)))
+    });
+    last
 }
 
 /// Visits the table rows that sort before a memtable row, and skips the one that it shadows.

@@ -118,6 +118,8 @@ mod tests {
             let mut live: BTreeSet<[u8; 2]> = (0..1_000).map(u16::to_be_bytes).collect();
             live.iter().for_each(|column| store.put(row(column), b"v").unwrap());
             store.checkpoint().unwrap();
+            // A group that is wholly in memory needs no runs.
+            store.drop_caches();
             for step in 0..200 {
                 let first = rng.u16(..1_000);
                 for column in (first..first + rng.u16(..60)).map(u16::to_be_bytes) {

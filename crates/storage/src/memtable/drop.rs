@@ -1,16 +1,15 @@
 //! Removing all groups of a range, or of a shard. What is large is freed later, in slices.
 
 use std::mem::replace;
-use std::ops::Bound;
 
-use super::Memtable;
-use super::group::{Body, Group};
+use super::group::{Flag, Group, Wanted};
 use super::many::Many;
-use super::one::One;
 use super::shard::ShardRows;
+use super::{InTables, Memtable};
+use crate::store::ScanControl;
 use crate::table::Direction;
 
-/// How many groups, or rows of a large group, are freed at a time: about half a millisecond.
+/// How many groups are freed at a time: about half a millisecond. A leaf counts as four.
 const FREED_COUNT: usize = 4096;
 
 /// What has been dropped, and counts as memory until it is freed.
@@ -40,18 +39,20 @@ impl Memtable {
     pub(crate) fn free_dropped(&mut self) -> bool {
         match self.dropped.pop() {
             Some(Dropped::Shard(mut rows)) => {
-                for group in std::iter::from_fn(|| rows.pop()).take(FREED_COUNT) {
-                    self.discard(group);
+                self.bytes -= rows.overhead_bytes();
+                let kept_count = rows.slot_count().saturating_sub(FREED_COUNT);
+                while rows.slot_count() > kept_count {
+                    rows.pop_page().into_iter().flatten().for_each(|group| self.discard(group));
                 }
-                match rows.slot_count() {
-                    0 => self.bytes -= rows.overhead_bytes(),
-                    _ => self.dropped.push(Dropped::Shard(rows)),
+                if rows.slot_count() > 0 {
+                    self.bytes += rows.overhead_bytes();
+                    self.dropped.push(Dropped::Shard(rows));
                 }
             }
             Some(Dropped::Group(mut many)) => {
-                self.bytes -= many.bytes;
-                if many.free_some(FREED_COUNT) {
-                    self.bytes += many.bytes;
+                self.bytes -= many.totals.bytes;
+                if many.free_some(FREED_COUNT / 4) {
+                    self.bytes += many.totals.bytes;
                     self.dropped.push(Dropped::Group(many));
                 }
             }
@@ -63,9 +64,11 @@ impl Memtable {
 
     /// Frees a group that has left its slot; a large one later.
     pub(super) fn discard(&mut self, group: Group) {
-        match group.body {
-            Body::Gone(_) => {}
-            Body::Many(many) if many.len() > FREED_COUNT => self.dropped.push(Dropped::Group(many)),
+        match group {
+            _ if group.is(Flag::Gone) => {}
+            Group::Many(many) if many.len() > FREED_COUNT => {
+                self.dropped.push(Dropped::Group(many));
+            }
             _ => self.bytes -= group.bytes(),
         }
     }
@@ -94,10 +97,15 @@ impl Memtable {
             return self.remove_group(shard, self.seed.hash(shard, group.key()), slot);
         };
         // The checkpoint needs the rows, and finds them by their slot. A tombstone holds that.
-        let first = group.columns(Bound::Unbounded, Direction::Up).next();
-        let body = Body::One(One::new(group.key(), first.map_or(&[], |row| row.0), None));
-        let (epoch, is_used, is_complete) = (self.epoch, false, true);
-        let empty = Group { epoch, is_used, is_complete, is_memory_only: false, body };
+        let mut first = Vec::new();
+        group.scan(&[], Direction::Up, Wanted::All, |(column, _, _)| {
+            first.extend_from_slice(column);
+            ScanControl::Stop
+        });
+        let epoch = self.epoch;
+        let mut empty = Group::new(group.key(), (&first, epoch, None), InTables::Possible);
+        empty.mark(Flag::Complete, true);
+        empty.mark(Flag::Used, false);
         self.bytes += empty.bytes();
         let group = replace(self.shards.shard_mut(shard).changing(slot, epoch), empty);
         if let Some(unneeded) = freeze.keep_group((shard, slot), group) {

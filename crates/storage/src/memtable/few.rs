@@ -1,260 +1,267 @@
-//! A few rows of one group, in one allocation: a counter, a small map, a small set.
+//! A small group in one allocation: a string, a counter, a small map or set.
 //!
 //! ```text
-//! group length 2 B | group | rows by column:
-//! epoch 4 B | column length 2 B | value length 2 B, or REMOVED | column | value
+//! epoch 4 B | flags 1 B | key length | key | [reference 16 B] | records by column
 //! ```
 //!
-//! So a lookup costs one cache miss, and the space overhead is small. A group larger than
-//! [`SIZE_MAX`] is held in leaves.
+//! So a lookup costs one cache miss. A row that is alone may have any size.
 
-use std::ops::{Bound, Range};
+use std::ops::Range;
 
-use super::column_key::is_same;
-use super::group::{Column, Epoch, is_passed};
+use super::group::{Column, Flag, Full, Wanted, Write};
+use super::record::{self, Age, Record, Reference, Unpacked, is_same};
+use super::{Epoch, LOADED};
+use crate::store::{Opening, ScanControl};
 use crate::table::Direction;
 
-/// Small enough that shifting rows costs less than a hash table would.
+/// Few enough that walking and copying the rows costs less than a tree would.
 const SIZE_MAX: usize = 1024;
-/// The value length that marks a tombstone.
-const REMOVED: u16 = u16::MAX;
-const LEN_SIZE: usize = 2;
-const HEAD_SIZE: usize = 8;
+const ROWS_MAX: usize = 32;
 
-/// Some rows in one allocation.
-#[derive(Debug)]
+const FLAGS_AT: usize = size_of::<Epoch>();
+const KEY_AT: usize = FLAGS_AT + 1;
+
+/// A key with its flags, and some rows. The default fills a free slot: it is gone, and has no key.
+#[derive(Debug, Default)]
 pub(crate) struct Few {
     data: Box<[u8]>,
 }
 
-/// Iterates over rows in either direction. `next_back` scans from the start, as the rows are few.
-#[derive(Clone, Debug)]
-pub(crate) struct FewRows<'a> {
-    data: &'a [u8],
-}
-
 impl Few {
-    /// Creates a group with one row; `None` if it is too large.
-    pub(crate) fn new(group: &[u8], row: Column<'_>) -> Option<Self> {
-        if LEN_SIZE + group.len() > SIZE_MAX {
-            return None;
+    /// Creates a group with at most one row.
+    pub(super) fn new(key: &[u8], epoch: Epoch, row: Option<(&[u8], Option<&[u8]>)>) -> Self {
+        let age = Age::of(epoch, epoch);
+        let mut record = row.map(|(column, value)| Record::whole(age, column, value));
+        let reference = row.and_then(|(column, value)| record::beginning(column.len(), value));
+        let mut size = KEY_AT + record::length_size(key.len()) + key.len();
+        if let Some((record, reference)) = record.as_mut().zip(reference) {
+            record.pack(reference, reference);
+            size += reference.len();
         }
-        let mut data = Vec::with_capacity(LEN_SIZE + group.len());
-        data.extend_from_slice(&length(group).to_le_bytes());
-        data.extend_from_slice(group);
-        let mut few = Self { data: data.into() };
-        few.set(row).is_some().then_some(few)
+        let mut data = Vec::with_capacity(size + record.as_ref().map_or(0, Record::size));
+        data.extend(epoch.to_le_bytes());
+        data.push(if reference.is_some() { Flag::HasReference as u8 } else { 0 });
+        record::put_length(&mut data, key.len());
+        data.extend_from_slice(key);
+        if let Some(reference) = reference {
+            data.extend(*reference);
+        }
+        if let Some(record) = record {
+            record.put(&mut data);
+        }
+        Self { data: data.into() }
     }
 
-    pub(crate) fn group(&self) -> &[u8] {
-        &self.data[LEN_SIZE..self.rows_at()]
+    /// Returns the same key, epoch and flags.
+    pub(super) fn without_rows(&self) -> Self {
+        Self { data: self.data[..self.offset_of(self.rows().1)].into() }
     }
 
-    /// Memory held.
-    pub(crate) const fn len(&self) -> usize {
-        self.data.len()
-    }
-
-    pub(crate) fn data(&self) -> &[u8] {
+    pub(super) fn data(&self) -> &[u8] {
         &self.data
     }
 
-    /// The epoch of a row's last change, and its value.
-    pub(crate) fn row(&self, column: &[u8]) -> Option<(Epoch, Option<&[u8]>)> {
-        let found = self.rows().find(|(held, _, _)| is_same(held, column));
-        found.map(|(_, epoch, value)| (epoch, value))
+    #[inline]
+    pub(super) fn key(&self) -> &[u8] {
+        self.split_at_key_end().0
     }
-
-    pub(crate) fn rows(&self) -> FewRows<'_> {
-        FewRows { data: &self.data[self.rows_at()..] }
-    }
-
-    /// The rows that a walk from `start` visits, in ascending order.
-    pub(crate) fn rows_from(&self, start: Bound<&[u8]>, direction: Direction) -> FewRows<'_> {
-        let is_up = direction == Direction::Up;
-        let (all, mut upper) = (self.rows(), self.rows());
-        let mut rows = all.clone();
-        while rows.next().is_some_and(|row| is_passed(row.0, start, direction) == is_up) {
-            upper = rows.clone();
-        }
-        if is_up { upper } else { FewRows { data: &all.data[..all.data.len() - upper.data.len()] } }
-    }
-
-    /// Writes a row and returns its previous epoch, if it existed. The outer `None` means that it
-    /// does not fit and was not written.
-    pub(crate) fn set(&mut self, (column, epoch, value): Column<'_>) -> Option<Option<Epoch>> {
-        let (place, before) = self.place_of(column);
-        let kept = value.unwrap_or_default();
-        let size = HEAD_SIZE + column.len() + kept.len();
-        if self.data.len() - place.len() + size > SIZE_MAX {
-            return None;
-        }
-        let start = place.start;
-        self.resize(place, size);
-        let (head, rest) = self.data[start..start + size].split_at_mut(HEAD_SIZE);
-        head[..4].copy_from_slice(&epoch.to_le_bytes());
-        head[4..6].copy_from_slice(&length(column).to_le_bytes());
-        head[6..].copy_from_slice(&value.map_or(REMOVED, length).to_le_bytes());
-        rest[..column.len()].copy_from_slice(column);
-        rest[column.len()..].copy_from_slice(kept);
-        Some(before)
-    }
-
-    /// Removes a row without a tombstone. True if no rows are left.
-    pub(crate) fn take(&mut self, column: &[u8]) -> bool {
-        let (place, _) = self.place_of(column);
-        self.resize(place, 0);
-        self.rows().next().is_none()
-    }
-
-    /// Drops the tombstones of epochs up to `flushed`.
-    pub(crate) fn remove_tombstones(&mut self, flushed: Epoch) {
-        let is_over = |(_, epoch, value): &Column<'_>| value.is_none() && *epoch <= flushed;
-        while let Some((column, _, _)) = self.rows().find(is_over) {
-            let (place, _) = self.place_of(column);
-            self.resize(place, 0);
-        }
-    }
-
-    fn rows_at(&self) -> usize {
-        LEN_SIZE + usize::from(u16::from_le_bytes([self.data[0], self.data[1]]))
-    }
-
-    /// A row's byte range and epoch, or the empty range at which to insert it.
-    fn place_of(&self, column: &[u8]) -> (Range<usize>, Option<Epoch>) {
-        let place_of_first = |is_it: fn(&[u8], &[u8]) -> bool| {
-            let mut rows = self.rows();
-            loop {
-                let start = self.data.len() - rows.data.len();
-                let (held, epoch, _) = rows.next()?;
-                if is_it(held, column) {
-                    return Some((start..self.data.len() - rows.data.len(), epoch));
-                }
-            }
-        };
-        // Most writes replace a row, and equality is much cheaper to test than order.
-        if let Some((place, epoch)) = place_of_first(is_same) {
-            return (place, Some(epoch));
-        }
-        let next = place_of_first(|held, column| held > column);
-        let start = next.map_or(self.data.len(), |(place, _)| place.start);
-        (start..start, None)
-    }
-
-    /// Resizes a byte range, shifting the bytes after it.
-    fn resize(&mut self, place: Range<usize>, size: usize) {
-        if place.len() == size {
-            return;
-        }
-        let mut data = std::mem::take(&mut self.data).into_vec();
-        let (before, after) = (data.len(), data.len() - place.len() + size);
-        if after > before {
-            data.reserve_exact(after - before);
-            data.resize(after, 0);
-        }
-        data.copy_within(place.end..before, place.start + size);
-        data.truncate(after);
-        self.data = data.into();
-    }
-}
-
-impl<'a> Iterator for FewRows<'a> {
-    type Item = Column<'a>;
 
     #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
-        let ([e0, e1, e2, e3, c0, c1, v0, v1], rest) =
-            self.data.split_first_chunk::<HEAD_SIZE>()?;
-        let value_len = u16::from_le_bytes([*v0, *v1]);
-        let is_removed = value_len == REMOVED;
-        let (column, rest) = rest.split_at(u16::from_le_bytes([*c0, *c1]).into());
-        let (value, rest) = rest.split_at(if is_removed { 0 } else { value_len.into() });
-        self.data = rest;
-        Some((column, Epoch::from_le_bytes([*e0, *e1, *e2, *e3]), (!is_removed).then_some(value)))
+    pub(super) fn epoch(&self) -> Epoch {
+        self.data.first_chunk().map_or(LOADED, |bytes| Epoch::from_le_bytes(*bytes))
     }
-}
 
-impl DoubleEndedIterator for FewRows<'_> {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        let (mut rows, mut last) = (self.clone(), None);
-        while !rows.data.is_empty() {
-            let start = self.data.len() - rows.data.len();
-            last = rows.next().map(|row| (start, row));
+    #[inline]
+    pub(super) fn is(&self, flag: Flag) -> bool {
+        self.data.get(FLAGS_AT).map_or(flag == Flag::Gone, |flags| flags & flag as u8 != 0)
+    }
+
+    #[inline]
+    pub(super) fn mark(&mut self, flag: Flag, is_set: bool) {
+        let flags = &mut self.data[FLAGS_AT];
+        *flags = if is_set { *flags | flag as u8 } else { *flags & !(flag as u8) };
+    }
+
+    /// Moves on to a later epoch.
+    #[inline(never)]
+    pub(super) fn advance(&mut self, epoch: Epoch, flushed: Epoch) {
+        let before = self.epoch();
+        let mut at = self.offset_of(self.rows().1);
+        while let Some(size) = Record::take(&mut &self.data[at..]).as_ref().map(Record::size) {
+            record::grow_older(&mut self.data[at..], before, flushed);
+            at += size;
         }
-        let (start, row) = last?;
-        self.data = &self.data[..start];
-        Some(row)
-    }
-}
-
-fn length(bytes: &[u8]) -> u16 {
-    u16::try_from(bytes.len()).expect("all of it is shorter than that")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-
-    fn own((column, epoch, value): Column<'_>) -> (Vec<u8>, Epoch, Option<Vec<u8>>) {
-        (column.to_vec(), epoch, value.map(<[u8]>::to_vec))
+        self.data[..FLAGS_AT].copy_from_slice(&epoch.to_le_bytes());
     }
 
-    #[test]
-    fn agrees_with_an_ordered_map_until_full() {
-        let mut rng = fastrand::Rng::with_seed(5);
-        for _ in 0..300 {
-            let group = vec![7; rng.usize(..40)];
-            let mut few = Few::new(&group, (b"", 0, None)).unwrap();
-            let mut model = BTreeMap::from([(Vec::new(), (0, None))]);
-            for epoch in 1..60 {
-                let column: Vec<u8> = (0..rng.usize(..4)).map(|_| rng.u8(..3)).collect();
-                let value = rng.bool().then(|| vec![epoch; rng.usize(..90)]);
-                let row = (&column[..], Epoch::from(epoch), value.as_deref());
-                let known = model.get(&column).map(|(epoch, _)| *epoch);
-                if rng.u8(..8) == 0 {
-                    model.remove(&column);
-                    assert_eq!(few.take(&column), model.is_empty());
-                } else if let Some(before) = few.set(row) {
-                    assert_eq!(before, known);
-                    model.insert(column.clone(), (Epoch::from(epoch), value));
+    /// The epoch of a row's last change, and its value.
+    #[inline]
+    pub(super) fn row<'a>(
+        &'a self,
+        column: &[u8],
+        room: &'a mut Unpacked,
+    ) -> Option<(Epoch, Option<&'a [u8]>)> {
+        let (reference, rows) = self.rows();
+        let record = Records(rows).find(|record| is_same(record.column, column))?;
+        Some((record.age.epoch(self.epoch()), record.value(reference, room)))
+    }
+
+    #[inline]
+    pub(super) fn opening(&self) -> Opening<'_> {
+        Opening::of(Records(self.rows().1).filter_map(|it| Some((it.column, it.rest?))))
+    }
+
+    pub(super) fn has_only_tombstones(&self) -> bool {
+        Records(self.rows().1).all(|record| record.rest.is_none())
+    }
+
+    pub(super) fn scan(
+        &self,
+        from: &[u8],
+        direction: Direction,
+        wanted: Wanted,
+        mut visit: impl FnMut(Column<'_>) -> ScanControl,
+    ) -> ScanControl {
+        let (reference, rows) = self.rows();
+        let container = self.epoch();
+        let mut room = Unpacked::default();
+        let goes_on = |record: Record<'_>| {
+            let epoch = record.age.epoch(container);
+            !wanted.has(epoch, record.rest.is_some())
+                || visit((record.column, epoch, record.value(reference, &mut room)))
+                    == ScanControl::Continue
+        };
+        ScanControl::continue_if(match direction {
+            Direction::Up => Records(rows_from(rows, from)).all(goes_on),
+            Direction::Down => {
+                let mut passed = Vec::with_capacity(ROWS_MAX);
+                passed.extend(Records(rows).take_while(|it| !is_before(from, it.column)));
+                passed.into_iter().rev().all(goes_on)
+            }
+        })
+    }
+
+    /// Writes a row of the group's epoch or a clean one. Returns its previous epoch, if it existed.
+    #[inline]
+    pub(super) fn set(&mut self, write: &Write<'_>) -> Result<Option<Epoch>, Full> {
+        let epoch = self.epoch();
+        let mut record = Record::whole(Age::of(write.epoch, epoch), write.column, write.value);
+        let beginning = record::beginning(write.column.len(), write.value);
+        if let Some(beginning) = beginning.filter(|_| !self.is(Flag::HasReference)) {
+            self.add_reference(beginning);
+        }
+        let (reference, all) = self.rows();
+        if let Some(beginning) = beginning {
+            record.pack(beginning, reference);
+        }
+        // Most writes replace a row, and equality is much cheaper to test than order.
+        let mut rows = all;
+        for _ in 0..ROWS_MAX {
+            let start = rows;
+            let Some(held) = Record::take(&mut rows) else {
+                let at = self.offset_of(rows_from(all, write.column));
+                return self.splice(at..at, &record).map(|()| None);
+            };
+            if is_same(held.column, write.column) {
+                let before = held.age.epoch(epoch);
+                let place = self.offset_of(start)..self.offset_of(rows);
+                if record.fits(&held) {
+                    record.overwrite(&mut self.data[place]);
                 } else {
-                    assert!(few.len() + 100 > SIZE_MAX, "there was room");
+                    self.splice(place, &record)?;
                 }
-                let held = model.get(&column).map(|(epoch, value)| (*epoch, value.as_deref()));
-                assert_eq!((few.row(&column), few.group()), (held, &group[..]));
-                if rng.u8(..20) == 0 {
-                    few.remove_tombstones(Epoch::from(epoch) / 2);
-                    model.retain(|_, (held, value)| {
-                        value.is_some() || *held > Epoch::from(epoch) / 2
-                    });
-                }
-                let bound = [rng.u8(..3)];
-                let starts =
-                    [Bound::Unbounded, Bound::Included(&bound[..]), Bound::Excluded(&bound)];
-                let start = starts[rng.usize(..3)];
-                for (direction, range) in [
-                    (Direction::Up, (start, Bound::Unbounded)),
-                    (Direction::Down, (Bound::Unbounded, start)),
-                ] {
-                    let expected: Vec<_> = (model.range::<[u8], _>(range))
-                        .map(|(column, (epoch, value))| (column.clone(), *epoch, value.clone()))
-                        .collect();
-                    let rows = few.rows_from(start, direction);
-                    assert_eq!(rows.clone().map(own).collect::<Vec<_>>(), expected);
-                    assert!(rows.rev().map(own).eq(expected.into_iter().rev()));
-                }
+                return Ok(Some(before));
             }
         }
+        Err(Full)
     }
 
-    #[test]
-    fn oversized_rows_are_refused() {
-        assert!(Few::new(&[1; SIZE_MAX], (b"a", 1, None)).is_none());
-        let mut few = Few::new(b"group", (b"a", 1, Some(b"value"))).unwrap();
-        assert_eq!(few.set((b"b", 2, Some(&[0; SIZE_MAX]))), None);
-        assert_eq!(few.set((b"a", 2, Some(&[0; 70_000]))), None);
-        assert_eq!(few.rows().map(own).collect::<Vec<_>>(), [own((b"a", 1, Some(b"value")))]);
+    /// Removes rows without leaving tombstones. Returns whether none is left.
+    pub(super) fn remove_if(&mut self, is_removed: impl Fn(&Record<'_>) -> bool) -> bool {
+        let start = self.offset_of(self.rows().1);
+        let mut at = start;
+        while let Some(record) = Record::take(&mut &self.data[at..]) {
+            let end = at + record.size();
+            if is_removed(&record) {
+                self.data = [&self.data[..at], &self.data[end..]].concat().into();
+            } else {
+                at = end;
+            }
+        }
+        at == start
     }
+
+    #[inline(never)]
+    fn splice(&mut self, place: Range<usize>, record: &Record<'_>) -> Result<(), Full> {
+        let size = self.data.len() - place.len() + record.size();
+        if size > SIZE_MAX && place.len() < self.rows().1.len() {
+            return Err(Full);
+        }
+        let mut data = Vec::with_capacity(size);
+        data.extend_from_slice(&self.data[..place.start]);
+        record.put(&mut data);
+        if place.end < self.data.len() {
+            data.extend_from_slice(&self.data[place.end..]);
+        }
+        self.data = data.into();
+        Ok(())
+    }
+
+    #[cold]
+    fn add_reference(&mut self, reference: &Reference) {
+        let (head, rows) = self.data.split_at(self.offset_of(self.rows().1));
+        self.data = [head, reference, rows].concat().into();
+        self.mark(Flag::HasReference, true);
+    }
+
+    #[inline]
+    fn split_at_key_end(&self) -> (&[u8], &[u8]) {
+        let mut data = &self.data[KEY_AT..];
+        let len = record::take_length(&mut data);
+        data.split_at(len)
+    }
+
+    /// The reference and the records.
+    #[inline]
+    fn rows(&self) -> (&Reference, &[u8]) {
+        let rows = self.split_at_key_end().1;
+        if self.is(Flag::HasReference) {
+            rows.split_first_chunk().expect("the reference follows the key")
+        } else {
+            (&[0; _], rows)
+        }
+    }
+
+    fn offset_of(&self, tail: &[u8]) -> usize {
+        self.data.len() - tail.len()
+    }
+}
+
+/// Walks records that lie side by side.
+struct Records<'a>(&'a [u8]);
+
+impl<'a> Iterator for Records<'a> {
+    type Item = Record<'a>;
+
+    #[expect(clippy::inline_always, reason = "a search needs only a part of each record")]
+    #[inline(always)]
+    fn next(&mut self) -> Option<Record<'a>> {
+        Record::take(&mut self.0)
+    }
+}
+
+/// Skips the records before a column.
+#[inline(never)]
+fn rows_from<'a>(mut rows: &'a [u8], column: &[u8]) -> &'a [u8] {
+    let mut after = rows;
+    while Record::take(&mut after).is_some_and(|record| is_before(record.column, column)) {
+        rows = after;
+    }
+    rows
+}
+
+/// The first byte decides between the families of a key.
+#[inline]
+fn is_before(one: &[u8], other: &[u8]) -> bool {
+    one.first().cmp(&other.first()).then_with(|| one.cmp(other)).is_lt()
 }

@@ -2,15 +2,15 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use super::drop::Dropped;
-use super::group::{Column, Epoch, Group};
+use super::group::{Column, Flag, Group, Wanted};
 use super::pre_images::PreImages;
+use super::record::Unpacked;
 use super::shard::ShardRows;
-use super::{HashSeed, Memtable, row_bytes};
+use super::{Epoch, HashSeed, Memtable, row_bytes};
 use crate::by_shard::ByShard;
-use crate::store::Row;
+use crate::store::{Row, ScanControl};
 use crate::table::Direction;
 
 /// A checkpoint that is being written.
@@ -54,13 +54,15 @@ pub(crate) enum Slice {
 
 impl Freeze {
     /// Keeps the frozen value of a row that is about to change.
-    pub(super) fn keep(&mut self, slot: u32, group: &Group, row: Row<'_>) {
-        let Some((epoch, value)) = group.row(row.column) else { return };
+    #[inline(never)]
+    pub(super) fn keep(&mut self, slot: u32, group: &mut Group, row: Row<'_>) {
+        let room = &mut Unpacked::default();
+        let Some((epoch, value)) = group.row(row.column, room) else { return };
         if self.is_frozen(epoch) && !self.is_done(row) {
             let pre_images = self.pre_images.get_or_insert(row.shard, PreImages::new);
             let before = pre_images.bytes();
             pre_images.add(self.seed, (slot, row.column), value);
-            self.pre_images_bytes += pre_images.bytes() - before;
+            self.pre_images_bytes = self.pre_images_bytes + pre_images.bytes() - before;
         }
     }
 
@@ -150,7 +152,7 @@ impl Memtable {
             // The slot may have been given to another group, or its shard dropped.
             let rows = self.shards.rows.get(shard).filter(|it| (slot as usize) < it.slot_count());
             if let Some(group) = rows.map(|rows| rows.group(slot))
-                && group.epoch <= self.flushed
+                && group.epoch() <= self.flushed
                 && group.has_only_tombstones()
             {
                 self.remove_group(shard, self.seed.hash(shard, group.key()), slot);
@@ -239,7 +241,7 @@ impl Memtable {
                     freeze.emptied.push((shard, slot));
                 }
             }
-            group.is_memory_only = false;
+            group.mark(Flag::MemoryOnly, false);
             let group = freeze.dropped_groups.get(&(shard, slot)).unwrap_or(group);
             let stopped =
                 frozen_group((slot, group), shard, behind.as_deref(), freeze, left, emit)?;
@@ -262,15 +264,14 @@ fn frozen_group<E>(
     left: &mut usize,
     emit: &mut impl FnMut(Row<'_>, Option<&[u8]>) -> Result<(), E>,
 ) -> Result<Option<Vec<u8>>, E> {
-    let start = behind.map_or(Bound::Unbounded, Bound::Excluded);
-    for held in group.columns(start, Direction::Up) {
-        let Some(value) = freeze.value((shard, slot), held) else { continue };
+    let from = behind.map_or(Vec::new(), |column| [column, &[0]].concat());
+    let mut stopped = Ok(None);
+    group.scan(&from, Direction::Up, Wanted::ChangedAfter(freeze.flushed), |held| {
+        let Some(value) = freeze.value((shard, slot), held) else { return ScanControl::Continue };
         let row = Row { shard, group: group.key(), column: held.0 };
-        emit(row, value)?;
         *left = left.saturating_sub(row_bytes(row, value.map_or(0, <[u8]>::len)));
-        if *left == 0 {
-            return Ok(Some(held.0.to_vec()));
-        }
-    }
-    Ok(None)
+        stopped = emit(row, value).map(|()| (*left == 0).then(|| held.0.to_vec()));
+        ScanControl::continue_if(matches!(stopped, Ok(None)))
+    });
+    stopped
 }

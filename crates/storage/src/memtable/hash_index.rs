@@ -4,9 +4,11 @@
 //! deletion. Buckets are ordered by hash, so growing is one sequential pass that touches neither
 //! slots nor keys.
 
+use super::group::allocated;
+
 /// Marks an empty bucket; slots are stored plus one.
 const EMPTY: u64 = 0;
-/// The maximum load, in eighths. Beyond it the array grows by half.
+/// The maximum load, in eighths. Beyond it the array grows by a quarter or more.
 const EIGHTHS_MAX: usize = 6;
 
 /// Maps hashes to slot numbers.
@@ -49,12 +51,6 @@ impl HashIndex {
         std::hint::black_box(self.entries.get(self.home(half(hash))).copied());
     }
 
-    /// Points an existing entry to another slot.
-    pub(crate) fn replace(&mut self, hash: u64, slot: u32, next: u32) {
-        let place = self.place_of(hash, slot);
-        self.entries[place] = entry(hash, next);
-    }
-
     /// Removes an existing entry.
     pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
         let mut hole = self.place_of(hash, slot);
@@ -77,8 +73,8 @@ impl HashIndex {
 
     /// Moves the entries with `bit` set in their [`HashIndex::bits`] to a new table.
     pub(crate) fn split_off(&mut self, bit: usize) -> Self {
-        let len = self.entries.len() / 2 + 8;
-        let [mut kept, mut taken] = [0; 2].map(|count| Self { entries: vec![EMPTY; len], count });
+        let len = self.entries.len() / 2;
+        let [mut kept, mut taken] = [0; 2].map(|count| Self { entries: buckets(len), count });
         for stored in self.entries.iter().filter(|stored| **stored != EMPTY) {
             let half = if Self::bits(*stored) & bit == 0 { &mut kept } else { &mut taken };
             half.insert(stored & !u64::from(u32::MAX), slot(*stored));
@@ -98,8 +94,8 @@ impl HashIndex {
     }
 
     fn grow(&mut self) {
-        let len = (self.entries.len() + self.entries.len() / 2).max(8);
-        let old = std::mem::replace(&mut self.entries, vec![EMPTY; len]);
+        let len = self.entries.len() + self.entries.len() / 4;
+        let old = std::mem::replace(&mut self.entries, buckets(len));
         for stored in old.into_iter().filter(|stored| *stored != EMPTY) {
             self.put(stored);
         }
@@ -135,6 +131,12 @@ impl HashIndex {
     fn distance(&self, from: usize, to: usize) -> usize {
         if to >= from { to - from } else { to + self.entries.len() - from }
     }
+}
+
+/// At least `len` empty buckets, and as many as fill a block of the allocator. It may take the room
+/// of one for alignment.
+fn buckets(len: usize) -> Vec<u64> {
+    vec![EMPTY; allocated((len + 1).max(8) * size_of::<u64>()) / size_of::<u64>() - 1]
 }
 
 fn entry(hash: u64, slot: u32) -> u64 {

@@ -2,43 +2,53 @@
 
 use super::hash_index::HashIndex;
 
-/// The average partition size at which another partition is split off.
-const ENTRIES_PER_PART: usize = 1 << 14;
+/// The average partition size at which another partition is split off. The allocator reuses blocks
+/// of this size well.
+const ENTRIES_PER_PART: usize = 1 << 9;
+
+/// The other bits that are stored of a hash must find its bucket.
+const PARTS_MAX: usize = 1 << 12;
 
 /// A hash table partitioned by some bits of the hash.
 #[derive(Debug)]
 pub(super) struct PartitionedIndex {
     /// Linear hashing: partition `i + 2^k` is split off partition `i`.
     parts: Vec<HashIndex>,
+    /// Has a bit for each in the number of the last partition.
+    mask: usize,
     count: usize,
+    bytes: usize,
+}
+
+impl Default for PartitionedIndex {
+    fn default() -> Self {
+        Self { parts: vec![HashIndex::default()], mask: 0, count: 0, bytes: 0 }
+    }
 }
 
 impl PartitionedIndex {
-    pub(super) fn new() -> Self {
-        Self { parts: vec![HashIndex::default()], count: 0 }
-    }
-
-    /// Counts the entries.
-    pub(super) const fn len(&self) -> usize {
-        self.count
+    /// Returns the memory held.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(super) fn insert(&mut self, hash: u64, slot: u32) {
         self.count += 1;
-        if self.count > self.parts.len() * ENTRIES_PER_PART {
+        if self.count > self.parts.len() * ENTRIES_PER_PART && self.parts.len() < PARTS_MAX {
+            std::hint::cold_path();
             let bit = (self.parts.len() + 1).next_power_of_two() / 2;
             let divided = self.parts.len() - bit;
+            self.bytes -= self.parts[divided].bytes();
             let half = self.parts[divided].split_off(bit);
+            self.bytes += self.parts[divided].bytes() + half.bytes();
+            self.mask |= bit;
             self.parts.push(half);
         }
         let part = self.part(hash);
-        self.parts[part].insert(hash, slot);
-    }
-
-    /// Points an existing entry to another slot.
-    pub(super) fn replace(&mut self, hash: u64, slot: u32, next: u32) {
-        let part = self.part(hash);
-        self.parts[part].replace(hash, slot, next);
+        let part = &mut self.parts[part];
+        self.bytes -= part.bytes();
+        part.insert(hash, slot);
+        self.bytes += part.bytes();
     }
 
     pub(super) fn remove(&mut self, hash: u64, slot: u32) {
@@ -57,9 +67,8 @@ impl PartitionedIndex {
     }
 
     fn part(&self, hash: u64) -> usize {
-        let size = self.parts.len().next_power_of_two();
-        let part = HashIndex::bits(hash) & (size - 1);
-        if part < self.parts.len() { part } else { part - size / 2 }
+        let part = HashIndex::bits(hash) & self.mask;
+        if part < self.parts.len() { part } else { part & self.mask >> 1 }
     }
 }
 
@@ -70,16 +79,16 @@ mod tests {
     #[test]
     fn entries_are_found_after_partitions_split() {
         let mut rng = fastrand::Rng::with_seed(3);
-        let mut parts = PartitionedIndex::new();
+        let mut parts = PartitionedIndex::default();
         let hashes: Vec<u64> = (0..5 * ENTRIES_PER_PART + 9).map(|_| rng.u64(..)).collect();
         let all = || hashes.iter().copied().zip(0..);
         all().for_each(|(hash, slot)| parts.insert(hash, slot));
         assert_eq!(parts.parts.len(), 6);
+        assert_eq!(parts.bytes(), parts.parts.iter().map(HashIndex::bytes).sum::<usize>());
         for (hash, slot) in all() {
             assert_eq!(parts.find(hash, |found| found == slot), Some(slot));
-            parts.replace(hash, slot, u32::MAX - 1);
+            parts.remove(hash, slot);
             assert_eq!(parts.find(hash, |found| found == slot), None);
-            parts.remove(hash, u32::MAX - 1);
         }
     }
 }

@@ -21,8 +21,6 @@ const CHUNK_SIZE_MIN: usize = 1 << 10;
 /// The value length that marks a tombstone.
 const REMOVED: u32 = u32::MAX;
 const HEAD_SIZE: usize = 12;
-/// Memory of an entry of the hash table, estimated.
-const ENTRY_SIZE: usize = 12;
 
 /// Rows by the slot of their group and their column.
 #[derive(Debug)]
@@ -38,12 +36,12 @@ type Place<'a> = (u32, &'a [u8]);
 
 impl PreImages {
     pub(super) fn new() -> Self {
-        Self { lookup: PartitionedIndex::new(), chunks: Vec::new(), chunk_bytes: 0 }
+        Self { lookup: PartitionedIndex::default(), chunks: Vec::new(), chunk_bytes: 0 }
     }
 
     /// Returns the memory held.
     pub(super) fn bytes(&self) -> usize {
-        self.chunk_bytes + self.lookup.len() * ENTRY_SIZE
+        self.chunk_bytes + self.lookup.bytes()
     }
 
     /// Saves the pre-image of a row that has none yet.
@@ -92,7 +90,7 @@ impl PreImages {
 }
 
 fn hash(HashSeed(seed): HashSeed, (slot, column): Place<'_>) -> u64 {
-    HashSeed(seed ^ u64::from(slot)).hash_column(column)
+    HashSeed(seed ^ u64::from(slot)).hash(0, column)
 }
 
 fn length(bytes: &[u8]) -> u32 {

@@ -6,12 +6,13 @@
 use std::hint::black_box;
 
 use super::Memtable;
-use super::group::{Body, Group};
-use super::many::Many;
+use super::group::Group;
 use crate::store::Prefetched;
 
 /// A smaller memtable mostly fits the CPU cache.
 const CPU_CACHE_BYTES: usize = 4 << 20;
+/// A row of a smaller group is not worth a second search.
+const SEARCHED_BYTES_MIN: usize = 256 << 10;
 /// Enough rows to overlap the misses, and few enough to stay cached until they are used.
 const AT_ONCE: usize = 16;
 
@@ -27,20 +28,17 @@ impl Memtable {
                 || rows.iter().filter_map(|row| Some((self.shards.rows.get(row.shard)?, row)));
             places().for_each(|(shard, row)| shard.touch_place(row.hash));
             let mut likely = Vec::with_capacity(AT_ONCE);
-            likely.extend(
-                places()
-                    .filter_map(|(shard, row)| Some((shard.likely(row.hash)?, row.column_hash))),
-            );
-            black_box(likely.iter().fold(0, |all, (group, _)| all ^ group.epoch));
-            likely.iter().for_each(|(group, _)| group.fetch());
-            let collections = likely.iter().filter_map(|(group, hash)| match &group.body {
-                Body::Many(many) => Some((&**many, *hash)),
+            likely.extend(places().filter_map(|(shard, row)| Some((shard.likely(row.hash)?, row))));
+            touch_groups(likely.iter().map(|(group, _)| *group), Group::fetch);
+            let leaves = likely.iter().filter_map(|(group, row)| match (group, &row.column) {
+                (Group::Many(many), Some(column)) if group.bytes() >= SEARCHED_BYTES_MIN => {
+                    Some((many.tree(column)?.leaf_of(column, |_| {}), column))
+                }
                 _ => None,
             });
-            let collections: Vec<_> = collections.collect();
-            if !collections.is_empty() {
-                Many::fetch(&collections);
-            }
+            let leaves: Vec<_> = leaves.collect();
+            leaves.iter().for_each(|(leaf, _)| leaf.touch());
+            leaves.iter().for_each(|(leaf, column)| leaf.touch_row(*column));
         }
     }
 }
@@ -50,15 +48,16 @@ pub(super) fn touch_groups<'a>(
     groups: impl Iterator<Item = &'a Group> + Clone,
     touch: impl Fn(&Group),
 ) {
-    black_box(groups.clone().fold(0, |all, group| all ^ group.epoch));
+    black_box(groups.clone().filter(|group| matches!(group, Group::Few(_))).count());
     groups.for_each(touch);
 }
 
-/// Reads one byte of each cache line of `bytes`, up to a bound.
+/// Reads one byte of each of the first four cache lines of `bytes`.
+#[inline]
 pub(super) fn touch_lines(bytes: &[u8]) {
     const LINE_SIZE: usize = 64;
-    const LINES_MAX: usize = 4;
-    black_box(bytes.iter().step_by(LINE_SIZE).take(LINES_MAX).fold(0, |all, byte| all ^ byte));
+    let first_of = |line: usize| bytes.get(line * LINE_SIZE).copied().unwrap_or(0);
+    black_box(first_of(0) ^ first_of(1) ^ first_of(2) ^ first_of(3));
 }
 
 #[cfg(test)]
@@ -77,15 +76,15 @@ mod tests {
             (located, Some(value)) => rows.put(located, value, || InTables::Absent),
             (located, None) => rows.delete(located, || InTables::Absent),
         };
-        rows.fetch(&[Prefetched { shard: 1, hash: 3, column_hash: 4 }]);
+        rows.fetch(&[Prefetched { shard: 1, hash: 3, column: None }]);
         write(&mut rows, at(b"one", b"a"), Some(b"value"));
         write(&mut rows, at(b"empty", b""), Some(b""));
         write(&mut rows, at(b"gone", b"a"), Some(b"value"));
         write(&mut rows, at(b"gone", b"a"), None);
         for column in [b"a", b"b", b"c", b"d", b"e"] {
-            write(&mut rows, at(b"many", column), Some(&[1; 300]));
+            write(&mut rows, at(b"many", column), Some(&vec![1; SEARCHED_BYTES_MIN / 3]));
             let names = [&b"one"[..], b"empty", b"gone", b"many", b"never"];
-            let prefetched = names.map(|group| seed.prefetched(at(group, b"a")));
+            let prefetched = names.map(|group| seed.prefetched(at(group, b"ab")));
             rows.fetch(&prefetched.repeat(AT_ONCE));
         }
     }

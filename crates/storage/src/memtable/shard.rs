@@ -4,13 +4,17 @@
 //! merged in, and the slots of removed groups are freed for reuse. A checkpoint sorts only the
 //! groups that have changed, so that its cost does not grow with the memory.
 
-use super::group::{Body, Epoch, Group};
-use super::hash_index::HashIndex;
+use super::Epoch;
+use super::few::Few;
+use super::group::{Flag, Group};
+use super::partitioned_index::PartitionedIndex;
 use super::prefetch::touch_groups;
+use super::slots::Slots;
 use super::sorting::Sorting;
 
 /// Removed groups are swept once they take about this fraction of the slots.
-const GONE_PART_MAX: usize = 4;
+const GONE_PART_MAX: usize = 8;
+const GONE_COUNT_MIN: usize = 16;
 /// How many groups a scan prefetches at a time.
 const TOUCHED_AT_ONCE: usize = 16;
 
@@ -19,15 +23,17 @@ const TOUCHED_AT_ONCE: usize = 16;
 pub(crate) struct ShardRows {
     /// All live rows of the shard are here; the tables need not be read.
     pub(crate) is_resident: bool,
-    lookup: HashIndex,
-    slots: Vec<Group>,
+    lookup: PartitionedIndex,
+    slots: Slots,
     free: Vec<u32>,
     /// Slots by key, those of removed groups included.
     sorted: Vec<u32>,
     /// Slots not yet in `sorted`, in no order.
     unsorted: Vec<u32>,
     sorting: Option<Sorting>,
-    gone_count: usize,
+    /// The slots of the groups removed since the last sweep, and the memory of their keys.
+    gone: Vec<u32>,
+    gone_bytes: usize,
     /// The slots whose groups have changed since the last freeze. A slot may be listed twice, or
     /// hold another group by now.
     pub(super) changed: Vec<u32>,
@@ -53,10 +59,18 @@ impl ShardRows {
         self.lookup.find(hash, |slot| self.group(slot).key() == key)
     }
 
-    /// Whether a slot holds the group with a key.
+    /// If a slot holds the group with a key, notes its use and returns whether it is complete.
     #[inline]
-    pub(super) fn has_at(&self, slot: u32, key: &[u8]) -> bool {
-        self.slots.get(slot as usize).is_some_and(|group| !group.is_gone() && group.key() == key)
+    pub(super) fn use_at(&mut self, slot: u32, key: &[u8]) -> Option<bool> {
+        Some(self.slots.get_mut(slot)?.use_as(key)? || self.is_resident)
+    }
+
+    /// As [`Self::use_at`], for a group that is found by its hash. Returns its slot too.
+    #[inline]
+    pub(super) fn find_and_use(&mut self, hash: u64, key: &[u8]) -> (Option<u32>, bool) {
+        let mut is_complete = self.is_resident;
+        let is_it = |slot| self.slots[slot].use_as(key).map(|it| is_complete |= it).is_some();
+        (self.lookup.find(hash, is_it), is_complete)
     }
 
     /// Prefetches a hash's home bucket.
@@ -70,18 +84,18 @@ impl ShardRows {
     }
 
     pub(crate) fn group(&self, slot: u32) -> &Group {
-        &self.slots[slot as usize]
+        &self.slots[slot]
     }
 
     pub(crate) fn group_mut(&mut self, slot: u32) -> &mut Group {
-        &mut self.slots[slot as usize]
+        &mut self.slots[slot]
     }
 
     /// Returns a group that is about to change in an epoch.
     #[inline]
     pub(super) fn changing(&mut self, slot: u32, epoch: Epoch) -> &mut Group {
-        let group = &mut self.slots[slot as usize];
-        if group.epoch != epoch {
+        let group = &mut self.slots[slot];
+        if group.epoch() != epoch {
             self.changed.push(slot);
         }
         group
@@ -92,18 +106,10 @@ impl ShardRows {
         self.prefix_max = self.prefix_max.max(prefix(group.key()));
         let slot = match self.free.pop() {
             Some(slot) => {
-                self.slots[slot as usize] = group;
+                self.slots[slot] = group;
                 slot
             }
-            None => {
-                let slot = u32::try_from(self.slots.len()).expect("memory holds fewer groups");
-                if self.slots.len() == self.slots.capacity() {
-                    // Grow by a quarter: doubling would leave up to half of the memory unused.
-                    self.slots.reserve_exact(self.slots.len() / 4 + 16);
-                }
-                self.slots.push(group);
-                slot
-            }
+            None => self.slots.push(group),
         };
         self.lookup.insert(hash, slot);
         self.unsorted.push(slot);
@@ -111,12 +117,13 @@ impl ShardRows {
     }
 
     pub(crate) fn remove(&mut self, hash: u64, slot: u32) -> Group {
-        let group = &mut self.slots[slot as usize];
-        let body = Body::Gone(Box::from(group.key()));
-        let group = std::mem::replace(group, Group { body, ..*group });
+        let group = &mut self.slots[slot];
+        let gone = group.gone();
+        self.gone_bytes += gone.bytes();
+        let group = std::mem::replace(group, gone);
         self.lookup.remove(hash, slot);
-        self.gone_count += 1;
-        if self.gone_count > 1024 + self.slots.len() / GONE_PART_MAX {
+        self.gone.push(slot);
+        if self.gone.len() > GONE_COUNT_MIN + self.slots.len() / GONE_PART_MAX {
             self.sweep();
         }
         group
@@ -129,8 +136,9 @@ impl ShardRows {
 
     /// Returns the memory of slots, order and hash table, used or not.
     pub(crate) fn overhead_bytes(&self) -> usize {
-        self.slots.capacity() * size_of::<Group>()
+        self.slots.bytes()
             + self.lookup.bytes()
+            + self.gone_bytes
             + (self.free.capacity() + self.sorted.capacity() + self.unsorted.capacity()) * 4
             + self.sorting.as_ref().map_or(0, Sorting::bytes)
     }
@@ -142,7 +150,7 @@ impl ShardRows {
 
     /// Brings the order up to date.
     pub(crate) fn sort(&mut self) {
-        if self.gone_count > 0 {
+        if !self.gone.is_empty() {
             self.sweep();
         }
         let mut left = usize::MAX;
@@ -193,8 +201,8 @@ impl ShardRows {
             return true;
         }
         let under_way = sorting.get_or_insert_with(|| {
-            let is_dirty = |group: &Group| !group.is_gone() && group.epoch > flushed;
-            slots.retain(|slot| is_dirty(&groups[*slot as usize]));
+            let is_dirty = |group: &Group| !group.is(Flag::Gone) && group.epoch() > flushed;
+            slots.retain(|slot| is_dirty(&groups[*slot]));
             Sorting::new(slots.len(), 0)
         });
         *is_sorted = under_way.step(groups, &[], slots, left);
@@ -215,9 +223,9 @@ impl ShardRows {
         self.touched_at(&self.frozen.slots, place)
     }
 
-    /// Takes the last slot away, in a shard that is no longer used.
-    pub(super) fn pop(&mut self) -> Option<Group> {
-        self.slots.pop()
+    /// Takes the last slots away, in a shard that is no longer used.
+    pub(super) fn pop_page(&mut self) -> Option<Vec<Group>> {
+        self.slots.pop_page()
     }
 
     /// Returns the index in `sorted` of the first group at or after a key.
@@ -228,7 +236,7 @@ impl ShardRows {
     /// Returns the slots of the groups within a range of keys, as of the last sort.
     pub(crate) fn slots_between(&self, from: &[u8], to: &[u8]) -> Vec<u32> {
         let places = self.place(from)..self.place(to).max(self.place(from));
-        let there = self.sorted[places].iter().filter(|slot| !self.group(**slot).is_gone());
+        let there = self.sorted[places].iter().filter(|slot| !self.group(**slot).is(Flag::Gone));
         there.copied().collect()
     }
 
@@ -249,18 +257,16 @@ impl ShardRows {
 
     fn sweep(&mut self) {
         self.sorting = None;
-        let slots = &self.slots;
-        let is_there = |slot: &u32| !slots[*slot as usize].is_gone();
-        let gone = self.sorted.iter().chain(&self.unsorted).filter(|slot| !is_there(slot));
-        self.free.extend(gone);
-        self.sorted.retain(is_there);
-        self.unsorted.retain(is_there);
-        self.gone_count = 0;
-        for slot in &self.free {
-            if let Body::Gone(key) = &mut self.slots[*slot as usize].body {
-                *key = Box::default();
-            }
+        self.gone_bytes = 0;
+        // A group's own flag would cost a cache miss.
+        let mut is_there = vec![true; self.slots.len()];
+        for slot in std::mem::take(&mut self.gone) {
+            is_there[slot as usize] = false;
+            self.slots[slot] = Group::Few(Few::default());
+            self.free.push(slot);
         }
+        self.sorted.retain(|slot| is_there[*slot as usize]);
+        self.unsorted.retain(|slot| is_there[*slot as usize]);
     }
 }
 

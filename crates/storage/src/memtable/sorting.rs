@@ -8,8 +8,9 @@ use std::collections::BinaryHeap;
 use std::hint::black_box;
 use std::ops::Range;
 
-use super::group::Group;
+use super::heads::{head, shared_len};
 use super::prefetch::touch_groups;
+use super::slots::Slots;
 
 /// Groups per run.
 const RUN_LEN: usize = 128;
@@ -56,7 +57,7 @@ impl Sorting {
     /// Does about `left` bytes of work. True when the sort is done.
     pub(super) fn step(
         &mut self,
-        slots: &[Group],
+        slots: &Slots,
         old: &[u32],
         new: &mut [u32],
         left: &mut usize,
@@ -73,10 +74,10 @@ impl Sorting {
                 return false;
             }
             let slot = self.take_first(slots, new);
-            let key = slots[slot as usize].key();
+            let key = slots[slot].key();
             self.touch_ahead(slots, old);
             let rest = &old[self.taken..];
-            let count = count_before(rest, |held| slots[held as usize].key() < key);
+            let count = count_before(rest, |held| slots[held].key() < key);
             self.merged.extend_from_slice(&rest[..count]);
             self.merged.push(slot);
             self.taken += count;
@@ -96,11 +97,11 @@ impl Sorting {
         self.merged.capacity() * 4 + (runs + heads) * size_of::<Range<usize>>()
     }
 
-    fn sort_run(&mut self, slots: &[Group], new: &mut [u32]) {
+    fn sort_run(&mut self, slots: &Slots, new: &mut [u32]) {
         let end = self.count.min(self.sorted_count + RUN_LEN);
         let run = self.sorted_count..end;
         let shared = sort_slots(slots, &mut new[run.clone()]);
-        let key = |place: usize| slots[new[place] as usize].key();
+        let key = |place: usize| slots[new[place]].key();
         let across = shared_len(key(0), key(self.sorted_count));
         self.shared = self.shared.min(shared).min(across);
         self.runs.push(run);
@@ -111,9 +112,9 @@ impl Sorting {
     }
 
     /// Takes the slot with the least key of all runs.
-    fn take_first(&mut self, slots: &[Group], new: &[u32]) -> u32 {
+    fn take_first(&mut self, slots: &Slots, new: &[u32]) -> u32 {
         let Reverse((head, mut first)) = self.heads.pop().expect("some run has a next key");
-        let key = |run: usize| slots[new[self.runs[run].start] as usize].key();
+        let key = |run: usize| slots[new[self.runs[run].start]].key();
         let mut others = Vec::new();
         while self.heads.peek().is_some_and(|Reverse((other, _))| *other == head) {
             let Reverse((_, mut other)) = self.heads.pop().expect("it was seen just now");
@@ -130,19 +131,19 @@ impl Sorting {
     }
 
     /// Pushes a run's next key onto the heap.
-    fn advance(&mut self, number: usize, slots: &[Group], new: &[u32]) {
+    fn advance(&mut self, number: usize, slots: &Slots, new: &[u32]) {
         let run = self.runs[number].clone();
         if run.start.is_multiple_of(TOUCHED_AT_ONCE) {
             touch(slots, &new[run.clone()]);
         }
         if let Some(next) = new[run].first() {
-            let head = head(slots[*next as usize].key(), self.shared);
+            let head = head(slots[*next].key(), self.shared);
             self.heads.push(Reverse((head, number)));
         }
     }
 
     /// Prefetches the next groups of the existing order, unless most will be skipped.
-    fn touch_ahead(&mut self, slots: &[Group], old: &[u32]) {
+    fn touch_ahead(&mut self, slots: &Slots, old: &[u32]) {
         if self.taken >= self.touched && old.len() < self.count * TOUCHED_AT_ONCE {
             touch(slots, &old[self.taken..]);
             self.touched = self.taken + TOUCHED_AT_ONCE;
@@ -151,8 +152,8 @@ impl Sorting {
 }
 
 /// Prefetches the next keys.
-fn touch(slots: &[Group], next: &[u32]) {
-    let next = next.iter().take(TOUCHED_AT_ONCE).map(|slot| &slots[*slot as usize]);
+fn touch(slots: &Slots, next: &[u32]) {
+    let next = next.iter().take(TOUCHED_AT_ONCE).map(|slot| &slots[*slot]);
     touch_groups(next, |group| {
         black_box(group.key().first());
     });
@@ -160,8 +161,8 @@ fn touch(slots: &[Group], next: &[u32]) {
 
 /// Sorts slots by key and returns the length of the common prefix. To avoid cache misses, most
 /// comparisons use an abbreviated key stored with the slot.
-fn sort_slots(slots: &[Group], these: &mut [u32]) -> usize {
-    let key = |slot: u32| slots[slot as usize].key();
+fn sort_slots(slots: &Slots, these: &mut [u32]) -> usize {
+    let key = |slot: u32| slots[slot].key();
     let Some(first) = these.first().map(|slot| key(*slot)) else { return usize::MAX };
     these.chunks(TOUCHED_AT_ONCE).for_each(|next| touch(slots, next));
     let shared =
@@ -187,35 +188,16 @@ fn count_before(slots: &[u32], is_before: impl Fn(u32) -> bool) -> usize {
     slots[..end].partition_point(|slot| is_before(*slot))
 }
 
-fn shared_len(one: &[u8], other: &[u8]) -> usize {
-    one.iter().zip(other).take_while(|(one, other)| one == other).count()
-}
-
-/// The abbreviated key: the eight bytes after the common prefix.
-fn head(key: &[u8], shared: usize) -> u64 {
-    let mut head = [0; 8];
-    let rest = &key[shared..];
-    let len = rest.len().min(8);
-    head[..len].copy_from_slice(&rest[..len]);
-    u64::from_be_bytes(head)
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::super::group::{Body, Group};
-    use super::super::one::One;
+    use super::super::InTables;
+    use super::super::group::{Flag, Group};
     use super::super::shard::ShardRows;
 
     fn group(key: &[u8]) -> Group {
-        Group {
-            epoch: 1,
-            is_used: false,
-            is_complete: true,
-            is_memory_only: true,
-            body: Body::One(One::new(key, b"", Some(b"value"))),
-        }
+        Group::new(key, (b"", 1, Some(b"value")), InTables::Absent)
     }
 
     /// Keys of several lengths with a common prefix; some are prefixes of others.
@@ -229,7 +211,7 @@ mod tests {
 
     fn order(rows: &ShardRows) -> Vec<Vec<u8>> {
         let slots = (0..).map_while(|place| rows.at_place(place));
-        let there = slots.map(|slot| rows.group(slot)).filter(|group| !group.is_gone());
+        let there = slots.map(|slot| rows.group(slot)).filter(|group| !group.is(Flag::Gone));
         there.map(|group| group.key().to_vec()).collect()
     }
 

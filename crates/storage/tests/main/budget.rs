@@ -157,7 +157,7 @@ fn a_large_collection_after_many_small_keys_stalls_only_briefly() {
 /// A large collection is copied in one turn, during which no row of the copy can be evicted.
 #[test]
 fn a_copy_larger_than_memory_does_bounded_work_per_row() {
-    const COUNT: u32 = 60_000;
+    const COUNT: u32 = 200_000;
     const PART: u32 = 5_000;
     // The read and the write may each take about 64 eviction steps.
     const STEPS_MAX: u64 = 150;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
-    DurableStore, EntryId, FlushPolicy, MemoryStore, Millis, Options, RealDisk, Row, ScanControl,
-    SimDisk, Store,
+    DurableStore, EntryId, FlushPolicy, MemoryStore, Millis, Opening, Options, RealDisk, Row,
+    ScanControl, SimDisk, Store,
 };
 
 /// The number of seeds to try; `STARLING_SEEDS` overrides the default.
@@ -207,11 +207,25 @@ fn log_step<S: Store>(store: &mut S, model: &mut Model, rng: &mut fastrand::Rng,
 }
 
 fn check_opening<S: Store>(store: &mut S, model: &Model, Row { shard, group, .. }: Row<'_>) {
-    let Some(opening) = store.opening(shard, group) else { return };
     let held = model.rows.range((shard, group.to_vec(), Vec::new())..);
     let held = held.take_while(|((of, held, _), _)| *of == shard && held == group);
     let mut held = held.map(|((_, _, column), value)| (column.as_slice(), value.as_slice()));
-    assert_eq!(opening, [held.next(), held.next()]);
+    if let Some(ranking) = store.ranking(shard, group) {
+        let family = held.clone().filter(|(column, _)| column.starts_with(b"a"));
+        assert_eq!(ranking.count(b'a'), family.clone().count() as u64);
+        for (rank, (column, _)) in (0..).zip(family) {
+            assert_eq!(ranking.rank_of(column), rank);
+            assert_eq!(ranking.column_with_rank(b'a', rank).unwrap(), column);
+        }
+    }
+    match store.opening(shard, group) {
+        Opening::Unknown => {}
+        Opening::Empty => assert_eq!(held.next(), None),
+        Opening::Row { column, value, next_family } => {
+            assert_eq!(held.next(), Some((column, value)));
+            assert_eq!(held.next().map(|(column, _)| column[0]), next_family);
+        }
+    }
 }
 
 fn check_group<S: Store>(store: &mut S, model: &Model, from: Row<'_>, limit: usize, back: bool) {

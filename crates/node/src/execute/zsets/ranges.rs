@@ -99,7 +99,7 @@ pub(super) fn rank(cells: &mut Reader<'_>, member: &[u8], order: Order) -> Evalu
 fn count_behind(cells: &mut Reader<'_>, place: &[u8]) -> Result<u64, TypeError> {
     let (mut behind, mut is_near) = (0, false);
     // The first lookup counts from the beginning, which the leaders of a large set can do without.
-    if !cells.has_rank_marks() {
+    if !cells.has_ranks() {
         cells.scan_scores(None, Toward::Down, |here| {
             is_near = here == place;
             if is_near || behind == NEAR {
