@@ -18,8 +18,10 @@ fn key(number: usize) -> String {
     format!("{{one}}{number}")
 }
 
+/// It does not compress.
 fn value(number: usize, round: usize) -> String {
-    format!("{number:1000}{round:1000}")
+    let mut rng = fastrand::Rng::with_seed((round * KEYS + number) as u64);
+    (0..125).map(|_| format!("{:016x}", rng.u64(..))).collect()
 }
 
 fn write(client: &mut Client, first: usize, round: usize) {

@@ -24,7 +24,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::checksummed::{Copies, unseal};
 use crate::disk::{Disk, read_exact_at};
 use crate::store::{Row, StoreError};
-use outline::{Outline, Partition};
+use outline::Outline;
 
 pub(crate) use cache::Caches;
 pub(crate) use cursor::{Direction, Extent, Merge};
@@ -32,9 +32,7 @@ pub(crate) use reading::{Attempt, Blocks, INLINE_BYTES_MAX, Piece};
 pub(crate) use start::Start;
 pub(crate) use writer::{PARTITION_BYTES, TableWriter};
 
-const META_MAGIC: [u8; 8] = *b"starTAB\x02";
-/// Of tables that have one index and one filter in their footer. They are no longer written.
-const UNPARTITIONED_MAGIC: [u8; 8] = *b"starTAB\x01";
+const META_MAGIC: [u8; 8] = *b"starTAB\x03";
 
 /// A table's entry in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +56,6 @@ pub(crate) struct Table {
     outline: Arc<Outline>,
     /// Its rows before this one do not count, and their bytes may be gone.
     start: Option<Start>,
-    /// The partitions of an unpartitioned table, one for each shard.
-    resident: Vec<Arc<Partition>>,
 }
 
 /// Returns the name of a table's file.
@@ -106,15 +102,9 @@ impl Table {
             Err(error) if is_damage(&error) => return Ok(None),
             Err(source) => return Err(StoreError::Disk { doing: "opening a table", source }),
         };
-        let (decoded, copies) = if let Some((meta, copies)) = unseal(META_MAGIC, &bytes) {
-            (Outline::decode(&mut Reader::new(meta)).map(|outline| (outline, Vec::new())), copies)
-        } else if let Some((meta, copies)) = unseal(UNPARTITIONED_MAGIC, &bytes) {
-            (Partition::decode(meta, 0).map(|whole| Outline::of_unpartitioned(&whole)), copies)
-        } else {
-            return Ok(None);
-        };
-        let Ok((outline, resident)) = decoded else { return Ok(None) };
-        Ok(Some((Self { info, name, outline: Arc::new(outline), start: None, resident }, copies)))
+        let Some((meta, copies)) = unseal(META_MAGIC, &bytes) else { return Ok(None) };
+        let Ok(outline) = Outline::decode(&mut Reader::new(meta)) else { return Ok(None) };
+        Ok(Some((Self { info, name, outline: Arc::new(outline), start: None }, copies)))
     }
 
     pub(crate) fn has_shard(&self, shard: u16) -> bool {
@@ -135,8 +125,8 @@ impl Table {
     /// As [`Table::may_have_group`], but in doubt where that would read.
     pub(crate) fn may_have_group_unread(&self, caches: &Caches, row: Row<'_>, hash: u64) -> bool {
         self.find(Row { column: &[], ..row }).is_some_and(|number| {
-            let cached = || caches.partitions.peek((self.info.number, number as u64));
-            self.resident.get(number).or_else(cached).is_none_or(|it| it.filter.may_contain(hash))
+            let cached = caches.partitions.peek((self.info.number, number as u64));
+            cached.is_none_or(|it| it.filter.may_contain(hash))
         })
     }
 
@@ -172,9 +162,7 @@ impl Table {
 
     /// The memory that it always holds.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let indexes = self.resident.iter().map(|partition| partition.index.memory_bytes());
-        let filter = self.resident.first().map_or(0, |partition| partition.filter.memory_bytes());
-        self.outline.memory_bytes() + indexes.sum::<usize>() + filter
+        self.outline.memory_bytes()
     }
 
     /// The memory that its partitions take when all are cached.

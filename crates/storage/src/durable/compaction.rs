@@ -214,8 +214,10 @@ impl DurableStore {
         compaction: &mut Compaction,
         bytes: usize,
     ) -> Result<Work, StoreError> {
-        let mut end = compaction.writer.len().saturating_add(bytes as u64);
-        while compaction.writer.len() < end.min(compaction.part_bytes_max) {
+        let mut end = compaction.writer.plain_len().saturating_add(bytes as u64);
+        while compaction.writer.plain_len() < end
+            && compaction.writer.len() < compaction.part_bytes_max
+        {
             // Like a scrub: damage that no scrub finds would stop this compaction for good.
             let mut blocks = Blocks { disk: &mut *self.disk, caches: None };
             if compaction.merge.skip_range(&mut blocks, &self.manifest.range_tombstones.ranges)? {

@@ -18,7 +18,7 @@ use crate::table::{Attempt, Direction, Extent, INLINE_BYTES_MAX, Piece, Table};
 const RUNNING_COUNT_MAX: usize = 32;
 const RUNNING_BYTES_MAX: usize = 32 << 20;
 
-/// Adjacent pieces are read together, up to this many bytes.
+/// Adjacent pieces are read together, up to this many bytes once they are expanded.
 const JOINED_BYTES_MAX: usize = 128 << 10;
 
 /// A read to run on any thread; see [`DurableStore::begin_read`].
@@ -52,6 +52,7 @@ struct Run {
     table: u64,
     offset: u64,
     len: usize,
+    plain_len: usize,
     pieces: Vec<Piece>,
 }
 
@@ -73,18 +74,20 @@ impl Reads {
     /// Queues the read of a piece, unless it is under way.
     fn ask(&mut self, table: u64, piece: Piece) -> ReadId {
         let (offset, len) = (piece.place.offset, piece.place.len as usize);
+        let plain_len = piece.place.plain_len as usize;
         *self.ids.entry((table, offset)).or_insert_with(|| {
             let goes_on = |run: &Run| {
                 (run.table, run.offset + run.len as u64) == (table, offset)
-                    && run.len + len <= JOINED_BYTES_MAX
+                    && run.plain_len + plain_len <= JOINED_BYTES_MAX
             };
             if !self.waiting.back().is_some_and(|last| goes_on(&self.runs[last])) {
                 self.last_id += 1;
                 self.waiting.push_back(ReadId(self.last_id));
             }
-            let begun = || Run { table, offset, len: 0, pieces: Vec::new() };
+            let begun = || Run { table, offset, len: 0, plain_len: 0, pieces: Vec::new() };
             let run = self.runs.entry(ReadId(self.last_id)).or_insert_with(begun);
             run.len += len;
+            run.plain_len += plain_len;
             run.pieces.push(piece);
             ReadId(self.last_id)
         })

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! frame   checksum u32 (of all that follows, xor a salt) | form u8 | shard u16 | raw length u32
+//! body    form 0: raw; form 1: raw as one LZ4 block
 //! raw     rows | row offsets, u32 each | row count u32
 //! row     back varint | [group length varint | group] | column length varint
 //!         | value length + 1 varint, 0 for a removed row | column | value
@@ -13,11 +14,19 @@
 
 use codec::{Reader, put_varint};
 
+use super::INLINE_BYTES_MAX;
 use crate::store::Row;
 
 const FRAME_BYTES: usize = 11;
-/// No compression.
 const FORM_PLAIN: u8 = 0;
+const FORM_LZ4: u8 = 1;
+
+/// Blocks are compressed and expanded on the serving thread, so a larger one stays plain.
+const COMPRESSED_BYTES_MAX: usize = INLINE_BYTES_MAX / 2;
+/// Compression must save this part of a block.
+const SAVED_PART_MIN: usize = 4;
+/// After each block in a row for which it has not, one more is left untried, up to so many.
+const UNTRIED_COUNT_MAX: u8 = 31;
 
 /// A row of a table with its value; `None` is a tombstone.
 pub(crate) type Stored<'a> = (Row<'a>, Option<&'a [u8]>);
@@ -38,6 +47,9 @@ pub(crate) struct BlockBuilder {
     offsets: Vec<u32>,
     group: Vec<u8>,
     group_at: usize,
+    compressed: Vec<u8>,
+    failures_count: u8,
+    untried_left: u8,
 }
 
 impl BlockBuilder {
@@ -77,7 +89,8 @@ impl BlockBuilder {
     }
 
     /// Appends the encoded block and resets the builder. `salt` ties the checksum to its location.
-    pub(crate) fn finish(&mut self, salt: u32, out: &mut Vec<u8>) {
+    /// Returns the length that it would have without compression.
+    pub(crate) fn finish(&mut self, salt: u32, out: &mut Vec<u8>) -> usize {
         for offset in &self.offsets {
             self.raw.extend_from_slice(&offset.to_le_bytes());
         }
@@ -85,15 +98,39 @@ impl BlockBuilder {
         self.raw.extend_from_slice(&count.to_le_bytes());
         let start = out.len();
         let raw_len = u32::try_from(self.raw.len()).expect("blocks are short");
+        let (form, body) = match self.compress() {
+            Some(len) => (FORM_LZ4, &self.compressed[..len]),
+            None => (FORM_PLAIN, &self.raw[..]),
+        };
         out.extend_from_slice(&[0; 4]);
-        out.push(FORM_PLAIN);
+        out.push(form);
         out.extend_from_slice(&self.shard.to_le_bytes());
         out.extend_from_slice(&raw_len.to_le_bytes());
-        out.extend_from_slice(&self.raw);
+        out.extend_from_slice(body);
         let sum = crc32fast::hash(&out[start + 4..]) ^ salt;
         out[start..start + 4].copy_from_slice(&sum.to_le_bytes());
         self.raw.clear();
         self.offsets.clear();
+        FRAME_BYTES + raw_len as usize
+    }
+
+    /// Returns the length of the compressed rows, if they are worth it.
+    fn compress(&mut self) -> Option<usize> {
+        let raw_len = self.raw.len();
+        if self.untried_left > 0 || raw_len > COMPRESSED_BYTES_MAX {
+            self.untried_left = self.untried_left.saturating_sub(1);
+            return None;
+        }
+        self.compressed.resize(lz4_flex::block::get_maximum_output_size(raw_len), 0);
+        let len = lz4_flex::block::compress_into(&self.raw, &mut self.compressed).ok();
+        let len = len.filter(|len| *len <= raw_len - raw_len / SAVED_PART_MIN);
+        if len.is_some() {
+            self.failures_count = 0;
+        } else {
+            self.untried_left = self.failures_count;
+            self.failures_count = UNTRIED_COUNT_MAX.min(self.failures_count + 1);
+        }
+        len
     }
 }
 
@@ -117,6 +154,11 @@ impl Block {
         let raw_len = u32::from_le_bytes([frame[7], frame[8], frame[9], frame[10]]) as usize;
         let raw = match frame[4] {
             FORM_PLAIN if body.len() == raw_len => body.to_vec(),
+            FORM_LZ4 if raw_len <= COMPRESSED_BYTES_MAX => {
+                lz4_flex::block::decompress(body, raw_len)
+                    .ok()
+                    .filter(|raw| raw.len() == raw_len)?
+            }
             _ => return None,
         };
         let (_, count) = raw.split_last_chunk()?;
@@ -206,5 +248,36 @@ impl Block {
         let start = self.offsets_at - reader.rest().len();
         reader.take(len).ok()?;
         Some((u32::try_from(start).ok()?, u32::try_from(len).ok()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Writes a block of one value, reads it back, and returns whether it was compressed.
+    fn is_compressed(builder: &mut BlockBuilder, value: &[u8]) -> bool {
+        let row = Row { shard: 1, group: b"key", column: b"column" };
+        let mut stored = Vec::new();
+        builder.add(row, Some(value));
+        let plain_len = builder.finish(7, &mut stored);
+        assert_eq!(Block::parse(&stored, 7).unwrap().row(0), Some((row, Some(value))));
+        assert!(stored.len() <= plain_len);
+        stored.len() < plain_len
+    }
+
+    #[test]
+    fn blocks_are_compressed_where_that_pays() {
+        let builder = &mut BlockBuilder::default();
+        let text = br#"{"name":"starling"}"#.repeat(200);
+        let mut noise = text.clone();
+        fastrand::Rng::with_seed(1).fill(&mut noise[500..]);
+        assert!(is_compressed(builder, &text));
+        assert!(!is_compressed(builder, &text.repeat(100)), "it would hold up other calls");
+        assert!(!is_compressed(builder, &noise));
+        assert!(is_compressed(builder, &text), "one failure is no trend");
+        assert!((0..1_000).all(|_| !is_compressed(builder, &noise)));
+        let untried = (0..100).position(|_| is_compressed(builder, &text)).unwrap();
+        assert!((1..=UNTRIED_COUNT_MAX.into()).contains(&untried));
     }
 }

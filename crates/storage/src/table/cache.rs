@@ -8,6 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 
 use super::block::Block;
+use super::index::Place;
 use super::outline::Partition;
 use super::reading::Attempt;
 
@@ -61,8 +62,8 @@ impl Caches {
     }
 
     /// Whether a block is small enough to be cached.
-    pub(super) const fn may_keep_block(&self, len: usize) -> bool {
-        len <= self.share_bytes()
+    pub(super) const fn may_keep_block(&self, place: Place) -> bool {
+        place.plain_len as usize <= self.share_bytes()
     }
 }
 

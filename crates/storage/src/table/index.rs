@@ -18,6 +18,8 @@ pub(crate) struct Index {
 pub(crate) struct Place {
     pub(crate) offset: u64,
     pub(crate) len: u32,
+    /// Its length if nothing were compressed, which is what it takes in a cache.
+    pub(crate) plain_len: u32,
     pub(crate) shard: u16,
 }
 
@@ -31,10 +33,10 @@ struct Entry {
 
 impl Index {
     /// Adds the next part with its first row.
-    pub(crate) fn push(&mut self, first: Row<'_>, offset: u64, len: u32) {
+    pub(crate) fn push(&mut self, first: Row<'_>, offset: u64, len: u32, plain_len: u32) {
         let small = |len: usize| u32::try_from(len).expect("keys are shorter than 4 GiB together");
         self.entries.push(Entry {
-            place: Place { offset, len, shard: first.shard },
+            place: Place { offset, len, plain_len, shard: first.shard },
             key_at: small(self.keys.len()),
             group_len: small(first.group.len()),
             column_len: small(first.column.len()),
@@ -71,6 +73,7 @@ impl Index {
         for (place, first) in self.iter() {
             put_varint(out, u64::from(place.shard));
             put_varint(out, u64::from(place.len));
+            put_varint(out, u64::from(place.plain_len));
             put_slice(out, first.group);
             put_slice(out, first.column);
         }
@@ -82,9 +85,10 @@ impl Index {
         for _ in 0..reader.count("blocks", 1 << 30)? {
             let shard = u16::read(reader)?;
             let len = u32::read(reader)?;
+            let plain_len = u32::read(reader)?;
             let group = reader.slice("group", u32::MAX as usize)?;
             let column = reader.slice("column", u32::MAX as usize)?;
-            index.push(Row { shard, group, column }, offset, len);
+            index.push(Row { shard, group, column }, offset, len, plain_len);
             offset += u64::from(len);
         }
         index.shrink_to_fit();

@@ -8,8 +8,6 @@
 //!
 //! A partition has rows of one shard. A group that spans partitions is in the filter of each.
 
-use std::sync::Arc;
-
 use codec::{DecodeError, Reader};
 
 use super::filter::Filter;
@@ -18,15 +16,14 @@ use crate::store::Row;
 
 /// The memory of a cached partition beyond the bytes of its head: a part of its length, for the
 /// entries of its index, and a constant.
-const INDEX_PART: usize = 128;
+const INDEX_PART: usize = 100;
 const PARTITION_BYTES: usize = 256;
 
 /// The partitions of a table.
 #[derive(Debug, Default)]
 pub(crate) struct Outline {
     firsts: Index,
-    /// The last group of each partition, with the length of its head. Empty for an unpartitioned
-    /// table.
+    /// The last group of each partition, with the length of its head.
     lasts: Index,
     partition_bytes: usize,
 }
@@ -35,31 +32,18 @@ pub(crate) struct Outline {
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(super) index: Index,
-    pub(super) filter: Arc<Filter>,
+    pub(super) filter: Filter,
 }
 
 impl Outline {
-    /// Divides the index of an unpartitioned table by shard.
-    pub(super) fn of_unpartitioned(whole: &Partition) -> (Self, Vec<Arc<Partition>>) {
-        let (mut outline, mut partitions) = (Self::default(), Vec::new());
-        let blocks: Vec<_> = whole.index.iter().collect();
-        for blocks in blocks.chunk_by(|left, right| left.0.shard == right.0.shard) {
-            let mut index = Index::default();
-            blocks.iter().for_each(|(place, first)| index.push(*first, place.offset, place.len));
-            let len = blocks.iter().fold(0, |len: u32, (place, _)| len.saturating_add(place.len));
-            outline.firsts.push(blocks[0].1, blocks[0].0.offset, len);
-            partitions.push(Arc::new(Partition { index, filter: Arc::clone(&whole.filter) }));
-        }
-        (outline, partitions)
-    }
-
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (firsts, lasts) = (Index::decode(reader, 0)?, Index::decode(reader, 0)?);
         let pairs = || firsts.iter().zip(lasts.iter()).map(|(first, last)| (first.0, last.0));
         if firsts.count() != lasts.count() || pairs().any(|(whole, head)| head.len > whole.len) {
             return Err(DecodeError::Inconsistent("outline"));
         }
-        let partition_bytes = pairs().map(|(whole, head)| cached_bytes(whole.len, head.len)).sum();
+        let partition_bytes =
+            pairs().map(|(whole, head)| cached_bytes(whole.plain_len, head.len)).sum();
         Ok(Self { firsts, lasts, partition_bytes })
     }
 
@@ -67,9 +51,10 @@ impl Outline {
     pub(super) fn push(&mut self, blocks: &Index, last_group: &[u8], head_len: u32) {
         let (place, first) = blocks.get(0).expect("a partition has a block");
         let len = blocks.iter().map(|(place, _)| place.len).sum::<u32>() + head_len;
-        self.firsts.push(first, place.offset, len);
-        self.lasts.push(Row { group: last_group, column: &[], ..first }, 0, head_len);
-        self.partition_bytes += cached_bytes(len, head_len);
+        let plain_len = blocks.iter().map(|(place, _)| place.plain_len).sum::<u32>() + head_len;
+        self.firsts.push(first, place.offset, len, plain_len);
+        self.lasts.push(Row { group: last_group, column: &[], ..first }, 0, head_len, head_len);
+        self.partition_bytes += cached_bytes(plain_len, head_len);
     }
 
     pub(super) fn shrink_to_fit(&mut self) {
@@ -95,7 +80,12 @@ impl Outline {
     /// The place of a partition's head.
     pub(super) fn head(&self, number: usize) -> Option<Place> {
         let (whole, len) = (self.get(number)?, self.lasts.get(number)?.0.len);
-        Some(Place { offset: whole.offset + u64::from(whole.len - len), len, ..whole })
+        Some(Place {
+            offset: whole.offset + u64::from(whole.len - len),
+            len,
+            plain_len: len,
+            ..whole
+        })
     }
 
     /// The last partition that begins at or before a row, or else the first.
@@ -106,10 +96,8 @@ impl Outline {
     /// The first partition that may have a row at or after this one; it may be beyond the last.
     pub(super) fn at_or_after(&self, row: Row<'_>) -> usize {
         let number = self.at_or_before(row);
-        let is_before = match self.lasts.get(number) {
-            Some((_, last)) => (last.shard, last.group) < (row.shard, row.group),
-            None => self.get(number).is_some_and(|place| place.shard < row.shard),
-        };
+        let last = self.lasts.get(number).map(|(_, last)| (last.shard, last.group));
+        let is_before = last.is_some_and(|last| last < (row.shard, row.group));
         number + usize::from(is_before)
     }
 
@@ -166,13 +154,13 @@ impl Partition {
         is_sound.then(|| Self::decode(content, offset).ok())?
     }
 
-    pub(super) fn decode(content: &[u8], offset: u64) -> Result<Self, DecodeError> {
+    fn decode(content: &[u8], offset: u64) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(content);
         let (index, filter) = (Index::decode(reader, offset)?, Filter::decode(reader)?);
         if index.count() == 0 {
             return Err(DecodeError::Truncated);
         }
-        Ok(Self { index, filter: Arc::new(filter) })
+        Ok(Self { index, filter })
     }
 
     /// The only block that may contain a row.

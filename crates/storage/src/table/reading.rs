@@ -74,7 +74,7 @@ impl Blocks<'_> {
         let (place, len) = (piece.place, piece.place.len as usize);
         // A block that cannot be cached would be missed by the next attempt too.
         if let Some(caches) = &mut self.caches
-            && (piece.partition.is_some() || caches.may_keep_block(len))
+            && (piece.partition.is_some() || caches.may_keep_block(place))
             && let Some(attempt) = &mut caches.attempt
         {
             if len <= INLINE_BYTES_MAX {
@@ -113,8 +113,7 @@ impl Table {
         };
         let place = partition.filter.may_contain(hash).then(|| partition.block_of(row))?;
         let is_missing = caches.blocks.get((self.info.number, place.offset)).is_none();
-        (is_missing && caches.may_keep_block(place.len as usize))
-            .then_some(Piece { place, partition: None })
+        (is_missing && caches.may_keep_block(place)).then_some(Piece { place, partition: None })
     }
 
     /// Returns what a scan of about `size` bytes from a row on must read, as far as it can be told,
@@ -149,9 +148,9 @@ impl Table {
                     if passed > size || !is_within(first) {
                         break;
                     }
-                    passed += u64::from(place.len);
+                    passed += u64::from(place.plain_len);
                     let is_missing = caches.blocks.get((self.info.number, place.offset)).is_none();
-                    if is_missing && caches.may_keep_block(place.len as usize) {
+                    if is_missing && caches.may_keep_block(place) {
                         missing.push(Piece { place, partition: None });
                     }
                     if is_last(first) {
@@ -161,7 +160,7 @@ impl Table {
             } else {
                 let head = self.outline.head(number);
                 missing.extend(head.map(|place| Piece { place, partition: Some(number) }));
-                passed += self.outline.get(number).map_or(0, |whole| u64::from(whole.len));
+                passed += self.outline.get(number).map_or(0, |whole| u64::from(whole.plain_len));
             }
             if passed > size || is_last(first) {
                 break;
@@ -184,8 +183,7 @@ impl Table {
         caches: Option<&mut Caches>,
         number: usize,
     ) -> Option<Arc<Partition>> {
-        let cached = || caches?.partitions.get((self.info.number, number as u64));
-        self.resident.get(number).cloned().or_else(cached)
+        caches?.partitions.get((self.info.number, number as u64))
     }
 
     fn parse_partition(
@@ -214,7 +212,7 @@ impl Table {
         let block = Block::parse(stored, salt(self.info.number, place.offset));
         let block = block.filter(|block| block.shard() == place.shard && block.count() > 0);
         let block = Arc::new(block.ok_or_else(|| self.damaged(place))?);
-        if let Some(caches) = caches.filter(|caches| caches.may_keep_block(place.len as usize)) {
+        if let Some(caches) = caches.filter(|caches| caches.may_keep_block(place)) {
             caches.blocks.insert((self.info.number, place.offset), &block, block.memory_bytes());
         }
         Ok(block)

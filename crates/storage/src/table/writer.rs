@@ -15,7 +15,7 @@ use crate::store::{Row, StoreError};
 /// A block ends with a group once it is this long, and within one at twice that. So a small group
 /// is one read.
 const BLOCK_BYTES: usize = 4096;
-/// A partition ends when its blocks are at least this long.
+/// A partition ends when its blocks are at least this long, uncompressed.
 pub(crate) const PARTITION_BYTES: u64 = 512 << 10;
 /// Blocks go to the disk in writes of about this size.
 const WRITE_BYTES: usize = 192 << 10;
@@ -34,7 +34,9 @@ pub(crate) struct TableWriter {
     first: (Vec<u8>, Vec<u8>),
     /// The group of the last row, and its hash.
     group: (Vec<u8>, u64),
-    /// The partition's offset, its blocks, and the hashes for its filter.
+    /// What compression has saved so far.
+    saved_bytes: u64,
+    /// The plain length before the partition, its blocks, and the hashes for its filter.
     partition_at: u64,
     index: Index,
     hashes: Vec<u64>,
@@ -51,6 +53,7 @@ impl TableWriter {
             block: BlockBuilder::default(),
             first: (Vec::new(), Vec::new()),
             group: (Vec::new(), 0),
+            saved_bytes: 0,
             partition_at: 0,
             index: Index::default(),
             hashes: Vec::new(),
@@ -71,7 +74,7 @@ impl TableWriter {
         if self.block.len() >= BLOCK_BYTES * if is_new_group { 1 } else { 2 } {
             self.end_block();
         }
-        if is_new_shard || self.len() - self.partition_at >= PARTITION_BYTES {
+        if is_new_shard || self.plain_len() - self.partition_at >= PARTITION_BYTES {
             self.end_partition();
         }
         if self.block.is_empty() {
@@ -118,7 +121,7 @@ impl TableWriter {
         }
         self.outline.shrink_to_fit();
         let Self { info, name, outline, .. } = self;
-        Ok(Some(Table { info, name, outline: outline.into(), start: None, resident: Vec::new() }))
+        Ok(Some(Table { info, name, outline: outline.into(), start: None }))
     }
 
     /// Returns a writer for the rows that follow, into another table.
@@ -137,6 +140,11 @@ impl TableWriter {
         self.info.meta_offset
     }
 
+    /// Counts them as if none were compressed, which measures the work.
+    pub(crate) fn plain_len(&self) -> u64 {
+        self.len() + self.saved_bytes
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         let partition = self.index.memory_bytes() + self.hashes.capacity() * size_of::<u64>();
         self.outline.memory_bytes() + partition + self.buffer.capacity()
@@ -145,9 +153,12 @@ impl TableWriter {
     fn end_block(&mut self) {
         let before = self.buffer.len();
         let row = Row { shard: self.block.shard(), group: &self.first.0, column: &self.first.1 };
-        self.block.finish(salt(self.info.number, self.info.meta_offset), &mut self.buffer);
+        let plain_len =
+            self.block.finish(salt(self.info.number, self.info.meta_offset), &mut self.buffer);
         let len = u32::try_from(self.buffer.len() - before).expect("blocks are short");
-        self.index.push(row, self.info.meta_offset, len);
+        let plain_len = u32::try_from(plain_len).expect("blocks are short");
+        self.saved_bytes += u64::from(plain_len - len);
+        self.index.push(row, self.info.meta_offset, len, plain_len);
         self.info.meta_offset += u64::from(len);
     }
 
@@ -164,7 +175,7 @@ impl TableWriter {
         self.outline.push(&std::mem::take(&mut self.index), &self.group.0, len);
         self.hashes.clear();
         self.info.meta_offset += u64::from(len);
-        self.partition_at = self.info.meta_offset;
+        self.partition_at = self.plain_len();
     }
 
     fn write(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {

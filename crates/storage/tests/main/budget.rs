@@ -6,6 +6,8 @@ use storage::{
     StoreError, Work,
 };
 
+use crate::workload::noise;
+
 const MEMORY_BYTES: usize = 4 << 20;
 const ROWS: u32 = 62_000;
 
@@ -40,7 +42,7 @@ const PLAIN: usize = 4;
 const COLLECTION: usize = 1;
 
 fn put(store: &mut DurableStore, row: Row<'_>, version: u32) -> Result<(), StoreError> {
-    let mut value = [0; 200];
+    let mut value = noise(crc32fast::hash(&[row.group, row.column].concat()), 200);
     value[..4].copy_from_slice(&version.to_le_bytes());
     store.put(row, &value)
 }

@@ -8,7 +8,7 @@ use storage::{
 };
 
 use crate::conformance::seeds;
-use crate::workload::{History, SHARDS, Snapshot, Workload};
+use crate::workload::{History, SHARDS, Snapshot, Workload, noise};
 
 /// Whether rows of some shard may be wrong.
 fn loses_rows(damage: &Damage) -> bool {
@@ -338,14 +338,14 @@ fn a_read_error_is_never_an_absent_row() {
 #[test]
 fn compaction_reads_no_dropped_blocks() {
     let column: &[u8] = b"c";
-    let value_of = |shard: u16| [u8::try_from(shard + 100).unwrap(); 500];
+    let value_of = |shard: u16, group: [u8; 2]| noise(shard * 200 + u16::from_be_bytes(group), 500);
     for (seed, drops_shard) in (0..20_u16).zip([true, false].into_iter().cycle()) {
         let disk = SimDisk::new(seed.into());
         let open = || DurableStore::open(disk.process(), disk.process(), options()).unwrap().0;
         let mut store = open();
         let groups: Vec<[u8; 2]> = (0..200_u16).map(u16::to_be_bytes).collect();
         for (shard, group) in (1..=3).flat_map(|shard| groups.iter().map(move |it| (shard, it))) {
-            store.put(Row { shard, group, column }, &value_of(shard)).unwrap();
+            store.put(Row { shard, group, column }, &value_of(shard, *group)).unwrap();
         }
         store.checkpoint().unwrap();
         store.close().unwrap();
@@ -355,7 +355,8 @@ fn compaction_reads_no_dropped_blocks() {
         disk.process().read_at(table, 0, &mut bytes).unwrap();
         // A scan reads the blocks at the ends of a dropped range, and so may compaction.
         let (shard, row) = (1 + seed % 3, if drops_shard { seed / 6 * 60 } else { 100 });
-        let first = bytes.windows(500).position(|it| it == value_of(shard)).unwrap();
+        let value = value_of(shard, groups[0]);
+        let first = bytes.windows(500).position(|it| it == value).unwrap();
         assert!(disk.flip(table, first + usize::from(row) * 500, 1));
         let mut store = open();
         assert!(store.scan_shard(shard, b"", &mut |_, _| ScanControl::Continue).is_err());

@@ -5,6 +5,8 @@ use storage::{
     StoreError,
 };
 
+use crate::workload::noise;
+
 const FREE_MIN: u64 = 10 << 20;
 const ALL: u64 = 24 << 20;
 
@@ -43,7 +45,7 @@ fn fill(store: &mut DurableStore) -> u32 {
             Err(error) => panic!("{error}"),
         }
         assert!(store.has_room_for_copies(), "clients are refused first");
-        store.put(row(&number.to_be_bytes()), &[7; 500]).unwrap();
+        store.put(row(&number.to_be_bytes()), &noise(number, 500)).unwrap();
         let id = EntryId { actor: 1, counter: u64::from(number) + 1 };
         store.append(1, id, &[7; 20]).unwrap();
         end_turn(store);
@@ -87,7 +89,7 @@ fn deletes_and_reopening_work_on_an_externally_filled_disk() {
     disk.set_capacity(ALL);
     let mut store = open(&disk);
     for number in 0..1_000_u32 {
-        store.put(row(&number.to_be_bytes()), &[7; 500]).unwrap();
+        store.put(row(&number.to_be_bytes()), &noise(number, 500)).unwrap();
         end_turn(&mut store);
     }
     disk.set_capacity(disk.used());
@@ -119,7 +121,7 @@ fn a_compaction_of_dropped_rows_runs_in_slices() {
         let disk = SimDisk::new(1);
         let mut store = open(&disk);
         for number in 0..4_000_u32 {
-            store.put(row(&number.to_be_bytes()), &[7; 500]).unwrap();
+            store.put(row(&number.to_be_bytes()), &noise(number, 500)).unwrap();
         }
         store.checkpoint().unwrap();
         let length = 4_000 / range_count;

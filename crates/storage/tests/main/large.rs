@@ -5,6 +5,8 @@ use storage::{
     Store, StoreError,
 };
 
+use crate::workload::noise;
+
 const SHARD: u16 = 1;
 const SPARE: u16 = 2;
 const MEMORY: usize = 4 << 20;
@@ -129,7 +131,8 @@ fn a_load_takes_no_memory_and_is_durable_with_the_next_checkpoint() {
         let mut store = reopened(&disk, 1_000);
         let before = disk.used();
         store.begin_load(SPARE, 10 << 20);
-        (0..count).for_each(|at| store.load(row(SPARE, &at.to_be_bytes()), &[9; 100]).unwrap());
+        (0..count)
+            .for_each(|at| store.load(row(SPARE, &at.to_be_bytes()), &noise(at, 100)).unwrap());
         store.end_load(SPARE).unwrap();
         assert_eq!(store.usage().changed_bytes, 0);
         if is_checkpointed {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use storage::{Crash, DurableStore, Options, Pinned, Row, ScanControl, SimDisk, Store, Work};
 
+use crate::workload::noise;
+
 use crate::conformance::{SeedGuard, seeds};
 
 const FREE_MIN: u64 = 6 << 20;
@@ -33,7 +35,7 @@ fn write(store: &mut DurableStore, model: &mut Model, count: usize, rng: &mut fa
             0 => (1, [100], rng.u16(..).to_be_bytes()),
             _ => (rng.u16(..SHARDS_COUNT), [rng.u8(..)], [0, rng.u8(..20)]),
         };
-        let value = vec![rng.u8(..); rng.usize(..12_000)];
+        let value = noise(rng.u8(..), rng.usize(..12_000));
         store.put(Row { shard, group: &group, column: &column }, &value).unwrap();
         model.insert((shard, group, column), value);
     }
@@ -211,7 +213,7 @@ fn many_small_tables_are_merged_in_parts() {
     let groups: Vec<[u8; 1]> = (0..60).map(|group| [group]).collect();
     let rows = |shard| groups.iter().map(move |group| Row { shard, group, column: b"c" });
     for shard in 0..40 {
-        rows(shard).for_each(|row| store.put(row, &[7; 8_000]).unwrap());
+        rows(shard).for_each(|row| store.put(row, &noise(shard, 8_000)).unwrap());
         store.checkpoint().unwrap();
     }
     (0..40).flat_map(rows).step_by(3).for_each(|row| store.delete(row).unwrap());

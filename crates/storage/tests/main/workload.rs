@@ -267,3 +267,10 @@ impl Workload {
         Ok(found)
     }
 }
+
+/// Bytes that take their size in a table: they do not compress.
+pub(crate) fn noise(seed: impl Into<u64>, len: usize) -> Vec<u8> {
+    let mut bytes = vec![0; len];
+    fastrand::Rng::with_seed(seed.into()).fill(&mut bytes);
+    bytes
+}
