@@ -49,7 +49,9 @@ pub(crate) struct Action {
 pub struct Encoder {
     pub(crate) rng: fastrand::Rng,
     pub(crate) keys_count: u64,
-    value: Vec<u8>,
+    /// Values are parts of it. If all were alike, compression would leave little of them on disk.
+    text: Vec<u8>,
+    value: std::ops::Range<usize>,
     word: Vec<u8>,
 }
 
@@ -114,12 +116,17 @@ impl Action {
     }
 }
 
+/// How many different values an encoder has; a prime, so that it reaches all.
+const VALUES_COUNT: usize = 65_521;
+
 impl Encoder {
     /// An encoder whose numbers depend on the seed alone.
     #[must_use]
     pub fn new(seed: u64, keys_count: u64, value_size: usize) -> Self {
         let rng = fastrand::Rng::with_seed(seed);
-        Self { rng, keys_count, value: vec![b'x'; value_size], word: Vec::new() }
+        let mut letters = rng.clone();
+        let text = (0..value_size + VALUES_COUNT).map(|_| letters.u8(b'a'..=b'z')).collect();
+        Self { rng, keys_count, text, value: 0..value_size, word: Vec::new() }
     }
 
     /// Appends the command of a template.
@@ -133,7 +140,9 @@ impl Encoder {
             };
             let (number, digits) = match name {
                 "value}" => {
-                    writer.bulk(&self.value);
+                    let start = (self.value.end + 1) % VALUES_COUNT;
+                    self.value = start..start + self.value.len();
+                    writer.bulk(&self.text[self.value.clone()]);
                     continue;
                 }
                 "key}" => (key, 12),
@@ -158,7 +167,8 @@ mod tests {
     fn templates_become_commands() {
         let (mut encoder, mut out) = (Encoder::new(1, 10, 2), Vec::new());
         encoder.encode(&mut out, "HSET a:{few} b:{key} {value}", 17);
-        assert_eq!(out, b"*4\r\n$4\r\nHSET\r\n$3\r\na:1\r\n$14\r\nb:000000000017\r\n$2\r\nxx\r\n");
+        let head = b"*4\r\n$4\r\nHSET\r\n$3\r\na:1\r\n$14\r\nb:000000000017\r\n$2\r\n";
+        assert_eq!(out, [head, &encoder.text[3..5], b"\r\n"].concat());
         for action in &ACTIONS {
             encoder.encode(&mut out, action.command, 1);
         }
