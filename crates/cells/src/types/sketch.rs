@@ -9,6 +9,8 @@
 //!          1 | (gap varint, register 1 B) for each that is not 0        sparse
 //! ```
 
+use std::borrow::Cow;
+
 use causality::Dots;
 use codec::{DecodeError, Reader, put_varint};
 
@@ -24,6 +26,9 @@ const RANK_MAX: u8 = RANK_BITS + 1;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 const DENSE_SIZE: usize = REGISTER_COUNT * 6 / 8;
+const SPARSE_ENTRY_SIZE_MAX: usize = 3;
+/// For more elements, decoding a sparse sketch once costs less than searching it for each.
+const ENCODED_COUNT_MAX: usize = 8;
 const HASH_SEED: u64 = 0xadc8_3b19;
 
 /// A set of registers.
@@ -55,11 +60,7 @@ impl Sketch {
 
     /// Adds an element; returns whether a register increased.
     pub fn add(&mut self, element: &[u8]) -> bool {
-        let hash = murmur64a(element);
-        let index = usize::try_from(hash & (REGISTER_COUNT as u64 - 1)).expect("fourteen bits");
-        // A sentinel bit bounds the count of trailing zeros.
-        let rest = (hash >> INDEX_BITS) | 1 << RANK_BITS;
-        let rank = u8::try_from(rest.trailing_zeros() + 1).expect("at most 51");
+        let (index, rank) = register_of(element);
         let rises = rank > self.registers[index];
         self.registers[index] = rank.max(self.registers[index]);
         rises
@@ -166,6 +167,75 @@ impl Sketch {
     }
 }
 
+/// An element's register, and the rank to which it raises that.
+fn register_of(element: &[u8]) -> (usize, u8) {
+    let hash = murmur64a(element);
+    let index = usize::try_from(hash & (REGISTER_COUNT as u64 - 1)).expect("fourteen bits");
+    // A sentinel bit bounds the count of trailing zeros.
+    let rest = (hash >> INDEX_BITS) | 1 << RANK_BITS;
+    let rank = u8::try_from(rest.trailing_zeros() + 1).expect("at most 51");
+    (index, rank)
+}
+
+/// Raises a register of an encoded sketch, which is copied only if that changes it. `None` if the
+/// sketch must be decoded: it is malformed, or about to become dense.
+fn raise(payload: &mut Cow<'_, [u8]>, (index, rank): (usize, u8)) -> Option<()> {
+    match (*payload.first()?, payload.len() - 1) {
+        (DENSE, DENSE_SIZE) => {
+            let at = 1 + index / 4 * 3;
+            let shift = index % 4 * 6;
+            let bits = u32::from_le_bytes([payload[at], payload[at + 1], payload[at + 2], 0]);
+            if bits >> shift & 0x3f < u32::from(rank) {
+                let bits = bits & !(0x3f << shift) | u32::from(rank) << shift;
+                payload.to_mut()[at..at + 3].copy_from_slice(&bits.to_le_bytes()[..3]);
+            }
+            Some(())
+        }
+        (SPARSE, size) if size + SPARSE_ENTRY_SIZE_MAX < DENSE_SIZE => {
+            raise_sparse(payload, index, rank)
+        }
+        _ => None,
+    }
+}
+
+/// `skipped` is the number of registers before the one that is raised.
+fn raise_sparse(payload: &mut Cow<'_, [u8]>, mut skipped: usize, rank: u8) -> Option<()> {
+    let mut reader = Reader::new(&payload[1..]);
+    let mut following = None;
+    let mut start = payload.len();
+    while !reader.is_empty() {
+        let left = reader.rest().len();
+        let gap = reader.count("register", REGISTER_COUNT).ok()?;
+        let held = reader.byte().ok()?;
+        if gap == skipped && held >= rank {
+            return Some(());
+        }
+        if gap >= skipped {
+            following = gap.checked_sub(skipped + 1).map(|gap| (gap, held));
+            start -= left;
+            break;
+        }
+        skipped -= gap + 1;
+    }
+    let mut entries = Vec::new();
+    for (gap, register) in [(skipped, rank)].into_iter().chain(following) {
+        put_varint(&mut entries, gap as u64);
+        entries.push(register);
+    }
+    *payload = [&payload[..start], &entries, reader.rest()].concat().into();
+    Some(())
+}
+
+/// Adds a few elements to a sketch without siblings; `None` if it must be decoded for that.
+fn add_encoded(cell: &Cell<'_>, elements: &[&[u8]], draft: &mut Draft) -> Option<bool> {
+    let ([only], ..=ENCODED_COUNT_MAX) = (&cell.live[..], elements.len()) else { return None };
+    let mut payload = Cow::Borrowed(only.payload);
+    elements.iter().try_for_each(|element| raise(&mut payload, register_of(element)))?;
+    let Cow::Owned(payload) = payload else { return Some(false) };
+    draft.insert(Family::Sketch.column(&[]), cell.dots(), payload, None);
+    Some(true)
+}
+
 /// Adds elements; returns whether the estimate may have changed, as it does when the key is new.
 ///
 /// # Errors
@@ -175,6 +245,10 @@ pub fn add(
     elements: &[&[u8]],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
+    let added = cells.read(&[Family::Sketch as u8], |cell| add_encoded(cell, elements, draft))?;
+    if let Some(is_changed) = added {
+        return Ok(is_changed);
+    }
     let (mut sketch, removed) = read(cells)?;
     let mut changes = removed.is_empty();
     for element in elements {
@@ -273,5 +347,30 @@ fn tau(mut x: f64) -> f64 {
         if before == z {
             return z / 3.0;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn raising_an_encoded_register_equals_decoding_first() {
+        let mut sketch = Sketch::default();
+        let mut encoded = sketch.encode();
+        let mut decoded_count = 0;
+        for element in (0..10_000_u32).flat_map(|it| [it, it / 2]).map(u32::to_le_bytes) {
+            let mut payload = Cow::Borrowed(&encoded[..]);
+            let is_changed = sketch.add(&element);
+            let expected = if is_changed { sketch.encode() } else { encoded.clone() };
+            if raise(&mut payload, register_of(&element)).is_some() {
+                assert_eq!(matches!(payload, Cow::Owned(_)), is_changed);
+                assert!(payload == expected);
+            } else {
+                decoded_count += 1;
+            }
+            encoded = expected;
+        }
+        assert!(encoded[0] == DENSE && decoded_count < 30, "{decoded_count}");
     }
 }
