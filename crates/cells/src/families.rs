@@ -48,6 +48,12 @@ impl Families {
         self.possible & bit(family) != 0
     }
 
+    /// Whether the key has no other families than these.
+    pub(crate) fn has_only(self, families: &[Family]) -> bool {
+        let allowed = families.iter().copied().fold(Self::NONE, Self::with_possible);
+        self.possible & !allowed.possible == 0
+    }
+
     /// Whether a family that `others` may have may have visible versions here too.
     pub(crate) const fn may_have_any(self, others: Self) -> bool {
         self.possible & others.possible != 0

@@ -222,9 +222,9 @@ fn execute_on_key(
     let mut draft = Draft::new(replica.next_dot())
         .with_history(history)
         .with_deletes_winning(cx.winning_deletes.contains(call.keyspace))
-        .with_shared_writer(cx.shared_writer);
+        .with_shared_writer(cx.shared_writer)
+        .with_gathered_min(cx.config.coordination.bulk_clear_min.saturating_mul(GATHERED_FACTOR));
     let elements_max = cx.config.coordination.command_elements_max;
-    let gathered_min = cx.config.coordination.bulk_clear_min.saturating_mul(GATHERED_FACTOR);
     if stored_count(&call.operation) > elements_max {
         return Err(CallError::TooManyElements);
     }
@@ -236,8 +236,7 @@ fn execute_on_key(
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = inputs.run(&mut is_uneven, &mut reader, (call, contexts), &mut draft, &mut said);
     let written = draft.changes().len();
-    let ended =
-        if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft, gathered_min) };
+    let ended = if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft) };
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
@@ -328,9 +327,9 @@ fn replica_of<'a>(
 
 /// Ends a draft; returns whether it may take the last element of a collection with settings.
 #[inline(never)]
-fn finish(cells: &mut Reader<'_>, draft: &mut Draft, gathered_min: u64) -> Result<bool, TypeError> {
+fn finish(cells: &mut Reader<'_>, draft: &mut Draft) -> Result<bool, TypeError> {
     let may_be_emptied = key::finish(cells, draft)?;
-    draft.gather_removals(cells, gathered_min).map(|()| may_be_emptied)
+    draft.gather_removals(cells).map(|()| may_be_emptied)
 }
 
 /// Mints a draft, and says what that has changed. What a fallback replica changes is said by the

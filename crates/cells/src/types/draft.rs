@@ -23,6 +23,7 @@ pub struct Draft {
     history: History,
     deletes_win: bool,
     shared_writer: Option<SharedWriter>,
+    gathered_min: u64,
     changes: Vec<Change>,
     /// The deadline that the key keeps, although it is deleted and written anew.
     kept_deadline: Option<Millis>,
@@ -47,6 +48,8 @@ enum Scope {
     Cells,
     Range(Box<RangeClear>),
     WholeKey,
+    /// The whole key, except the versions with these dots.
+    AllBut(Box<Clock>),
 }
 
 /// A clear of specific versions in a contiguous range of cells.
@@ -68,6 +71,7 @@ impl Draft {
             history: History::Shared,
             deletes_win: false,
             shared_writer: None,
+            gathered_min: u64::MAX,
             changes: Vec::new(),
             kept_deadline: None,
             is_deleted: false,
@@ -94,6 +98,17 @@ impl Draft {
     pub const fn with_shared_writer(mut self, writer: Option<SharedWriter>) -> Self {
         self.shared_writer = writer;
         self
+    }
+
+    /// Sets from how many removals on one clear takes their place.
+    #[must_use]
+    pub const fn with_gathered_min(mut self, count: u64) -> Self {
+        self.gathered_min = count;
+        self
+    }
+
+    pub(crate) const fn gathered_min(&self) -> u64 {
+        self.gathered_min
     }
 
     pub(crate) const fn shared_writer(&self) -> Option<SharedWriter> {
@@ -138,17 +153,20 @@ impl Draft {
         self.clear(Scope::Range(Box::new(RangeClear { column, covered })));
     }
 
-    /// Makes one clear of a finished draft's removals, if there are `count_min` of them from a
-    /// list, a set or a sorted set. The clear names the same versions, and is one operation.
+    /// Asks for a clear that spares some versions. None may be a counter's entry: its earlier
+    /// versions are covered, so it would count as reset.
+    pub(crate) fn clear_all_but(&mut self, mut spared: Vec<Dot>) {
+        spared.sort_unstable();
+        self.clear(Scope::AllBut(Box::new(spared.into_iter().collect())));
+    }
+
+    /// Makes one clear of a finished draft's removals, if there are enough of them from a list, a
+    /// set or a sorted set. The clear names the same versions, and is one operation.
     ///
     /// # Errors
     /// Reading failed.
-    pub fn gather_removals(
-        &mut self,
-        cells: &mut impl ReadCells,
-        count_min: u64,
-    ) -> Result<(), TypeError> {
-        if (self.changes.len() as u64) < count_min || self.has_clear() {
+    pub fn gather_removals(&mut self, cells: &mut impl ReadCells) -> Result<(), TypeError> {
+        if (self.changes.len() as u64) < self.gathered_min || self.has_clear() {
             return Ok(());
         }
         self.gather(cells)
@@ -285,6 +303,10 @@ impl Draft {
         match &self.scope {
             Scope::Cells => None,
             Scope::Range(range) => Some(RangeClear::clone(range)),
+            Scope::AllBut(spared) => {
+                let covered = applied().difference(spared);
+                Some(RangeClear { column: Family::Clear.column(&[]), covered })
+            }
             Scope::WholeKey => {
                 Some(RangeClear { column: Family::Clear.column(&[]), covered: applied() })
             }

@@ -13,6 +13,9 @@ const NEAR: u64 = 256;
 /// The most elements for which room is made before they are read.
 const RESERVED_COUNT_MAX: usize = 1024;
 
+/// A trim that drops so many times more than it keeps names what it keeps, and reads only that.
+const KEPT_PART_MAX: u64 = 3;
+
 /// An end of the list; also the end at which a scan starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
@@ -167,6 +170,16 @@ pub fn trim(
     let total = count(cells)?;
     let kept = indices(total, start, stop);
     let (front, back) = if kept.is_empty() { (total, 0) } else { (kept.start, total - kept.end) };
+    let kept_count = total - front - back;
+    if front + back >= draft.gathered_min().max(kept_count * KEPT_PART_MAX)
+        && cells.families().has_only(&[Family::ListItem, Family::KeyExpiry])
+        && draft.is_empty()
+    {
+        let mut spared = cells.live_dots(&[Family::KeyExpiry as u8])?.to_vec();
+        visit_indices(cells, total, kept, |_, cell| spared.extend(cell.dots()))?;
+        draft.clear_all_but(spared);
+        return Ok(());
+    }
     for dropped in [0..front, total - back..total] {
         visit_indices(cells, total, dropped, |position, cell| {
             draft.remove(Family::ListItem.column(position), cell.dots());

@@ -6,12 +6,12 @@ use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::stream::{
     Consumer, Deliveries, Entry, GroupStart, IdRange, PendingFilter, Stream, StreamId,
 };
-use cells::types::{Draft, key, map};
-use cells::{KeyAddress, Keyspace, OwnedOp, ReadCells};
+use cells::types::{Draft, key, list, map};
+use cells::{Family, KeyAddress, Keyspace, OwnedOp, ReadCells, ReadControl};
 use fastrand::Rng;
 use storage::{MemoryStore, ScanControl, Store};
 
-use crate::{Reader, Replica, Settings};
+use crate::{Reader, Replica, Scrubbed, Settings};
 
 const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
 
@@ -24,6 +24,9 @@ fn explore(write: Write, check: fn(&mut Reader<'_>)) {
         let mut sides = [1, 2].map(|node| {
             let me = Actor::new(NodeId(node), Incarnation(1));
             let mut store = MemoryStore::new();
+            if node == 1 {
+                store.offer_ranks();
+            }
             let settings = Settings { bulk_clear_min: 4, ..Settings::default() };
             (Replica::open(0, me, settings, &mut store).unwrap(), store)
         });
@@ -37,7 +40,7 @@ fn explore(write: Write, check: fn(&mut Reader<'_>)) {
                 let op = inboxes[at].swap_remove(rng.usize(..inboxes[at].len()));
                 replica.apply(store, now, &op.borrow()).unwrap();
             } else {
-                let mut draft = Draft::new(replica.next_dot());
+                let mut draft = Draft::new(replica.next_dot()).with_gathered_min(3);
                 let mut reader = replica.reader(store, KEY, now).unwrap();
                 if rng.u8(..60) == 0 {
                     key::delete(&mut reader, &mut draft).unwrap();
@@ -54,6 +57,13 @@ fn explore(write: Write, check: fn(&mut Reader<'_>)) {
                 assert_eq!(maintained, index_rows(store), "seed {seed}, step {step}");
             }
         }
+        for ((replica, store), inbox) in sides.iter_mut().zip(&inboxes) {
+            inbox
+                .iter()
+                .for_each(|op| _ = replica.apply(store, Millis(1_500), &op.borrow()).unwrap());
+            assert_eq!(replica.scrub(store).unwrap(), Scrubbed::Sound, "seed {seed}");
+        }
+        assert_eq!(sides[0].0.summary(), sides[1].0.summary(), "seed {seed}");
     }
 }
 
@@ -126,6 +136,44 @@ fn consumers_hold_what_is_pending_in_their_group() {
                 let found = stream.pending(&group.name, &filter).unwrap();
                 assert!(found.iter().eq(own.filter(|it| !it.is_released()).take(2)));
             }
+        }
+    });
+}
+
+/// The cells of a list's elements, each with its column.
+fn elements(cells: &mut Reader<'_>) -> Vec<(Vec<u8>, causality::Dots)> {
+    let mut found = Vec::new();
+    let scanned = cells.scan_prefix(&[Family::ListItem as u8], |position, cell| {
+        found.push((Family::ListItem.column(position), cell.dots()));
+        Ok(ReadControl::Continue)
+    });
+    scanned.map(|()| found).unwrap()
+}
+
+#[test]
+fn a_list_has_its_ranks_whatever_is_trimmed_or_gone() {
+    let write: Write = |cells, draft, rng| {
+        let end = if rng.bool() { list::End::Front } else { list::End::Back };
+        match rng.u8(..12) {
+            0..6 => list::push(cells, end, &[b"a", b"b"], draft).unwrap(),
+            6..8 => _ = list::pop(cells, end, 1, draft).unwrap(),
+            8..10 => _ = list::set(cells, rng.i64(-3..3), b"c", draft),
+            _ => {
+                let start = rng.i64(-4..2);
+                list::trim(cells, start, start + 1, draft).unwrap();
+                let Some(clear) = draft.first_clear(|| cells.replica.whole_clock()) else { return };
+                let kept = list::indices(list::count(cells).unwrap(), start, start + 1);
+                for (at, (_, dots)) in (0..).zip(elements(cells)) {
+                    assert!(
+                        dots.iter().all(|it| clear.covered.contains(*it) != kept.contains(&at))
+                    );
+                }
+            }
+        }
+    };
+    explore(write, |cells| {
+        for (at, (column, _)) in (0..).zip(elements(cells)) {
+            assert_eq!(cells.list_column(at).unwrap(), Some(column));
         }
     });
 }

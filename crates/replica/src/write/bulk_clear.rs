@@ -165,6 +165,9 @@ impl Replica {
         {
             return Ok(None);
         }
+        // What a trim has spared may have left the log long ago.
+        let spared = self.find_spared(store, group, covered, &mut others)?;
+        let unseen = unseen.difference(&spared);
         let is_wanted = |cell: CellAddress<'_>| {
             cell.key == key && !self.is_mutated(Mutation::BulkClearDropsUnseen)
         };
@@ -176,6 +179,33 @@ impl Replica {
             others.insert(column, row);
         }
         Ok(Some(others))
+    }
+
+    /// Adds the uncovered elements at the ends of a list to `others`, and returns the dots of all.
+    fn find_spared(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+        covered: &Clock,
+        others: &mut Others,
+    ) -> Result<Clock, ReplicaError> {
+        const LIST: u8 = Family::ListItem as u8;
+        let mut add = |column: &[u8], bytes: &[u8]| {
+            let is_spared = |cell: Cell<'_>| cell.live.iter().any(|it| !covered.contains(it.dot));
+            if column[0] != LIST || !decode_cell(bytes).is_ok_and(is_spared) {
+                return ScanControl::Stop;
+            }
+            others.insert(column.into(), bytes.into());
+            ScanControl::Continue
+        };
+        store.scan_group(Row { shard: self.rows, group, column: &[LIST] }, &mut add)?;
+        store.scan_group_back(Row { shard: self.rows, group, column: &[LIST + 1] }, &mut add)?;
+        let mut dots = Vec::new();
+        for row in others.values() {
+            dots.extend(self.decode_row(row)?.dots());
+        }
+        dots.sort_unstable();
+        Ok(dots.into_iter().collect())
     }
 
     fn columns_with_gone(
