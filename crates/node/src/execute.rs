@@ -81,7 +81,7 @@ pub(crate) fn execute(
             Some(name) => execute_once(cx, primaries, (shard, kind), call, batch, name),
             None => execute_batch(cx, primaries, (shard, kind), call, batch),
         },
-        Operation::Version | Operation::Watch => read_version(cx, shard, kind, call),
+        Operation::Version | Operation::Watch => read_version(cx, primaries, shard, kind, call),
         Operation::Use(operation) => run_use(cx, (shard, kind), call, *operation),
         _ => execute_on_key(cx, primaries, shard, kind, call),
     };
@@ -98,6 +98,7 @@ pub(crate) fn execute(
 #[inline(never)]
 fn read_version(
     cx: &mut Context,
+    primaries: &Primaries,
     shard: u16,
     kind: ReplicaKind,
     call: &Call,
@@ -106,7 +107,7 @@ fn read_version(
     cx.rewrites.note_watch(cx.now);
     let version = match (version(cx, shard, kind, key)?, cx.replicas.get_mut(shard)) {
         (version, Some(replica)) if call.operation == Operation::Watch => {
-            watch_mark(version, cx.config.me, replica.watch(key))
+            watch_mark(version, cx.config.me, primaries.leads(cx.now, shard), replica.watch(key))
         }
         (version, _) => version,
     };

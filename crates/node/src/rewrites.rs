@@ -15,7 +15,8 @@ const COUNT_MAX: usize = 4_096;
 const WATCHED_MS: u64 = 60_000;
 
 /// The parts of a [mark](watch_mark), below its sign.
-const VERSION_BITS: i64 = i64::MAX & !NODE_BITS & !0xffff;
+const VERSION_BITS: i64 = i64::MAX & !AT_PRIMARY & !NODE_BITS & !0xffff;
+const AT_PRIMARY: i64 = 0x80 << u16::BITS;
 const NODE_BITS: i64 = 0x7f << u16::BITS;
 
 #[derive(Debug, Default)]
@@ -38,10 +39,18 @@ pub(crate) fn version_of(sum: u128) -> i64 {
     (sum as i64 & i64::MAX).max(1)
 }
 
-/// What `WATCH` keeps of a key: the high 40 bits of its version, the end of a node's id, and the
-/// [count of insertions](replica::Replica::watch) at that node. Unlike a version it is negative.
-pub(crate) fn watch_mark(version: i64, node: NodeId, count: u16) -> i64 {
-    i64::MIN | (version & VERSION_BITS) | node_bits(node) | i64::from(count)
+/// What `WATCH` keeps of a key: the high 39 bits of its version, whether a node was primary, the
+/// end of its id, and the [count of insertions](replica::Replica::watch) there. Unlike a version it
+/// is negative.
+pub(crate) fn watch_mark(version: i64, node: NodeId, is_primary: bool, count: u16) -> i64 {
+    let role = if is_primary { AT_PRIMARY } else { 0 };
+    i64::MIN | role | (version & VERSION_BITS) | node_bits(node) | i64::from(count)
+}
+
+/// Whether a mark was taken by `node` as primary, and not by `me`.
+pub(crate) fn is_mark_of_primary(mark: i64, node: NodeId, me: NodeId) -> bool {
+    let is_of = |node| mark & NODE_BITS == node_bits(node);
+    mark < 0 && mark & AT_PRIMARY != 0 && is_of(node) && !is_of(me)
 }
 
 fn node_bits(NodeId(id): NodeId) -> i64 {
@@ -84,7 +93,8 @@ impl Rewrites {
         let is_watched = |version: i64, rewritten: u16| match counted {
             _ if watched >= 0 => version == watched,
             Some((node, count)) if node_bits(node) == watched & NODE_BITS => {
-                watch_mark(version, node, count.wrapping_sub(rewritten)) == watched
+                watch_mark(version, node, true, count.wrapping_sub(rewritten))
+                    == watched | AT_PRIMARY
             }
             _ => version & VERSION_BITS == watched & VERSION_BITS,
         };

@@ -15,10 +15,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::execute;
 use super::outcomes::{Executed, stored_count};
+use crate::cluster::levels::Owner;
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
-use crate::rewrites::version_of;
+use crate::rewrites::{is_mark_of_primary, version_of};
 use crate::trial::Rows;
 
 /// From so many elements on, a key's version comes from the sum that its metadata keeps.
@@ -38,7 +39,7 @@ pub(super) fn execute_batch(
     call: &Call,
     batch: &Batch,
 ) -> Result<Executed, CallError> {
-    if !is_unchanged(cx, (shard, kind), batch)? {
+    if !is_unchanged(cx, primaries, (shard, kind), batch)? {
         return Ok((Outcome::Nothing, Vec::new()));
     }
     let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
@@ -102,10 +103,18 @@ pub(super) fn execute_batch(
 /// Whether every key that a batch checks has the version that it expects.
 fn is_unchanged(
     cx: &mut Context,
+    primaries: &Primaries,
     (shard, kind): (u16, ReplicaKind),
     batch: &Batch,
 ) -> Result<bool, CallError> {
     for check in &batch.checks {
+        // Only the former primary knows whether an element has come and gone. With Redis, a
+        // failover ends the connection, and the transaction with it.
+        let is_former =
+            |it: &Owner| it.is_local && is_mark_of_primary(check.version, it.node, cx.config.me);
+        if primaries.leads(cx.now, shard) && cx.topology.owners(shard).iter().any(is_former) {
+            return Ok(false);
+        }
         let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
         let version = version(cx, shard, kind, key)?;
         let count = cx.replicas.get(shard).and_then(|replica| replica.insertions_count(key));

@@ -790,3 +790,24 @@ fn a_write_that_has_waited_for_its_session_goes_to_the_primary_once_a_majority_i
     assert_eq!(read(None), Outcome::Value(b"second".into()));
     assert_eq!(read(Some(Mutation::StandInAfterReading)), Outcome::Value(b"first".into()));
 }
+
+#[test]
+fn a_watch_notices_a_key_that_came_and_went_across_a_failover() {
+    let mut net = start(&[3], None);
+    let watch = |net: &mut Net| {
+        let call = ordered("k", Operation::Watch);
+        let Outcome::Integer(version) = net.ask(id(2), call.clone()) else { panic!("no mark") };
+        let Call { keyspace, key, .. } = call;
+        let checks = vec![api::Check { keyspace, key: key.clone(), version }];
+        let parts = vec![api::Part { keyspace, key, operation: Operation::Increment { by: 1 } }];
+        ordered("k", Operation::Batch(api::Batch { checks, parts, idempotency_key: None }))
+    };
+    let execution = watch(&mut net);
+    net.ask(id(3), set("k", "7"));
+    net.ask(id(3), ordered("k", Operation::Delete));
+    net.isolate(id(1));
+    net.run(3_000);
+    assert_eq!(net.ask(id(2), execution), Outcome::Nothing);
+    let execution = watch(&mut net);
+    assert_eq!(net.ask(id(2), execution), Outcome::Batch(vec![Outcome::Integer(1)]));
+}
