@@ -31,6 +31,9 @@ use crate::turns::profile::Profile;
 /// How often a waiting request checks whether the node has started, or has saved a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How long the answer to an operator's change waits for a checkpoint.
+const SAVING_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The components of one host.
 pub(crate) struct Shared {
     pub(crate) config: Config,
@@ -105,13 +108,19 @@ impl Shared {
     }
 
     /// Waits until an operator's change would survive a crash. Its answer is no output of a turn,
-    /// so nothing else holds it back.
-    pub(crate) async fn wait_until_saved(&self) {
-        while self.has_unsaved_changes()
-            && !self.platform.is_mutated(Mutation::OrderAnsweredUnsaved)
-        {
-            self.platform.sleep(POLL_INTERVAL).await;
-        }
+    /// so nothing else holds it back. An error says that it would not yet.
+    pub(crate) async fn wait_until_saved(&self) -> Result<(), &'static str> {
+        let saved = async {
+            while self.has_unsaved_changes()
+                && !self.platform.is_mutated(Mutation::OrderAnsweredUnsaved)
+            {
+                self.platform.sleep(POLL_INTERVAL).await;
+            }
+        };
+        self.platform.timeout(SAVING_TIMEOUT, saved).await.ok_or(
+            "this node has begun the change, but cannot save it yet, so a crash would undo it: \
+             check its disk and its peers",
+        )
     }
 
     /// Returns the store's use of disk and memory.

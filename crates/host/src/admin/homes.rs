@@ -27,7 +27,7 @@ impl Shared {
             _ => format!("TRYAGAIN {error}"),
         })?;
         self.inbox.push(Event::Woken);
-        self.wait_until_saved().await;
+        self.wait_until_saved().await.map_err(|why| format!("ERR {why}"))?;
         let in_force = async {
             loop {
                 let choice = self.node.borrow().home_choice(keyspace);

@@ -112,7 +112,7 @@ impl Shared {
         let mut answer = if is_plan { self.plan(&change) } else { self.begin(&change) }?;
         // A new node keeps the roster itself, and the checkpoint may need it for a commit.
         if !is_plan && !matches!(change, MemberChange::Admit(_)) {
-            self.wait_until_saved().await;
+            self.wait_until_saved().await.map_err(|why| format!("ERR {why}"))?;
         }
         warnings.iter().filter(|_| !is_plan).for_each(|text| self.platform.warn(text));
         answer["warnings"] = json!(warnings);

@@ -158,8 +158,8 @@ impl Http {
             Query::Backups => Response::json(200, &self.shared.describe_backups().await),
             Query::AcceptLosses { shard } => {
                 let response = repairs::accept(&self.shared, shard);
-                self.shared.wait_until_saved().await;
-                response
+                let saved = self.shared.wait_until_saved().await;
+                saved.map_or_else(|why| Problem::not_damaged(shard, why).response(), |()| response)
             }
             Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
             Query::Repairs => repairs::list(&self.shared),
