@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, Operation, ShardOperation, ZsetOperation};
+use api::{Call, OperandPart, Operation, ShardOperation, ZsetOperation};
 use causality::Instant;
 use cells::types::Item;
 use cells::{CellAddress, Family, KeyAddress};
@@ -219,6 +219,9 @@ fn read_for(
         O::SetAdd { members } | O::SetRemove { members } | O::SetContains { members } => {
             members.iter().for_each(|member| item(Item::Member(member)));
         }
+        O::Zset(Z::Operand { part: OperandPart::Among(members), is_plain: true }) => {
+            members.iter().for_each(|member| item(Item::Member(member)));
+        }
         O::MapGet { fields } | O::MapRemove { fields } => {
             fields.iter().for_each(|field| item(Item::Field(field)));
         }
@@ -234,6 +237,9 @@ fn read_for(
             match operation {
                 Z::Add { members, .. } => members.iter().for_each(|(_, member)| scored(member)),
                 Z::Remove { members } | Z::Scores { members } => members.iter().for_each(scored),
+                Z::Operand { part: OperandPart::Among(members), is_plain: false } => {
+                    members.iter().for_each(scored);
+                }
                 Z::Increment { member, .. } | Z::Rank { member, .. } => scored(member),
                 _ => scored(&Vec::new()),
             }
