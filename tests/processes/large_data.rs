@@ -31,6 +31,11 @@ fn write(client: &mut Client, first: usize, round: usize) {
     assert!(replies.iter().all(|reply| reply.as_bytes() == Some(b"OK")), "{:?}", replies[0]);
 }
 
+#[track_caller]
+fn set(client: &mut Client, key: &str, value: &str) {
+    assert_eq!(kit::text(&client.call(&["SET", key, value]).unwrap()), "OK", "{key}");
+}
+
 fn is_whole(cluster: &Cluster, id: usize) -> Option<()> {
     let status = cluster.status(id)?;
     (status["fetching"].is_null() && status["elements"].as_u64()? >= KEYS as u64).then_some(())
@@ -84,7 +89,7 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
     let mut client = cluster.client(1);
     // A block of this size is never read on the serving thread, even from the page cache.
     let (count, large) = (40, "x".repeat(300 << 10));
-    assert!((0..count).all(|number| client.set(&key(number), &large)));
+    (0..count).for_each(|number| set(&mut client, &key(number), &large));
     cluster.stop_all();
     cluster.start_all();
 
@@ -110,7 +115,7 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
 fn restart_cold(cluster: &mut Cluster) {
     let mut client = cluster.client(1);
     let large = "x".repeat(300 << 10);
-    assert!((0..40).all(|number| client.set(&format!("filler{number}"), &large)));
+    (0..40).for_each(|number| set(&mut client, &format!("filler{number}"), &large));
     cluster.stop_all();
     cluster.start_all();
 }
@@ -130,8 +135,9 @@ fn ranges_pops_and_scans_wait_for_the_disk_aside() {
     let mut client = cluster.client(1);
     let (count, large) = (20, |number: usize| number.to_string() + &"x".repeat(300 << 10));
     for number in 0..count {
-        client.call(&["RPUSH", "list", &large(number)]).unwrap();
-        assert!(client.set(&key(number), &large(number)));
+        let length = client.call(&["RPUSH", "list", &large(number)]).unwrap();
+        assert_eq!(kit::text(&length), (number + 1).to_string());
+        set(&mut client, &key(number), &large(number));
     }
     restart_cold(&mut cluster);
 
