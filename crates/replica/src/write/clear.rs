@@ -75,11 +75,17 @@ impl Replica {
         if is_done {
             return Ok(births);
         }
-        for (cell, bytes) in self.pick_covered(store, clear, range, &mut births)? {
-            let old = self.decode_row(&bytes)?;
-            let mut new = old.clone();
-            new.live.retain(|version| !clear.covered.contains(version.dot));
-            self.replace_cell(store, cell.borrow(), &old, &new)?;
+        let picked = self.pick_covered(store, clear, range, &mut births)?;
+        for of_key in picked.chunk_by(|one, next| one.0.key == next.0.key) {
+            self.with_key(store, of_key[0].0.borrow().key, |this, store, open| {
+                of_key.iter().try_for_each(|(cell, bytes)| {
+                    let old = this.decode_row(bytes)?;
+                    let mut new = old.clone();
+                    // A version that is alone is the one for which its cell was picked.
+                    new.live.retain(|it| old.live.len() > 1 && !clear.covered.contains(it.dot));
+                    this.replace_cell_of(store, &mut open.key, cell.borrow(), &old, &new)
+                })
+            })?;
         }
         Ok(births)
     }

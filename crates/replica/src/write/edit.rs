@@ -113,6 +113,20 @@ impl Replica {
         old: &Cell<'_>,
         new: &Cell<'_>,
     ) -> Result<(), ReplicaError> {
+        self.with_key(store, address.key, |this, store, open| {
+            this.replace_cell_of(store, &mut open.key, address, old, new)
+        })
+    }
+
+    /// The same in a key that is open.
+    pub(crate) fn replace_cell_of(
+        &mut self,
+        store: &mut dyn Store,
+        key: &mut Key,
+        address: CellAddress<'_>,
+        old: &Cell<'_>,
+        new: &Cell<'_>,
+    ) -> Result<(), ReplicaError> {
         self.time.note(new.newest());
         let dropped = &versions_beyond(old, new);
         let inserted = &versions_beyond(new, old);
@@ -122,9 +136,7 @@ impl Replica {
         let before = &CellSummary::of(address, old);
         let after = &CellSummary::of(address, new);
         let edit = Edit { address, dropped, inserted, before, after };
-        self.with_key(store, address.key, |this, store, open| {
-            this.commit_edit(store, &mut open.key, new, &edit)
-        })
+        self.commit_edit(store, key, new, &edit)
     }
 
     /// Writes the row of a cell that has changed, and everything derived from it.
