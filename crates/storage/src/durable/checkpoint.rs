@@ -24,6 +24,11 @@ const WORK_PER_CHANGE: usize = 4;
 /// The smallest slice that is worth the seek to resume.
 const SLICE_BYTES: usize = 32 << 10;
 
+/// More work than this, as after one large command, is spread: each turn does a part of what is
+/// late. A fixed bound would fall behind for good if all commands were large.
+const WHOLE_BYTES_MAX: usize = 2 << 20;
+const SPREAD_PART: usize = 16;
+
 /// The most changed bytes between checkpoints, however large the memory: some must be written
 /// within one turn.
 const CHANGED_BYTES_MAX: usize = 64 << 20;
@@ -163,6 +168,7 @@ impl DurableStore {
         let by_changes = all * self.memtable.changed_bytes() as u128 / changed_max;
         let due = usize::try_from(by_log.max(by_changes)).unwrap_or(usize::MAX);
         let late = due.saturating_sub(self.worked_bytes);
+        let late = late.min(WHOLE_BYTES_MAX).max(late / SPREAD_PART);
         if self.is_write_stalled() || self.is_disk_low() || self.pins.is_any_pending() {
             return late.max(URGENT_BYTES);
         }
@@ -194,14 +200,25 @@ impl DurableStore {
             return Ok(Work::More);
         }
         self.worked_bytes = self.worked_bytes.saturating_add(bytes);
-        let done = self.work(bytes)?;
+        // If one step took all the bytes, large turns would write only checkpoints, and tables
+        // would pile up.
+        let mut left = bytes;
+        let done = loop {
+            let done = self.work(left.min(WHOLE_BYTES_MAX))?;
+            left = left.saturating_sub(WHOLE_BYTES_MAX);
+            let is_waiting = self.checkpointing.as_ref().is_some_and(|running| running.is_written);
+            if left == 0 || done == Work::Done || is_waiting {
+                break done;
+            }
+        };
         if done == Work::Done {
             self.owed_bytes = self.worked_bytes;
         }
         Ok(done)
     }
 
-    fn work(&mut self, bytes: usize) -> Result<Work, StoreError> {
+    /// Does one step, which ends early with its table.
+    pub(super) fn work(&mut self, bytes: usize) -> Result<Work, StoreError> {
         if self.checkpointing.is_some() {
             let outcome = self.checkpoint_slice(bytes);
             if outcome.is_err() {
@@ -210,7 +227,7 @@ impl DurableStore {
             outcome?;
             return Ok(Work::More);
         }
-        if self.compaction_slice(bytes)? == Work::More || self.memtable.has_dropped() {
+        if self.compaction_slice(bytes)? == Work::More || self.memtable.free_dropped() {
             return Ok(Work::More);
         }
         Ok(if self.memtable.sort_ahead(bytes) { Work::More } else { Work::Done })

@@ -10,7 +10,7 @@ impl DurableStore {
         // One that ends now shortens this replay and the next. One that fails, or has proposals,
         // is begun anew.
         while self.checkpointing.is_some() && !self.awaits_commits() {
-            let _ = self.maintain(usize::MAX);
+            let _ = self.work(usize::MAX);
         }
         if self.checkpointing.is_some() {
             self.abort_checkpoint();

@@ -378,3 +378,24 @@ fn a_tombstone_does_not_keep_the_memory_of_its_value() {
     store.delete(row).unwrap();
     assert!(store.usage().rows_bytes < 10_000, "{:?}", store.usage());
 }
+
+#[test]
+fn the_work_after_a_large_turn_is_spread_and_keeps_up() {
+    const TURN_BYTES: usize = 4 << 20;
+    let mut store = open_with(&SimDisk::new(1), 32 << 20);
+    let mut slices = Vec::new();
+    for turn in 0..200 {
+        for number in 0..64 {
+            let row = Row { shard: 1, group: &[turn, number], column: b"" };
+            store.put(row, &vec![0; TURN_BYTES / 64]).unwrap();
+        }
+        if store.is_checkpoint_due() {
+            store.begin_checkpoint().unwrap();
+        }
+        slices.extend(Some(store.due_work()).filter(|bytes| *bytes > 0));
+        store.maintain(store.due_work()).unwrap();
+        // There are a hundred checkpoints.
+        assert!(store.usage().table_count <= 30, "turn {turn}: {:?}", store.usage());
+    }
+    assert!(slices[0] <= TURN_BYTES / 2, "{slices:?}");
+}
