@@ -118,22 +118,20 @@ impl Counters {
             1 => missing.base = run.last,
             _ => missing.runs.push(run),
         };
+        let mut theirs = other.spans();
+        let mut next = theirs.next();
         for span in self.spans() {
             let mut first = span.first;
-            for their in other.spans() {
-                if their.first > span.last {
-                    break;
-                }
-                if their.last < first {
-                    continue;
-                }
+            while let Some(their) = next.filter(|their| their.first <= span.last) {
                 if their.first > first {
                     push(Run { first, last: their.first - 1 });
                 }
-                first = their.last.saturating_add(1);
-                if first > span.last {
+                first = first.max(their.last.saturating_add(1));
+                // It may reach into the next span.
+                if their.last >= span.last {
                     break;
                 }
+                next = theirs.next();
             }
             if first <= span.last {
                 push(Run { first, last: span.last });

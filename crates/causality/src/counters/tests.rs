@@ -102,3 +102,15 @@ fn one_hole_under_a_million_dots_is_one_run() {
     assert_eq!(counters.base(), 499_999);
     assert_eq!(counters.runs(), [Run { first: 500_001, last: 1_000_000 }]);
 }
+
+/// The clear of a trim has a run for each element. At a quadratic cost this would not end in time.
+#[test]
+fn sets_of_a_million_runs_are_compared_in_one_pass() {
+    let mut even = Counters::default();
+    (1..=1_000_000).for_each(|half| _ = even.insert(2 * half));
+    let mut odd = Counters::up_to(even.highest()).difference(&even);
+    assert!(even.difference(&odd) == even && even.difference(&even).is_empty());
+    assert!(even.covers(&even));
+    odd.intersect(&even);
+    assert!(odd.is_empty());
+}
