@@ -29,6 +29,7 @@ fn open_accounts(client: &mut Client) {
 }
 
 fn transfer_to_c(client: &mut Client) {
+    assert_eq!(ask(client, "STARLING DOUBT error"), "OK");
     until("the next primary moves the money", TIMEOUT, || {
         client.call(&["EVAL", TRANSFER, "1", "c", "0"]).unwrap().as_integer()
     });
@@ -136,7 +137,7 @@ fn nor_if_a_follower_has_it_and_misses_the_election() {
             // The next election needs node 2.
             cluster.kill(3);
             until("there is a primary again", TIMEOUT, || {
-                (ask(&mut cluster.client(2), "SET other 1") == "OK").then_some(())
+                cluster.client(2).set("other", "1").then_some(())
             });
             [1, 3].into_iter().for_each(|id| cluster.start_node(id));
         } else {
