@@ -287,6 +287,8 @@ pub enum Mutation {
     StandInAfterReading,
     /// A reply releases the earlier events of all shards, also of those that commit apart.
     EventsOfOtherScopes,
+    /// A follower keeps its tail when another process opens a term of the same number.
+    ReusedTermKept,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -9,8 +9,8 @@ use causality::{Clock, Instant, Millis, NodeId};
 use wire::{Message, Parts, Rank, ShardDot, ShardOps};
 
 use super::held::{commit_held, commit_within, replace_held};
-use super::lineage::Lineage;
 use super::steps::{ALONE, Cut, Held, Position, Progress, Step};
+use super::terms::Opening;
 use super::{Proposals, Role, Scope, encode};
 use crate::context::Context;
 use crate::effect::Effect;
@@ -55,7 +55,7 @@ struct Accept {
     cut: Cut,
     /// The last proposal that comes with it.
     last: u64,
-    lineage: Option<Lineage>,
+    opening: Opening,
 }
 
 /// Whether a follower can go on with the proposals that the primary sends next.
@@ -263,9 +263,9 @@ impl Proposals {
         parts: Parts,
     ) {
         let (scope, count, position, parts) = match step {
-            Step::Accept { scope, count, position, clocks, cut, lineage } => {
+            Step::Accept { scope, count, position, clocks, cut, opening } => {
                 let term = Term { count, node: from };
-                let accept = Accept { clocks, cut, last: position.last, lineage };
+                let accept = Accept { clocks, cut, last: position.last, opening };
                 return self.on_accept(cx, primaries, (scope, term), position, accept);
             }
             Step::Propose { scope, count, position } => (scope, count, position, Some(parts)),
@@ -343,7 +343,7 @@ impl Proposals {
                 following.due.filter(|due| cx.now < *due).or(Some(cx.now.plus(AGAIN_MS)));
             return;
         }
-        if let Some(Accept { clocks, last, lineage, .. }) = following.accept.take() {
+        if let Some(Accept { clocks, last, opening, .. }) = following.accept.take() {
             // The tail changes in one turn, and may use the reserve of the disk: a term that cannot
             // be opened would keep out the deletes that make room.
             let count = usize::try_from(last - following.progress.held).unwrap_or(usize::MAX);
@@ -351,14 +351,14 @@ impl Proposals {
                 clocks.iter().filter(|(it, _)| !following.progress.lacking.contains(*it))
             {
                 // Within one term a tail only grows, and this `Accept` may be an old one.
-                if self.terms.accepted(*shard) == following.term
+                if self.terms.has_accepted(cx, *shard, following.term, opening)
                     || replace_held(cx, *shard, following.queue.iter().take(count).flatten())
                 {
-                    self.terms.accept(cx, *shard, following.term, lineage);
+                    self.terms.accept(cx, *shard, following.term, opening);
                 }
             }
-            let unaccepted =
-                following.scope.shards().filter(|it| self.terms.accepted(*it) != following.term);
+            let is_accepted = |shard| self.terms.has_accepted(cx, shard, following.term, opening);
+            let unaccepted = following.scope.shards().filter(|shard| !is_accepted(*shard));
             following.progress.lacking.extend(unaccepted);
             (0..count).for_each(|_| following.hold_first(cx));
             following.due = None;

@@ -18,6 +18,7 @@ use wire::{Batch, Message, Parts, RequestId, ShardOps};
 use super::held::commit_held;
 use super::lineage::{Assurance, Lineage};
 use super::steps::{ALONE, Cut, Held, Position, Progress, Step};
+use super::terms::Opening;
 use super::{Proposals, Role, Scope};
 use crate::calls::admission::need_of;
 use crate::cluster::incarnations::advance_incarnation;
@@ -364,7 +365,8 @@ impl Leading {
         let series = cx.new_request();
         let position = self.position(follower, self.last());
         let cut = Cut::here(cx, scope);
-        let accept = Step::Accept { scope, count, position, clocks, cut, lineage };
+        let opening = Opening::here(cx, lineage);
+        let accept = Step::Accept { scope, count, position, clocks, cut, opening };
         accept.send(cx, follower.node, series, Parts::new());
         for (last, proposal) in (self.committed + 1..).zip(&self.tail) {
             let step = Step::Propose { scope, count, position: self.position(follower, last) };
@@ -502,7 +504,8 @@ impl Proposals {
             let is_sure = scope.shards().all(|it| self.terms.assurance(it) >= Assurance::Confirmed);
             let inherited = if is_sure { self.terms.lineage(first) } else { None };
             leading.lineage = Some(Lineage::after(cx, inherited, term));
-            scope.shards().for_each(|shard| self.terms.accept(cx, shard, term, leading.lineage));
+            let opening = Opening::here(cx, leading.lineage);
+            scope.shards().for_each(|shard| self.terms.accept(cx, shard, term, opening));
         }
         leading.commit_ready(cx, primaries);
         if let Some(last) = leading.tail.front()

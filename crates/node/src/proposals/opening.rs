@@ -14,6 +14,7 @@ use super::held::{commit_within, read_held, replace_held};
 use super::leading::Leading;
 use super::lineage::{Assurance, Lineage};
 use super::steps::{ALONE, Cut, Report, Step};
+use super::terms::Opening;
 use super::{Proposals, Role, Scope};
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
@@ -288,10 +289,11 @@ impl Proposals {
             && !candidacy.awaits_all(cx, &quorum)
         {
             let lineage = Some(Lineage::after(cx, candidacy.inherited_lineage(cx, &quorum), term));
+            let opening = Opening::here(cx, lineage);
             let inherited = candidacy.choose(cx, &quorum);
             for shard in scope.shards() {
                 if replace_held(cx, shard, inherited.iter()) {
-                    self.terms.accept(cx, shard, term, lineage);
+                    self.terms.accept(cx, shard, term, opening);
                 }
             }
             self.waiters.release(cx);

@@ -8,6 +8,7 @@ use codec::{Coded, coded_enum, coded_struct};
 use wire::{Message, Parts, RequestId, ShardOps};
 
 use super::lineage::{Assurance, Lineage};
+use super::terms::Opening;
 use super::{Scope, encode};
 use crate::context::Context;
 use crate::effect::MESSAGE_SIZE_MAX;
@@ -35,7 +36,7 @@ pub(super) enum Step {
         position: Position,
         clocks: Vec<(u16, Clock)>,
         cut: Cut,
-        lineage: Option<Lineage>,
+        opening: Opening,
     },
     /// The parts are proposal `last`.
     Propose { scope: Scope, count: u64, position: Position },
@@ -50,7 +51,7 @@ coded_enum!(Step {
     0 => Prepare { scope, count },
     1 => Promise { scope, count, reports, cut },
     2 => Refuse { scope, count, promised },
-    3 => Accept { scope, count, position, clocks, cut, lineage },
+    3 => Accept { scope, count, position, clocks, cut, opening },
     4 => Propose { scope, count, position },
     5 => Commit { scope, count, position },
     6 => Piece,

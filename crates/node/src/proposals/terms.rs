@@ -26,9 +26,24 @@ struct ShardTerms {
     /// It has this shard's part of every proposal that it holds.
     is_whole: bool,
     /// That of the accepted term.
+    opening: Opening,
+}
+coded_struct!(ShardTerms { promised, accepted, learnt, is_whole, opening });
+
+/// What owners keep of a term besides its number and its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Opening {
+    /// The tag of the process that has opened it.
+    process: u16,
     lineage: Option<Lineage>,
 }
-coded_struct!(ShardTerms { promised, accepted, learnt, is_whole, lineage });
+coded_struct!(Opening { process, lineage });
+
+impl Opening {
+    pub(super) const fn here(cx: &Context, lineage: Option<Lineage>) -> Self {
+        Self { process: cx.config.tag.0, lineage }
+    }
+}
 
 impl Terms {
     pub(super) fn read(cx: &Context) -> Self {
@@ -50,19 +65,13 @@ impl Terms {
         }
     }
 
-    pub(super) fn accept(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        term: Term,
-        lineage: Option<Lineage>,
-    ) {
+    pub(super) fn accept(&mut self, cx: &mut Context, shard: u16, term: Term, opening: Opening) {
         assert!(!cx.has_unfinished_writes(), "a crash in a transaction would take it back");
         let terms = ShardTerms {
             promised: term,
             accepted: term,
             is_whole: true,
-            lineage,
+            opening,
             ..self.of(shard)
         };
         self.set(cx, shard, terms);
@@ -103,6 +112,19 @@ impl Terms {
         self.saved[usize::from(shard)].accepted
     }
 
+    /// Whether it has accepted this very term. A node that starts from an old copy of its disk
+    /// can win the same number again, from a majority that has forgotten it too.
+    pub(super) fn has_accepted(
+        &self,
+        cx: &Context,
+        shard: u16,
+        term: Term,
+        opening: Opening,
+    ) -> bool {
+        let is_same_process = self.of(shard).opening.process == opening.process;
+        self.accepted(shard) == term && (is_same_process || cx.is_mutated(Mutation::ReusedTermKept))
+    }
+
     /// The latest term that it has accepted, or that its sources have.
     pub(super) fn latest(&self, shard: u16) -> Term {
         self.accepted(shard).max(self.of(shard).learnt)
@@ -114,8 +136,8 @@ impl Terms {
 
     /// The lineage of the latest term, if it knows that.
     pub(super) fn lineage(&self, shard: u16) -> Option<Lineage> {
-        let ShardTerms { accepted, learnt, lineage, .. } = self.of(shard);
-        if learnt <= accepted { lineage } else { None }
+        let ShardTerms { accepted, learnt, opening, .. } = self.of(shard);
+        if learnt <= accepted { opening.lineage } else { None }
     }
 
     pub(super) fn assurance(&self, shard: u16) -> Assurance {

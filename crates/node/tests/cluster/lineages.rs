@@ -1,8 +1,8 @@
 //! The primaries of a datacenter share one entry in a counter, unless that could lose an increment.
 
 use api::{Call, Level, Operation, Outcome};
-use causality::NodeId;
-use node::Mutation;
+use causality::{Incarnation, NodeId, Tag};
+use node::{Event, Mutation};
 
 use crate::commits::{add, heal, ordered, silence, start};
 use crate::net::{Net, id};
@@ -22,7 +22,7 @@ fn restart(net: &mut Net, node: NodeId) {
 }
 
 /// Has the other two nodes of the first datacenter replace its primary, which then restarts.
-fn replace_primary(net: &mut Net) {
+pub fn replace_primary(net: &mut Net) {
     let former = primary(net);
     net.isolate_within_datacenter(former);
     net.run(2_000);
@@ -98,4 +98,35 @@ fn so_does_one_that_a_voter_has_lost_with_an_old_copy_of_its_disk() {
         heal(&mut net, &["a"])
     };
     assert_eq!([None, Some(Mutation::LineageInheritedInDoubt)].map(total), [["107"], ["105"]]);
+}
+
+/// Nodes 1 and 2 go back to before a term of which node 3 holds a proposal, and open it again.
+#[test]
+fn a_term_whose_number_is_given_twice_replaces_the_tail_of_the_first() {
+    let is_left_undecided = |mutation| {
+        let mut net = start(&[3], mutation);
+        let copies = [id(1), id(2)].map(|node| (node, net.backup(node).0));
+        let open_second_term = |net: &mut Net, tag| {
+            (1..=3).for_each(|node| net.isolate(id(node)));
+            net.run(100);
+            restart(net, id(3));
+            for (node, store) in copies.clone() {
+                net.config_mut(node).tag = tag;
+                net.restore(node, (store, Incarnation(net.incarnation_of(node) + 1)));
+            }
+            net.rejoin(id(1), id(2));
+            net.run(2_500);
+            net.heal();
+            net.run(3_000);
+            assert_eq!((primary(net), net.nodes[&id(3)].term_of(0)), (id(1), 2));
+        };
+        open_second_term(&mut net, Tag(1));
+        net.ask_later(id(1), add("a", 5));
+        let proposal = net.in_flight().find(|(_, to, it)| *to == id(3) && it.ops().count() > 0);
+        let (from, to, message) = proposal.unwrap().clone();
+        net.event(to, Event::Received { from, message });
+        open_second_term(&mut net, Tag(2));
+        net.nodes[&id(3)].has_undecided()
+    };
+    assert_eq!([None, Some(Mutation::ReusedTermKept)].map(is_left_undecided), [false, true]);
 }
