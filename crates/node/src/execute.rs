@@ -26,7 +26,9 @@ use std::hint::cold_path;
 
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
-use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation, UseOperation};
+use api::{
+    Call, CallError, CallOrder, ChangeKind, Operation, Outcome, StringOperation, UseOperation,
+};
 use causality::Millis;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
@@ -41,7 +43,7 @@ use crate::handouts::{note_handouts, note_queue};
 use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
-use crate::rewrites::watch_mark;
+use crate::rewrites::Watcher;
 use crate::trial::Rows;
 use batches::{execute_batch, version};
 use bounded::{Accounting, accounting};
@@ -107,7 +109,9 @@ fn read_version(
     cx.rewrites.note_watch(cx.now);
     let version = match (version(cx, shard, kind, key)?, cx.replicas.get_mut(shard)) {
         (version, Some(replica)) if call.operation == Operation::Watch => {
-            watch_mark(version, cx.config.me, primaries.leads(cx.now, shard), replica.watch(key))
+            let term = primaries.term_of(shard);
+            let watcher = Watcher { actor: cx.config.actor(), term, count: replica.watch(key) };
+            watcher.mark(version, call.order != CallOrder::Near && primaries.leads(cx.now, shard))
         }
         (version, _) => version,
     };

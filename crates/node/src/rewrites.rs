@@ -6,18 +6,20 @@
 
 use std::collections::VecDeque;
 
-use causality::{Instant, NodeId};
+use causality::{Actor, Instant};
 use cells::{CellHash, KeyAddress, OwnedOp, element_digest};
+use xxhash_rust::xxh3::xxh3_64;
 
 const COUNT_MAX: usize = 4_096;
 
 /// For how long after a `WATCH` they are noted.
 const WATCHED_MS: u64 = 60_000;
 
-/// The parts of a [mark](watch_mark), below its sign.
-const VERSION_BITS: i64 = i64::MAX & !AT_PRIMARY & !NODE_BITS & !0xffff;
-const AT_PRIMARY: i64 = 0x80 << u16::BITS;
-const NODE_BITS: i64 = 0x7f << u16::BITS;
+/// The parts of a [mark](Watcher::mark), below its sign.
+const AT_PRIMARY: i64 = 1 << 62;
+const VERSION_BITS: i64 = (AT_PRIMARY - 1) & !NODE_BITS & !COUNT_BITS;
+const NODE_BITS: i64 = 0xffff << 14;
+const COUNT_BITS: i64 = (1 << 14) - 1;
 
 #[derive(Debug, Default)]
 pub(crate) struct Rewrites {
@@ -30,7 +32,7 @@ pub(crate) struct Rewrites {
 struct Rewrite {
     key_hash: u64,
     added: u128,
-    insertions_count: u16,
+    insertions_count: u64,
 }
 
 /// The version of a key that exists: positive.
@@ -39,22 +41,45 @@ pub(crate) fn version_of(sum: u128) -> i64 {
     (sum as i64 & i64::MAX).max(1)
 }
 
-/// What `WATCH` keeps of a key: the high 39 bits of its version, whether a node was primary, the
-/// end of its id, and the [count of insertions](replica::Replica::watch) there. Unlike a version it
-/// is negative.
-pub(crate) fn watch_mark(version: i64, node: NodeId, is_primary: bool, count: u16) -> i64 {
-    let role = if is_primary { AT_PRIMARY } else { 0 };
-    i64::MIN | role | (version & VERSION_BITS) | node_bits(node) | i64::from(count)
+/// A node that counts the [insertions](replica::Replica::watch) into a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Watcher {
+    pub(crate) actor: Actor,
+    pub(crate) term: u64,
+    pub(crate) count: u64,
 }
 
-/// Whether a mark was taken by `node` as primary, and not by `me`.
-pub(crate) fn is_mark_of_primary(mark: i64, node: NodeId, me: NodeId) -> bool {
-    let is_of = |node| mark & NODE_BITS == node_bits(node);
-    mark < 0 && mark & AT_PRIMARY != 0 && is_of(node) && !is_of(me)
-}
+impl Watcher {
+    /// What `WATCH` keeps of a key. Unlike a version it is negative.
+    ///
+    /// A primary's mark holds only there and in that term, since no other node knows whether an
+    /// element has come and gone. With Redis, a failover ends the connection, and the transaction
+    /// with it. Any other mark may be checked at another node, which compares only the version.
+    pub(crate) fn mark(self, version: i64, is_primary: bool) -> i64 {
+        let term = if is_primary { self.term } else { 0 };
+        let words = [version.cast_unsigned(), self.actor.bits(), term, self.count];
+        let hash = xxh3_64(words.map(u64::to_le_bytes).as_flattened()).cast_signed();
+        if is_primary {
+            return i64::MIN | AT_PRIMARY | hash;
+        }
+        i64::MIN | (version & VERSION_BITS) | self.node_bits() | (hash & COUNT_BITS)
+    }
 
-fn node_bits(NodeId(id): NodeId) -> i64 {
-    (i64::from(id) << u16::BITS) & NODE_BITS
+    /// Whether a version or a mark is that of a key in this state.
+    fn confirms(self, watched: i64, version: i64) -> bool {
+        let is_primary = watched & AT_PRIMARY != 0;
+        if watched >= 0 {
+            version == watched
+        } else if is_primary || watched & NODE_BITS == self.node_bits() {
+            self.mark(version, is_primary) == watched
+        } else {
+            version & VERSION_BITS == watched & VERSION_BITS
+        }
+    }
+
+    fn node_bits(self) -> i64 {
+        (i64::from(self.actor.node().0) << NODE_BITS.trailing_zeros()) & NODE_BITS
+    }
 }
 
 /// What an operation adds to the sum of its key.
@@ -77,35 +102,25 @@ impl Rewrites {
         let added = ops.iter().map(added_by).fold(0, u128::wrapping_add);
         self.recent.truncate(COUNT_MAX - 1);
         let key_hash = first.cell.borrow().key.hash();
-        let insertions_count = u16::try_from(ops.len()).unwrap_or(0);
+        let insertions_count = ops.len() as u64;
         self.recent.push_front(Rewrite { key_hash, added, insertions_count });
     }
 
     /// Whether nothing but rewrites lies between a version or a mark, and a key's current version.
-    /// `counted` is this node with its count of the key's insertions, if it has one.
     pub(crate) fn explain(
         &self,
         key: KeyAddress<'_>,
         watched: i64,
         current: i64,
-        counted: Option<(NodeId, u16)>,
+        mut watcher: Watcher,
     ) -> bool {
-        let is_watched = |version: i64, rewritten: u16| match counted {
-            _ if watched >= 0 => version == watched,
-            Some((node, count)) if node_bits(node) == watched & NODE_BITS => {
-                watch_mark(version, node, true, count.wrapping_sub(rewritten))
-                    == watched | AT_PRIMARY
-            }
-            _ => version & VERSION_BITS == watched & VERSION_BITS,
-        };
         let key_hash = key.hash();
         let mut sum = u128::from(current.cast_unsigned());
-        let mut rewritten = 0_u16;
-        is_watched(current, 0)
+        watcher.confirms(watched, current)
             || self.recent.iter().filter(|one| one.key_hash == key_hash).any(|one| {
                 sum = sum.wrapping_sub(one.added);
-                rewritten = rewritten.wrapping_add(one.insertions_count);
-                is_watched(version_of(sum), rewritten)
+                watcher.count = watcher.count.wrapping_sub(one.insertions_count);
+                watcher.confirms(watched, version_of(sum))
             })
     }
 }

@@ -15,11 +15,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::execute;
 use super::outcomes::{Executed, stored_count};
-use crate::cluster::levels::Owner;
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
-use crate::rewrites::{is_mark_of_primary, version_of};
+use crate::rewrites::{Watcher, version_of};
 use crate::trial::Rows;
 
 /// From so many elements on, a key's version comes from the sum that its metadata keeps.
@@ -108,17 +107,11 @@ fn is_unchanged(
     batch: &Batch,
 ) -> Result<bool, CallError> {
     for check in &batch.checks {
-        // Only the former primary knows whether an element has come and gone. With Redis, a
-        // failover ends the connection, and the transaction with it.
-        let is_former =
-            |it: &Owner| it.is_local && is_mark_of_primary(check.version, it.node, cx.config.me);
-        if primaries.leads(cx.now, shard) && cx.topology.owners(shard).iter().any(is_former) {
-            return Ok(false);
-        }
         let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
         let version = version(cx, shard, kind, key)?;
-        let count = cx.replicas.get(shard).and_then(|replica| replica.insertions_count(key));
-        if !cx.rewrites.explain(key, check.version, version, count.map(|it| (cx.config.me, it))) {
+        let count = cx.replicas.get(shard).map_or(0, |replica| replica.insertions_count(key));
+        let watcher = Watcher { actor: cx.config.actor(), term: primaries.term_of(shard), count };
+        if !cx.rewrites.explain(key, check.version, version, watcher) {
             return Ok(false);
         }
     }

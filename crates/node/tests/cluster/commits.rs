@@ -792,8 +792,14 @@ fn a_write_that_has_waited_for_its_session_goes_to_the_primary_once_a_majority_i
 }
 
 #[test]
-fn a_watch_notices_a_key_that_came_and_went_across_a_failover() {
-    let mut net = start(&[3], None);
+fn a_watch_notices_a_key_that_came_and_went_although_its_count_is_lost() {
+    let fail_over = |net: &mut Net| net.isolate(id(1));
+    let restart_all = |net: &mut Net| (1..=3).for_each(|node| net.restart(id(node)));
+    let watch_others = |net: &mut Net| {
+        for other in 0..9_000 {
+            net.ask(id(1), ordered(&format!("{{k}}{other}"), Operation::Watch));
+        }
+    };
     let watch = |net: &mut Net| {
         let call = ordered("k", Operation::Watch);
         let Outcome::Integer(version) = net.ask(id(2), call.clone()) else { panic!("no mark") };
@@ -802,12 +808,16 @@ fn a_watch_notices_a_key_that_came_and_went_across_a_failover() {
         let parts = vec![api::Part { keyspace, key, operation: Operation::Increment { by: 1 } }];
         ordered("k", Operation::Batch(api::Batch { checks, parts, idempotency_key: None }))
     };
-    let execution = watch(&mut net);
-    net.ask(id(3), set("k", "7"));
-    net.ask(id(3), ordered("k", Operation::Delete));
-    net.isolate(id(1));
-    net.run(3_000);
-    assert_eq!(net.ask(id(2), execution), Outcome::Nothing);
-    let execution = watch(&mut net);
-    assert_eq!(net.ask(id(2), execution), Outcome::Batch(vec![Outcome::Integer(1)]));
+    for lose_count in [fail_over, restart_all, watch_others] {
+        let mut net = start(&[3], None);
+        let execution = watch(&mut net);
+        net.ask(id(3), set("k", "7"));
+        net.ask(id(3), ordered("k", Operation::Delete));
+        lose_count(&mut net);
+        net.run(3_000);
+        // Somebody else's begins a new count.
+        let next = watch(&mut net);
+        assert_eq!(net.ask(id(2), execution), Outcome::Nothing);
+        assert_eq!(net.ask(id(2), next), Outcome::Batch(vec![Outcome::Integer(1)]));
+    }
 }

@@ -17,11 +17,14 @@ const KEYS_COUNT: usize = 4_096;
 pub(crate) struct Watches {
     new: BTreeMap<u64, Watched>,
     old: BTreeMap<u64, Watched>,
+    /// The insertions into all keys. A key's count begins here, and this stands in for one that is
+    /// forgotten: so a count never returns to an earlier value.
+    total: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Watched {
-    count: u16,
+    count: u64,
     /// What this replica was to mint next at the last `WATCH`. The operations of a trial are
     /// applied a second time, and those from before it must not count then.
     next: Dot,
@@ -44,20 +47,21 @@ impl Watches {
         {
             return;
         }
+        self.total += 1;
         let hash = op.cell.key.hash();
         if let Some(Watched { count, next }) =
             self.new.get_mut(&hash).or_else(|| self.old.get_mut(&hash))
             && (op.dot.actor != next.actor || op.dot.counter >= next.counter)
         {
-            *count = count.wrapping_add(1);
+            *count += 1;
         }
     }
 }
 
 impl Replica {
     /// Counts the insertions into a key from now on, and returns the count so far.
-    pub fn watch(&mut self, key: KeyAddress<'_>) -> u16 {
-        let count = self.insertions_count(key).unwrap_or(0);
+    pub fn watch(&mut self, key: KeyAddress<'_>) -> u64 {
+        let count = self.insertions_count(key);
         if self.watches.new.len() >= KEYS_COUNT {
             self.watches.old = std::mem::take(&mut self.watches.new);
         }
@@ -65,11 +69,11 @@ impl Replica {
         count
     }
 
-    /// Returns the count of a key that is still watched. It wraps around.
+    /// Returns a count that has risen since a key was watched if it has had an insertion.
     #[must_use]
-    pub fn insertions_count(&self, key: KeyAddress<'_>) -> Option<u16> {
-        let Watches { new, old } = &self.watches;
+    pub fn insertions_count(&self, key: KeyAddress<'_>) -> u64 {
+        let Watches { new, old, total } = &self.watches;
         let hash = key.hash();
-        Some(new.get(&hash).or_else(|| old.get(&hash))?.count)
+        new.get(&hash).or_else(|| old.get(&hash)).map_or(*total, |watched| watched.count)
     }
 }
