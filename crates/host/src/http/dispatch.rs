@@ -158,6 +158,9 @@ impl Http {
             Query::Backups => Response::json(200, &self.shared.describe_backups().await),
             Query::AcceptLosses { shard } => {
                 let response = repairs::accept(&self.shared, shard);
+                if response.status != 200 {
+                    return response;
+                }
                 let saved = self.shared.wait_until_saved().await;
                 saved.map_or_else(|why| Problem::not_damaged(shard, why).response(), |()| response)
             }
