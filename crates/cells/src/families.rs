@@ -51,7 +51,7 @@ impl Families {
     /// Whether the key has no other families than these.
     pub(crate) fn has_only(self, families: &[Family]) -> bool {
         let allowed = families.iter().copied().fold(Self::NONE, Self::with_possible);
-        self.possible & !allowed.possible == 0
+        self.without(allowed).possible == 0
     }
 
     /// Whether a family that `others` may have may have visible versions here too.

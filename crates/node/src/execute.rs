@@ -228,7 +228,7 @@ fn execute_on_key(
         .with_history(history)
         .with_deletes_winning(cx.winning_deletes.contains(call.keyspace))
         .with_shared_writer(cx.shared_writer)
-        .with_gathered_min(cx.config.coordination.bulk_clear_min.saturating_mul(GATHERED_FACTOR));
+        .with_gathered_min(gathered_min(replica, cx.config.coordination.bulk_clear_min));
     let elements_max = cx.config.coordination.command_elements_max;
     if stored_count(&call.operation) > elements_max {
         return Err(CallError::TooManyElements);
@@ -275,6 +275,13 @@ fn execute_on_key(
     note_handouts(cx, shard, call, &outcome, &ops);
     let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
     Ok((if is_resolved { next_context(cx, shard, key, &ops, outcome) } else { outcome }, ops))
+}
+
+/// From how many removals on a clear takes their place. One that spares what a replica has kept
+/// would delete what it has lost, at every owner.
+#[inline]
+const fn gathered_min(replica: &Replica, bulk_clear_min: u64) -> u64 {
+    if replica.has_losses() { u64::MAX } else { bulk_clear_min.saturating_mul(GATHERED_FACTOR) }
 }
 
 /// Refuses an operation that has read too much, or would write too much. Each change is logged and

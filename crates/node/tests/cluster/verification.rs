@@ -1,6 +1,6 @@
 //! Verification detects, repairs and reports owners with equal clocks but different rows.
 
-use api::{Level, Lifetime, Operation, SetCondition};
+use api::{Level, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition};
 use causality::{HybridTime, Millis};
 use node::{Event, Mutation, Notice, Repair, RepairError, VerificationConfig, VerificationCounts};
 use wire::shard::{LostVersion, Reinstate, StateVersion};
@@ -340,4 +340,30 @@ fn every_verification_mutation_is_caught() {
             (0..5).any(|seed| SCENARIOS.iter().any(|run| run(seed, Some(mutation)).is_err()));
         assert!(caught, "{mutation:?} was not caught");
     }
+}
+
+#[test]
+fn a_trim_does_not_delete_an_element_that_its_replica_has_lost() {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        config.verification.period_ms = PERIOD_MS;
+        config.coordination.bulk_clear_min = 1;
+    });
+    let list = |operation| api::Call { write: Level::One, ..call("l", Operation::List(operation)) };
+    let values = (0..100).map(|value| vec![value]).collect();
+    net.ask(
+        id(1),
+        list(ListOperation::Push { end: ListEnd::Back, values, rule: PushRule::Always }),
+    );
+    net.run(2_000);
+    let shard = net.shard_of("l");
+    let node = net.nodes.get_mut(&id(2)).unwrap();
+    let lost = node.live_versions(shard).swap_remove(1);
+    node.lose_row(shard, lost.cell.borrow(), lost.dot);
+    net.isolate(id(2));
+    net.restart(id(2));
+    net.run(PERIOD_MS);
+    assert_eq!(net.ask(id(2), list(ListOperation::Trim { start: 0, stop: 4 })), Outcome::Done);
+    net.heal();
+    net.run(2 * PERIOD_MS);
+    assert!(live(&mut net).unwrap().contains(&lost));
 }
