@@ -39,8 +39,8 @@ fn redis_insight_commands_work() {
     for line in ["SET k v EX 1000", "HSET h f v", "SADD s m", "EXPIRE s 3000", "XADD x 1 f v"] {
         say(client, line);
     }
-    assert_eq!(say(client, "MODULE LIST"), "");
-    assert_eq!(say(client, "COMMAND INFO json.get"), "");
+    assert_eq!(say(client, "MODULE LIST"), "name ReJSON ver 80000 path  args ");
+    assert_eq!(say(client, "COMMAND INFO ts.add"), "");
     for (line, expected) in [
         ("CLIENT SETNAME redisinsight-browser", "OK"),
         ("CLUSTER INFO", "cluster_state:ok"),

@@ -269,3 +269,33 @@ fn concurrent_fields_and_scores_are_shown_until_they_are_written() {
     assert_eq!(get(up.http(1), &path("set")).json()["type"], "/problems/wrong-type");
     up.stop();
 }
+
+#[test]
+fn a_document_is_read_and_changed_by_paths() {
+    let cluster = start::cluster();
+    let send = |method: &str, path: &str, body: &str| {
+        let line = format!("{method} {KEY}/json?path={path}");
+        ask(cluster.http(2), &line, "Content-Type: application/json\r\n", body.as_bytes())
+    };
+    for (method, path, body, status) in [
+        ("GET", "$", "", 404),
+        ("PUT", "a", "1", 404),
+        ("PATCH", "$", r#"{"a":{"b":1,"c":2},"none":null}"#, 204),
+        ("PUT", "a.d", "[3]", 204),
+        ("PATCH", "a", r#"{"b":null}"#, 204),
+        ("DELETE", "$..c", "", 204),
+        ("GET", "a.c", "", 404),
+        ("PUT", "x.y", "1", 404),
+        ("PUT", "a", "{", 400),
+        ("DELETE", "a..", "", 400),
+    ] {
+        assert_eq!(send(method, path, body).status, status, "{method} {path} {body}");
+    }
+    assert_eq!(get(cluster.http(3), &format!("{KEY}/json")).json(), json!({ "a": { "d": [3] } }));
+    assert_eq!(
+        [send("GET", "a.d", "").json(), send("GET", "$..d", "").json()],
+        [json!([3]), json!([[3]])]
+    );
+    let versions = get(cluster.http(1), &format!("{KEY}/versions?element=a.d")).json();
+    assert_eq!(versions["versions"][0]["value"], "[3]");
+}

@@ -141,6 +141,20 @@ change_kinds! {
     69 => BoundedAdd, 'd', "bounded.add", Other;
     70 => BoundedTake, 'd', "bounded.take", Other;
     71 => EmptiedByExpiry, 'g', "del", Other;
+    72 => JsonSet, 'd', "json.set", Other;
+    73 => JsonSetMany, 'd', "json.mset", Other;
+    74 => JsonMerge, 'd', "json.merge", Other;
+    75 => JsonDelete, 'd', "json.del", Other;
+    76 => JsonClear, 'd', "json.clear", Other;
+    77 => JsonToggle, 'd', "json.toggle", Other;
+    78 => JsonAdd, 'd', "json.numincrby", Other;
+    79 => JsonMultiply, 'd', "json.nummultby", Other;
+    80 => JsonPower, 'd', "json.numpowby", Other;
+    81 => JsonAppend, 'd', "json.strappend", Other;
+    82 => JsonPush, 'd', "json.arrappend", Other;
+    83 => JsonInsert, 'd', "json.arrinsert", Other;
+    84 => JsonPop, 'd', "json.arrpop", Other;
+    85 => JsonTrim, 'd', "json.arrtrim", Other;
 }
 
 impl ChangeKind {

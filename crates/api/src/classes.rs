@@ -5,8 +5,8 @@
 use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
-    Batch, FieldAction, FieldStep, Lifetime, ListOperation, Operation, PushRule, Reads, ScoreRule,
-    SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
+    Batch, FieldAction, FieldStep, JsonAction, Lifetime, ListOperation, Operation, PushRule, Reads,
+    ScoreRule, SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
 };
 use Change::{BlindWrite, Read, Removal, Write};
 use Reveals::{Content, Metadata};
@@ -117,6 +117,14 @@ impl ZsetOperation {
     }
 }
 
+impl JsonAction {
+    /// Returns whether the action may change the key.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        of_json(self).0 != Read
+    }
+}
+
 #[inline]
 fn class(operation: &Operation) -> Class {
     use Operation as O;
@@ -173,6 +181,7 @@ fn class(operation: &Operation) -> Class {
         O::Fields(operation) => of_fields(&operation.action),
         O::Stream(operation) => of_stream(operation),
         O::Text(operation) => of_text(operation),
+        O::Json(operation) => of_json(&operation.action),
         O::Bounded(operation) => of_bounded(operation),
         O::Batch(batch) => of_batch(batch),
     }
@@ -265,6 +274,31 @@ fn of_text(operation: &TextOperation) -> Class {
             (Removal, Metadata)
         }
         O::Edit { .. } | O::Replace { .. } => (Write, Metadata),
+    }
+}
+
+/// Whatever takes a path reveals content, since a filter can test any value.
+const fn of_json(action: &JsonAction) -> Class {
+    use JsonAction as A;
+    match action {
+        A::Get
+        | A::Size
+        | A::Type
+        | A::Names
+        | A::StringLength
+        | A::ArrayLength
+        | A::ObjectLength
+        | A::Find { .. }
+        | A::Outline { .. }
+        | A::TrySet { .. } => (Read, Content),
+        A::Delete | A::Clear | A::Pop { .. } | A::Trim { .. } => (Removal, Content),
+        A::Replace { .. } => (Write, Metadata),
+        A::Set { .. }
+        | A::Merge { .. }
+        | A::Toggle
+        | A::Calculate { .. }
+        | A::Append { .. }
+        | A::Insert { .. } => (Write, Content),
     }
 }
 

@@ -5,7 +5,7 @@ use codec::coded_enum;
 use thiserror::Error;
 
 use crate::streams::StreamError;
-use crate::{Level, TextError};
+use crate::{JsonError, Level, TextError};
 
 /// Why a call failed. Each variant says what state remains.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -38,6 +38,9 @@ pub enum CallError {
     /// A command on a text failed. Nothing was written.
     #[error(transparent)]
     Text(TextError),
+    /// An operation on a document was refused. Nothing was written.
+    #[error(transparent)]
+    Json(Box<JsonError>),
     /// A bounded counter has the units, but this datacenter could not get the rights to them.
     /// Nothing was taken.
     #[error("the units exist, but another datacenter holds the rights to them")]
@@ -228,6 +231,7 @@ coded_enum!(CallError {
     46 => BoundedUnordered,
     47 => NotForBounded { what },
     53 => Text(error),
+    54 => Json(error),
     60 => AfterUnanswered,
     61 => HomeAway,
     62 => OtherHome,

@@ -14,6 +14,7 @@ mod eviction;
 mod fields;
 pub mod hexadecimal;
 mod home;
+mod json;
 mod keyspace;
 mod level;
 mod lists;
@@ -38,6 +39,7 @@ pub use error::CallError;
 pub use eviction::{CacheSettings, EvictionPolicy, Exemptions, UseOperation};
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use home::{Away, Home, Keyspaces};
+pub use json::{JsonAction, JsonError, JsonOperation, JsonOperator, is_legacy_path};
 pub use keyspace::{
     Atomicity, Consistency, ConsistencyError, Deletes, KEYSPACE_COUNT, KeyspaceConsistency,
     PARAMETERS_KEY, keyspace_name, keyspaces, parse_keyspace,

@@ -7,8 +7,8 @@ use codec::coded_enum;
 use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
-    Batch, ChangeKind, Comparison, FieldsOperation, Lifetime, ListOperation, Pick, Presence,
-    SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
+    Batch, ChangeKind, Comparison, FieldsOperation, JsonOperation, Lifetime, ListOperation, Pick,
+    Presence, SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
 };
 
 /// An operation on a key.
@@ -181,6 +181,8 @@ pub enum Operation {
     Stream(Box<StreamOperation>),
     /// A text operation.
     Text(TextOperation),
+    /// An operation on a JSON document.
+    Json(Box<JsonOperation>),
     /// An operation on a bounded counter.
     Bounded(Box<BoundedOperation>),
     /// Adds elements to a `HyperLogLog`. Returns `Integer` 1 if the estimate may change, else 0.
@@ -264,6 +266,7 @@ coded_enum!(Operation {
     40 => Evict,
     41 => Use(operation),
     48 => Text(operation),
+    49 => Json(operation),
     200 => OnShard { shard, operation },
     201 => Batch(batch),
     202 => Version,

@@ -41,7 +41,7 @@ pub enum Outcome {
     Optionals(Vec<Option<Vec<u8>>>),
     /// Fields and values.
     Pairs(Vec<(Vec<u8>, Vec<u8>)>),
-    /// `BITFIELD` results; `None` on overflow.
+    /// Numbers that may be missing, as those of `BITFIELD` on overflow.
     Fields(Vec<Option<i64>>),
     /// One score per requested member; `None` where it is absent.
     Scores(Vec<Option<Score>>),
@@ -123,6 +123,7 @@ pub enum KeyType {
     Zset,
     List,
     Stream,
+    Json,
     /// Not a type of Redis.
     Text,
     /// A bounded counter, which Redis does not have.
@@ -130,7 +131,7 @@ pub enum KeyType {
 }
 coded_enum!(KeyType {
     0 => None, 1 => String, 2 => Set, 3 => Hash, 4 => Zset, 5 => List, 8 => Stream,
-    9 => Bounded, 21 => Text,
+    9 => Bounded, 21 => Text, 23 => Json,
 });
 
 impl KeyType {
@@ -145,6 +146,7 @@ impl KeyType {
             Self::Zset => "zset",
             Self::List => "list",
             Self::Stream => "stream",
+            Self::Json => "ReJSON-RL",
             Self::Text => "text",
             Self::Bounded => "bounded",
         }

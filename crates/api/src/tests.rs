@@ -91,6 +91,7 @@ fn operations() -> Vec<Operation> {
     .chain(bounded().into_iter().map(Operation::from))
     .chain(strings().into_iter().map(Operation::String))
     .chain(lists().into_iter().map(Operation::List))
+    .chain([JsonAction::Insert { index: Some(-1), values: vec!["{}".into()] }.at("$.a")])
     .chain(texts().into_iter().map(Operation::Text))
     .chain(zsets().into_iter().map(Operation::Zset))
     .collect()

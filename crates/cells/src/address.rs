@@ -54,6 +54,14 @@ pub enum Family {
     Text = 21,
     /// The chunks of a bitmap by number.
     Chunk = 22,
+    /// The outermost value of a JSON document. The crate `json` has its layout.
+    JsonRoot = 23,
+    /// Its members and elements, by their containers.
+    JsonValue = 24,
+    /// The contents of its small containers, each in one cell.
+    JsonPack = 25,
+    /// The increments of its numbers.
+    JsonSum = 26,
 }
 
 /// A key in its keyspace.
@@ -95,6 +103,10 @@ impl Family {
             20 => Self::Account,
             21 => Self::Text,
             22 => Self::Chunk,
+            23 => Self::JsonRoot,
+            24 => Self::JsonValue,
+            25 => Self::JsonPack,
+            26 => Self::JsonSum,
             _ => return None,
         })
     }
@@ -140,8 +152,20 @@ impl Family {
             | Self::StreamEntry
             | Self::StreamState
             | Self::Text
-            | Self::Chunk => true,
+            | Self::Chunk
+            | Self::JsonRoot
+            | Self::JsonValue
+            | Self::JsonPack
+            | Self::JsonSum => true,
         }
+    }
+
+    /// Returns whether the family holds what is below the root of a document. That alone makes no
+    /// key exist: an edit may have raced the deletion of the root.
+    #[must_use]
+    #[inline]
+    pub const fn is_inside_document(self) -> bool {
+        matches!(self, Self::JsonValue | Self::JsonPack | Self::JsonSum)
     }
 
     /// Builds a column of this family.
@@ -212,7 +236,7 @@ mod tests {
     #[test]
     fn families_keep_their_numbers() {
         for number in 0..=u8::MAX {
-            let is_used = (1..=22).contains(&number) && ![4, 5, 8, 9, 11, 12, 14].contains(&number);
+            let is_used = (1..=26).contains(&number) && ![4, 5, 8, 9, 11, 12, 14].contains(&number);
             let read = Family::from_byte(number).map(|family| family as u8);
             assert_eq!(read, is_used.then_some(number));
         }

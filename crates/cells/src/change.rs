@@ -78,10 +78,36 @@ pub trait ReadCells {
     /// Counts the cells of one family that have live versions, without visiting them.
     fn count(&mut self, family: Family) -> Result<u64, TypeError>;
 
-    /// The column of a list's element with an index, if there is a way to it besides a scan.
-    fn list_column(&mut self, index: u64) -> Result<Option<Vec<u8>>, TypeError> {
-        let _ = index;
-        Ok(None)
+    /// The column with a rank among a list's elements or a document's values. A replica finds it
+    /// without this scan.
+    fn column_with_rank(
+        &mut self,
+        family: Family,
+        rank: u64,
+    ) -> Result<Option<Vec<u8>>, TypeError> {
+        let mut before = 0..rank;
+        let mut found = None;
+        self.scan_prefix(&[family as u8], |subkey, _| {
+            found = before.next().is_none().then(|| family.column(subkey));
+            Ok(if found.is_some() { ReadControl::Stop } else { ReadControl::Continue })
+        })?;
+        Ok(found)
+    }
+
+    /// Counts the cells before a column, in one of the same two families.
+    fn rank_of(&mut self, column: &[u8]) -> Result<u64, TypeError> {
+        let mut rank = 0;
+        self.scan_prefix(&column[..1], |subkey, _| {
+            rank += u64::from(*subkey < column[1..]);
+            Ok(ReadControl::Continue)
+        })?;
+        Ok(rank)
+    }
+
+    /// Charges a command's budget as if it had read so many more elements.
+    fn spend(&mut self, count: u64) -> Result<(), TypeError> {
+        let _ = count;
+        Ok(())
     }
 
     /// Returns what is known about the key's families without reading its cells. Callers use it to

@@ -1,6 +1,6 @@
 //! Problem documents (RFC 9457): what went wrong, what state remains, and what to do.
 
-use api::{CallError, TextError};
+use api::{CallError, JsonError, TextError};
 
 use crate::documents::problems::{self, Particulars};
 use crate::parser::ParseError;
@@ -63,6 +63,8 @@ problems! {
         "The resources are listed at /openapi.json.";
     NO_SUCH_KEY = "no-such-key", 404, "There is no such key",
         "It was never written, or it was removed or has expired; a write may still be on its way.";
+    NO_SUCH_PATH = "no-such-path", 404, "The document has nothing at this path",
+        "Nothing was written. A write can add a member to an object that exists, and nothing else.";
     NO_SUCH_KEYSPACE = "no-such-keyspace", 404, "There is no such keyspace",
         "Keyspaces are db0 to db15, as SELECT 0 to SELECT 15 of the Redis protocol.";
     NO_SUCH_REPAIR = "no-such-repair", 404, "There is no such repair",
@@ -272,6 +274,20 @@ impl Problem {
     }
 }
 
+fn of_document(error: &JsonError) -> Problem {
+    let detail = error.to_string();
+    match error {
+        JsonError::InvalidPath(_) => {
+            Problem::new(BAD_PARAMETER, detail).with(|it| it.parameter = Some("path".into()))
+        }
+        JsonError::NotAtRoot => Problem::no_such_key(),
+        JsonError::NotSingular | JsonError::NoSuchElement => {
+            Problem::new(NO_SUCH_PATH, "the path selects no value")
+        }
+        _ => Problem::new(BAD_BODY, detail),
+    }
+}
+
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let detail = error.to_string();
@@ -304,6 +320,7 @@ impl From<CallError> for Problem {
             CallError::Text(TextError::ContextAhead) => {
                 Self::new(CONTEXT_AHEAD, detail).with_header("Retry-After", "1")
             }
+            CallError::Json(why) => of_document(&why),
             CallError::EmptyKey => {
                 Self::new(BAD_PARAMETER, detail).with(|it| it.parameter = Some("key".into()))
             }

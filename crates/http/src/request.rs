@@ -13,6 +13,8 @@ pub enum Method {
     Put,
     /// `POST`.
     Post,
+    /// `PATCH`.
+    Patch,
     /// `DELETE`.
     Delete,
     /// Any other method; no route matches it.
@@ -45,6 +47,7 @@ impl Method {
             "HEAD" => Self::Head,
             "PUT" => Self::Put,
             "POST" => Self::Post,
+            "PATCH" => Self::Patch,
             "DELETE" => Self::Delete,
             _ => Self::Other,
         }
@@ -58,6 +61,7 @@ impl Method {
             Self::Head => "HEAD",
             Self::Put => "PUT",
             Self::Post => "POST",
+            Self::Patch => "PATCH",
             Self::Delete => "DELETE",
             Self::Other => "OTHER",
         }

@@ -7,6 +7,7 @@ pub(crate) mod changes;
 mod collections;
 mod dashboard;
 pub(crate) mod data;
+mod json;
 pub(crate) mod keys;
 mod operations;
 mod ordered;
@@ -21,6 +22,7 @@ pub(crate) const TABLES: &[&[Route]] = &[
     data::ROUTES,
     collections::ROUTES,
     ordered::ROUTES,
+    json::ROUTES,
     texts::ROUTES,
     bounded::ROUTES,
     keys::ROUTES,

@@ -140,6 +140,8 @@ pub struct LeftoverCounts {
     pub unconfirmed: u64,
     /// Renewals that it has discarded, because their key or field was deleted before they arrived.
     pub late_renewals: u64,
+    /// Values of documents with dropped edits, which wait until all owners have been found equal.
+    pub dropped_edits: u64,
 }
 
 impl Context {

@@ -5,6 +5,7 @@ mod bits;
 mod bounded;
 mod bytes;
 mod contexts;
+mod documents;
 mod fields;
 mod keys;
 mod lists;
@@ -446,6 +447,9 @@ fn run(
             sketches::run(cells, operation, draft, said)
         }
         Operation::Text(operation) => texts::run(cells, operation, draft, said, contexts),
+        Operation::Json(operation) => {
+            documents::run(cells, operation, draft, said, contexts.config)
+        }
         Operation::Zset(operation) => zsets::run(cells, operation, draft, said),
     }
 }

@@ -1,6 +1,7 @@
 //! Maintenance: incrementally removes expired and obsolete data.
 
 mod accounts;
+mod documents;
 mod expiry;
 mod leftovers;
 mod pruning;
@@ -11,7 +12,7 @@ pub(crate) mod tasks;
 mod trees;
 mod trimmed;
 
-use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::anti_entropy::AntiEntropy;
 use crate::context::Context;
 use crate::primaries::Primaries;
 use expiry::Reaper;
@@ -42,11 +43,11 @@ impl Maintenance {
         &mut self,
         cx: &mut Context,
         primaries: &Primaries,
-        snapshot_syncs: &SnapshotSyncs,
+        anti_entropy: &AntiEntropy,
     ) {
         self.sealing.close_fallbacks(cx);
-        self.retiring.retire_actors(cx, snapshot_syncs, &mut self.sealing);
-        self.walk.remove_leftovers(cx, primaries, snapshot_syncs);
+        self.retiring.retire_actors(cx, &anti_entropy.snapshot_syncs, &mut self.sealing);
+        self.walk.remove_leftovers(cx, primaries, anti_entropy);
         // What was put off, and what the walk or the replay of the log has found.
         let raced = cx.replicas.iter().filter(|(_, replica)| replica.has_races());
         for shard in raced.map(|(shard, _)| shard).collect::<Vec<_>>() {

@@ -289,6 +289,8 @@ pub enum Mutation {
     EventsOfOtherScopes,
     /// A follower keeps its tail when another process opens a term of the same number.
     ReusedTermKept,
+    /// What no root of a document leads to is removed although this replica may have lost a row.
+    DocumentsSweptUnverified,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -6,7 +6,7 @@ use crate::file::Key;
 use crate::packed::Listpack;
 use crate::payload::Payload;
 use crate::stream::{Entry, Group, SAME_NAMES, StreamState, halves};
-use crate::value::Value;
+use crate::value::{JSON_ID, MODULE_END, MODULE_STRING, Value};
 use crate::{CRC, Checksum, Dialect, kind, opcode};
 
 /// How many entries a listpack of a stream has, but for the last.
@@ -24,6 +24,7 @@ pub enum Layout {
     /// Redis 7.4 and Valkey 9 each have their own, and earlier releases none.
     ExpiringHash(Dialect),
     Stream,
+    Json,
 }
 
 impl Layout {
@@ -42,6 +43,7 @@ impl Layout {
                 .filter(|_| fields.iter().any(|field| field.expiry.is_some()))
                 .map_or(Self::Hash, Self::ExpiringHash),
             Value::Stream(_) => Self::Stream,
+            Value::Json(_) => Self::Json,
             Value::Foreign(name) => unreachable!("the bytes of a {name} are not kept"),
         }
     }
@@ -56,6 +58,7 @@ impl Layout {
             Self::ExpiringHash(Dialect::Redis) => kind::EXPIRING_HASH,
             Self::ExpiringHash(Dialect::Valkey) => kind::EXPIRING_HASH_1,
             Self::Stream => kind::STREAM_2,
+            Self::Json => kind::MODULE,
         }
     }
 
@@ -164,6 +167,7 @@ fn put_head(out: &mut Vec<u8>, layout: Layout, count: usize) {
     }
     match layout {
         Layout::Stream => put_count(out, count.div_ceil(NODE_ENTRIES_COUNT)),
+        Layout::Json => put_length(out, JSON_ID),
         _ => put_count(out, count),
     }
 }
@@ -193,6 +197,11 @@ fn put_part(out: &mut Vec<u8>, layout: Layout, part: &Value) {
         Value::Stream(stream) => {
             stream.entries.chunks(NODE_ENTRIES_COUNT).for_each(|entries| put_node(out, entries));
             stream.state.iter().for_each(|state| put_state(out, state));
+        }
+        Value::Json(text) => {
+            put_length(out, MODULE_STRING);
+            put_string(out, text);
+            put_length(out, MODULE_END);
         }
         Value::Foreign(_) => unreachable!("it has no layout"),
     }

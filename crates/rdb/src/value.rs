@@ -14,6 +14,11 @@ const PART_SIZE_MAX: usize = 1 << 20;
 /// What a string takes in memory beside its bytes.
 const STRING_SIZE: usize = 40;
 
+/// The type `ReJSON-RL` in encoding 3, which Redis and Valkey both write: one string, the text.
+pub(crate) const JSON_ID: u64 = 0x45e2_5238_df91_2c03;
+pub(crate) const MODULE_STRING: u64 = 5;
+pub(crate) const MODULE_END: u64 = 0;
+
 /// A value, or a part of a collection.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "they are the types of Redis")]
@@ -25,6 +30,8 @@ pub enum Value {
     Zset(Vec<(Vec<u8>, f64)>),
     Hash(Vec<Field>),
     Stream(Stream),
+    /// The text of a document, which has not been checked.
+    Json(Vec<u8>),
     /// A value that was skipped, by the name of its type: a module's, or an array.
     Foreign(String),
 }
@@ -54,7 +61,7 @@ impl Value {
     #[must_use]
     pub const fn count(&self) -> usize {
         match self {
-            Self::String(_) | Self::Foreign(_) => 1,
+            Self::String(_) | Self::Json(_) | Self::Foreign(_) => 1,
             Self::List(all) | Self::Set(all) => all.len(),
             Self::Zset(all) => all.len(),
             Self::Hash(all) => all.len(),
@@ -72,7 +79,7 @@ impl Value {
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
-            Self::String(bytes) => bytes.size(),
+            Self::String(bytes) | Self::Json(bytes) => bytes.size(),
             Self::List(all) | Self::Set(all) => all.iter().map(Measured::size).sum(),
             Self::Zset(all) => all.iter().map(Measured::size).sum(),
             Self::Hash(all) => all.iter().map(Measured::size).sum(),
@@ -249,11 +256,7 @@ pub(crate) fn read<R: Read, E: From<Error>>(
         kind::STREAM_1 | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             stream::read(input, kind, take)
         }
-        kind::MODULE => {
-            let name = module_name(input.length()?);
-            input.skip_module_data()?;
-            take(Value::Foreign(name), true)
-        }
+        kind::MODULE => take(of_module(input)?, true),
         kind::ARRAY => {
             skip_array(input)?;
             take(Value::Foreign("array".into()), true)
@@ -327,6 +330,24 @@ fn score<R: Read>(input: &mut Input<R>, kind: u8) -> Result<f64, Error> {
 
 fn parse_score(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok().filter(|score: &f64| !score.is_nan())
+}
+
+fn of_module<R: Read>(input: &mut Input<R>) -> Result<Value, Error> {
+    let id = input.length()?;
+    if id != JSON_ID {
+        input.skip_module_data()?;
+        let name = module_name(id);
+        let is_json = name == module_name(JSON_ID);
+        return Ok(Value::Foreign(if is_json {
+            format!("{name} in encoding {}", id % 1024)
+        } else {
+            name
+        }));
+    }
+    match (input.length()?, input.string()?, input.length()?) {
+        (MODULE_STRING, text, MODULE_END) => Ok(Value::Json(text)),
+        _ => Err(input.damaged("a JSON document")),
+    }
 }
 
 /// The id of a module's type has nine letters of six bits, and a version of ten.

@@ -61,9 +61,20 @@ fn old_layouts_are_read() {
 
 #[test]
 fn the_value_of_a_module_is_named_and_skipped() {
-    let id = [&[0x81][..], &0x45e2_5238_df91_2c03_u64.to_be_bytes()].concat();
+    let id = [&[0x81][..], &0x45e2_5238_df91_2c02_u64.to_be_bytes()].concat();
     let data = b"\x02\x07\x05\x02{}\x04\0\0\0\0\0\0\0\0\x00";
-    assert_eq!(value(7, &[&id[..], data].concat()), Value::Foreign("ReJSON-RL".into()));
+    assert_eq!(
+        value(7, &[&id[..], data].concat()),
+        Value::Foreign("ReJSON-RL in encoding 2".into())
+    );
+}
+
+#[test]
+fn a_json_document_is_its_text() {
+    let bytes = b"\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x02{}\x00";
+    let document = Value::Json(b"{}".into());
+    assert_eq!(value(7, bytes), document);
+    assert!(rdb::payload(&document)[1..].starts_with(bytes));
 }
 
 fn values(count: u64) -> Vec<Value> {

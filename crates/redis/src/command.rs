@@ -49,6 +49,7 @@ pub(crate) enum Group {
     Transactions,
     Geo,
     Stream,
+    Json,
     Text,
     Bounded,
     Connection,
@@ -101,6 +102,7 @@ pub(crate) enum Category {
     Connection,
     Transaction,
     Scripting,
+    Json,
     Text,
     Bounded,
 }
@@ -231,6 +233,7 @@ impl Group {
             Self::Transactions => ("transactions", Some(Category::Transaction)),
             Self::Geo => ("geo", Some(Category::Geo)),
             Self::Stream => ("stream", Some(Category::Stream)),
+            Self::Json => ("json", Some(Category::Json)),
             Self::Text => ("text", Some(Category::Text)),
             Self::Bounded => ("bounded", Some(Category::Bounded)),
             Self::Connection => ("connection", Some(Category::Connection)),
@@ -270,7 +273,7 @@ impl Category {
     }
 
     /// Every category with its name, in the order of the enum.
-    pub(crate) const ALL: [(&str, Self); 23] = [
+    pub(crate) const ALL: [(&str, Self); 24] = [
         ("keyspace", Self::Keyspace),
         ("read", Self::Read),
         ("write", Self::Write),
@@ -292,6 +295,7 @@ impl Category {
         ("connection", Self::Connection),
         ("transaction", Self::Transaction),
         ("scripting", Self::Scripting),
+        ("json", Self::Json),
         ("text", Self::Text),
         ("bounded", Self::Bounded),
     ];

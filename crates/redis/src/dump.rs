@@ -75,6 +75,10 @@ pub(crate) fn decode(
         Some(Value::Foreign(name)) => Err(Refusal::generic(format_args!(
             "Bad data format: the value has the type {name}, which Starling does not have"
         ))),
+        // The other parts of its batch would run after an error of its own.
+        Some(Value::Json(text)) if let Err(error) = json::Tree::parse(&text, count_max) => {
+            Err(if error == CallError::TooManyElements { error.into() } else { BAD_FORMAT })
+        }
         whole => whole.and_then(|value| from_rdb(value, now)).ok_or(BAD_FORMAT),
     }
 }
@@ -114,6 +118,7 @@ pub(crate) fn to_rdb(content: WholeValue, now: Now) -> Result<Value, Refusal> {
             let sketch = Sketch::decode(&bytes).map_err(Refusal::generic)?;
             Value::String(hyperloglog::string(sketch.registers()))
         }
+        WholeValue::Json(text) => Value::Json(text),
         WholeValue::List(values) => Value::List(values),
         WholeValue::Set(members) => Value::Set(members),
         WholeValue::Zset(all) => {
@@ -190,6 +195,7 @@ fn from_rdb(value: Value, now: Now) -> Option<WholeValue> {
             None if bytes.len() > STRING_SIZE_MAX => WholeValue::Bitmap(Sparse::of(&bytes)),
             None => WholeValue::String(bytes),
         },
+        Value::Json(text) => WholeValue::Json(text),
         Value::List(values) => WholeValue::List(values),
         Value::Set(members) if are_distinct(members.iter()) => WholeValue::Set(members),
         Value::Zset(all) if are_distinct(all.iter().map(|(member, _)| member)) => {
@@ -255,6 +261,7 @@ mod tests {
         vec![
             WholeValue::String(Vec::new()),
             WholeValue::String(long(16_384)),
+            WholeValue::Json(b"[{}]".into()),
             WholeValue::Text("na\u{ef}ve \u{1f426}".to_owned()),
             WholeValue::List(vec![long(1); 2_500]),
             WholeValue::Set((0_u8..100).map(|byte| vec![byte]).collect()),

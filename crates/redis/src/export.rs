@@ -256,8 +256,12 @@ impl Export {
             // A key that cannot be measured fails again when it is read, or has another type now.
             Asked::Sizes => {
                 for (key, outcome) in self.unmeasured.drain(..).zip(outcomes) {
-                    let size = if let Outcome::Integer(size) = outcome { *size } else { 0 };
-                    let size = if key.1 == KeyType::String { size / 256 } else { size };
+                    let size = match outcome {
+                        Outcome::Integer(size) if key.1 == KeyType::String => size / 256,
+                        Outcome::Integer(count) => *count,
+                        Outcome::Fields(sizes) if let [Some(size)] = sizes[..] => size / 64,
+                        _ => 0,
+                    };
                     self.unread.push_back((key, usize::try_from(size).unwrap_or(0) + 1));
                 }
             }
@@ -292,7 +296,7 @@ impl Export {
     }
 }
 
-/// The operation that counts the elements of a collection, or the bytes of a string.
+/// The operation that counts the elements of a collection, or the bytes of a string or a document.
 fn size_of(kind: KeyType) -> Operation {
     match kind {
         KeyType::String => Operation::String(StringOperation::Length),
@@ -301,6 +305,7 @@ fn size_of(kind: KeyType) -> Operation {
         KeyType::Hash => Operation::MapCount,
         KeyType::Zset => Operation::Zset(ZsetOperation::Count),
         KeyType::Stream => StreamOperation::Length.into(),
+        KeyType::Json => api::JsonAction::Size.at("$"),
         KeyType::None | KeyType::Text | KeyType::Bounded => Operation::Exists,
     }
 }

@@ -17,6 +17,7 @@ mod config;
 mod connection;
 pub(crate) mod copies;
 mod debug;
+mod documents;
 mod dumps;
 mod field_expiry;
 mod functions;
@@ -96,6 +97,7 @@ const FAMILIES: &[(Group, &[Row])] = &[
     (Group::Stream, streams::reading::COMMANDS),
     (Group::Stream, streams::groups::COMMANDS),
     (Group::Stream, streams::info::COMMANDS),
+    (Group::Json, documents::COMMANDS),
     (Group::Text, texts::COMMANDS),
     (Group::Bounded, bounded::COMMANDS),
     (Group::Connection, connection::COMMANDS),

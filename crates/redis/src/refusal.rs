@@ -109,6 +109,9 @@ pub fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         CallError::Stream(api::streams::StreamError::GroupExists) => {
             writer.error_fmt(format_args!("BUSYGROUP {error}"));
         }
+        CallError::Json(why) if **why == api::JsonError::NotAString => {
+            writer.error_fmt(format_args!("WRONGTYPE {error}"));
+        }
         CallError::NoRights => writer.error_fmt(format_args!("NORIGHTS {error}")),
         CallError::Full { .. } | CallError::AboveMemoryLimit => {
             writer.error_fmt(format_args!("OOM {error}"));

@@ -304,6 +304,19 @@ fn write_sibling(sibling: &Sibling, writer: &mut Writer<'_>) {
     writer.field("value").bulk(&sibling.value);
 }
 
+/// The version of Redis's JSON module whose commands are built in.
+pub(crate) const JSON_VERSION: i64 = 80_000;
+
+/// Libraries look for the JSON module before they use its commands.
+pub(crate) fn write_modules(writer: &mut Writer<'_>) {
+    writer.array(1);
+    writer.map(4);
+    writer.field("name").bulk(b"ReJSON");
+    writer.field("ver").integer(JSON_VERSION);
+    writer.field("path").bulk(b"");
+    writer.field("args").array(0);
+}
+
 /// Converts a count to a RESP integer, saturating.
 pub(crate) fn integer(count: impl TryInto<i64>) -> i64 {
     count.try_into().unwrap_or(i64::MAX)

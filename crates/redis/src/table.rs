@@ -119,6 +119,10 @@ fn unknown(name: &[u8], rest: &[&[u8]]) -> Refusal {
         let after = format!("': Redis has it, this release of Starling does not{colon}{reason}");
         return Refusal::quoting("ERR unknown command '", shown, &after);
     }
+    if name.get(..3).is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"ft.")) {
+        let after = "': Starling has JSON documents, but no search and no indexes";
+        return Refusal::quoting("ERR unknown command '", shown, after);
+    }
     if rest.is_empty() {
         return Refusal::quoting("ERR unknown command '", shown, "'");
     }

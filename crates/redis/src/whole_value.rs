@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
-    Batch, CallError, ChangeKind, Check, FieldAction, KeyType, Lifetime, ListOperation, Operation,
-    Outcome, Part, Score, SetCondition, Sparse, StringOperation, TextOperation, ZsetOperation,
+    Batch, CallError, ChangeKind, Check, FieldAction, JsonAction, KeyType, Lifetime, ListOperation,
+    Operation, Outcome, Part, Score, SetCondition, Sparse, StringOperation, TextOperation,
+    ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -31,6 +32,7 @@ pub(crate) enum WholeValue {
     Sketch(Vec<u8>),
     Stream(StreamCopy),
     Text(String),
+    Json(Vec<u8>),
 }
 
 /// A key's value, expiry and version, read atomically.
@@ -99,6 +101,7 @@ impl KeyRef {
             StreamOperation::Copy.into(),
             FieldAction::AllExpiries.on(Vec::new()),
             Operation::Text(TextOperation::Get),
+            JsonAction::Get.at("$"),
         ])
     }
 
@@ -129,6 +132,7 @@ impl KeyRef {
             }
             WholeValue::Stream(copy) => vec![StreamOperation::Replace(copy).into()],
             WholeValue::Text(text) => vec![Operation::Text(TextOperation::Replace { text })],
+            WholeValue::Json(value) => vec![JsonAction::Replace { value }.at("$")],
             WholeValue::Sketch(registers) => {
                 vec![Operation::Delete, Operation::SketchMerge { sketches: vec![registers] }]
             }
@@ -163,7 +167,7 @@ impl StoredValue {
             return Err(CallError::NotForBounded { what }.into());
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
-        let [string, sketch, list, set, map, zset, stream, expiries, text] = contents else {
+        let [string, sketch, list, set, map, zset, stream, expiries, text, json] = contents else {
             return Err(incomplete());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
@@ -192,6 +196,12 @@ impl StoredValue {
             }
             (KeyType::Text, ..) if let Outcome::Value(text) = text => {
                 WholeValue::Text(String::from_utf8(text.clone()).map_err(|_| incomplete())?)
+            }
+            (KeyType::Json, ..)
+                if let Outcome::Optionals(all) = json
+                    && let [Some(text)] = &all[..] =>
+            {
+                WholeValue::Json(text.clone())
             }
             _ => {
                 let failed = contents.iter().find_map(|one| match one {

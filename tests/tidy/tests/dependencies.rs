@@ -29,6 +29,7 @@ const TABLE: &[(&str, May)] = &[
     ("placement", Use(&["causality"])),
     // Message types and state machines.
     ("api", Use(&["causality", "cells"])),
+    ("json", Use(&["api", "causality", "cells"])),
     ("gossip", Use(&["causality"])),
     ("wire", Use(&["api", "causality", "cells", "merkle", "placement", "gossip"])),
     ("storage", Use(&[])),
@@ -42,19 +43,20 @@ const TABLE: &[(&str, May)] = &[
             "merkle",
             "placement",
             "api",
+            "json",
             "wire",
             "gossip",
             "storage",
             "replica",
         ]),
     ),
-    ("archive", Use(&["causality", "cells", "wire", "storage", "replica"])),
+    ("archive", Use(&["causality", "cells", "json", "wire", "storage", "replica"])),
     // Client protocols: translation only. They use the value types of `causality` and `cells`.
     ("resp", Use(&[])),
     ("rdb", Use(&[])),
     ("lua-ffi", Use(&[])),
     ("lua", Use(&["resp", "lua-ffi"])),
-    ("redis", Use(&["api", "resp", "causality", "cells", "placement", "lua", "rdb"])),
+    ("redis", Use(&["api", "resp", "causality", "cells", "placement", "lua", "rdb", "json"])),
     ("http", Use(&["api", "causality", "cells"])),
     // All between a socket and the node.
     (
@@ -64,6 +66,7 @@ const TABLE: &[(&str, May)] = &[
             "causality",
             "cells",
             "http",
+            "json",
             "node",
             "placement",
             "redis",

@@ -11,6 +11,7 @@ use crate::tree::{TREE, shipped_code};
 
 const PURE_CRATES: &[&str] = &[
     "api",
+    "json",
     "archive",
     "causality",
     "cells",

@@ -28,12 +28,13 @@ pub(super) const fn kind_name(kind: Kind) -> &'static str {
         Kind::Stream => "stream",
         Kind::Bounded => "bounded",
         Kind::Text => "text",
+        Kind::Json => "json",
         Kind::Bitmap => "bitmap",
     }
 }
 
 pub(super) const fn has_one_value(kind: Kind) -> bool {
-    matches!(kind, Kind::String | Kind::Sketch | Kind::Bounded | Kind::Text)
+    matches!(kind, Kind::String | Kind::Sketch | Kind::Bounded | Kind::Text | Kind::Json)
 }
 
 /// The element of a collection that a cell is part of, by a name that sorts as the elements do.
@@ -95,6 +96,7 @@ pub(super) fn read(
         }
         Kind::Bounded => Some(printed(&Bounded::read(cells)?.value(|_| true))),
         Kind::Text => Some(text::get(cells)?.into_bytes()),
+        Kind::Json => json::shown(cells).map_err(|error| TypeError::Read(error.to_string()))?,
         Kind::Bitmap => bitmap::chunk(cells, name)?,
     };
     Ok(value.map(|value| Shown { value: vec![value], expiry: None }))

@@ -111,7 +111,9 @@ impl Draft {
         self.gathered_min
     }
 
-    pub(crate) const fn shared_writer(&self) -> Option<SharedWriter> {
+    /// Returns whose entries its increments continue, if not those of its actor.
+    #[must_use]
+    pub const fn shared_writer(&self) -> Option<SharedWriter> {
         self.shared_writer
     }
 
@@ -119,7 +121,9 @@ impl Draft {
         self.deletes_win
     }
 
-    pub(crate) const fn history(&self) -> History {
+    /// Returns whether other nodes may have changed the key.
+    #[must_use]
+    pub const fn history(&self) -> History {
         self.history
     }
 
@@ -160,8 +164,8 @@ impl Draft {
         self.clear(Scope::AllBut(Box::new(spared.into_iter().collect())));
     }
 
-    /// Makes one clear of a finished draft's removals, if there are enough of them from a list, a
-    /// set or a sorted set. The clear names the same versions, and is one operation.
+    /// Makes one clear of a draft's removals, if there are enough of them from a list, a set, a
+    /// sorted set or a document. The clear names the same versions, and is one operation.
     ///
     /// # Errors
     /// Reading failed.
@@ -179,7 +183,7 @@ impl Draft {
             let is_plain = matches!(
                 family(change),
                 Some(Family::ListItem | Family::SetMember | Family::ZsetMember)
-            );
+            ) || family(change).is_some_and(Family::is_inside_document);
             is_plain && change.insert.is_none()
         };
         let Some(removed_from) = self.changes.first().and_then(family) else { return Ok(()) };
@@ -189,6 +193,7 @@ impl Draft {
         {
             return Ok(());
         }
+        self.next.counter -= self.changes.len() as u64 - 1;
         let mut dots: Vec<Dot> = self.changes.drain(..).flat_map(|one| one.removed).collect();
         dots.sort_unstable();
         let (column, covered) = (Family::Clear.column(&[]), dots.into_iter().collect());

@@ -128,8 +128,15 @@ impl Fixed {
     }
 
     /// Takes a value in units of the last place, and clamps it.
-    pub(crate) fn of_units(units: i128) -> Self {
+    #[must_use]
+    pub fn of_units(units: i128) -> Self {
         Self(units).clamp(Self::MIN, Self::MAX)
+    }
+
+    /// Returns the value in units of the last place.
+    #[must_use]
+    pub const fn units(self) -> i128 {
+        self.0
     }
 
     fn bounded(self) -> Option<Self> {

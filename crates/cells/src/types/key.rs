@@ -125,6 +125,17 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
     Ok(was_there)
 }
 
+/// Clears a collection that the draft writes anew, and that keeps its expiry.
+///
+/// # Errors
+/// Reading failed.
+pub fn clear_all_but_expiry(
+    cells: &mut impl ReadCells,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    cells.live_dots(&SETTINGS).map(|settings| draft.clear_all_but(settings.to_vec()))
+}
+
 /// Returns the key's expiry, if it has one.
 ///
 /// # Errors
@@ -368,7 +379,7 @@ fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeE
 fn newest(cells: &mut impl ReadCells, kind: Kind) -> Result<HybridTime, TypeError> {
     let mut newest = HybridTime::default();
     scan_types(cells, &FIRST_TYPE, |family, _, cell| {
-        if Kind::of(family) == Some(kind) {
+        if kind.showing().may_have(family) {
             let is_value = family.has_counters();
             newest = newest.max(if is_value { register::written(cell) } else { cell.newest() });
         }

@@ -25,11 +25,13 @@ pub enum Kind {
     Text,
     /// A string in chunks.
     Bitmap,
+    /// A JSON document.
+    Json,
 }
 
 impl Kind {
     /// Every type, in the order of their families.
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::String,
         Self::Set,
         Self::Map,
@@ -40,6 +42,7 @@ impl Kind {
         Self::Bounded,
         Self::Text,
         Self::Bitmap,
+        Self::Json,
     ];
 
     /// Returns the type that a family belongs to, if any.
@@ -57,6 +60,9 @@ impl Kind {
             Family::Sketch => Some(Self::Sketch),
             Family::Text => Some(Self::Text),
             Family::Chunk => Some(Self::Bitmap),
+            Family::JsonRoot | Family::JsonValue | Family::JsonPack | Family::JsonSum => {
+                Some(Self::Json)
+            }
         }
     }
 
@@ -72,6 +78,7 @@ impl Kind {
             Self::Stream => Family::StreamEntry,
             Self::Text => Family::Text,
             Self::Bitmap => Family::Chunk,
+            Self::Json => Family::JsonRoot,
             Self::Bounded => Family::Generation,
         }
     }

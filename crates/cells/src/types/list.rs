@@ -301,7 +301,11 @@ fn visit_indices(
         return Ok(End::Front);
     }
     let (before, behind) = (wanted.start, total - wanted.end);
-    let first = if before.min(behind) > NEAR { cells.list_column(before)? } else { None };
+    let first = if before.min(behind) > NEAR {
+        cells.column_with_rank(Family::ListItem, before)?
+    } else {
+        None
+    };
     let (end, skipped) = match &first {
         Some(_) => (End::Front, 0),
         None if before <= behind => (End::Front, before),

@@ -144,6 +144,9 @@ pub(crate) fn place(column: &[u8]) -> String {
             return cells::types::stream::name_cell(column)
                 .unwrap_or_else(|| hexadecimal::encode(column));
         }
+        Some(Family::JsonRoot | Family::JsonValue | Family::JsonPack | Family::JsonSum) => {
+            return json::name_cell(column);
+        }
         Some(Family::Generation) => return "generation".to_owned(),
         Some(Family::Account) => {
             let datacenter = cells::types::bounded::datacenter_of(subkey);

@@ -135,6 +135,9 @@ fn large_key(size: KeySize) -> LargeKey {
         Some(Family::ListItem) => KeyType::List,
         Some(Family::StreamEntry | Family::StreamState) => KeyType::Stream,
         Some(Family::Text) => KeyType::Text,
+        Some(Family::JsonRoot | Family::JsonValue | Family::JsonPack | Family::JsonSum) => {
+            KeyType::Json
+        }
         Some(Family::Account) => KeyType::Bounded,
         _ => KeyType::String,
     };

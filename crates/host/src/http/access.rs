@@ -9,8 +9,8 @@ use std::rc::Rc;
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{
-    Batch, Call, ListEnd, ListOperation, Operation, Paged, StringOperation, TextOperation,
-    ZsetOperation,
+    Batch, Call, JsonAction, ListEnd, ListOperation, Operation, Paged, StringOperation,
+    TextOperation, ZsetOperation,
 };
 use cells::Keyspace;
 use http::{Problem, Query, Request, Step};
@@ -191,6 +191,13 @@ fn command(operation: &Operation) -> &'static str {
         Operation::Stream(operation) if matches!(**operation, StreamOperation::Range { .. }) => {
             "xrange"
         }
+        Operation::Json(operation) => match operation.action {
+            JsonAction::Get | JsonAction::Outline { .. } => "json.get",
+            JsonAction::Set { .. } => "json.set",
+            JsonAction::Merge { .. } => "json.merge",
+            JsonAction::Delete => "json.del",
+            _ => "flushdb",
+        },
         Operation::Text(TextOperation::Length) => "text.len",
         Operation::Text(TextOperation::Get | TextOperation::GetWithContext) => "text.get",
         Operation::Text(TextOperation::Edit { .. }) => "text.edit",

@@ -65,6 +65,7 @@ fn conflict(conflict: &replica::Conflict) -> Conflict {
     let kind = match Family::of_column(&conflict.column) {
         Some(Family::MapField) => KeyType::Hash,
         Some(Family::ZsetMember) => KeyType::Zset,
+        Some(Family::JsonRoot | Family::JsonValue) => KeyType::Json,
         _ => KeyType::String,
     };
     Conflict {

@@ -6,8 +6,8 @@
 use api::bounded::BoundedOperation;
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
 use api::{
-    Call, CallError, KeyType, ListOperation, Operation, Order, Outcome, Paged, StringOperation,
-    TextOperation, UserTag, ZsetOperation, ZsetRange,
+    Call, CallError, JsonAction, KeyType, ListOperation, Operation, Order, Outcome, Paged,
+    StringOperation, TextOperation, UserTag, ZsetOperation, ZsetRange,
 };
 use http::documents::data::{ShownElement, Summary};
 use http::{KeySummary, Problem, Response};
@@ -43,7 +43,12 @@ impl Http {
         }
         if elements_count > 0 {
             let operation = beginning(kind, elements_count).ok_or_else(Problem::no_such_key)?;
-            summary.elements = elements(read(operation).await?);
+            let mut content = read(operation).await?;
+            if let (KeyType::Json, Outcome::Pairs(lines)) = (kind, &mut content) {
+                // Paths that were cut off could be equal, and so look like siblings.
+                lines.retain(|(path, _)| path.len() <= SHOWN_SIZE_MAX.into());
+            }
+            summary.elements = elements(content);
         }
         Ok(Response::json(200, &summary))
     }
@@ -61,7 +66,7 @@ impl Http {
 
 fn length(kind: KeyType) -> Option<Operation> {
     Some(match kind {
-        KeyType::None | KeyType::Bounded => return None,
+        KeyType::None | KeyType::Bounded | KeyType::Json => return None,
         KeyType::String => Operation::String(StringOperation::Length),
         KeyType::Set => Operation::SetCount,
         KeyType::Hash => Operation::MapCount,
@@ -92,6 +97,7 @@ fn beginning(kind: KeyType, count: u16) -> Option<Operation> {
             Operation::Stream(Box::new(StreamOperation::Range { range, is_reversed, limit }))
         }
         KeyType::Text => Operation::Text(TextOperation::Get),
+        KeyType::Json => JsonAction::Outline { limit: count }.at("$"),
         KeyType::Bounded => Operation::Bounded(Box::new(BoundedOperation::Get)),
     })
 }

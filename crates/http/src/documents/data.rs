@@ -142,14 +142,15 @@ pub struct Summary {
     pub length: Option<u64>,
     /// Milliseconds until it expires; null for never.
     pub ttl_ms: Option<u64>,
-    /// The beginning of its content. A string, a text and a counter are one element.
+    /// The beginning of its content. A string, a text and a counter are one element. A JSON
+    /// document has one for each value, and hidden siblings follow under the same path.
     pub elements: Vec<ShownElement>,
 }
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ShownElement {
-    /// A field, a scored member, or the id of a stream's entry.
+    /// A field, a scored member, the id of a stream's entry, or a path in a document.
     pub name: Option<Bytes>,
     pub value: Bytes,
     /// Whether the name or the value goes on.

@@ -144,7 +144,7 @@ pub(crate) struct Requests {
 #[serde(deny_unknown_fields)]
 pub(crate) struct BatchedRequest {
     // A string, because a request with another method is refused by itself, not with its batch.
-    #[cfg_attr(test, schemars(extend("enum" = ["GET", "PUT", "POST", "DELETE"])))]
+    #[cfg_attr(test, schemars(extend("enum" = ["GET", "PUT", "POST", "PATCH", "DELETE"])))]
     pub(crate) method: String,
     /// With its query, as it would be alone.
     pub(crate) path: String,

@@ -23,6 +23,7 @@ macro_rules! schemas {
 fn derive() -> Map<String, Value> {
     let mut all = Map::new();
     all.insert("Object".into(), json!({ "type": "object" }));
+    all.insert("Json".into(), json!({ "description": "Any JSON value." }));
     all.insert("Text".into(), json!({ "type": "string" }));
     all.extend(schemas!(
         settings().for_serialize(),

@@ -80,15 +80,21 @@ fn request_of(request: BatchedRequest) -> Result<Option<Request>, Problem> {
     ];
     let header = |(name, value): (&str, Option<String>)| Some((name.into(), value?.into_bytes()));
     let headers = headers.into_iter().filter_map(header).collect();
-    // The body of a PUT is bytes; other bodies are JSON objects.
+    let Some(built) = Request::new(method, &request.path, headers, Vec::new()) else {
+        return Ok(None);
+    };
+    // The body of a PUT is bytes, unless its route takes a document; other bodies are JSON.
+    let takes_json = || {
+        route::find(&built).is_ok_and(|it| it.route.body.is_some_and(|body| body.schema.is_some()))
+    };
     let body = match (method, request.body) {
         (_, None) => Vec::new(),
-        (Method::Put, Some(body)) => serde_json::from_value::<Bytes>(body)
+        (Method::Put, Some(body)) if !takes_json() => serde_json::from_value::<Bytes>(body)
             .map_err(|error| invalid_value(&format!("the `body` of a PUT: {error}")))?
             .into(),
         (_, Some(body)) => body.to_string().into_bytes(),
     };
-    Ok(Request::new(method, &request.path, headers, body))
+    Ok(Some(Request { body, ..built }))
 }
 
 /// Begins one of the requests.

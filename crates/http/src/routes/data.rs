@@ -28,7 +28,7 @@ const PATH: &str = "/v1/keyspaces/{keyspace}/keys/{key}";
 const ELEMENT: Parameter = Parameter {
     name: "element",
     location: Location::Query,
-    about: "A field of a map, or a member of a sorted set",
+    about: "A field of a map, a member of a sorted set, or a path in a JSON document",
     schema: || serde_json::json!({ "type": "string" }),
 };
 
@@ -65,7 +65,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/keyspaces/{keyspace}/keys/{key}/versions",
         id: "getVersions",
         summary: "Read every live version of a string, with the context that names them; or \
-                  those of a field or a score",
+                  those of a field, a score or a value of a document",
         parameters: &[KEYSPACE, KEY, ELEMENT, READ_LEVEL, MAX_STALENESS, SESSION],
         answers: &[ResponseSpec {
             status: 200,

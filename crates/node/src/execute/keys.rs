@@ -118,6 +118,7 @@ pub(super) const fn type_of(kind: Kind) -> KeyType {
         Kind::List => KeyType::List,
         Kind::Stream => KeyType::Stream,
         Kind::Text => KeyType::Text,
+        Kind::Json => KeyType::Json,
         Kind::Bounded => KeyType::Bounded,
     }
 }

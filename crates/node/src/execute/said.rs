@@ -65,7 +65,9 @@ pub(crate) fn say(
         return;
     }
     let is_new = is_there && before != Before::Present;
-    let is_end = |kind: &ChangeKind| matches!(kind, ChangeKind::Deleted | ChangeKind::Expired);
+    let is_end = |kind: &ChangeKind| {
+        matches!(kind, ChangeKind::Deleted | ChangeKind::Expired | ChangeKind::JsonDelete)
+    };
     let is_emptied = !is_there && before == Before::Present && !said.iter().any(is_end);
     let first = [(before == Before::Expired, ChangeKind::Expired), (is_new, ChangeKind::Created)];
     let first = first.into_iter().filter_map(|(is_so, kind)| is_so.then_some(kind));

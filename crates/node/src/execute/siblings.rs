@@ -1,4 +1,4 @@
-//! The concurrent values of a map's field, or of the score of a sorted set's member.
+//! The concurrent values of a map's field, of a member's score, or at a path of a document.
 //!
 //! No context names them: the next write of the element supersedes all that its owner has.
 
@@ -14,7 +14,10 @@ use super::outcomes::{Evaluated, expect_kind};
 
 /// Returns an element with every live version, the shown one first.
 pub(super) fn of_element(cells: &mut Reader<'_>, name: &[u8]) -> Evaluated {
-    let (value, expiry, versions) = if key::kinds(cells)?.is_some_and(|it| it.shown == Kind::Zset) {
+    let (value, expiry, versions) = if key::is_shown(cells, Kind::Json)? {
+        let versions = json::siblings(cells, &String::from_utf8_lossy(name))?;
+        (versions.first().map(|shown| shown.value.clone()), None, versions)
+    } else if key::is_shown(cells, Kind::Zset)? {
         let versions = cells.read_in(Family::ZsetMember, name, scores)??;
         (zset::score(cells, name)?.map(|score| score.to_string().into_bytes()), None, versions)
     } else {

@@ -3,6 +3,7 @@
 //! - The spent entries of counters are removed in the turn that finds them. The walk finds those
 //!   that have come with a snapshot, or that a crash has left.
 //! - The accounts of deleted bounded counters: [`super::accounts`].
+//! - The edits of documents that were dropped: [`super::documents`].
 //!
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
 //! over all keys repeats for ever, a few keys per round. It also notes the largest keys.
@@ -15,7 +16,8 @@ use replica::{LargestKeys, Leftover};
 use wire::ShardId;
 
 use super::accounts::DeadGenerations;
-use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use super::documents::DroppedEdits;
+use crate::anti_entropy::AntiEntropy;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::ledger::tracking::track;
@@ -34,7 +36,8 @@ const READ_AHEAD_ROUNDS_MAX: u8 = 3;
 /// The most cells emptied per round.
 const EMPTIED_MAX: usize = 256;
 
-/// The shortest interval between the starts of two walks over all keys.
+/// The shortest interval between the starts of two walks over all keys, unless verification is
+/// more frequent.
 const WALK_PERIOD_MS: u64 = 60_000;
 
 /// The position of the scan over all keys.
@@ -46,6 +49,8 @@ pub(crate) struct Walk {
     /// For how many rounds it has waited for the disk.
     waited_count: u8,
     dead: BTreeMap<u16, DeadGenerations>,
+    /// For the shards that this node maintains.
+    dropped: BTreeMap<u16, DroppedEdits>,
     /// The largest keys of each shard at its last walk, and those of the current shard so far.
     largest: BTreeMap<u16, LargestKeys>,
     largest_next: LargestKeys,
@@ -76,7 +81,7 @@ impl Walk {
         &mut self,
         cx: &mut Context,
         primaries: &Primaries,
-        snapshot_syncs: &SnapshotSyncs,
+        AntiEntropy { snapshot_syncs, verification, .. }: &AntiEntropy,
     ) {
         if cx.now < self.due || !cx.may_remove_by_time() {
             return;
@@ -86,7 +91,11 @@ impl Walk {
             let at = self.at.take();
             let Some(shard) = cx.replicas.first_from(self.shard) else {
                 self.shard = 0;
-                self.due = self.due.plus(WALK_PERIOD_MS).max(cx.now);
+                self.dropped.retain(|shard, _| cx.replicas.contains(*shard));
+                cx.counts.leftovers.dropped_edits =
+                    self.dropped.values().map(DroppedEdits::count).sum();
+                self.due =
+                    self.due.plus(WALK_PERIOD_MS.min(cx.config.verification.period_ms)).max(cx.now);
                 return;
             };
             let at = if shard == self.shard { at } else { None };
@@ -95,6 +104,11 @@ impl Walk {
                 return;
             }
             self.waited_count = 0;
+            if !cx.maintains(shard) {
+                self.dropped.remove(&shard);
+            } else if at.is_none() {
+                self.dropped.entry(shard).or_default().begin_walk(cx, verification, shard);
+            }
             let (passed, next) = if snapshot_syncs.is_comparable(cx, shard) {
                 self.walk_shard(cx, primaries, shard, at.as_deref(), left)
             } else {
@@ -133,10 +147,17 @@ impl Walk {
         };
         found.largest.0.iter().for_each(|key| self.largest_next.offer(key));
         let mut minted = 0;
+        let mut swept = 0;
         for leftover in &found.keys {
+            if swept >= EMPTIED_MAX {
+                return (count_max, Some(leftover.place.clone()));
+            }
             note_leftovers(cx, shard, leftover);
+            let key = KeyAddress { keyspace: leftover.keyspace, key: &leftover.key };
+            if let Some(dropped) = self.dropped.get_mut(&shard).filter(|_| leftover.has_contents) {
+                swept += dropped.sweep(cx, shard, key);
+            }
             if leftover.has_accounts && (cx.maintains(shard) || primaries.leads(cx.now, shard)) {
-                let key = KeyAddress { keyspace: leftover.keyspace, key: &leftover.key };
                 minted += self.dead.entry(shard).or_default().purge(cx, primaries, shard, key);
             }
             if minted >= EMPTIED_MAX {
@@ -145,6 +166,7 @@ impl Walk {
             }
         }
         if found.next.is_none() {
+            self.dropped.entry(shard).and_modify(|dropped| dropped.end_walk(cx));
             self.largest.insert(shard, std::mem::take(&mut self.largest_next));
             if self.dead.get_mut(&shard).is_some_and(|dead| dead.end_walk(cx, shard)) {
                 self.dead.remove(&shard);

@@ -33,7 +33,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { replication, cx, .. }| replication.hints.shed_hints(cx),
     |Node { replication, cx, .. }| replication.pieces.time_out(cx.now),
     |Node { maintenance, anti_entropy, coordinator, cx, .. }| {
-        maintenance.begin_round(cx, &coordinator.primaries, &anti_entropy.snapshot_syncs);
+        maintenance.begin_round(cx, &coordinator.primaries, anti_entropy);
     },
     |Node { pins, cx, .. }| pins.time_out(cx),
     |Node { cx, .. }| tracking::update_ledger_owners(cx),

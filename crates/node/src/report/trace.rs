@@ -5,6 +5,7 @@
 
 use causality::{Dot, HybridTime, Instant, Millis, NodeId};
 use cells::types::bounded::Account;
+use cells::types::key::Kind;
 use cells::types::{counter, deadline, register, zset};
 use cells::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 use codec::Coded as _;
@@ -102,6 +103,9 @@ fn traced_versions(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
             }
             Some(Family::ZsetMember) => {
                 zset::read_score(version.payload).ok().map(|score| score.to_string().into_bytes())
+            }
+            Some(family) if Kind::of(family) == Some(Kind::Json) => {
+                Some(json::show_payload(family, version.payload).to_vec())
             }
             _ => cells::types::stream::show_version(column, version.payload),
         };

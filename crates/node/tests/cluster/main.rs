@@ -14,6 +14,7 @@ mod commits;
 mod contexts;
 mod costs;
 mod damage;
+mod documents;
 mod doubts;
 mod exchange;
 mod hedges;

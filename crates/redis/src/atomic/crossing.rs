@@ -19,8 +19,9 @@ use crate::slot::shard_of;
 const CROSSSLOT: Refusal = Refusal::text("CROSSSLOT Keys in request don't hash to the same slot");
 
 /// Writes that treat each of their keys on its own, or take from just one of them.
-const KEY_BY_KEY: [&str; 12] = [
+const KEY_BY_KEY: [&str; 13] = [
     "mset",
+    "json.mset",
     "del",
     "unlink",
     "lmpop",

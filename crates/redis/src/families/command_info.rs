@@ -182,21 +182,20 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut rows: Vec<_> = request.table.rows().collect();
     match request.args_after_name() {
         [] => {}
-        [word, kind, value] if is_keyword(word, "filterby") => {
-            match lowercase(kind).as_slice() {
-                // There are no modules.
-                b"module" => rows.clear(),
-                b"aclcat" => {
-                    let category = Category::find(value);
-                    rows.retain(|row| category.is_some_and(|category| row.is_in(category)));
-                }
-                b"pattern" => {
-                    let pattern = parse_name(value)?;
-                    rows.retain(|row| glob::matches(pattern, row.full_name().as_bytes()));
-                }
-                _ => return Err(Refusal::Syntax),
+        [word, kind, value] if is_keyword(word, "filterby") => match lowercase(kind).as_slice() {
+            b"module" => {
+                rows.retain(|row| row.group == crate::command::Group::Json && *value == b"ReJSON");
             }
-        }
+            b"aclcat" => {
+                let category = Category::find(value);
+                rows.retain(|row| category.is_some_and(|category| row.is_in(category)));
+            }
+            b"pattern" => {
+                let pattern = parse_name(value)?;
+                rows.retain(|row| glob::matches(pattern, row.full_name().as_bytes()));
+            }
+            _ => return Err(Refusal::Syntax),
+        },
         _ => return Err(Refusal::Syntax),
     }
     request.writer.bulks(rows.into_iter().map(Command::full_name));

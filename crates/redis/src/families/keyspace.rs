@@ -109,7 +109,7 @@ fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let start = |shard| if shard == at.shard { at } else { ScanPosition::start_of(shard) };
     let scan = Scan {
         filter: Filter::new(request, options.pattern)?,
-        kind: options.kind.map(<[u8]>::to_ascii_lowercase),
+        kind: options.kind.map(<[u8]>::to_vec),
         wanted: options.count,
         at: shards.pop_front().map(start),
         later: shards,
@@ -153,7 +153,11 @@ impl Scan {
             let (keys, next) = page(outcome)?;
             self.seen += keys.len();
             for (key, kind) in keys {
-                if self.kind.as_ref().is_none_or(|wanted| wanted == kind.name().as_bytes()) {
+                if self
+                    .kind
+                    .as_ref()
+                    .is_none_or(|wanted| wanted.eq_ignore_ascii_case(kind.name().as_bytes()))
+                {
                     self.found_size += key.len();
                     self.found.push(key.clone());
                 }

@@ -112,7 +112,7 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             KeyType::List if !fits_listpack(&hub, found.count, 0) => "quicklist",
             KeyType::Stream => "stream",
             KeyType::Text => "text",
-            KeyType::Bounded => "raw",
+            KeyType::Bounded | KeyType::Json => "raw",
             KeyType::Set
                 if exceeds("set-max-intset-entries") && exceeds("set-max-listpack-entries") =>
             {
@@ -153,7 +153,10 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
     match content {
         WholeValue::String(value) if resp::parse_integer(value).is_some() => "int",
         WholeValue::String(value) if value.len() <= EMBEDDED_SIZE_MAX => "embstr",
-        WholeValue::String(_) | WholeValue::Bitmap(_) | WholeValue::Sketch(_) => "raw",
+        WholeValue::String(_)
+        | WholeValue::Bitmap(_)
+        | WholeValue::Sketch(_)
+        | WholeValue::Json(_) => "raw",
         WholeValue::List(values) => {
             let size = values.iter().map(Vec::len).sum::<usize>();
             let is_small = fits_listpack(hub, integer(values.len()), integer(size));
@@ -297,6 +300,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
         [StreamOperation::Length.into(), entries.into()],
         [Operation::Exists, Operation::Text(TextOperation::Length)],
         [Operation::Exists, BoundedOperation::Info.into()],
+        [Operation::Exists, api::JsonAction::Size.at("$")],
     ];
     key_ref.batch(pairs.into_iter().flatten())
 }
@@ -305,6 +309,7 @@ fn element_sizes(sample: &Outcome) -> Vec<usize> {
     match sample {
         Outcome::Value(value) => vec![value.len()],
         Outcome::Integer(length) => Vec::from_iter(usize::try_from(*length)),
+        Outcome::Fields(sizes) => sizes.iter().filter_map(|it| (*it)?.try_into().ok()).collect(),
         Outcome::Values(values) => values.iter().map(Vec::len).collect(),
         Outcome::Pairs(pairs) => {
             pairs.iter().map(|(field, value)| field.len() + value.len()).collect()

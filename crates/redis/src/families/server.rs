@@ -29,7 +29,7 @@ pub(crate) const COMMANDS: &[Row] = &[
         .categories(&[Category::Admin, Category::Dangerous])
         .run(role),
     row("module", -2, "4.0.0", "A container for module commands").subcommands(&[
-        row("list", 2, "4.0.0", "List the modules: there are none")
+        row("list", 2, "4.0.0", "List the modules whose commands are built in")
             .flags(&[Flag::Admin, Flag::NoScript])
             .run(modules),
         HELP,
@@ -113,7 +113,7 @@ fn replicas<'v>(view: &'v ClusterView, appearance: &Appearance) -> Vec<&'v Clust
 }
 
 fn modules(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.array(0);
+    crate::reply::write_modules(request.writer);
     Ok(Step::Reply)
 }
 
@@ -150,6 +150,7 @@ const SECTIONS: &[Section] = &[
     ("Stats", statistics_lines),
     ("Replication", replication_lines),
     ("CPU", cpu_lines),
+    ("Modules", module_lines),
     ("Commandstats", command_lines),
     ("Errorstats", error_lines),
     ("Latencystats", latency_lines),
@@ -179,6 +180,10 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
         format!("uptime_in_seconds:{uptime_seconds}"),
         format!("uptime_in_days:{}", uptime_seconds / 86_400),
     ]
+}
+
+fn module_lines(_: &Request<'_, '_>) -> Lines {
+    vec![format!("module:name=ReJSON,ver={},api=1,filters=0", crate::reply::JSON_VERSION)]
 }
 
 fn cluster_lines(request: &Request<'_, '_>) -> Lines {

@@ -137,7 +137,7 @@ fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
         let is_replica = matches!(session.hub.appearance(session.role()), Appearance::Replica(_));
         writer.field("role").bulk(if is_replica { b"replica" } else { b"master" });
     }
-    writer.field("modules").array(0);
+    crate::reply::write_modules(writer.field("modules"));
 }
 
 /// The Redis version that is reported; clients choose features by it.

@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use crate::command::{Category, Command};
 
 /// The categories that Redis 8's modules and later types add, and how their commands begin.
-pub(super) const MODULES: [(&str, &str); 9] = [
+pub(super) const MODULES: [(&str, &str); 8] = [
     ("array", "ar"),
     ("bloom", "bf."),
     ("cms", "cms."),
     ("cuckoo", "cf."),
-    ("json", "json."),
     ("search", "ft."),
     ("tdigest", "tdigest."),
     ("timeseries", "ts."),

@@ -9,7 +9,7 @@ use crate::lone::Lone;
 use crate::shapes::{any_shape, fill};
 
 /// More shapes with numbers in them; `#` stands for one.
-const MORE: [&str; 45] = [
+const MORE: [&str; 52] = [
     "SETRANGE K # V",
     "GETRANGE K # #",
     "SETBIT K # 1",
@@ -55,6 +55,13 @@ const MORE: [&str; 45] = [
     "XCLAIM K g V # E IDLE # RETRYCOUNT # FORCE",
     "HPEXPIRE K # FIELDS # V",
     "TEXT.EDIT K # # V",
+    "JSON.SET K $ [1,2,3]",
+    "JSON.ARRINSERT K $ # #",
+    "JSON.ARRINDEX K $ # # #",
+    "JSON.ARRPOP K $ #",
+    "JSON.ARRTRIM K $ # #",
+    "JSON.NUMINCRBY K $[0] #",
+    "JSON.NUMPOWBY K $[0] #",
 ];
 
 const EDGES: [&str; 18] = [

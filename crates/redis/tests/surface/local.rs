@@ -37,11 +37,14 @@ fn check_text(line: &str, text: &str) {
 #[test]
 fn hello_replies_in_the_negotiated_protocol() {
     let facts = |protocol: u8| {
+        let module = if protocol == 2 { "*8" } else { "%4" };
         format!(
             "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n8.0.0\\r\\n\
              $5\\r\\nproto\\r\\n:{protocol}\\r\\n$2\\r\\nid\\r\\n:7\\r\\n\
              $4\\r\\nmode\\r\\n$7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n\
-             $7\\r\\nmodules\\r\\n*0\\r\\n"
+             $7\\r\\nmodules\\r\\n*1\\r\\n{module}\\r\\n$4\\r\\nname\\r\\n$6\\r\\nReJSON\\r\\n\
+             $3\\r\\nver\\r\\n:80000\\r\\n$4\\r\\npath\\r\\n$0\\r\\n\\r\\n\
+             $4\\r\\nargs\\r\\n*0\\r\\n"
         )
     };
     let mut client = Client::of_cluster();

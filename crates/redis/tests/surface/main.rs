@@ -13,6 +13,7 @@ mod differences;
 mod edges;
 mod generated;
 mod interruptions;
+mod json;
 mod local;
 mod lone;
 mod one_shard;

@@ -113,6 +113,7 @@ pub(crate) enum Existence {
 /// Whether a live version of this family makes its key exist, unless it is a spent entry's.
 pub(crate) const fn is_element(family: Family) -> bool {
     family.is_clearable()
+        && !family.is_inside_document()
         && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
 }
 
@@ -282,8 +283,11 @@ impl KeyMetadata {
         self.has(Trait::Expires as u8)
     }
 
+    /// The contents of a document do not count without their root, which may only be late or lost.
     fn has_only_stamps(&self) -> bool {
-        self.has(Trait::Stamped as u8) && !self.has(Family::KeyExpiry as u8)
+        self.has(Trait::Stamped as u8)
+            && !self.has(Family::KeyExpiry as u8)
+            && self.kinds & ELEMENTS != 0
     }
 
     fn has_only_settings(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Ranks in large sorted sets and lists without counting from the beginning.
+//! Ranks in large sorted sets, lists and documents without counting from the beginning.
 //!
 //! The store knows the ranks of a key that is wholly in memory. Tables have no counts, so for any
 //! other key a rank query leaves a mark at regular intervals, with the number of members before it;
@@ -193,22 +193,22 @@ impl Reader<'_> {
         let key = &self.open.0.key;
         let ranking = self.store.ranking(self.replica.rows, &key.group)?;
         let is_exact =
-            kind == SCORE_COLUMN || ranking.count(kind) == key.metadata.count(Family::ListItem);
+            Family::from_byte(kind).is_none_or(|it| ranking.count(kind) == key.metadata.count(it));
         is_exact.then_some(ranking)
     }
 
-    /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
-    pub(crate) fn rank_of(&mut self, index_key: &[u8]) -> Result<u64, ReplicaError> {
-        let place = [&[SCORE_COLUMN], index_key].concat();
-        if let Some(ranking) = self.ranking(SCORE_COLUMN) {
-            return Ok(ranking.rank_of(&place));
+    /// Counts the columns before one that have the same first byte, expired or not.
+    #[inline]
+    pub(crate) fn count_to(&mut self, place: &[u8]) -> Result<u64, ReplicaError> {
+        if let Some(ranking) = self.ranking(place[0]) {
+            return Ok(ranking.rank_of(place));
         }
-        let known = self.replica.ranks.near_place(&self.open.0.key.group, &place);
-        Ok(self.count_on(&known, |_, here| here >= &place[..])?.0)
+        let known = self.replica.ranks.near_place(&self.open.0.key.group, place);
+        Ok(self.count_on(&known, |_, here| here >= place)?.0)
     }
 
     /// Returns the column with a rank among those that begin with `kind`, expired or not.
-    pub(crate) fn column_with_rank(
+    pub(crate) fn find_rank(
         &mut self,
         kind: u8,
         rank: u64,
@@ -229,7 +229,7 @@ impl Reader<'_> {
         if from == 0 {
             return self.visit_scores(None, Toward::Up, visit);
         }
-        let Some(column) = self.column_with_rank(SCORE_COLUMN, from)? else { return Ok(()) };
+        let Some(column) = self.find_rank(SCORE_COLUMN, from)? else { return Ok(()) };
         self.visit_scores(Some(&column[1..]), Toward::Up, visit)
     }
 

@@ -173,7 +173,7 @@ fn a_list_has_its_ranks_whatever_is_trimmed_or_gone() {
     };
     explore(write, |cells| {
         for (at, (column, _)) in (0..).zip(elements(cells)) {
-            assert_eq!(cells.list_column(at).unwrap(), Some(column));
+            assert_eq!(cells.column_with_rank(Family::ListItem, at).unwrap(), Some(column));
         }
     });
 }

@@ -10,7 +10,7 @@ use cells::types::{counter, key};
 use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError};
 use storage::{Row, ScanControl, Store};
 
-use super::budget::{BYTES_PER_ROW, Budget, ROW, cost_of_element};
+use super::budget::{BYTES_PER_ROW, Budget, ELEMENT, ROW, cost_of_element};
 use crate::error::ReplicaError;
 use crate::format::layout::{REGISTER, is_cell_column};
 use crate::index::scores::SCORE_COLUMN;
@@ -255,7 +255,7 @@ impl Reader<'_> {
     /// # Errors
     /// Reading failed, or `Malformed` cells.
     pub fn count_before(&mut self, index_key: &[u8]) -> Result<u64, TypeError> {
-        Ok(if self.expiries.hides_key() { 0 } else { self.rank_of(index_key)? })
+        self.rank_of(&[&[SCORE_COLUMN], index_key].concat())
     }
 
     /// Runs a scan of the score index, and charges the budget for each member visited.
@@ -417,11 +417,25 @@ impl ReadCells for Reader<'_> {
         Ok(count)
     }
 
-    fn list_column(&mut self, index: u64) -> Result<Option<Vec<u8>>, TypeError> {
+    fn column_with_rank(
+        &mut self,
+        family: Family,
+        rank: u64,
+    ) -> Result<Option<Vec<u8>>, TypeError> {
         if self.expiries.hides_key() {
             return Ok(None);
         }
-        Ok(self.column_with_rank(Family::ListItem as u8, index)?)
+        Ok(self.find_rank(family as u8, rank)?)
+    }
+
+    fn rank_of(&mut self, column: &[u8]) -> Result<u64, TypeError> {
+        Ok(if self.expiries.hides_key() { 0 } else { self.count_to(column)? })
+    }
+
+    #[inline]
+    fn spend(&mut self, count: u64) -> Result<(), TypeError> {
+        self.budget.spend(count.saturating_mul(ELEMENT));
+        self.budget.check()
     }
 
     fn families(&self) -> Families {

@@ -62,7 +62,16 @@ impl Measuring {
         let this = &mut self.key;
         this.keyspace = key.keyspace;
         key.key[..key.key.len().min(NAME_SIZE_MAX)].clone_into(&mut this.key);
-        let summed = |it: &KeyMetadata| it.families().find(|family| family.is_collection());
+        // Of a document, the family that stands for most of its bytes.
+        let weight = |it: &KeyMetadata, family| match family {
+            Family::JsonPack => 16 * it.count(family),
+            Family::JsonValue => it.count(family),
+            _ => 0,
+        };
+        let summed = |it: &KeyMetadata| {
+            let all = it.families().filter(|family| family.is_collection());
+            all.min_by_key(|family| std::cmp::Reverse(weight(it, *family)))
+        };
         this.family = first.ok().and_then(summed);
         let count = first.ok().zip(this.family).map(|(it, family)| it.count(family));
         this.element_count = count.unwrap_or(1);

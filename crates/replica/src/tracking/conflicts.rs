@@ -11,8 +11,8 @@ const CONFLICTS_COUNT_MAX: usize = 4;
 /// Conflicts with a longer key and column are counted but not kept.
 const ADDRESS_SIZE_MAX: usize = 512;
 
-/// Counts of concurrent writes since the replica was opened. Only registers, map fields and scores
-/// count: there the last writer wins.
+/// Counts of concurrent writes since the replica was opened. Only registers, map fields, scores and
+/// the values of documents count: there the last writer wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conflicts {
     /// Writes that created a sibling.
@@ -52,7 +52,9 @@ pub(crate) struct ConflictLog {
 impl NewConflicts {
     /// Detects conflicts in a last-writer-wins cell.
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>, effect: &Effect<'_>) -> Self {
-        if !address.family().is_some_and(Family::has_counters) {
+        let has_winner =
+            |it: Family| it.has_counters() || matches!(it, Family::JsonRoot | Family::JsonValue);
+        if !address.family().is_some_and(has_winner) {
             return Self::default();
         }
         let losers = written(&effect.dropped).count().saturating_sub(1);

@@ -19,7 +19,7 @@ use crate::format::layout::{
     Index, REGISTER, is_cell_column, put_gone_column, put_group, read_index_cell, successor,
 };
 use crate::index::expiry::settings_of;
-use crate::index::key_metadata::{ElementSums, KeyMetadata};
+use crate::index::key_metadata::{ElementSums, Existence, KeyMetadata};
 use crate::index::totals::bytes_of;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
@@ -87,6 +87,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let metadata = self.read_metadata(store, group)?;
         self.index_deadline(store, settings_of(key), metadata.raced_deadline(), None)?;
+        let existence = metadata.existence();
         let ElementSums { digest, version_count, bytes, .. } = match metadata {
             metadata if metadata.is_empty() => return Ok(()),
             KeyMetadata { sums: Some(sums), .. } => sums,
@@ -97,7 +98,9 @@ impl Replica {
         self.state.digest = self.state.digest.wrapping_sub(digest);
         self.state.element_count = self.state.element_count.saturating_sub(version_count);
         self.totals.note_bytes(key, bytes, 0);
-        self.totals.note_key(key.keyspace, Listed::No);
+        if existence != Existence::Absent {
+            self.totals.note_key(key.keyspace, Listed::No);
+        }
         self.uses.forget(key_hash);
         self.ranks.forget(group);
         if let Some(resize) = &mut self.resize {

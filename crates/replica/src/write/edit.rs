@@ -283,7 +283,7 @@ impl Replica {
             let family = address.column.first().copied().unwrap_or_default();
             let listed = Listed::when(after.live);
             self.totals.note_cell(address, listed);
-            if family == Family::ListItem as u8 {
+            if family == Family::ListItem as u8 || family == Family::JsonValue as u8 {
                 self.ranks.follow(group, address.column, listed);
             }
             metadata.note(family, listed).map_err(|source| self.damaged("head", source))?;

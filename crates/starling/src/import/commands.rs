@@ -114,7 +114,9 @@ pub(super) fn extend(batch: &mut Batch, Key { name, .. }: &Key, part: &Value) {
                 push(b"XSETID", &mut words.into_iter().map(str::as_bytes));
             }
         }
-        Value::String(_) | Value::Foreign(_) => unreachable!("only collections have parts"),
+        Value::String(_) | Value::Json(_) | Value::Foreign(_) => {
+            unreachable!("only collections have parts")
+        }
     }
 }
 

@@ -217,6 +217,11 @@ fn add_part(digest: Option<u64>, part: &Value, now: u64) -> Option<u64> {
             });
             Some(digest.wrapping_add(stream.state.as_ref().map_or(0, digest_of_state)))
         }
+        // Redis moves the last member into the place of one that is deleted.
+        Value::Json(text) => Some(match json::Tree::parse(text, usize::MAX) {
+            Ok(tree) => chained(10, &tree.root().sorted_text()),
+            Err(_) => chained(10, text),
+        }),
         Value::Foreign(_) => None,
     }
 }

@@ -85,6 +85,7 @@ impl Shards {
             "del" | "unlink" => 1,
             // A write is sent only if its condition has held.
             "mset" | "msetnx" => 2,
+            "json.mset" => 3,
             _ => return Route::Crossing,
         };
         let alone = |words: &[&'a [u8]]| (shard_of(words[0]), [&args[..1], words].concat());

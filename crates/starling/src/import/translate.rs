@@ -66,6 +66,9 @@ pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> b
         {
             batch.push(&[b"EVAL", ADD_TO_SCORE, b"1", key, by, member]);
         }
+        ("json.set", [set @ .., condition]) if set.len() == 4 && is(condition, "nx") => {
+            batch.push(set);
+        }
         ("xadd", _) => batch.push(&without_producer(args)),
         // Every master of a cluster sends it.
         ("function", [_, load, source]) if is(load, "load") => {

@@ -20,6 +20,9 @@ pub(crate) fn rdb_file(input: &[u8]) {
         if let Value::String(bytes) = &value {
             let _ = rdb::hyperloglog::registers(bytes);
         }
+        if let Value::Json(text) = &value {
+            let _ = json::Tree::parse(text, usize::MAX).map(|tree| tree.root().sorted_text());
+        }
         let payload = rdb::payload(&value);
         let again = Payload::open(&payload).expect("it has its checksum").whole();
         assert_eq!(rdb::payload(&again.expect("it was written here")), payload);

@@ -5,6 +5,7 @@
 //! errors are expected.
 
 mod archives;
+mod documents;
 mod dumps;
 pub mod hostile;
 mod link;
@@ -38,6 +39,8 @@ pub const TARGETS: &[Target] = &[
     ("replica_rows", stored::replica_rows),
     ("replica_peer", shard::replica_peer),
     ("cell_views", shard::cell_views),
+    ("json_commands", documents::json_commands),
+    ("json_cells", documents::json_cells),
     ("hostile_commands", hostile::commands),
 ];
 

@@ -49,6 +49,12 @@ pub struct VerificationStatus {
 }
 
 impl Verification {
+    /// Whether every other owner of a shard has had the same rows as this one, after a time.
+    pub(crate) fn is_equal_since(&self, cx: &Context, shard: u16, time: Instant) -> bool {
+        let mut others = cx.topology.other_owners(shard).into_iter();
+        others.all(|owner| self.schedule.is_verified_since((shard, owner), time))
+    }
+
     /// Returns the status of verification for this node's shards.
     pub(crate) fn verification(&self, cx: &Context) -> VerificationStatus {
         let (pair_count, verified_count, oldest) = self.schedule.tally();

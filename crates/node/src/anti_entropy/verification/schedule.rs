@@ -77,6 +77,11 @@ impl Schedule {
         self.incomplete.iter().copied().filter(is_equal).collect()
     }
 
+    /// Whether a pair has been found equal after a time.
+    pub(super) fn is_verified_since(&self, pair: Pair, time: Instant) -> bool {
+        self.turns.get(&pair).is_some_and(|turn| turn.is_verified && turn.since > time)
+    }
+
     /// The pair that is due first.
     pub(super) fn first(&self) -> Option<(Instant, Pair)> {
         self.by_due.first().copied()

@@ -20,7 +20,8 @@ pub(super) struct Large {
 impl Large {
     /// Chooses a value, and stores it.
     pub(super) fn build(target: &mut Target, script: &mut Script<'_>) -> Self {
-        let kinds = ["hash", "hash", "list", "set", "zset", "stream", "text", "bitmap", "bitmap"];
+        let kinds =
+            ["hash", "hash", "list", "set", "zset", "stream", "text", "json", "bitmap", "bitmap"];
         let kind = *pick(&kinds, script);
         let key = "k".repeat(*pick(&[2, 2, 2, 2_000], script));
         let each = |words: fn(usize) -> String| (0..ELEMENTS_COUNT).map(words).collect::<String>();
@@ -41,6 +42,9 @@ impl Large {
                     format!("XGROUP CREATE {key} g 0"),
                     format!("XREADGROUP GROUP g v COUNT 10000 STREAMS {key} >"),
                 ]
+            }
+            "json" => {
+                vec![format!("JSON.SET {key} $ [[]{}]", each(|number| format!(",[{number}]")))]
             }
             "text" => vec![format!("TEXT.EDIT {key} 0 0 {}", "a".repeat(ELEMENTS_COUNT))],
             _ => vec![format!("SETBIT {key} {} 1", pick(&OFFSETS, script))],

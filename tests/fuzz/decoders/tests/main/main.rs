@@ -122,6 +122,8 @@ target_tests!(
     replica_rows,
     replica_peer,
     cell_views,
+    json_commands,
+    json_cells,
 );
 
 /// If the samples did not decode, the other tests would cover only garbage.

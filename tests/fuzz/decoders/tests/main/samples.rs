@@ -23,6 +23,7 @@ pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
         "text_context" => text_context(rng),
         "resp_requests" => resp_requests(rng),
         "resp_replies" => resp_replies(rng),
+        "rdb_file" if rng.u8(..4) == 0 => json_dump(),
         "rdb_file" if rng.bool() => include_bytes!("dumps/redis-6.2.rdb").to_vec(),
         "rdb_file" => include_bytes!("dumps/redis-8.8.rdb").to_vec(),
         "wire_stream" => wire_stream(rng),
@@ -36,6 +37,8 @@ pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
         "replica_rows" => replica_rows(rng),
         "replica_peer" => replica_peer(rng),
         "cell_views" => cell_views(rng),
+        "json_commands" => json_commands(rng),
+        "json_cells" => json_cells(rng),
         other => panic!("no samples for {other}"),
     }
 }
@@ -352,5 +355,56 @@ fn cell_views(rng: &mut Rng) -> Vec<u8> {
     put_part(&mut out, &cells::types::between(None, None, dot).unwrap());
     put_part(&mut out, b"x");
     out.extend_from_slice(&[Family::Sketch as u8, 0]);
+    out
+}
+
+const DOCUMENT: &[u8] = br#"{"a":[1,2.5,{"a":[true,"s\n"],"b":null}],"b":{"a":{"b":-7},"c":"t"}}"#;
+
+fn json_dump() -> Vec<u8> {
+    let mut file = rdb::FileWriter::new(rdb::Dialect::Redis);
+    let key = rdb::Key { database: 0, name: "k".into(), expiry: None };
+    file.key(&key, rdb::Layout::Json, &rdb::Value::Json(DOCUMENT.into()));
+    file.finish()
+}
+
+fn json_commands(rng: &mut Rng) -> Vec<u8> {
+    let mut out = vec![rng.u8(..), 0, 0, 0];
+    put_part(&mut out, b"$");
+    put_part(&mut out, DOCUMENT);
+    put_json_commands(rng, &mut out);
+    out
+}
+
+fn put_json_commands(rng: &mut Rng, out: &mut Vec<u8>) {
+    const STEPS: &str = ".a .b .* ..* ..a [0] [-1,0] [1:] ['b'] [?(@.a)] [?@>$..b||@=~'^s']";
+    let steps = Vec::from_iter(STEPS.split(' '));
+    let values = [DOCUMENT, b"0.1", b"\"x\"", br#"{"a":{"a":1},"b":null}"#];
+    for _ in 0..rng.usize(1..6) {
+        out.extend([rng.u8(..14), rng.u8(..2), rng.u8(..3)]);
+        let path: String = (0..rng.usize(..3)).map(|_| *rng.choice(&steps).unwrap()).collect();
+        put_part(out, format!("${path}").as_bytes());
+        put_part(out, rng.choice(values).unwrap());
+    }
+}
+
+fn json_cells(rng: &mut Rng) -> Vec<u8> {
+    let mut store = storage::MemoryStore::new();
+    let actor = causality::Actor::from_bits(1);
+    let replica =
+        replica::Replica::open(0, actor, replica::Settings::default(), &mut store).unwrap();
+    let key = cells::KeyAddress { keyspace: cells::Keyspace(1), key: b"k" };
+    let action = api::JsonAction::Replace { value: DOCUMENT.into() };
+    let operation = api::JsonOperation { path: "$".into(), action };
+    let rules = json::Rules { pack_size_max: rng.u16(..150), ..json::Rules::USUAL };
+    let mut draft = cells::Draft::new(replica.next_dot());
+    json::run(&mut replica.stored_reader(&mut store, key).unwrap(), &operation, rules, &mut draft)
+        .unwrap();
+    let mut out = vec![u8::try_from(draft.changes().len()).unwrap()];
+    for change in draft.into_changes() {
+        out.push(change.column[0] - Family::JsonRoot as u8);
+        put_part(&mut out, &change.column[1..]);
+        put_part(&mut out, &change.insert.unwrap().0);
+    }
+    put_json_commands(rng, &mut out);
     out
 }

@@ -1,0 +1,87 @@
+//! Removes the edits of documents that a concurrent replacement or deletion has dropped.
+//!
+//! They are cells that no root leads to. But so is all that is inside a value whose row this
+//! replica has lost, and removing that would delete it at every owner. So one walk notes the dead
+//! ids, and a later one removes those that are still dead after verification has found all owners
+//! equal.
+//!
+//! So documents are read only twice in a period of verification, and not in every walk.
+
+use std::collections::BTreeSet;
+
+use causality::Instant;
+use cells::types::key;
+use cells::{Draft, KeyAddress, ReadCells};
+use json::Id;
+
+use super::leftovers::mint_unawaited;
+use crate::anti_entropy::verification::Verification;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// The most ids per shard that one walk notes.
+const NOTED_MAX: usize = 16_384;
+
+/// Reading so many cells counts as much as removing one.
+const READ_FACTOR: u64 = 32;
+
+/// The dropped edits of one shard.
+#[derive(Debug, Default)]
+pub(super) struct DroppedEdits {
+    /// Those that wait for verification, and since when.
+    known: BTreeSet<Id>,
+    since: Instant,
+    /// When a walk reads the documents next.
+    due: Instant,
+    /// Those found by the current walk, if it does.
+    next: Option<BTreeSet<Id>>,
+}
+
+impl DroppedEdits {
+    pub(super) fn begin_walk(&mut self, cx: &Context, verification: &Verification, shard: u16) {
+        // The answer to a comparison may have been on its way.
+        let since = self.since.plus(cx.config.request_timeout_ms);
+        let may_remove = self.known.is_empty()
+            || verification.is_equal_since(cx, shard, since)
+            || cx.is_mutated(Mutation::DocumentsSweptUnverified);
+        self.next = (may_remove && self.due <= cx.now).then(BTreeSet::new);
+    }
+
+    /// Sweeps a key; returns how much work that was, in operations.
+    pub(super) fn sweep(&mut self, cx: &mut Context, shard: u16, key: KeyAddress<'_>) -> usize {
+        let time = cx.time();
+        let (Some(next), Some(replica)) = (&mut self.next, cx.replicas.get(shard)) else {
+            return 0;
+        };
+        // What has expired is hidden. It is left to the reaper, or swept when it has been renewed.
+        let Ok(mut cells) = replica.reader(&mut cx.store, key, time) else { return 0 };
+        let mut draft = Draft::new(replica.next_dot());
+        let budget = cells.budget_left().unwrap_or(0);
+        let has_root = cells.stored(|it| it.families().may_have(cells::Family::JsonRoot));
+        let mut sweep = |cells: &mut replica::Reader<'_>| {
+            json::sweep(cells, json::Rules::USUAL, |id| self.known.contains(&id), &mut draft)
+        };
+        let Ok(found) = (if has_root { sweep(&mut cells) } else { cells.stored(sweep) }) else {
+            return 0;
+        };
+        next.extend(found.into_iter().take(NOTED_MAX.saturating_sub(next.len())));
+        if has_root && !draft.is_empty() && key::finish(&mut cells, &mut draft).is_err() {
+            return 0;
+        }
+        let read_count = budget - cells.budget_left().unwrap_or(0);
+        usize::try_from(read_count / READ_FACTOR).unwrap_or(0)
+            + mint_unawaited(cx, shard, key, draft)
+    }
+
+    pub(super) fn end_walk(&mut self, cx: &Context) {
+        if let Some(found) = self.next.take() {
+            self.known = found;
+            self.since = cx.now;
+            self.due = cx.now.plus(cx.config.verification.period_ms / 2);
+        }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.known.len() as u64
+    }
+}
