@@ -1,8 +1,10 @@
 //! Applications written for a single Redis server, as clients of the production host. They use
 //! ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a stream, each job at
 //! a random node. Their history is searched for an order, and [`promises`] has what holds between
-//! datacenters. Other workloads use several datacenters: [`sessions`], [`stock`] and [`large`].
+//! datacenters. Other workloads use several datacenters: [`sessions`], [`stock`], [`large`] and
+//! [`documents`].
 
+mod documents;
 mod editors;
 mod homes;
 mod jobs;

@@ -427,7 +427,11 @@ impl Machine {
         };
         let contact = |id: NodeId| (id, address(id), address(id));
         let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);
-        let verification = node::VerificationConfig::default();
+        let mut verification = node::VerificationConfig::default();
+        if setup.workload == crate::setup::Workload::Documents {
+            // The sweep waits for it.
+            verification.period_ms = 4_000;
+        }
         Config {
             me: self.id,
             incarnation: Incarnation(self.files.incarnation.get()),

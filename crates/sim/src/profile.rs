@@ -15,8 +15,8 @@ use crate::actions::Mix;
 use crate::faults::DEFAULT_FAULTS;
 use crate::setup::{Delay, Noise, Setup};
 use applications::{
-    applications, connections, editors, failover, homes, large, linearizable, ordeal, sellout,
-    sessions, stock,
+    applications, connections, documents, editors, failover, homes, large, linearizable, ordeal,
+    sellout, sessions, stock,
 };
 
 /// A generator of setups.
@@ -29,7 +29,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -51,6 +51,7 @@ impl Profile {
         Self { name: "sellout", draw: sellout },
         Self { name: "editors", draw: editors },
         Self { name: "large", draw: large },
+        Self { name: "documents", draw: documents },
         Self { name: "truncated", draw: truncated },
         Self { name: "homes", draw: homes },
         Self { name: "linearizable", draw: linearizable },
@@ -319,7 +320,8 @@ fn backups(rng: &mut Rng) -> Setup {
         8 => ordeal(rng),
         9 | 10 => truncated(rng),
         11 | 12 => behind(rng),
-        13..=16 => applications(rng),
+        13 => documents(rng),
+        14..=16 => applications(rng),
         22 => members(rng),
         23 => homes(rng),
         _ => mixed(rng),

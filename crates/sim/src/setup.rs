@@ -148,6 +148,8 @@ pub enum Workload {
     Editors,
     /// A bitmap and large collections, in several datacenters.
     Large,
+    /// JSON documents, likewise.
+    Documents,
 }
 
 impl Delay {

@@ -3,6 +3,7 @@
 use fastrand::Rng;
 use histories::Slots;
 
+use super::documents::DocumentJob;
 use super::editors;
 use super::homes::HomeJob;
 use super::large::LargeJob;
@@ -35,6 +36,7 @@ pub(super) enum Job {
     Session(SessionJob),
     Stock(StockJob),
     Large(LargeJob),
+    Document(DocumentJob),
     Home(HomeJob),
     /// Reads the text with its context.
     Open,
@@ -60,6 +62,7 @@ impl Job {
             Workload::Sessions => return Self::Session(SessionJob::draw(rng, number, setup)),
             Workload::Stock => return Self::Stock(StockJob::draw(rng, number)),
             Workload::Large => return Self::Large(promises.large.draw(rng, number)),
+            Workload::Documents => return Self::Document(promises.documents.draw(rng, number)),
             Workload::Calls | Workload::Connections | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
@@ -138,6 +141,7 @@ impl Job {
             Self::Session(job) => job.command(),
             Self::Stock(job) => job.command(),
             Self::Large(job) => promises.large.command(job),
+            Self::Document(job) => promises.documents.command(job),
             Self::Open => editors::READ.to_owned(),
             Self::Edit(number) => promises.editors.begin_edit(client, number),
         };

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use histories::Jobs;
 
+use super::documents::Documents;
 use super::editors::Editors;
 use super::homes::{HomeJob, Homes};
 use super::jobs::Job;
@@ -26,6 +27,7 @@ pub(super) struct Promises {
     pub(super) is_over: bool,
     pub(super) editors: Editors,
     pub(super) large: Large,
+    pub(super) documents: Documents,
     /// Whether any disk has lost data, and whether so many that acknowledged writes may be gone.
     pub(super) has_lost_disks: bool,
     pub(super) has_lost_writes: bool,
@@ -88,6 +90,7 @@ impl Promises {
             Job::Session(job) => return self.sessions.check(job, reply),
             Job::Stock(job) => return self.stock.check(job, reply),
             Job::Large(job) => return self.large.check(job, replies),
+            Job::Document(job) => return self.documents.check(job, replies),
             Job::Home(job) => {
                 return self.homes.check(
                     job,
@@ -153,6 +156,7 @@ impl Promises {
             self.sessions.left().map(Job::Session).chain(self.stock.left(setup).map(Job::Stock));
         let unread = self.jobs.last_reads().filter(|job| !self.last_reads.contains(job));
         let last = last.chain(self.large.left().map(Job::Large)).chain(unread.map(Job::Ordered));
+        let last = last.chain(self.documents.left().map(Job::Document));
         let last = (0..u32::MAX - 1).rev().zip(last);
         let last = last.map(|(client, job)| (client, job, format!("{job:?} never succeeded")));
         let text = (setup.workload == Workload::Editors && !self.editors.is_proofread())

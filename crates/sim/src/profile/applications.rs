@@ -161,6 +161,12 @@ pub(super) fn large(rng: &mut Rng) -> Setup {
     Setup { workload: Workload::Large, ask_every_ms: 2 * setup.ask_every_ms, ..setup }
 }
 
+/// JSON documents under the same faults, for long enough that dropped edits are swept meanwhile.
+pub(super) fn documents(rng: &mut Rng) -> Setup {
+    let setup = large(rng);
+    Setup { workload: Workload::Documents, duration_ms: 2 * setup.duration_ms, ..setup }
+}
+
 /// Datacenters sell a fixed stock through cuts, failovers, full disks and changes of members.
 pub(super) fn stock(rng: &mut Rng) -> Setup {
     let setup = applications(rng);

@@ -6,8 +6,9 @@
 use api::bounded::BoundedOperation;
 use api::streams::{NewId, StreamOperation};
 use api::{
-    Bit, Call, CallOrder, FieldAction, Level, Lifetime, ListEnd, ListOperation, Operation, Outcome,
-    PushRule, Score, ScoreRule, SetCondition, StringOperation, TextOperation, ZsetOperation,
+    Bit, Call, CallOrder, FieldAction, JsonAction, Level, Lifetime, ListEnd, ListOperation,
+    Operation, Outcome, PushRule, Score, ScoreRule, SetCondition, StringOperation, TextOperation,
+    ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -20,10 +21,11 @@ use crate::world::World;
 
 const PERIOD_MS: u64 = 120_000;
 const PAUSE_MS: u64 = 200;
-const LIVE_COUNT: u64 = 48;
+const LIVE_COUNT: u64 = 4 * TYPES_COUNT;
 
+const TYPES_COUNT: u64 = 13;
 /// From this type on, a key gets its expiry when it is made.
-const FIELD: u64 = 10;
+const FIELD: u64 = 11;
 
 /// What the first node has at the end of a period, and how many events the period took.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +59,7 @@ enum End {
 fn creation(number: u64, expiry: Option<Millis>) -> Operation {
     let (name, condition) = (|| b"f".to_vec(), SetCondition::Always);
     let lifetime = expiry.map_or(Lifetime::Forever, Lifetime::Until);
-    match number % 12 {
+    match number % TYPES_COUNT {
         0 => Operation::Set { value: name(), lifetime: Lifetime::Forever, condition },
         1 => Operation::Increment { by: 1 },
         2 => Operation::MapIncrement { field: name(), by: 1 },
@@ -77,6 +79,7 @@ fn creation(number: u64, expiry: Option<Millis>) -> Operation {
         7 => Operation::SketchAdd { elements: vec![name()] },
         8 => Operation::Text(TextOperation::Replace { text: "text".into() }),
         9 => Operation::String(StringOperation::SetBit { offset: 9, bit: Bit::Set }),
+        10 => JsonAction::Set { value: "[1,[2]]".into(), condition }.at("$"),
         FIELD => FieldAction::Set { values: vec![name()], lifetime, condition }.on(vec![name()]),
         _ => BoundedOperation::Add { amount: 1, expiry }.into(),
     }
@@ -111,7 +114,7 @@ fn grown(
             world.run_for(PAUSE_MS / 2);
             if end == End::Deleted {
                 world.begin_look(0, call(number - LIVE_COUNT, Operation::Delete));
-            } else if number % 12 < FIELD {
+            } else if number % TYPES_COUNT < FIELD {
                 world.begin_look(0, call(number, Operation::ExpireAt { at }));
             }
             world.run_for(PAUSE_MS / 2);

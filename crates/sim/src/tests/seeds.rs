@@ -128,6 +128,7 @@ profiles! {
     clocks: 8 seeds, 40 % acknowledged;
     connections: 8 seeds, 80 % acknowledged;
     deposed: 4 seeds, 30 % acknowledged;
+    documents: 6 seeds, 20 % acknowledged;
     echoes: 20 seeds, 40 % acknowledged;
     editors: 12 seeds, 40 % acknowledged;
     failover: 8 seeds, 40 % acknowledged;
