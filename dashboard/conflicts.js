@@ -1,6 +1,7 @@
 // Values that were written concurrently, and the choice of the one to keep.
 
 import { ask, forget, now, request } from "./api.js";
+import { DOCUMENT, pathsInConflict } from "./documents.js";
 import { h, redraw } from "./dom.js";
 import { bytesOf, date, encode, visible, whole } from "./format.js";
 import { badge, card, empty, failure, keyLink, keyPath, loaded, nodeLink, note, value }
@@ -24,7 +25,7 @@ export function conflicts() {
           "other stays beside it until the next write, so nothing needs to be done; here you can " +
           `choose instead. These are the latest of the shards that node ${node} owns.`),
         latest.length === 0 && empty("No writes have met.")),
-      latest.slice(0, shownCount).map(conflict),
+      latest.slice(0, shownCount).flatMap(places).map(conflict),
       latest.length > shownCount && h("p.more", {},
         h("button", { type: "button", onclick: more }, "Show more")),
     ];
@@ -36,9 +37,21 @@ function versionsPath({ keyspace, key, element }) {
   return `${keyPath(keyspace, key)}/versions${query}`;
 }
 
+const dotsOf = (one) => one.versions.map(({ dot }) => dot).join();
+
+/// A node lists the cell of a conflict. Where that is in a document, only the document tells.
+function places(one) {
+  if (one.type !== DOCUMENT) {
+    return [one];
+  }
+  const paths = pathsInConflict(one, dotsOf(one));
+  return (paths?.length === 0 ? ["$"] : paths ?? [])
+    .map((path) => ({ ...one, element: path, place: path }));
+}
+
 function conflict(one) {
   const path = versionsPath(one);
-  const answer = ask(path, { version: one.versions.map(({ dot }) => dot).join() });
+  const answer = ask(path, { version: dotsOf(one) });
   const isGone = [404, 409].includes(answer.error?.status);
   const count = answer.data?.versions.length;
   const state = isGone ? badge("plain", "removed since") : answer.data &&
@@ -77,7 +90,7 @@ function confirmation(one) {
   };
   const cancel = () => { choice = null; redraw(); };
   const expiry = own.read.expires_ms === null ? ""
-    : one.type === "string" ? " The key keeps its expiry." : " The field loses its expiry.";
+    : one.type === "hash" ? " The field loses its expiry." : " The key keeps its expiry.";
   return own.error ? failure(own.error) : h("p.confirm", { role: "alert" },
     h("span", {}, `The other values are discarded in every datacenter.${expiry}`),
     h("button.main", { type: "button", disabled: own.isBusy, onclick: confirm }, "Resolve"),
@@ -92,6 +105,10 @@ async function keep({ keyspace, key, type, element }, { path, read, kept }) {
   }
   const post = (resource, body) => request(`${keyPath(keyspace, key)}/${resource}`,
     { method: "POST", body: JSON.stringify(body) });
+  if (type === DOCUMENT) {
+    return request(`${keyPath(keyspace, key)}/json?path=${encode(element)}`,
+      { method: "PUT", body: kept.value });
+  }
   if (type === "hash") {
     return post("map", { set: [{ field: element, value: kept.value }] });
   }

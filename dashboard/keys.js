@@ -1,6 +1,7 @@
 // Finds keys by pattern, and shows one: its value, and which owners have each of its versions.
 
 import { ask, forget, request } from "./api.js";
+import { DOCUMENT, ELEMENTS_COUNT, tree } from "./documents.js";
 import { h, redraw } from "./dom.js";
 import { age, date, decode, encode, plural, size, visible } from "./format.js";
 import { badge, card, empty, facts, failure, keyLink, keyPath, loaded, note, table, value }
@@ -9,7 +10,6 @@ import { badge, card, empty, facts, failure, keyLink, keyPath, loaded, note, tab
 const KEYSPACES = Array.from({ length: 16 }, (_, number) => `db${number}`);
 /// How many more keys one step shows, and how many pages it may scan for them.
 const [STEP_COUNT, PAGES_COUNT_MAX] = [50, 100];
-const ELEMENTS_COUNT = 100;
 const UNITS = { hash: "field", set: "member", zset: "member", text: "character" };
 const TITLES = { hash: ["Field", "Value"], zset: ["Member", "Score"], stream: ["Id", "Entry"] };
 const STATES = {
@@ -136,7 +136,7 @@ function detail(keyspace, key) {
         : loaded(summary, (data) => [h("div.inline", {}, facts([
           ["Type", data.type], data.length !== null && ["Size", length(data)],
           ["Time left", timeLeft(summary)], trace.data && ["Shard", trace.data.shard],
-        ])), content(data)])),
+        ])), data.type === DOCUMENT ? tree(data) : content(data)])),
     card({ id: "versions", title: "Versions, and their owners",
       aside: trace.data && lacking(trace.data) }, loaded(trace, versions)),
   ];

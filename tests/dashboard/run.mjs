@@ -190,12 +190,15 @@ async function worksByKeyboard(page) {
 }
 
 async function showsACut(page) {
+  const profile = { name: "Ann", address: { city: "Oslo" }, tags: ["tea", { [MARKUP]: MARKUP }] };
+  await write(1, `JSON.SET user $ '${JSON.stringify(profile)}'`);
+  await page.until("both sides have it", async () => /Oslo/.test(await call(3, "JSON.GET user")));
   order("cut", "dc1", "dc2");
   await has(page, ".matrix td[data-state=unknown]", 6);
   await has(page, ".matrix td[data-state=down]", 4);
   for (const [node, side] of [[1, "west"], [3, "east"]]) {
     await write(node, `SET title ${side} EX 9000`, `HSET cart item ${side}`, `SET late ${side}`,
-      `ZADD board ${node}.5 ann`);
+      `ZADD board ${node}.5 ann`, `JSON.SET user address.city '"${side}"'`);
   }
   await visit(page, "keys/db0/title");
   await shows(page, "#versions .aside", /no answer from nodes 3, 4/);
@@ -221,14 +224,22 @@ async function heals(page) {
   await shows(page, "#problems .ended", /dc2/);
 }
 
+async function showsADocument(page) {
+  await visit(page, "keys/db0/user");
+  await shows(page, ".tree li li li", /^city\s+"east"\s+concurrent with\s+"west"/);
+  await has(page, ".tree .line", 8);
+  assert.equal(await count(page, "img"), 0);
+}
+
 async function resolvesConflicts(page) {
   await visit(page, "conflicts");
-  await has(page, ".candidates li", 8);
+  await has(page, ".candidates li", 10);
   await picture(page, "conflicts-open");
   const card = (key) => `.conflict:has(a[title=${key}])`;
   // Each is the earlier write, which clients do not read.
   for (const [key, kept, read] of [["title", "west", "GET title"],
-    ["cart", "west", "HGET cart item"], ["board", "1.5", "ZSCORE board ann"]]) {
+    ["cart", "west", "HGET cart item"], ["board", "1.5", "ZSCORE board ann"],
+    ["user", "west", "JSON.GET user"]]) {
     assert.ok(!(await call(3, read)).includes(kept));
     await click(page, "Keep this", `${card(key)} li`, kept);
     await click(page, "Resolve", card(key));
@@ -370,8 +381,8 @@ const child = await cluster();
 try {
   const page = await open(browser, { width: 1440, height: 900, scheme: "light" });
   for (const step of [loads, chartsRequests, findsKeys, worksByKeyboard, showsACut, heals,
-    resolvesConflicts, showsEveryView, fitsAPhone, fitsSixtyNodes, saysWhenItIsAlone,
-    asksForALogin]) {
+    showsADocument, resolvesConflicts, showsEveryView, fitsAPhone, fitsSixtyNodes,
+    saysWhenItIsAlone, asksForALogin]) {
     await step(page);
     await page.send("Page.bringToFront");
     quiet(page);

@@ -35,6 +35,7 @@ const FILES: &[File] = files! {
     "backups.js": SCRIPT,
     "chart.js": SCRIPT,
     "conflicts.js": SCRIPT,
+    "documents.js": SCRIPT,
     "dom.js": SCRIPT,
     "format.js": SCRIPT,
     "keys.js": SCRIPT,
