@@ -136,6 +136,26 @@ def waiting(protocol):
     eventually("nobody waits", lambda: [blocked(port) for port in PORTS[:2]] == [0, 0])
 
 
+def documents(client, prefix):
+    json, key = client.json(), "{%s}:user" % prefix
+    user = {"name": "Zo\u00eb", "visits": 1, "tags": ["a"], "orders": [{"sum": 5}, {"sum": 50.5}]}
+    check(json.set(key, "$", user), True, "JSON.SET")
+    check(json.set(key, "$.name", "Ann", nx=True), None, "JSON.SET NX")
+    check(json.get(key), user, "JSON.GET")
+    check(json.get(key, "$.orders[?(@.sum > 10)].sum"), [50.5], "a filter")
+    check(json.get(key, "name", "visits"), {"name": "Zo\u00eb", "visits": 1}, "two legacy paths")
+    check(json.numincrby(key, "$..sum", 2), [7, 52.5], "JSON.NUMINCRBY")
+    check(json.arrappend(key, "$.tags", "b", "c"), [3], "JSON.ARRAPPEND")
+    check(json.arrindex(key, "$.tags", "c"), [2], "JSON.ARRINDEX")
+    check(json.arrpop(key, "tags", 0), "a", "JSON.ARRPOP")
+    check(json.merge(key, "$", {"orders": None, "active": False}), True, "JSON.MERGE")
+    check(json.toggle(key, "active"), True, "JSON.TOGGLE")
+    check(json.objkeys(key), ["name", "visits", "tags", "active"], "JSON.OBJKEYS")
+    check(json.mget([key, key + "2"], "$.tags"), [[["b", "c"]], None], "JSON.MGET")
+    check(json.pipeline().clear(key, "$.tags").get(key, "tags").execute(), [1, []], "a pipeline")
+    check(json.delete(key), 1, "JSON.DEL")
+
+
 def a_dead_client_waits_no_more():
     client = plain(PORTS[0], 2)
     connection = client.connection_pool.get_connection()
@@ -176,7 +196,9 @@ for version in (2, 3):
     for at in PORTS:
         everything(plain(at, version), f"plain{version}")
         transactions(plain(at, version), f"plain{version}")
+        documents(plain(at, version), f"plain{version}")
     everything(clustered(version), f"cluster{version}")
+    documents(clustered(version), f"cluster{version}")
     publishing(version)
     waiting(version)
 a_dead_client_waits_no_more()
