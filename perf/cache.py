@@ -18,7 +18,7 @@ from pathlib import Path
 import servers
 from redis_comparison import PEERS, install
 from redis_report import REDIS, table
-from servers import ROOT, STARLING, Client, encode
+from servers import ROOT, STARLING, Client
 
 MB = 1 << 20
 VALUE = "v" * 100
@@ -38,11 +38,6 @@ def requests(has_scan):
     return [f"s:{at:08}" if is_scanned(at) else f"k:{rank:08}" for at, rank in enumerate(ranks)]
 
 
-def pipeline(client, commands):
-    client.socket.sendall(b"".join(map(encode, commands)))
-    return [client.reply() for _ in commands]
-
-
 def hit_ratio(client, keys, count=None):
     """Reads each key, and writes it if it is missing. Only the second half counts. In the first,
     the limit is adjusted until `count` keys are held."""
@@ -53,8 +48,8 @@ def hit_ratio(client, keys, count=None):
         if count and first < len(keys) // 2 and first % REQUESTS_PER_SECOND == 0:
             adjust_limit(client, count)
         batch = keys[first : first + BATCH_COUNT]
-        found = pipeline(client, [("GET", key) for key in batch])
-        pipeline(client, [("SET", key, VALUE) for key, value in zip(batch, found) if not value])
+        found = client.pipeline([("GET", key) for key in batch])
+        client.pipeline([("SET", key, VALUE) for key, value in zip(batch, found) if not value])
         hits += map(bool, found)
     return 200 * sum(hits[len(hits) // 2 :]) / len(hits), int(client.call("DBSIZE"))
 

@@ -169,6 +169,10 @@ class Client:
         self.socket.sendall(encode(words))
         return self.reply()
 
+    def pipeline(self, commands):
+        self.socket.sendall(b"".join(map(encode, commands)))
+        return [self.reply() for _ in commands]
+
     def reply(self):
         line = self.reader.readline()
         if line[:1] in (b"+", b":"):
