@@ -188,7 +188,8 @@ impl KeyAddress<'_> {
     /// Returns the 64-bit hash that places the key in the hash tree and in the store's order.
     #[must_use]
     pub fn hash(self) -> u64 {
-        with_concatenated(self.keyspace.0.to_be_bytes(), [self.key, &[]], xxh3_64)
+        // Not as a seed: short keys collide between seeds that are close.
+        xxh3_64(self.key) ^ u64::from(self.keyspace.0).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 }
 
@@ -250,5 +251,5 @@ mod tests {
         assert_eq!(hash(1, b"starling"), GOLDEN);
     }
 
-    const GOLDEN: u64 = 13_483_909_760_747_113_499;
+    const GOLDEN: u64 = 10_269_839_271_061_741_490;
 }
