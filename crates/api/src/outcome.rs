@@ -178,7 +178,7 @@ impl Outcome {
     #[must_use]
     pub fn size(&self) -> usize {
         fn all<T>(elements: &[T], size: impl Fn(&T) -> usize) -> usize {
-            elements.iter().map(|element| ELEMENT_SIZE + size(element)).sum()
+            ELEMENT_SIZE * elements.len() + elements.iter().map(size).sum::<usize>()
         }
         match self {
             Self::Value(value) => value.len(),

@@ -46,6 +46,9 @@ impl Clock {
 
     /// Adds every dot of another clock.
     pub fn union(&mut self, other: &Self) {
+        if self.entries.is_empty() {
+            return self.entries.clone_from(&other.entries);
+        }
         for (actor, counters) in &other.entries {
             self.insert_all(*actor, counters);
         }

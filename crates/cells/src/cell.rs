@@ -62,7 +62,10 @@ impl<'a> Cell<'a> {
     #[must_use]
     #[inline]
     pub fn winner(&self) -> Option<&Version<'a>> {
-        self.live.iter().max_by_key(|version| version.rank())
+        match &self.live[..] {
+            [only] => Some(only),
+            all => last_written(all),
+        }
     }
 
     /// Returns the newest time among the live versions.
@@ -125,4 +128,9 @@ impl fmt::Debug for Version<'_> {
         }
         write!(f, "={:?}", self.payload.escape_ascii().to_string())
     }
+}
+
+#[inline(never)]
+fn last_written<'c, 'a>(versions: &'c [Version<'a>]) -> Option<&'c Version<'a>> {
+    versions.iter().max_by_key(|version| version.rank())
 }

@@ -114,6 +114,7 @@ pub enum OwnedBody {
 impl OwnedOp {
     /// Borrows the operation.
     #[must_use]
+    #[inline]
     pub fn borrow(&self) -> Op<'_> {
         Op {
             dot: self.dot,
@@ -145,6 +146,7 @@ impl OwnedOp {
 impl OwnedCellAddress {
     /// Borrows the address.
     #[must_use]
+    #[inline]
     pub fn borrow(&self) -> CellAddress<'_> {
         CellAddress::new(self.keyspace, &self.key, &self.column)
     }
@@ -159,6 +161,7 @@ impl From<CellAddress<'_>> for OwnedCellAddress {
 impl OwnedBody {
     /// Borrows the body.
     #[must_use]
+    #[inline]
     pub fn borrow(&self) -> Body<'_> {
         match self {
             Self::Remove => Body::Remove,

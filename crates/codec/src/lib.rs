@@ -73,7 +73,10 @@ fn put_varint_bytes(out: &mut Vec<u8>, mut value: u64) {
 /// Appends a length as a varint, then the bytes.
 #[inline(never)]
 pub fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
+    match u8::try_from(bytes.len()) {
+        Ok(size @ ..0x80) => out.push(size),
+        _ => put_varint(out, bytes.len() as u64),
+    }
     out.extend_from_slice(bytes);
 }
 

@@ -102,6 +102,7 @@ fn at_most<'a>(text: &'a [u8], size_max: usize, what: &str) -> Result<&'a [u8], 
 }
 
 /// Whether an argument equals a keyword, ignoring case.
+#[inline]
 pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
 }

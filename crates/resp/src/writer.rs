@@ -157,11 +157,7 @@ impl<'a> Writer<'a> {
     /// Appends a bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        put_header(self.out, b'$', bytes.len());
-        // A buffer that had grown just for a long value would be doubled for its last two bytes.
-        self.out.reserve(bytes.len() + 2);
-        self.raw(bytes);
-        self.raw(b"\r\n");
+        put_bulk(self.out, bytes);
     }
 
     /// Appends a bulk string of `size` bytes without them; returns the offset where they belong.
@@ -356,9 +352,24 @@ pub fn encode_command(
     Writer::new(out, Protocol::Resp2).bulks(args);
 }
 
+#[inline(never)]
+fn put_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_header_inline(out, b'$', bytes.len());
+    // A buffer that had grown just for a long value would be doubled for its last two bytes.
+    out.reserve(bytes.len() + 2);
+    out.extend_from_slice(bytes);
+    out.extend_from_slice(b"\r\n");
+}
+
 /// Appends a marker, a length and a line end.
-#[inline]
+#[inline(never)]
 fn put_header(out: &mut Vec<u8>, marker: u8, length: usize) {
+    put_header_inline(out, marker, length);
+}
+
+#[expect(clippy::inline_always, reason = "so each element of a reply takes one call")]
+#[inline(always)]
+fn put_header_inline(out: &mut Vec<u8>, marker: u8, length: usize) {
     let digit = |unit: usize| b"0123456789"[length / unit % 10];
     match length {
         ..10 => out.extend_from_slice(&[marker, digit(1), b'\r', b'\n']),

@@ -88,7 +88,7 @@ pub fn pop(
     limit: usize,
     draft: &mut Draft,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
-    let mut values = Vec::new();
+    let mut values = Vec::with_capacity(1);
     visit(cells, end, |position, cell| {
         if values.len() < limit {
             draft.remove(Family::ListItem.column(position), cell.dots());
@@ -326,6 +326,7 @@ fn visit_indices(
     Ok(end)
 }
 
+#[inline]
 fn value_of(cell: &Cell<'_>) -> Vec<u8> {
     cell.winner().map(|version| version.payload.to_vec()).unwrap_or_default()
 }

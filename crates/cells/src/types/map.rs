@@ -237,6 +237,7 @@ pub fn page(
 ///
 /// # Errors
 /// A `Malformed` subkey.
+#[inline]
 pub fn name_of(subkey: &[u8]) -> Result<Vec<u8>, TypeError> {
     read_name(subkey).map(<[u8]>::to_vec).ok_or(TypeError::Malformed(Family::MapField))
 }
@@ -253,6 +254,7 @@ fn name_subkey(name: &[u8]) -> Vec<u8> {
     subkey
 }
 
+#[inline]
 fn read_name(subkey: &[u8]) -> Option<&[u8]> {
     let mut reader = Reader::new(subkey);
     reader.slice("name", subkey.len()).ok().filter(|_| reader.is_empty())

@@ -40,6 +40,7 @@ pub fn score_key(score: f64) -> [u8; 8] {
 
 /// Decodes a [`score_key`]; `None` for NaN.
 #[must_use]
+#[inline]
 pub fn score_of_key(key: [u8; 8]) -> Option<f64> {
     let ordered = u64::from_be_bytes(key);
     let sign = 1 << 63;
@@ -50,11 +51,15 @@ pub fn score_of_key(key: [u8; 8]) -> Option<f64> {
 /// Returns a member's key in the index by score.
 #[must_use]
 pub fn index_key(score: f64, member: &[u8]) -> Vec<u8> {
-    [&score_key(score)[..], member].concat()
+    let mut key = Vec::with_capacity(size_of::<f64>() + member.len());
+    key.extend_from_slice(&score_key(score));
+    key.extend_from_slice(member);
+    key
 }
 
 /// Splits an index key into score and member; `None` if it is malformed.
 #[must_use]
+#[inline]
 pub fn split_index_key(key: &[u8]) -> Option<(f64, &[u8])> {
     let (score, member) = key.split_first_chunk::<8>()?;
     Some((score_of_key(*score)?, member))

@@ -37,7 +37,9 @@ pub fn prefetch<'a>(
     replicas: &ByShard<Replica>,
     ahead: impl Iterator<Item = (u16, Prefetch<'a>)>,
 ) {
-    let (mut group, mut column) = (Vec::new(), Vec::new());
+    const USUAL_SIZE: usize = 64;
+    let mut group = Vec::with_capacity(USUAL_SIZE);
+    let mut column = Vec::with_capacity(USUAL_SIZE);
     let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
     // Empty while the store is too small to gain from prefetching.
     let rows = ahead.take(ROWS_MAX).map_while(|(shard, ahead)| {

@@ -255,7 +255,10 @@ impl Reader<'_> {
     /// # Errors
     /// Reading failed, or `Malformed` cells.
     pub fn count_before(&mut self, index_key: &[u8]) -> Result<u64, TypeError> {
-        self.rank_of(&[&[SCORE_COLUMN], index_key].concat())
+        let mut column = Vec::with_capacity(1 + index_key.len());
+        column.push(SCORE_COLUMN);
+        column.extend_from_slice(index_key);
+        self.rank_of(&column)
     }
 
     /// Runs a scan of the score index, and charges the budget for each member visited.

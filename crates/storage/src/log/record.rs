@@ -12,6 +12,8 @@
 //!
 //! Integers are little-endian. Decoding is total: anything but a valid record is `None`.
 
+use std::sync::LazyLock;
+
 use crate::proposals::EntryRange;
 use crate::store::EntryId;
 
@@ -117,6 +119,15 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
     put(out, at, record, kind, parts);
 }
 
+#[inline]
+fn checksum(bytes: &[u8], at: Position) -> u32 {
+    // A new one asks for the processor's features, which adds a third to a short record's sum.
+    static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
+    let mut hasher = EMPTY.clone();
+    hasher.update(bytes);
+    hasher.finalize() ^ at.salt()
+}
+
 /// Appends a record whose body is the concatenation of `parts`.
 #[inline]
 fn put<const COUNT: usize>(
@@ -141,7 +152,7 @@ fn put<const COUNT: usize>(
     for part in parts {
         out.extend_from_slice(part);
     }
-    let sum = crc32fast::hash(&out[place + 4..]) ^ at.salt();
+    let sum = checksum(&out[place + 4..], at);
     out[place..place + 4].copy_from_slice(&sum.to_le_bytes());
 }
 
@@ -150,7 +161,7 @@ pub(crate) fn decode(bytes: &[u8], at: Position) -> Option<(Record<'_>, usize)> 
     let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
     let len = claimed_len(header)?;
     let whole = bytes.get(..len)?;
-    if crc32fast::hash(&whole[4..]) ^ at.salt() != u32_at(header, 0)? {
+    if checksum(&whole[4..], at) != u32_at(header, 0)? {
         return None;
     }
     let shard = u16::from_le_bytes([header[6], header[7]]);

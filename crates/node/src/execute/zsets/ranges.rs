@@ -134,6 +134,7 @@ pub(super) fn join(cells: &mut Reader<'_>, ranges: &[(Score, Score)]) -> Result<
 }
 
 /// Splits an index key into member and score.
+#[inline]
 pub(super) fn split(index_key: &[u8]) -> Option<(Vec<u8>, Score)> {
     let (score, member) = zset::split_index_key(index_key)?;
     Some((member.to_vec(), Score::new(score)?))
