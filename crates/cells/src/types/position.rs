@@ -7,6 +7,10 @@
 //! are another actor's, a new run takes the next free index of the shallowest level between them,
 //! so that positions do not get deeper when actors alternate.
 //!
+//! Where elements are moved about, that tree gets deeper without end. So in a list or an array, a
+//! position that would be long goes to the middle of the shallowest free indexes instead. Concurrent
+//! runs can interleave there.
+//!
 //! No position is ever used twice: each holds the counter of the dot of its element.
 //!
 //! ```text
@@ -30,6 +34,11 @@ use crate::Family;
 
 /// The maximum size of a position, in bytes; only adversarial inserts reach it.
 pub const POSITION_SIZE_MAX: usize = 1_024;
+
+/// From this size on, a short position matters more than runs that stay in one piece.
+const LONG_SIZE: usize = 256;
+/// The distance to a neighbour's index, where nothing bounds it: room for forty halvings.
+const WIDE_STEP: i64 = 1 << 40;
 
 const END: u8 = 0x80;
 /// Added to a side's byte for a positive index, subtracted for a negative one.
@@ -92,14 +101,35 @@ struct Parsed<'a> {
 ///
 /// # Errors
 /// `Malformed` neighbours, or neighbours out of order; `PositionTooLong`.
+#[inline]
 pub fn between(left: Option<&[u8]>, right: Option<&[u8]>, dot: Dot) -> Result<Vec<u8>, TypeError> {
+    find(left, right, dot, LONG_SIZE)
+}
+
+/// As [`between`], for a text: its runs never interleave.
+pub(super) fn between_characters(
+    left: Option<&[u8]>,
+    right: Option<&[u8]>,
+    dot: Dot,
+) -> Result<Vec<u8>, TypeError> {
+    find(left, right, dot, usize::MAX)
+}
+
+fn find(
+    left: Option<&[u8]>,
+    right: Option<&[u8]>,
+    dot: Dot,
+    long_size: usize,
+) -> Result<Vec<u8>, TypeError> {
     let pushed = match (left, right) {
         (Some(last), None) => push_on(last, Direction::Forward, dot),
         (None, Some(first)) => push_on(first, Direction::Backward, dot),
         _ => None,
     };
-    let Some(position) = pushed else { return search(left, right, dot) };
-    debug_assert_eq!(search(left, right, dot).as_ref(), Ok(&position));
+    let Some(position) = pushed.filter(|it| it.len() < long_size) else {
+        return search(left, right, dot, long_size);
+    };
+    debug_assert_eq!(search(left, right, dot, long_size).as_ref(), Ok(&position));
     Ok(position)
 }
 
@@ -116,14 +146,23 @@ fn push_on(outermost: &[u8], direction: Direction, dot: Dot) -> Option<Vec<u8>> 
 }
 
 #[inline(never)]
-fn search(left: Option<&[u8]>, right: Option<&[u8]>, dot: Dot) -> Result<Vec<u8>, TypeError> {
+fn search(
+    left: Option<&[u8]>,
+    right: Option<&[u8]>,
+    dot: Dot,
+    long_size: usize,
+) -> Result<Vec<u8>, TypeError> {
     let parse = |bytes| Parsed::new(bytes).map_err(|_| TypeError::Malformed(Family::ListItem));
     let (left, right) = (left.map(parse).transpose()?, right.map(parse).transpose()?);
     let gap = Gap { left: left.as_ref(), right: right.as_ref(), dot };
     if !gap.is_open() {
         return Err(TypeError::Malformed(Family::ListItem));
     }
-    let position = gap.choose().ok_or(TypeError::Malformed(Family::ListItem))?;
+    let mut position = gap.choose().ok_or(TypeError::Malformed(Family::ListItem))?;
+    if position.len() >= long_size {
+        let depth_max = Parsed::new(&position).map_or(0, |it| it.levels.len());
+        position = (0..depth_max).find_map(|depth| gap.halve(depth)).unwrap_or(position);
+    }
     if position.len() > POSITION_SIZE_MAX {
         return Err(TypeError::PositionTooLong);
     }
@@ -217,6 +256,22 @@ impl Gap<'_> {
         candidates.min_by_key(Vec::len)
     }
 
+    /// A new run in the middle of the indexes that are free at a depth.
+    fn halve(&self, depth: usize) -> Option<Vec<u8>> {
+        let [left, right] = [self.left, self.right].map(|it| it?.place(depth));
+        if let (Some((prefix, low)), Some((other, high))) = (left, right)
+            && (prefix, low.side) == (other, high.side)
+        {
+            let index = low.index.midpoint(high.index);
+            (low.index < index && index < high.index).then_some(())?;
+            return self.beside_level(prefix, Place { index, ..low });
+        }
+        [(left, WIDE_STEP), (right, -WIDE_STEP)].into_iter().find_map(|(neighbour, step)| {
+            let (prefix, place) = neighbour?;
+            self.beside_level(prefix, place.moved(step)?)
+        })
+    }
+
     fn beside_level(&self, prefix: &[u8], place: Place) -> Option<Vec<u8>> {
         // A push at the front is likely followed by more, so start a backward run.
         let is_front = self.left.is_none() && self.right.is_some();
@@ -271,12 +326,23 @@ impl<'a> Parsed<'a> {
 
     /// For each level: the bytes before it, and the place whose index is `step` away from its own.
     fn around(&self, step: i64) -> impl Iterator<Item = (&'a [u8], Place)> + '_ {
-        let above =
-            std::iter::once(None).chain(self.levels.iter().map(|level| Some(level.run.actor)));
-        self.levels.iter().zip(above).filter_map(move |(level, above)| {
-            let index = level.index.checked_add(step)?;
-            Some((&self.bytes[..level.start], Place { side: level.side, index, above }))
-        })
+        let places = (0..).map_while(|depth| self.place(depth));
+        places.filter_map(move |(prefix, place)| Some((prefix, place.moved(step)?)))
+    }
+
+    /// The bytes before a level, and its place.
+    fn place(&self, depth: usize) -> Option<(&'a [u8], Place)> {
+        let Level { side, index, start, .. } = *self.levels.get(depth)?;
+        let above = self.levels[..depth].last().map(|level| level.run.actor);
+        Some((&self.bytes[..start], Place { side, index, above }))
+    }
+}
+
+impl Place {
+    fn moved(self, step: i64) -> Option<Self> {
+        // The distance of the least integer from zero cannot be read back.
+        let index = self.index.checked_add(step).filter(|index| *index > i64::MIN)?;
+        Some(Self { index, ..self })
     }
 }
 

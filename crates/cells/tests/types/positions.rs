@@ -124,7 +124,26 @@ fn adversarial_nesting_hits_the_position_size_limit() {
     let (turn, error) = refused.unwrap();
     assert_eq!(error, TypeError::PositionTooLong);
     println!("an adversary nests {turn} elements before it is refused");
-    assert!(turn > 100);
+    assert!(turn > 2_000);
+}
+
+#[test]
+fn positions_do_not_grow_with_the_moves_in_a_list() {
+    for (count, fixed_count, writers_count) in [(5, 0, 1), (5, 1, 1), (12, 1, 3), (40, 0, 1)] {
+        let mut rng = fastrand::Rng::with_seed(3);
+        let mut writers = Vec::from_iter((1..=writers_count).map(Writer::new));
+        let mut list = Vec::new();
+        (0..count).for_each(|index| writers[0].insert(&mut list, index));
+        let mut size_max = 0;
+        for _ in 0..30_000 {
+            let [from, to] = [(); 2].map(|()| rng.usize(fixed_count..count - fixed_count));
+            list.remove(from);
+            rng.choice(&mut writers).unwrap().insert(&mut list, to);
+            size_max = size_max.max(list[to].len());
+        }
+        println!("moves among {count} elements: at most {size_max} B");
+        assert!(size_max < 400);
+    }
 }
 
 /// Mean, 99th percentile and maximum of the sizes, in bytes.

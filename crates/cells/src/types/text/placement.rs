@@ -14,7 +14,7 @@ use causality::Dots;
 use super::TextError;
 use super::characters::Characters;
 use super::splices::Hunk;
-use crate::types::between;
+use crate::types::position::between_characters;
 use crate::{Draft, Family, TypeError};
 
 /// A position inside a deleted range is longer than the deleted ones, so repeated replacements
@@ -144,7 +144,7 @@ pub(super) fn position(
     right: Option<&[u8]>,
     draft: &Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    between(left, right, draft.next_dot()).map_err(|error| match error {
+    between_characters(left, right, draft.next_dot()).map_err(|error| match error {
         TypeError::PositionTooLong => TextError::PositionTooLong.into(),
         _ => TypeError::Malformed(Family::Text),
     })
