@@ -61,6 +61,26 @@ fn an_export_is_imported_into_a_sharded_cluster() {
 }
 
 #[test]
+fn a_document_that_no_command_can_read_is_exported_and_imported() {
+    let from = start::lone("command_elements_max = 20000");
+    let to = start::lone("command_elements_max = 80000");
+    let path = from.file(1, "rdb").display().to_string();
+    let client = &mut from.client(1);
+    let numbers = format!("{:?}", Vec::from_iter(1_000_000..1_003_000));
+    let mut lines = vec![["JSON.SET", "k", "$", r#"{"z":null,"a\"b":[{}],"":[]}"#]];
+    lines.extend([["JSON.ARRAPPEND", "k", r#"$["a\"b"]"#, &numbers]; 8]);
+    assert!(!client.pipeline(lines).unwrap().iter().any(Reply::is_error));
+    say(client, "EXPIREAT k 4000000000");
+    assert!(client.call(&["JSON.GET", "k"]).unwrap().is_error());
+    assert_eq!(run(&from, &["export", &path, "--key-by-key"]).0, 0);
+    let (code, said) = run(&to, &["import", &path]);
+    assert_eq!(code, 0, "{said}");
+    for line in ["EXPIRETIME k", "JSON.OBJKEYS k", "JSON.GET k $.*[:5]", "JSON.GET k $.*[5:]"] {
+        assert_eq!(say(&mut to.client(1), line), say(client, line), "{line}");
+    }
+}
+
+#[test]
 fn a_file_that_is_cut_says_where_and_leaves_no_part_of_a_key() {
     let node = start::lone("");
     let client = &mut node.client(1);

@@ -258,8 +258,9 @@ impl<'t> Node<'t> {
         &self.tree.entries[self.index + 1..self.entry().end as usize]
     }
 
-    /// About how many bytes it takes in a pack.
-    pub(crate) fn size(self) -> usize {
+    /// Returns about how many bytes it takes in a pack.
+    #[must_use]
+    pub fn size(self) -> usize {
         const HEAD_SIZE: usize = 4;
         let last = self.inside().last().unwrap_or(self.entry());
         (last.body.end - self.entry().body.start) as usize + HEAD_SIZE * self.inside().len()

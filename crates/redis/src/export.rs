@@ -9,6 +9,7 @@
 //!
 //! It is no snapshot: keys are read one after another. A key is read at once, unless it is large.
 
+mod document;
 mod large;
 pub(crate) mod local;
 
@@ -49,6 +50,10 @@ const KEYS_COUNT: u32 = 64;
 const ELEMENTS_COUNT: usize = 4096;
 /// A key with more elements is read in pages, since a node does nothing else meanwhile.
 const WHOLE_COUNT_MAX: usize = 50_000;
+
+const CHANGED: Refusal = Refusal::text(
+    "TRYAGAIN a large key was written while it was exported: stop the clients that write first",
+);
 
 /// An export in progress.
 #[derive(Debug)]
@@ -165,6 +170,7 @@ impl Export {
             let keys: Vec<_> = self.unread.drain(..count).collect();
             if let [((name, kind), size)] = &keys[..]
                 && *size > WHOLE_COUNT_MAX
+                && *kind != KeyType::Json
                 && self.read_in_pages(name, *kind)
             {
                 return self.ask(make, shard_count);

@@ -12,7 +12,8 @@ use causality::Millis;
 use rdb::{Dialect, Field, FileWriter, Key, Layout, Stream, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{is_limit, size_of};
+use super::document::Document;
+use super::{CHANGED, is_limit, size_of};
 use crate::clock::Now;
 use crate::continuation::Operations;
 use crate::dump;
@@ -25,10 +26,6 @@ const PAGE_COUNT: usize = 500;
 /// The bytes of a page of a string.
 const PAGE_SIZE: usize = 4 << 20;
 
-const CHANGED: Refusal = Refusal::text(
-    "TRYAGAIN a large key was written while it was exported: stop the clients that write first",
-);
-
 /// A key that is being exported.
 #[derive(Debug)]
 pub(super) struct Large {
@@ -37,7 +34,7 @@ pub(super) struct Large {
     layout: Layout,
     stage: Stage,
     version: Outcome,
-    /// Its elements, or the bytes of a string.
+    /// Its elements, or the bytes of a string. A document is one.
     count: usize,
     pass: Pass,
     /// In the second pass, the hash of the first.
@@ -61,6 +58,7 @@ enum Stage {
     Page,
     /// The expiries of the fields of a page.
     Expiries(Vec<Field>),
+    Document(Document),
     End,
 }
 
@@ -74,6 +72,7 @@ impl Large {
             KeyType::Zset => Layout::Zset,
             KeyType::Hash => field_expiry.map_or(Layout::Hash, Layout::ExpiringHash),
             KeyType::Stream => Layout::Stream,
+            KeyType::Json => Layout::Json,
             _ => return None,
         };
         let (stage, version, pass) = (Stage::Head, Outcome::Nothing, Pass::default());
@@ -81,7 +80,7 @@ impl Large {
     }
 
     pub(super) fn ask(&self) -> Operations {
-        let size = size_of(self.kind);
+        let size = if self.kind == KeyType::Json { Operation::Exists } else { size_of(self.kind) };
         let operations = match &self.stage {
             Stage::Head if matches!(self.layout, Layout::ExpiringHash(_)) => {
                 vec![
@@ -93,6 +92,7 @@ impl Large {
             }
             Stage::Head => vec![Operation::Version, Operation::ExpiryOf, size],
             Stage::Page => vec![self.page()],
+            Stage::Document(document) => document.ask(),
             Stage::Expiries(fields) => {
                 vec![FieldAction::ExpiryOf.on(fields.iter().map(|it| it.name.clone()).collect())]
             }
@@ -135,13 +135,21 @@ impl Large {
         file: &mut FileWriter,
         now: Now,
     ) -> Result<bool, Refusal> {
-        let stage = std::mem::replace(&mut self.stage, Stage::Page);
+        if let Stage::Document(document) = &mut self.stage
+            && document.take(outcomes)?
+        {
+            return Ok(true);
+        }
+        let next =
+            if self.kind == KeyType::Json { Stage::Document(Document::new()) } else { Stage::Page };
+        let stage = std::mem::replace(&mut self.stage, next);
         if matches!(stage, Stage::Head) {
             return self.begin(outcomes, file, now);
         }
         check_failures(outcomes)?;
         let part = match (stage, outcomes) {
             (Stage::Page, [page]) => self.read_page(page, now)?,
+            (Stage::Document(document), _) => Some(Value::Json(document.text)),
             (Stage::Expiries(mut fields), [Outcome::Integers(expiries)]) => {
                 for (field, at) in fields.iter_mut().zip(expiries) {
                     field.expiry = u64::try_from(*at).ok().map(|at| dump::date_of(Millis(at), now));

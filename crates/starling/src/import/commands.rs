@@ -7,6 +7,8 @@ use super::target::Batch;
 /// A longer string does not fit a request, and can only be a bitmap.
 const STRING_SIZE_MAX: usize = 63 << 20;
 const CHUNK_SIZE: usize = 1 << 20;
+/// So much of a JSON document has fewer values than one command may write.
+const DOCUMENT_PART_SIZE: usize = 128 << 10;
 
 /// Dates up to the year 2109 are postponed, to the last ones that a field's expiry can have.
 const POSTPONED_BELOW: u64 = 1 << 42;
@@ -59,6 +61,15 @@ pub(super) fn replace(batch: &mut Batch, name: &[u8], value: &Value, expiry: Opt
             }
             expiry.into_iter().for_each(|date| expire(batch, name, date));
         }
+        (Value::Json(text), _)
+            if text.len() > DOCUMENT_PART_SIZE
+                && let Ok(tree) = json::Tree::parse(text, usize::MAX) =>
+        {
+            batch.push(&[b"DEL", name]);
+            batch.push(&[b"JSON.SET", name, b"$", &first_part(tree.root())]);
+            fill_container(batch, name, b"$", tree.root());
+            expiry.into_iter().for_each(|date| expire(batch, name, date));
+        }
         (Value::String(bytes), None) if !is_sketch(bytes) => batch.push(&[b"SET", name, bytes]),
         (Value::String(bytes), Some(date)) if !is_sketch(bytes) => {
             batch.push(&[b"SET", name, bytes, b"PXAT", date.as_bytes()]);
@@ -67,6 +78,45 @@ pub(super) fn replace(batch: &mut Batch, name: &[u8], value: &Value, expiry: Opt
             let (date, payload) = (date.as_deref().unwrap_or("0"), rdb::payload(value));
             batch.push(&[b"RESTORE", name, date.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
         }
+    }
+}
+
+/// The text of a value of a document. A large container is left empty.
+fn first_part(value: json::Node<'_>) -> Vec<u8> {
+    match value.kind() {
+        json::Kind::Object if value.size() > DOCUMENT_PART_SIZE => b"{}".into(),
+        json::Kind::Array if value.size() > DOCUMENT_PART_SIZE => b"[]".into(),
+        _ => value.text(),
+    }
+}
+
+/// Writes what [`first_part`] has left out.
+fn fill_container(batch: &mut Batch, name: &[u8], path: &[u8], value: json::Node<'_>) {
+    if value.size() <= DOCUMENT_PART_SIZE {
+        return;
+    }
+    let is_array = value.kind() == json::Kind::Array;
+    let path_of = |index: usize, child: json::Node<'_>| {
+        let index = index.to_string();
+        [path, b"[", if is_array { index.as_bytes() } else { child.name() }, b"]"].concat()
+    };
+    let head: &[&[u8]] = if is_array { &[b"JSON.ARRAPPEND", name, path] } else { &[b"JSON.MSET"] };
+    let mut children = value.children().enumerate().peekable();
+    while children.peek().is_some() {
+        let mut words = Vec::from_iter(head.iter().map(|word| word.to_vec()));
+        let mut size = 0;
+        while let Some((index, child)) = children.next_if(|_| size < DOCUMENT_PART_SIZE) {
+            if !is_array {
+                words.extend([name.to_vec(), path_of(index, child)]);
+            }
+            words.push(first_part(child));
+            // Each child is written with a copy of its key, and may be a call of its own.
+            size += 128 + name.len() + path.len() + child.name().len() + child.size();
+        }
+        batch.push(&words);
+    }
+    for (index, child) in value.children().enumerate() {
+        fill_container(batch, name, &path_of(index, child), child);
     }
 }
 
