@@ -11,8 +11,8 @@ use crate::parameter::{
 };
 use crate::problem::{
     ANSWER_NOT_KEPT, BAD_BODY, BAD_PARAMETER, BAD_SESSION, BUSY, IDEMPOTENCY_KEY_REUSED, INTERNAL,
-    NO_OWNER, NO_PRECONDITIONS, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NO_SUCH_PATH, NOT_ENOUGH_REPLICAS,
-    Problem, SESSION_AHEAD, TOO_LARGE, TOO_STALE, UNANSWERED, WRONG_TYPE,
+    NO_OWNER, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NO_SUCH_PATH, NOT_ENOUGH_REPLICAS, Problem,
+    SESSION_AHEAD, TOO_LARGE, TOO_STALE, UNANSWERED, WRONG_TYPE,
 };
 use crate::request::Method;
 use crate::response::Response;
@@ -35,7 +35,6 @@ const GET: Route = Route {
         BAD_BODY,
         BAD_PARAMETER,
         BAD_SESSION,
-        NO_PRECONDITIONS,
         NO_SUCH_KEYSPACE,
         NO_SUCH_KEY,
         NO_SUCH_PATH,
@@ -119,10 +118,8 @@ fn change(
 ) -> Result<Step, Problem> {
     let conditions = ["if-match", "if-none-match", "starling-context"];
     if let Some(name) = conditions.into_iter().find(|it| routed.request.header(it).is_some()) {
-        return Err(Problem::new(
-            NO_PRECONDITIONS,
-            format!("a document is written without `{name}`"),
-        ));
+        let detail = format!("a document cannot be written with `{name}`; its edits merge");
+        return Err(Problem::new(BAD_PARAMETER, detail).with(|it| it.parameter = Some(name.into())));
     }
     one(routed, action.at(path(routed)?), ResponseFormat::Content(show))
 }
