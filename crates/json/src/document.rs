@@ -16,7 +16,7 @@ use crate::Result;
 use crate::layout::{Id, Order, Stored, decode_pack, link_pack, malformed, packed_position};
 use crate::number::{Number, Sum};
 use crate::rules::{Mutation, Rules};
-use crate::text::{DEPTH_MAX, Entry, Kind, Span, Tree, print_head};
+use crate::text::{DEPTH_MAX, Entry, Kind, Node, Span, Tree, print_head};
 
 /// So many bytes cost as much as one value.
 pub(crate) const BYTES_PER_VALUE: usize = 256;
@@ -274,6 +274,10 @@ impl<'c, R: ReadCells> Document<'c, R> {
     }
 
     fn print(&mut self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        if let Some(entry) = self.unedited_entry(value) {
+            entry.print(out);
+            return self.spend(entry.inside().len());
+        }
         if value.kind == Kind::Number && !self.without_sums.contains(&value.id) {
             let sums = Vec::from_iter(self.sums(value.id)?.iter().map(|cell| cell.sum));
             if !sums.is_empty() {
@@ -292,6 +296,20 @@ impl<'c, R: ReadCells> Document<'c, R> {
         }
         out.push(closing);
         Ok(())
+    }
+
+    /// A container in its pack, if it is known that no cell adds to it.
+    #[inline]
+    fn unedited_entry(&self, value: &Value) -> Option<Node<'_>> {
+        (value.kind.is_container() && value.is_entry()).then_some(())?;
+        let all = self.packs.get(&value.id.with_number(0))?.entries.clone();
+        let at = self.read.entries[all.clone()]
+            .binary_search_by_key(&value.id.number(), |it| it.number)
+            .ok()?;
+        let entry = Node { tree: &self.read, index: all.start + at };
+        let last = value.id.with_number(entry.inside().last()?.number);
+        let covers = |ids: &Range<Id>| ids.start <= value.id && last < ids.end;
+        (covers(&self.without_values) && covers(&self.without_sums)).then_some(entry)
     }
 
     /// Reads the pack of a container, if it has one. A pack that has not arrived is empty.

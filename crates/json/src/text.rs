@@ -67,7 +67,7 @@ pub(crate) struct Span {
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'t> {
     pub(crate) tree: &'t Tree,
-    index: usize,
+    pub(crate) index: usize,
 }
 
 impl Kind {
@@ -273,13 +273,14 @@ impl<'t> Node<'t> {
         containers.map(|entry| entry.depth + 1 - self.entry().depth).max().unwrap_or(0)
     }
 
-    fn print(self, out: &mut Vec<u8>) {
+    pub(crate) fn print(self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.body());
+        let Some(closing) = self.kind().closing() else { return };
         for (index, child) in self.children().enumerate() {
             print_head(index, child.name(), out);
             child.print(out);
         }
-        out.extend(self.kind().closing());
+        out.push(closing);
     }
 
     fn copy(self, arrange: fn(Kind, &mut Vec<Node<'_>>) -> Arrange) -> Tree {

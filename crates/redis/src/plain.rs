@@ -238,6 +238,7 @@ fn is_plain(command: &Command, args: &[&[u8]]) -> bool {
             | Geo
             | Stream
             | Text
+            | Group::Json
     );
     // A scan takes its cursor from the node. The others have several rounds, or reach other keys.
     let is_special = matches!(
