@@ -71,7 +71,8 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         M::SnapshotSyncUnsaved => Setup {
             coordination: CoordinationConfig { ops_given_max: 0, ..CoordinationConfig::default() },
             faults: vec!["tear"],
-            fault_every_ms: Some(100),
+            fault_every_ms: Some(400),
+            flush_ms_max: 60,
             mix: Mix::values(1),
             order: api::CallOrder::Near,
             ..at(Level::One, Level::One)
