@@ -12,6 +12,7 @@
 mod document;
 mod large;
 pub(crate) mod local;
+mod refusals;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -42,6 +43,7 @@ use crate::session::export::{ExportOptions, ExportSteps};
 use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue};
 use large::Large;
+use refusals::is_limit;
 
 /// A step lists the keys of so many shards, so many of each.
 const SHARDS_COUNT: usize = 16;
@@ -50,10 +52,6 @@ const KEYS_COUNT: u32 = 64;
 const ELEMENTS_COUNT: usize = 4096;
 /// A key with more elements is read in pages, since a node does nothing else meanwhile.
 const WHOLE_COUNT_MAX: usize = 50_000;
-
-const CHANGED: Refusal = Refusal::text(
-    "TRYAGAIN a large key was written while it was exported: stop the clients that write first",
-);
 
 /// An export in progress.
 #[derive(Debug)]
@@ -335,18 +333,6 @@ fn read_value(outcomes: &[Outcome], now: Now) -> Result<Option<(Value, Option<u6
         },
     };
     Ok(Some((value, expiry.map(|at| dump::date_of(at, now)))))
-}
-
-/// Whether less would have been answered.
-const fn is_limit(refusal: &Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::Failed(
-            CallError::TooLarge { .. }
-                | CallError::TooManyElements
-                | CallError::Stream(api::streams::StreamError::AnswerTooLarge)
-        )
-    )
 }
 
 fn error_text(refusal: &Refusal) -> Vec<u8> {

@@ -8,8 +8,8 @@
 //! so that positions do not get deeper when actors alternate.
 //!
 //! Where elements are moved about, that tree gets deeper without end. So in a list or an array, a
-//! position that would be long goes to the middle of the shallowest free indexes instead. Concurrent
-//! runs can interleave there.
+//! position that would be long goes to the middle of the shallowest free indexes instead.
+//! Concurrent runs can interleave there.
 //!
 //! No position is ever used twice: each holds the counter of the dot of its element.
 //!

@@ -6,7 +6,7 @@ use std::ops::Range;
 use api::{JsonAction, Operation, Outcome};
 use json::Tree;
 
-use super::{CHANGED, is_limit};
+use super::refusals::{CHANGED, is_limit};
 use crate::refusal::Refusal;
 use crate::reply::{check_failures, unexpected_outcome};
 

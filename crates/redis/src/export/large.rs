@@ -13,7 +13,8 @@ use rdb::{Dialect, Field, FileWriter, Key, Layout, Stream, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::document::Document;
-use super::{CHANGED, is_limit, size_of};
+use super::refusals::{CHANGED, is_limit};
+use super::size_of;
 use crate::clock::Now;
 use crate::continuation::Operations;
 use crate::dump;
