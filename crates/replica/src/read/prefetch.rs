@@ -39,28 +39,29 @@ pub fn prefetch<'a>(
 ) {
     const USUAL_SIZE: usize = 64;
     let mut group = Vec::with_capacity(USUAL_SIZE);
-    let mut column = Vec::with_capacity(USUAL_SIZE);
+    let mut column = Vec::new();
     let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
-    // Empty while the store is too small to gain from prefetching.
-    let rows = ahead.take(ROWS_MAX).map_while(|(shard, ahead)| {
-        let (hash, column, is_write) = match ahead {
+    let mut rows: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
+    for (shard, ahead) in ahead.take(ROWS_MAX) {
+        let (key, column, is_write) = match ahead {
+            Prefetch::Item { key, item: Item::String, is_write } => (key, REGISTER, is_write),
             Prefetch::Item { key, item, is_write } => {
                 item.put_column(&mut column);
-                (put_group(key, &mut group), &column[..], is_write)
+                (key, &column[..], is_write)
             }
-            Prefetch::Cell(cell) => (put_group(cell.key, &mut group), cell.column, true),
+            Prefetch::Cell(cell) => (cell.key, cell.column, true),
         };
-        let rows = replicas.get(shard).map_or(shard, Replica::rows);
-        let row = store.prefetched(Row { shard: rows, group: &group, column })?;
-        written.extend(is_write.then_some((shard, hash)));
-        Some(row)
-    });
-    let rows: SmallVec<[_; ROWS_MAX]> = rows.collect();
-    for (shard, hash) in written {
-        if let Some(replica) = replicas.get(shard) {
-            replica.tree.fetch(hash);
+        let hash = put_group(key, &mut group);
+        let replica = replicas.get(shard);
+        let row = Row { shard: replica.map_or(shard, Replica::rows), group: &group, column };
+        // There is none while the store is too small to gain from prefetching.
+        let Some(row) = store.prefetched(row) else { return };
+        rows.push(row);
+        if let Some(replica) = replica.filter(|_| is_write) {
+            written.push((&replica.tree, hash));
         }
     }
+    written.iter().for_each(|(tree, hash)| tree.fetch(*hash));
     store.fetch(&rows);
 }
 
