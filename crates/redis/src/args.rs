@@ -104,7 +104,9 @@ fn at_most<'a>(text: &'a [u8], size_max: usize, what: &str) -> Result<&'a [u8], 
 /// Whether an argument equals a keyword, ignoring case.
 #[inline]
 pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
-    text.eq_ignore_ascii_case(word.as_bytes())
+    // Unlike `eq_ignore_ascii_case` of slices, this is inlined, and folds the constant's case.
+    text.len() == word.len()
+        && text.iter().zip(word.as_bytes()).all(|(a, b)| a.eq_ignore_ascii_case(b))
 }
 
 /// Lowercases an argument on the stack, to match it against keywords, which are all under 16 bytes.

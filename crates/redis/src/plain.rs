@@ -164,6 +164,12 @@ impl PlainRules {
 }
 
 impl<'a> PlainCommand<'a> {
+    /// Whether some words are a plain command for those who may send them.
+    #[must_use]
+    pub fn is_one(args: &[&'a [u8]]) -> bool {
+        Self::find(Keyspace::default(), args).is_some()
+    }
+
     fn find(keyspace: Keyspace, args: &[&'a [u8]]) -> Option<Self> {
         let [name, key @ [_, ..], ..] = *args else { return None };
         let command = table().command(name)?;

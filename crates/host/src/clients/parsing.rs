@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use node::{Micros, Outbox};
-use redis::Work;
+use redis::{PlainCommand, Work};
 use resp::Parsed;
 use smallvec::{SmallVec, smallvec};
 
@@ -145,9 +145,11 @@ impl Client {
         state.unparsed = Unparsed::NoRoom;
         let mut position = 0;
         let mut was_in_place = false;
+        // Scripts and messages come in runs, and would all be split twice.
+        let mut expects_plain = true;
         while state.may_take() && (position == input.len() || !slice.is_over_at(*incoming.at)) {
-            let size =
-                if was_in_place { 0 } else { state.run_in_place(&input[position..], incoming) };
+            let is_tried = expects_plain && !was_in_place;
+            let size = if is_tried { state.run_in_place(&input[position..], incoming) } else { 0 };
             was_in_place = size > 0;
             if was_in_place {
                 parser.restart();
@@ -172,6 +174,10 @@ impl Client {
                     }
                 },
             };
+            let is_plain = consumed > 0 && PlainCommand::is_one(&args);
+            if !std::mem::replace(&mut expects_plain, is_plain) && is_plain {
+                continue;
+            }
             let unsent_size = state.replies.unsent_size();
             if state.replies.have_all_run() {
                 self.user.set(self.account.user_tag());
