@@ -62,19 +62,21 @@ fn an_export_is_imported_into_a_sharded_cluster() {
 
 #[test]
 fn a_document_that_no_command_can_read_is_exported_and_imported() {
-    let from = start::lone("command_elements_max = 20000");
-    let to = start::lone("command_elements_max = 80000");
+    let from = start::lone("command_elements_max = 400000");
+    let to = start::lone("");
     let path = from.file(1, "rdb").display().to_string();
     let client = &mut from.client(1);
-    let numbers = format!("{:?}", Vec::from_iter(1_000_000..1_003_000));
+    let numbers = format!("{:?}", vec![Vec::from_iter(0..500); 130]);
     let mut lines = vec![["JSON.SET", "k", "$", r#"{"z":null,"a\"b":[{}],"":[]}"#]];
     lines.extend([["JSON.ARRAPPEND", "k", r#"$["a\"b"]"#, &numbers]; 8]);
     assert!(!client.pipeline(lines).unwrap().iter().any(Reply::is_error));
     say(client, "EXPIREAT k 4000000000");
+    client.call(&["JSON.SET", "fitting", "$", &numbers]).unwrap();
     assert!(client.call(&["JSON.GET", "k"]).unwrap().is_error());
     assert_eq!(run(&from, &["export", &path, "--key-by-key"]).0, 0);
     let (code, said) = run(&to, &["import", &path]);
     assert_eq!(code, 0, "{said}");
+    assert!(say(&mut to.client(1), "INFO commandstats").contains("cmdstat_restore:calls=1,"));
     for line in ["EXPIRETIME k", "JSON.OBJKEYS k", "JSON.GET k $.*[:5]", "JSON.GET k $.*[5:]"] {
         assert_eq!(say(&mut to.client(1), line), say(client, line), "{line}");
     }

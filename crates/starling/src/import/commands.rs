@@ -62,7 +62,7 @@ pub(super) fn replace(batch: &mut Batch, name: &[u8], value: &Value, expiry: Opt
             expiry.into_iter().for_each(|date| expire(batch, name, date));
         }
         (Value::Json(text), _)
-            if text.len() > DOCUMENT_PART_SIZE
+            if !fits_one_command(name, text)
                 && let Ok(tree) = json::Tree::parse(text, usize::MAX) =>
         {
             batch.push(&[b"DEL", name]);
@@ -79,6 +79,13 @@ pub(super) fn replace(batch: &mut Batch, name: &[u8], value: &Value, expiry: Opt
             batch.push(&[b"RESTORE", name, date.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
         }
     }
+}
+
+/// Whether a document can be written at once, so that nobody reads a part of it.
+fn fits_one_command(name: &[u8], text: &[u8]) -> bool {
+    let count_max = json::Rules::USUAL.values_count_max.min(api::copies_max(name.len()) / 2);
+    text.len() <= count_max
+        || text.len() <= STRING_SIZE_MAX && json::Tree::parse(text, count_max).is_ok()
 }
 
 /// The text of a value of a document. A large container is left empty.
