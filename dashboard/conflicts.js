@@ -44,14 +44,15 @@ function places(one) {
   if (one.type !== DOCUMENT) {
     return [one];
   }
-  const paths = pathsInConflict(one, dotsOf(one));
-  return (paths?.length === 0 ? ["$"] : paths ?? [])
-    .map((path) => ({ ...one, element: path, place: path }));
+  const { data: paths, error } = pathsInConflict(one, dotsOf(one));
+  return (error || paths?.length === 0 ? ["$"] : paths ?? [])
+    .map((path) => ({ ...one, element: path, place: path, error }));
 }
 
 function conflict(one) {
   const path = versionsPath(one);
-  const answer = ask(path, { version: dotsOf(one) });
+  // Without its summary, a document whose root has one value may still have conflicts inside.
+  const answer = one.error ? { error: one.error } : ask(path, { version: dotsOf(one) });
   const isGone = [404, 409].includes(answer.error?.status);
   const count = answer.data?.versions.length;
   const state = isGone ? badge("plain", "removed since") : answer.data &&

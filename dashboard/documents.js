@@ -13,13 +13,13 @@ const BRACKETS = { "{": "{ }", "[": "[ ]" };
 /// The places of a summary, each with the value that is shown and then its hidden siblings.
 const placesOf = ({ elements }) => [...Map.groupBy(elements, (one) => one.name)];
 
-/// The paths in a document that have concurrent values; null until that is known.
+/// Asks for the paths in a document that have concurrent values.
 export function pathsInConflict({ keyspace, key }, version) {
   const { data, error } =
     ask(`${keyPath(keyspace, key)}/summary?elements=${ELEMENTS_COUNT}`, { version });
-  return data?.type === DOCUMENT
-    ? placesOf(data).filter(([, values]) => values.length > 1).map(([path]) => path)
-    : (data ?? error) && [];
+  const places = data?.type === DOCUMENT ? placesOf(data) : [];
+  const paths = places.filter(([, values]) => values.length > 1).map(([path]) => path);
+  return { data: data && paths, error };
 }
 
 export function tree(summary) {

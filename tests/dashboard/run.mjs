@@ -231,6 +231,17 @@ async function showsADocument(page) {
   assert.equal(await count(page, "img"), 0);
 }
 
+async function knowsNoConflictsWithoutASummary(page) {
+  await visit(page, "overview");
+  await page.run(`void (window.realFetch = fetch, window.fetch = (path, options) =>
+    /summary/.test(path) ? Promise.reject(new TypeError()) : realFetch(path, options))`);
+  await visit(page, "conflicts");
+  await has(page, ".conflict:has(a[title=user]) .failure");
+  assert.doesNotMatch(await page.text(".conflict:has(a[title=user])"), /resolved/);
+  await page.run("void (window.fetch = realFetch)");
+  await visit(page, "overview");
+}
+
 async function resolvesConflicts(page) {
   await visit(page, "conflicts");
   await has(page, ".candidates li", 10);
@@ -381,7 +392,8 @@ const child = await cluster();
 try {
   const page = await open(browser, { width: 1440, height: 900, scheme: "light" });
   for (const step of [loads, chartsRequests, findsKeys, worksByKeyboard, showsACut, heals,
-    showsADocument, resolvesConflicts, showsEveryView, fitsAPhone, fitsSixtyNodes,
+    showsADocument, knowsNoConflictsWithoutASummary, resolvesConflicts,
+    showsEveryView, fitsAPhone, fitsSixtyNodes,
     saysWhenItIsAlone, asksForALogin]) {
     await step(page);
     await page.send("Page.bringToFront");
