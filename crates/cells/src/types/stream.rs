@@ -43,7 +43,7 @@ pub use copying::StreamCopy;
 use entries::Tail;
 pub use entries::{Entry, IdRange};
 pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX};
-pub use holders::{DeliveryCell, ReadStream};
+pub use holders::{Delivery, DeliveryCell, ReadStream};
 pub use id::{NewId, StreamId, Writers};
 pub use info::{ConsumerInfo, GroupInfo, StreamInfo};
 pub use pending::{Claim, Claimed, Deliveries, EarlierDeliveries, Pending, PendingFilter};

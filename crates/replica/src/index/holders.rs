@@ -1,9 +1,10 @@
-//! The pending entries of a stream by consumer: derived rows beside the cells. There is one for
-//! each entry, and one with the count of each consumer that has any.
+//! The pending entries of a stream by consumer and by time: derived rows beside the cells. There
+//! are two for each entry, and one with the count of each consumer that has any.
 
 use std::collections::BTreeMap;
 
-use cells::types::stream::{DeliveryCell, IdRange, ReadStream, StreamId};
+use causality::Millis;
+use cells::types::stream::{Delivery, DeliveryCell, IdRange, Pending, ReadStream, StreamId};
 use cells::{Cell, Family, ReadControl, TypeError};
 use codec::{Coded, put_slice};
 use storage::{Row, Store};
@@ -15,20 +16,31 @@ use crate::write::edit::Listed;
 
 const HELD_COLUMN: u8 = 0xf2;
 const COUNT_COLUMN: u8 = 0xf3;
+const DELIVERED_COLUMN: u8 = 0xf4;
 
 const MALFORMED: TypeError = TypeError::Malformed(Family::StreamState);
 
 fn held_prefix(group: &[u8], consumer: &[u8]) -> Vec<u8> {
-    let mut prefix = vec![HELD_COLUMN];
-    put_slice(&mut prefix, group);
+    let mut prefix = group_prefix(HELD_COLUMN, group);
     put_slice(&mut prefix, consumer);
     prefix
 }
 
-fn counts_prefix(group: &[u8]) -> Vec<u8> {
-    let mut prefix = vec![COUNT_COLUMN];
+fn group_prefix(kind: u8, group: &[u8]) -> Vec<u8> {
+    const COLUMN_SIZE_USUAL: usize = 64;
+    let mut prefix = Vec::with_capacity(COLUMN_SIZE_USUAL);
+    prefix.push(kind);
     put_slice(&mut prefix, group);
     prefix
+}
+
+fn put_delivery(column: &mut Vec<u8>, Delivery { at, id }: Delivery) {
+    column.extend(at.0.to_be_bytes());
+    column.extend(id.bits().to_be_bytes());
+}
+
+fn read_id(bytes: &[u8]) -> Result<StreamId, TypeError> {
+    Ok(StreamId::from_bits(u128::from_be_bytes(bytes.try_into().map_err(|_| MALFORMED)?)))
 }
 
 impl Replica {
@@ -69,12 +81,12 @@ impl Replica {
         at: Row<'_>,
         delivery: DeliveryCell<'_>,
         new: &Cell<'_>,
-    ) -> Result<[Option<Vec<u8>>; 2], ReplicaError> {
+    ) -> Result<[Option<Pending>; 2], ReplicaError> {
         let other = store.get(Row { column: &delivery.other_column(), ..at })?.map(<[u8]>::to_vec);
         let other =
             other.as_deref().map(|row| self.decode_row(row)).transpose()?.unwrap_or_default();
         let old = store.get(at)?.map(|row| self.decode_row(row)).transpose()?.unwrap_or_default();
-        Ok([delivery.holder(&old, &other), delivery.holder(new, &other)])
+        Ok([delivery.pending(&old, &other), delivery.pending(new, &other)])
     }
 }
 
@@ -83,19 +95,26 @@ fn list_holder(
     store: &mut dyn Store,
     at: Row<'_>,
     DeliveryCell { group, id, .. }: DeliveryCell<'_>,
-    holder: Option<Vec<u8>>,
+    holder: Option<Pending>,
     listed: Listed,
 ) -> Result<(), ReplicaError> {
-    let Some(holder) = holder else { return Ok(()) };
-    let held = [&held_prefix(group, &holder)[..], &id.bits().to_be_bytes()].concat();
-    let counted = Row { column: &[counts_prefix(group), holder].concat(), ..at };
+    let Some(Pending { consumer, delivered, .. }) = holder else { return Ok(()) };
+    let mut held = held_prefix(group, &consumer);
+    held.extend(id.bits().to_be_bytes());
+    let mut timed = group_prefix(DELIVERED_COLUMN, group);
+    put_delivery(&mut timed, Delivery { at: delivered, id });
+    let mut counted = group_prefix(COUNT_COLUMN, group);
+    counted.extend(consumer);
+    let counted = Row { column: &counted, ..at };
     // Saturating: corrupt rows can make the count wrong until a scrub detects it.
     let count = store.get(counted)?.and_then(|row| u64::from_bytes(row).ok()).unwrap_or(0);
     let count = if listed == Listed::Yes {
         store.put(Row { column: &held, ..at }, &[])?;
+        store.put(Row { column: &timed, ..at }, &[])?;
         count.saturating_add(1)
     } else {
         store.delete(Row { column: &held, ..at })?;
+        store.delete(Row { column: &timed, ..at })?;
         count.saturating_sub(1)
     };
     if count == 0 { store.delete(counted) } else { store.put(counted, &count.to_bytes()) }?;
@@ -105,7 +124,7 @@ fn list_holder(
 impl ReadStream for Reader<'_> {
     fn held_counts(&mut self, group: &[u8]) -> Result<BTreeMap<Vec<u8>, u64>, TypeError> {
         let mut counts = BTreeMap::new();
-        self.scan_derived(&counts_prefix(group), &[], |consumer, row| {
+        self.scan_derived(&group_prefix(COUNT_COLUMN, group), &[], |consumer, row| {
             counts.insert(consumer.to_vec(), u64::from_bytes(row).map_err(|_| MALFORMED)?);
             Ok(ReadControl::Continue)
         })?;
@@ -122,8 +141,7 @@ impl ReadStream for Reader<'_> {
         let mut ids = Vec::new();
         let from = range.first.bits().to_be_bytes();
         self.scan_derived(&held_prefix(group, consumer), &from, |id, _| {
-            let id =
-                StreamId::from_bits(u128::from_be_bytes(id.try_into().map_err(|_| MALFORMED)?));
+            let id = read_id(id)?;
             if id > range.last || ids.len() as u64 == limit {
                 return Ok(ReadControl::Stop);
             }
@@ -131,5 +149,22 @@ impl ReadStream for Reader<'_> {
             Ok(ReadControl::Continue)
         })?;
         Ok(ids)
+    }
+
+    fn next_delivery(
+        &mut self,
+        group: &[u8],
+        after: Option<Delivery>,
+    ) -> Result<Option<Delivery>, TypeError> {
+        let mut from = Vec::new();
+        after.inspect(|after| put_delivery(&mut from, *after));
+        from.push(0);
+        let mut next = None;
+        self.scan_derived(&group_prefix(DELIVERED_COLUMN, group), &from, |rest, _| {
+            let (at, id) = rest.split_first_chunk().ok_or(MALFORMED)?;
+            next = Some(Delivery { at: Millis(u64::from_be_bytes(*at)), id: read_id(id)? });
+            Ok(ReadControl::Stop)
+        })?;
+        Ok(next)
     }
 }

@@ -1,10 +1,11 @@
-//! Which consumer holds which pending entries.
+//! Which consumer holds which pending entries, and since when.
 //!
 //! Cells are in the order of ids, and concurrent claims are decided when they are read. So the
-//! order by consumer is not replicated: each replica derives it, like that of a sorted set.
+//! other orders are not replicated: each replica derives them, like that of a sorted set.
 
 use std::collections::BTreeMap;
 
+use causality::Millis;
 use codec::Reader;
 
 use super::pending::{FIRST, LATER, column};
@@ -28,6 +29,22 @@ pub trait ReadStream: ReadCells {
         range: IdRange,
         limit: u64,
     ) -> Result<Vec<StreamId>, TypeError>;
+
+    /// Returns the pending entry of a group that has been idle longest, or the one after another.
+    fn next_delivery(
+        &mut self,
+        group: &[u8],
+        after: Option<Delivery>,
+    ) -> Result<Option<Delivery>, TypeError>;
+}
+
+/// When a pending entry was last delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delivery {
+    /// The time.
+    pub at: Millis,
+    /// The entry.
+    pub id: StreamId,
 }
 
 /// One of the two cells of a pending entry.
@@ -64,13 +81,12 @@ impl<'a> DeliveryCell<'a> {
         column(self.group, self.id, if self.is_first { LATER } else { FIRST })
     }
 
-    /// The consumer for which the entry is pending, given this cell and the other. A malformed cell
-    /// counts as empty.
+    /// The entry if it is pending, given this cell and the other. A malformed cell counts as empty.
     #[must_use]
-    pub fn holder(self, own: &Cell<'_>, other: &Cell<'_>) -> Option<Vec<u8>> {
+    pub fn pending(self, own: &Cell<'_>, other: &Cell<'_>) -> Option<Pending> {
         let own = Pending::of(own).ok().flatten();
         let other = Pending::of(other).ok().flatten();
-        Some(if self.is_first { other.unwrap_or(own?) } else { own.unwrap_or(other?) }.consumer)
+        Some(if self.is_first { other.unwrap_or(own?) } else { own.unwrap_or(other?) })
     }
 }
 

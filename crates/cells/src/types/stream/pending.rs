@@ -264,15 +264,16 @@ impl<R: ReadStream> Stream<'_, R> {
         limit: u64,
         draft: &mut Draft,
     ) -> Result<(Vec<Entry>, Vec<EarlierDeliveries>), TypeError> {
-        let filter =
-            PendingFilter { range: IdRange::ALL, limit: u64::MAX, idle_ms, consumer: None };
-        let mut idle = self.pending(&by.group, &filter)?;
-        idle.sort_by_key(|pending| pending.delivered);
         let mut entries = Vec::new();
         let mut earlier = Vec::new();
         let mut size = 0;
-        for before in idle {
-            if entries.len() as u64 >= limit {
+        let mut after = None;
+        while (entries.len() as u64) < limit
+            && let Some(next) = self.cells.next_delivery(&by.group, after)?
+        {
+            after = Some(next);
+            let Some(before) = self.last_delivery(&by.group, next.id)? else { continue };
+            if !before.is_idle_for(idle_ms, self.cells.now()) {
                 break;
             }
             let found = self.find(before.id)?;
