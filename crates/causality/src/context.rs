@@ -7,7 +7,7 @@
 //! ```text
 //! version 1 B | count varint
 //!   | count x (node varint, incarnation 4 B, counter varint)
-//!   | length varint | additions, both only if there were some | hash 8 B
+//!   | [length varint | additions | [clock of patches]] | hash 8 B
 //! ```
 
 use std::fmt;
@@ -17,7 +17,8 @@ use codec::{DecodeError, Reader, put_slice, put_varint};
 use siphasher::sip::SipHasher24;
 use thiserror::Error;
 
-use crate::{Actor, Dot};
+use crate::format::{put_clock, read_clock};
+use crate::{Actor, Clock, Dot};
 
 const FORMAT: u8 = 1;
 const MAC_SIZE: usize = 8;
@@ -30,6 +31,8 @@ pub struct Context {
     pub dots: Vec<Dot>,
     /// The encoded counter increments that the client read; empty if there were none.
     pub additions: Vec<u8>,
+    /// The edits of a long string that the client read.
+    pub patches: Clock,
 }
 
 /// What a context is valid for; not sent, but covered by the hash.
@@ -96,7 +99,7 @@ impl Context {
         dots.sort_unstable();
         dots.dedup();
         dots.truncate(Self::DOTS_MAX);
-        Self { dots, additions: Vec::new() }
+        Self { dots, additions: Vec::new(), patches: Clock::new() }
     }
 
     /// Encodes the context with a MAC that binds it to `scope`.
@@ -111,8 +114,11 @@ impl Context {
             out.extend_from_slice(&low.to_le_bytes());
             put_varint(&mut out, dot.counter);
         }
-        if !self.additions.is_empty() {
+        if !self.additions.is_empty() || !self.patches.is_empty() {
             put_slice(&mut out, &self.additions);
+        }
+        if !self.patches.is_empty() {
+            put_clock(&mut out, &self.patches);
         }
         scope.sign(key, out)
     }
@@ -143,8 +149,9 @@ impl Context {
         if !reader.is_empty() {
             additions.extend_from_slice(reader.slice("additions", ADDITIONS_SIZE_MAX)?);
         }
+        let patches = if reader.is_empty() { Clock::new() } else { read_clock(&mut reader)? };
         reader.finish()?;
-        Ok(Self { dots, additions })
+        Ok(Self { dots, additions, patches })
     }
 }
 
@@ -212,6 +219,9 @@ mod tests {
         for count in [0, 1, 2, 10, 1_024] {
             let context = sample(count);
             let bytes = context.seal(&key(), SCOPE);
+            let patches = context.dots.iter().copied().collect();
+            let patched = Context { patches, ..context.clone() };
+            assert_eq!(Context::open(&patched.seal(&key(), SCOPE), &key(), SCOPE), Ok(patched));
             let added = Context { additions: b"-12.5".to_vec(), ..context.clone() };
             assert_eq!(Context::open(&added.seal(&key(), SCOPE), &key(), SCOPE), Ok(added));
             assert_eq!(Context::open(&bytes, &key(), SCOPE), Ok(context));

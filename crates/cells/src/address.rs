@@ -62,6 +62,8 @@ pub enum Family {
     JsonPack = 25,
     /// The increments of its numbers.
     JsonSum = 26,
+    /// The [edits](crate::types::patches) of a long string; they alone make no key exist.
+    Patch = 27,
 }
 
 /// A key in its keyspace.
@@ -107,6 +109,7 @@ impl Family {
             24 => Self::JsonValue,
             25 => Self::JsonPack,
             26 => Self::JsonSum,
+            27 => Self::Patch,
             _ => return None,
         })
     }
@@ -141,6 +144,7 @@ impl Family {
             Self::Clear
             | Self::KeyExpiry
             | Self::Register
+            | Self::Patch
             | Self::StreamMark
             | Self::Generation
             | Self::Account => false,
@@ -237,7 +241,7 @@ mod tests {
     #[test]
     fn families_keep_their_numbers() {
         for number in 0..=u8::MAX {
-            let is_used = (1..=26).contains(&number) && ![4, 5, 8, 9, 11, 12, 14].contains(&number);
+            let is_used = (1..=27).contains(&number) && ![4, 5, 8, 9, 11, 12, 14].contains(&number);
             let read = Family::from_byte(number).map(|family| family as u8);
             assert_eq!(read, is_used.then_some(number));
         }

@@ -24,6 +24,7 @@ pub mod key;
 pub mod list;
 pub mod logins;
 pub mod map;
+pub mod patches;
 pub mod pick;
 pub mod register;
 pub mod set;

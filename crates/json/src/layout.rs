@@ -62,7 +62,9 @@ impl Id {
     pub(crate) const TOP: Self = Self { actor: 0, rest: 0 };
     pub(crate) const MAX: Self = Self { actor: u64::MAX, rest: u64::MAX };
 
-    pub(crate) const fn of(dot: Dot) -> Self {
+    /// Returns the id of the value that an operation writes.
+    #[must_use]
+    pub const fn of(dot: Dot) -> Self {
         Self { actor: dot.actor.bits(), rest: dot.counter << u16::BITS }
     }
 

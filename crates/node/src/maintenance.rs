@@ -1,7 +1,7 @@
 //! Maintenance: incrementally removes expired and obsolete data.
 
 mod accounts;
-mod documents;
+mod dropped_edits;
 mod expiry;
 mod leftovers;
 mod pruning;

@@ -74,7 +74,7 @@ pub struct ExpiryHints {
 }
 
 /// Tells a value from the others of its cell. A dot would not do: an operation may get a new one.
-type Name = [u8; 12];
+pub(super) type Name = [u8; 12];
 
 /// What the settings and values of a key say.
 #[derive(Debug, Default)]
@@ -407,7 +407,7 @@ fn setting(column: &[u8], cell: &Cell<'_>, at: Millis, ahead: &Clock) -> Change 
     Change { column: column.to_vec(), removed, insert: Some((payload, finite(at))) }
 }
 
-fn name_of(value: &Version<'_>) -> Name {
+pub(super) fn name_of(value: &Version<'_>) -> Name {
     let checked = &value.payload[..value.payload.len().min(CHECKED_SIZE_MAX)];
     let checksum = xxh3_64_with_seed(checked, value.payload.len() as u64).to_le_bytes();
     let mut name = Name::default();

@@ -157,6 +157,13 @@ impl Draft {
         self.clear(Scope::Range(Box::new(RangeClear { column, covered })));
     }
 
+    /// Asks for one operation that removes the versions with these dots, unless the key is deleted.
+    pub(crate) fn clear_dots(&mut self, covered: Clock) {
+        if !covered.is_empty() && !self.is_deleted {
+            self.clear_range(&[], &[], covered);
+        }
+    }
+
     /// Asks for a clear that spares some versions. None may be a counter's entry: its earlier
     /// versions are covered, so it would count as reset.
     pub(crate) fn clear_all_but(&mut self, mut spared: Vec<Dot>) {

@@ -52,7 +52,7 @@ impl Kind {
             Family::Clear | Family::KeyExpiry | Family::StreamMark | Family::Account => None,
             Family::Generation => Some(Self::Bounded),
             Family::StreamEntry | Family::StreamState => Some(Self::Stream),
-            Family::Register => Some(Self::String),
+            Family::Register | Family::Patch => Some(Self::String),
             Family::SetMember => Some(Self::Set),
             Family::MapField => Some(Self::Map),
             Family::ZsetMember => Some(Self::Zset),

@@ -20,6 +20,9 @@ use crate::{Cell, Family, Version};
 /// A write that would leave more concurrent values than this is refused.
 pub const SIBLING_COUNT_MAX: usize = 100;
 
+/// A value must fit in one operation.
+pub(super) const VALUE_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
+
 const WRITE: u8 = 0;
 
 /// One live value of a register.

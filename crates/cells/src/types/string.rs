@@ -1,18 +1,20 @@
 //! The string: a register, and counters that add to it.
 //!
-//! Byte-level changes (APPEND, SETRANGE) write the register and reset the observed
-//! increments. All that its [`deadline`](super::deadline) depends on is in the one cell.
+//! Byte-level changes (APPEND, SETRANGE) write the register and reset the observed increments,
+//! or add [`patches`] to a long value. All that its [`deadline`](super::deadline) depends on is in
+//! the register's cell.
 
-use causality::{Dot, Dots, HybridTime, Millis};
+use causality::{Clock, Dot, Dots, HybridTime, Millis};
 
 use super::counter::{Observed, Tally};
 use super::number::{self, Number, ValueAddress};
+use super::patches::{self, Head};
 use super::register::SIBLING_COUNT_MAX;
 use super::{Draft, TypeError, counter, logins, register};
 use crate::{Family, ReadCells};
 
-/// The maximum string size: it must fit in one operation.
-pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
+/// The maximum string size.
+pub const STRING_SIZE_MAX: usize = register::VALUE_SIZE_MAX;
 
 const ADDRESS: ValueAddress<'_> = ValueAddress { family: Family::Register, subkey: &[] };
 
@@ -32,7 +34,7 @@ pub struct OwnedSibling {
     pub dot: Dot,
     /// When it was written.
     pub time: HybridTime,
-    /// The value as it was written, without increments.
+    /// The value with the patches, but without increments.
     pub value: Vec<u8>,
 }
 
@@ -41,10 +43,24 @@ pub struct OwnedSibling {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn get(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
-    ADDRESS.show(cells)
+    let value = ADDRESS.show(cells)?;
+    patched(cells, value)
 }
 
-/// Hands the value to `see`, without a copy unless it has increments.
+#[inline]
+fn patched(
+    cells: &mut impl ReadCells,
+    mut value: Option<Vec<u8>>,
+) -> Result<Option<Vec<u8>>, TypeError> {
+    if let Some(value) = &mut value
+        && patches::has_any(cells)?
+    {
+        patches::replay(cells, value)?;
+    }
+    Ok(value)
+}
+
+/// Hands the value to `see`, without a copy unless it has increments or patches.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -52,6 +68,9 @@ pub fn with_value<T>(
     cells: &mut impl ReadCells,
     see: impl FnOnce(Option<&[u8]>) -> T,
 ) -> Result<T, TypeError> {
+    if patches::has_any(cells)? {
+        return Ok(see(get(cells)?.as_deref()));
+    }
     cells.read(&[Family::Register as u8], |cell| {
         let written = register::winner(cell)?.map(|one| one.value);
         if counter::has_entry(cell) {
@@ -61,8 +80,9 @@ pub fn with_value<T>(
     })?
 }
 
-/// Removes the value and its increments.
+/// Removes the value, its increments and its patches.
 pub(crate) fn remove(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    patches::reset(cells, draft)?;
     if cells.families().may_have(Family::Register) {
         draft.delete(cells, ADDRESS.column())?;
     }
@@ -91,7 +111,7 @@ pub fn decimal_sum(value: Vec<u8>, by: &[u8], draft: &Draft) -> Result<Vec<u8>, 
 /// Reading failed, or `Malformed` cells.
 pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Shown>, TypeError> {
     let number = ADDRESS.read(cells)?;
-    Ok(number.show().map(|value| Shown { value, expiry: number.expiry }))
+    Ok(patched(cells, number.show())?.map(|value| Shown { value, expiry: number.expiry }))
 }
 
 /// Returns the concurrent values, the winner first; their dots are the client's context.
@@ -99,14 +119,18 @@ pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Shown>, TypeError> {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn siblings(cells: &mut impl ReadCells) -> Result<Vec<OwnedSibling>, TypeError> {
-    cells.read(&ADDRESS.column(), |cell| {
+    let mut all = cells.read(&ADDRESS.column(), |cell| {
         let own = |sibling: &register::Sibling<'_>| OwnedSibling {
             dot: sibling.dot,
             time: sibling.time,
             value: sibling.value.to_vec(),
         };
-        Ok(register::siblings(cell)?.iter().map(own).collect())
-    })?
+        register::siblings(cell).map(|all| Vec::from_iter(all.iter().map(own)))
+    })??;
+    if patches::has_any(cells)? {
+        all.iter_mut().try_for_each(|one| patches::replay(cells, &mut one.value))?;
+    }
+    Ok(all)
 }
 
 /// Writes the string and replaces its expiry with `expiry`.
@@ -120,6 +144,7 @@ pub fn set(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
+    patches::reset(cells, draft)?;
     let old = cells.read(&[Family::Register as u8], |cell| Number::replaced(cell, expiry))?;
     ADDRESS.replace(&old, value, draft);
     Ok(())
@@ -132,6 +157,8 @@ pub struct Seen {
     pub dots: Vec<Dot>,
     /// The increments that the client has read.
     pub added: Observed,
+    /// The patches that the client has read.
+    pub patches: Clock,
 }
 
 impl Seen {
@@ -141,6 +168,10 @@ impl Seen {
         dots.sort_unstable();
         dots.dedup();
         dots
+    }
+
+    fn reset_patches(&self, draft: &mut Draft) {
+        draft.clear_dots(self.patches.clone());
     }
 
     /// Resets the entries that have grown since the client read them, or that are behind here.
@@ -161,11 +192,12 @@ impl Seen {
 /// # Errors
 /// Reading failed.
 pub fn seen(cells: &mut impl ReadCells) -> Result<Seen, TypeError> {
+    let patches = patches::seen(cells)?;
     cells.read(&ADDRESS.column(), |cell| {
         // A floor must stay if its entry has grown meanwhile.
         let named = cell.live.iter().filter(|version| !counter::is_floor(version.payload));
         let dots: Vec<Dot> = named.map(|version| version.dot).collect();
-        Seen { added: Observed::of(cell, &dots), dots }
+        Seen { added: Observed::of(cell, &dots), dots, patches }
     })
 }
 
@@ -191,6 +223,7 @@ pub fn resolve(
     }
     let mut old = cells.read(&ADDRESS.column(), |cell| Number::replaced(cell, expiry))?;
     old.dots = seen.sorted_dots();
+    seen.reset_patches(draft);
     ADDRESS.replace(&old, value, draft);
     seen.reset(cells, draft)
 }
@@ -213,22 +246,46 @@ pub fn remove_observed(
     })?;
     removed.sort_unstable();
     removed.dedup();
+    seen.reset_patches(draft);
     draft.remove(ADDRESS.column(), removed);
     seen.reset(cells, draft)
 }
 
-/// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
+/// Writes the value that `change` makes of the shown one, and keeps the expiry.
+#[inline(never)]
+fn rewrite<T>(
+    cells: &mut impl ReadCells,
+    draft: &mut Draft,
+    change: impl FnOnce(Option<Vec<u8>>, &Draft) -> Result<(Vec<u8>, T), TypeError>,
+) -> Result<T, TypeError> {
+    let number = ADDRESS.read(cells)?;
+    let (value, result) = change(patched(cells, number.show())?, draft)?;
+    patches::reset(cells, draft)?;
+    ADDRESS.replace(&number, &value, draft);
+    Ok(result)
+}
+
+/// Writes bytes at an offset, or at the end. Returns the new length.
 fn edit(
     cells: &mut impl ReadCells,
-    change: impl FnOnce(&mut Vec<u8>) -> Result<(), TypeError>,
+    offset: Option<usize>,
+    bytes: &[u8],
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let number = ADDRESS.read(cells)?;
-    let mut value = number.show().unwrap_or_default();
-    change(&mut value)?;
-    check_size(value.len())?;
-    ADDRESS.replace(&number, &value, draft);
-    Ok(value.len())
+    if let Some(head) = Head::of(cells)?
+        && let Some(size) = head.edit(cells, offset, bytes, draft)?
+    {
+        return Ok(size);
+    }
+    rewrite(cells, draft, |old, _| {
+        let mut value = old.unwrap_or_default();
+        let start = offset.unwrap_or(value.len());
+        let size = value.len().max(start.saturating_add(bytes.len()));
+        check_size(size)?;
+        value.resize(size, 0);
+        value[start..][..bytes.len()].copy_from_slice(bytes);
+        Ok((value, size))
+    })
 }
 
 /// Appends bytes; returns the new length.
@@ -240,12 +297,7 @@ pub fn append(
     bytes: &[u8],
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let extend = |value: &mut Vec<u8>| {
-        check_size(value.len().saturating_add(bytes.len()))?;
-        value.extend_from_slice(bytes);
-        Ok(())
-    };
-    edit(cells, extend, draft)
+    edit(cells, None, bytes, draft)
 }
 
 /// Overwrites bytes from `offset` on, with zeros in any gap; returns the new length.
@@ -258,16 +310,7 @@ pub fn set_range(
     bytes: &[u8],
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let overwrite = |value: &mut Vec<u8>| {
-        let end = offset.saturating_add(bytes.len());
-        check_size(end)?;
-        if value.len() < end {
-            value.resize(end, 0);
-        }
-        value[offset..end].copy_from_slice(bytes);
-        Ok(())
-    };
-    edit(cells, overwrite, draft)
+    edit(cells, Some(offset), bytes, draft)
 }
 
 /// Adds an integer; returns the sum. An absent string counts as zero.
@@ -275,6 +318,12 @@ pub fn set_range(
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
 pub fn increment(cells: &mut impl ReadCells, by: i64, draft: &mut Draft) -> Result<i64, TypeError> {
+    if patches::has_any(cells)? {
+        return rewrite(cells, draft, |old, draft| {
+            let sum = integer_sum(old.unwrap_or_else(|| b"0".into()), by, draft)?;
+            Ok((sum.to_string().into_bytes(), sum))
+        });
+    }
     ADDRESS.add_integer(&ADDRESS.read(cells)?, by, draft)
 }
 
@@ -287,6 +336,11 @@ pub fn increment_decimal(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
+    if patches::has_any(cells)? {
+        return rewrite(cells, draft, |old, draft| {
+            decimal_sum(old.unwrap_or_else(|| b"0".into()), by, draft).map(|sum| (sum.clone(), sum))
+        });
+    }
     ADDRESS.add_decimal(&ADDRESS.read(cells)?, by, draft)
 }
 

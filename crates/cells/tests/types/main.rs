@@ -20,6 +20,7 @@ mod formats;
 mod keys;
 mod laws;
 mod lists;
+mod patches;
 mod positions;
 mod races;
 mod reference;

@@ -133,6 +133,7 @@ pub(crate) fn place(column: &[u8]) -> String {
         column.split_first().map_or((0, &[][..]), |(first, rest)| (*first, rest));
     let name = match Family::from_byte(family) {
         Some(Family::Register) => "string",
+        Some(Family::Patch) => "patch",
         Some(Family::KeyExpiry) => "expiry",
         Some(Family::SetMember | Family::ZsetMember) => "member",
         Some(Family::MapField) => "field",

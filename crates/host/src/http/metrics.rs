@@ -159,8 +159,8 @@ families! { |it|
     Counter "starling_leftovers_removed"
         "Cells of deleted or expired keys and parts of reset counters that were removed."
         => count(it.status.leftovers.removed);
-    Gauge "starling_dropped_json_edits"
-        "Values of documents whose dropped edits are kept until all owners have been compared."
+    Gauge "starling_dropped_edits"
+        "JSON values and strings whose dropped edits are kept until all owners have been compared."
         => count(it.status.leftovers.dropped_edits);
     Counter "starling_unconfirmed_expiries"
         "Expired keys and fields that were deleted for room, and may have been renewed elsewhere."

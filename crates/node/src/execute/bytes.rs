@@ -1,9 +1,10 @@
-//! The bytes of a string, whether it is one value or a bitmap in chunks.
+//! The bytes of a string, whether it is one value, has patches, or is a bitmap in chunks.
 
 use std::ops::Range;
 
 use api::{ANSWER_SIZE_MAX, CallError, Outcome, Sparse, check_sparse};
 use cells::types::key::{self, Kind};
+use cells::types::patches::{self, Head};
 use cells::types::{bitmap, string};
 use cells::{ReadControl, TypeError};
 use replica::Reader;
@@ -17,6 +18,7 @@ const FILLED_SIZE_MAX: usize = 1 << 20;
 /// A string that is being read.
 pub(super) enum Bytes<'a, 'r> {
     Value(&'a [u8]),
+    Patched(&'a mut Reader<'r>, Head),
     /// A bitmap, with its length.
     Chunks(&'a mut Reader<'r>, usize),
 }
@@ -42,6 +44,11 @@ pub(super) fn with_bytes<T>(
         let size = bitmap::size(cells)?;
         return see(Bytes::Chunks(cells, size)).map(Some);
     }
+    if patches::has_any(cells)?
+        && let Some(head) = Head::of(cells)?
+    {
+        return see(Bytes::Patched(cells, head)).map(Some);
+    }
     string::with_value(cells, |value| value.map(Bytes::Value).map(see).transpose())?
 }
 
@@ -66,6 +73,7 @@ impl Bytes<'_, '_> {
     pub(super) const fn size(&self) -> usize {
         match self {
             Self::Value(value) => value.len(),
+            Self::Patched(_, head) => head.size,
             Self::Chunks(_, size) => *size,
         }
     }
@@ -80,6 +88,7 @@ impl Bytes<'_, '_> {
         match self {
             _ if range.is_empty() => {}
             Self::Value(value) => _ = visit(range.start, &value[range]),
+            Self::Patched(cells, head) => _ = visit(range.start, &head.read(*cells, range)?),
             Self::Chunks(cells, _) => bitmap::visit(*cells, range, visit)?,
         }
         Ok(())
@@ -110,7 +119,7 @@ impl Bytes<'_, '_> {
 
     /// Answers with a range within the string.
     pub(super) fn answer(&mut self, range: Range<usize>) -> Result<Outcome, CallError> {
-        if range.len() <= FILLED_SIZE_MAX || matches!(self, Self::Value(_)) {
+        if range.len() <= FILLED_SIZE_MAX || !matches!(self, Self::Chunks(..)) {
             return self.read(range).map(Outcome::Value);
         }
         if range.len() > READ_SIZE_MAX {

@@ -22,8 +22,12 @@ pub(crate) struct Contexts<'a> {
 
 impl Contexts<'_> {
     /// Builds the context for the versions and increments that a client reads.
-    pub(crate) fn seal(self, Seen { dots, added }: &Seen) -> SealedContext {
-        let context = Context { additions: added.encode(), ..Context::new(dots.iter().copied()) };
+    pub(crate) fn seal(self, Seen { dots, added, patches }: &Seen) -> SealedContext {
+        let context = Context {
+            additions: added.encode(),
+            patches: patches.clone(),
+            ..Context::new(dots.iter().copied())
+        };
         SealedContext(context.seal(&self.config.secret, self.scope()))
     }
 
@@ -34,8 +38,9 @@ impl Contexts<'_> {
     pub(crate) fn open(self, sealed: &SealedContext) -> Result<Seen, CallError> {
         let open = |secret| Context::open(&sealed.0, secret, self.scope()).ok();
         let context = self.config.accepted_secrets().find_map(open);
-        let Context { dots, additions } = context.ok_or(CallError::BadContext)?;
-        Ok(Seen { dots, added: Observed::decode(&additions).map_err(|_| CallError::BadContext)? })
+        let Context { dots, additions, patches } = context.ok_or(CallError::BadContext)?;
+        let added = Observed::decode(&additions).map_err(|_| CallError::BadContext)?;
+        Ok(Seen { dots, added, patches })
     }
 
     /// Builds the context for the text that a client reads.

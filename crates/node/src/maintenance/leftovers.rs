@@ -3,7 +3,7 @@
 //! - The spent entries of counters are removed in the turn that finds them. The walk finds those
 //!   that have come with a snapshot, or that a crash has left.
 //! - The accounts of deleted bounded counters: [`super::accounts`].
-//! - The edits of documents that were dropped: [`super::documents`].
+//! - The edits of documents that were dropped: [`super::dropped_edits`].
 //!
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
 //! over all keys repeats for ever, a few keys per round. It also notes the largest keys.
@@ -16,7 +16,7 @@ use replica::{LargestKeys, Leftover};
 use wire::ShardId;
 
 use super::accounts::DeadGenerations;
-use super::documents::DroppedEdits;
+use super::dropped_edits::DroppedEdits;
 use crate::anti_entropy::AntiEntropy;
 use crate::context::Context;
 use crate::effect::Effect;

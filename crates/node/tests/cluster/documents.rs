@@ -1,6 +1,6 @@
-//! JSON documents: dropped edits are removed, and what only seems dropped is not.
+//! Documents and long strings: dropped edits are removed, and what only seems dropped is not.
 
-use api::{Call, JsonAction, JsonOperator, Operation, Outcome, SetCondition};
+use api::{Call, JsonAction, JsonOperator, Operation, Outcome, SetCondition, StringOperation};
 use cells::Family;
 use node::Mutation;
 
@@ -75,21 +75,25 @@ fn dropped_edits_wait_for_every_owner_and_then_leave_nothing() {
     assert_eq!(get(&mut net, "replaced"), document);
 }
 
+fn lose_while_cut_off(net: &mut Net, family: Family) {
+    net.run(1_000);
+    net.isolate(id(2));
+    let shard = net.shard_of("k");
+    let node = net.nodes.get_mut(&id(2)).unwrap();
+    let mut all = node.live_versions(shard).into_iter();
+    let root = all.find(|it| it.cell.borrow().family() == Some(family)).unwrap();
+    node.lose_unnoticed(shard, root.cell.borrow(), root.dot);
+    net.run(6 * PERIOD_MS);
+    net.heal();
+    net.run(6 * PERIOD_MS);
+}
+
 #[test]
 fn the_contents_of_a_lost_root_are_not_swept() {
     let shown = |mutation| {
         let mut net = start(&[1, 1], mutation);
         net.ask(id(1), set("k", "$", "[1,2]"));
-        net.run(1_000);
-        net.isolate(id(2));
-        let shard = net.shard_of("k");
-        let node = net.nodes.get_mut(&id(2)).unwrap();
-        let mut all = node.live_versions(shard).into_iter();
-        let root = all.find(|it| it.cell.borrow().family() == Some(Family::JsonRoot)).unwrap();
-        node.lose_unnoticed(shard, root.cell.borrow(), root.dot);
-        net.run(6 * PERIOD_MS);
-        net.heal();
-        net.run(6 * PERIOD_MS);
+        lose_while_cut_off(&mut net, Family::JsonRoot);
         get(&mut net, "k")
     };
     assert_eq!([None, Some(Mutation::DocumentsSweptUnverified)].map(shown), ["[1,2]", "[]"]);
@@ -107,4 +111,37 @@ fn failovers_add_no_sum_to_a_number() {
     }
     net.run(100);
     assert_eq!((get(&mut net, "k"), versions_count(&net)), ("4".to_owned(), before));
+}
+
+fn edit_string(offset: u64) -> Call {
+    ordered("k", Operation::String(StringOperation::Overwrite { offset, bytes: "x".into() }))
+}
+
+#[test]
+fn the_patches_of_a_deleted_string_leave_nothing() {
+    let mut net = start(&[1, 1], None);
+    net.ask(id(1), edit_string(20_000));
+    net.run(1_000);
+    net.isolate(id(2));
+    net.ask(id(1), ordered("k", Operation::Delete));
+    net.ask(id(2), edit_string(5));
+    net.heal();
+    net.run(PERIOD_MS / 2);
+    assert_eq!(net.ask(id(2), ordered("k", Operation::Get)), Outcome::Nothing);
+    assert!(versions_count(&net) > 0);
+    net.run(8 * PERIOD_MS);
+    assert_eq!(versions_count(&net), 0);
+}
+
+#[test]
+fn the_patches_of_a_lost_string_are_not_swept() {
+    let length = |mutation| {
+        let mut net = start(&[1, 1], mutation);
+        net.ask(id(1), edit_string(19_999));
+        net.ask(id(1), edit_string(20_000));
+        lose_while_cut_off(&mut net, Family::Register);
+        net.ask(id(1), ordered("k", Operation::String(StringOperation::Length)))
+    };
+    let lengths = [None, Some(Mutation::DocumentsSweptUnverified)].map(length);
+    assert_eq!(lengths, [20_001, 20_000].map(Outcome::Integer));
 }

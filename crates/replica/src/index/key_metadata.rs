@@ -114,7 +114,7 @@ pub(crate) enum Existence {
 pub(crate) const fn is_element(family: Family) -> bool {
     family.is_clearable()
         && !family.is_inside_document()
-        && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
+        && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark | Family::Patch)
 }
 
 /// The bit of a family is that of [`Families`]; traits have the highest four, other kinds none.

@@ -37,7 +37,7 @@ pub struct Leftover {
     pub has_spent: bool,
     /// It has accounts of a bounded counter.
     pub has_accounts: bool,
-    /// It has cells below the root of a document.
+    /// It has cells below the root of a document, or patches of a string.
     pub has_contents: bool,
     /// The key's group: its position in a scan.
     pub place: Vec<u8>,
@@ -232,7 +232,7 @@ fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
     let has_marks = metadata.count(Family::StreamMark) > 0;
     let has_accounts = metadata.count(Family::Account) > 0;
-    let has_contents = metadata.families().any(Family::is_inside_document);
+    let has_contents = metadata.families().any(|it| it.is_inside_document() || it == Family::Patch);
     let leftover =
         Leftover { keyspace, key, has_marks, has_spent, has_accounts, has_contents, place };
     (has_marks || has_spent || has_accounts || has_contents).then_some(leftover)

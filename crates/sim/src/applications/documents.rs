@@ -4,9 +4,11 @@
 //! - One whose removal was answered is gone.
 //! - A number has every increment that was answered, and none that was not tried.
 //! - Values beside them are replaced while others edit inside, so the sweep has work to do.
+//! - Each has a log in a long string, whose records are whole, and there at most once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cells::types::patches::PATCHED_SIZE_MIN;
 use fastrand::Rng;
 
 use super::large::Fate;
@@ -28,6 +30,7 @@ enum Action {
     Add(usize),
     Remove(usize),
     Increment,
+    Log(usize),
     /// Something of which nothing is promised.
     Churn(usize),
     Look,
@@ -38,6 +41,7 @@ struct Document {
     items: BTreeMap<usize, Fate>,
     increments_tried: usize,
     increments_answered: usize,
+    records_tried: BTreeSet<String>,
     is_checked: bool,
 }
 
@@ -51,10 +55,11 @@ impl Documents {
         let Some((&document, known)) = recent else {
             return DocumentJob { document: number, action: Action::Create };
         };
-        let action = match (rng.u8(..8), rng.choice(&known.items)) {
+        let action = match (rng.u8(..9), rng.choice(&known.items)) {
             (0 | 1, Some((item, Fate::There))) => Action::Remove(*item),
             (2, _) => Action::Increment,
             (3..6, _) => Action::Churn(rng.usize(..)),
+            (6, _) => Action::Log(number),
             _ => Action::Add(FIRST_ITEMS + number),
         };
         DocumentJob { document, action }
@@ -66,21 +71,26 @@ impl Documents {
                 known.items.insert(item, Fate::Unknown);
             }
             (Some(known), Action::Increment) => known.increments_tried += 1,
+            (Some(known), Action::Log(number)) => _ = known.records_tried.insert(record(number)),
             _ => {}
         }
         let key = format!("document{document}");
         match action {
             Action::Create => {
                 let items = r#""m":{"0":[0],"2":[2],"4":[4]},"a":[[1],[3],[5]]"#;
-                format!(r#"JSON.SET {key} $ {{{items},"n":0,"x":[0,[0]]}}"#)
+                let value = format!(r#"{{{items},"n":0,"x":[0,[0]]}}"#);
+                format!("JSON.SET {key} $ {value}\nSETRANGE {key}log {PATCHED_SIZE_MIN} .")
             }
             Action::Add(item) if item % 2 == 0 => format!("JSON.SET {key} m.{item} [{item},0]"),
             Action::Add(item) => format!("JSON.ARRINSERT {key} a {} [{item}]", item % 3),
             Action::Remove(item) => format!("JSON.DEL {key} $['m','a'][?@[0]=={item}]"),
             Action::Increment => format!("JSON.NUMINCRBY {key} n 1"),
+            Action::Log(number) => format!("APPEND {key}log {}", record(number)),
             Action::Churn(dice) if dice % 2 == 0 => churn(&key, dice / 2 % 5),
-            Action::Churn(dice) => format!("SELECT 1\n{}", churn("{d}", dice / 2 % 12)),
-            Action::Look => format!("JSON.GET {key} n\nJSON.RESP {key} $['m','a'][*][0]"),
+            Action::Churn(dice) => format!("SELECT 1\n{}", churn("{d}", dice / 2 % 16)),
+            Action::Look => {
+                format!("JSON.GET {key} n\nJSON.RESP {key} $['m','a'][*][0]\nGET {key}log")
+            }
         }
     }
 
@@ -127,6 +137,12 @@ impl Document {
         if there.len() < replies[1].len() {
             return Err("has an item twice".to_owned());
         }
+        let mut unseen = self.records_tried.clone();
+        let log = replies[2].concat();
+        let mut records = log.trim_start_matches(['\0', '.']).split_inclusive(';');
+        if let Some(wrong) = records.find(|record| !unseen.remove(*record)) {
+            return Err(format!("has a torn or repeated record: {wrong:.40?}"));
+        }
         self.items.iter().try_for_each(|(item, fate)| {
             match (fate, there.contains(&item.to_string())) {
                 (Fate::There, false) => Err(format!("has lost item {item}")),
@@ -135,6 +151,10 @@ impl Document {
             }
         })
     }
+}
+
+fn record(number: usize) -> String {
+    format!("{number},").repeat(1 + number % 150) + ";"
 }
 
 /// The first five touch only the member `x`.
@@ -150,6 +170,7 @@ fn churn(key: &str, choice: usize) -> String {
         8 => format!("PEXPIRE {key} 700"),
         9 => format!("RENAME {key} {key}old"),
         10 => format!("SADD {key} member"),
+        11..14 => format!("SETRANGE {key} {} x", PATCHED_SIZE_MIN + choice),
         _ => format!("DEL {key}"),
     }
 }

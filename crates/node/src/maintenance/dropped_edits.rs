@@ -1,4 +1,4 @@
-//! Removes the edits of documents that a concurrent replacement or deletion has dropped.
+//! Removes the edits of documents and long strings that a concurrent write has dropped.
 //!
 //! They are cells that no root leads to. But so is all that is inside a value whose row this
 //! replica has lost, and removing that would delete it at every owner. So one walk notes the dead
@@ -10,8 +10,8 @@
 use std::collections::BTreeSet;
 
 use causality::Instant;
-use cells::types::key;
-use cells::{Draft, KeyAddress, ReadCells};
+use cells::types::{key, patches};
+use cells::{Draft, Family, KeyAddress, ReadCells};
 use json::Id;
 
 use super::leftovers::mint_unawaited;
@@ -57,7 +57,14 @@ impl DroppedEdits {
         let Ok(mut cells) = replica.reader(&mut cx.store, key, time) else { return 0 };
         let mut draft = Draft::new(replica.next_dot());
         let budget = cells.budget_left().unwrap_or(0);
-        let has_root = cells.stored(|it| it.families().may_have(cells::Family::JsonRoot));
+        let is_settled = |dot| self.known.contains(&Id::of(dot));
+        if let Ok(Some(first)) = cells.stored(|it| patches::sweep(it, is_settled, &mut draft)) {
+            next.extend((next.len() < NOTED_MAX).then_some(Id::of(first)));
+        }
+        if !draft.is_empty() || !cells.stored(has_document) {
+            return mint_unawaited(cx, shard, key, draft);
+        }
+        let has_root = cells.stored(|it| it.families().may_have(Family::JsonRoot));
         let mut sweep = |cells: &mut replica::Reader<'_>| {
             json::sweep(cells, json::Rules::USUAL, |id| self.known.contains(&id), &mut draft)
         };
@@ -84,4 +91,9 @@ impl DroppedEdits {
     pub(super) fn count(&self) -> u64 {
         self.known.len() as u64
     }
+}
+
+fn has_document(stored: &mut replica::Reader<'_>) -> bool {
+    let inside = [Family::JsonValue, Family::JsonPack, Family::JsonSum];
+    inside.into_iter().any(|family| stored.families().may_have(family))
 }
