@@ -215,6 +215,15 @@ impl Context {
         }
     }
 
+    /// Notes that a replica begins empty. If it was here before, as when a node that has handed it
+    /// off counts as its owner again, what the other shards hold may have had its causes there.
+    pub(crate) fn note_emptied(&mut self) {
+        let has_effects = self.replicas.values().any(|replica| !replica.whole_clock().is_empty());
+        if has_effects && self.topology.is_one_scope() {
+            self.note_unordered();
+        }
+    }
+
     /// Notes that something is taken out of order now.
     pub(crate) fn note_unordered(&mut self) {
         self.note_unordered_at(self.time());

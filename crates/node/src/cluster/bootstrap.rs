@@ -140,6 +140,9 @@ pub(super) fn shards_changed(cx: &mut Context) {
             Err(_) => continue,
         }
     }
+    if gained.iter().any(|shard| !left.contains_key(shard)) {
+        cx.note_emptied();
+    }
     for shard in gained {
         // A replica that regains a shard has forgotten nothing, and remains its own witness.
         let lack = if left.contains_key(&shard) { Lack::Missed } else { Lack::Forgotten };

@@ -114,14 +114,19 @@ impl<S: Store + 'static> Node<S> {
         for (owner, op_ref) in left_over {
             node.replication.hints.hint(&node.cx, owner, op_ref);
         }
-        node.resume(&incomplete, saved.map(|saved| saved.ranks).unwrap_or_default());
+        node.resume(&incomplete, saved.map(|saved| saved.ranks));
         Ok(node)
     }
 
     /// Takes up what the previous process has left.
-    fn resume(&mut self, incomplete: &BTreeMap<u16, Lack>, ranks: BTreeMap<ShardId, Rank>) {
+    fn resume(&mut self, incomplete: &BTreeMap<u16, Lack>, ranks: Option<BTreeMap<ShardId, Rank>>) {
         let cx: &mut Context = &mut self.cx;
-        resume_transfers(cx, incomplete, ranks);
+        // Without a saved state to trust, all shards count as forgotten, whatever they hold.
+        let is_trusted = ranks.is_some() && !cx.config.is_old_copy;
+        if is_trusted && incomplete.values().any(|lack| *lack == Lack::Forgotten) {
+            cx.note_emptied();
+        }
+        resume_transfers(cx, incomplete, ranks.unwrap_or_default());
         cx.store.is_unordered().then(|| cx.note_unordered());
         track_after_restart(cx);
         cx.renew_causes();

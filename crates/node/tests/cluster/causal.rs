@@ -372,3 +372,17 @@ fn a_page_of_more_than_its_sources_scope_is_unordered() {
     assert_eq!(is_unordered(true, None), Some(true));
     assert_eq!(is_unordered(true, Some(Mutation::PageWiderThanScope)), Some(false));
 }
+
+#[test]
+fn a_node_that_starts_without_one_of_its_shards_is_unordered_until_it_has_that_again() {
+    let mut net = Net::start(&[3], 1);
+    net.run(2_000);
+    net.ask(id(1), set("cause", "1"));
+    net.ask(id(1), set("effect", "2"));
+    net.run(5_000);
+    assert!(net.shard_of("cause") != net.shard_of("effect") && !net.nodes[&id(3)].is_unordered());
+    net.restart_emptied(id(3), net.shard_of("cause"));
+    assert!(net.nodes[&id(3)].is_unordered());
+    net.run(10_000);
+    assert!(net.is_converged() && !net.nodes[&id(3)].is_unordered());
+}
