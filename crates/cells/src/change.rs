@@ -133,6 +133,11 @@ pub trait ReadCells {
     /// Returns whether every operation of a clock is applied here, or can never arrive.
     fn has_all(&self, clock: &Clock) -> bool;
 
+    /// Returns whether all that has arrived has come with its causes.
+    fn has_all_causes(&self) -> bool {
+        true
+    }
+
     /// Returns whether an operation is not applied here, and would still be accepted.
     fn may_arrive(&self, dot: Dot) -> bool;
 }

@@ -1,12 +1,12 @@
 //! What `APPEND` and `SETRANGE` have changed in a long string since it was last written whole.
 //!
-//! Patches are to a string what increments are to a number: a write resets those that it has seen,
-//! and the others apply to whichever value is shown, one whole edit after another. Without a value
-//! they show nothing, and are swept. Decision 0094.
+//! A patch belongs to an *origin*: the value that was set, and those into which edits have since
+//! folded its patches. A write removes the patches that it has seen. The others apply to the values
+//! of their origin, one whole edit after another. If there is none, they are swept. Decision 0094.
 //!
 //! ```text
-//! head:  no subkey                            name of the value 12 B | size | count, varints
-//! patch: offset 4 B | number 4 B | actor 8 B  is appended 1 B | bytes
+//! head:  no subkey                            origin 12 B | value's name 12 B | size | count
+//! patch: offset 4 B | number 4 B | actor 8 B  origin 12 B | is appended 1 B | bytes
 //! ```
 //!
 //! Every edit replaces the head. While that has one version, which fits the value and the count of
@@ -19,8 +19,8 @@ use causality::{Clock, Counters, Dot, Dots, Run};
 use codec::{Reader, put_varint};
 
 use super::deadline::{self, Name};
-use super::{Draft, TypeError, counter, register};
-use crate::{Cell, Family, ReadCells, ReadControl};
+use super::{Draft, TypeError, register};
+use crate::{Cell, Family, ReadCells, ReadControl, Version};
 
 /// A shorter string is written whole.
 pub const PATCHED_SIZE_MIN: usize = 16 << 10;
@@ -43,6 +43,7 @@ const MALFORMED: TypeError = TypeError::Malformed(Family::Patch);
 /// A long value with the patches that were made to it one after another, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
+    origin: Name,
     name: Name,
     /// The length of the string.
     pub size: usize,
@@ -72,27 +73,35 @@ impl Head {
         }
         let count = cells.count(Family::Patch)? - 1;
         let head = cells.read(HEAD, Self::decode)?;
-        Ok(head.filter(|head| head.name == unpatched.name && head.count as u64 == count))
+        // Out of order, a patch that has come early could make up for one that is late.
+        let fits = |head: &Self| head.name == unpatched.name && head.count as u64 == count;
+        Ok(head.filter(|head| fits(head) && cells.has_all_causes()))
     }
 
     fn of_value(cell: &Cell<'_>) -> Option<Self> {
         let mut values = cell.live.iter().filter(|it| !deadline::is_setting(it.payload));
-        let value = values.next().filter(|it| counter::is_written(it.payload))?;
+        let value = values.next()?;
+        let origin = origin_of(value)?;
         let size = register::value_of(value)?.len();
-        let is_patchable = size >= PATCHED_SIZE_MIN && values.next().is_none();
-        is_patchable.then(|| Self { name: deadline::name_of(value), size, count: 0 })
+        values.next().is_none().then(|| Self {
+            origin,
+            name: deadline::name_of(value),
+            size,
+            count: 0,
+        })
     }
 
     fn decode(cell: &Cell<'_>) -> Option<Self> {
         let [only] = &cell.live[..] else { return None };
         let mut reader = Reader::new(only.payload);
+        let origin = reader.array().ok()?;
         let name = reader.array().ok()?;
         let size = reader.count("size", register::VALUE_SIZE_MAX).ok()?;
-        Some(Self { name, size, count: reader.count("patches", size).ok()? })
+        Some(Self { origin, name, size, count: reader.count("patches", size).ok()? })
     }
 
     fn encode(self) -> Vec<u8> {
-        let mut payload = self.name.to_vec();
+        let mut payload = [self.origin, self.name].concat();
         put_varint(&mut payload, self.size as u64);
         put_varint(&mut payload, self.count as u64);
         payload
@@ -120,7 +129,8 @@ impl Head {
         cells.read(REGISTER, |cell| {
             register::winner(cell).map(|it| paint(0, it.map_or(&[], |it| it.value)))
         })??;
-        for patch in read_patches(cells, range.start / BLOCK_SIZE * BLOCK_SIZE..range.end)? {
+        let near = range.start / BLOCK_SIZE * BLOCK_SIZE..range.end;
+        for patch in read_patches(cells, self.origin, near)? {
             paint(patch.offset, &patch.bytes);
         }
         Ok(window)
@@ -150,7 +160,8 @@ impl Head {
             let part = start.max(block * BLOCK_SIZE)..end.min((block + 1) * BLOCK_SIZE);
             let column = [HEAD, &four_bytes(part.start), &order].concat();
             let piece = &bytes[part.start - start..part.end - start];
-            draft.insert(column, Dots::new(), [&[offset.is_none().into()], piece].concat(), None);
+            let payload = [&self.origin[..], &[offset.is_none().into()], piece].concat();
+            draft.insert(column, Dots::new(), payload, None);
         }
         draft.overwrite(cells, HEAD.to_vec(), next.encode(), None)?;
         Ok(Some(next.size))
@@ -158,13 +169,12 @@ impl Head {
 }
 
 impl Patch {
-    /// A cell has several versions only if an operation has been given a new dot.
-    fn decode(subkey: &[u8], cell: &Cell<'_>) -> Option<Self> {
+    fn decode(subkey: &[u8], after_origin: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(subkey);
         let offset = u32::from_be_bytes(reader.array().ok()?) as usize;
         let number = u32::from_be_bytes(reader.array().ok()?);
         let actor = u64::from_be_bytes(reader.array().ok()?);
-        let (flag, bytes) = cell.winner()?.payload.split_first()?;
+        let (flag, bytes) = after_origin.split_first()?;
         let patch = Self { number, actor, offset, is_appended: *flag == 1, bytes: bytes.to_vec() };
         (offset <= register::VALUE_SIZE_MAX).then_some(patch)
     }
@@ -179,10 +189,32 @@ pub fn has_any(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     Ok(cells.families().may_have(Family::Patch) && cells.count(Family::Patch)? > 0)
 }
 
-/// Applies all patches to a value.
+/// Returns the origin of a value; `None` if it cannot have patches.
+pub(super) fn origin_of(value: &Version<'_>) -> Option<Name> {
+    match value.payload {
+        [register::WRITE, rest @ ..] => {
+            (rest.len() >= PATCHED_SIZE_MIN).then(|| deadline::name_of(value))
+        }
+        [register::WITH_ORIGIN, rest @ ..] => rest.first_chunk().copied(),
+        _ => None,
+    }
+}
+
+/// Returns the origin of the value that is shown.
+pub(super) fn shown_origin(cells: &mut impl ReadCells) -> Result<Option<Name>, TypeError> {
+    cells.read(REGISTER, |cell| {
+        Ok(register::winner(cell)?.and_then(|winner| origin_of(cell.version(winner.dot)?)))
+    })?
+}
+
+/// Applies the patches of its origin to a value.
 #[cold]
-pub(super) fn replay(cells: &mut impl ReadCells, value: &mut Vec<u8>) -> Result<(), TypeError> {
-    for Patch { offset, is_appended, bytes, .. } in read_patches(cells, 0..usize::MAX)? {
+pub(super) fn replay(
+    cells: &mut impl ReadCells,
+    origin: Name,
+    value: &mut Vec<u8>,
+) -> Result<(), TypeError> {
+    for Patch { offset, is_appended, bytes, .. } in read_patches(cells, origin, 0..usize::MAX)? {
         let start = if is_appended { value.len() } else { offset };
         value.resize(value.len().max(start + bytes.len()), 0);
         value[start..][..bytes.len()].copy_from_slice(&bytes);
@@ -194,7 +226,7 @@ pub(super) fn replay(cells: &mut impl ReadCells, value: &mut Vec<u8>) -> Result<
 #[inline]
 pub(super) fn reset(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
     if has_any(cells)? {
-        draft.clear_dots(dots(cells)?);
+        draft.clear_dots(dots(cells, |_| true)?);
     }
     Ok(())
 }
@@ -205,7 +237,7 @@ pub(super) fn seen(cells: &mut impl ReadCells) -> Result<Clock, TypeError> {
     if !has_any(cells)? {
         return Ok(Clock::new());
     }
-    let exact = dots(cells)?;
+    let exact = dots(cells, |_| true)?;
     let mut spanned = Clock::new();
     for (actor, counters) in exact.iter() {
         let last = counters.highest();
@@ -216,7 +248,41 @@ pub(super) fn seen(cells: &mut impl ReadCells) -> Result<Clock, TypeError> {
     Ok(if cells.has_all(&spanned) { spanned } else { exact })
 }
 
-/// Removes patches that have no value, if the first is settled. Returns that one if they stay.
+/// Prepares to remove values that a client has read. One that has been patched since is another
+/// value to that client, and is taken out of `removed`. The patches of the others go with them.
+pub(super) fn resolve(
+    cells: &mut impl ReadCells,
+    seen: &Clock,
+    removed: &mut Dots,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    if !has_any(cells)? {
+        return Ok(());
+    }
+    let values = cells.read(REGISTER, origins)?;
+    // This replica may be behind, and have a head that the client has seen replaced.
+    let heads = Clock::from_iter(cells.live_dots(HEAD)?);
+    for (dot, origin) in &values {
+        let is_patch = |it: &Version<'_>| it.payload.starts_with(origin);
+        if !seen.covers(&dots(cells, is_patch)?.difference(&heads)) {
+            // The settings have its expiry.
+            cells.read(REGISTER, |cell| {
+                let is_setting =
+                    |dot| cell.version(dot).is_some_and(|it| deadline::is_setting(it.payload));
+                removed.retain(|other| other != dot && !is_setting(*other));
+            })?;
+        }
+    }
+    let is_ended = |patch: &Version<'_>| {
+        let mut own =
+            values.iter().filter(|(_, origin)| patch.payload.starts_with(origin)).peekable();
+        own.peek().is_some() && own.all(|(dot, _)| removed.contains(dot))
+    };
+    dots(cells, is_ended).map(|ended| draft.clear_dots(ended))
+}
+
+/// Removes the patches of one origin that has no value, if the first of them is settled. Returns
+/// that one if they stay.
 ///
 /// A value that this replica has lost looks like one that was deleted. So the caller may call a dot
 /// settled only if an earlier sweep has returned it, and all owners have been found equal since.
@@ -228,11 +294,18 @@ pub fn sweep(
     is_settled: impl Fn(Dot) -> bool,
     draft: &mut Draft,
 ) -> Result<Option<Dot>, TypeError> {
-    let has_value = |cell: &Cell<'_>| deadline::of_cell(Family::Register, cell).is_some();
-    if !has_any(stored)? || stored.read(REGISTER, has_value)? {
+    if !has_any(stored)? || Head::of(stored)?.is_some() {
         return Ok(None);
     }
-    let all = dots(stored)?;
+    let values = stored.read(REGISTER, origins)?;
+    let mut dead: Option<Name> = None;
+    stored.scan_prefix(HEAD, |_, cell| {
+        let mut named = cell.live.iter().filter_map(|it| it.payload.first_chunk().copied());
+        dead = named.find(|origin| values.iter().all(|(_, alive)| alive != origin));
+        Ok(if dead.is_some() { ReadControl::Stop } else { ReadControl::Continue })
+    })?;
+    let Some(dead) = dead else { return Ok(None) };
+    let all = dots(stored, |it| it.payload.starts_with(&dead))?;
     let unsettled = all.dots().next().filter(|first| !is_settled(*first));
     if unsettled.is_none() {
         draft.clear_dots(all);
@@ -240,11 +313,18 @@ pub fn sweep(
     Ok(unsettled)
 }
 
+fn origins(cell: &Cell<'_>) -> Vec<(Dot, Name)> {
+    cell.live.iter().filter_map(|value| Some((value.dot, origin_of(value)?))).collect()
+}
+
 #[cold]
-fn dots(cells: &mut impl ReadCells) -> Result<Clock, TypeError> {
+fn dots(
+    cells: &mut impl ReadCells,
+    is_wanted: impl Fn(&Version<'_>) -> bool,
+) -> Result<Clock, TypeError> {
     let mut dots = Vec::new();
     cells.scan_prefix(HEAD, |_, cell| {
-        dots.extend(cell.dots());
+        dots.extend(cell.live.iter().filter(|it| is_wanted(it)).map(|it| it.dot));
         Ok(ReadControl::Continue)
     })?;
     dots.sort_unstable();
@@ -254,11 +334,16 @@ fn dots(cells: &mut impl ReadCells) -> Result<Clock, TypeError> {
 /// The patches that their writers saw at some offsets, in the order in which they apply.
 fn read_patches(
     cells: &mut impl ReadCells,
+    origin: Name,
     offsets: Range<usize>,
 ) -> Result<Vec<Patch>, TypeError> {
     let mut patches = Vec::new();
     cells.scan(HEAD, &Family::Patch.column(&four_bytes(offsets.start)), |subkey, cell| {
-        let patch = Patch::decode(subkey, cell).ok_or(MALFORMED)?;
+        // An operation that has been given a new dot may be there twice.
+        let Some(own) = cell.live.iter().find_map(|it| it.payload.strip_prefix(&origin)) else {
+            return Ok(ReadControl::Continue);
+        };
+        let patch = Patch::decode(subkey, own).ok_or(MALFORMED)?;
         if patch.offset >= offsets.end {
             return Ok(ReadControl::Stop);
         }

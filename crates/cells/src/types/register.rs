@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! payload: 0 | value
+//!          2 | origin 12 B | value, into which patches have been folded
 //! ```
 //!
 //! A string may also have [`logins`].
@@ -23,7 +24,8 @@ pub const SIBLING_COUNT_MAX: usize = 100;
 /// A value must fit in one operation.
 pub(super) const VALUE_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
-const WRITE: u8 = 0;
+pub(super) const WRITE: u8 = 0;
+pub(super) const WITH_ORIGIN: u8 = 2;
 
 /// One live value of a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +85,7 @@ pub(crate) fn value_of<'a>(version: &Version<'a>) -> Option<&'a [u8]> {
     let (tag, value) = deadline::without_stamp(version.payload).ok()?;
     match tag {
         WRITE => Some(value),
+        WITH_ORIGIN => value.get(size_of::<deadline::Name>()..),
         WITH_LOGINS => Some(logins::split(value).ok()?.1),
         _ => None,
     }

@@ -8,10 +8,10 @@ use causality::{Clock, Dot, Dots, HybridTime, Millis};
 
 use super::counter::{Observed, Tally};
 use super::number::{self, Number, ValueAddress};
-use super::patches::{self, Head};
+use super::patches::{self, Head, PATCHED_SIZE_MIN};
 use super::register::SIBLING_COUNT_MAX;
 use super::{Draft, TypeError, counter, logins, register};
-use crate::{Family, ReadCells};
+use crate::{Cell, Family, ReadCells};
 
 /// The maximum string size.
 pub const STRING_SIZE_MAX: usize = register::VALUE_SIZE_MAX;
@@ -34,7 +34,7 @@ pub struct OwnedSibling {
     pub dot: Dot,
     /// When it was written.
     pub time: HybridTime,
-    /// The value with the patches, but without increments.
+    /// The value with its patches, but without increments.
     pub value: Vec<u8>,
 }
 
@@ -54,8 +54,9 @@ fn patched(
 ) -> Result<Option<Vec<u8>>, TypeError> {
     if let Some(value) = &mut value
         && patches::has_any(cells)?
+        && let Some(origin) = patches::shown_origin(cells)?
     {
-        patches::replay(cells, value)?;
+        patches::replay(cells, origin, value)?;
     }
     Ok(value)
 }
@@ -127,8 +128,11 @@ pub fn siblings(cells: &mut impl ReadCells) -> Result<Vec<OwnedSibling>, TypeErr
         };
         register::siblings(cell).map(|all| Vec::from_iter(all.iter().map(own)))
     })??;
-    if patches::has_any(cells)? {
-        all.iter_mut().try_for_each(|one| patches::replay(cells, &mut one.value))?;
+    for one in all.iter_mut().filter(|one| one.value.len() >= PATCHED_SIZE_MIN) {
+        let origin_of = |cell: &Cell<'_>| patches::origin_of(cell.version(one.dot)?);
+        if let Some(origin) = cells.read(&ADDRESS.column(), origin_of)? {
+            patches::replay(cells, origin, &mut one.value)?;
+        }
     }
     Ok(all)
 }
@@ -168,10 +172,6 @@ impl Seen {
         dots.sort_unstable();
         dots.dedup();
         dots
-    }
-
-    fn reset_patches(&self, draft: &mut Draft) {
-        draft.clear_dots(self.patches.clone());
     }
 
     /// Resets the entries that have grown since the client read them, or that are behind here.
@@ -223,7 +223,7 @@ pub fn resolve(
     }
     let mut old = cells.read(&ADDRESS.column(), |cell| Number::replaced(cell, expiry))?;
     old.dots = seen.sorted_dots();
-    seen.reset_patches(draft);
+    patches::resolve(cells, &seen.patches, &mut old.dots, draft)?;
     ADDRESS.replace(&old, value, draft);
     seen.reset(cells, draft)
 }
@@ -246,23 +246,9 @@ pub fn remove_observed(
     })?;
     removed.sort_unstable();
     removed.dedup();
-    seen.reset_patches(draft);
+    patches::resolve(cells, &seen.patches, &mut removed, draft)?;
     draft.remove(ADDRESS.column(), removed);
     seen.reset(cells, draft)
-}
-
-/// Writes the value that `change` makes of the shown one, and keeps the expiry.
-#[inline(never)]
-fn rewrite<T>(
-    cells: &mut impl ReadCells,
-    draft: &mut Draft,
-    change: impl FnOnce(Option<Vec<u8>>, &Draft) -> Result<(Vec<u8>, T), TypeError>,
-) -> Result<T, TypeError> {
-    let number = ADDRESS.read(cells)?;
-    let (value, result) = change(patched(cells, number.show())?, draft)?;
-    patches::reset(cells, draft)?;
-    ADDRESS.replace(&number, &value, draft);
-    Ok(result)
 }
 
 /// Writes bytes at an offset, or at the end. Returns the new length.
@@ -277,15 +263,25 @@ fn edit(
     {
         return Ok(size);
     }
-    rewrite(cells, draft, |old, _| {
-        let mut value = old.unwrap_or_default();
-        let start = offset.unwrap_or(value.len());
-        let size = value.len().max(start.saturating_add(bytes.len()));
-        check_size(size)?;
-        value.resize(size, 0);
-        value[start..][..bytes.len()].copy_from_slice(bytes);
-        Ok((value, size))
-    })
+    let number = ADDRESS.read(cells)?;
+    let mut value = patched(cells, number.show())?.unwrap_or_default();
+    let start = offset.unwrap_or(value.len());
+    let size = value.len().max(start.saturating_add(bytes.len()));
+    check_size(size)?;
+    value.resize(size, 0);
+    value[start..][..bytes.len()].copy_from_slice(bytes);
+    patches::reset(cells, draft)?;
+    // It keeps its origin, so that the patches that others make meanwhile apply to it.
+    if !draft.deletes_win()
+        && number.logins.is_empty()
+        && let Some(origin) = patches::shown_origin(cells)?
+    {
+        let payload = [&[register::WITH_ORIGIN][..], &origin, &value].concat();
+        draft.write(ADDRESS.column(), number.dots, payload, number.expiry);
+    } else {
+        ADDRESS.replace(&number, &value, draft);
+    }
+    Ok(size)
 }
 
 /// Appends bytes; returns the new length.
@@ -318,12 +314,6 @@ pub fn set_range(
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
 pub fn increment(cells: &mut impl ReadCells, by: i64, draft: &mut Draft) -> Result<i64, TypeError> {
-    if patches::has_any(cells)? {
-        return rewrite(cells, draft, |old, draft| {
-            let sum = integer_sum(old.unwrap_or_else(|| b"0".into()), by, draft)?;
-            Ok((sum.to_string().into_bytes(), sum))
-        });
-    }
     ADDRESS.add_integer(&ADDRESS.read(cells)?, by, draft)
 }
 
@@ -336,12 +326,11 @@ pub fn increment_decimal(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    if patches::has_any(cells)? {
-        return rewrite(cells, draft, |old, draft| {
-            decimal_sum(old.unwrap_or_else(|| b"0".into()), by, draft).map(|sum| (sum.clone(), sum))
-        });
+    let number = ADDRESS.read(cells)?;
+    if number.written.as_ref().is_some_and(|value| value.len() >= PATCHED_SIZE_MIN) {
+        return Err(TypeError::NotANumber);
     }
-    ADDRESS.add_decimal(&ADDRESS.read(cells)?, by, draft)
+    ADDRESS.add_decimal(&number, by, draft)
 }
 
 fn check_size(size: usize) -> Result<(), TypeError> {

@@ -288,6 +288,10 @@ impl ReadCells for View<'_> {
         if is_late { self.replica.applied.clone() } else { Clock::new() }
     }
 
+    fn has_all_causes(&self) -> bool {
+        self.replica.applied.iter().all(|(_, counters)| counters.runs().is_empty())
+    }
+
     fn has_all(&self, clock: &Clock) -> bool {
         self.replica.applied.covers(clock)
     }

@@ -1,6 +1,7 @@
 //! Long strings: patches against plain bytes, their cost, and how concurrent edits merge.
 
-use cells::types::patches::{Head, PATCHED_SIZE_MIN};
+use causality::Millis;
+use cells::types::patches::{self, Head, PATCHED_SIZE_MIN};
 use cells::types::{key, string};
 use fastrand::Rng;
 
@@ -135,29 +136,57 @@ fn a_cut_loses_no_append_however_long_it_is() {
     }
 }
 
+/// The siblings without their dots, the shown one first.
+fn siblings(cluster: &Cluster) -> Vec<String> {
+    let all = cluster.query(2, |view| string::siblings(view));
+    all.iter().map(|it| String::from_utf8_lossy(&it.value).replace('.', "")).collect()
+}
+
 #[test]
-fn a_context_resets_the_patches_that_were_read_wherever_it_is_used() {
-    for at in 0..2 {
+fn a_context_replaces_what_was_read_also_where_that_has_not_arrived() {
+    for at in 0..3 {
         let mut cluster = start(PATCHED_SIZE_MIN);
-        append(&mut cluster, 0, " read");
+        append(&mut cluster, 0, "read");
+        cluster.send(0, 1);
         append(&mut cluster, 0, " too");
         let seen = cluster.query(0, |view| string::seen(view));
-        append(&mut cluster, 0, " later");
         cluster.run(at, |view, draft| string::resolve(view, b"new", None, &seen, draft)).unwrap();
+        assert_eq!(cluster.replicas[at].cells.len(), 1);
         settle(&mut cluster);
-        assert_eq!(value(&cluster, 2), "new later");
+        assert_eq!(siblings(&cluster), ["new"]);
     }
 }
 
 #[test]
-fn an_increment_sees_a_patch_that_has_outlived_its_value() {
-    for (new, sum) in [(Some("4"), 42), (None, 1)] {
-        let mut cluster = start(PATCHED_SIZE_MIN);
-        append(&mut cluster, 0, "1");
-        cluster.run(1, |view, draft| key::delete(view, draft)).unwrap();
-        new.inspect(|new| set(&mut cluster, 1, new));
-        settle(&mut cluster);
-        assert_eq!(cluster.run(2, |view, draft| string::increment(view, 1, draft)), Ok(sum));
-        assert_eq!((value(&cluster, 2), cluster.replicas[2].cells.len()), (sum.to_string(), 1));
+fn a_context_spares_a_string_that_was_edited_since() {
+    for size in [1, PATCHED_SIZE_MIN] {
+        let mut cluster = start(size);
+        append(&mut cluster, 2, "read");
+        cluster.run(2, |view, draft| key::expire(view, Millis(9_000), draft)).unwrap();
+        let seen = cluster.query(2, |view| string::seen(view));
+        append(&mut cluster, 2, " later");
+        cluster.run(2, |view, draft| string::remove_observed(view, &seen, draft)).unwrap();
+        assert_eq!(siblings(&cluster), ["read later"]);
+        assert_eq!(cluster.query(2, |view| key::expiry(view)), Some(Millis(9_000)));
+        cluster.run(2, |view, draft| string::resolve(view, b"new", None, &seen, draft)).unwrap();
+        assert_eq!(siblings(&cluster), ["new", "read later"]);
+        assert_eq!(cluster.query(2, |view| key::expiry(view)), None);
     }
+}
+
+#[test]
+fn a_patch_shows_only_in_the_string_that_it_was_made_to() {
+    let mut cluster = start(PATCHED_SIZE_MIN);
+    append(&mut cluster, 0, "dropped");
+    for at in 1..3 {
+        cluster.set_time(2_000 + at as u64);
+        set(&mut cluster, at, &".".repeat(PATCHED_SIZE_MIN));
+        append(&mut cluster, at, &format!("of {at}"));
+    }
+    settle(&mut cluster);
+    assert_eq!(siblings(&cluster), ["of 2", "of 1"]);
+    let count = cluster.replicas[2].cells.len();
+    cluster.run(2, |view, draft| patches::sweep(view, |_| true, draft)).unwrap();
+    assert_eq!(siblings(&cluster), ["of 2", "of 1"]);
+    assert_eq!(cluster.replicas[2].cells.len(), count - 1);
 }

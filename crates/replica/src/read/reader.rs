@@ -466,6 +466,10 @@ impl ReadCells for Reader<'_> {
         if is_late { self.replica.whole_clock() } else { Clock::new() }
     }
 
+    fn has_all_causes(&self) -> bool {
+        !self.store.is_unordered()
+    }
+
     fn has_all(&self, clock: &Clock) -> bool {
         self.replica.covers(clock) || self.replica.covers_except_retired(clock)
     }
