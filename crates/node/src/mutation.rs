@@ -291,6 +291,12 @@ pub enum Mutation {
     ReusedTermKept,
     /// What no root of a document leads to is removed although this replica may have lost a row.
     DocumentsSweptUnverified,
+    /// The winner of a tie keeps a term below the one that its rival's voters follow.
+    TieWonBelowRival,
+    /// A winner waits no longer to open its term than twice what it waits for votes.
+    OpeningCutShort,
+    /// A primary whose term took long to open steps down before its first claim is answered.
+    TenureSpentOnOpening,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -91,6 +91,8 @@ struct ShardPrimary {
     committed: Option<Dot>,
     /// What the replica had when this node last became primary.
     inherited: Clock,
+    /// When that was.
+    opened: Instant,
 }
 
 /// Whether the holder of a term seems to have stopped being primary.

@@ -21,6 +21,7 @@ use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
+use crate::timing::SILENT_MS;
 
 /// The stagger between candidates; nodes that start together are not ready at the same time.
 const TURN_MS: u64 = 50;
@@ -144,13 +145,15 @@ impl Primaries {
         let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
         // Back off, or no election would finish on a slow network or slow disks.
         let timeout_ms = VOTES_TIMEOUT_MS << self.slow_elections_count.min(3);
+        // Opening takes two round trips, which unlike votes wait behind data and for flushes.
+        let is_patient = !gives_way && !cx.is_mutated(Mutation::OpeningCutShort);
+        let doublings = self.slow_elections_count.min(if is_patient { 6 } else { 3 });
+        let opening_ms = ANSWERS_TIMEOUT_MS.max((2 * VOTES_TIMEOUT_MS) << doublings);
         let mut is_slow = false;
         for (shard, state) in (0..).zip(&mut self.shards) {
             let is_over = match &state.role {
                 Role::Candidate { since, .. } => since.plus(timeout_ms) <= now,
-                Role::CatchingUp { since, .. } => {
-                    since.plus(ANSWERS_TIMEOUT_MS.max(2 * timeout_ms)) <= now
-                }
+                Role::CatchingUp { since, .. } => since.plus(opening_ms) <= now,
                 Role::Owner | Role::Primary { .. } => false,
             };
             let was_elected = is_over && matches!(state.role, Role::CatchingUp { .. });
@@ -180,6 +183,7 @@ impl Primaries {
         let term = Term { count, node: from };
         let (mut granted, mut highest) = (ShardSet::default(), 0);
         let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
+        let mut stands_again = false;
         for shard in shards.iter() {
             if !cx.topology.is_owner(shard, cx.config.me) {
                 continue;
@@ -198,6 +202,10 @@ impl Primaries {
                 self.follow(cx, shard, term);
             } else {
                 highest = highest.max(state.term.count);
+                if wins_tie && must_outbid(cx, shard, from) {
+                    self.shards[usize::from(shard)].role = Role::Owner;
+                    stands_again = true;
+                }
             }
         }
         // Release this node's voters: of two candidates that vote for each other, neither wins.
@@ -206,6 +214,9 @@ impl Primaries {
         }
         self.highest = self.highest.max(count);
         send_message(cx, from, &PrimaryMessage::Voted { count, shards: granted, highest });
+        if stands_again {
+            self.stand_for_election(cx);
+        }
     }
 
     pub(super) fn on_votes(
@@ -303,6 +314,7 @@ impl Primaries {
         state.role = Role::Primary { confirmed: since, handing_to: None };
         state.inherited = cx.replicas.get(shard).map(|one| one.clock().clone()).unwrap_or_default();
         state.committed = None;
+        state.opened = cx.now;
         state.heard = cx.now;
         let count = state.term.count;
         self.highest = self.highest.max(count);
@@ -336,6 +348,19 @@ fn wins_tie(cx: &Context, state: &ShardPrimary, shard: u16, rival: Term) -> bool
     matches!(state.role, Role::Candidate { count, .. } if count == rival.count)
         && earlier.any(|node| *node == cx.config.me)
         && !cx.is_mutated(Mutation::RivalsBothGiveWay)
+}
+
+/// Whether the winner of a tie needs a higher count. The rival's term is the later one, so a third
+/// owner that has voted for it would depose the winner at its first claim.
+fn must_outbid(cx: &Context, shard: u16, rival: NodeId) -> bool {
+    let is_third = |node: &NodeId| {
+        ![cx.config.me, rival].contains(node)
+            && cx.is_reachable(*node)
+            && cx.is_heard_within(*node, SILENT_MS)
+    };
+    rival > cx.config.me
+        && cx.topology.candidates(shard).iter().any(is_third)
+        && !cx.is_mutated(Mutation::TieWonBelowRival)
 }
 
 fn request_votes(cx: &mut Context, count: u64, shards: &ShardSet) {

@@ -4,6 +4,7 @@
 //! that. One whose link has held since the last confirmed claim has forgotten nothing. So while a
 //! node is busy and no link is new, the primary keeps its term and its pending calls. It has no
 //! lease meanwhile, and its followers count again only once they have shown that they still follow.
+//! The same holds for a term that took so long to open that its first claim is not yet answered.
 
 use causality::{Instant, NodeId};
 
@@ -11,7 +12,7 @@ use super::{Primaries, Role, ShardPrimary, Vacancy, near};
 use crate::context::{Context, PATIENCE_MS};
 use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
-use crate::timing::TENURE_MS;
+use crate::timing::{CLAIM_MS, TENURE_MS};
 
 impl Primaries {
     /// Handles a peer's word that it is busy. If it is primary, that stands for its claims, but
@@ -49,7 +50,9 @@ impl Primaries {
             if cx.now < confirmed.plus(tenure_ms(cx)) {
                 continue;
             }
-            if may_prolong(cx, shard, confirmed) {
+            let is_new = self.state(shard).is_some_and(|it| cx.now < it.opened.plus(CLAIM_MS))
+                && !cx.is_mutated(Mutation::TenureSpentOnOpening);
+            if (is_new || cx.now < cx.due(confirmed)) && remember_votes(cx, shard, confirmed) {
                 is_prolonged = true;
             } else {
                 self.leave(cx, shard, RoleChange::Unconfirmed);
@@ -80,11 +83,12 @@ const fn confirmed(state: &ShardPrimary) -> Option<Instant> {
     }
 }
 
-fn may_prolong(cx: &Context, shard: u16, confirmed: Instant) -> bool {
+/// Whether no owner can have restarted since a claim was confirmed.
+fn remember_votes(cx: &Context, shard: u16, confirmed: Instant) -> bool {
     let remembers_votes = |owner| {
         linked_since(cx, owner) <= confirmed || cx.is_mutated(Mutation::BusyOutlastsRestart)
     };
-    cx.now < cx.due(confirmed) && near(cx.topology.all_owners(shard)).all(remembers_votes)
+    near(cx.topology.all_owners(shard)).all(remembers_votes)
 }
 
 fn linked_since(cx: &Context, node: NodeId) -> Instant {

@@ -29,6 +29,8 @@ pub struct Net {
     slow: BTreeMap<NodeId, u64>,
     /// How much longer than other messages the answer to a fetch takes.
     pub fetch_delay_ms: u64,
+    /// How much longer than heartbeats all other messages take.
+    pub data_delay_ms: u64,
     forwards_sent_to: BTreeMap<NodeId, u64>,
     /// Pairs whose messages are dropped while their link stays up.
     silent: BTreeSet<(NodeId, NodeId)>,
@@ -56,7 +58,7 @@ pub struct Net {
     walls_ahead_ms: BTreeMap<NodeId, u64>,
     /// The fraction of messages that are duplicated.
     repeats: f64,
-    /// Whether writes keep their order on a link, as on a connection.
+    /// Whether writes and votes keep their order on a link, as on a connection.
     pub keeps_order: bool,
     /// When the latest message that keeps its order arrives, on each link.
     last_forward: BTreeMap<(NodeId, NodeId), Millis>,
@@ -187,6 +189,7 @@ impl Net {
             frozen: BTreeSet::new(),
             slow: BTreeMap::new(),
             fetch_delay_ms: 0,
+            data_delay_ms: 0,
             forwards_sent_to: BTreeMap::new(),
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
@@ -717,10 +720,12 @@ impl Net {
     fn enqueue(&mut self, from: NodeId, to: NodeId, message: Message) {
         self.sent += 1;
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
+        let delay = delay + if message.is_heartbeat() { 0 } else { self.data_delay_ms };
         let is_fetched = matches!(message, Message::OpsResponse { .. });
         let mut arrives = self.now.plus(delay + if is_fetched { self.fetch_delay_ms } else { 0 });
         let is_in_order = matches!(message, Message::Forward { .. } | Message::Proposal { .. });
-        if is_in_order || self.keeps_order && is_batch(&message) {
+        let is_vote = message.is_heartbeat();
+        if is_in_order || self.keeps_order && (is_batch(&message) || is_vote) {
             // Pipelines and proposals rely on link order; other messages may be reordered.
             let last = self.last_forward.entry((from, to)).or_default();
             arrives = arrives.max(*last);

@@ -558,3 +558,44 @@ fn a_primary_with_a_damaged_shard_hands_over() {
     assert_eq!(race.failed, 0);
     assert_eq!(primaries(&race.net), [Some(id(2))].into(), "a healthy primary of all stays");
 }
+
+/// A cluster is founded long after its nodes have started, so all of them stand at once.
+#[test]
+fn the_winner_of_a_tie_is_not_deposed_by_the_voters_of_its_rival() {
+    let is_deposed = |seed: u64, mutation| {
+        let is_sharded = seed.is_multiple_of(2);
+        let mut net = Net::found(&[3], seed, |it| it.coordination.spreads_primaries = is_sharded);
+        net.keeps_order = true;
+        net.mutate(mutation);
+        (1..=3).for_each(|node| net.isolate(id(node)));
+        net.run(3_000);
+        net.heal();
+        net.run(2_000);
+        let said = |text| net.notices.iter().any(|(_, notice)| notice.to_string().contains(text));
+        assert!(said("elected primary"), "seed {seed}");
+        said("has a later term")
+    };
+    assert_eq!((0..100).find(|seed| is_deposed(*seed, None)), None);
+    assert!((0..100).any(|seed| is_deposed(seed, Some(Mutation::TieWonBelowRival))));
+}
+
+#[test]
+fn a_primary_is_elected_and_stays_although_data_takes_long() {
+    let elections_count = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.data_delay_ms = 700;
+        net.kill(id(1));
+        net.run(30_000);
+        net.notices.clear();
+        net.run(20_000);
+        let count = net.notices.iter().filter(|(_, it)| it.to_string().contains("elected")).count();
+        net.data_delay_ms = 0;
+        net.run(1_000);
+        let write = Call { order: CallOrder::Primary, ..call("k", Operation::Increment { by: 1 }) };
+        assert!(mutation.is_some() || net.ask(id(2), write) == Outcome::Integer(1));
+        count
+    };
+    assert_eq!(elections_count(None), 0);
+    assert!(elections_count(Some(Mutation::OpeningCutShort)) > 0);
+    assert!(elections_count(Some(Mutation::TenureSpentOnOpening)) > 0);
+}
