@@ -84,7 +84,7 @@ pub(super) fn execute_batch(
                     size > ANSWER_SIZE_MAX && outcome.size() > api::SHORT_ANSWER_SIZE_MAX;
                 size += outcome.size();
                 written += minted.iter().map(OwnedOp::payload_size).sum::<usize>();
-                ops.extend(minted);
+                append(&mut ops, minted);
                 if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
             }
             Err(error) => {
@@ -97,6 +97,15 @@ pub(super) fn execute_batch(
     }
     cx.cache.exemptions = exemptions;
     Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// A copy's operations are many, and mostly the only ones: they are not moved again.
+fn append(ops: &mut Vec<OwnedOp>, minted: Vec<OwnedOp>) {
+    if ops.is_empty() {
+        *ops = minted;
+    } else {
+        ops.extend(minted);
+    }
 }
 
 /// Whether every key that a batch checks has the version that it expects.

@@ -19,11 +19,30 @@ pub(super) struct Parts {
 
 impl Parts {
     /// Adds the operations of one call. They stay together if they fit into a message.
-    pub(super) fn add(&mut self, shard: u16, mut ops: Vec<OwnedOp>) {
+    pub(super) fn add(&mut self, shard: u16, ops: Vec<OwnedOp>) {
         let size: usize = ops.iter().map(OwnedOp::size).sum();
         if size > MESSAGE_SIZE_MAX && ops.len() > 1 {
-            return ops.into_iter().for_each(|op| self.add(shard, vec![op]));
+            return self.add_in_pieces(shard, ops);
         }
+        self.push(shard, ops, size);
+    }
+
+    #[cold]
+    fn add_in_pieces(&mut self, shard: u16, ops: Vec<OwnedOp>) {
+        let mut rest = ops.into_iter();
+        while rest.len() > 0 {
+            let room = MESSAGE_SIZE_MAX - self.size % MESSAGE_SIZE_MAX;
+            let mut size = 0;
+            let fills = |op: &OwnedOp| {
+                size += op.size();
+                size >= room
+            };
+            let count = rest.as_slice().iter().position(fills).map_or(rest.len(), |last| last + 1);
+            self.push(shard, rest.by_ref().take(count).collect(), size);
+        }
+    }
+
+    fn push(&mut self, shard: u16, mut ops: Vec<OwnedOp>, size: usize) {
         let start = self.message_start;
         match self.parts[start..].binary_search_by_key(&shard, |(shard, _)| *shard) {
             Ok(index) => self.parts[start + index].1.append(&mut ops),
