@@ -121,6 +121,8 @@ pub struct LinkState {
     pub is_cut: bool,
     /// How many messages were dropped because its queue was full.
     pub dropped_count: u64,
+    /// How many bytes were sent, after compression.
+    pub sent_size: u64,
 }
 
 /// A client's connection. No method blocks: `WouldBlock` is the only error that is not fatal. One

@@ -94,7 +94,6 @@ struct Peer {
     link: Rc<Link>,
     /// Its addresses: the advertised one first, then the previous or configured one.
     addresses: Vec<Address>,
-    is_far: bool,
     is_removed: bool,
     /// Whether a task is dialling this peer.
     is_dialled: bool,
@@ -173,7 +172,8 @@ impl Peers {
             let known = known
                 .entry(member.id)
                 .or_insert_with(|| self.new_peer(member.id, &member.datacenter, Vec::new()));
-            (known.is_far, known.is_removed) = (member.datacenter != self.datacenter, is_removed);
+            known.link.is_far.set(member.datacenter != self.datacenter);
+            known.is_removed = is_removed;
             if let Some(address) = advertised {
                 known.addresses.retain(|other| *other != address);
                 known.addresses.insert(0, address);
@@ -187,7 +187,8 @@ impl Peers {
         let is_far = datacenter != self.datacenter;
         let delay = if is_far { self.far_delay } else { Duration::ZERO };
         let link = Rc::new(Link::new(id, delay, self.queue_size_max));
-        Peer { link, addresses, is_far, is_removed: false, is_dialled: false, refusal: None }
+        link.is_far.set(is_far);
+        Peer { link, addresses, is_removed: false, is_dialled: false, refusal: None }
     }
 
     /// Starts a task for each peer that this node dials.
@@ -446,7 +447,7 @@ impl Peers {
                 .known
                 .borrow()
                 .get(&id)
-                .filter(|known| !known.is_far)
+                .filter(|known| !known.link.is_far.get())
                 .map(|known| known.addresses.clone());
             for address in near.unwrap_or_default() {
                 match self.connect(id, &address, Side::ConnectsForHeartbeats).await {
@@ -510,6 +511,7 @@ impl Links for PeerLinks {
             is_up: link.is_up(),
             is_cut: link.is_cut(),
             dropped_count: link.dropped_count(),
+            sent_size: link.sent_size.get(),
         })
     }
 

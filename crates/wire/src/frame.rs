@@ -4,18 +4,22 @@
 //! length 4 B, little-endian: of all that follows | version 1 B | kind 1 B | body
 //! ```
 //!
-//! Invariants: nothing here allocates, whatever length a header claims. An invalid header is
+//! The highest bit of the kind says that the body is [compressed](crate::compression).
+//!
+//! Invariants: a scan never allocates, whatever length a header claims. An invalid header is
 //! rejected without waiting for the body. Bodies are parsed in `layout`.
 
-use codec::{Coded, DecodeError};
+use codec::{Coded, DecodeError, Reader};
 use thiserror::Error;
 
+use crate::compression::{self, History};
 use crate::layout::Kind;
 use crate::message::TEXT_SIZE_MAX;
 use crate::version::{ProtocolRange, ProtocolVersion};
 
 const LENGTH_SIZE: usize = 4;
 const VERSION_AND_KIND_SIZE: usize = 2;
+const COMPRESSED: u8 = 0x80;
 
 /// The size of a frame without its body.
 pub const HEADER_SIZE: usize = LENGTH_SIZE + VERSION_AND_KIND_SIZE;
@@ -33,6 +37,23 @@ pub struct Frame<'a> {
     pub kind: Kind,
     /// The body.
     pub body: &'a [u8],
+    /// Whether the body is compressed.
+    pub is_compressed: bool,
+}
+
+impl<'a> Frame<'a> {
+    /// Returns a frame of the current version that is not compressed.
+    #[must_use]
+    pub const fn plain(kind: Kind, body: &'a [u8]) -> Self {
+        Self { version: ProtocolVersion::CURRENT, kind, body, is_compressed: false }
+    }
+
+    /// Returns the size of the body as it is decoded.
+    #[must_use]
+    pub fn expanded_size(&self) -> usize {
+        let declared = || Reader::new(self.body).count("", *compression::SIZES.end()).ok();
+        self.is_compressed.then(declared).flatten().unwrap_or(self.body.len())
+    }
 }
 
 /// The result of looking for a frame at the start of a buffer.
@@ -135,7 +156,7 @@ pub fn scan(input: &[u8], limit: FrameLimit) -> Result<Scan<'_>, WireError> {
     };
     match rest.get(VERSION_AND_KIND_SIZE..length) {
         Some(body) => {
-            let frame = Frame { version, kind, body };
+            let frame = Frame { version, kind, body, is_compressed: rest[1] & COMPRESSED != 0 };
             Ok(Scan::Complete { frame, size: LENGTH_SIZE + length })
         }
         None => Ok(Scan::Incomplete { missing: length - rest.len() }),
@@ -158,7 +179,7 @@ fn checked_header(rest: &[u8]) -> Result<Option<(ProtocolVersion, Kind)>, WireEr
     if !is_handshake && !supported.contains(found) {
         return Err(WireError::Version { found, supported });
     }
-    let kind = Kind::from_bytes(&[kind]).map_err(|_| WireError::Kind(kind))?;
+    let kind = Kind::from_bytes(&[kind & !COMPRESSED]).map_err(|_| WireError::Kind(kind))?;
     Ok(Some((found, kind)))
 }
 
@@ -181,6 +202,18 @@ pub(crate) fn write(
     };
     out[start..start + LENGTH_SIZE].copy_from_slice(&length.to_le_bytes());
     Ok(())
+}
+
+/// Compresses the last frame of `out`, which begins at `start`, if its size is right for that.
+#[inline(never)]
+pub(crate) fn compress(out: &mut Vec<u8>, start: usize, history: &mut History) {
+    let body_start = start + HEADER_SIZE;
+    if compression::SIZES.contains(&(out.len() - body_start)) {
+        history.compress(out, body_start);
+        let length = u32::try_from(out.len() - start - LENGTH_SIZE).expect("it has a few MiB");
+        out[start..start + LENGTH_SIZE].copy_from_slice(&length.to_le_bytes());
+        out[body_start - 1] |= COMPRESSED;
+    }
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ mod numbered;
 
 pub mod archive;
 mod clients;
+mod compression;
 mod control;
 mod frame;
 mod ids;

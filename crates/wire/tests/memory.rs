@@ -27,7 +27,7 @@ fn peak_during(work: impl FnOnce()) -> usize {
 }
 
 fn frame(kind: Kind, body: &[u8]) -> Frame<'_> {
-    Frame { version: ProtocolVersion::CURRENT, kind, body }
+    Frame::plain(kind, body)
 }
 
 fn complete(bytes: &[u8]) -> Frame<'_> {

@@ -221,6 +221,8 @@ families! { |it|
     Counter "starling_link_dropped_messages"
         "Messages to a peer that were dropped because its queue was full."
         => it.by_peer(|peer| Some(float(peer.dropped_count)));
+    Counter "starling_link_sent_bytes" "Bytes sent to a peer, after compression."
+        => it.by_peer(|peer| Some(float(it.shared.peers.state(peer.id).sent_size)));
     Gauge "starling_peer_silence_seconds" "Time since the last message from a peer."
         => it.by_peer(|peer| peer.silence_ms.map(seconds));
     Gauge "starling_replication_lag_seconds"
@@ -312,7 +314,7 @@ pub(super) fn text(format: TextFormat, shared: &Shared, http_count: usize) -> St
 
 impl Scrape<'_> {
     /// A sample for each peer that has a value.
-    fn by_peer(&self, value: fn(&PeerReport) -> Option<f64>) -> Samples {
+    fn by_peer(&self, value: impl Fn(&PeerReport) -> Option<f64>) -> Samples {
         let sample = |peer: &PeerReport| {
             Some((vec![("peer", peer.id.0.to_string())], Sample::Number(value(peer)?)))
         };

@@ -14,7 +14,7 @@ use node::Event;
 use thiserror::Error;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
-use wire::{Decoder, Encoder, FrameLimit, Message, RequestId, Scan, WireError, scan};
+use wire::{Decoder, Encoder, FrameLimit, HEADER_SIZE, Message, RequestId, Scan, WireError, scan};
 
 use super::handshake::Framed;
 use super::send_queue::SendQueue;
@@ -44,6 +44,10 @@ pub(crate) struct Link {
     /// Why the connection is to end, with what has not reached the peer.
     reset: Cell<Option<Reset>>,
     dropped_count: Cell<u64>,
+    /// The bytes that sockets have taken.
+    pub(super) sent_size: Cell<u64>,
+    /// Whether the peer is in another datacenter. Then its frames are compressed.
+    pub(super) is_far: Cell<bool>,
     /// Whether a part of a large message has left since this was last asked.
     pub(super) has_sent_large: Cell<bool>,
     /// Ends the task that reads the peer's heartbeats: the link is down, or another task does it.
@@ -100,6 +104,8 @@ impl Link {
             is_cut: Cell::new(false),
             reset: Cell::new(None),
             dropped_count: Cell::new(0),
+            sent_size: Cell::new(0),
+            is_far: Cell::new(false),
             has_sent_large: Cell::new(false),
             heartbeats_ended: Notify::new(),
             answered: Notify::new(),
@@ -193,6 +199,7 @@ impl Link {
         let may_queue = piece_of.is_some() && piece_of == *in_pieces
             || send_queue.has_room_for(bulk_size(message));
         *in_pieces = piece_of.filter(|_| may_queue).or(*in_pieces);
+        encoder.set_compression(self.is_far.get());
         let queued = may_queue.then(|| send_queue.append(now, |out| encoder.message(message, out)));
         if !matches!(queued, Some(Ok(()))) {
             self.dropped_count.update(|count| count + 1);
@@ -289,6 +296,7 @@ impl Link {
             match socket.try_write(bytes) {
                 Ok(count) => {
                     self.has_sent_large.update(|has_sent| has_sent || send_queue.is_at_large());
+                    self.sent_size.update(|size| size + count as u64);
                     send_queue.sent(count);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -345,11 +353,13 @@ impl Receiver<'_> {
     fn decode(&mut self) -> Result<(), WireError> {
         let (from, inbox) = (self.link.peer, self.inbox);
         let mut position = 0;
+        let mut expanded_size = 0;
         while let Scan::Complete { frame, size } =
             scan(self.input.get(position..).unwrap_or_default(), FrameLimit::default())?
         {
             let message = self.decoder.message(&frame)?;
             position += size;
+            expanded_size += HEADER_SIZE + frame.expanded_size();
             match message {
                 Message::StatusResponse { request: PING, .. } => {
                     self.link.answered.notify_waiters();
@@ -357,7 +367,7 @@ impl Receiver<'_> {
                 message => inbox.push(Event::Received { from, message }),
             }
         }
-        inbox.note_read(position);
+        inbox.note_read(expanded_size);
         self.input.drain(..position);
         if self.input.is_empty() {
             self.input = Vec::new();

@@ -111,7 +111,7 @@ fn random_bodies_give_an_error_or_a_valid_message() {
         let limit = *rng.choice([3u8, 16, 255].iter()).unwrap();
         let body: Vec<u8> = (0..count).map(|_| rng.u8(..=limit)).collect();
         for (kind, messages) in Kind::ALL.into_iter().zip(&mut messages) {
-            let frame = Frame { version: ProtocolVersion::CURRENT, kind, body: &body };
+            let frame = Frame::plain(kind, &body);
             if let Ok(message) = decoder.clone().message(&frame) {
                 assert_round_trips(&message, &format!("seed {seed}, {kind:?}"));
                 *messages += 1;
@@ -247,7 +247,7 @@ fn unknown_forms_are_refused() {
 }
 
 fn decode(kind: Kind, body: &[u8]) -> Result<Message, WireError> {
-    let frame = Frame { version: ProtocolVersion::CURRENT, kind, body };
+    let frame = Frame::plain(kind, body);
     Decoder::new().message(&frame)
 }
 

@@ -13,7 +13,7 @@ use crate::script::Script;
 
 /// Decodes the body of a message on a fresh link.
 pub(crate) fn decode(kind: Kind, body: &[u8]) -> Option<Message> {
-    let frame = Frame { version: ProtocolVersion::CURRENT, kind, body };
+    let frame = Frame::plain(kind, body);
     Decoder::new().message(&frame).ok()
 }
 

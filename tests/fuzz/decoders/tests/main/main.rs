@@ -16,7 +16,7 @@ use decoders::{TARGETS, Target};
 use fastrand::Rng;
 use replica::{Replica, Settings};
 use storage::{MemoryStore, Store};
-use wire::{Decoder, Frame, ProtocolVersion};
+use wire::{Decoder, Frame};
 
 const SEEDS_DEFAULT: u64 = 3_000;
 
@@ -133,7 +133,7 @@ fn samples_decode_completely() {
     for seed in 0..50 {
         let mut rng = Rng::with_seed(seed);
         for (kind, body) in honest::messages(&mut rng) {
-            let frame = Frame { version: ProtocolVersion::CURRENT, kind, body: &body };
+            let frame = Frame::plain(kind, &body);
             assert!(Decoder::new().message(&frame).is_ok(), "seed {seed}, {kind:?}");
         }
         let mut store = MemoryStore::new();
