@@ -8,17 +8,10 @@ use kit::{Client, Cluster, TIMEOUT, now, sleep, text, until};
 use resp::Reply;
 
 use crate::start;
-use crate::web::{ask, exchange, get};
+use crate::web::{ask, exchange, get, metric};
 
 const MB: usize = 1 << 20;
 const SMALL_BUDGETS: &str = "client_memory_max = 16777216\nall_clients_memory_max = 33554432";
-
-/// The value of the metric whose line begins with a text.
-fn metric(cluster: &Cluster, node: usize, start: &str) -> usize {
-    let text = get(cluster.http(node), "/metrics").text();
-    let line = text.lines().find(|line| line.starts_with(start));
-    line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
-}
 
 fn call_with(client: &mut Client, words: &[&str], more: &[String]) {
     let more = more.iter().map(String::as_str);

@@ -35,6 +35,7 @@ mod plans;
 mod problems;
 mod races;
 mod reloading;
+mod returning;
 mod revoking;
 mod rolling;
 mod rotating;

@@ -268,3 +268,10 @@ fn a_watcher_gets_an_event_every_second_and_at_shutdown() {
     assert!(told.matches("event: cluster\n").count() > 2, "{told}");
     assert!(told.ends_with("0\r\n\r\n"), "the stream ends cleanly: {told}");
 }
+
+/// The value of the metric whose line begins with a text.
+pub(crate) fn metric(cluster: &kit::Cluster, node: usize, start: &str) -> usize {
+    let text = get(cluster.http(node), "/metrics").text();
+    let line = text.lines().find(|line| line.starts_with(start));
+    line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
+}

@@ -14,6 +14,7 @@
 //! before its checkpoint; no clock is told that a crash could take back; rows that a saved state
 //! may name are not dropped.
 
+pub(crate) mod difference;
 mod install;
 mod join;
 mod receiver;
@@ -89,6 +90,12 @@ impl SnapshotState {
     #[must_use]
     pub const fn applied(&self) -> &Clock {
         &self.0.state.applied
+    }
+
+    /// How many versions it has.
+    #[must_use]
+    pub const fn version_count(&self) -> u64 {
+        self.0.state.element_count
     }
 
     /// What its rows add up to.

@@ -101,7 +101,10 @@ impl Network {
         let mut at = self.leaves_at(now, &arrival).plus(delay.draw(&mut self.rng) + slow_ms);
         // A snapshot sync relies on the order of real links for its speed: it takes a page or a
         // request that comes early for a lost one, and stalls until its next resend.
-        let is_paging = matches!(arrival.message.kind(), Kind::Page | Kind::PageRequest);
+        let is_paging = matches!(
+            arrival.message.kind(),
+            Kind::Page | Kind::PageRequest | Kind::PageHashes | Kind::HashesRequest
+        );
         if !self.is_drawn(self.noise.overtaking_permille) || is_paging && !self.has_stalls {
             let last = self.last_arrival.entry((link, arrival.message.is_heartbeat())).or_default();
             *last = at.max(*last);

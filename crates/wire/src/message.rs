@@ -11,8 +11,8 @@ use crate::clients::ClientMessage;
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::ops::Ops;
 use crate::shard::{
-    CellsRequest, Comparison, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate, Repair,
-    Sealing, SnapshotId, Summary, VersionList,
+    CellsRequest, Comparison, FarSync, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate,
+    Repair, Sealing, SnapshotId, Summary, VersionList,
 };
 use crate::unit::{LogPage, Parts, ShardOps, ShardQuery, Unit};
 use crate::version::ProtocolRange;
@@ -192,6 +192,8 @@ pub enum Message {
         session: SnapshotId,
         /// The page, counted from 0.
         number: u64,
+        /// The runs of rows that the sender has, a bit for each.
+        omitted: Box<[u8]>,
     },
     /// The answer to [`Message::PageRequest`].
     Page {
@@ -205,6 +207,33 @@ pub enum Message {
         is_last: bool,
         /// Its rows, as the replica stores them.
         rows: Box<[u8]>,
+    },
+    /// Asks what a page of a snapshot has, after those before it.
+    HashesRequest {
+        /// The shard.
+        shard: ShardId,
+        /// The snapshot.
+        session: SnapshotId,
+        /// The page.
+        number: u64,
+    },
+    /// The answer to [`Message::HashesRequest`].
+    PageHashes {
+        /// The shard.
+        shard: ShardId,
+        /// The snapshot.
+        session: SnapshotId,
+        /// The page.
+        number: u64,
+        /// Its range, and the hashes of its runs of rows.
+        hashes: Box<[u8]>,
+    },
+    /// Tells an owner nearby that the sender copies a shard from another datacenter.
+    FarSync {
+        /// The shard.
+        shard: ShardId,
+        /// How far that is.
+        state: FarSync,
     },
     /// Releases a snapshot.
     SnapshotClosed {

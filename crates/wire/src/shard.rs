@@ -227,6 +227,17 @@ pub struct CellsRequest {
     pub budget: u32,
 }
 
+/// How far a snapshot sync from another datacenter is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FarSync {
+    /// It is under way.
+    Running,
+    /// The sender has the snapshot.
+    Installed,
+    /// It has been given up.
+    Abandoned,
+}
+
 /// How much of each version is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {

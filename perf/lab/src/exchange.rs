@@ -1,4 +1,4 @@
-//! The traffic needed to repair a replica: by clock comparison, by Merkle tree, or by full copy.
+//! The traffic needed to repair a replica: by clock, by Merkle tree, by snapshot, or by full copy.
 //!
 //! The lower bound for any protocol is the new values plus log2(n choose d) bits to identify which
 //! d of the n keys changed.
@@ -23,6 +23,7 @@ struct Repair {
     differences: u64,
     by_clock: Cost,
     by_tree: Cost,
+    by_snapshot: Cost,
 }
 
 pub(crate) fn run(size: Size, section: &mut Section) {
@@ -38,12 +39,13 @@ pub(crate) fn run(size: Size, section: &mut Section) {
     by_size(sizes, section);
 }
 
-/// Changes values at the source, then measures a dry-run repair by tree and a real one by clock.
+/// Changes values at the source, then measures dry runs and a real repair by clock.
 fn measure(pair: &mut Pair, differences: u64) -> Repair {
     pair.differ(differences);
     let by_tree = pair.compare_trees();
+    let by_snapshot = pair.compare_pages();
     let by_clock = pair.compare_clocks(differences);
-    Repair { differences, by_clock, by_tree }
+    Repair { differences, by_clock, by_tree, by_snapshot }
 }
 
 fn by_difference(keys: u64, rows: &[Repair], copy: Cost, section: &mut Section) {
@@ -68,6 +70,7 @@ fn by_difference(keys: u64, rows: &[Repair], copy: Cost, section: &mut Section) 
             ("by clock", cell(&row.by_clock)),
             ("overhead per key", overhead),
             ("by tree", cell(&row.by_tree)),
+            ("by snapshot", cell(&row.by_snapshot)),
             ("by full copy", cell(&copy)),
         ]
     });
@@ -79,6 +82,7 @@ fn by_difference(keys: u64, rows: &[Repair], copy: Cost, section: &mut Section) 
     let mut lines = vec![
         line("by clock", &|row| row.by_clock.bytes as f64),
         line("by tree", &|row| row.by_tree.bytes as f64),
+        line("by snapshot", &|row| row.by_snapshot.bytes as f64),
         line("by full copy", &|_| copy.bytes as f64),
     ];
     let limit = line("minimum", &|row| limit(keys, row.differences));

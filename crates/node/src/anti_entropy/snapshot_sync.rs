@@ -2,17 +2,21 @@
 //! catch up from the peer's log.
 //!
 //! The replica does the work, and serves and takes writes meanwhile. This file carries its pages,
-//! and has it take a step now and then. [`sources`] is the other side.
+//! and has it take a step now and then. [`sources`] is the other side. A replica that has data asks
+//! for the hashes of each page first, and then only for the rows that it lacks.
 
+mod neighbours;
 mod sources;
 mod window;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use causality::{Instant, NodeId};
-use replica::{Page, Replica, ReplicaError, SnapshotState, SyncProgress};
-use wire::shard::SnapshotId;
+use replica::{KnownRows, Page, Replica, ReplicaError, SnapshotState, SyncProgress};
+use wire::shard::{FarSync, SnapshotId};
 use wire::{Message, RequestId, ShardId};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::bootstrap::sources;
 use crate::cluster::incarnations::detect_rollback;
@@ -22,6 +26,7 @@ use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::mutation::calls::mutate_replica;
 use crate::notice::Notice;
+use neighbours::{Neighbours, announce};
 use sources::Sources;
 use window::Window;
 
@@ -35,6 +40,10 @@ const POLL_MS: u64 = 5;
 const SNAPSHOT_SYNCS_MAX: usize = 8;
 /// A sync with fewer pages than this does not wait for a broken link.
 const PAGES_WORTH_WAITING: u64 = 16;
+/// Hashes are compared if this replica has at least this part of the snapshot's versions.
+const COMPARED_PART_MIN: u64 = 16;
+/// The rows of a page are looked for among this many times its size: most may have been deleted.
+const SEARCHED_FACTOR: usize = 4;
 
 /// The running and queued snapshot syncs, at most one per shard, and the snapshots given to peers.
 #[derive(Debug, Default)]
@@ -43,6 +52,7 @@ pub(crate) struct SnapshotSyncs {
     waiting: BTreeMap<u16, NodeId>,
     window: Window,
     sources: Sources,
+    neighbours: Neighbours,
     /// When the replicas take their next steps, and which one first.
     due: Option<Instant>,
     next_shard: u16,
@@ -57,6 +67,8 @@ struct SnapshotSync {
     silent_since: Instant,
     asked_at: Instant,
     step: Step,
+    /// What this replica has of the pages in flight; `None` if it takes them whole.
+    known: Option<BTreeMap<u64, KnownRows>>,
 }
 
 #[derive(Debug)]
@@ -101,13 +113,17 @@ impl SnapshotSyncs {
     /// Forgets a shard whose replica was dropped or reset.
     pub(crate) fn forget(&mut self, cx: &mut Context, shard: u16) {
         self.waiting.remove(&shard);
-        self.close(cx, shard);
+        self.close(cx, shard, FarSync::Abandoned);
     }
 
     /// Asks a peer for its state of a shard.
     pub(super) fn request_snapshot(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
         if !self.open.contains_key(&shard) && may_be_source(cx, shard, source) {
-            self.waiting.insert(shard, source);
+            let source = self.neighbours.take_source(cx, shard).unwrap_or(source);
+            let chosen = self.waiting.entry(shard).or_insert(source);
+            if cx.topology.is_near(source) || !cx.topology.is_near(*chosen) {
+                *chosen = source;
+            }
             cx.transfers.begin_sync(cx.now, shard);
             self.begin_waiting(cx);
         }
@@ -115,7 +131,7 @@ impl SnapshotSyncs {
 
     fn begin_waiting(&mut self, cx: &mut Context) {
         while self.open.len() < SNAPSHOT_SYNCS_MAX
-            && let Some((shard, source)) = self.waiting.pop_first()
+            && let Some((shard, source)) = self.take_waiting(cx)
         {
             let may_begin = may_be_source(cx, shard, source) && cx.store.has_room_for_copies();
             let replica = cx.replicas.get_mut(shard).filter(|_| may_begin);
@@ -125,10 +141,40 @@ impl SnapshotSyncs {
             }
             let (request, now) = (cx.new_request(), cx.now);
             let step = Step::Asked(request);
-            let sync =
-                SnapshotSync { source, session: None, silent_since: now, asked_at: now, step };
+            let sync = SnapshotSync {
+                source,
+                session: None,
+                silent_since: now,
+                asked_at: now,
+                step,
+                known: None,
+            };
             self.open.insert(shard, sync);
             cx.send(source, Message::SnapshotRequest { shard: ShardId(shard), request });
+            announce(cx, shard, source, FarSync::Running);
+        }
+    }
+
+    /// Takes the next sync that need not wait for a neighbour. Each node has an order of its own
+    /// for those from afar, so that two seldom begin the same at once.
+    fn take_waiting(&mut self, cx: &Context) -> Option<(u16, NodeId)> {
+        let rank = |(&shard, &source): (&u16, &NodeId)| {
+            if cx.topology.is_near(source) {
+                return Some((0, shard));
+            }
+            let own = xxh3_64_with_seed(&shard.to_le_bytes(), cx.config.me.0.into());
+            (!self.neighbours.is_copying(cx, shard)).then_some((own, shard))
+        };
+        let (_, shard) = self.waiting.iter().filter_map(rank).min()?;
+        self.waiting.remove_entry(&shard)
+    }
+
+    fn on_far_sync(&mut self, cx: &mut Context, from: NodeId, shard: u16, state: FarSync) {
+        if cx.replicas.get(shard).is_some() && may_be_source(cx, shard, from) {
+            self.neighbours.note(cx, from, shard, state);
+            if let Some(&source) = self.waiting.get(&shard) {
+                self.request_snapshot(cx, shard, source);
+            }
         }
     }
 
@@ -139,9 +185,23 @@ impl SnapshotSyncs {
                 self.sources.on_request(cx, from, shard, request);
                 self.wake_at(cx.now);
             }
-            Message::PageRequest { shard, session, number } => {
-                self.sources.on_page_request(cx, from, (shard, session), number);
+            Message::PageRequest { shard, session, number, omitted } => {
+                if let Some(mut page) = self.sources.page(cx, from, (shard, session), number) {
+                    page.omit(session, &omitted);
+                    let Page { rows, is_last } = page;
+                    cx.send(from, Message::Page { shard, session, number, is_last, rows });
+                }
             }
+            Message::HashesRequest { shard, session, number } => {
+                if let Some(page) = self.sources.page(cx, from, (shard, session), number) {
+                    let hashes = page.hashes(session);
+                    cx.send(from, Message::PageHashes { shard, session, number, hashes });
+                }
+            }
+            Message::PageHashes { shard, session, number, hashes } => {
+                self.on_hashes(cx, from, (shard, session), number, &hashes);
+            }
+            Message::FarSync { shard, state } => self.on_far_sync(cx, from, shard.0, state),
             Message::SnapshotClosed { session, is_damaged, .. } => {
                 self.sources.on_closed(cx, from, session, is_damaged);
             }
@@ -182,6 +242,8 @@ impl SnapshotSyncs {
         (sync.session, sync.silent_since) = (Some(session), cx.now);
         sync.step = Step::Copying { next: 0, in_flight: VecDeque::new() };
         let Some(state) = SnapshotState::decode(state) else { return self.abort(cx, shard, None) };
+        let own_count = cx.replicas.get(shard).map_or(0, |it| it.summary().element_count);
+        sync.known = (own_count > state.version_count() / COMPARED_PART_MIN).then(BTreeMap::new);
         detect_rollback(cx, from, shard, state.applied());
         learn_sealed(cx, from, shard, state.sealed());
         mutate_replica(cx, shard);
@@ -190,6 +252,34 @@ impl SnapshotSyncs {
             Some(Ok(())) => self.ask_for_pages(cx),
             _ => self.abort(cx, shard, None),
         }
+    }
+
+    fn on_hashes(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        (shard, session): (ShardId, SnapshotId),
+        number: u64,
+        hashes: &[u8],
+    ) {
+        let Some(sync) = self.open.get_mut(&shard.0) else { return };
+        let (Step::Copying { next, in_flight }, Some(known)) = (&sync.step, &mut sync.known) else {
+            return;
+        };
+        let is_awaited = (sync.source, sync.session) == (from, Some(session))
+            && (*next..*next + in_flight.len() as u64).contains(&number);
+        let Some(replica) = cx.replicas.get(shard.0).filter(|_| is_awaited) else { return };
+        cx.transfers.fetched(hashes.len() as u64);
+        // The rows here may have changed since an earlier request, whose answer may yet come.
+        if let Entry::Vacant(vacant) = known.entry(number) {
+            let size = SEARCHED_FACTOR * cx.config.coordination.page_size;
+            match replica.find_known(&mut cx.store, session, hashes, size) {
+                Ok(found) => _ = vacant.insert(found),
+                Err(error) => return self.abort(cx, shard.0, Some(error)),
+            }
+        }
+        let omitted = known[&number].omitted.clone();
+        cx.send(from, Message::PageRequest { shard, session, number, omitted });
     }
 
     fn on_page(
@@ -210,7 +300,11 @@ impl SnapshotSyncs {
         in_flight.pop_front().into_iter().for_each(|at| self.window.answered(cx.now.since(at)));
         page.is_last |= cx.is_mutated(Mutation::SnapshotSyncEarly);
         cx.transfers.fetched(page.rows.len() as u64);
-        match cx.replicas.get_mut(shard).map(|replica| replica.copy_page(&mut cx.store, &page)) {
+        let known = sync.known.as_mut().and_then(|all| all.remove(&number)).unwrap_or_default();
+        let copy = |replica: &mut Replica| {
+            page.complete(&known).and_then(|()| replica.copy_page(&mut cx.store, &page))
+        };
+        match cx.replicas.get_mut(shard).map(copy) {
             Some(Ok(())) if page.is_last => {
                 sync.step = Step::Finishing;
                 self.wake_at(cx.now);
@@ -236,7 +330,12 @@ impl SnapshotSyncs {
                 sync.asked_at = cx.now;
             }
             in_flight.push_back(cx.now);
-            cx.send(sync.source, Message::PageRequest { shard, session, number });
+            let request = if sync.known.is_some() {
+                Message::HashesRequest { shard, session, number }
+            } else {
+                Message::PageRequest { shard, session, number, omitted: [].into() }
+            };
+            cx.send(sync.source, request);
         }
     }
 
@@ -274,9 +373,9 @@ impl SnapshotSyncs {
                         cx.renew_causes();
                     }
                     cx.emit(Effect::Applied { shard });
-                    self.close(cx, shard);
+                    self.close(cx, shard, FarSync::Installed);
                 }
-                Ok(SyncProgress::Abandoned) => self.close(cx, shard),
+                Ok(SyncProgress::Abandoned) => self.close(cx, shard, FarSync::Abandoned),
                 Err(error) => {
                     error.is_damage().then(|| cx.emit(Effect::DamageSuspected { shard }));
                     self.abort(cx, shard, Some(error));
@@ -291,6 +390,10 @@ impl SnapshotSyncs {
         self.sources.time_out(cx);
         let (mut hopeless, resend_ms) = (Vec::new(), RESEND_MS.max(self.window.patience_ms()));
         for (shard, sync) in &mut self.open {
+            // On a full disk it may wait for a checkpoint for ever, and must hold up no neighbour.
+            if cx.store.has_room_for_copies() {
+                announce(cx, *shard, sync.source, FarSync::Running);
+            }
             if sync.room(cx).is_some_and(|(count, _)| count == 0) {
                 // It waits for the window, not for the source.
                 sync.silent_since = cx.now;
@@ -349,10 +452,11 @@ impl SnapshotSyncs {
         self.wake_at(cx.now.plus(1));
     }
 
-    fn close(&mut self, cx: &mut Context, shard: u16) {
+    fn close(&mut self, cx: &mut Context, shard: u16, end: FarSync) {
         cx.transfers.cancel_sync(shard);
         if let Some(mut sync) = self.open.remove(&shard) {
             sync.release(cx, shard, false);
+            announce(cx, shard, sync.source, end);
             cx.emit(Effect::SyncsEnded);
         }
     }

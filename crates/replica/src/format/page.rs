@@ -49,6 +49,11 @@ impl PageWriter {
 }
 
 impl PageReader {
+    /// The group and the column of the row that was read last.
+    pub(crate) const fn last(&self) -> &RowKey {
+        &self.last
+    }
+
     /// Reads the next row's group and column, and its value. Rows must ascend.
     pub(crate) fn next<'a>(
         &mut self,

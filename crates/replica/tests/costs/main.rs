@@ -156,7 +156,8 @@ fn a_full_snapshot_sync_has_at_most_two_percent_overhead() {
         let Some(page) = snapshot.page(&mut source.store, number).unwrap() else { break };
         receiver.replica.copy_page(&mut receiver.store, &page).unwrap();
         let Page { rows, is_last } = page;
-        bytes += receiver.send(&Message::PageRequest { shard, session, number });
+        bytes +=
+            receiver.send(&Message::PageRequest { shard, session, number, omitted: [].into() });
         bytes += source.send(&Message::Page { shard, session, number, is_last, rows });
     }
     let mut step = || receiver.replica.advance_snapshot_sync(&mut receiver.store, NOW).unwrap();

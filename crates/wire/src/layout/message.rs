@@ -90,13 +90,16 @@ messages! {
     38 => Inquiry(bytes),
     39 => Heartbeat(bytes),
     40 => Busy,
-    41 => PageRequest { shard, session, number },
+    41 => PageRequest { shard, session, number, omitted },
     42 => SnapshotRefused { shard, session },
     43 => Unit(unit),
     44 => LogRequest { request, shards },
     45 => LogResponse { request, page },
     46 => Proposal { series, parts, step },
     47 => Held(bytes),
+    48 => HashesRequest { shard, session, number },
+    49 => PageHashes { shard, session, number, hashes },
+    50 => FarSync { shard, state },
 }
 
 fields!(Unit { origin, targets, parts });

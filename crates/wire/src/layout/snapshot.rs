@@ -15,8 +15,8 @@ use codec::DecodeError;
 use super::writer::{Stamp, stamp_bits};
 use super::{BodyReader, BodyWriter, Layout, fields, variants};
 use crate::shard::{
-    CellsRequest, Comparison, Detail, LostVersion, Reinstate, StateCell, StateVersion, Summary,
-    VersionList,
+    CellsRequest, Comparison, Detail, FarSync, LostVersion, Reinstate, StateCell, StateVersion,
+    Summary, VersionList,
 };
 
 const HAS_PAYLOAD: u8 = 1;
@@ -29,6 +29,7 @@ fields!(VersionList { horizon, clock, next, cells });
 fields!(LostVersion { cell, dot } at least OwnedCellAddress::SIZE_MIN + Dot::SIZE_MIN);
 
 variants!(Detail { 0 => Metadata, 1 => Values });
+variants!(FarSync { 0 => Running, 1 => Installed, 2 => Abandoned });
 variants!(Comparison {
     0 => Equal,
     1 => EqualWithLosses,

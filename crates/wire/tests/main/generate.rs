@@ -51,6 +51,7 @@ impl Generator {
             }
             Kind::Gossip => Message::Gossip(self.bytes(300)),
             Kind::Heartbeat => Message::Heartbeat(self.bytes(300)),
+            Kind::FarSync => Message::FarSync { shard, state: wire::shard::FarSync::Running },
             Kind::Busy => Message::Busy,
             Kind::Primaries => Message::Primaries(self.bytes(300)),
             Kind::Receipts => Message::Receipts(self.bytes(300)),
@@ -132,7 +133,25 @@ impl Generator {
                 Message::CellsRequest { shard, request, query: self.cells_request() }
             }
             Kind::PageRequest => {
-                Message::PageRequest { shard, session: self.session(), number: self.number() }
+                let omitted = self.bytes(30);
+                Message::PageRequest {
+                    shard,
+                    session: self.session(),
+                    number: self.number(),
+                    omitted,
+                }
+            }
+            Kind::HashesRequest => {
+                Message::HashesRequest { shard, session: self.session(), number: self.number() }
+            }
+            Kind::PageHashes => {
+                let hashes = self.bytes(300);
+                Message::PageHashes {
+                    shard,
+                    session: self.session(),
+                    number: self.number(),
+                    hashes,
+                }
             }
             Kind::Page => {
                 let (session, number, is_last) = (self.session(), self.number(), self.rng.bool());

@@ -207,7 +207,12 @@ fn sample(kind: Kind) -> Message {
             let query = CellsRequest { first, last, after, detail, budget };
             Message::CellsRequest { shard, request, query }
         }
-        Kind::PageRequest => Message::PageRequest { shard, session, number: 300 },
+        Kind::PageRequest => {
+            Message::PageRequest { shard, session, number: 300, omitted: [5].into() }
+        }
+        Kind::HashesRequest => Message::HashesRequest { shard, session, number: 300 },
+        Kind::PageHashes => Message::PageHashes { shard, session, number: 300, hashes: [7].into() },
+        Kind::FarSync => Message::FarSync { shard, state: wire::shard::FarSync::Installed },
         Kind::Page => {
             Message::Page { shard, session, number: 300, is_last: true, rows: (*b"rows").into() }
         }

@@ -39,6 +39,7 @@ fn is_opaque(kind: Kind) -> bool {
     let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
     let of_primaries = [Kind::Primaries, Kind::Heartbeat, Kind::Receipts, Kind::Inquiry];
     [Kind::Gossip, Kind::SnapshotOpened, Kind::Page, Kind::Proposal, Kind::Held].contains(&kind)
+        || [Kind::PageRequest, Kind::PageHashes].contains(&kind)
         || of_primaries.contains(&kind)
         || of_surfaces.contains(&kind)
 }

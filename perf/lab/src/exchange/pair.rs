@@ -3,9 +3,9 @@
 use causality::{Actor, Dot, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
-use replica::{Replica, SealedDetail, Settings};
-use storage::MemoryStore;
-use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining};
+use replica::{Page, Replica, SealedDetail, Settings};
+use storage::{MemoryStore, Store};
+use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining, SnapshotId};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 use super::Cost;
@@ -19,6 +19,7 @@ const SHARD: ShardId = ShardId(3);
 const REQUEST: RequestId = RequestId(77);
 /// The byte budget of one response.
 const BUDGET: u32 = 1 << 20;
+const PAGE_SIZE: usize = 256 << 10;
 
 /// A replica with its store and encoder.
 struct Side {
@@ -99,6 +100,36 @@ impl Pair {
         for range in self.walk() {
             self.fetch(range);
         }
+        self.take_cost()
+    }
+
+    /// Sends a snapshot without the rows that the receiver has; the receiver is left unchanged.
+    pub(super) fn compare_pages(&mut self) -> Cost {
+        let (shard, session) = (SHARD, SnapshotId(1));
+        let Self { source, receiver, .. } = self;
+        let pin = source.replica.pin_snapshot(&mut source.store).expect("the source is serving");
+        let opened = source.replica.open_snapshot(&source.store, pin, PAGE_SIZE);
+        let mut snapshot = opened.ok().flatten().expect("a store in memory pins at once");
+        let state = snapshot.state().into();
+        source.send(&Message::SnapshotOpened { shard, request: REQUEST, session, state });
+        for number in 0.. {
+            let read = snapshot.page(&mut source.store, number).expect("the pin lasts");
+            let Some(whole) = read else { break };
+            let hashes = whole.hashes(session);
+            let known =
+                receiver.replica.find_known(&mut receiver.store, session, &hashes, 2 * PAGE_SIZE);
+            let known = known.expect("the hashes are valid");
+            let mut page = whole.clone();
+            page.omit(session, &known.omitted);
+            let omitted = known.omitted.clone();
+            let Page { rows, is_last } = page.clone();
+            receiver.send(&Message::HashesRequest { shard, session, number });
+            source.send(&Message::PageHashes { shard, session, number, hashes });
+            receiver.send(&Message::PageRequest { shard, session, number, omitted });
+            source.send(&Message::Page { shard, session, number, is_last, rows });
+            assert!(page.complete(&known).is_ok() && page == whole, "the page has arrived");
+        }
+        source.store.unpin(pin);
         self.take_cost()
     }
 

@@ -77,6 +77,10 @@ fn take(
             }
         }
         Message::Page { rows, is_last, .. } => replica.copy_page(store, &Page { rows, is_last })?,
+        Message::PageHashes { session, hashes, .. } => {
+            let known = replica.find_known(store, session, &hashes, 10_000)?;
+            _ = Page { rows: hashes, is_last: true }.complete(&known);
+        }
         Message::TreeRequest { query, .. } => drop(replica.walk_answer(&query)?),
         Message::TreeResponse { response, .. } => {
             let mut walk = replica.start_walk();

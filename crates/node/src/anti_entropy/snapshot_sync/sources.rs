@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
-use replica::Snapshot;
+use replica::{Page, Snapshot};
 use storage::Pin;
 use wire::shard::SnapshotId;
 use wire::{Message, RequestId, ShardId};
@@ -88,30 +88,27 @@ impl Sources {
         self.0.values().any(|session| session.snapshot.is_none())
     }
 
-    pub(super) fn on_page_request(
+    /// Reads a page for a peer, or tells it that there will be none.
+    pub(super) fn page(
         &mut self,
         cx: &mut Context,
         peer: NodeId,
         (shard, session): (ShardId, SnapshotId),
         number: u64,
-    ) {
+    ) -> Option<Page> {
         let held = self.0.get_mut(&session).filter(|it| (it.peer, it.shard) == (peer, shard));
         let read = held.and_then(|held| {
             held.used_at = cx.now;
             Some(held.snapshot.as_mut()?.page(&mut cx.store, number))
         });
         match read {
-            Some(Ok(Some(replica::Page { rows, is_last }))) => {
-                cx.send(peer, Message::Page { shard, session, number, is_last, rows });
-            }
-            // It is beyond the last, or the request before it was lost and will be repeated.
-            Some(Ok(None)) => {}
-            Some(Err(error)) => {
-                self.on_closed(cx, peer, session, error.is_damage());
-                cx.send(peer, Message::SnapshotRefused { shard, session: Some(session) });
-            }
-            None => cx.send(peer, Message::SnapshotRefused { shard, session: Some(session) }),
+            // None is beyond the last, or if the request before was lost and will be repeated.
+            Some(Ok(page)) => return page,
+            Some(Err(error)) => self.on_closed(cx, peer, session, error.is_damage()),
+            None => {}
         }
+        cx.send(peer, Message::SnapshotRefused { shard, session: Some(session) });
+        None
     }
 
     pub(super) fn on_closed(

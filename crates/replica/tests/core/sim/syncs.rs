@@ -125,6 +125,13 @@ impl Sim {
         let page: Page = snapshot.page(&mut self.nodes[*source].store, *next_page)?.expect("next");
         *next_page += 1;
         let node = &mut self.nodes[*receiver];
+        let session = wire::shard::SnapshotId(*next_page);
+        let known =
+            node.replica.find_known(&mut node.store, session, &page.hashes(session), 2_000)?;
+        let mut sent = page.clone();
+        sent.omit(session, &known.omitted);
+        sent.complete(&known)?;
+        assert_eq!(sent, page, "the receiver puts the same page together");
         node.replica.copy_page(&mut node.store, &page)?;
         if page.is_last {
             self.release(at);

@@ -4,7 +4,7 @@ use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::{key, list, map, set, string, zset};
 use cells::{Draft, KeyAddress, Keyspace, OwnedOp};
 use fastrand::Rng;
-use replica::{Page, Replica, SealedDetail, Settings};
+use replica::{Replica, SealedDetail, Settings};
 use storage::MemoryStore;
 use wire::shard::{CellsRequest, Detail, Sealing, SnapshotId};
 use wire::{
@@ -93,7 +93,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let keys = one.replica.key_sums([KEY]);
     let pin = other.replica.pin_snapshot(&mut other.store).unwrap();
     let mut snapshot = other.replica.open_snapshot(&other.store, pin, 10_000).unwrap().unwrap();
-    let Page { rows, is_last } = snapshot.page(&mut other.store, 0).unwrap().unwrap();
+    let page = snapshot.page(&mut other.store, 0).unwrap().unwrap();
     let (session, state, number) = (SnapshotId(1), Box::from(snapshot.state()), 0);
     let (first, last, detail) = (0, u64::MAX, Detail::Values);
     let cells_request = CellsRequest { first, last, after: None, detail, budget: 10_000 };
@@ -137,7 +137,8 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
         Message::TreeResponse { shard, request, response: tree_response },
         Message::Sealing { shard, request, sealing },
         Message::SnapshotOpened { shard, request, session, state },
-        Message::Page { shard, session, number, is_last, rows },
+        Message::PageHashes { shard, session, number, hashes: page.hashes(session) },
+        Message::Page { shard, session, number, is_last: page.is_last, rows: page.rows },
         Message::Summary { shard, request, summary: one.replica.summary() },
         Message::Acknowledged { shard, request, outcome: Outcome::Applied, is_primary: true },
         Message::SnapshotClosed { shard, session, is_damaged: false },

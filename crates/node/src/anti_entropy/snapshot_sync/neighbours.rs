@@ -1,0 +1,63 @@
+//! Which shards the other owners in this datacenter are copying from another datacenter.
+//!
+//! All nodes of a datacenter that returns lack the same. One of them copies a shard over the WAN,
+//! and the others wait and copy it from that one. This is only advice: when it is lost or late, a
+//! shard crosses the WAN twice.
+
+use std::collections::BTreeMap;
+
+use causality::{Instant, NodeId};
+use wire::shard::FarSync;
+use wire::{Message, ShardId};
+
+use crate::context::Context;
+
+/// A neighbour that copies says so in every round. It is believed for this many.
+const ROUNDS_COUNT: u64 = 6;
+
+/// The last that was heard of each shard.
+#[derive(Debug, Default)]
+pub(super) struct Neighbours(BTreeMap<u16, Heard>);
+
+#[derive(Debug)]
+struct Heard {
+    from: NodeId,
+    state: FarSync,
+    until: Instant,
+}
+
+impl Neighbours {
+    pub(super) fn note(&mut self, cx: &Context, from: NodeId, shard: u16, state: FarSync) {
+        let until = cx.now.plus(ROUNDS_COUNT * cx.config.exchange_interval_ms);
+        self.0.insert(shard, Heard { from, state, until });
+    }
+
+    /// Whether a neighbour is copying a shard.
+    pub(super) fn is_copying(&self, cx: &Context, shard: u16) -> bool {
+        self.0.get(&shard).is_some_and(|it| it.state == FarSync::Running && it.is_fresh(cx))
+    }
+
+    /// Returns a neighbour that has just copied a shard, once: it may not have had all of it.
+    pub(super) fn take_source(&mut self, cx: &Context, shard: u16) -> Option<NodeId> {
+        let has_it = |it: &mut Heard| it.state == FarSync::Installed && it.is_fresh(cx);
+        self.0.extract_if(shard..=shard, |_, it| has_it(it)).next().map(|(_, it)| it.from)
+    }
+}
+
+impl Heard {
+    fn is_fresh(&self, cx: &Context) -> bool {
+        cx.now < self.until && cx.is_reachable(self.from)
+    }
+}
+
+/// Tells the other owners in this datacenter of a sync, if its source is in another.
+pub(super) fn announce(cx: &mut Context, shard: u16, source: NodeId, state: FarSync) {
+    if cx.topology.is_near(source) {
+        return;
+    }
+    for owner in cx.topology.other_owners(shard) {
+        if cx.topology.is_near(owner) {
+            cx.send(owner, Message::FarSync { shard: ShardId(shard), state });
+        }
+    }
+}
