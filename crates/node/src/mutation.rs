@@ -297,6 +297,8 @@ pub enum Mutation {
     OpeningCutShort,
     /// A primary whose term took long to open steps down before its first claim is answered.
     TenureSpentOnOpening,
+    /// A write that needs both of two owners is answered before the follower has applied it.
+    PairOnlyHolds,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -5,7 +5,7 @@ use cells::Keyspace;
 use storage::StoreError;
 
 use super::fallback_nodes::{fallback_nodes, fallback_nodes_with_me};
-use crate::cluster::levels::{FallbackNode, Requirement, implies_local_quorum, meet_level};
+use crate::cluster::levels::{FallbackNode, Owners, Requirement, implies_local_quorum, meet_level};
 use crate::context::Context;
 use crate::effect::Need;
 use crate::mutation::Mutation;
@@ -103,15 +103,17 @@ pub(crate) fn refusal(
 /// What a primary's write at a level needs of its followers.
 #[inline]
 pub(crate) fn need_of(cx: &Context, shard: u16, level: Level) -> Need {
-    if level == Level::LocalQuorum {
-        Need::Held
-    } else if !implies_local_quorum(level, cx.write_sets(shard)) {
-        Need::Nothing
-    } else if level == Level::Quorum && is_met_by_primary(cx, shard, level) {
-        Need::Held
-    } else {
-        Need::Applied
+    let sets = cx.write_sets(shard);
+    if level != Level::LocalQuorum && !implies_local_quorum(level, sets) {
+        return Need::Nothing;
     }
+    let is_majority = level == Level::LocalQuorum
+        || level == Level::Quorum && is_met_by_primary(cx, shard, level);
+    // A majority of two is both, so a read of either must show the write. Unlike a read of
+    // several, that does not wait for the proposals that it finds.
+    let is_pair = |set: &Owners| set.iter().filter(|owner| owner.is_local).count() == 2;
+    let needs_all = sets.iter().any(is_pair) && !cx.is_mutated(Mutation::PairOnlyHolds);
+    if is_majority && !needs_all { Need::Held } else { Need::Applied }
 }
 
 /// Whether a level asks for no more than a majority of the primary's datacenter.

@@ -145,6 +145,10 @@ impl Proposal {
     fn is_ordered(&self) -> bool {
         self.writes.iter().any(|write| write.need != Need::Nothing)
     }
+
+    fn counts_applied(&self) -> bool {
+        self.writes.iter().any(|write| write.need == Need::Applied)
+    }
 }
 
 impl Leading {
@@ -279,7 +283,7 @@ impl Leading {
             self.committed += 1;
             self.size -= first.size;
             self.progress_at = cx.now;
-            let is_awaited = first.writes.iter().any(|write| write.need == Need::Applied);
+            let is_awaited = first.counts_applied();
             if self.is_open {
                 self.commit(cx, first, Some(self.committed));
             } else {
@@ -306,8 +310,9 @@ impl Leading {
                 replica.commit(&mut cx.store, last.dot);
             }
         }
-        if !proposal.is_ordered() && !cx.is_mutated(Mutation::MergingCommitUnlogged) {
-            // Nothing else proves after a crash that it was answered.
+        let is_merging = !proposal.is_ordered() && !cx.is_mutated(Mutation::MergingCommitUnlogged);
+        if is_merging || proposal.counts_applied() {
+            // After a crash this node must show it without asking a majority.
             cx.store.log_commits();
         }
         let is_in_parts = proposal.writes.len() > 1;

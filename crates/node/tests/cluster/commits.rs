@@ -821,3 +821,23 @@ fn a_watch_notices_a_key_that_came_and_went_although_its_count_is_lost() {
         assert_eq!(net.ask(id(2), next), Outcome::Batch(vec![Outcome::Integer(1)]));
     }
 }
+
+/// Where the owners that a write needs are all of them, any one of them must show it.
+#[test]
+fn a_write_that_needs_every_owner_is_read_at_one_after_a_crash() {
+    let is_read = |count, level, mutation| {
+        let mut net = start(&[count], mutation);
+        let request = net.ask_later(id(1), Call { write: level, ..set("a", "new") });
+        while !net.has_reply(request) {
+            net.run(1);
+        }
+        net.kill(id(1));
+        net.run(3_000);
+        let read = net.ask(id(2), Call { read: Level::One, ..call("a", Operation::Get) });
+        read == Outcome::Value(b"new".into())
+    };
+    for (count, level) in [(2, Level::LocalQuorum), (2, Level::Quorum), (3, Level::All)] {
+        assert!(is_read(count, level, None), "{level:?} of {count}");
+    }
+    assert!(!is_read(2, Level::LocalQuorum, Some(Mutation::PairOnlyHolds)));
+}
