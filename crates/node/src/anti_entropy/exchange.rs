@@ -26,12 +26,9 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, fetch_shard};
 use crate::ledger::tracking::{note_covered, note_held_by};
-use fetches::{Moment, OpenFetches};
+use fetches::{Moment, OpenFetches, Wanted};
 use offers::Offers;
 use unlinked::probe_unlinked;
-
-/// The most shards asked for after one round; the rest follow with the next.
-const SHARDS_PER_ROUND_MAX: usize = 256;
 
 /// How many times `ops_given_max` a peer must lack in all shards together to be far behind.
 const FAR_BEHIND_FACTOR: u64 = 1_024;
@@ -80,10 +77,15 @@ impl Exchange {
         if !cx.store.has_room_for_copies() {
             return;
         }
-        for shard in differing.into_iter().take(SHARDS_PER_ROUND_MAX) {
-            if self.fetches.begin(shard, from, moment(cx)) {
-                fetch_shard(cx, Fetch::new(from, shard, UNAWAITED));
-            }
+        for shard in differing {
+            self.fetches.want(Wanted { shard, peer: from }, moment(cx));
+        }
+        self.begin_fetches(cx);
+    }
+
+    fn begin_fetches(&mut self, cx: &mut Context) {
+        while let Some(Wanted { shard, peer }) = self.fetches.begin_next(moment(cx)) {
+            fetch_shard(cx, Fetch::new(peer, shard, UNAWAITED));
         }
     }
 
@@ -100,8 +102,9 @@ impl Exchange {
         }
         if fetched == Fetched::Partly {
             fetch_shard(cx, fetch);
-        } else if let Some((shard, next)) = self.fetches.end(fetch.shard, fetch.peer, moment(cx)) {
-            fetch_shard(cx, Fetch::new(next, shard, UNAWAITED));
+        } else {
+            self.fetches.end(fetch.shard, fetch.peer);
+            self.begin_fetches(cx);
         }
     }
 

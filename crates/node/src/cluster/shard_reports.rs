@@ -26,17 +26,16 @@ pub(crate) fn request_reports_from(cx: &mut Context, peer: NodeId) {
     let unheard = unheard.filter(|(_, bootstrapping)| bootstrapping.wants_report_of(peer));
     let wanted = unheard.filter(|(shard, _)| sources(cx, **shard).contains(&peer));
     let wanted: Vec<ShardId> = wanted.map(|(shard, _)| ShardId(*shard)).collect();
-    for shards in wanted.chunks(SHARDS_PER_REQUEST) {
-        request_reports(cx, BTreeMap::from([(peer, shards.to_vec())]));
-    }
+    request_reports(cx, BTreeMap::from([(peer, wanted)]));
 }
 
 /// Asks other owners what they hold of some shards.
 pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<ShardId>>) {
     let view = cx.view_hash();
-    for (node, mut shards) in questions {
-        shards.truncate(SHARDS_PER_REQUEST);
-        cx.send(node, ControlMessage::ReportsRequest { view, shards }.into());
+    for (node, all) in questions {
+        for shards in all.chunks(SHARDS_PER_REQUEST).map(Vec::from) {
+            cx.send(node, ControlMessage::ReportsRequest { view, shards }.into());
+        }
     }
 }
 

@@ -6,8 +6,11 @@
 //! A node that was down lacks operations in every shard. It fetches a few shards at a time: the
 //! responses share one queue with all other input, and new writes, client calls and liveness probes
 //! must not wait behind the whole backlog.
+//!
+//! Fetches begin in the order in which they were wanted. A shard with an undecided proposal differs
+//! in every round, and must not keep out the shard that the decision waits for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causality::{Instant, NodeId};
 
@@ -21,8 +24,16 @@ const OPEN_COUNT_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct OpenFetches {
     open: BTreeMap<u16, OpenFetch>,
-    /// Queued shards, each with the peer to fetch from.
-    waiting: BTreeMap<u16, NodeId>,
+    queue: VecDeque<Wanted>,
+    /// The same, to find them.
+    queued: BTreeSet<Wanted>,
+}
+
+/// A shard whose clock has differed from a peer's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Wanted {
+    pub(super) shard: u16,
+    pub(super) peer: NodeId,
 }
 
 /// The current time, and how long the current event has waited in the queue.
@@ -37,28 +48,30 @@ struct OpenFetch {
     peer: NodeId,
     since: Instant,
     deadline: Instant,
-    /// Another peer whose clock has differed meanwhile.
-    next: Option<NodeId>,
 }
 
 impl OpenFetches {
-    /// Notes that a shard differs from a peer's; returns whether to fetch now instead of queueing.
-    pub(crate) fn begin(&mut self, shard: u16, peer: NodeId, moment: Moment) -> bool {
+    /// Queues a fetch, unless it is queued or under way.
+    pub(super) fn want(&mut self, wanted: Wanted, moment: Moment) {
+        let is_same = |open: &OpenFetch| open.peer == wanted.peer && !open.is_silent(moment);
+        if !self.open.get(&wanted.shard).is_some_and(is_same) && self.queued.insert(wanted) {
+            self.queue.push_back(wanted);
+        }
+    }
+
+    /// Opens the oldest fetch for which there is room.
+    pub(super) fn begin_next(&mut self, moment: Moment) -> Option<Wanted> {
         self.open.retain(|_, fetch| !fetch.is_silent(moment));
-        if let Some(fetch) = self.open.get_mut(&shard) {
-            if fetch.peer != peer {
-                fetch.next = Some(peer);
-            }
-            return false;
-        }
         if self.open.len() >= OPEN_COUNT_MAX {
-            self.waiting.insert(shard, peer);
-            return false;
+            return None;
         }
-        self.waiting.remove(&shard);
+        let index = self.queue.iter().position(|it| !self.open.contains_key(&it.shard))?;
+        let wanted = self.queue.remove(index)?;
+        self.queued.remove(&wanted);
         let deadline = moment.now.plus(TIMEOUT_MS);
-        self.open.insert(shard, OpenFetch { peer, since: moment.now, deadline, next: None });
-        true
+        self.open
+            .insert(wanted.shard, OpenFetch { peer: wanted.peer, since: moment.now, deadline });
+        Some(wanted)
     }
 
     /// Extends the deadline, because the peer has more to send.
@@ -68,30 +81,25 @@ impl OpenFetches {
         }
     }
 
-    /// Ends the fetch from a peer; returns the shard and peer to fetch from next.
-    pub(crate) fn end(
-        &mut self,
-        shard: u16,
-        peer: NodeId,
-        moment: Moment,
-    ) -> Option<(u16, NodeId)> {
-        let next = self.open.get(&shard).filter(|fetch| fetch.peer == peer)?.next;
-        self.open.remove(&shard);
-        let same = next.map(|next| (shard, next));
-        let (shard, peer) = same.or_else(|| self.waiting.pop_first())?;
-        self.begin(shard, peer, moment).then_some((shard, peer))
+    /// Ends the fetch from a peer, if one is open.
+    pub(super) fn end(&mut self, shard: u16, peer: NodeId) {
+        self.open.retain(|open, fetch| (*open, fetch.peer) != (shard, peer));
     }
 
     /// Cancels a shard's fetch, because a snapshot sync replaces it.
     pub(crate) fn forget_shard(&mut self, shard: u16) {
-        self.open.remove(&shard);
-        self.waiting.remove(&shard);
+        self.cancel(|wanted| wanted.shard == shard);
     }
 
     /// Forgets a peer whose link is gone.
     pub(crate) fn forget(&mut self, peer: NodeId) {
-        self.open.retain(|_, fetch| fetch.peer != peer);
-        self.waiting.retain(|_, next| *next != peer);
+        self.cancel(|wanted| wanted.peer == peer);
+    }
+
+    fn cancel(&mut self, is_meant: impl Fn(Wanted) -> bool) {
+        self.open.retain(|shard, fetch| !is_meant(Wanted { shard: *shard, peer: fetch.peer }));
+        self.queue.retain(|wanted| !is_meant(*wanted));
+        self.queued.retain(|wanted| !is_meant(*wanted));
     }
 
     /// Returns when the open fetch of a shard from a peer began.
@@ -111,55 +119,62 @@ impl OpenFetch {
 mod tests {
     use super::*;
 
-    const PEERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
-
     const fn at(now: u64) -> Moment {
         Moment { now: Instant(now), waited_ms: 0 }
     }
 
+    const fn from(peer: u32, shard: u16) -> Wanted {
+        Wanted { shard, peer: NodeId(peer) }
+    }
+
+    fn begin(
+        fetches: &mut OpenFetches,
+        wanted: impl IntoIterator<Item = Wanted>,
+        moment: Moment,
+    ) -> Vec<Wanted> {
+        wanted.into_iter().for_each(|one| fetches.want(one, moment));
+        std::iter::from_fn(|| fetches.begin_next(moment)).collect()
+    }
+
     #[test]
     fn a_shard_is_fetched_from_one_peer_at_a_time() {
-        let (mut fetches, now) = (OpenFetches::default(), at(10));
-        assert!(fetches.begin(1, PEERS[0], now));
-        assert!(!fetches.begin(1, PEERS[0], now));
-        assert!(!fetches.begin(1, PEERS[1], now));
-        assert!(fetches.begin(2, PEERS[1], now));
-        assert_eq!(fetches.end(1, PEERS[2], now), None, "no fetch is open with this peer");
-        assert_eq!(fetches.end(1, PEERS[0], now), Some((1, PEERS[1])));
-        assert!(!fetches.begin(1, PEERS[2], now));
-        assert_eq!(fetches.end(1, PEERS[1], now), Some((1, PEERS[2])));
-        assert_eq!(fetches.end(1, PEERS[2], now), None);
-        assert!(fetches.begin(1, PEERS[0], now));
+        let fetches = &mut OpenFetches::default();
+        let wanted = [from(1, 1), from(1, 1), from(2, 1), from(2, 2)];
+        assert_eq!(begin(fetches, wanted, at(10)), [from(1, 1), from(2, 2)]);
+        fetches.end(1, NodeId(3));
+        assert_eq!(begin(fetches, wanted, at(10)), []);
+        fetches.end(1, NodeId(1));
+        assert_eq!(begin(fetches, [], at(10)), [from(2, 1)]);
+        fetches.end(1, NodeId(2));
+        assert_eq!(begin(fetches, [], at(10)), []);
     }
 
     #[test]
     fn a_fetch_ends_on_timeout_or_link_loss_and_responses_extend_it() {
-        let mut fetches = OpenFetches::default();
-        assert!(fetches.begin(1, PEERS[0], at(10)));
-        fetches.extend_deadline(1, PEERS[0], Instant(11));
-        assert!(!fetches.begin(1, PEERS[1], at(10 + TIMEOUT_MS)));
-        let late = Instant(11 + TIMEOUT_MS);
-        assert!(
-            !fetches.begin(1, PEERS[1], Moment { now: late, waited_ms: 1 }),
-            "the response may be queued"
-        );
-        assert!(fetches.begin(1, PEERS[1], at(late.0)));
-        fetches.forget(PEERS[1]);
-        assert!(fetches.begin(1, PEERS[2], at(late.0)));
+        let fetches = &mut OpenFetches::default();
+        begin(fetches, [from(1, 1), from(2, 1), from(3, 1), from(4, 1)], at(10));
+        fetches.extend_deadline(1, NodeId(1), Instant(11));
+        assert_eq!(fetches.begin_next(at(10 + TIMEOUT_MS)), None);
+        let late = at(11 + TIMEOUT_MS);
+        assert_eq!(fetches.begin_next(Moment { waited_ms: 1, ..late }), None, "it may be queued");
+        assert_eq!(fetches.begin_next(late), Some(from(2, 1)));
+        fetches.forget(NodeId(2));
+        assert_eq!(fetches.begin_next(late), Some(from(3, 1)));
+        fetches.forget_shard(1);
+        assert_eq!(fetches.begin_next(late), None);
     }
 
     #[test]
-    fn fetches_above_the_limit_are_queued() {
-        let mut fetches = OpenFetches::default();
-        let room = u16::try_from(OPEN_COUNT_MAX).unwrap();
-        let asked = |shard: &u16| fetches.begin(*shard, PEERS[0], at(10));
-        assert_eq!((0..room + 3).filter(asked).count(), OPEN_COUNT_MAX);
-        assert_eq!(fetches.end(5, PEERS[0], at(10)), Some((room, PEERS[0])));
-        fetches.forget_shard(room + 1);
-        assert_eq!(fetches.end(6, PEERS[0], at(10)), Some((room + 2, PEERS[0])));
-        assert_eq!(fetches.end(7, PEERS[0], at(10)), None);
-        assert!(fetches.begin(5, PEERS[1], at(10)));
-        assert!(!fetches.begin(6, PEERS[1], at(10)));
-        assert!(fetches.begin(6, PEERS[1], at(10 + TIMEOUT_MS)), "a timeout frees a slot");
+    fn shards_that_differ_in_every_round_starve_no_shard_and_no_peer() {
+        let fetches = &mut OpenFetches::default();
+        let all = Vec::from_iter((1..=2).flat_map(|peer| (0..320).map(move |it| from(peer, it))));
+        let mut fetched = Vec::new();
+        for _ in 0..all.len() / OPEN_COUNT_MAX {
+            let begun = begin(fetches, all.clone(), at(10));
+            assert_eq!(begun.len(), OPEN_COUNT_MAX);
+            begun.iter().for_each(|it| fetches.end(it.shard, it.peer));
+            fetched.extend(begun);
+        }
+        assert_eq!(fetched, all);
     }
 }
