@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use causality::NodeId;
+use cells::types::bitmap;
 use cells::types::key::{self, Kind};
 use cells::types::stream::{IdRange, Stream};
 use cells::types::zset::Toward;
@@ -164,6 +165,10 @@ fn changed_names(
     touched: &Touched,
 ) -> Result<Names, TypeError> {
     let mut names = touched_names(before, kind, touched)?;
+    if kind == Kind::Bitmap {
+        names.extend(bitmap::patched_subkeys(before)?);
+        names.extend(bitmap::patched_subkeys(after)?);
+    }
     let is_whole = touched.has(Family::Clear)
         || kind == Kind::Stream && !add_trimmed((before, after), &mut names)?;
     if is_whole {
@@ -193,7 +198,11 @@ fn touched_names(
 }
 
 fn all_names(cells: &mut Reader<'_>, kind: Kind) -> Result<Names, TypeError> {
-    names_from(cells, kind, (&[Family::Register as u8], None))
+    let mut names = names_from(cells, kind, (&[Family::Register as u8], None))?;
+    if kind == Kind::Bitmap {
+        names.extend(bitmap::patched_subkeys(cells)?);
+    }
+    Ok(names)
 }
 
 fn names_from(

@@ -3,6 +3,9 @@
 //! A string becomes a bitmap when one of its bits is written, and stays one until it is replaced
 //! or incremented. A chunk that is absent is all zeros; the last one gives the length. The subkey
 //! of a chunk is its number, 4 B, big-endian.
+//!
+//! The [`patches`] that have raced the making of a bitmap are laid over its chunks by every reader,
+//! and written into them by the next edit.
 
 mod chunk;
 mod sparse;
@@ -14,7 +17,7 @@ use std::ops::Range;
 use causality::Dots;
 
 use super::key::{self, Kind};
-use super::{Draft, TypeError, string};
+use super::{Draft, TypeError, patches, string};
 use crate::{Family, ReadCells, ReadControl};
 pub use chunk::CHUNK_SIZE;
 use chunk::Chunk;
@@ -28,6 +31,10 @@ pub const BITMAP_SIZE_MAX: usize = 512 << 20;
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
 pub fn size(cells: &mut impl ReadCells) -> Result<usize, TypeError> {
+    Ok(Edit::begin(cells, Kind::Bitmap)?.size)
+}
+
+fn size_of_chunks(cells: &mut impl ReadCells) -> Result<usize, TypeError> {
     let mut size = 0;
     cells.scan_back(&column(BITMAP_SIZE_MAX / CHUNK_SIZE - 1), |column, cell| {
         if let Some(subkey) = column.strip_prefix(&[Family::Chunk as u8]) {
@@ -48,15 +55,48 @@ pub fn visit(
     range: Range<usize>,
     mut visit: impl FnMut(usize, &[u8]) -> ReadControl,
 ) -> Result<(), TypeError> {
-    cells.scan(&[Family::Chunk as u8], &column(range.start / CHUNK_SIZE), |subkey, cell| {
-        let offset = offset_of(subkey)?;
-        let (start, end) = (range.start.max(offset), range.end.min(offset + CHUNK_SIZE));
-        if start >= end {
-            return Ok(ReadControl::Stop);
+    let first = range.start / CHUNK_SIZE;
+    let mut goes_on = true;
+    let mut visit = |number: usize, chunk: &Chunk| {
+        let offset = number * CHUNK_SIZE;
+        let start = range.start.max(offset);
+        let end = range.end.min(offset + CHUNK_SIZE);
+        goes_on = goes_on
+            && start < end
+            && visit(start, &chunk.bits[start - offset..end - offset]) == ReadControl::Continue
+            && end < range.end;
+        if goes_on { ReadControl::Continue } else { ReadControl::Stop }
+    };
+    let patched = patched(cells)?;
+    let mut patched = patched.range(first..).peekable();
+    cells.scan(&[Family::Chunk as u8], &column(first), |subkey, cell| {
+        let stored = offset_of(subkey)? / CHUNK_SIZE;
+        while let Some((number, edited)) = patched.next_if(|(number, _)| **number <= stored) {
+            let control = visit(*number, &edited.chunk);
+            if *number == stored {
+                return Ok(control);
+            }
         }
-        let control = visit(start, &Chunk::of(cell)?.bits[start - offset..end - offset]);
-        Ok(if end == range.end { ReadControl::Stop } else { control })
-    })
+        Ok(visit(stored, &Chunk::of(cell)?))
+    })?;
+    patched.for_each(|(number, edited)| _ = visit(*number, &edited.chunk));
+    Ok(())
+}
+
+/// The chunks that late patches change, by number.
+fn patched(cells: &mut impl ReadCells) -> Result<BTreeMap<usize, Edited>, TypeError> {
+    if !patches::has_any(cells)? {
+        return Ok(BTreeMap::new());
+    }
+    Ok(Edit::begin(cells, Kind::Bitmap)?.chunks)
+}
+
+/// Returns the subkeys of the chunks that differ from their cells, or have none.
+///
+/// # Errors
+/// Reading failed, or a `Malformed` cell.
+pub fn patched_subkeys(cells: &mut impl ReadCells) -> Result<Vec<Vec<u8>>, TypeError> {
+    Ok(patched(cells)?.into_keys().map(|number| column(number).split_off(1)).collect())
 }
 
 /// Returns the bytes that the chunk with a subkey stores, if there is one.
@@ -64,6 +104,9 @@ pub fn visit(
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
 pub fn chunk(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<Option<Vec<u8>>, TypeError> {
+    if let Some(Edited { chunk, .. }) = patched(cells)?.get(&(offset_of(subkey)? / CHUNK_SIZE)) {
+        return Ok(Some(chunk.bits[..chunk.size].to_vec()));
+    }
     cells.read(&Family::Chunk.column(subkey), |cell| {
         let chunk = (!cell.live.is_empty()).then(|| Chunk::of(cell)).transpose()?;
         Ok(chunk.map(|chunk| chunk.bits[..chunk.size].to_vec()))
@@ -117,7 +160,13 @@ impl<'c, R: ReadCells> Edit<'c, R> {
     /// Reading failed, or `Malformed` cells.
     pub fn begin(cells: &'c mut R, kind: Kind) -> Result<Self, TypeError> {
         if kind == Kind::Bitmap {
-            return Ok(Self { size: size(cells)?, cells, chunks: BTreeMap::new(), is_new: false });
+            let late = patches::late(cells, size_of_chunks)?;
+            let size = size_of_chunks(cells)?;
+            let mut edit = Self { size, cells, chunks: BTreeMap::new(), is_new: false };
+            for patch in late.iter().filter(|patch| patch.end() <= BITMAP_SIZE_MAX) {
+                edit.write(patch.offset, &patch.bytes, &vec![u8::MAX; patch.bytes.len()])?;
+            }
+            return Ok(edit);
         }
         let value = string::get(cells)?.unwrap_or_default();
         let edited =
@@ -184,12 +233,16 @@ impl<'c, R: ReadCells> Edit<'c, R> {
             return Ok(false);
         }
         if !is_new {
+            patches::reset_late(cells, draft)?;
             // A value that was set concurrently has lost, and is superseded like a sibling.
             string::remove(cells, draft)?;
         } else if key::exists(cells)? {
             let expiry = key::expiry(cells)?;
             key::delete(cells, draft)?;
             draft.keep_deadline(expiry);
+            if let Some(origin) = patches::shown_origin(cells)? {
+                patches::inherit(origin, draft);
+            }
         }
         for (number, Edited { chunk, dots, is_changed }) in chunks {
             if is_changed || is_new && chunk.size > 0 {

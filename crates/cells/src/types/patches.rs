@@ -12,7 +12,11 @@
 //! Every edit replaces the head. While that has one version, which fits the value and the count of
 //! patches, nothing has raced: each patch is at the offset that its writer saw, so a range can be
 //! read alone. Otherwise readers replay all patches, and the next edit writes the string whole.
+//!
+//! A bitmap that was made of a long string is its *heir*: its head has only the origin, and the
+//! patches that it has not seen apply to its chunks.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use causality::{Clock, Counters, Dot, Dots, Run};
@@ -52,13 +56,13 @@ pub struct Head {
 
 /// Sorts in the order in which patches apply. Those of one edit differ only from the offset on.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Patch {
+pub(super) struct Patch {
     /// How many patches its writer had seen.
     number: u32,
     actor: u64,
-    offset: usize,
+    pub(super) offset: usize,
     is_appended: bool,
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
 }
 
 impl Head {
@@ -169,6 +173,10 @@ impl Head {
 }
 
 impl Patch {
+    pub(super) const fn end(&self) -> usize {
+        self.offset + self.bytes.len()
+    }
+
     fn decode(subkey: &[u8], after_origin: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(subkey);
         let offset = u32::from_be_bytes(reader.array().ok()?) as usize;
@@ -218,6 +226,44 @@ pub(super) fn replay(
         let start = if is_appended { value.len() } else { offset };
         value.resize(value.len().max(start + bytes.len()), 0);
         value[start..][..bytes.len()].copy_from_slice(&bytes);
+    }
+    Ok(())
+}
+
+/// Makes the bitmap that a draft writes the heir of an origin.
+pub(super) fn inherit(origin: Name, draft: &mut Draft) {
+    draft.insert(HEAD.to_vec(), Dots::new(), origin.to_vec(), None);
+}
+
+/// The origins that a bitmap has inherited, in order.
+fn inherited(cells: &mut impl ReadCells) -> Result<BTreeSet<Name>, TypeError> {
+    cells.read(HEAD, |cell| cell.live.iter().filter_map(|it| it.payload.try_into().ok()).collect())
+}
+
+/// Returns the patches that apply to a bitmap's chunks, in order and at their final offsets.
+pub(super) fn late<R: ReadCells>(
+    cells: &mut R,
+    size_of_chunks: fn(&mut R) -> Result<usize, TypeError>,
+) -> Result<Vec<Patch>, TypeError> {
+    let mut patches = Vec::new();
+    if !cells.families().may_have(Family::Patch) || cells.count(Family::Patch)? <= 1 {
+        return Ok(patches);
+    }
+    for origin in inherited(cells)? {
+        patches.append(&mut read_patches(cells, origin, 0..usize::MAX)?);
+    }
+    let mut size = size_of_chunks(cells)?;
+    for patch in &mut patches {
+        patch.offset = if patch.is_appended { size } else { patch.offset };
+        size = size.max(patch.end());
+    }
+    Ok(patches)
+}
+
+/// As [`reset`], for a bitmap: it stays an heir.
+pub(super) fn reset_late(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    if has_any(cells)? {
+        draft.clear_dots(dots(cells, |it| it.payload.len() > size_of::<Name>())?);
     }
     Ok(())
 }
@@ -297,11 +343,13 @@ pub fn sweep(
     if !has_any(stored)? || Head::of(stored)?.is_some() {
         return Ok(None);
     }
-    let values = stored.read(REGISTER, origins)?;
+    let is_bitmap = stored.count(Family::Chunk)? > 0;
+    let mut alive = if is_bitmap { inherited(stored)? } else { BTreeSet::new() };
+    alive.extend(stored.read(REGISTER, origins)?.into_iter().map(|(_, origin)| origin));
     let mut dead: Option<Name> = None;
     stored.scan_prefix(HEAD, |_, cell| {
         let mut named = cell.live.iter().filter_map(|it| it.payload.first_chunk().copied());
-        dead = named.find(|origin| values.iter().all(|(_, alive)| alive != origin));
+        dead = named.find(|origin| !alive.contains(origin));
         Ok(if dead.is_some() { ReadControl::Stop } else { ReadControl::Continue })
     })?;
     let Some(dead) = dead else { return Ok(None) };

@@ -81,9 +81,8 @@ pub fn with_value<T>(
     })?
 }
 
-/// Removes the value, its increments and its patches.
+/// Removes the value and its increments.
 pub(crate) fn remove(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
-    patches::reset(cells, draft)?;
     if cells.families().may_have(Family::Register) {
         draft.delete(cells, ADDRESS.column())?;
     }

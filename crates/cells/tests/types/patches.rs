@@ -1,8 +1,10 @@
 //! Long strings: patches against plain bytes, their cost, and how concurrent edits merge.
 
 use causality::Millis;
+use cells::ReadControl;
+use cells::types::key::Kind;
 use cells::types::patches::{self, Head, PATCHED_SIZE_MIN};
-use cells::types::{key, string};
+use cells::types::{bitmap, key, string};
 use fastrand::Rng;
 
 use crate::cluster::Cluster;
@@ -189,4 +191,48 @@ fn a_patch_shows_only_in_the_string_that_it_was_made_to() {
     cluster.run(2, |view, draft| patches::sweep(view, |_| true, draft)).unwrap();
     assert_eq!(siblings(&cluster), ["of 2", "of 1"]);
     assert_eq!(cluster.replicas[2].cells.len(), count - 1);
+}
+
+fn write_bits(cluster: &mut Cluster, kind: Kind, offset: usize, byte: u8) {
+    let written = cluster.run(1, |view, draft| {
+        let mut edit = bitmap::Edit::begin(view, kind)?;
+        edit.write(offset, &[byte], &[u8::MAX])?;
+        edit.finish(draft)
+    });
+    assert_eq!(written, Ok(true));
+}
+
+/// The bytes of a bitmap, without dots and zeros.
+fn bits(cluster: &Cluster) -> String {
+    cluster.query(1, |view| {
+        let mut bytes = Vec::new();
+        let size = bitmap::size(view)?;
+        bitmap::visit(view, 0..size, |offset, piece| {
+            assert!(offset >= bytes.len());
+            bytes.resize(offset, 0);
+            bytes.extend_from_slice(piece);
+            ReadControl::Continue
+        })?;
+        Ok(String::from_utf8(bytes).unwrap().replace(['.', '\0'], ""))
+    })
+}
+
+#[test]
+fn the_first_bit_that_is_written_drops_no_concurrent_edit() {
+    let mut cluster = start(PATCHED_SIZE_MIN);
+    append(&mut cluster, 0, "seen");
+    settle(&mut cluster);
+    append(&mut cluster, 0, "first");
+    for (offset, text) in [(511, b"in"), (PATCHED_SIZE_MIN + 2_000, b"to")] {
+        cluster.run(0, |view, draft| string::set_range(view, offset, text, draft)).unwrap();
+    }
+    append(&mut cluster, 2, "second");
+    write_bits(&mut cluster, Kind::String, 2 * PATCHED_SIZE_MIN, b'A');
+    cluster.send(0, 1);
+    cluster.run(1, |view, draft| patches::sweep(view, |_| true, draft)).unwrap();
+    assert_eq!(bits(&cluster), "inseentoAfirst");
+    write_bits(&mut cluster, Kind::Bitmap, 512, b'B');
+    assert_eq!(bits(&cluster), "iBseentoAfirst");
+    settle(&mut cluster);
+    assert_eq!(bits(&cluster), "iBseentoAfirstsecond");
 }
