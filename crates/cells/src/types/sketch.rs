@@ -2,7 +2,10 @@
 //!
 //! Concurrent sketches are merged register by register, so no addition is lost. Hash, registers and
 //! estimate are those of Redis, so counts are the same. An addition wins over a concurrent deletion
-//! and keeps all elements of its sketch, because a sketch cannot separate them.
+//! and may keep the other elements, because a sketch cannot separate them.
+//!
+//! A sketch is the join of two cells. Once the *base* is large, additions go to the small cell of
+//! *recent* ones until that is full, so that few of them log and replicate all registers.
 //!
 //! ```text
 //! payload: 0 | registers as 16,384 times 6 bits, little-endian          dense
@@ -11,11 +14,11 @@
 
 use std::borrow::Cow;
 
-use causality::Dots;
 use codec::{DecodeError, Reader, put_varint};
+use smallvec::SmallVec;
 
 use super::{Draft, TypeError};
-use crate::{Cell, Family, ReadCells};
+use crate::{Cell, Family, ReadCells, ReadControl};
 
 const INDEX_BITS: u32 = 14;
 const REGISTER_COUNT: usize = 1 << INDEX_BITS;
@@ -26,9 +29,12 @@ const RANK_MAX: u8 = RANK_BITS + 1;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 const DENSE_SIZE: usize = REGISTER_COUNT * 6 / 8;
-const SPARSE_ENTRY_SIZE_MAX: usize = 3;
+/// With this size the two cells cost about the same: 130 bytes for each addition that changes one.
+const RECENT_SIZE_MAX: usize = 256;
+const BASE: &[u8] = &[Family::Sketch as u8];
+const RECENT: &[u8] = &[Family::Sketch as u8, 0];
 /// For more elements, decoding a sparse sketch once costs less than searching it for each.
-const ENCODED_COUNT_MAX: usize = 8;
+const ENCODED_COUNT_MAX: usize = 32;
 const HASH_SEED: u64 = 0xadc8_3b19;
 
 /// A set of registers.
@@ -60,7 +66,7 @@ impl Sketch {
 
     /// Adds an element; returns whether a register increased.
     pub fn add(&mut self, element: &[u8]) -> bool {
-        let (index, rank) = register_of(element);
+        let Register { index, rank } = register_of(element);
         let rises = rank > self.registers[index];
         self.registers[index] = rank.max(self.registers[index]);
         rises
@@ -168,36 +174,45 @@ impl Sketch {
 }
 
 /// An element's register, and the rank to which it raises that.
-fn register_of(element: &[u8]) -> (usize, u8) {
+#[derive(Clone, Copy, Debug)]
+struct Register {
+    index: usize,
+    rank: u8,
+}
+
+fn register_of(element: &[u8]) -> Register {
     let hash = murmur64a(element);
     let index = usize::try_from(hash & (REGISTER_COUNT as u64 - 1)).expect("fourteen bits");
     // A sentinel bit bounds the count of trailing zeros.
     let rest = (hash >> INDEX_BITS) | 1 << RANK_BITS;
     let rank = u8::try_from(rest.trailing_zeros() + 1).expect("at most 51");
-    (index, rank)
+    Register { index, rank }
 }
 
-/// Raises a register of an encoded sketch, which is copied only if that changes it. `None` if the
-/// sketch must be decoded: it is malformed, or about to become dense.
-fn raise(payload: &mut Cow<'_, [u8]>, (index, rank): (usize, u8)) -> Option<()> {
-    match (*payload.first()?, payload.len() - 1) {
-        (DENSE, DENSE_SIZE) => {
-            let at = 1 + index / 4 * 3;
-            let shift = index % 4 * 6;
-            let bits = u32::from_le_bytes([payload[at], payload[at + 1], payload[at + 2], 0]);
-            if bits >> shift & 0x3f < u32::from(rank) {
-                let bits = bits & !(0x3f << shift) | u32::from(rank) << shift;
-                payload.to_mut()[at..at + 3].copy_from_slice(&bits.to_le_bytes()[..3]);
-            }
-            Some(())
+/// Returns a register of an encoded sketch; `None` if that is malformed.
+fn rank_in(payload: &[u8], mut index: usize) -> Option<u8> {
+    match payload {
+        [DENSE, registers @ ..] if registers.len() == DENSE_SIZE => {
+            let [low, middle, high] = registers.as_chunks().0[index / 4];
+            u8::try_from(u32::from_le_bytes([low, middle, high, 0]) >> (index % 4 * 6) & 0x3f).ok()
         }
-        (SPARSE, size) if size + SPARSE_ENTRY_SIZE_MAX < DENSE_SIZE => {
-            raise_sparse(payload, index, rank)
+        [SPARSE, entries @ ..] => {
+            let mut reader = Reader::new(entries);
+            while !reader.is_empty() {
+                let gap = reader.count("register", REGISTER_COUNT).ok()?;
+                let rank = reader.byte().ok()?;
+                if gap >= index {
+                    return Some(if gap == index { rank } else { 0 });
+                }
+                index -= gap + 1;
+            }
+            Some(0)
         }
         _ => None,
     }
 }
 
+/// Raises a register of a sparse sketch, which is copied only if that changes it.
 /// `skipped` is the number of registers before the one that is raised.
 fn raise_sparse(payload: &mut Cow<'_, [u8]>, mut skipped: usize, rank: u8) -> Option<()> {
     let mut reader = Reader::new(&payload[1..]);
@@ -226,14 +241,49 @@ fn raise_sparse(payload: &mut Cow<'_, [u8]>, mut skipped: usize, rank: u8) -> Op
     Some(())
 }
 
-/// Adds a few elements to a sketch without siblings; `None` if it must be decoded for that.
-fn add_encoded(cell: &Cell<'_>, elements: &[&[u8]], draft: &mut Draft) -> Option<bool> {
-    let ([only], ..=ENCODED_COUNT_MAX) = (&cell.live[..], elements.len()) else { return None };
-    let mut payload = Cow::Borrowed(only.payload);
-    elements.iter().try_for_each(|element| raise(&mut payload, register_of(element)))?;
+/// Raises registers in a cell that is small or empty; `None` if it is full, or has siblings.
+fn raise_small(
+    column: &[u8],
+    cell: &Cell<'_>,
+    registers: &[Register],
+    draft: &mut Draft,
+) -> Option<bool> {
+    let mut payload = Cow::Borrowed(match &cell.live[..] {
+        [] => &[SPARSE][..],
+        [only] if only.payload.starts_with(&[SPARSE]) => only.payload,
+        _ => return None,
+    });
+    registers.iter().try_for_each(|it| raise_sparse(&mut payload, it.index, it.rank))?;
     let Cow::Owned(payload) = payload else { return Some(false) };
-    draft.insert(Family::Sketch.column(&[]), cell.dots(), payload, None);
+    if payload.len() > RECENT_SIZE_MAX {
+        return None;
+    }
+    draft.insert(column.to_vec(), cell.dots(), payload, None);
     Some(true)
+}
+
+/// Adds a few elements to a sketch that exists; `None` if it must be written whole for that.
+fn add_few(
+    cells: &mut impl ReadCells,
+    elements: &[&[u8]],
+    draft: &mut Draft,
+) -> Result<Option<bool>, TypeError> {
+    let mut rising: SmallVec<[_; 4]> = elements.iter().map(|it| register_of(it)).collect();
+    let mut sift = |cell: &Cell<'_>| {
+        for version in &cell.live {
+            rising.retain(|it| rank_in(version.payload, it.index) < Some(it.rank));
+        }
+        cell.live.iter().map(|version| version.payload.len()).sum::<usize>()
+    };
+    let column = match cells.read(BASE, &mut sift)? {
+        0 => return Ok(None),
+        1..=RECENT_SIZE_MAX => cells.read(RECENT, sift).map(|_| BASE)?,
+        _ => RECENT,
+    };
+    if rising.is_empty() {
+        return Ok(Some(false));
+    }
+    cells.read(column, |cell| raise_small(column, cell, &rising, draft))
 }
 
 /// Adds elements; returns whether the estimate may have changed, as it does when the key is new.
@@ -245,19 +295,30 @@ pub fn add(
     elements: &[&[u8]],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let added = cells.read(&[Family::Sketch as u8], |cell| add_encoded(cell, elements, draft))?;
-    if let Some(is_changed) = added {
+    if elements.len() <= ENCODED_COUNT_MAX
+        && let Some(is_changed) = add_few(cells, elements, draft)?
+    {
         return Ok(is_changed);
     }
-    let (mut sketch, removed) = read(cells)?;
-    let mut changes = removed.is_empty();
+    let stored = get(cells)?;
+    let mut is_changed = stored.is_none();
+    let mut sketch = stored.unwrap_or_default();
     for element in elements {
-        changes |= sketch.add(element);
+        is_changed |= sketch.add(element);
     }
-    if changes {
-        draft.insert(Family::Sketch.column(&[]), removed, sketch.encode(), None);
+    if is_changed {
+        write_whole(cells, &sketch, draft)?;
     }
-    Ok(changes)
+    Ok(is_changed)
+}
+
+fn write_whole(
+    cells: &mut impl ReadCells,
+    sketch: &Sketch,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    draft.overwrite(cells, BASE.to_vec(), sketch.encode(), None)?;
+    draft.delete(cells, RECENT.to_vec()).map(drop)
 }
 
 /// Merges other sketches into the key's.
@@ -269,12 +330,11 @@ pub fn merge(
     others: &[Sketch],
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let (mut sketch, removed) = read(cells)?;
+    let mut sketch = get(cells)?.unwrap_or_default();
     for other in others {
         sketch.join(other);
     }
-    draft.insert(Family::Sketch.column(&[]), removed, sketch.encode(), None);
-    Ok(())
+    write_whole(cells, &sketch, draft)
 }
 
 /// Returns the key's sketch; `None` if there is none.
@@ -282,20 +342,16 @@ pub fn merge(
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
 pub fn get(cells: &mut impl ReadCells) -> Result<Option<Sketch>, TypeError> {
-    let (sketch, dots) = read(cells)?;
-    Ok((!dots.is_empty()).then_some(sketch))
-}
-
-/// Joins the siblings of a sketch's cell.
-fn read(cells: &mut impl ReadCells) -> Result<(Sketch, Dots), TypeError> {
-    cells.read(&Family::Sketch.column(&[]), |cell: &Cell<'_>| {
-        let mut joined = Sketch::default();
+    let mut joined: Option<Sketch> = None;
+    cells.scan_prefix(BASE, |_, cell| {
         for version in &cell.live {
             let sketch = Sketch::decode(version.payload);
-            joined.join(&sketch.map_err(|_| TypeError::Malformed(Family::Sketch))?);
+            let sketch = sketch.map_err(|_| TypeError::Malformed(Family::Sketch))?;
+            joined.get_or_insert_default().join(&sketch);
         }
-        Ok((joined, cell.dots()))
-    })?
+        Ok(ReadControl::Continue)
+    })?;
+    Ok(joined)
 }
 
 /// Austin Appleby's MurmurHash64A with the seed that Redis uses; little-endian on every platform.
@@ -347,30 +403,5 @@ fn tau(mut x: f64) -> f64 {
         if before == z {
             return z / 3.0;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn raising_an_encoded_register_equals_decoding_first() {
-        let mut sketch = Sketch::default();
-        let mut encoded = sketch.encode();
-        let mut decoded_count = 0;
-        for element in (0..10_000_u32).flat_map(|it| [it, it / 2]).map(u32::to_le_bytes) {
-            let mut payload = Cow::Borrowed(&encoded[..]);
-            let is_changed = sketch.add(&element);
-            let expected = if is_changed { sketch.encode() } else { encoded.clone() };
-            if raise(&mut payload, register_of(&element)).is_some() {
-                assert_eq!(matches!(payload, Cow::Owned(_)), is_changed);
-                assert!(payload == expected);
-            } else {
-                decoded_count += 1;
-            }
-            encoded = expected;
-        }
-        assert!(encoded[0] == DENSE && decoded_count < 30, "{decoded_count}");
     }
 }

@@ -1,6 +1,9 @@
 //! HyperLogLog sketches: counts that match Redis, the error rate, and both encodings.
 
-use cells::types::sketch::Sketch;
+use cells::types::sketch::{self, Sketch};
+use fastrand::Rng;
+
+use crate::cluster::Cluster;
 
 fn sketch_of(elements: impl IntoIterator<Item = String>) -> Sketch {
     let mut sketch = Sketch::default();
@@ -64,7 +67,7 @@ fn merge_is_a_commutative_and_idempotent_union() {
 
 #[test]
 fn random_bytes_decode_to_a_sketch_or_fail() {
-    let mut rng = fastrand::Rng::with_seed(9);
+    let mut rng = Rng::with_seed(9);
     for _ in 0..5_000 {
         let mut bytes: Vec<u8> = (0..rng.usize(0..60)).map(|_| rng.u8(..)).collect();
         if let Some(first) = bytes.first_mut() {
@@ -77,4 +80,35 @@ fn random_bytes_decode_to_a_sketch_or_fail() {
     assert!(Sketch::decode(&[0; 12_289]).is_ok());
     assert!(Sketch::decode(&[0; 12_288]).is_err());
     assert!(Sketch::decode(&[&[0][..], &[0xff; 12_288]].concat()).is_err());
+}
+
+#[test]
+fn additions_to_cells_equal_those_to_registers_and_write_few_bytes() {
+    let mut cluster = Cluster::new(1);
+    let mut model = Sketch::default();
+    let mut changes_count = 0;
+    for element in (0..6_000_u32).flat_map(|it| [it, it / 2]).map(u32::to_le_bytes) {
+        let is_changed = cluster.run(0, |view, draft| sketch::add(view, &[&element], draft));
+        assert_eq!(is_changed, Ok(model.add(&element)));
+        changes_count += usize::from(is_changed.unwrap());
+    }
+    assert!(cluster.query(0, |view| sketch::get(view)) == Some(model));
+    let written: usize = cluster.minted.iter().map(|it| it.op.payload_size()).sum();
+    assert!(written / changes_count < 300, "{written} B for {changes_count}");
+}
+
+#[test]
+fn no_concurrent_addition_is_lost() {
+    let rng = &mut Rng::with_seed(1);
+    let mut cluster = Cluster::new(3);
+    let mut model = Sketch::default();
+    for element in (0..900_u32).map(u32::to_le_bytes) {
+        model.add(&element);
+        cluster.run(rng.usize(..3), |view, draft| sketch::add(view, &[&element], draft)).unwrap();
+        if rng.u8(..40) == 0 {
+            cluster.deliver(rng, 100);
+        }
+    }
+    cluster.settle(rng);
+    assert!(cluster.query(0, |view| sketch::get(view)) == Some(model));
 }
