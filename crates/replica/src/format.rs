@@ -10,7 +10,9 @@ mod row;
 mod state;
 
 pub(crate) use record::{decode_record, encode_record, record_cell};
-pub(crate) use row::{decode_cell, encode_cell, encode_only, has_live_version, only_version};
+pub(crate) use row::{
+    decode_cell, encode_around, encode_cell, encode_only, has_live_version, only_version,
+};
 pub(crate) use state::{Saved, Sums};
 
 pub(crate) use causality::format::{

@@ -4,7 +4,8 @@
 //! Invariant: while a key is open, its metadata row changes only through it. Whatever reads that
 //! row from the store meanwhile comes after [`Replica::save_key`].
 
-use cells::KeyAddress;
+use causality::Dot;
+use cells::{Body, KeyAddress};
 use codec::DecodeError;
 use storage::{Row, Store};
 
@@ -12,6 +13,7 @@ use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, put_group};
 use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
+use crate::write::long_values::{LONG_SIZE_MIN, LongValue};
 
 /// A key from [`Replica::open_key`] to [`Replica::mint_draft`] or [`Replica::release_key`]. The
 /// replica must not be changed in between.
@@ -37,6 +39,8 @@ pub(crate) struct Key {
     pub(crate) state: MetadataState,
     /// The row that is being written.
     pub(crate) encoded: Vec<u8>,
+    /// What [`Replica::read_before`] has left in the store, until the operation is applied.
+    pub(crate) long: Option<Box<LongValue>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -150,10 +154,17 @@ impl Replica {
         store: &mut dyn Store,
         Buffers { key, before, .. }: &mut Buffers,
         column: &[u8],
+        (removed, body): (&[Dot], &Body<'_>),
     ) -> Result<(), ReplicaError> {
         before.clear();
         match store.get(Row { shard: self.rows, group: &key.group, column })? {
             Some([]) => return Err(self.damaged("row", DecodeError::Truncated)),
+            Some(row) if row.len() >= LONG_SIZE_MIN => {
+                key.long = LongValue::cut((column, row), removed, body, before);
+                if key.long.is_none() {
+                    before.extend_from_slice(row);
+                }
+            }
             Some(row) => before.extend_from_slice(row),
             None => {}
         }

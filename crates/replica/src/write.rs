@@ -5,6 +5,7 @@ mod bulk_clear;
 pub(crate) mod clear;
 pub(crate) mod edit;
 mod expiry_horizon;
+pub(crate) mod long_values;
 pub(crate) mod mint;
 pub(crate) mod overwrite;
 pub(crate) mod pending_clears;

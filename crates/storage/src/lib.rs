@@ -54,6 +54,7 @@ mod overlay;
 mod proposals;
 mod range_tombstones;
 mod report;
+mod splice;
 mod store;
 mod table;
 
@@ -70,6 +71,7 @@ pub use options::{FlushPolicy, Millis, Options};
 pub use overlay::{Overlaid, Overlay};
 pub use proposals::{EntryRange, Proposal, Undecided};
 pub use report::{Affected, Cut, Damage, Report};
+pub use splice::Splice;
 pub use store::{
     Entry, EntryId, LogOrder, LogPosition, Opening, Pin, Pinned, Prefetched, Ranking, ReadId, Row,
     RowKey, ScanControl, Store, StoreError,

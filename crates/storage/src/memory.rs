@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::proposals::{EntryRange, Proposal, Undecided};
+use crate::splice::Splice;
 use crate::store::{
     Entry, EntryId, LogOrder, Opening, Pin, Pinned, Ranking, Row, RowKey, ScanControl, Store,
     StoreError,
@@ -216,6 +217,17 @@ impl Store for MemoryStore {
             let columns = Columns::from([(row.column.to_vec(), value.to_vec())]);
             groups.insert(row.group.to_vec(), columns);
         }
+        Ok(())
+    }
+
+    fn splice(&mut self, row: Row<'_>, splice: &Splice<'_>) -> Result<(), StoreError> {
+        let columns = self.shards.get_mut(&row.shard).and_then(|it| it.groups.get_mut(row.group));
+        let value = columns.and_then(|it| it.get_mut(row.column)).expect("a spliced row exists");
+        let is_same_size = splice.bytes.len() == splice.range.len();
+        let moved_size = if is_same_size { 0 } else { value.len() - splice.range.end };
+        self.effort.rows_count += 1;
+        self.effort.written_size += (splice.bytes.len() + moved_size) as u64;
+        splice.apply(value, 0);
         Ok(())
     }
 

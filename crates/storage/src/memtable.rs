@@ -26,6 +26,7 @@ mod tree;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::by_shard::ByShard;
+use crate::splice::Splice;
 use crate::store::{Opening, Prefetched, Row};
 use drop::Dropped;
 use evict::Eviction;
@@ -230,6 +231,31 @@ impl Memtable {
         }
         let below = if self.is_resident(at.row.shard) { InTables::Absent } else { below() };
         self.insert(at, Some(value), self.epoch, below);
+    }
+
+    /// Changes a row where it lies. Returns false unless it is here, and long before and after.
+    pub(crate) fn splice(&mut self, located: Located<'_>, splice: &Splice<'_>) -> bool {
+        let Located { at: Hashed { row, .. }, slot: Some(slot), .. } = located else {
+            return false;
+        };
+        let rows = self.shards.shard_mut(row.shard);
+        let found = rows.group_mut(slot).row(row.column, &mut self.unpacked);
+        let Some((changed, Some(value))) = found else { return false };
+        let kept_size = value.len() - splice.range.len();
+        if kept_size <= leaf::SIZE_MAX {
+            return false;
+        }
+        let group = rows.changing(slot, self.epoch);
+        if let Some(freeze) = &mut self.freeze {
+            freeze.keep(slot, group, row);
+        }
+        let before = group.bytes();
+        group.splice(row.column, splice, self.epoch, self.flushed);
+        self.bytes = self.bytes + group.bytes() - before;
+        if changed != self.epoch {
+            self.count_change(row_bytes(row, kept_size + splice.bytes.len()));
+        }
+        true
     }
 
     /// Removes a row; `below` is called only when its group is not in memory yet.

@@ -10,7 +10,7 @@
 //! What neighbouring rows have in common comes first: the store keeps that only once.
 
 use causality::format::read_dot_of;
-use causality::{Actor, HybridTime, Millis};
+use causality::{Actor, Dot, HybridTime, Millis};
 use cells::{Cell, Version};
 use codec::{Coded as _, DecodeError, Reader, put_varint};
 
@@ -22,8 +22,30 @@ const ONLY: u8 = 1 << 1;
 /// Writes a cell's row into `out`, which is cleared first.
 pub(crate) fn encode_cell(cell: &Cell<'_>, out: &mut Vec<u8>) {
     out.clear();
-    put_varint(out, (cell.live.len() as u64) << 1 | u64::from(!cell.gone.is_empty()));
+    put_header(cell, out);
     cell.live.iter().for_each(|version| put_version(version, out));
+    put_gone(cell, out);
+}
+
+/// Returns the bytes of a cell's row before and after one payload, which has `size` bytes.
+pub(crate) fn encode_around(cell: &Cell<'_>, dot: Dot, size: usize) -> [Vec<u8>; 2] {
+    let at = cell.live.iter().position(|it| it.dot == dot).expect("the version is live");
+    let [mut head, mut tail] = [Vec::new(), Vec::new()];
+    put_header(cell, &mut head);
+    cell.live[..at].iter().for_each(|version| put_version(version, &mut head));
+    put_version_head(&cell.live[at], size, &mut head);
+    cell.live[at + 1..].iter().for_each(|version| put_version(version, &mut tail));
+    put_gone(cell, &mut tail);
+    [head, tail]
+}
+
+#[inline]
+fn put_header(cell: &Cell<'_>, out: &mut Vec<u8>) {
+    put_varint(out, (cell.live.len() as u64) << 1 | u64::from(!cell.gone.is_empty()));
+}
+
+#[inline]
+fn put_gone(cell: &Cell<'_>, out: &mut Vec<u8>) {
     if !cell.gone.is_empty() {
         put_varint(out, cell.gone.len() as u64);
         for dot in &cell.gone {
@@ -42,14 +64,20 @@ pub(crate) fn encode_only(version: &Version<'_>, out: &mut Vec<u8>) {
 #[expect(clippy::inline_always, reason = "cells of many versions take a tenth longer otherwise")]
 #[inline(always)]
 fn put_version(version: &Version<'_>, out: &mut Vec<u8>) {
+    put_version_head(version, version.payload.len(), out);
+    out.extend_from_slice(version.payload);
+}
+
+#[expect(clippy::inline_always, reason = "it is most of `put_version`")]
+#[inline(always)]
+fn put_version_head(version: &Version<'_>, payload_size: usize, out: &mut Vec<u8>) {
     version.dot.actor.put(out);
     out.extend_from_slice(&version.time.bits().to_be_bytes());
     put_varint(out, version.dot.counter);
-    put_varint(out, (version.payload.len() as u64) << 1 | u64::from(version.expiry.is_some()));
+    put_varint(out, (payload_size as u64) << 1 | u64::from(version.expiry.is_some()));
     if let Some(Millis(expiry)) = version.expiry {
         put_varint(out, expiry);
     }
-    out.extend_from_slice(version.payload);
 }
 
 /// Decodes a cell, borrowing the payloads from the row.

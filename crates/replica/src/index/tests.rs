@@ -6,7 +6,7 @@ use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::stream::{
     Consumer, Deliveries, Entry, GroupStart, IdRange, PendingFilter, Stream, StreamId,
 };
-use cells::types::{Draft, key, list, map};
+use cells::types::{Draft, key, list, map, string};
 use cells::{Family, KeyAddress, Keyspace, OwnedOp, ReadCells, ReadControl};
 use fastrand::Rng;
 use storage::{MemoryStore, ScanControl, Store};
@@ -94,6 +94,27 @@ fn a_map_counts_the_fields_that_it_shows() {
     };
     explore(write, |cells| {
         assert_eq!(map::count(cells).unwrap(), map::fields(cells).unwrap().len() as u64);
+    });
+}
+
+#[test]
+fn long_values_stay_whole_while_their_deadlines_change() {
+    let write: Write = |cells, draft, rng| {
+        let value = vec![rng.u8(..); 17_000 + rng.usize(..3)];
+        let end = rng.bool().then(|| cells.now().plus(rng.u64(..400)));
+        match (rng.u8(..8), end) {
+            (0, _) => string::set(cells, &value, end, draft),
+            (1, _) => map::set_until(cells, b"f", &value, end, draft),
+            (2..5, _) => map::expire(cells, b"f", end, draft),
+            (_, Some(end)) => key::expire(cells, end, draft).map(drop),
+            (_, None) => key::persist(cells, draft).map(drop),
+        }
+        .unwrap();
+    };
+    explore(write, |cells| {
+        for value in string::get(cells).unwrap().into_iter().chain(map::get(cells, b"f").unwrap()) {
+            assert!(value.len() >= 17_000 && value[1..] == value[..value.len() - 1]);
+        }
     });
 }
 

@@ -24,6 +24,7 @@ use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
 use crate::open_key::{Key, MetadataState};
 use crate::replica::Replica;
+use crate::write::long_values::LongValue;
 
 /// A change of one cell.
 #[derive(Debug)]
@@ -33,6 +34,7 @@ pub(crate) struct Edit<'a> {
     pub(crate) inserted: &'a [Version<'a>],
     pub(crate) before: &'a CellSummary,
     pub(crate) after: &'a CellSummary,
+    pub(crate) long: Option<&'a LongValue>,
 }
 
 /// A summary of a cell, for updating derived data.
@@ -135,7 +137,7 @@ impl Replica {
         }
         let before = &CellSummary::of(address, old);
         let after = &CellSummary::of(address, new);
-        let edit = Edit { address, dropped, inserted, before, after };
+        let edit = Edit { address, dropped, inserted, before, after, long: None };
         self.commit_edit(store, key, new, &edit)
     }
 
@@ -153,7 +155,9 @@ impl Replica {
         if let Some(delivery) = DeliveryCell::of(address.column) {
             self.index_holder(store, at, delivery, cell)?;
         }
-        if after.live || after.gone {
+        if let Some(long) = edit.long {
+            long.write(store, at, cell)?;
+        } else if after.live || after.gone {
             encode_cell(cell, &mut key.encoded);
             store.put(at, &key.encoded)?;
         } else {

@@ -117,9 +117,10 @@ impl Replica {
             Some((payload, expiry)) => Body::Insert(Insert { payload, expiry: *expiry }),
             None => Body::Remove,
         };
-        self.read_before(store, open, &column)?;
+        self.read_before(store, open, &column, (&removed, &body))?;
         let new = Unminted { cell, removed: &removed, body, before: &open.before };
-        let Minted { dot, time, totals } = self.mint_over(store, now, &mut open.key, new)?;
+        let minted = self.mint_over(store, now, &mut open.key, new);
+        let Minted { dot, time, totals } = minted.inspect_err(|_| open.key.long = None)?;
         let body = match insert {
             Some((payload, expiry)) => OwnedBody::Insert { payload: payload.into(), expiry },
             None => OwnedBody::Remove,

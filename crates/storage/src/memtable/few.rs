@@ -11,6 +11,7 @@ use std::ops::Range;
 use super::group::{Column, Flag, Full, Wanted, Write};
 use super::record::{self, Age, Record, Reference, Unpacked, is_same};
 use super::{Epoch, LOADED};
+use crate::splice::Splice;
 use crate::store::{Opening, ScanControl};
 use crate::table::Direction;
 
@@ -174,6 +175,14 @@ impl Few {
             }
         }
         Err(Full)
+    }
+
+    /// Changes a long row, which is the only one.
+    pub(super) fn splice_only(&mut self, splice: &Splice<'_>) {
+        let start = self.offset_of(self.rows().1);
+        let mut data = Vec::from(std::mem::take(&mut self.data));
+        record::splice_last(&mut data, start, splice);
+        self.data = data.into();
     }
 
     /// Removes rows without leaving tombstones. Returns whether none is left.

@@ -10,6 +10,7 @@ use super::many::Many;
 use super::prefetch::touch_lines;
 use super::record::{Unpacked, is_same};
 use super::{Epoch, InTables};
+use crate::splice::Splice;
 use crate::store::{Opening, Ranking, ScanControl};
 use crate::table::Direction;
 
@@ -174,6 +175,23 @@ impl Group {
                     Err(Full) => *self = Self::Many(Many::of(few, flushed)),
                 },
             }
+        }
+    }
+
+    /// Changes a row that is larger than a page, and so has an allocation to itself.
+    pub(super) fn splice(
+        &mut self,
+        column: &[u8],
+        splice: &Splice<'_>,
+        epoch: Epoch,
+        flushed: Epoch,
+    ) {
+        if epoch > self.epoch() {
+            self.head_mut().advance(epoch, flushed);
+        }
+        match self {
+            Self::Few(few) => few.splice_only(splice),
+            Self::Many(many) => many.splice(column, splice, flushed),
         }
     }
 

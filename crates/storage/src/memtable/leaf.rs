@@ -16,6 +16,7 @@ use super::Epoch;
 use super::group::{Column, Full, Wanted, Write, allocated};
 use super::heads::{between, head, shared_len};
 use super::record::{self, Age, Record, Reference, Unpacked};
+use crate::splice::Splice;
 use crate::store::ScanControl;
 use crate::table::Direction;
 
@@ -23,7 +24,7 @@ use crate::table::Direction;
 type RowSet = u64;
 
 pub(super) const ROWS_MAX: usize = RowSet::BITS as usize;
-const SIZE_MAX: usize = 8 << 10;
+pub(super) const SIZE_MAX: usize = 8 << 10;
 /// A row with another prefix makes each record longer by at most this.
 const PREFIX_MAX: usize = 96;
 /// A scan puts a column of up to this length together on the stack.
@@ -209,6 +210,15 @@ impl Leaf {
             return Err(Full);
         }
         Ok(Some(before))
+    }
+
+    /// Changes a long row, which is the only one.
+    pub(super) fn splice_only(&mut self, splice: &Splice<'_>, epoch: Epoch, flushed: Epoch) {
+        let [slot] = self.slots[..] else { unreachable!("a row larger than a page is alone") };
+        if epoch > self.epoch {
+            self.advance(epoch, flushed);
+        }
+        record::splice_last(&mut self.data, offset(slot), splice);
     }
 
     #[inline(never)]

@@ -9,6 +9,7 @@ use super::group::{Column, Wanted, Write, allocated};
 use super::leaf::Leaf;
 use super::record::Unpacked;
 use super::tree::{EditLeaf, Totals, Tree};
+use crate::splice::Splice;
 use crate::store::{Opening, Ranking, ScanControl};
 use crate::table::Direction;
 
@@ -112,6 +113,15 @@ impl Many {
     pub(super) fn set(&mut self, write: &Write<'_>) -> Option<Epoch> {
         let at = self.family_of(write.column).unwrap_or_else(|| self.add_family(write.column));
         self.families[at].tree.set(write, &mut self.totals)
+    }
+
+    /// Changes a long row, in the epoch of the group.
+    pub(super) fn splice(&mut self, column: &[u8], splice: &Splice<'_>, flushed: Epoch) {
+        let at = self.family_of(column).expect("the row exists");
+        let (leaf, _) = self.families[at].tree.seek(column);
+        self.totals.bytes -= leaf.bytes();
+        leaf.splice_only(splice, self.head.epoch(), flushed);
+        self.totals.bytes += leaf.bytes();
     }
 
     pub(super) fn remove(&mut self, column: &[u8]) {

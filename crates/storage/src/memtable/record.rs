@@ -11,6 +11,7 @@
 //! with that. A value that shares nothing is stored whole: no format is assumed.
 
 use super::{Epoch, LOADED};
+use crate::splice::Splice;
 
 /// The first bytes of some value.
 pub(super) type Reference = [u8; 16];
@@ -193,6 +194,21 @@ impl<'a> Record<'a> {
     fn value_code(&self) -> usize {
         self.rest.map_or(0, |rest| rest.len() + 1)
     }
+}
+
+/// Changes the long value of the last record, which begins at `start`, in its container's epoch.
+pub(super) fn splice_last(data: &mut Vec<u8>, start: usize, splice: &Splice<'_>) {
+    let mut after = &data[start..];
+    let record = Record::take(&mut after).expect("a record begins there");
+    assert!(after.is_empty() && length_size(record.value_code() - splice.range.len()) > 1);
+    let value_at = data.len() + 1 - record.value_code();
+    let column_at = value_at - record.column.len();
+    if record.age != Age::New {
+        data[start + 1] = (Age::Latest as u8) << 6 | VALUE_BITS;
+    }
+    splice.apply(data, value_at);
+    let code = u32::try_from(data.len() + 1 - value_at).expect("rows are shorter than 4 GB");
+    data[column_at - size_of::<u32>()..column_at].copy_from_slice(&code.to_le_bytes());
 }
 
 /// Prepares the record at the start of `data` for a later epoch of its container.

@@ -68,6 +68,17 @@ impl Subject {
     }
 
     fn step(&mut self, rng: &mut Rng, column: &[u8], value: Vec<u8>) {
+        if let Some((epoch, Some(long))) = self.model.get_mut(column)
+            && long.len() > 60_000
+            && rng.bool()
+        {
+            let start = if rng.bool() { 0 } else { long.len() - 40 };
+            let splice = Splice { range: start..start + rng.usize(..=40), bytes: &value };
+            self.group.splice(column, &splice, self.epoch, self.flushed);
+            long.splice(splice.range, value.clone());
+            *epoch = self.epoch;
+            return;
+        }
         match rng.u16(..1_000) {
             0..150 => {
                 self.model.remove(column);
