@@ -24,6 +24,8 @@ pub(crate) enum Index {
     Gone,
     /// What expires in a keyspace, among whose keys it sorts: column = deadline 8 B, key, column.
     Deadlines(Keyspace),
+    /// The same for large maps, each under the first end of a field and without a column.
+    LargeMaps(Keyspace),
 }
 
 const LOCAL_KEYSPACE_SIZE: usize = 4;
@@ -38,6 +40,7 @@ impl Index {
             Self::Expiry => (Keyspace::OWN, 1),
             Self::Gone => (Keyspace::OWN, 2),
             Self::Deadlines(keyspace) => (keyspace, 3),
+            Self::LargeMaps(keyspace) => (keyspace, 4),
         };
         let [a, b, c, d] = keyspace.0.to_be_bytes();
         [a, b, c, d, number]

@@ -2,16 +2,19 @@
 //!
 //! `Index::Deadlines` has a row for each string, field and collection that
 //! [expires](cells::types::deadline::listed), until that is deleted. `Index::Expiry` has the
-//! versions that the [horizon](crate::write::expiry_horizon) drops.
+//! versions that the [horizon](crate::write::expiry_horizon) drops. Large maps
+//! [keep their own order](super::field_ends) of fields.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::Millis;
 use cells::{CellAddress, Family, KeyAddress, Keyspace, OwnedCellAddress};
 use storage::{ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::{Index, put_deadline_column, read_deadline_column, read_expiry_column};
+use crate::format::layout::{
+    Index, put_deadline_column, read_deadline_column, read_expiry_column, successor,
+};
 use crate::replica::Replica;
 use crate::write::edit::Listed;
 
@@ -46,6 +49,13 @@ impl Expiration {
     #[must_use]
     pub fn key(&self) -> KeyAddress<'_> {
         self.cell.borrow().key
+    }
+
+    /// Its column in the index of deadlines.
+    fn position(&self) -> Vec<u8> {
+        let mut column = Vec::new();
+        put_deadline_column(self.at, self.cell.borrow(), &mut column);
+        column
     }
 }
 
@@ -133,8 +143,50 @@ impl Replica {
         (from, until): (&[u8], Millis),
         count_max: usize,
     ) -> Result<(Vec<Expiration>, Vec<u8>), ReplicaError> {
-        let (mut found, mut next) = (Vec::new(), Vec::new());
-        self.scan_index(store, Index::Deadlines(keyspace), from, |column| {
+        let index = Index::Deadlines(keyspace);
+        let mut found = self.scan_deadlines(store, (index, keyspace), (from, until), count_max)?;
+        let maps = (Index::LargeMaps(keyspace), keyspace);
+        if count_max > 0 && !self.scan_deadlines(store, maps, (&[], until), 1)?.is_empty() {
+            found = self.with_large_maps(store, maps, found, (from, until), count_max)?;
+        }
+        let next = found.last().map_or_else(|| from.to_vec(), |last| successor(&last.position()));
+        Ok((found, next))
+    }
+
+    /// Merges the fields of large maps into what the index of deadlines has given.
+    fn with_large_maps(
+        &self,
+        store: &mut dyn Store,
+        maps: (Index, Keyspace),
+        listed: Vec<Expiration>,
+        (from, until): (&[u8], Millis),
+        count_max: usize,
+    ) -> Result<Vec<Expiration>, ReplicaError> {
+        let mut found = BTreeMap::from_iter(listed.into_iter().map(|it| (it.position(), it)));
+        let mut next_map = Vec::new();
+        loop {
+            let last = found.last_key_value().filter(|_| found.len() == count_max);
+            let until = last.map_or(until, |(_, last)| last.at);
+            let Some(map) = self.scan_deadlines(store, maps, (&next_map, until), 1)?.pop() else {
+                break;
+            };
+            next_map = successor(&map.position());
+            let fields = self.ending_fields(store, map.key(), (from, until), count_max)?;
+            found.extend(fields.into_iter().map(|it| (it.position(), it)));
+            (count_max..found.len()).for_each(|_| drop(found.pop_last()));
+        }
+        Ok(found.into_values().collect())
+    }
+
+    fn scan_deadlines(
+        &self,
+        store: &mut dyn Store,
+        (index, keyspace): (Index, Keyspace),
+        (from, until): (&[u8], Millis),
+        count_max: usize,
+    ) -> Result<Vec<Expiration>, ReplicaError> {
+        let mut found = Vec::new();
+        self.scan_index(store, index, from, |column| {
             let (at, cell) = read_deadline_column(keyspace, column)?;
             if at > until || found.len() == count_max {
                 return Ok(ScanControl::Stop);
@@ -142,14 +194,7 @@ impl Replica {
             found.push(Expiration { at, cell: cell.into() });
             Ok(ScanControl::Continue)
         })?;
-        match found.last() {
-            Some(last) => {
-                put_deadline_column(last.at, last.cell.borrow(), &mut next);
-                next.push(0);
-            }
-            None => next.extend_from_slice(from),
-        }
-        Ok((found, next))
+        Ok(found)
     }
 
     /// Moves a cell in the index of deadlines.

@@ -257,10 +257,6 @@ impl KeyMetadata {
         self.has(Trait::ExpiringField as u8)
     }
 
-    pub(crate) fn expiring_fields_count(&self) -> u64 {
-        self.count_of(Trait::ExpiringField as u8)
-    }
-
     /// Whether any cell has a spent entry, so that the counts may include cells without a value.
     /// That seldom outlasts the turn in which a race is found.
     pub(crate) fn has_spent(&self) -> bool {

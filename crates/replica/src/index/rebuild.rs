@@ -11,10 +11,11 @@ use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, is_cell_column, scan_keys, split_group};
 use crate::index::expiry::settings_of;
+use crate::index::field_ends::Listing;
 use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::{SCORE_COLUMN, score_column};
 use crate::replica::Replica;
-use crate::write::edit::CellSummary;
+use crate::write::edit::{CellSummary, Listed};
 
 impl Replica {
     /// Derives the metadata and the indexes of each key from its cells.
@@ -46,6 +47,9 @@ impl Replica {
         group: &[u8],
         mut metadata: KeyMetadata,
     ) -> Result<(), ReplicaError> {
+        for listing in [Listing::EachField, Listing::FirstField] {
+            self.list_fields(store, key, listing, Listed::No)?;
+        }
         let (shard, mut stale) = (self.rows, Vec::new());
         store.scan_group(Row { shard, group, column: &[SCORE_COLUMN] }, &mut |column, _| {
             stale.push(column.to_vec());
@@ -75,6 +79,7 @@ impl Replica {
         if metadata.summed_count() >= self.settings.bulk_clear_min {
             metadata.sums = self.sum_elements(store, key, group).ok();
         }
+        self.list_fields(store, key, Listing::of(&metadata), Listed::Yes)?;
         self.write_metadata(store, group, &metadata)
     }
 

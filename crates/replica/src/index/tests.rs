@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Incarnation, Millis, NodeId};
+use cells::types::deadline::{self, NEVER};
 use cells::types::stream::{
     Consumer, Deliveries, Entry, GroupStart, IdRange, PendingFilter, Stream, StreamId,
 };
@@ -11,6 +12,8 @@ use cells::{Family, KeyAddress, Keyspace, OwnedOp, ReadCells, ReadControl};
 use fastrand::Rng;
 use storage::{MemoryStore, ScanControl, Store};
 
+use crate::format::decode_cell;
+use crate::format::layout::{Index, group_of};
 use crate::{Reader, Replica, Scrubbed, Settings};
 
 const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
@@ -51,6 +54,7 @@ fn explore(write: Write, check: fn(&mut Reader<'_>)) {
                 inboxes[1 - at].extend(replica.mint_draft(store, now, KEY, open, draft).unwrap());
             }
             check(&mut replica.reader(store, KEY, now).unwrap());
+            check_deadlines(replica, store, rng.usize(1..5));
             if step % 20 == 0 {
                 let maintained = index_rows(store);
                 replica.reindex(store).unwrap();
@@ -65,6 +69,39 @@ fn explore(write: Write, check: fn(&mut Reader<'_>)) {
         }
         assert_eq!(sides[0].0.summary(), sides[1].0.summary(), "seed {seed}");
     }
+}
+
+/// Page by page, the shard lists exactly the fields that expire, and at most one row for their map.
+fn check_deadlines(replica: &Replica, store: &mut MemoryStore, page_size: usize) {
+    let mut expected = Vec::new();
+    let scanned = replica.scan_key(store, &group_of(KEY), &[1], |column, row| {
+        let family = Family::of_column(column).filter(|it| *it == Family::MapField);
+        let listed = deadline::listed(family, &decode_cell(row).unwrap());
+        expected.extend(listed.map(|at| (at, Box::from(column))));
+        true
+    });
+    scanned.unwrap();
+    expected.sort();
+    let mut found = Vec::new();
+    let mut from = Vec::new();
+    while let (page, next) =
+        replica.find_expired(store, KEY.keyspace, (&from, NEVER), page_size).unwrap()
+        && !page.is_empty()
+    {
+        assert!(page.len() <= page_size);
+        let due = replica.find_expired(store, KEY.keyspace, (&from, page[0].at), 1).unwrap().0;
+        assert_eq!(due, page[..1]);
+        found.extend(page.into_iter().map(|it| (it.at, it.cell.column)));
+        from = next;
+    }
+    found.retain(|(_, column)| column[0] == Family::MapField as u8);
+    assert_eq!(found, expected);
+    let mut count = 0;
+    let scanned = replica.scan_index(store, Index::LargeMaps(KEY.keyspace), &[], |_| {
+        count += 1;
+        Ok(ScanControl::Continue)
+    });
+    assert!(scanned.is_ok() && count <= expected.len().min(1));
 }
 
 fn index_rows(store: &mut MemoryStore) -> BTreeMap<Vec<u8>, Vec<u8>> {

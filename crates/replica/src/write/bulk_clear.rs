@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Dot};
-use cells::types::deadline::{self, NEVER};
+use cells::types::deadline::NEVER;
 use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, Keyspace, version_digest};
 use merkle::Digest;
 use storage::{Row, ScanControl, Store};
@@ -19,6 +19,7 @@ use crate::format::layout::{
     Index, REGISTER, is_cell_column, put_gone_column, put_group, read_index_cell, successor,
 };
 use crate::index::expiry::settings_of;
+use crate::index::field_ends::{ALWAYS, Listing, end_of};
 use crate::index::key_metadata::{ElementSums, Existence, KeyMetadata};
 use crate::index::totals::bytes_of;
 use crate::mutation::Mutation;
@@ -78,7 +79,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// Drops a key that has nothing but elements, none of which is in an index of the shard.
+    /// Drops a key that has nothing but elements, each with a value and without gone dots.
     fn drop_elements(
         &mut self,
         store: &mut dyn Store,
@@ -87,6 +88,9 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let metadata = self.read_metadata(store, group)?;
         self.index_deadline(store, settings_of(key), metadata.raced_deadline(), None)?;
+        if metadata.has_expiring_fields() {
+            self.list_fields(store, key, Listing::of(&metadata), Listed::No)?;
+        }
         let existence = metadata.existence();
         let ElementSums { digest, version_count, bytes, .. } = match metadata {
             metadata if metadata.is_empty() => return Ok(()),
@@ -163,9 +167,7 @@ impl Replica {
             })?;
         }
         let unseen = self.whole_clock().difference(covered);
-        if unseen.dot_count() + metadata.expiring_fields_count()
-            > metadata.summed_count() / OTHERS_PART_MAX
-        {
+        if unseen.dot_count() > metadata.summed_count() / OTHERS_PART_MAX {
             return Ok(None);
         }
         // What a trim has spared may have left the log long ago.
@@ -176,8 +178,8 @@ impl Replica {
         };
         let Some(newer) = self.group_by_cell(store, &unseen, is_wanted)? else { return Ok(None) };
         let newer = newer.into_keys().map(|(_, cell)| cell.column.into_vec());
-        let expiring = self.expiring_fields(store, group)?;
-        for column in self.columns_with_gone(store, key)?.into_iter().chain(newer).chain(expiring) {
+        let raced = self.valueless_fields(store, key)?.into_iter().map(|it| it.cell.column.into());
+        for column in self.columns_with_gone(store, key)?.into_iter().chain(newer).chain(raced) {
             let row = self.read_row(store, CellAddress { key, column: &column })?;
             others.insert(column, row);
         }
@@ -267,7 +269,7 @@ impl Replica {
 fn is_dropped_whole(address: CellAddress<'_>, cell: &Cell<'_>, covered: &Clock) -> bool {
     address.family().is_some_and(Family::is_collection)
         && cell.gone.is_empty()
-        && deadline::listed(address.family(), cell).is_none()
+        && (address.family() != Some(Family::MapField) || end_of(cell) != Some(ALWAYS))
         && !cell.live.iter().any(|version| address.is_dropped(version.expiry, NEVER))
         && cell.live.iter().all(|version| covered.contains(version.dot))
 }

@@ -18,7 +18,7 @@ use crate::error::ReplicaError;
 use crate::format::encode_cell;
 use crate::format::layout::{Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column};
 use crate::index::expiry::settings_of;
-use crate::index::field_ends::end_of;
+use crate::index::field_ends::{Listing, end_of};
 use crate::index::key_metadata::{ElementSums, KeyMetadata, Traits};
 use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
@@ -44,7 +44,7 @@ pub(crate) struct CellSummary {
     gone: bool,
     pub(crate) traits: Traits,
     /// Under which it is in the index of deadlines.
-    deadline: Option<Millis>,
+    pub(crate) deadline: Option<Millis>,
     /// The [end](end_of) of a field that is in that index.
     pub(crate) field_end: Option<Millis>,
     written_until: Millis,
@@ -177,11 +177,10 @@ impl Replica {
         if let Some(did_exist) = did_exist {
             self.update_key_count(store, key, edit, did_exist)?;
         }
-        if before.deadline != after.deadline {
-            self.index_deadline(store, address, before.deadline, after.deadline)?;
-        }
         if before.field_end != after.field_end {
-            self.index_field_end(store, &key.group, address, before.field_end, after.field_end)?;
+            self.index_field(store, key, edit)?;
+        } else if before.deadline != after.deadline {
+            self.index_deadline(store, address, before.deadline, after.deadline)?;
         }
         if after.traits.has_spent() {
             self.races.note(address);
@@ -298,6 +297,7 @@ impl Replica {
         }
         if address.family().is_some_and(Family::is_collection) {
             let (count, count_min) = (metadata.summed_count(), self.settings.bulk_clear_min);
+            let listing = Listing::of(metadata);
             match &mut metadata.sums {
                 Some(_) if count <= count_min / 2 => metadata.sums = None,
                 Some(sums) => sums.add(added),
@@ -305,6 +305,10 @@ impl Replica {
                     metadata.sums = Some(self.sum_elements(store, address.key, group)?);
                 }
                 None => {}
+            }
+            if listing != Listing::of(metadata) {
+                self.list_fields(store, address.key, listing, Listed::No)?;
+                self.list_fields(store, address.key, Listing::of(metadata), Listed::Yes)?;
             }
         }
         Ok(())
