@@ -1,71 +1,80 @@
 // Values that were written concurrently, and the choice of the one to keep.
 
-import { ask, forget, now, request } from "./api.js";
-import { DOCUMENT, pathsInConflict } from "./documents.js";
+import { ask, forget, request } from "./api.js";
 import { h, redraw } from "./dom.js";
-import { bytesOf, date, encode, visible, whole } from "./format.js";
-import { badge, card, empty, failure, keyLink, keyPath, loaded, nodeLink, note, value }
-  from "./parts.js";
+import { date, encode, visible } from "./format.js";
+import { KEYSPACES, badge, card, empty, failure, keyLink, keyPath, loaded, nodeLink, note,
+  patternOf, search, value } from "./parts.js";
 
-const STEP_COUNT = 20;
+const PAGE_COUNT = 20;
+const ALL = "all";
 
-let shownCount = STEP_COUNT;
 /// The choice that waits for its confirmation or its answer: `{ path, read, kept, isBusy, error }`.
 let choice = null;
 
 addEventListener("hashchange", () => { choice = null; });
 
-export function conflicts() {
-  return loaded(ask("/v1/conflicts", { everyMs: 3000 }), ({ node, met, last }) => {
-    const latest = [...Map.groupBy(last, versionsPath).values()].map(([first]) => first);
-    const more = () => { shownCount += STEP_COUNT; redraw(); };
-    return [
-      card({ title: "Conflicts", aside: `${whole(met)} at node ${node} since it started` },
-        note("When a value is written in two places at once, clients read the later write. The " +
-          "other stays beside it until the next write, so nothing needs to be done; here you can " +
-          `choose instead. These are the latest of the shards that node ${node} owns.`),
-        latest.length === 0 && empty("No writes have met.")),
-      latest.slice(0, shownCount).flatMap(places).map(conflict),
-      latest.length > shownCount && h("p.more", {},
-        h("button", { type: "button", onclick: more }, "Show more")),
-    ];
-  });
-}
-
-function versionsPath({ keyspace, key, element }) {
-  const query = element === null ? "" : `?element=${encode(element)}`;
-  return `${keyPath(keyspace, key)}/versions${query}`;
-}
-
-const dotsOf = (one) => one.versions.map(({ dot }) => dot).join();
-
-/// A node lists the cell of a conflict. Where that is in a document, only the document tells.
-function places(one) {
-  if (one.type !== DOCUMENT) {
-    return [one];
+export function conflicts(_, { parts: [named], query }) {
+  const keyspace = KEYSPACES.includes(named) ? named : ALL;
+  const text = query.get("match") ?? "";
+  const cursor = query.get("cursor");
+  const pathAt = (from) => `/v1/conflicts?limit=${PAGE_COUNT}` +
+    (keyspace === ALL ? "" : `&keyspace=${keyspace}`) +
+    (text && `&match=${encode(patternOf(text))}`) + (from ? `&cursor=${encode(from)}` : "");
+  // A page is read once, so that what is resolved keeps its place. It may be empty before the end.
+  let answer = ask(pathAt(cursor));
+  while (answer.data?.conflicts.length === 0 && answer.data.next !== null) {
+    answer = ask(pathAt(answer.data.next));
   }
-  const { data: paths, error } = pathsInConflict(one, dotsOf(one));
-  return (error || paths?.length === 0 ? ["$"] : paths ?? [])
-    .map((path) => ({ ...one, element: path, place: path, error }));
+  const first = `#/conflicts/${keyspace}?match=${encode(text)}`;
+  const next = answer.data?.next;
+  return [
+    card({ title: "Conflicts" },
+      search("conflicts", [ALL, ...KEYSPACES], { keyspace, text }, () => forget(pathAt(null))),
+      note("When a value is written in two places at once, clients read the later write. The " +
+        "other stays beside it until the next write, so nothing needs to be done; here you can " +
+        "choose instead. Writes behind a partition show up when it has healed."),
+      loaded(answer, (page) => page.conflicts.length === 0 &&
+        empty(cursor ? "No more conflicts." : "No conflicts were found."))),
+    answer.data?.conflicts.map((one) => one.hidden_types.length > 0 ? ofTypes(one) : ofValues(one)),
+    (cursor || next) && h("p.more", {}, cursor && h("a.button", { href: first }, "First page"),
+      next && h("a.button", { href: `${first}&cursor=${next}` }, "Next page")),
+  ];
 }
 
-function conflict(one) {
+function frame({ keyspace, key, type, element }, identity, state, ...content) {
+  return h("section.card.conflict", { key: identity },
+    h("header", {}, h("h2", {}, keyLink(keyspace, key)),
+      h("span.note", {}, `${keyspace}, ${type}`, element !== null && `, ${visible(element)}`),
+      h("div.aside", {}, state)), content);
+}
+
+function ofTypes(one) {
+  const state = badge("warning", `${1 + one.hidden_types.length} types`);
+  return frame(one, keyPath(one.keyspace, one.key), state,
+    note(`It was also written as ${one.hidden_types.join(" and ")}, which clients do not see. ` +
+      "Deleting the key removes every type."));
+}
+
+function versionsPath({ keyspace, key, element }, tag = null, ...more) {
+  const query = [element !== null && `element=${encode(element)}`, ...more].filter(Boolean);
+  return `${keyPath(keyspace, key)}/versions${tag ? `/${tag}` : ""}` +
+    (query.length > 0 ? `?${query.join("&")}` : "");
+}
+
+function ofValues(one) {
   const path = versionsPath(one);
-  // Without its summary, a document whose root has one value may still have conflicts inside.
-  const answer = one.error ? { error: one.error } : ask(path, { version: dotsOf(one) });
+  const answer = ask(path);
   const isGone = [404, 409].includes(answer.error?.status);
   const count = answer.data?.versions.length;
   const state = isGone ? badge("plain", "removed since") : answer.data &&
     (count > 1 ? badge("warning", `${count} values`) : badge("good", "resolved"));
-  return h("section.card.conflict", { key: path },
-    h("header", {}, h("h2", {}, keyLink(one.keyspace, one.key)),
-      h("span.note", {}, `${one.keyspace}, ${visible(one.place)}`), h("div.aside", {}, state)),
-    !isGone &&
-      loaded(answer, (read) => count > 1 ? candidates(one, path, read) : value(read.value)),
+  return frame(one, path, state,
+    !isGone && loaded(answer, (read) => count > 1 ? candidates(path, read) : value(read.value)),
     choice?.path === path && confirmation(one));
 }
 
-function candidates(one, path, read) {
+function candidates(path, read) {
   // What clients read has the increments too; a version has only what was written.
   const hasIncrements = encode(read.value) !== encode(read.versions[0].value);
   const all = hasIncrements ? [{ value: read.value }, ...read.versions] : read.versions;
@@ -90,34 +99,18 @@ function confirmation(one) {
     forget(own.path);
   };
   const cancel = () => { choice = null; redraw(); };
-  const expiry = own.read.expires_ms === null ? ""
-    : one.type === "hash" ? " The field loses its expiry." : " The key keeps its expiry.";
+  const expiry = own.read.expires_ms === null ? "" : " The expiry stays.";
   return own.error ? failure(own.error) : h("p.confirm", { role: "alert" },
     h("span", {}, `The other values are discarded in every datacenter.${expiry}`),
     h("button.main", { type: "button", disabled: own.isBusy, onclick: confirm }, "Resolve"),
     h("button", { type: "button", disabled: own.isBusy, onclick: cancel }, "Cancel"));
 }
 
-async function keep({ keyspace, key, type, element }, { path, read, kept }) {
-  // A write that came after the page had read must not be replaced by an older value.
-  const state = ({ value, versions }) => JSON.stringify([value, versions.map(({ dot }) => dot)]);
-  if (state(await request(path)) !== state(read)) {
-    throw new Error("The key has been written meanwhile, so nothing was changed.");
-  }
-  const post = (resource, body) => request(`${keyPath(keyspace, key)}/${resource}`,
-    { method: "POST", body: JSON.stringify(body) });
-  if (type === DOCUMENT) {
-    return request(`${keyPath(keyspace, key)}/json?path=${encode(element)}`,
-      { method: "PUT", body: kept.value });
-  }
-  if (type === "hash") {
-    return post("map", { set: [{ field: element, value: kept.value }] });
-  }
-  if (type === "zset") {
-    const score = kept.value.endsWith("inf") ? kept.value : Number(kept.value);
-    return post("zset", { add: [{ member: element, score }] });
-  }
-  const ttl = read.expires_ms === null ? "" : `?ttl=${Math.max(1, read.expires_ms - now())}ms`;
-  return request(keyPath(keyspace, key) + ttl,
-    { method: "PUT", headers: { "Starling-Context": read.context }, body: bytesOf(kept.value) });
+function keep(one, { read, kept }) {
+  const index = read.versions.indexOf(kept);
+  const path = versionsPath(one, read.tag, index >= 0 && `keep=${index}`);
+  return request(path, { method: "POST" }).catch((error) => {
+    throw error.status !== 412 ? error
+      : new Error("The key has been written meanwhile, so nothing was changed.");
+  });
 }

@@ -1,9 +1,8 @@
 // A JSON document as a tree, with the values that were written concurrently.
 
-import { ask } from "./api.js";
 import { h } from "./dom.js";
 import { visible } from "./format.js";
-import { badge, keyPath, note, value } from "./parts.js";
+import { badge, note, value } from "./parts.js";
 
 export const DOCUMENT = "ReJSON-RL";
 export const ELEMENTS_COUNT = 100;
@@ -12,15 +11,6 @@ const BRACKETS = { "{": "{ }", "[": "[ ]" };
 
 /// The places of a summary, each with the value that is shown and then its hidden siblings.
 const placesOf = ({ elements }) => [...Map.groupBy(elements, (one) => one.name)];
-
-/// Asks for the paths in a document that have concurrent values.
-export function pathsInConflict({ keyspace, key }, version) {
-  const { data, error } =
-    ask(`${keyPath(keyspace, key)}/summary?elements=${ELEMENTS_COUNT}`, { version });
-  const places = data?.type === DOCUMENT ? placesOf(data) : [];
-  const paths = places.filter(([, values]) => values.length > 1).map(([path]) => path);
-  return { data: data && paths, error };
-}
 
 export function tree(summary) {
   const root = { children: new Map() };

@@ -4,10 +4,9 @@ import { ask, forget, request } from "./api.js";
 import { DOCUMENT, ELEMENTS_COUNT, tree } from "./documents.js";
 import { h, redraw } from "./dom.js";
 import { age, date, decode, encode, plural, size, visible } from "./format.js";
-import { badge, card, empty, facts, failure, keyLink, keyPath, loaded, note, table, value }
-  from "./parts.js";
+import { KEYSPACES, badge, card, empty, facts, failure, keyLink, keyPath, loaded, note, patternOf,
+  queryOf, search, table, value } from "./parts.js";
 
-const KEYSPACES = Array.from({ length: 16 }, (_, number) => `db${number}`);
 /// How many more keys one step shows, and how many pages it may scan for them.
 const [STEP_COUNT, PAGES_COUNT_MAX] = [50, 100];
 const UNITS = { hash: "field", set: "member", zset: "member", text: "character" };
@@ -31,7 +30,8 @@ export function keys(_, { parts: [named, encodedKey], query }) {
   // First, so that its requests do not queue behind those of the list.
   const chosen = key !== null && detail(keyspace, key);
   return h("div.keys", { "data-chosen": key !== null },
-    card({ id: "found", title: "Keys" }, form(scan), results(scan, key)),
+    card({ id: "found", title: "Keys" },
+      search("keys", KEYSPACES, scan, () => { scan = null; }), results(scan, key)),
     key === null ? h("div.card.placeholder", {},
       empty("Choose a key to see its value, its versions, and which owners have them."))
       : h("div.stack", { id: "key", key: encodedKey }, chosen));
@@ -40,12 +40,9 @@ export function keys(_, { parts: [named, encodedKey], query }) {
 // A scan is not kept for another visit, which may be another user's.
 addEventListener("hashchange", () => { scan = location.hash.startsWith("#/keys") ? scan : null; });
 
-const isPattern = (text) => /[*?[\\]/.test(text);
-const queryOf = (text) => text === "" ? "" : `?match=${encode(text)}`;
-
 async function step(own) {
   const { keyspace, text, found } = own;
-  const pattern = text === "" || isPattern(text) ? text : `*${text}*`;
+  const pattern = patternOf(text);
   const path = `/v1/keyspaces/${keyspace}/keys` +
     (pattern ? `${queryOf(pattern)}&limit=2000` : `?limit=${4 * STEP_COUNT}`);
   const wanted = Math.min(own.shownCount, found.length) + STEP_COUNT;
@@ -68,25 +65,6 @@ async function step(own) {
   redraw();
 }
 
-function form({ keyspace, text }) {
-  const find = (event) => {
-    event.preventDefault();
-    const fields = event.currentTarget.elements;
-    const hash = `#/keys/${fields.keyspace.value}${queryOf(fields.match.value)}`;
-    scan = null;
-    location.hash = hash;
-    redraw();
-  };
-  return h("form.find", { role: "search", onsubmit: find },
-    h("select", { name: "keyspace", "aria-label": "Keyspace",
-      onchange: (event) => event.target.form.requestSubmit() },
-    KEYSPACES.map((name) => h("option", { selected: name === keyspace }, name))),
-    h("input", { name: "match", type: "search", value: text, "aria-label": "Pattern",
-      placeholder: "A part of a name, or cart:*", autocomplete: "off", autocapitalize: "off",
-      spellcheck: "false" }),
-    h("button.main", { type: "submit" }, "Find"));
-}
-
 function results(own, chosen) {
   const { keyspace, text, found, shownCount, cursor, isBusy, error } = own;
   const summary = (row) => ask(`${keyPath(keyspace, row.key)}/summary`);
@@ -107,7 +85,7 @@ function results(own, chosen) {
         : shownCount > 0 ? plural(shownCount, "key")
         : text ? "No key matches." : `${keyspace} has no keys.`),
     // A key that only other owners have is found by no scan here.
-    text && !isPattern(text) && !isBusy && !found.some((row) => row.key === text) &&
+    patternOf(text) !== text && !isBusy && !found.some((row) => row.key === text) &&
       note("Ask every owner for exactly ", keyLink(keyspace, text, queryOf(text))),
   ];
 }

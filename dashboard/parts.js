@@ -1,10 +1,11 @@
 // What the views are built from. A tone is "good", "warning", "critical", "accent" or "plain".
 
-import { h } from "./dom.js";
+import { h, redraw } from "./dom.js";
 import { encode, visible } from "./format.js";
 
 /// Of a long value, so many characters are shown.
 const VALUE_SIZE_MAX = 4096;
+export const KEYSPACES = Array.from({ length: 16 }, (_, number) => `db${number}`);
 
 /// A titled box; `aside` stands beside the title.
 export function card({ id, title, aside, key }, ...content) {
@@ -74,4 +75,27 @@ export function failure(error) {
 /// The address of another node's page.
 export function pageOf(node) {
   return `${location.protocol}//${node.http}/`;
+}
+
+/// A text that is no pattern finds the names that contain it.
+export const patternOf = (text) => text === "" || /[*?[\\]/.test(text) ? text : `*${text}*`;
+export const queryOf = (text) => text === "" ? "" : `?match=${encode(text)}`;
+
+/// A form that leads to a view's address for a keyspace and a pattern, after calling `restart`.
+export function search(view, keyspaces, { keyspace, text }, restart) {
+  const find = (event) => {
+    event.preventDefault();
+    const fields = event.currentTarget.elements;
+    restart();
+    location.hash = `#/${view}/${fields.keyspace.value}${queryOf(fields.match.value)}`;
+    redraw();
+  };
+  return h("form.find", { role: "search", onsubmit: find },
+    h("select", { name: "keyspace", "aria-label": "Keyspace",
+      onchange: (event) => event.target.form.requestSubmit() },
+    keyspaces.map((name) => h("option", { selected: name === keyspace }, name))),
+    h("input", { name: "match", type: "search", value: text, "aria-label": "Pattern",
+      placeholder: "A part of a name, or cart:*", autocomplete: "off", autocapitalize: "off",
+      spellcheck: "false" }),
+    h("button.main", { type: "submit" }, "Find"));
 }

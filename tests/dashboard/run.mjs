@@ -33,7 +33,7 @@ const VIEWS = [
   ["requests", "#families", /Family|No requests/],
   ["replication", "#tasks", /Task\s|Nothing to fetch/],
   ["keys/db0/cart", "#versions", /field item/],
-  ["conflicts", "#view", /cart/],
+  ["conflicts", "#view", /left:\d[^]*Keep this/],
   ["keyspaces", "#keyspaces", /db15\s+LOCAL_ONE\s+LOCAL_QUORUM/],
   ["members", "#change", /No change is under way/],
   ["backups", "#backups", /Restorable up to/],
@@ -199,6 +199,8 @@ async function showsACut(page) {
   for (const [node, side] of [[1, "west"], [3, "east"]]) {
     await write(node, `SET title ${side} EX 9000`, `HSET cart item ${side}`, `SET late ${side}`,
       `ZADD board ${node}.5 ann`, `JSON.SET user address.city '"${side}"'`);
+    const many = Array.from({ length: 25 }, (_, at) => `left:${at} ${side}`);
+    await write(node, `MSET ${many.join(" ")}`);
   }
   await visit(page, "keys/db0/title");
   await shows(page, "#versions .aside", /no answer from nodes 3, 4/);
@@ -231,11 +233,11 @@ async function showsADocument(page) {
   assert.equal(await count(page, "img"), 0);
 }
 
-async function knowsNoConflictsWithoutASummary(page) {
+async function callsNothingResolvedThatItCannotRead(page) {
   await visit(page, "overview");
   await page.run(`void (window.realFetch = fetch, window.fetch = (path, options) =>
-    /summary/.test(path) ? Promise.reject(new TypeError()) : realFetch(path, options))`);
-  await visit(page, "conflicts");
+    /versions/.test(path) ? Promise.reject(new TypeError()) : realFetch(path, options))`);
+  await visit(page, "conflicts/db0?match=user");
   await has(page, ".conflict:has(a[title=user]) .failure");
   assert.doesNotMatch(await page.text(".conflict:has(a[title=user])"), /resolved/);
   await page.run("void (window.fetch = realFetch)");
@@ -244,6 +246,11 @@ async function knowsNoConflictsWithoutASummary(page) {
 
 async function resolvesConflicts(page) {
   await visit(page, "conflicts");
+  await has(page, ".conflict", 20);
+  await page.run(`${all(".more a")}.at(-1).click()`);
+  await has(page, ".conflict", 10);
+  await fill(page, "match", "*[a-z]");
+  await page.press("Enter", "\r");
   await has(page, ".candidates li", 10);
   await picture(page, "conflicts-open");
   const card = (key) => `.conflict:has(a[title=${key}])`;
@@ -263,6 +270,7 @@ async function resolvesConflicts(page) {
   await click(page, "Resolve", card("late"));
   await shows(page, card("late"), /has been written meanwhile/);
   assert.match(await call(1, "GET late"), /newer/);
+  assert.match(page.complaints.splice(0).join("\n"), /^.*412.*$/);
 }
 
 async function showsEveryView(page, suffix = "") {
@@ -392,7 +400,7 @@ const child = await cluster();
 try {
   const page = await open(browser, { width: 1440, height: 900, scheme: "light" });
   for (const step of [loads, chartsRequests, findsKeys, worksByKeyboard, showsACut, heals,
-    showsADocument, knowsNoConflictsWithoutASummary, resolvesConflicts,
+    showsADocument, callsNothingResolvedThatItCannotRead, resolvesConflicts,
     showsEveryView, fitsAPhone, fitsSixtyNodes,
     saysWhenItIsAlone, asksForALogin]) {
     await step(page);

@@ -113,10 +113,11 @@ fn the_backlog_of_a_partition_is_reported() {
     });
     let conflict = until("the values have met", TIMEOUT, || {
         let conflicts = get(up.http(1), "/v1/conflicts").json();
-        conflicts["last"].as_array().unwrap().first().cloned()
+        conflicts["conflicts"].as_array().unwrap().first().cloned()
     });
-    assert_eq!((&conflict["key"], &conflict["place"]), (&json!("met"), &json!("string")));
-    assert_eq!(conflict["versions"].as_array().unwrap().len(), 2);
+    assert_eq!((&conflict["key"], &conflict["type"]), (&json!("met"), &json!("string")));
+    let read = get(up.http(1), "/v1/keyspaces/db0/keys/met/versions").json();
+    assert_eq!(read["versions"].as_array().unwrap().len(), 2);
     up.stop();
 }
 

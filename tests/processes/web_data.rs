@@ -255,7 +255,8 @@ fn concurrent_fields_and_scores_are_shown_until_they_are_written() {
         until("the values have met", TIMEOUT, || (values(key).len() == 2).then_some(()));
         assert!(values(key).contains(&json!("1")) && values(key).contains(&json!("2")));
         let conflicts = get(up.http(1), "/v1/conflicts").json();
-        let listed = conflicts["last"].as_array().unwrap().iter().find(|one| one["key"] == key);
+        let listed =
+            conflicts["conflicts"].as_array().unwrap().iter().find(|one| one["key"] == key);
         let listed = listed.unwrap();
         assert_eq!((&listed["type"], &listed["element"]), (&json!(kind), &json!("item")));
         call(1, line);

@@ -169,7 +169,7 @@ fn class(operation: &Operation) -> Class {
         O::Set { .. } | O::Persist | O::SetReplace { .. } | O::MapSetAbsent { .. } => {
             (Write, Metadata)
         }
-        O::MapIncrementDecimal { .. } => (Write, Content),
+        O::MapIncrementDecimal { .. } | O::KeepSibling { .. } => (Write, Content),
         O::Atomic { is_write: false, .. } => (Read, Content),
         O::Atomic { reads: Reads::Keys(keys), .. } if keys.is_empty() => (BlindWrite, Content),
         O::Atomic { needs_room, .. } => (if *needs_room { Write } else { Removal }, Content),
@@ -199,7 +199,9 @@ fn of_batch(batch: &Batch) -> Class {
 
 const fn of_shard(operation: &ShardOperation) -> Class {
     match operation {
-        ShardOperation::Keys { .. } | ShardOperation::Count => (Read, Metadata),
+        ShardOperation::Keys { .. } | ShardOperation::Count | ShardOperation::Conflicts { .. } => {
+            (Read, Metadata)
+        }
         ShardOperation::Clear { .. } => (Removal, Metadata),
     }
 }

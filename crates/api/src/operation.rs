@@ -204,6 +204,16 @@ pub enum Operation {
         /// The field or member.
         name: Vec<u8>,
     },
+    /// Writes one of the concurrent values again, with the expiry that is shown. Returns `Done`, or
+    /// `Nothing` if they are no longer those that were read.
+    KeepSibling {
+        /// The field, member or path; `None` for a string.
+        name: Option<Vec<u8>>,
+        /// The [tag](crate::Siblings::tag) of what was read.
+        tag: u64,
+        /// Which of its versions; `None` for the value that readers see, with its increments.
+        index: Option<u32>,
+    },
     /// Returns an `Integer` that changes whenever the key does; 0 if the key does not exist.
     Version,
     /// Like `Version`, but a later check also fails if the key or an element was added and removed
@@ -265,6 +275,7 @@ coded_enum!(Operation {
     39 => ElementSiblings { name },
     40 => Evict,
     41 => Use(operation),
+    42 => KeepSibling { name, tag, index },
     48 => Text(operation),
     49 => Json(operation),
     200 => OnShard { shard, operation },

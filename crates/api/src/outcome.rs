@@ -7,7 +7,7 @@ use codec::{DecodeError, Reader, coded_enum};
 use crate::batch::read_part;
 use crate::bounded::BoundedInfo;
 use crate::streams::StreamOutcome;
-use crate::{CallError, Position, Score, SealedContext, Siblings, Sparse};
+use crate::{CallError, ConflictPage, Position, Score, SealedContext, Siblings, Sparse};
 
 /// The memory overhead of one element of an outcome, in bytes.
 const ELEMENT_SIZE: usize = 32;
@@ -58,6 +58,8 @@ pub enum Outcome {
         /// The next scan position; `None` at the end of the shard.
         next: Option<Position>,
     },
+    /// Conflicts of a shard.
+    Conflicts(Box<ConflictPage>),
     /// The outcome of each operation of a batch.
     Batch(Vec<Self>),
     /// A string with every live version of it.
@@ -107,6 +109,7 @@ coded_enum!(Outcome {
     20 => Text { text, context },
     21 => Edited { length, context },
     40 => Keys { next, keys },
+    41 => Conflicts(page),
     201 => Batch(outcomes = read_parts),
 });
 
@@ -189,6 +192,9 @@ impl Outcome {
             Self::Pairs(pairs) => all(pairs, |(field, value)| field.len() + value.len()),
             Self::Scored(members) => all(members, |(member, _)| member.len()),
             Self::Keys { keys, .. } => all(keys, |(key, _)| key.len()),
+            Self::Conflicts(page) => {
+                all(&page.conflicts, |it| it.key.len() + it.element.as_ref().map_or(0, Vec::len))
+            }
             Self::Stream(outcome) => outcome.size(),
             Self::Text { text, context } => text.len() + context.0.len(),
             Self::Edited { context, .. } => context.as_ref().map_or(0, |context| context.0.len()),

@@ -6,6 +6,8 @@
 use cells::Keyspace;
 use codec::{DecodeError, Reader, coded_enum, coded_struct};
 
+use crate::{ConflictPosition, Keyspaces};
+
 /// A scan position in a shard: the upper 48 bits of a key's hash. Keys at the same position are
 /// returned together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,8 +68,22 @@ pub enum ShardOperation {
         /// The keyspaces to clear; the call's own keyspace is ignored.
         keyspaces: Vec<Keyspace>,
     },
+    /// Lists conflicts as `Conflicts`.
+    Conflicts {
+        /// Their keyspaces; the call's own is ignored.
+        keyspaces: Keyspaces,
+        /// The position to start at.
+        from: Box<ConflictPosition>,
+        /// How many to look at; those of one document count as one.
+        count_max: u32,
+    },
 }
-coded_enum!(ShardOperation { 0 => Keys { from, count_max }, 1 => Count, 2 => Clear { keyspaces } });
+coded_enum!(ShardOperation {
+    0 => Keys { from, count_max },
+    1 => Count,
+    2 => Clear { keyspaces },
+    3 => Conflicts { keyspaces, from, count_max },
+});
 
 fn read_position(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
     Position::new(reader.varint()?).map(Position::number).ok_or(DecodeError::Number)

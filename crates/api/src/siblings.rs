@@ -4,8 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use causality::{Dot, HybridTime, Millis};
-use codec::coded_struct;
+use codec::{Coded as _, coded_struct};
 use thiserror::Error;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::hexadecimal;
 
@@ -23,6 +24,17 @@ pub struct Siblings {
     pub context: SealedContext,
 }
 coded_struct!(Siblings { value, expiry, context, versions });
+
+impl Siblings {
+    /// Returns a number that changes whenever the value or a version does.
+    #[must_use]
+    pub fn tag(&self) -> u64 {
+        let shown = xxh3_64_with_seed(self.value.as_deref().unwrap_or_default(), 0);
+        self.versions.iter().fold(shown, |tag, Sibling { dot, value, .. }| {
+            xxh3_64_with_seed(value, xxh3_64_with_seed(&dot.to_bytes(), tag))
+        })
+    }
+}
 
 /// One live version of a string.
 #[derive(Clone, Debug, PartialEq, Eq)]

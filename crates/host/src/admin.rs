@@ -1,6 +1,7 @@
 //! Status, diagnosis and membership changes for operators, shared by the Redis and HTTP ports.
 
 pub(crate) mod backups;
+mod conflicts;
 mod convergence;
 mod failover;
 mod homes;

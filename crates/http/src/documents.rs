@@ -8,6 +8,7 @@
 pub mod backups;
 pub mod changes;
 pub mod cluster;
+pub mod conflicts;
 pub mod data;
 pub mod members;
 pub mod node;

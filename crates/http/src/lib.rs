@@ -42,6 +42,7 @@ pub use request::{Method, Request};
 pub use response::{Persistence, Response, Shape};
 pub use route::Matched;
 pub use routes::changes::ChangesQuery;
+pub use routes::conflicts::{ConflictCursor, ConflictScan};
 use routes::data::{Part, ResponseFormat};
 pub use routes::keys::{KeyScan, KeySummary, cursor};
 
@@ -136,8 +137,8 @@ pub enum Query {
     },
     /// Running and recently finished background tasks.
     BackgroundTasks,
-    /// The recent conflicts of concurrent writes.
-    Conflicts,
+    /// A page of conflicts.
+    Conflicts(ConflictScan),
     /// The status of every node.
     Cluster,
     /// The status of every node, and this node's history of the last day.

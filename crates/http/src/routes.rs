@@ -5,6 +5,7 @@ mod body;
 mod bounded;
 pub(crate) mod changes;
 mod collections;
+pub(crate) mod conflicts;
 mod dashboard;
 pub(crate) mod data;
 mod json;
@@ -26,6 +27,7 @@ pub(crate) const TABLES: &[&[Route]] = &[
     texts::ROUTES,
     bounded::ROUTES,
     keys::ROUTES,
+    conflicts::ROUTES,
     batch::ROUTES,
     changes::ROUTES,
     operations::ROUTES,

@@ -66,32 +66,55 @@ pub(crate) fn outline<R: ReadCells>(
     root: &Value,
     limit: u16,
 ) -> Result<Lines> {
+    let limit = usize::from(limit);
     let mut lines = Lines::new();
-    add_lines(document, root, b"$", limit.into(), &mut lines)?;
+    walk(document, root, b"$", &mut |document, value, path| {
+        if lines.len() < limit || value.has_siblings && lines.len() < 2 * limit {
+            for (index, one) in document.siblings(value)?.iter().rev().enumerate() {
+                let is_opened = index == 0 && one.kind.is_container();
+                let text =
+                    if is_opened { document.body(one).to_vec() } else { document.text(one)? };
+                document.spend(path.len() / 32)?;
+                lines.push((path.to_vec(), text));
+            }
+        }
+        Ok(())
+    })?;
     Ok(lines)
 }
 
-fn add_lines<R: ReadCells>(
+/// Returns the paths in a key's document that have concurrent values.
+///
+/// # Errors
+/// A limit is reached, or reading failed.
+pub fn conflicting_paths(cells: &mut impl ReadCells) -> Result<Vec<Vec<u8>>> {
+    let mut document = Document::open(cells, Rules::USUAL);
+    let mut paths = Vec::new();
+    let Some(root) = document.root()? else { return Ok(paths) };
+    walk(&mut document, &root, b"$", &mut |document, value, path| {
+        if value.has_siblings && document.siblings(value)?.len() > 1 {
+            document.spend(path.len() / 32)?;
+            paths.push(path.to_vec());
+        }
+        Ok(())
+    })?;
+    Ok(paths)
+}
+
+/// Visits a value and all that it shows, each with its path.
+fn walk<R: ReadCells>(
     document: &mut Document<'_, R>,
     value: &Value,
     path: &[u8],
-    limit: usize,
-    lines: &mut Lines,
+    visit: &mut impl FnMut(&mut Document<'_, R>, &Value, &[u8]) -> Result<()>,
 ) -> Result<()> {
     document.spend(path.len() / BYTES_PER_VALUE)?;
-    if lines.len() < limit || value.has_siblings && lines.len() < 2 * limit {
-        for (index, one) in document.siblings(value)?.iter().rev().enumerate() {
-            let is_opened = index == 0 && one.kind.is_container();
-            let text = if is_opened { document.body(one).to_vec() } else { document.text(one)? };
-            document.spend(path.len() / 32)?;
-            lines.push((path.to_vec(), text));
-        }
-    }
+    visit(document, value, path)?;
     for (index, child) in document.children(value)?.iter().enumerate() {
         let index = index.to_string();
         let step = if value.kind == Kind::Array { index.as_bytes() } else { document.name(child) };
         let path = [path, b"[", step, b"]"].concat();
-        add_lines(document, child, &path, limit, lines)?;
+        walk(document, child, &path, visit)?;
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ mod text;
 pub use commands::run;
 #[cfg(feature = "mutation")]
 pub use inspect::key_at;
-pub use inspect::{name_cell, show_payload, shown, siblings};
+pub use inspect::{conflicting_paths, name_cell, show_payload, shown, siblings};
 pub use layout::Id;
 pub use number::Number;
 pub use rules::{Mutation, Rules};

@@ -4,6 +4,7 @@ mod batches;
 mod bits;
 mod bounded;
 mod bytes;
+mod conflicts;
 mod contexts;
 mod documents;
 mod fields;
@@ -400,6 +401,9 @@ fn run(
         }
         Operation::Siblings => strings::siblings(cells, contexts),
         Operation::ElementSiblings { name } => siblings::of_element(cells, name),
+        Operation::KeepSibling { name, tag, index } => {
+            conflicts::keep(cells, name.as_deref(), (*tag, *index), draft, said, contexts)
+        }
         Operation::String(StringOperation::Resolve { value, lifetime, context }) => {
             let seen = contexts.open(context)?;
             strings::resolve(cells, value.as_deref(), *lifetime, &seen, draft, said)

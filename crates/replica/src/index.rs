@@ -1,5 +1,6 @@
 //! Data derived from the cells. It is local: neither replicated nor part of the digest.
 
+pub(crate) mod conflicts;
 pub(crate) mod expiry;
 pub(crate) mod field_ends;
 mod holders;

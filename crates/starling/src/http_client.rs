@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::tls::{Stream, explain_io_error};
 use ureq::Agent;
@@ -56,6 +57,11 @@ pub(crate) fn get(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
     ask(address, Method::GET, path)
 }
 
+/// Like [`get`], for a document of a known type.
+pub(crate) fn fetch<T: DeserializeOwned>(address: &Endpoint, path: &str) -> anyhow::Result<T> {
+    serde_json::from_value(get(address, path)?).context("the node's answer has an unknown form")
+}
+
 /// Sends a POST without a body. A problem document becomes an error.
 pub(crate) fn post(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
     ask(address, Method::POST, path)
@@ -66,6 +72,9 @@ fn ask(address: &Endpoint, method: Method, path: &str) -> anyhow::Result<Value> 
     let who = credentials.map(|it| http::authorization(&it.user, it.password.as_bytes()));
     let (status, body) = exchange(address, method, path, who.as_deref())
         .with_context(|| format!("{address} does not answer"))?;
+    if status == 204 {
+        return Ok(Value::Null);
+    }
     let document: Value = serde_json::from_slice(&body).context("the answer is not JSON")?;
     if !(200..300).contains(&status) {
         let part = |name: &str| document[name].as_str().unwrap_or_default().to_owned();

@@ -13,6 +13,7 @@ mod client;
 mod clock;
 mod completions;
 mod config;
+mod conflicts;
 mod data;
 mod duration;
 mod export;
@@ -81,6 +82,7 @@ enum Command {
     Set(data::Set),
     Del(data::Del),
     Trace(trace::Trace),
+    Conflicts(conflicts::Conflicts),
     Lag(lag::Lag),
     Top(top::Top),
     Check(check::Check),
@@ -134,6 +136,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Set(set) => set.run(),
         Command::Del(del) => del.run(),
         Command::Trace(trace) => trace.run(),
+        Command::Conflicts(conflicts) => conflicts.run(),
         Command::Lag(lag) => lag.run(),
         Command::Top(top) => top.run(),
         Command::Check(check) => check.run(),

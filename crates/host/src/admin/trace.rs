@@ -128,7 +128,7 @@ fn version(version: &node::TracedVersion) -> LiveVersion {
 }
 
 /// A readable name for one of a key's cells.
-pub(crate) fn place(column: &[u8]) -> String {
+fn place(column: &[u8]) -> String {
     let (family, subkey) =
         column.split_first().map_or((0, &[][..]), |(first, rest)| (*first, rest));
     let name = match Family::from_byte(family) {
@@ -164,7 +164,7 @@ pub(crate) fn place(column: &[u8]) -> String {
 }
 
 /// The field of a map, or the member of a sorted set, that a cell belongs to.
-pub(crate) fn element(column: &[u8]) -> Option<&[u8]> {
+fn element(column: &[u8]) -> Option<&[u8]> {
     map::field_of(column).or_else(|| zset::member_of(column))
 }
 

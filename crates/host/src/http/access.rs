@@ -54,7 +54,7 @@ impl Http {
             Step::Query(Query::Changes(_)) => Ok(()),
             // The list of conflicts reveals the key names of all users.
             Step::Query(
-                Query::Conflicts
+                Query::Conflicts(_)
                 | Query::Members
                 | Query::BeginRepair { .. }
                 | Query::AcceptLosses { .. },
@@ -62,6 +62,11 @@ impl Http {
             Step::Query(_) => check(access("starling|status", Keyspace::OWN)),
             Step::Reply(_) => Ok(()),
         }
+    }
+
+    /// Whether a user may see the key names of all users.
+    pub(super) fn may_see_all_names(&self, name: &str) -> bool {
+        self.authorize(Some(name), &mut Step::Query(Query::Members)).is_ok()
     }
 
     /// Checks a call that depends on the outcome of an earlier one.
@@ -184,7 +189,9 @@ fn command(operation: &Operation) -> &'static str {
         Operation::Zset(ZsetOperation::Add { .. }) => "zadd",
         Operation::Zset(ZsetOperation::Remove { .. }) => "zrem",
         Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
-        Operation::String(StringOperation::Resolve { .. }) => "starling|resolve",
+        Operation::String(StringOperation::Resolve { .. }) | Operation::KeepSibling { .. } => {
+            "starling|resolve"
+        }
         Operation::String(StringOperation::Range { .. }) => "getrange",
         Operation::String(StringOperation::Length) => "strlen",
         Operation::Stream(operation) if **operation == StreamOperation::Length => "xlen",

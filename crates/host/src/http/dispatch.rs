@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, UserTag, keyspaces};
 use cells::Keyspace;
+use http::documents::conflicts::Conflicts;
 use http::documents::node::{KeyspaceDefaults, Keyspaces};
 use http::{
-    Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
-    TextFormat, finish,
+    ConflictScan, Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER,
+    Session, Step, TextFormat, finish,
 };
 use node::Reply;
 use redis::{Account, Ending, RequestClass};
@@ -168,7 +169,7 @@ impl Http {
             Query::Repairs => repairs::list(&self.shared),
             Query::Repair { id } => repairs::get(&self.shared, id),
             Query::BackgroundTasks => background_tasks::list(&self.shared),
-            Query::Conflicts => background_tasks::conflicts(&self.shared),
+            Query::Conflicts(scan) => self.conflicts(&scan, user).await,
             Query::Cluster | Query::Convergence | Query::Watch => {
                 self.shared.gather_reports().await;
                 let mut cluster = self.shared.describe_cluster();
@@ -180,14 +181,23 @@ impl Http {
             Query::Problems => Response::json(200, &self.shared.cluster_problems().await),
             Query::Traffic => {
                 let mut traffic = self.shared.traffic().await;
-                // Like the conflicts, the lists reveal the key names of all users.
-                if self.authorize(Some(user), &mut Step::Query(Query::Conflicts)).is_err() {
+                if !self.may_see_all_names(user) {
                     (traffic.hottest, traffic.largest) = (Vec::new(), Vec::new());
                 }
                 Response::json(200, &traffic)
             }
             Query::Node => Response::json(200, &self.shared.describe()),
             Query::Keyspaces => Response::json(200, &self.keyspaces()),
+        }
+    }
+
+    async fn conflicts(&self, scan: &ConflictScan, user: &str) -> Response {
+        match self.shared.conflicts(scan, UserTag::of(user)).await {
+            Ok((found, next)) => {
+                let conflicts = found.into_iter().map(Into::into).collect();
+                Response::json(200, &Conflicts { conflicts, next: next.map(|it| it.to_string()) })
+            }
+            Err(error) => Problem::from(error).response(),
         }
     }
 

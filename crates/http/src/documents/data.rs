@@ -1,33 +1,35 @@
 //! The responses about keys and their values.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::values::{Bytes, Field, Score, ScoredMember};
 
 /// A string, a field or a score with every live version.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[cfg_attr(test, schemars(rename = "Value"))]
-pub(crate) struct VersionedValue {
-    pub(crate) key: Bytes,
-    pub(crate) value: Bytes,
+pub struct VersionedValue {
+    pub key: Bytes,
+    pub value: Bytes,
     /// When it expires, in milliseconds since 1970; null for never.
-    pub(crate) expires_ms: Option<u64>,
+    pub expires_ms: Option<u64>,
     /// Names exactly these versions; for Starling-Context of a write. Only a string has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) context: Option<String>,
+    pub context: Option<String>,
+    /// Changes with the value and the versions; for keeping one of them.
+    pub tag: String,
     /// Concurrent values, the shown one first; increments are in `value` only.
-    pub(crate) versions: Vec<Version>,
+    pub versions: Vec<Version>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct Version {
+pub struct Version {
     /// Its name: NODE.INCARNATION.TAG:COUNTER.
-    pub(crate) dot: String,
-    pub(crate) time_ms: u64,
-    pub(crate) value: Bytes,
+    pub dot: String,
+    pub time_ms: u64,
+    pub value: Bytes,
 }
 
 /// The result of each change: the number added or removed, or the new value.

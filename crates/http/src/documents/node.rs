@@ -2,8 +2,6 @@
 
 use serde::Serialize;
 
-use super::values::Bytes;
-
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Health {
@@ -168,39 +166,6 @@ pub enum TaskKind {
 pub enum TaskUnit {
     Shards,
     Operations,
-}
-
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Conflicts {
-    pub node: u32,
-    /// Conflicting values since startup.
-    pub met: u64,
-    pub losers_removed: u64,
-    pub last: Vec<Conflict>,
-}
-
-/// Concurrent values of one cell, latest arrival first.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct Conflict {
-    pub keyspace: String,
-    pub key: Bytes,
-    /// Which of the key's cells.
-    pub place: String,
-    /// `string`, `hash` or `zset`.
-    pub r#type: &'static str,
-    /// The field of the hash, or the member of the sorted set.
-    pub element: Option<Bytes>,
-    pub versions: Vec<ConflictingVersion>,
-}
-
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ConflictingVersion {
-    /// Its name: NODE.INCARNATION.TAG:COUNTER.
-    pub dot: String,
-    pub time_ms: u64,
 }
 
 /// By probabilistically bounded staleness, from the round trips that all nodes have measured.

@@ -7,7 +7,9 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
-use super::{backups, changes, cluster, data, members, node, operators, problems, requests};
+use super::{
+    backups, changes, cluster, conflicts, data, members, node, operators, problems, requests,
+};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
 
@@ -33,6 +35,7 @@ fn derive() -> Map<String, Value> {
         cluster::Cluster,
         cluster::Node,
         cluster::Trace,
+        conflicts::Conflicts,
         data::BoundedCounter,
         data::EditedText,
         data::Elements,
@@ -47,7 +50,6 @@ fn derive() -> Map<String, Value> {
         data::VersionedValue,
         members::Membership,
         node::AcceptedLosses,
-        node::Conflicts,
         node::Health,
         node::Keyspaces,
         node::Prediction,

@@ -25,7 +25,7 @@ const BYTES: Media = Media { name: "application/octet-stream", schema: None };
 const DOCUMENT: Media = Media { name: "application/json", schema: Some("Value") };
 const PATH: &str = "/v1/keyspaces/{keyspace}/keys/{key}";
 
-const ELEMENT: Parameter = Parameter {
+pub(super) const ELEMENT: Parameter = Parameter {
     name: "element",
     location: Location::Query,
     about: "A field of a map, a member of a sorted set, or a path in a JSON document",
@@ -292,11 +292,11 @@ impl ResponseFormat {
                 Self::Numbers(_) | Self::Content(_) | Self::Tagged | Self::Conditional,
                 [Outcome::Batch(parts)],
             ) => parts.clone(),
-            (Self::Conditional, [Outcome::Nothing]) => {
-                return Err(Problem::new(PRECONDITION_FAILED, "the key has another version"));
-            }
             _ => outcomes,
         };
+        if matches!((&self, &outcomes[..]), (Self::Conditional, [Outcome::Nothing])) {
+            return Err(Problem::new(PRECONDITION_FAILED, "the key has another version"));
+        }
         // In a batch, each request fails separately.
         let is_alone = !matches!(self, Self::Batch(_));
         if is_alone && let Some(error) = outcomes.iter().find_map(failure) {
@@ -343,6 +343,7 @@ fn document(key: Vec<u8>, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         return Err(Problem::no_such_key());
     };
     let context = Some(siblings.context.to_string()).filter(|text| !text.is_empty());
+    let tag = format!("{:016x}", siblings.tag());
     let Siblings { value: Some(value), expiry, versions, .. } = siblings else {
         // With this context the client can write without replacing anything written since.
         return Err(Problem::no_such_key().with(|it| it.context = context));
@@ -352,6 +353,7 @@ fn document(key: Vec<u8>, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         value: value.into(),
         expires_ms: expiry.map(|at| at.0),
         context,
+        tag,
         versions: versions.into_iter().map(version).collect(),
     };
     Ok(Response::json(200, &document).with("Vary", "Accept"))

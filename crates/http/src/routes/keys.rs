@@ -36,7 +36,7 @@ const PAGE_LIMIT: Parameter = Parameter {
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT }),
 };
 
-const MATCH: Parameter = Parameter {
+pub(super) const MATCH: Parameter = Parameter {
     name: "match",
     location: Location::Query,
     about: "A pattern as for SCAN; of the scanned keys only those that match are returned",

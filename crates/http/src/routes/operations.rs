@@ -140,13 +140,6 @@ pub(crate) const ROUTES: &[Route] = &[
         |_| Ok(Step::Query(Query::BackgroundTasks)),
     ),
     Route::get(
-        "/v1/conflicts",
-        "conflicts",
-        "Recent conflicts between concurrent writes on this node, latest first",
-        &[ResponseSpec { status: 200, about: "The meetings", media: &[document("Conflicts")] }],
-        |_| Ok(Step::Query(Query::Conflicts)),
-    ),
-    Route::get(
         "/v1/cluster",
         "cluster",
         "The status of every node, collected by this one",

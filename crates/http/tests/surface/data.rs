@@ -73,6 +73,7 @@ fn a_document_shows_every_version_and_the_context_that_names_them() {
         "value": "a",
         "expires_ms": null,
         "context": "01ab",
+        "tag": format!("{:016x}", siblings.tag()),
         "versions": [
             { "dot": "1.1:7", "time_ms": 5, "value": "a" },
             { "dot": "2.1:7", "time_ms": 5, "value": { "base64": "/w==" } },

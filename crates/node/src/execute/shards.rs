@@ -8,6 +8,7 @@ use cells::{KeyAddress, Keyspace, OwnedOp};
 use replica::{Replica, ReplicaError};
 use storage::Store;
 
+use super::conflicts;
 use super::keys::type_of;
 use super::outcomes::{Executed, replica_error};
 use crate::context::Context;
@@ -40,6 +41,12 @@ pub(super) fn execute_on_shard(
             let count = replica.count_keys(&mut *rows, keyspace, now);
             let count = count.map_err(|error| replica_error(&error))?;
             Outcome::Integer(i64::try_from(count).unwrap_or(i64::MAX))
+        }
+        ShardOperation::Conflicts { keyspaces, from, count_max } => {
+            let elements_max = cx.config.coordination.command_elements_max as u64;
+            let from = (*keyspaces, **from);
+            let page = conflicts::list((replica, &mut *rows), now, from, *count_max, elements_max)?;
+            Outcome::Conflicts(page.into())
         }
         ShardOperation::Clear { keyspaces } => {
             let mut ops = Vec::new();

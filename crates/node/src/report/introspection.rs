@@ -1,15 +1,12 @@
 //! A node's status and measurements as plain data, which all surfaces read.
 
 use causality::{Instant, NodeId};
-use replica::{Conflict, KeySize};
+use replica::KeySize;
 use storage::Store;
 
 use super::status::Status;
 use crate::ledger::report::LedgerReport;
 use crate::node::Node;
-
-/// The most conflicts that are reported.
-const CONFLICTS_COUNT_MAX: usize = 100;
 
 /// A node's current status, and its measurements since it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,17 +44,6 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn has_lease(&self, shard: u16) -> bool {
         self.coordinator.primaries.leads(self.cx.now, shard)
-    }
-
-    /// Returns the recent conflicts between concurrent writes, latest first.
-    #[must_use]
-    pub fn last_conflicts(&self) -> Vec<Conflict> {
-        let all = self.cx.replicas.values().flat_map(replica::Replica::last_conflicts);
-        let mut all: Vec<Conflict> = all.cloned().collect();
-        let latest = |one: &Conflict| one.versions.iter().map(|(_, time)| *time).max();
-        all.sort_by_key(|one| std::cmp::Reverse(latest(one)));
-        all.truncate(CONFLICTS_COUNT_MAX);
-        all
     }
 
     /// Returns the largest keys that the walk over all keys has seen, the largest first.

@@ -26,6 +26,8 @@ pub(crate) enum Index {
     Deadlines(Keyspace),
     /// The same for large maps, each under the first end of a field and without a column.
     LargeMaps(Keyspace),
+    /// The [conflicts](crate::index::conflicts) of a keyspace.
+    Conflicts(Keyspace),
 }
 
 const LOCAL_KEYSPACE_SIZE: usize = 4;
@@ -41,6 +43,7 @@ impl Index {
             Self::Gone => (Keyspace::OWN, 2),
             Self::Deadlines(keyspace) => (keyspace, 3),
             Self::LargeMaps(keyspace) => (keyspace, 4),
+            Self::Conflicts(keyspace) => (keyspace, 5),
         };
         let [a, b, c, d] = keyspace.0.to_be_bytes();
         [a, b, c, d, number]

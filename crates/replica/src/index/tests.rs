@@ -8,12 +8,14 @@ use cells::types::stream::{
     Consumer, Deliveries, Entry, GroupStart, IdRange, PendingFilter, Stream, StreamId,
 };
 use cells::types::{Draft, key, list, map, string};
-use cells::{Family, KeyAddress, Keyspace, OwnedOp, ReadCells, ReadControl};
+use cells::{CellAddress, Family, KeyAddress, Keyspace, OwnedOp, ReadCells, ReadControl};
 use fastrand::Rng;
 use storage::{MemoryStore, ScanControl, Store};
 
 use crate::format::decode_cell;
 use crate::format::layout::{Index, group_of};
+use crate::index::conflicts::is_conflict;
+use crate::index::key_metadata::is_element;
 use crate::{Reader, Replica, Scrubbed, Settings};
 
 const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
@@ -55,6 +57,7 @@ fn explore(write: Write, check: fn(&mut Reader<'_>)) {
             }
             check(&mut replica.reader(store, KEY, now).unwrap());
             check_deadlines(replica, store, rng.usize(1..5));
+            check_conflicts(replica, store);
             if step % 20 == 0 {
                 let maintained = index_rows(store);
                 replica.reindex(store).unwrap();
@@ -104,10 +107,35 @@ fn check_deadlines(replica: &Replica, store: &mut MemoryStore, page_size: usize)
     assert!(scanned.is_ok() && count <= expected.len().min(1));
 }
 
+fn check_conflicts(replica: &Replica, store: &mut MemoryStore) {
+    let mut expected = Vec::new();
+    let mut kinds = Vec::new();
+    let scanned = replica.scan_key(store, &group_of(KEY), &[1], |column, row| {
+        let address = CellAddress { key: KEY, column };
+        let cell = decode_cell(row).unwrap();
+        expected.extend(is_conflict(address, &cell).then(|| Box::from(column)));
+        let family = address.family().filter(|it| is_element(*it) && !cell.live.is_empty());
+        kinds.extend(family.map(key::Kind::of));
+        true
+    });
+    scanned.unwrap();
+    if kinds.first() != kinds.last() {
+        expected.insert(0, Box::default());
+    }
+    let mut found = Vec::new();
+    let mut from = 0;
+    while let Some(next) = replica.next_conflict(store, KEY.keyspace, from).unwrap() {
+        from = next.position + 1;
+        found.push(next.cell.column);
+    }
+    found.sort();
+    assert_eq!(found, expected);
+}
+
 fn index_rows(store: &mut MemoryStore) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut rows = BTreeMap::new();
     let scanned = store.scan_shard(0, &[], &mut |row, value| {
-        if row.column[0] >= super::scores::SCORE_COLUMN {
+        if row.group == group_of(KEY) && row.column[0] >= super::scores::SCORE_COLUMN {
             rows.insert(row.column.to_vec(), value.to_vec());
         }
         ScanControl::Continue
@@ -121,7 +149,7 @@ fn a_map_counts_the_fields_that_it_shows() {
         let field = [rng.u8(..12)];
         let end = rng.bool().then(|| cells.now().plus(rng.u64(..40)));
         match rng.u8(..5) {
-            0 => map::set(cells, &field, b"1", draft).map(drop),
+            0 => map::set(cells, &field, &[rng.u8(b'1'..b'4')], draft).map(drop),
             1 => map::set_until(cells, &field, b"1", end, draft),
             2 => map::expire(cells, &field, end, draft),
             3 => map::increment(cells, &field, 1, draft).map(drop),

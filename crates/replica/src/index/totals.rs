@@ -289,6 +289,10 @@ impl Replica {
         did_exist: bool,
     ) -> Result<(), ReplicaError> {
         let exists = self.is_counted(store, key, &edit.address, edit.after)?;
+        // A type of which only spent entries are left is stored, although it makes no key.
+        if exists && did_exist || key.metadata.has_spent() {
+            self.index_types(store, key, edit)?;
+        }
         if exists != did_exist {
             self.totals.note_key(edit.address.key.keyspace, Listed::when(exists));
             if !exists {
@@ -322,7 +326,11 @@ impl Replica {
     }
 
     #[inline(never)]
-    fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
+    pub(crate) fn has_register(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+    ) -> Result<bool, ReplicaError> {
         let Some(bytes) = store.get(Row { shard: self.rows, group, column: REGISTER })? else {
             return Ok(false);
         };

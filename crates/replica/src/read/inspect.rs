@@ -9,7 +9,7 @@ use crate::error::ReplicaError;
 use crate::format::layout::{Index, is_cell_column, scan_keys};
 use crate::format::{decode_cell, decode_record, record_cell};
 use crate::replica::Replica;
-use crate::tracking::conflicts::{Conflict, Conflicts};
+use crate::tracking::conflicts::Conflicts;
 use crate::write::pending_clears::Clear;
 
 /// The id of an operation's record in the log.
@@ -45,12 +45,7 @@ impl Replica {
     /// Returns the counts of concurrent writes.
     #[must_use]
     pub const fn conflicts(&self) -> Conflicts {
-        self.conflict_log.counts()
-    }
-
-    /// Returns the most recent conflicts, oldest first.
-    pub fn last_conflicts(&self) -> impl Iterator<Item = &Conflict> {
-        self.conflict_log.last()
+        self.conflicts
     }
 
     /// Returns the clears that cover versions which have not arrived yet.

@@ -91,6 +91,7 @@ impl Replica {
         if metadata.has_expiring_fields() {
             self.list_fields(store, key, Listing::of(&metadata), Listed::No)?;
         }
+        self.unlist_conflicts(store, key)?;
         let existence = metadata.existence();
         let ElementSums { digest, version_count, bytes, .. } = match metadata {
             metadata if metadata.is_empty() => return Ok(()),

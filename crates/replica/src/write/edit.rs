@@ -17,6 +17,7 @@ use storage::{Row, Store};
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
 use crate::format::layout::{Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column};
+use crate::index::conflicts::is_conflict;
 use crate::index::expiry::settings_of;
 use crate::index::field_ends::{Listing, end_of};
 use crate::index::key_metadata::{ElementSums, KeyMetadata, Traits};
@@ -42,6 +43,7 @@ pub(crate) struct Edit<'a> {
 pub(crate) struct CellSummary {
     pub(crate) live: bool,
     gone: bool,
+    is_conflict: bool,
     pub(crate) traits: Traits,
     /// Under which it is in the index of deadlines.
     pub(crate) deadline: Option<Millis>,
@@ -65,6 +67,7 @@ impl CellSummary {
         }
         let (score, bytes) = (score_of(address, cell), bytes_of(address, cell));
         let mut summary = Self { live, gone, gone_digest, score, bytes, ..Self::default() };
+        summary.is_conflict = cell.live.len() > 1 && is_conflict(address, cell);
         let mut is_ordinary = true;
         for version in &cell.live {
             summary.written_until = summary.written_until.max(version.time.millis());
@@ -181,6 +184,9 @@ impl Replica {
             self.index_field(store, key, edit)?;
         } else if before.deadline != after.deadline {
             self.index_deadline(store, address, before.deadline, after.deadline)?;
+        }
+        if before.is_conflict != after.is_conflict {
+            self.list_conflict(store, address, Listed::when(after.is_conflict))?;
         }
         if after.traits.has_spent() {
             self.races.note(address);

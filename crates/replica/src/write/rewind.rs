@@ -35,7 +35,7 @@ impl Replica {
         self.time = old.time;
         self.reported = old.reported;
         self.covered_reports = old.covered_reports;
-        self.conflict_log = old.conflict_log;
+        self.conflicts = old.conflicts;
         self.changes = old.changes;
         self.uses = old.uses;
         self.watches = old.watches;

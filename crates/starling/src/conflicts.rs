@@ -1,0 +1,130 @@
+//! `starling conflicts`: lists the conflicts of a cluster, shows the values of one, and keeps one.
+
+use std::fmt::Write as _;
+
+use anyhow::Context as _;
+use causality::Millis;
+use clap::Args;
+use http::documents::conflicts::{Conflict, Conflicts as Page};
+use http::documents::data::VersionedValue;
+use http::documents::values::Bytes;
+use http::percent;
+use serde_json::json;
+
+use crate::address::{Endpoint, NodeAddress};
+use crate::backup::dates;
+use crate::table::Table;
+use crate::{Exit, http_client, output};
+
+/// List and resolve conflicts between concurrent writes
+///
+/// Clients read the later of two concurrent writes. The other is kept until the value is written
+/// again. Without KEY, this lists all such values; with KEY, it shows their versions.
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  starling conflicts --match 'cart:*'\n  \
+                        starling conflicts cart:17 item\n  \
+                        starling conflicts cart:17 item --keep 1.1.4e2a:7")]
+pub(crate) struct Conflicts {
+    #[command(flatten)]
+    address: NodeAddress,
+    /// Show the versions of this key
+    key: Option<String>,
+    /// A field of the hash, a member of the sorted set, or a path in the JSON document
+    element: Option<String>,
+    /// The keyspace [default: all in a list, db0 with KEY]
+    #[arg(long, value_name = "NAME")]
+    keyspace: Option<String>,
+    /// List only keys that match a pattern, as for SCAN
+    #[arg(long = "match", value_name = "PATTERN", conflicts_with = "key")]
+    pattern: Option<String>,
+    /// Keep this version and discard the others
+    #[arg(long, value_name = "VERSION", requires = "key", conflicts_with = "json")]
+    keep: Option<String>,
+    /// Print JSON, one line for each conflict
+    #[arg(long)]
+    json: bool,
+}
+
+impl Conflicts {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
+        let node = http_client::address_of(&self.address)?;
+        self.key.as_ref().map_or_else(|| self.list(&node), |key| self.show_or_keep(&node, key))
+    }
+
+    fn list(&self, node: &Endpoint) -> anyhow::Result<Exit> {
+        let mut count = 0;
+        let mut cursor = None;
+        loop {
+            let filters = query(&[
+                ("keyspace", &self.keyspace),
+                ("match", &self.pattern),
+                ("cursor", &cursor),
+            ]);
+            let page: Page = http_client::fetch(node, &format!("/v1/conflicts{filters}"))?;
+            count += page.conflicts.len();
+            for conflict in page.conflicts {
+                output::line(if self.json { json!(conflict).to_string() } else { line(conflict) })?;
+            }
+            cursor = page.next;
+            if cursor.is_none() {
+                output::note(&format!("{count} conflict{}", if count == 1 { "" } else { "s" }));
+                return Ok(Exit::Done);
+            }
+        }
+    }
+
+    fn show_or_keep(&self, node: &Endpoint, key: &str) -> anyhow::Result<Exit> {
+        let keyspace = percent::encode(self.keyspace.as_deref().unwrap_or("db0").as_bytes());
+        let key = percent::encode(key.as_bytes());
+        let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/versions");
+        let element = ("element", &self.element);
+        let read: VersionedValue =
+            http_client::fetch(node, &format!("{path}{}", query(&[element])))?;
+        let Some(kept) = &self.keep else {
+            return output::line(if self.json { json!(read).to_string() } else { versions(read) });
+        };
+        let index = read.versions.iter().position(|version| version.dot == *kept);
+        let index = index.with_context(|| format!("there is no version {kept}, or no longer"))?;
+        let choice = query(&[element, ("keep", &Some(index.to_string()))]);
+        http_client::post(node, &format!("{path}/{}{choice}", read.tag))?;
+        output::line(format!("kept {kept}, discarded {}", read.versions.len() - 1))
+    }
+}
+
+fn query(parameters: &[(&str, &Option<String>)]) -> String {
+    let mut text = String::new();
+    for (name, value) in parameters {
+        let Some(value) = value else { continue };
+        let mark = if text.is_empty() { '?' } else { '&' };
+        _ = write!(text, "{mark}{name}={}", percent::encode(value.as_bytes()));
+    }
+    text
+}
+
+fn line(Conflict { keyspace, key, r#type, element, hidden_types }: Conflict) -> String {
+    let mut line = format!("{keyspace:4}  {type:9}  {}", printable(key));
+    if let Some(element) = element {
+        _ = write!(line, "  {}", printable(element));
+    }
+    if !hidden_types.is_empty() {
+        _ = write!(line, "  (also written as {})", hidden_types.join(", "));
+    }
+    line
+}
+
+fn versions(read: VersionedValue) -> String {
+    let mut table = Table::new(&["version", "written", "value"]);
+    for version in read.versions {
+        let written = dates::show(Millis(version.time_ms));
+        table.row([json!(version.dot), json!(written), json!(printable(version.value))]);
+    }
+    format!("{}\nclients read: {}", table.text(), printable(read.value))
+}
+
+/// Names come from clients, and must not control the terminal.
+fn printable(bytes: Bytes) -> String {
+    match bytes {
+        Bytes::Text(text) if !text.contains(char::is_control) => text,
+        other => Vec::from(other).escape_ascii().to_string(),
+    }
+}
