@@ -26,6 +26,7 @@ const CHARTS = {
   behind: { title: "Backlog", about: "oldest write that an owner lacks", format: span,
     lines: [["behind_ms", "oldest"]] },
   divergence: { title: "Divergence", about: "as this node sees it", format: short,
+    idle: "not known while a link is down",
     lines: [["shards_differing", "shards"], ["links_down", "links down"]] },
   writes: { title: "Writes", about: "at this node", format: rate,
     lines: [["minted_per_s", "made here"], ["delivered_per_s", "of others"]] },

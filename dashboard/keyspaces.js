@@ -90,7 +90,8 @@ function predicted({ rows, measured }) {
       ["99.9 % after", (row) => span(row.wait_ms_for_99_9_percent), "number"],
     ], "This is predicted once writes have been made."),
     rows.length > 0 && note(`Measured: ${whole(measured.reads_stale)} of ` +
-      `${whole(measured.reads_compared)} sampled reads were stale, and 99 % of ` +
+      `${whole(measured.reads_compared)} sampled reads were stale, ` +
+      `${whole(measured.reads_unknown)} more could not be compared, and 99 % of ` +
       `${whole(measured.writes)} writes were everywhere after ` +
       `${span(measured.everywhere_p99_ms)}.`),
   ];

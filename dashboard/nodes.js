@@ -95,7 +95,10 @@ function data(report) {
     ["Live versions", whole(report.elements)],
     ["Hints kept for others", `${whole(handoff.hints)}, ${size(handoff.hint_bytes)}`],
     ["Damaged shards", whole(verification.shards_damaged)],
-    ["Stale reads", `${whole(report.reads_stale)} of ${whole(report.reads_compared)} sampled`],
+    ["Stale reads", `${whole(report.reads_stale)} of ${whole(report.reads_compared)} compared`],
+    report.reads_unknown > 0 && ["Reads that could not be compared", whole(report.reads_unknown)],
+    report.reads_unknown > 0 && ["Possible age of the last one",
+      report.possible_age_ms === null ? "not known" : `up to ${span(report.possible_age_ms)}`],
     ["Causal order", report.causal_order],
     ["Clock", clock.agreement],
   ]);

@@ -58,7 +58,7 @@ impl Rpc {
 impl AntiEntropy {
     /// Compares clocks with every peer, and cleans up finished and timed-out work.
     pub(crate) fn begin_round(&mut self, cx: &mut Context) {
-        self.repairs.time_out(cx.now);
+        self.repairs.time_out(cx);
         exchange::begin_exchange(cx);
         self.snapshot_syncs.retry_or_time_out(cx);
         self.repairs.retry(cx, &self.snapshot_syncs);

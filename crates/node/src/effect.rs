@@ -64,10 +64,7 @@ pub(crate) enum Effect {
         count: u64,
     },
     /// A read at one owner was chosen for read repair in the background.
-    ReadSampled {
-        shard: u16,
-        keys: Vec<KeyOf>,
-    },
+    ReadSampled(SampledRead),
     /// A stream has trimmed entries whose rows can be reclaimed.
     StreamTrimmed(KeyOf),
     /// The rights of a bounded counter should be evened out among the datacenters.
@@ -131,6 +128,15 @@ pub(crate) struct Write {
     pub(crate) need: Need,
     /// About how many bytes its operations have.
     pub(crate) size: usize,
+}
+
+/// What a read at one owner has read.
+#[derive(Debug)]
+pub(crate) struct SampledRead {
+    pub(crate) shard: u16,
+    pub(crate) keys: Vec<KeyOf>,
+    /// See [`wire::shard::KeySum::read`].
+    pub(crate) elements: Vec<u32>,
 }
 
 /// What a primary's write needs of its followers.

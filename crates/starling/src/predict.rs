@@ -56,7 +56,8 @@ fn show(predicted: &Value) -> String {
     let number = |name: &str| measured[name].as_f64().unwrap_or_default();
     format!(
         "{}\nfor a write in {}; measured over {} writes: answered after p50 {:.1} ms, p99 {:.1} \
-         ms; at every owner after p50 {:.1} ms, p99 {:.1} ms; {} of {} sampled reads were stale",
+         ms; at every owner after p50 {:.1} ms, p99 {:.1} ms; {} of {} sampled reads were stale, \
+         and {} more could not be compared",
         table.text(),
         predicted["writer"].as_str().unwrap_or_default(),
         measured["writes"],
@@ -66,5 +67,6 @@ fn show(predicted: &Value) -> String {
         number("everywhere_p99_ms"),
         measured["reads_stale"],
         measured["reads_compared"],
+        measured["reads_unknown"],
     )
 }

@@ -41,6 +41,8 @@ pub struct KeySum {
     pub depth: u8,
     /// The sum over the live versions of the key and of its neighbours in the tree.
     pub digest: u128,
+    /// The hashes of the columns of the elements that a sampled read has read; none stands for all.
+    pub read: Vec<u32>,
 }
 
 impl KeySum {

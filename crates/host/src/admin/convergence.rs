@@ -27,6 +27,8 @@ pub(crate) fn describe(seen: &Introspection) -> Value {
         "losers_removed": seen.losers_removed,
         "reads_compared": ledger.reads.compared,
         "reads_stale": ledger.reads.stale,
+        "reads_unknown": ledger.reads.unknown,
+        "possible_age_ms": ledger.reads.possible_age_ms,
         "stale_age_us": describe_times(&ledger.reads.age),
         "exchange": {
             "lag_ms": seen.lag_ms,

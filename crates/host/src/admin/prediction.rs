@@ -35,6 +35,7 @@ pub(crate) struct Measurements {
     trips: BTreeMap<String, Buckets>,
     reads_compared: u64,
     reads_stale: u64,
+    reads_unknown: u64,
 }
 
 impl Shared {
@@ -49,6 +50,7 @@ impl Shared {
             trips: trips.collect(),
             reads_compared: ledger.reads.compared,
             reads_stale: ledger.reads.stale,
+            reads_unknown: ledger.reads.unknown,
         }
     }
 
@@ -77,6 +79,7 @@ impl Shared {
                 everywhere_p99_ms: millis(everywhere.quantile(0.99)),
                 reads_compared: all.iter().map(|one| one.reads_compared).sum(),
                 reads_stale: all.iter().map(|one| one.reads_stale).sum(),
+                reads_unknown: all.iter().map(|one| one.reads_unknown).sum(),
             },
         }
     }

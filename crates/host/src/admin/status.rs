@@ -23,7 +23,8 @@ pub(crate) struct PeerReport {
     pub(crate) liveness: &'static str,
     /// The time since its last message, if there was one.
     pub(crate) silence_ms: Option<u64>,
-    pub(crate) shards_differing: usize,
+    /// Not known without a link.
+    pub(crate) shards_differing: Option<usize>,
     pub(crate) dropped_count: u64,
     /// Writes of this node that the peer is not known to have.
     pub(crate) writes_behind: u64,
@@ -92,6 +93,8 @@ impl Shared {
             conflicts: seen.conflicts,
             reads_compared: seen.ledger.reads.compared,
             reads_stale: seen.ledger.reads.stale,
+            reads_unknown: seen.ledger.reads.unknown,
+            possible_age_ms: seen.ledger.reads.possible_age_ms,
             peers: self.peer_reports().into_iter().map(row).collect(),
             trips: None,
         }
@@ -202,7 +205,7 @@ impl Shared {
                 },
                 liveness: peer.liveness.name(),
                 silence_ms: (peer.last_heard > Instant(0)).then(|| now.since(peer.last_heard)),
-                shards_differing: peer.shards_differing,
+                shards_differing: (link.is_up && peer.is_linked).then_some(peer.shards_differing),
                 dropped_count: link.dropped_count,
                 writes_behind: lag.map_or(0, |lag| lag.writes_behind),
                 behind_ms: lag.and_then(|lag| lag.behind_micros).map(|micros| micros / 1000),

@@ -55,7 +55,7 @@ mod tests {
             link: "up",
             liveness: "up",
             silence_ms: None,
-            shards_differing: 0,
+            shards_differing: None,
             dropped_count: 0,
             writes_behind,
             behind_ms,

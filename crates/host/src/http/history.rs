@@ -175,7 +175,7 @@ impl Rings {
                 Some(float(behind.unwrap_or_default())),
                 Some(sum(|peer| peer.writes_behind)),
                 Some(sum(|peer| u64::from(peer.link != "up"))),
-                Some(sum(|peer| peer.shards_differing as u64)),
+                reports.iter().map(|peer| peer.shards_differing.map(|it| float(it as u64))).sum(),
                 rate(0),
                 rate(1),
                 Some(float(seen.status.element_count)),

@@ -232,7 +232,7 @@ families! { |it|
         => it.by_peer(|peer| Some(float(peer.writes_behind)));
     Gauge "starling_shards_differing"
         "Shared shards whose clocks differed from a peer's at the last comparison."
-        => it.by_peer(|peer| Some(float(peer.shards_differing as u64)));
+        => it.by_peer(|peer| peer.shards_differing.map(|count| float(count as u64)));
     Counter "starling_minted" "Operations that this node has minted."
         => count(it.seen.ledger.minted);
     Counter "starling_converged" "Operations minted by this node that every owner has."
@@ -262,6 +262,8 @@ families! { |it|
         => count(it.seen.ledger.reads.compared);
     Counter "starling_stale_reads" "Compared reads that missed a write made before them."
         => count(it.seen.ledger.reads.stale);
+    Counter "starling_unknown_reads" "Sampled reads that may be stale: some owner could not say."
+        => count(it.seen.ledger.reads.unknown);
 }
 
 /// The bucket bounds of all latency histograms, in microseconds. Recorded values are exact to 1/16.

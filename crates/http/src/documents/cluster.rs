@@ -88,7 +88,8 @@ pub struct Peer {
     pub link: &'static str,
     pub liveness: &'static str,
     pub last_heard_ms_ago: Option<u64>,
-    pub shards_differing: usize,
+    /// Null while the link is down.
+    pub shards_differing: Option<usize>,
     /// Writes of this node that the peer is not known to have.
     pub writes_behind: u64,
     /// How long the peer has lacked the oldest of those writes.
@@ -141,6 +142,10 @@ pub struct Report {
     pub conflicts: u64,
     pub reads_compared: u64,
     pub reads_stale: u64,
+    /// Sampled reads that may be stale: some owner could not say.
+    pub reads_unknown: u64,
+    /// How stale the last of those may have been; null if there is no bound.
+    pub possible_age_ms: Option<u64>,
     /// Rows of id, link, silence in ms, differing shards, dropped messages, liveness, writes
     /// behind, and ms behind.
     #[cfg_attr(test, schemars(with = "Vec<Vec<Value>>"))]

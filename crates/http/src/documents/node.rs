@@ -211,4 +211,6 @@ pub struct Measured {
     pub everywhere_p99_ms: f64,
     pub reads_compared: u64,
     pub reads_stale: u64,
+    /// Sampled reads that may be stale: some owner could not say.
+    pub reads_unknown: u64,
 }

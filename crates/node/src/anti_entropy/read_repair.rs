@@ -7,7 +7,8 @@
 //! any owner.
 //!
 //! A sample of single-owner reads also triggers a repair, in the background. It measures how
-//! many of them are stale: those whose keys lacked a write that some owner had by then.
+//! many of them are stale: those that lacked a write which some owner had by then. A read is fresh
+//! only if every owner says so.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ use super::exchange::Exchange;
 use super::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
+use crate::effect::SampledRead;
 use crate::event::KeyOf;
 use crate::fetch::{Fetch, Fetched, fetch_keys};
 use crate::ledger::tracking::note_covered;
@@ -68,11 +70,26 @@ struct OpenRepair {
 /// A read whose staleness is being measured.
 #[derive(Debug)]
 struct Sample {
+    shard: u16,
+    elements: Vec<u32>,
     read_at: Millis,
     /// The owners that have not said yet what it has missed.
     silent: Vec<NodeId>,
+    /// Those that have answered, but could not tell.
+    unsure: Vec<NodeId>,
     /// When the oldest write was made that it has missed.
     missed: Option<Millis>,
+}
+
+impl Sample {
+    /// Records the read, with what is known by now.
+    fn end(self, cx: &mut Context) {
+        let unknown = self.silent.iter().chain(&self.unsure);
+        match unknown.map(|owner| cx.caught_up_with(*owner, self.shard)).min() {
+            Some(until) if self.missed.is_none() => cx.ledger.reads.unknown(self.read_at, until),
+            _ => cx.ledger.reads.compared(self.read_at, self.missed),
+        }
+    }
 }
 
 /// A peer's request for some keys.
@@ -95,8 +112,10 @@ impl ReadRepairs {
     }
 
     /// Drops the repairs that have timed out.
-    pub(crate) fn time_out(&mut self, now: Instant) {
-        self.open.retain(|_, open| now < open.deadline);
+    pub(crate) fn time_out(&mut self, cx: &mut Context) {
+        let now = cx.now;
+        let ended = self.open.extract_if(.., |_, open| open.deadline <= now);
+        ended.filter_map(|(_, open)| open.sample).for_each(|sample| sample.end(cx));
     }
 
     /// Answers a peer whose read waits for some keys.
@@ -166,7 +185,10 @@ impl ReadRepairs {
         let Some(open) = self.open.get(&fetch.request) else { return };
         let Some(replica) = cx.replicas.get(fetch.shard) else { return };
         let keys = open.keys.iter().map(|(keyspace, key)| KeyAddress { keyspace: *keyspace, key });
-        let keys = replica.key_sums(keys);
+        let mut keys = replica.key_sums(keys);
+        if let ([only], Some(sample)) = (&mut keys[..], &open.sample) {
+            only.read.clone_from(&sample.elements);
+        }
         fetch_keys(cx, fetch, keys, open.repair, open.deadline);
     }
 
@@ -180,21 +202,24 @@ impl ReadRepairs {
         let Some(OpenRepair { sample: open @ Some(_), .. }) = self.open.get_mut(&request) else {
             return;
         };
+        let Some(sample) = open else { return };
         let oldest = match response {
             OpsResponse::Dots { dots, oldest, .. } if dots.is_empty() || oldest.is_some() => {
                 *oldest
             }
             OpsResponse::Groups { groups, .. } if groups.is_empty() => None,
             OpsResponse::SealedNeeded => return,
-            _ => return *open = None,
+            _ => {
+                sample.unsure.push(peer);
+                None
+            }
         };
-        let Some(sample) = open else { return };
         // Later writes were made while the question was on its way.
         let missed = oldest.map(HybridTime::millis).filter(|time| *time <= sample.read_at);
         sample.missed = sample.missed.into_iter().chain(missed).min();
         sample.silent.retain(|owner| *owner != peer);
-        if let Some(Sample { read_at, missed, .. }) = open.take_if(|it| it.silent.is_empty()) {
-            cx.ledger.reads.compared(read_at, missed);
+        if let Some(sample) = open.take_if(|it| it.silent.is_empty()) {
+            sample.end(cx);
         }
     }
 
@@ -221,22 +246,33 @@ impl ReadRepairs {
             return;
         }
         let open = self.open.remove(&request).expect("it was found just now");
+        if let Some(sample) = open.sample {
+            sample.end(cx);
+        }
         if let Some((rpc, response)) = open.owed {
             rpc.send_ops(cx, response);
         }
     }
 
-    /// Compares some keys with all other owners, in the background.
-    pub(crate) fn compare_keys(&mut self, cx: &mut Context, shard: u16, keys: Vec<KeyOf>) {
-        let others = cx.topology.other_readers(shard).into_iter();
-        let others: Vec<NodeId> = others.filter(|node| cx.is_reachable(*node)).collect();
-        if others.is_empty() || self.open.len() >= REPAIRS_MAX {
-            return;
+    /// Compares what was read with all other owners, in the background.
+    pub(crate) fn compare(&mut self, cx: &mut Context, read: SampledRead) {
+        let SampledRead { shard, keys, elements } = read;
+        let silent = Vec::from_iter(cx.topology.other_readers(shard));
+        let asked = Vec::from_iter(silent.iter().copied().filter(|node| cx.is_reachable(*node)));
+        let read_at = cx.time();
+        let sample = Sample { shard, elements, read_at, silent, unsure: Vec::new(), missed: None };
+        if asked.is_empty() || self.open.len() >= REPAIRS_MAX {
+            return sample.end(cx);
         }
         self.counts.sampled += 1;
-        let (deadline, left) = (cx.deadline(), others.len());
-        let sample = Some(Sample { read_at: cx.time(), silent: others.clone(), missed: None });
-        let open = OpenRepair { keys, repair: Repair::Later, left, deadline, owed: None, sample };
-        self.open_repair(cx, shard, &others, open);
+        let open = OpenRepair {
+            keys,
+            repair: Repair::Later,
+            left: asked.len(),
+            deadline: cx.deadline(),
+            owed: None,
+            sample: Some(sample),
+        };
+        self.open_repair(cx, shard, &asked, open);
     }
 }

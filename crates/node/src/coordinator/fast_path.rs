@@ -57,7 +57,7 @@ impl Coordinator {
     ) -> Option<T> {
         debug_assert_eq!(shard, cx.topology.shard_of(call.key.key));
         let done = self.read_item(cx, shard, call, see)?;
-        self.sampler.sample_key(cx, shard, call.key);
+        self.sampler.sample_point(cx, shard, call);
         Some(done)
     }
 
@@ -84,7 +84,7 @@ impl Coordinator {
             // They will all be read again.
             cx.cache.lookups = lookups;
         } else if let Some(&shard) = shards.first() {
-            self.sampler.sample_key(cx, shard, call.key);
+            self.sampler.sample_point(cx, shard, call);
         }
         is_done
     }
@@ -182,7 +182,7 @@ impl Coordinator {
         let awaited = if ops.is_empty() { self.unit_awaited_by(cx, shard, key) } else { None };
         let Some(admission) = admission else {
             assert!(ops.is_empty(), "a read mints nothing");
-            self.sampler.sample_key(cx, shard, key);
+            self.sampler.sample(cx, shard, call);
             return Some((outcome, awaited));
         };
         let count = ops.len();

@@ -99,7 +99,9 @@ impl Coordinator {
             let ran = self.run_call(cx, reply_to, (shard, call), ahead_size);
             match ran {
                 Ok(_) => {
-                    self.sampler.sample(cx, shard, call);
+                    if !call.operation.is_write() {
+                        self.sampler.sample(cx, shard, call);
+                    }
                     if ahead_size.is_some() {
                         self.keep_for_attempt(cx, incoming);
                     }

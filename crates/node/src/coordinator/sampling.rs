@@ -1,15 +1,23 @@
 //! Samples single-owner reads for background read repair.
 
-use api::Call;
-use cells::KeyAddress;
+use api::{Call, Operation, PointCall, ZsetOperation};
+use cells::types::Item;
+use cells::{Family, Keyspace};
+use replica::column_hash;
 
 use crate::calls::read_plan::keys_of;
 use crate::config::ReadRepair;
 use crate::context::Context;
-use crate::effect::Effect;
+use crate::effect::{Effect, SampledRead};
 
 /// The share of reads that is sampled is counted in thousandths.
 const THOUSAND: u32 = 1_000;
+
+/// A read of more elements counts as one of the whole key.
+const ELEMENTS_COUNT_MAX: usize = 256;
+
+/// The most samples of one transaction.
+const DEFERRED_COUNT_MAX: usize = 16;
 
 /// Chooses the single-owner reads that are compared with the other owners in the background.
 #[derive(Debug)]
@@ -19,11 +27,12 @@ pub(crate) struct Sampler {
     price: u32,
     /// Varies the price: every hundredth read could always be the same step of a client's loop.
     rng: fastrand::Rng,
+    deferred: Vec<SampledRead>,
 }
 
 impl Default for Sampler {
     fn default() -> Self {
-        Self { credit: 0, price: THOUSAND, rng: fastrand::Rng::with_seed(1) }
+        Self { credit: 0, price: THOUSAND, rng: fastrand::Rng::with_seed(1), deferred: Vec::new() }
     }
 }
 
@@ -41,24 +50,69 @@ impl Sampler {
         is_sampled
     }
 
-    /// Like [`Self::sample`], for a read that has run in place.
+    /// Like [`Self::sample`], for a point read.
     #[inline]
-    pub(super) fn sample_key(&mut self, cx: &mut Context, shard: u16, key: KeyAddress<'_>) {
+    pub(super) fn sample_point(&mut self, cx: &mut Context, shard: u16, call: &PointCall<'_>) {
         if self.is_sampled(sampled_part(cx)) && !cx.topology.is_sole_owner(shard) {
-            cx.emit(Effect::ReadSampled { shard, keys: vec![(key.keyspace, key.key.into())] });
+            let keys = vec![(call.key.keyspace, call.key.key.into())];
+            let item = Some(call.operation.item()).filter(|item| *item != Item::String);
+            let elements = item.map(hash_of).into_iter().collect();
+            cx.emit(Effect::ReadSampled(SampledRead { shard, keys, elements }));
         }
     }
 
     /// Triggers read repair for a single-owner read, if it is sampled.
+    #[inline]
     pub(super) fn sample(&mut self, cx: &mut Context, shard: u16, call: &Call) {
-        if !call.operation.is_write()
-            && self.is_sampled(sampled_part(cx))
-            && let Some(keys) = keys_of(call)
-        {
-            let keys = keys.into_iter().map(|key| (key.keyspace, key.key.into())).collect();
-            cx.emit(Effect::ReadSampled { shard, keys });
+        if self.is_sampled(sampled_part(cx)) {
+            let read = read_of(cx, shard, call);
+            cx.effects.extend(read.map(Effect::ReadSampled));
         }
     }
+
+    /// The same inside a transaction, of whose writes no clock may tell before its end.
+    #[inline]
+    pub(super) fn sample_later(&mut self, cx: &Context, shard: u16, call: &Call) {
+        if self.is_sampled(sampled_part(cx)) && self.deferred.len() < DEFERRED_COUNT_MAX {
+            self.deferred.extend(read_of(cx, shard, call));
+        }
+    }
+
+    #[inline]
+    pub(super) fn end_transaction(&mut self, cx: &mut Context) {
+        while let Some(read) = self.deferred.pop() {
+            cx.emit(Effect::ReadSampled(read));
+        }
+    }
+}
+
+/// What a call reads; `None` if there is nothing to compare. A transaction is sampled by its calls.
+#[cold]
+fn read_of(cx: &Context, shard: u16, call: &Call) -> Option<SampledRead> {
+    if cx.topology.is_sole_owner(shard) || call.keyspace == Keyspace::OWN {
+        return None;
+    }
+    let hashes = |names: &[Vec<u8>], hash: fn(&[u8]) -> u32| {
+        let named = if names.len() <= ELEMENTS_COUNT_MAX { names } else { &[] };
+        named.iter().map(|name| hash(name)).collect()
+    };
+    let elements = match &call.operation {
+        Operation::Atomic { .. } | Operation::Commands(_) => return None,
+        Operation::MapGet { fields } => hashes(fields, |name| hash_of(Item::Field(name))),
+        Operation::SetContains { members } => hashes(members, |name| hash_of(Item::Member(name))),
+        Operation::Zset(ZsetOperation::Scores { members }) => {
+            hashes(members, |name| column_hash(&Family::ZsetMember.column(name)))
+        }
+        _ => Vec::new(),
+    };
+    let keys = keys_of(call)?.into_iter().map(|key| (key.keyspace, key.key.into())).collect();
+    Some(SampledRead { shard, keys, elements })
+}
+
+fn hash_of(item: Item<'_>) -> u32 {
+    let mut column = Vec::new();
+    item.put_column(&mut column);
+    column_hash(&column)
 }
 
 /// The share of single-owner reads that is sampled, in thousandths.

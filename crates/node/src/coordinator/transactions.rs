@@ -329,6 +329,9 @@ impl Coordinator {
         let writer =
             if is_ordered { self.proposals.writer_at(cx, shard, call.write) } else { None };
         let executed = cx.writing_as(writer, |cx| running.attempt(cx, (shard, call), run));
+        if !is_write && at.1 == ReplicaKind::Owned {
+            self.sampler.sample_later(cx, shard, call);
+        }
         if at.1 == ReplicaKind::Owned
             && running.written.is_empty()
             && has_seen_proposal(cx, shard, call)
@@ -468,6 +471,7 @@ impl Coordinator {
             self.turn.close_units();
         }
         cx.order.transaction_time = None;
+        self.sampler.end_transaction(cx);
         let mut ended = self.transactions.admitted.pop_front().expect("a transaction is running");
         if !ended.published.is_empty() && ended.aborted.is_none() {
             cx.changes.publish(std::mem::take(&mut ended.published));

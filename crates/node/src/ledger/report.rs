@@ -65,9 +65,19 @@ pub struct Reads {
     pub stale: u64,
     /// The age of the missing write; off by the clocks' skew.
     pub age: Histogram,
+    /// How many more were sampled, and may be stale: some owner could not say.
+    pub unknown: u64,
+    /// How stale the last of those may have been; `None` if there is no bound.
+    pub possible_age_ms: Option<u64>,
 }
 
 impl Reads {
+    /// Records a sampled read that is only known to have all writes until a time, which may be 0.
+    pub(crate) fn unknown(&mut self, read_at: Millis, until: Millis) {
+        self.unknown += 1;
+        self.possible_age_ms = (until > Millis(0)).then(|| read_at.minus(until.0).0);
+    }
+
     /// Records a sampled read, and when the oldest write was made that it has missed.
     pub(crate) fn compared(&mut self, read_at: Millis, missed: Option<Millis>) {
         self.compared += 1;

@@ -4,6 +4,7 @@ use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
 use node::{Introspection, LedgerReport, Mutation};
 
+use crate::commits;
 use crate::net::{Net, call, id};
 
 fn set(value: u64) -> Operation {
@@ -212,6 +213,47 @@ fn sampled_reads_are_as_often_stale_as_a_client_finds() {
     assert!((30..100).contains(&stale_count), "{stale_count}");
     assert_eq!((reads.compared, reads.stale), (200, stale_count));
     assert!((20_000..=40_000).contains(&reads.age.max()), "{reads:?}");
+}
+
+/// Two datacenters, in which every read is sampled.
+fn sampling(datacenters: &[u32]) -> Net {
+    let mut net = Net::start_with(datacenters, 7, |config| {
+        config.coordination.read_repair_per_mille = 1_000;
+    });
+    net.run(2_000);
+    net
+}
+
+#[test]
+fn a_read_that_an_owner_cannot_confirm_is_unknown_and_has_a_possible_age() {
+    let faults: [fn(&mut Net, NodeId); 2] = [Net::isolate, Net::freeze];
+    for (near_count, fault) in [1, 2].into_iter().flat_map(|it| faults.map(|one| (it, one))) {
+        let mut net = sampling(&[near_count, 1]);
+        fault(&mut net, id(near_count + 1));
+        net.run(3_000);
+        net.ask(id(1), call("k", Operation::Get));
+        net.run(6_000);
+        let reads = introspect(&net, 1).ledger.reads;
+        assert_eq!((reads.compared, reads.unknown), (0, 1));
+        assert!((3_000..5_000).contains(&reads.possible_age_ms.unwrap()), "{reads:?}");
+    }
+}
+
+#[test]
+fn a_read_is_stale_only_if_its_field_is_also_in_a_transaction() {
+    for (field, stale_count) in [("busy", 2), ("calm", 0)] {
+        let mut net = sampling(&[1, 1]);
+        [id(1), id(2)].into_iter().for_each(|node| net.slow_down(node, 30));
+        net.ask(id(2), call("a", Operation::MapSet { fields: vec![("busy".into(), vec![1])] }));
+        let read = call("a", Operation::MapGet { fields: vec![field.into()] });
+        net.ask(id(1), read.clone());
+        let command = commits::begin(&mut net, &[read, commits::add("b", 1)]);
+        let out = commits::finish(&mut net, command);
+        net.take_outbox(id(1), out);
+        net.run(500);
+        let reads = introspect(&net, 1).ledger.reads;
+        assert_eq!((reads.compared, reads.stale, reads.unknown), (2, stale_count, 0));
+    }
 }
 
 #[test]

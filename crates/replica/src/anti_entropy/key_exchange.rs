@@ -10,7 +10,7 @@
 //! The operations on a key are found in the log. While few are missing they are read one by one;
 //! after an outage, an index is built on the first request and kept up to date.
 
-use causality::{Actor, Clock, Counters, Dot};
+use causality::{Actor, Clock, Counters, Dot, HybridTime};
 use cells::{CellAddress, Family, KeyAddress};
 use merkle::Depth;
 use storage::Store;
@@ -26,6 +26,9 @@ const IDLE_ROUNDS_MAX: u8 = 10;
 
 /// The longest backlog that is indexed for a requester that takes operations in order.
 const INDEXED_COUNT_MAX: u64 = 32_768;
+
+/// The time of the oldest missed write, if all are to cells that were not read.
+const NEVER: HybridTime = HybridTime::from_bits(u64::MAX);
 
 /// An invalid depth, so that the leaf comparison always fails.
 const NO_DEPTH: u8 = 0;
@@ -75,6 +78,23 @@ impl LogKeyIndex {
     }
 }
 
+/// Returns what stands for a column in [`KeySum::read`].
+#[must_use]
+#[expect(clippy::cast_possible_truncation, reason = "it is a hash")]
+pub fn column_hash(column: &[u8]) -> u32 {
+    xxhash_rust::xxh3::xxh3_64(column) as u32
+}
+
+/// Whether an operation on a cell may have changed the answer to a read. It has not if the read
+/// names other elements, unless it clears the key or gives it another type.
+fn may_be_read(keys: &[KeySum], cell: CellAddress<'_>) -> bool {
+    use Family::{KeyExpiry, MapField, SetMember, ZsetMember};
+    let [KeySum { read, .. }] = keys else { return true };
+    read.is_empty()
+        || !matches!(cell.family(), Some(MapField | SetMember | ZsetMember | KeyExpiry))
+        || read.contains(&column_hash(cell.column))
+}
+
 fn upper_half(key: KeyAddress<'_>) -> u32 {
     u32::try_from(key.hash() >> 32).expect("32 bits are left")
 }
@@ -88,7 +108,7 @@ impl Replica {
             let digest =
                 self.tree.sum_containing(key.hash(), depth).expect("it is this tree's depth");
             let (keyspace, depth) = (key.keyspace, depth.get());
-            KeySum { keyspace, key: key.key.into(), depth, digest: digest.0 }
+            KeySum { keyspace, key: key.key.into(), depth, digest: digest.0, read: Vec::new() }
         };
         keys.into_iter().map(sum_of).collect()
     }
@@ -102,6 +122,7 @@ impl Replica {
             key: key.into(),
             depth: NO_DEPTH,
             digest: 0,
+            read: Vec::new(),
         };
         keys.into_iter().map(name).collect()
     }
@@ -148,9 +169,12 @@ impl Replica {
             return Ok(OpsResponse::SnapshotNeeded);
         };
         if is_ordered {
-            let dots: Clock = found.into_values().flatten().collect();
-            let times = first_dots(&dots).filter_map(|dot| self.time_of(store, dot).ok()?);
-            return Ok(OpsResponse::Dots { oldest: times.min(), dots, horizon, sealed });
+            let read = found.iter().filter(|((_, cell), _)| may_be_read(keys, cell.borrow()));
+            let read: Clock = read.flat_map(|(_, dots)| dots).copied().collect();
+            let times = first_dots(&read).filter_map(|dot| self.time_of(store, dot).ok()?);
+            let oldest = if read.is_empty() { Some(NEVER) } else { times.min() };
+            let dots = found.into_values().flatten().collect();
+            return Ok(OpsResponse::Dots { oldest, dots, horizon, sealed });
         }
         let (groups, rest) = self.build_groups(store, found, query.budget)?;
         Ok(OpsResponse::Groups { groups, rest, horizon, sealed })

@@ -34,13 +34,14 @@ variants!(Sealing {
 });
 
 impl Layout for KeySum {
-    const SIZE_MIN: usize = 20;
+    const SIZE_MIN: usize = 21;
 
     fn write(&self, writer: &mut BodyWriter<'_>) {
         writer.varint(u64::from(self.keyspace.0));
         writer.slice(&self.key);
         writer.byte(self.depth);
         self.digest.write(writer);
+        self.read.write(writer);
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
@@ -50,7 +51,13 @@ impl Layout for KeySum {
             return Err(DecodeError::Inconsistent("key"));
         }
         let depth = reader.bytes.byte()?;
-        Ok(Self { keyspace, key, depth, digest: Layout::read(reader)? })
+        Ok(Self {
+            keyspace,
+            key,
+            depth,
+            digest: Layout::read(reader)?,
+            read: Layout::read(reader)?,
+        })
     }
 }
 

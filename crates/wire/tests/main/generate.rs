@@ -217,7 +217,13 @@ impl Generator {
         let mut key = self.bytes(20).into_vec();
         key.push(self.rng.u8(..));
         let (keyspace, depth) = (Keyspace(self.rng.u32(..)), self.rng.u8(..));
-        KeySum { keyspace, key: key.into(), depth, digest: self.rng.u128(..) }
+        KeySum {
+            keyspace,
+            key: key.into(),
+            depth,
+            digest: self.rng.u128(..),
+            read: vec![self.rng.u32(..); self.rng.usize(..3)],
+        }
     }
 
     fn hello(&mut self) -> Hello {

@@ -187,7 +187,7 @@ fn sample(kind: Kind) -> Message {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
             let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
             let (keyspace, key) = (Keyspace(1), b"key".as_slice().into());
-            let keys = vec![KeySum { keyspace, key, depth: 2, digest }];
+            let keys = vec![KeySum { keyspace, key, depth: 2, digest, read: vec![7] }];
             let (repair, timeout_ms) = (Repair::First, 2_000);
             Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
         }

@@ -46,7 +46,6 @@ impl Coordinator {
         self.add_admitted(cx, (shard, ReplicaKind::Owned), call, RunAs::Primary, None);
         self.transactions.admitted[0].attempt =
             cx.store.has_any_rows_on_disk().then(Attempt::default);
-        self.sampler.sample(cx, shard, call);
         Some(command)
     }
 
