@@ -55,7 +55,7 @@ pub use operation::{Commands, Operation, Paged, Reads, copies_max, last_of_each}
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};
 pub use roles::{PortRole, RolePorts};
-pub use session::{SessionId, Staleness, Token, TokenError, UserTag};
+pub use session::{Holders, SessionId, Staleness, Token, TokenError, UserTag};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
 pub use strings::{

@@ -1,5 +1,6 @@
 //! Session guarantees: read-your-writes, monotonic reads and bounded staleness.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -61,4 +62,10 @@ pub enum TokenError {
     /// The token is of another cluster, or was changed.
     #[error("this session token was not issued by this cluster")]
     Foreign,
+    /// Where its writes are cannot be told.
+    #[error("the session has used more shards than its token can name: use shorter sessions")]
+    Incomplete,
 }
+
+/// For each shard of a token, the datacenters that have its writes; `None` if a node cannot tell.
+pub type Holders = Vec<Option<BTreeSet<String>>>;

@@ -10,6 +10,7 @@ pub(crate) mod peer_queries;
 mod prediction;
 mod settings;
 pub(crate) mod status;
+mod synced;
 pub(crate) mod trace;
 mod traffic;
 pub(crate) mod users;

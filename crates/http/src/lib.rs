@@ -106,6 +106,8 @@ pub enum Query {
         /// The key.
         key: Vec<u8>,
     },
+    /// Which datacenters have the writes of a session.
+    Synced(Token),
     /// The predicted latency and staleness of each level.
     Predict,
     /// The feed of changes.

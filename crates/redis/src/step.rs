@@ -91,6 +91,8 @@ pub enum Query {
     },
     /// Wait up to this many milliseconds for all acknowledged writes to reach all owners: 1 or 0.
     AwaitConverged(u64),
+    /// The datacenters that have the writes of a token: an array of names, or an error.
+    Synced(Token),
     /// The request of an archiver: a bulk string, or an error.
     Archive {
         /// Its bytes.

@@ -16,7 +16,7 @@ const sides = ["dc1", "dc2"].map((name) => {
   const find = (selector) => document.querySelector(`#${name} ${selector}`);
   const [area, marks] = [find("textarea"), find(".marks")];
   area.addEventListener("scroll", () => { marks.scrollTop = area.scrollTop; });
-  return { find, area, marks, editor: new Editor(area, `/${name}/text`, render) };
+  return { find, area, marks, editor: new Editor(area, `/${name}`, render) };
 });
 
 function stateOf(editor, isSame) {
@@ -73,7 +73,7 @@ function render() {
     find(".state").dataset.tone = tone;
     write(find(".state"), state);
     write(find(".saved"), `${[...editor.text].length} characters, ` +
-      (editor.isSaved ? "saved here" : "saving"));
+      (editor.isSynced ? "synced" : editor.isSaved ? "saved here" : "saving"));
     write(find(".problem"), editor.refusal ?? editor.trouble ?? "");
   }
   if (texts.some((text, side) => text !== compared[side])) {

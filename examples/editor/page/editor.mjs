@@ -25,6 +25,8 @@ export class Editor {
   #changed;
   #context = null;
   #unsaved = [];
+  /// The session token of the last save, until every datacenter has that.
+  #unsynced = null;
   #shown = "";
   #isComposing = false;
   #wake = () => {};
@@ -47,6 +49,10 @@ export class Editor {
 
   get isSaved() {
     return this.#unsaved.length === 0;
+  }
+
+  get isSynced() {
+    return this.isSaved && this.#unsynced === null;
   }
 
   /// Saves and reads for as long as the page is open.
@@ -79,12 +85,14 @@ export class Editor {
   async #save() {
     const edits = this.#unsaved.slice(0, EDIT_COUNT_MAX);
     // Every try has the same key and body, so the edits are made once even if an answer is lost.
-    const { context } = await this.#request({
+    const { context, token } = await this.#request({
       method: "POST",
-      headers: { "Content-Type": "application/json", "Idempotency-Key": crypto.randomUUID() },
+      headers: { "Content-Type": "application/json", "Idempotency-Key": crypto.randomUUID(),
+        "Starling-Session": this.#unsynced ?? "new" },
       body: JSON.stringify({ context: this.#context, edits }),
     });
     this.#context = context;
+    this.#unsynced = token;
     this.#unsaved.splice(0, edits.length);
   }
 
@@ -96,6 +104,11 @@ export class Editor {
       // A textarea would drop the CR of another client's CR LF, and shift all indexes after it.
       this.#show(text.replaceAll("\r", "\u240d"));
       this.#changed();
+    }
+    if (this.isSaved && !this.isSynced) {
+      const headers = { "Starling-Session": this.#unsynced };
+      const { body } = await attempt(`${this.#url}/session`, { headers, cache: "no-store" });
+      this.#unsynced = body.pending?.length === 0 ? null : this.#unsynced;
     }
     if (this.isSaved) {
       await this.#pause(POLL_MS);
@@ -130,7 +143,7 @@ export class Editor {
   /// Repeats a request until it is answered or refused for good.
   async #request(options) {
     for (;;) {
-      const { status, body } = await attempt(this.#url, options);
+      const { status, body } = await attempt(`${this.#url}/text`, options);
       const isFinal = status < 500 && status !== 408;
       this.trouble = isFinal ? null : body.detail;
       if (status === 200) {
@@ -157,7 +170,8 @@ export class Editor {
 async function attempt(url, options) {
   try {
     const response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
-    return { status: response.status, body: await response.json() };
+    const token = response.headers.get("Starling-Session");
+    return { status: response.status, body: { ...await response.json(), token } };
   } catch {
     return { status: 504, body: { detail: "the datacenter does not answer" } };
   }

@@ -14,6 +14,7 @@ pub(crate) struct Request {
     pub(crate) host: Option<String>,
     pub(crate) origin: Option<String>,
     pub(crate) idempotency_key: Option<String>,
+    pub(crate) session: Option<String>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -46,6 +47,7 @@ impl Request {
             host: header("Host"),
             origin: header("Origin"),
             idempotency_key: header("Idempotency-Key"),
+            session: header("Starling-Session"),
             body: body.into(),
         }))
     }

@@ -42,8 +42,12 @@ impl Site {
         let request = Request::read(&mut browser).await?;
         let response = match (request.method.as_str(), request.path.as_str()) {
             _ if !self.is_from_page(&request) => plain("403 Forbidden", "a foreign site"),
-            ("GET" | "POST", "/dc1/text") => return self.forward(1, &request, browser).await,
-            ("GET" | "POST", "/dc2/text") => return self.forward(2, &request, browser).await,
+            ("GET" | "POST", "/dc1/text") | ("GET", "/dc1/session") => {
+                return self.forward(1, &request, browser).await;
+            }
+            ("GET" | "POST", "/dc2/text") | ("GET", "/dc2/session") => {
+                return self.forward(2, &request, browser).await;
+            }
             ("GET", "/link") => plain("200 OK", *self.link.lock().await),
             ("POST", "/link/cut") => self.switch("cut", &["cut", "dc1", "dc2"]).await?,
             ("POST", "/link/heal") => self.switch("up", &["heal"]).await?,
@@ -65,12 +69,17 @@ impl Site {
     ) -> anyhow::Result<()> {
         let (address, method, size) =
             (self.cluster.http(node), &request.method, request.body.len());
-        let key = request.idempotency_key.as_ref();
-        let key = key.map(|key| format!("Idempotency-Key: {key}\r\n")).unwrap_or_default();
+        let header = |name: &str, value: &Option<String>| {
+            value.as_ref().map(|value| format!("{name}: {value}\r\n")).unwrap_or_default()
+        };
+        let key = header("Idempotency-Key", &request.idempotency_key);
+        let session = header("Starling-Session", &request.session);
         // Writes and reads at a quorum: an editor reads its own edits, with any number of nodes.
+        let text = format!("/v1/keyspaces/db0/keys/{KEY}/text?level=local_quorum");
+        let path = if request.path.ends_with("/session") { "/v1/session" } else { &text };
         let head = format!(
-            "{method} /v1/keyspaces/db0/keys/{KEY}/text?level=local_quorum HTTP/1.1\r\n\
-             Host: {address}\r\nConnection: close\r\n{key}\
+            "{method} {path} HTTP/1.1\r\n\
+             Host: {address}\r\nConnection: close\r\n{key}{session}\
              Content-Type: application/json\r\nContent-Length: {size}\r\n\r\n"
         );
         let mut node = TcpStream::connect(address).await?;

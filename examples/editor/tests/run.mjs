@@ -140,6 +140,9 @@ async function runsStayWholeAcrossACut() {
   assert.ok(whole.includes(merged), `interleaved or lost: ${merged}`);
   const caret = merged.indexOf("socks") + "socks".length;
   assert.deepEqual(await selection("dc1"), [caret, caret], "the caret is behind its own run");
+  for (const side of SIDES) {
+    await says(side, ".saved", "synced");
+  }
   await picture("editor-healed");
 }
 

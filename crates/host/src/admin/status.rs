@@ -62,6 +62,7 @@ impl Shared {
                 self.metadata.parameters.apply(&pairs);
                 Value::Bool(true)
             }
+            Some("holders") => json!(self.holders_here(query)),
             Some("trace") => self.versions_here(query),
             Some("applied") => self.applied_here(query),
             Some("converged") => {

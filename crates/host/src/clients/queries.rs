@@ -26,6 +26,7 @@ pub(super) enum Answer {
     Done,
     Count(i64),
     Text(String),
+    Names(Vec<String>),
     Clients(Box<ClientOrder>, FoundClients),
 }
 
@@ -74,6 +75,10 @@ pub(super) async fn answer_later(
         Query::ClusterStatus => Ok(Answer::Text(shared.describe_all().await.to_string())),
         Query::AwaitConverged(ms) => {
             Ok(Answer::Count(shared.await_converged(Duration::from_millis(ms)).await.into()))
+        }
+        Query::Synced(token) => {
+            let sync = shared.sync_of(&token).await.map_err(|error| format!("ERR {error}"))?;
+            Ok(Answer::Names(sync.synced))
         }
         Query::KillScript { is_function } => {
             clients.kill_script(is_function).await.map(|()| Answer::Done)
@@ -131,6 +136,10 @@ pub(super) fn write_answer(
         Ok(Answer::Count(count)) => writer.integer(count),
         Ok(Answer::Clients(order, found)) => order.write_reply(&found, writer),
         Ok(Answer::Text(text)) => writer.bulk(text.as_bytes()),
+        Ok(Answer::Names(names)) => {
+            writer.array(names.len());
+            names.iter().for_each(|name| writer.bulk(name.as_bytes()));
+        }
         Err(text) => writer.error(text),
     }
 }

@@ -50,6 +50,7 @@ impl Http {
                 check(AccessRequest { key: Some(key), ..access("starling|siblings", *keyspace) })
             }
             Step::Query(Query::Keys(scan)) => check(access("scan", scan.keyspace)),
+            Step::Query(Query::Synced(_)) => check(access("starling|token", Keyspace::OWN)),
             // Its answer is what the user may read.
             Step::Query(Query::Changes(_)) => Ok(()),
             // The list of conflicts reveals the key names of all users.

@@ -150,6 +150,10 @@ impl Http {
             Query::Changes(query) => {
                 self.redirect_to_feed(&query, user).unwrap_or_else(Problem::response)
             }
+            Query::Synced(token) => match self.shared.sync_of(&token).await {
+                Ok(sync) => Response::json(200, &sync),
+                Err(error) => Problem::bad_session(error).response(),
+            },
             Query::Predict => Response::json(200, &self.shared.predict().await),
             Query::Keys(scan) => self.scan(scan, user).await,
             Query::Summary(summary) => {

@@ -59,6 +59,16 @@ pub enum Severity {
     Warning,
 }
 
+/// Where the writes of a session are.
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct SessionSync {
+    /// The datacenters in which a majority of the replicas is known to have them all.
+    pub synced: Vec<String>,
+    /// The others.
+    pub pending: Vec<String>,
+}
+
 /// The requests of one node in the last second.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

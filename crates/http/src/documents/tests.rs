@@ -56,6 +56,7 @@ fn derive() -> Map<String, Value> {
         node::Repairs,
         node::Tasks,
         operators::ClusterProblems,
+        operators::SessionSync,
         operators::Traffic,
         problems::Problem,
         problems::ProblemKind,

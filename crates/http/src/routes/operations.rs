@@ -4,12 +4,14 @@ use api::Keyspaces;
 use serde_json::json;
 
 use crate::exposition::TextFormat;
-use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter};
-use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Problem};
+use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter, SESSION};
+use crate::problem::{
+    BAD_PARAMETER, BAD_SESSION, BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Problem,
+};
 use crate::request::Method;
 use crate::response::Response;
 use crate::route::{Media, ResponseSpec, Route, RoutedRequest, document};
-use crate::{Query, Step, openapi};
+use crate::{Query, Session, Step, openapi};
 
 const PROBLEM_NAME: Parameter = Parameter {
     name: "name",
@@ -102,6 +104,24 @@ pub(crate) const ROUTES: &[Route] = &[
             "Where a key is: every live version, who wrote it, and which owners have it",
             &[ResponseSpec { status: 200, about: "The versions", media: &[document("Trace")] }],
             trace,
+        )
+    },
+    Route {
+        parameters: &[SESSION],
+        problems: &[BAD_PARAMETER, BAD_SESSION],
+        ..Route::get(
+            "/v1/session",
+            "session",
+            "Which datacenters have the writes of a session token; it does not wait for them",
+            &[ResponseSpec {
+                status: 200,
+                about: "Their names",
+                media: &[document("SessionSync")],
+            }],
+            |routed| match parameter::session(routed)? {
+                Some(Session::Known(token)) => Ok(Step::Query(Query::Synced(token))),
+                _ => Err(Problem::new(BAD_SESSION, "expected a token in Starling-Session")),
+            },
         )
     },
     Route::get(

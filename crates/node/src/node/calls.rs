@@ -10,6 +10,7 @@ use storage::Store;
 use wire::Message;
 
 use super::Node;
+use crate::coordinator::sessions::token::datacenters_with;
 use crate::coordinator::transactions::RunTime;
 use crate::event::{AtomicCommand, Bundle, Outbox, RequestId, UnitId};
 
@@ -334,6 +335,15 @@ impl Node<dyn Store> {
     /// The token is malformed or from another cluster; the session is unchanged.
     pub fn adopt_token(&mut self, session: SessionId, token: &Token) -> Result<(), TokenError> {
         self.coordinator.sessions.adopt_token(&self.cx, session, token)
+    }
+
+    /// Returns the datacenters in which a majority of the owners has reported all that a token
+    /// names. It asks nobody, so it may be a round of anti-entropy late.
+    ///
+    /// # Errors
+    /// The token is malformed, from another cluster, or does not name all its session's shards.
+    pub fn datacenters_with(&self, token: &Token) -> Result<api::Holders, TokenError> {
+        datacenters_with(&self.cx, token)
     }
 
     /// Counts the owners that have a session's writes, on disk if `is_durable`, until `wanted` do.

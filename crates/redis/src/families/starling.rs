@@ -105,9 +105,13 @@ pub(crate) const COMMANDS: &[Row] =
         )
         .flags(ANYTIME_FAST)
         .run(setting),
-        subcommand("token", -2, "Get this session's token, or adopt that of another session")
-            .flags(ANYTIME_FAST)
-            .run(token),
+        subcommand(
+            "token",
+            -2,
+            "Get this session's token, SET another, or see where one is SYNCED",
+        )
+        .flags(ANYTIME_FAST)
+        .run(token),
         subcommand("trace", 3, "Get every version of a key and the owners that hold it, as JSON")
             .flags(READ)
             .keys(Keys::one(2, &["RO", "access"]))
@@ -312,6 +316,10 @@ fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [word, token] if is_keyword(word, "set") => {
             let token = String::from_utf8_lossy(token).parse().map_err(Refusal::generic)?;
             Ok(Step::Query(Query::AdoptToken(token)))
+        }
+        [word, token] if is_keyword(word, "synced") => {
+            let token = String::from_utf8_lossy(token).parse().map_err(Refusal::generic)?;
+            Ok(Step::Query(Query::Synced(token)))
         }
         _ => Err(Refusal::Syntax),
     }

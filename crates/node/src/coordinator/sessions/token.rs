@@ -8,13 +8,14 @@
 //! make its session wait for them. Decoding never panics.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use api::{SessionId, Token, TokenError};
+use api::{Holders, SessionId, Token, TokenError};
 use causality::{Clock, ContextKey};
 use codec::{Coded, DecodeError, Reader, coded_struct};
 
 use super::Sessions;
+use crate::cluster::levels::Owner;
 use crate::context::Context;
 
 const FORMAT: u8 = 1;
@@ -51,6 +52,13 @@ impl Contents {
         } else {
             Err(TokenError::Foreign)
         }
+    }
+
+    fn accept(cx: &Context, token: &Token) -> Result<Self, TokenError> {
+        let open = |secret| Self::open(&token.0, secret, cx.config.cluster);
+        let mut opened = cx.config.accepted_secrets().map(open);
+        let token = opened.find(|it| !matches!(it, Err(TokenError::Foreign)));
+        token.unwrap_or(Err(TokenError::Foreign))
     }
 
     fn decode(body: &[u8]) -> Result<Self, DecodeError> {
@@ -99,10 +107,7 @@ impl Sessions {
         session: SessionId,
         token: &Token,
     ) -> Result<(), TokenError> {
-        let open = |secret| Contents::open(&token.0, secret, cx.config.cluster);
-        let mut opened = cx.config.accepted_secrets().map(open);
-        let token = opened.find(|it| !matches!(it, Err(TokenError::Foreign)));
-        let token = token.unwrap_or(Err(TokenError::Foreign))?;
+        let token = Contents::accept(cx, token)?;
         let session = self.open.entry(session).or_default();
         session.has_forgotten |= token.has_forgotten;
         for (shard, clock) in &token.shards {
@@ -110,6 +115,36 @@ impl Sessions {
         }
         Ok(())
     }
+}
+
+/// See [`crate::Node::datacenters_with`].
+pub(crate) fn datacenters_with(cx: &Context, token: &Token) -> Result<Holders, TokenError> {
+    let token = Contents::accept(cx, token)?;
+    if token.has_forgotten {
+        return Err(TokenError::Incomplete);
+    }
+    Ok(token.shards.iter().map(|(shard, clock)| holders(cx, *shard, clock)).collect())
+}
+
+fn holders(cx: &Context, shard: u16, clock: &Clock) -> Option<BTreeSet<String>> {
+    let replica = cx.replicas.get(shard).filter(|_| cx.is_complete(shard))?;
+    let has_all = |owner: &&Owner| {
+        let is_me = owner.node == cx.config.me;
+        let theirs = if is_me { Some(replica.clock()) } else { replica.reported_by(owner.node) };
+        clock.iter().all(|(actor, wanted)| {
+            wanted.highest() <= replica.confirmed_through(actor)
+                || replica.sealed().is_retired(actor)
+                || theirs.and_then(|it| it.get(actor)).is_some_and(|it| it.covers(wanted))
+        })
+    };
+    let owners = cx.topology.owners(shard);
+    let has_majority = |one: &&Owner| {
+        let there = owners.iter().filter(|owner| owner.datacenter == one.datacenter);
+        2 * there.clone().filter(has_all).count() > there.count()
+    };
+    let view = &cx.membership.roster.view;
+    let members = owners.iter().filter(has_majority).filter_map(|owner| view.get(owner.node));
+    Some(members.map(|member| member.datacenter.clone()).collect())
 }
 
 fn read_shards(reader: &mut Reader<'_>) -> Result<Vec<(u16, Clock)>, DecodeError> {
