@@ -329,6 +329,13 @@ impl ClientHub {
         self.busy(now).map(|(_, started)| now.since(started))
     }
 
+    /// Returns the name of the command that blocks all clients, unless it is a script.
+    pub fn busy_command(&self, now: Instant) -> Option<String> {
+        let (busy, _) = self.busy(now).filter(|(busy, _)| busy.name.is_empty())?;
+        let name = busy.command.split(|byte| *byte == b' ').find(|word| !word.is_empty());
+        Some(name.unwrap_or(b"EXEC").to_ascii_uppercase().escape_ascii().to_string())
+    }
+
     /// The script that blocks all clients, and when it started.
     pub(crate) fn busy(&self, now: Instant) -> Option<(BusyScript, Instant)> {
         self.busy_until.get().filter(|until| now < *until)?;

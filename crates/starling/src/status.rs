@@ -33,7 +33,13 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
-        let all = request(&self.address.endpoint()?, &[b"CLUSTER"], CLUSTER_TIMEOUT)?;
+        let address = self.address.endpoint()?;
+        let all = match request(&address, &[b"CLUSTER"], CLUSTER_TIMEOUT) {
+            Err(error) if format!("{error:#}").contains("max number of clients") => {
+                return self.report_full(&address);
+            }
+            all => all?,
+        };
         let nodes = all["nodes"].as_array().context("the node's status lists no nodes")?;
         let asked = nodes.iter().find(|node| node["node"] == all["node"]);
         let settings = asked.map(|node| summary(&node["settings"])).unwrap_or_default();
@@ -46,6 +52,21 @@ impl Status {
             false => format!("{}\n\n{}\n{waits}{settings}", problems(&all), table(nodes).text()),
         })?;
         Ok(if is_well { Exit::Done } else { Exit::Degraded })
+    }
+
+    /// A node that refuses this connection has told its worst problem all the same.
+    fn report_full(&self, address: &Endpoint) -> anyhow::Result<Exit> {
+        let headline = format!(
+            "{address} has reached its limit of clients (clients-refused). For the full status, \
+             ask another node with --node, or open this node's dashboard"
+        );
+        let document = json!({ "health": "critical", "headline": headline });
+        output::line(if self.json {
+            document.to_string()
+        } else {
+            format!("critical: {headline}")
+        })?;
+        Ok(Exit::Degraded)
     }
 }
 

@@ -14,6 +14,8 @@ use crate::shared::Shared;
 
 /// A peer that has missed a query and sent nothing for this long is not just slow.
 const SILENCE_MS: u64 = 1_500;
+/// For how long a refused connection is a problem.
+const REJECTED_MS: u64 = 10_000;
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
@@ -35,6 +37,11 @@ impl Shared {
             shard_count: self.config.node.shard_count.into(),
             needs: self.usual_needs(&homes, &reports, &unlinked),
             busy_ms: self.hub.busy_ms(now),
+            busy_command: self.hub.busy_command(now),
+            is_left_alone: members.len() == 1
+                && !node.own_state().is_out()
+                && node.members().len() > 1
+                && node.settings().now.replication > 1,
             under_replicated_count: node.unavailable_at(Level::All, &unlinked),
             leaderless_count: node.shards_without_primary(now, &unlinked),
             keyspaces: homes,
@@ -57,6 +64,15 @@ impl Shared {
         if node.own_state().is_out() {
             // It no longer gossips, so it may go on counting owners that the members have dropped.
             facts.needs.clear();
+        }
+        let near = || members.iter().filter(|member| member.datacenter == facts.datacenter);
+        // A datacenter that is being added is not expected to serve yet. And a node that comes or
+        // goes lacks links to owners that are well.
+        let is_passing = node.own_state() != MemberState::Active
+            && near().all(|member| member.liveness != Liveness::Down);
+        if is_passing || near().all(|member| member.state == MemberState::Joining) {
+            facts.needs.clear();
+            facts.leaderless_count = 0;
         }
         self.add_trends(&mut facts, &seen);
         facts
@@ -106,6 +122,10 @@ impl Shared {
             trends.has_grown(("unrepaired", 0), counts.unrepaired, (now, HOUR_MS));
         facts.has_lost_rows = trends.has_grown(("restored", 0), counts.restored, (now, HOUR_MS))
             || status.verification.repairing_count > 0;
+        let rejected = self.hub.traffic.rejected_count.get();
+        let is_full = trends.has_grown(("rejected", 0), rejected, (now, REJECTED_MS))
+            || self.clients_count.get() >= self.hub.clients_max();
+        facts.clients_max = is_full.then(|| self.hub.clients_max());
         let delivered = status.delivered;
         let writes =
             seen.ledger.minted + delivered.by_write + delivered.by_hint + delivered.by_exchange;
@@ -134,6 +154,7 @@ impl Shared {
             Peer {
                 id,
                 datacenter: member.datacenter.clone(),
+                is_joining: member.state == MemberState::Joining,
                 reach: match is_linked(member.id) {
                     true => Reach::Linked,
                     false if list.words().any(|word| word.node == id) => Reach::Relayed,

@@ -46,6 +46,9 @@ kinds! {
     SCRIPT_BUSY "script-busy" Critical 0
         "All other commands in that datacenter get BUSY."
         "`SCRIPT KILL` or `FUNCTION KILL` ends it, unless it has written.";
+    COMMAND_BUSY "command-busy" Critical 0
+        "All other commands in that datacenter get BUSY."
+        "Wait for it to end. `SLOWLOG GET` then names its client.";
     DISK_LOW "disk-low" Critical 0
         "It takes no new data. Writes fail where they need it; reads and deletes go on."
         "Free or add space.";
@@ -69,12 +72,21 @@ kinds! {
     REQUESTS_REFUSED "requests-refused" Critical 2
         "Clients get NOREPLICAS, TRYAGAIN, OOM or BUSY, or lose their connections."
         "If no other problem explains it, `INFO errorstats` at that node names the errors.";
+    CLIENTS_REFUSED "clients-refused" Critical 0
+        "New connections to it fail. Those that exist go on."
+        "Look for an application that leaks connections, or raise `clients_count_max`.";
+    CERTIFICATE_EXPIRED "certificate-expired" Critical 0
+        "Clients and peers refuse new connections to it."
+        "Replace its files. They are read again within ten seconds.";
     NODE_DOWN "node-down" Warning 0
         "Its clients must connect to another node. Writes are kept for it."
         "Start it, or repair its network: it catches up by itself. If it is lost, replace it.";
     COPIES_MISSING "copies-missing" Warning 0
         "Commands at level `all` fail, and a further failure may make keys unavailable."
         "Bring back or replace the nodes that are down, before you stop another.";
+    SINGLE_COPY "single-copy" Warning 0
+        "If its disk fails, all data since the last backup is lost."
+        "Add nodes. If one copy is enough, set the cluster's `replication` to 1.";
     LINK_DOWN "link-down" Warning 0
         "Writes reach them through other nodes, a little later."
         "Check the network and the firewall between them.";

@@ -44,6 +44,12 @@ pub(super) struct Facts {
     pub(super) shard_count: usize,
     pub(super) needs: Vec<UsualNeed>,
     pub(super) busy_ms: Option<u64>,
+    /// What is busy, unless it is a script.
+    pub(super) busy_command: Option<String>,
+    /// The limit, if it is reached or has just refused a client.
+    pub(super) clients_max: Option<usize>,
+    /// The cluster had other members, and is meant to have more copies.
+    pub(super) is_left_alone: bool,
     pub(super) under_replicated_count: usize,
     pub(super) leaderless_count: usize,
     pub(super) keyspaces: Vec<KeyspaceStatus>,
@@ -75,6 +81,7 @@ pub(super) struct Facts {
 pub(super) struct Peer {
     pub(super) id: u32,
     pub(super) datacenter: String,
+    pub(super) is_joining: bool,
     pub(super) reach: Reach,
     /// Why it has no link, if the reason is a secret or a certificate.
     pub(super) refusal: Option<String>,
@@ -187,8 +194,12 @@ impl Found<'_> {
             self.add(kinds::KEYS_UNAVAILABLE, format!("{place} {name}"), vec![*me], what);
         }
         if let Some(ms) = self.0.busy_ms {
-            let what = format!("A script in {datacenter} has run for {}", span(ms));
-            self.add(kinds::SCRIPT_BUSY, datacenter.clone(), Vec::new(), what);
+            let (kind, name) = match &self.0.busy_command {
+                Some(command) => (kinds::COMMAND_BUSY, &command[..]),
+                None => (kinds::SCRIPT_BUSY, "A script"),
+            };
+            let what = format!("{name} in {datacenter} has run for {}", span(ms));
+            self.add(kind, datacenter.clone(), Vec::new(), what);
         }
         // A node without a link to the primary does not hear its claims, and uses a proxy.
         if self.0.leaderless_count > 0 && !is_cut && !self.0.is_starting {
@@ -203,7 +214,9 @@ impl Found<'_> {
         let mut by_datacenter: BTreeMap<&String, Vec<&Peer>> = BTreeMap::new();
         peers.iter().for_each(|peer| by_datacenter.entry(&peer.datacenter).or_default().push(peer));
         for (name, peers) in by_datacenter {
-            if name != here && peers.iter().all(|peer| peer.reach == Reach::Silent) {
+            // One that is being added has no clients and no data of its own yet.
+            let is_new = peers.iter().all(|peer| peer.is_joining);
+            if name != here && !is_new && peers.iter().all(|peer| peer.reach == Reach::Silent) {
                 let refusal = peers.iter().find_map(|peer| peer.refusal.as_deref());
                 let why = refusal.unwrap_or("it is down, or cut off");
                 let what = format!("{name} does not answer {here}: {why}");
@@ -233,6 +246,9 @@ impl Found<'_> {
             let shards = part(self.0.under_replicated_count, self.0.shard_count);
             let what = format!("{shards} have fewer copies in reach than they should");
             self.add(kinds::COPIES_MISSING, String::new(), silent, what);
+        }
+        if self.0.is_left_alone {
+            self.own(kinds::SINGLE_COPY, format!("Node {me} has the only copy that is left"));
         }
         if self.0.is_starting {
             self.own(
@@ -312,7 +328,8 @@ impl Found<'_> {
         }
         if let Some(ms) = self.0.certificate_left_ms.filter(|ms| *ms < CERTIFICATE_MS) {
             let ends = if ms == 0 { "has expired".into() } else { format!("ends in {}", span(ms)) };
-            self.own(kinds::CERTIFICATE_ENDING, format!("The certificate of node {me} {ends}"));
+            let kind = if ms == 0 { kinds::CERTIFICATE_EXPIRED } else { kinds::CERTIFICATE_ENDING };
+            self.own(kind, format!("The certificate of node {me} {ends}"));
         }
         match self.0.clock {
             Some(ClockAgreement::Wrong { ahead_ms }) => {
@@ -337,6 +354,10 @@ impl Found<'_> {
         if let Some(percent) = above(self.0.refused, 5) {
             let what = format!("Node {me} refuses {percent} % of its requests");
             self.own(kinds::REQUESTS_REFUSED, what);
+        }
+        if let Some(limit) = self.0.clients_max {
+            let what = format!("Node {me} has reached its limit of {limit} clients");
+            self.own(kinds::CLIENTS_REFUSED, what);
         }
         if *waiting_count > CALLS_WAITING_MAX {
             let what = format!("{waiting_count} commands at node {me} wait for other owners");

@@ -17,6 +17,7 @@ fn facts(me: u32, reach: impl Fn(u32) -> Reach) -> Facts {
         Peer {
             id,
             datacenter: datacenter(id),
+            is_joining: false,
             reach,
             refusal: None,
             behind: (0, 0),
@@ -190,4 +191,17 @@ fn a_wrong_clock_and_a_later_release_do_not_confuse_the_list() {
     list.hear(told, at(20_000));
     let problems = list.diagnosis(1, 6).problems;
     assert_eq!((&*problems[1].kind, problems[1].since_ms), ("something-new", DATE + 10_000));
+}
+
+#[test]
+fn severities_follow_what_clients_feel() {
+    let health = |facts: Facts| list(&facts, 0).diagnosis(1, 6).health;
+    assert_eq!(health(Facts { clients_max: Some(10), ..well(1) }), "critical");
+    assert_eq!(health(Facts { certificate_left_ms: Some(0), ..well(1) }), "critical");
+    assert_eq!(health(Facts { is_left_alone: true, ..Facts::default() }), "warning");
+    let mut growing = silent(1, &[4, 5, 6]);
+    growing.peers.iter_mut().for_each(|peer| peer.is_joining = peer.id > 3);
+    assert_eq!(health(growing), "warning");
+    let flushing = Facts { busy_ms: Some(6_000), busy_command: Some("FLUSHALL".into()), ..well(1) };
+    check(&flushing, &["command-busy: FLUSHALL in dc1 has run for 6 s"]);
 }
