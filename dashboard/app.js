@@ -6,6 +6,7 @@ import { feed, session, sweep, watch } from "./api.js";
 import { backups } from "./backups.js";
 import { conflicts } from "./conflicts.js";
 import { h, mount, redraw } from "./dom.js";
+import { events } from "./events.js";
 import { age, plural } from "./format.js";
 import { keys } from "./keys.js";
 import { keyspaces } from "./keyspaces.js";
@@ -15,12 +16,11 @@ import { arrange } from "./model.js";
 import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
 import { pageOf, prose } from "./parts.js";
-import { remember } from "./problems.js";
 import { replication } from "./replication.js";
 import { requests } from "./requests.js";
 
-const VIEWS = { overview, nodes, requests, replication, keys, conflicts, keyspaces, members,
-  backups };
+const VIEWS = { overview, events, nodes, requests, replication, keys, conflicts, keyspaces,
+  members, backups };
 /// The views that work for a user who may not see the cluster's status.
 const WITHOUT_REPORT = [keys, conflicts, members];
 /// Reports come every second; after this long the page says that they are late.
@@ -136,7 +136,6 @@ function announce() {
 
 addEventListener("report", () => {
   cluster = arrange(feed.report);
-  remember(feed.report);
   redraw();
 });
 addEventListener("hashchange", () => {

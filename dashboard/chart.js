@@ -2,6 +2,7 @@
 
 import { ask, feed } from "./api.js";
 import { h, redraw } from "./dom.js";
+import { eventsSince, toneOf } from "./events.js";
 import { age, clock, rate, short, span } from "./format.js";
 
 const MINUTE_MS = 60 * 1000;
@@ -14,6 +15,8 @@ const RANGES = [
 const WAITED_MS_MIN = 3000;
 /// The drawing's own units; it is stretched to its box.
 const [WIDTH, HEIGHT] = [1000, 100];
+/// Events that are close together share a mark. The pointer reads one within this part of a chart.
+const [MARKS_COUNT_MAX, MARK_REACH] = [50, 0.02];
 
 /// Each line is a series and its label. The first is the large number, or else `idle` is said.
 const CHARTS = {
@@ -61,10 +64,15 @@ function visibleRows() {
   const distance = (row) => Math.abs(part(row[0]) - pointed);
   const nearest = pointed !== null && rows.length > 0 &&
     rows.reduce((best, row) => distance(row) < distance(best) ? row : best);
-  return { rows, start, end, part, nearest };
+  const slotOf = (ms) => Math.round(Math.min(1, part(ms)) * MARKS_COUNT_MAX);
+  const slots = Map.groupBy(eventsSince(start), (one) => slotOf(one.at_ms));
+  const marks = [...slots.values()].map((all) =>
+    all.find((one) => one.kind === "critical") ?? all[0]);
+  const marked = nearest && marks.find((one) => Math.abs(part(one.at_ms) - pointed) < MARK_REACH);
+  return { rows, start, end, part, nearest, marks, marked };
 }
 
-function chart(name, { rows, start, end, part, nearest, waitedMs }) {
+function chart(name, { rows, start, end, part, nearest, marks, marked, waitedMs }) {
   const { title, about, format, tone } = CHARTS[name];
   const lines = CHARTS[name].lines.map(([series, label], number) =>
     ({ label, number, column: feed.history.series.indexOf(series) + 1 || NaN }));
@@ -85,13 +93,16 @@ function chart(name, { rows, start, end, part, nearest, waitedMs }) {
     },
     h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none" },
       h("path.grid", { d: `M0 0H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT}H${WIDTH}` }),
+      h("g", {}, marks.map((one) => h("path.event",
+        { "data-tone": toneOf(one), d: `M${Math.min(1, part(one.at_ms)) * WIDTH} 0V${HEIGHT}` }))),
       lines.map((line) => curve(line, rows, point)).reverse()),
     h("span.top", {}, format(top)),
     nearest && h("div.cursor", { style: { left: `${100 * part(nearest[0])}%` } },
       lines.map(({ number, column }) => Number.isFinite(nearest[column]) &&
         h(`i.line${number}`, { style: { top: `${point(nearest, column)[1]}%` } })),
       h("div.tip", { "data-side": part(nearest[0]) > 0.5 ? "left" : "right" },
-        h("time", {}, clock(nearest[0])), reading(nearest).map((text) => h("span", {}, text))))),
+        h("time", {}, clock(nearest[0])), reading(nearest).map((text) => h("span", {}, text)),
+        marked && h("small", {}, marked.what.replaceAll("`", ""))))),
     h("p.axis", {}, h("time", {}, clock(start)), h("time", {}, clock(end))));
 }
 

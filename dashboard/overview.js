@@ -3,11 +3,12 @@
 import { feed } from "./api.js";
 import { charts } from "./chart.js";
 import { h } from "./dom.js";
+import { recentEvents } from "./events.js";
 import { size, sum, whole } from "./format.js";
 import { legend, map } from "./map.js";
 import { link, pairs } from "./model.js";
 import { card, facts } from "./parts.js";
-import { endedList, problemList } from "./problems.js";
+import { problemList } from "./problems.js";
 
 export function overview(cluster) {
   const { problems } = cluster;
@@ -16,7 +17,7 @@ export function overview(cluster) {
     card({ id: "problems", title: `${problems.length === 0 ? "Nothing" : "What"} ${verb} wrong`,
       aside: problems.length > 1 && `${problems.length} problems, the worst first` },
     h("div.scroll", {}, problems.length > 0 ? problemList(problems) : vitals(cluster),
-      endedList())),
+      recentEvents())),
     card({ id: "map", title: "Cluster", aside: legend() }, map(cluster)),
     charts(cluster, "requests", "errors", "latency", "convergence"));
 }

@@ -28,6 +28,7 @@ const LARGE_UPDATE_MAX = 1.25;
 const MARKUP = "<img src=x onerror=console.error(1)>";
 /// Each view, a part of it, and what that says once it is loaded.
 const VIEWS = [
+  ["events", "#events", /healed[^]*dc2 does not answer[^]*is elected primary/],
   ["nodes", "#nodes", /node 4\s+up/],
   ["nodes/2", "#peers", /node 4\s+dc2\s+up/],
   ["requests", "#families", /Family|No requests/],
@@ -134,7 +135,7 @@ async function chartsRequests(page) {
   const plot = `${all("#chart-requests .plot")}[0]`;
   const { x, y } = await page.run(`${plot}.getBoundingClientRect().toJSON()`);
   await page.send("Input.dispatchMouseEvent", { type: "mouseMoved", x: x + 20, y: y + 20 });
-  await shows(page, "#chart-requests .tip", /^\d\d:\d\d:\d\d\s+requests [\d.]+\/s$/);
+  await shows(page, "#chart-requests .tip", /^\d\d:\d\d:\d\d\s+requests [\d.]+\/s$/m);
   await has(page, ".chart .cursor", 4);
   await page.send("Input.dispatchMouseEvent", { type: "mouseMoved", x: 0, y: 0 });
   await has(page, ".chart .cursor", 0);
@@ -223,7 +224,11 @@ async function heals(page) {
   order("heal");
   await isWell(page);
   await has(page, ".trunk[data-state=up]");
-  await shows(page, "#problems .ended", /dc2/);
+  await shows(page, "#problems .recent", /were apart[^]*Keys with conflicts: 30\s+see the/);
+  await page.send("Page.reload");
+  await shows(page, "#problems .recent", /were apart/);
+  assert.ok(await count(page, "#chart-requests .event[data-tone=critical]") > 0);
+  await fitsTheScreen(page);
 }
 
 async function showsADocument(page) {

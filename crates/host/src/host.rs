@@ -26,6 +26,7 @@ use crate::problems::state::Problems;
 use crate::shared::Shared;
 use crate::space::{self, FreeSpace};
 use crate::throttle::Throttle;
+use crate::timeline::state::Timeline;
 use crate::turns::Turns;
 use crate::turns::caller::Caller;
 use crate::turns::inbox::Inbox;
@@ -75,6 +76,8 @@ impl Host {
             memory,
             requests: Rc::default(),
             problems: Problems::default(),
+            timeline: RefCell::new(Timeline::open(&*directory)),
+            partitions: RefCell::default(),
             started: platform.now(),
             metadata,
             backups: Backups::open(&*directory),
@@ -107,9 +110,10 @@ impl Host {
         Turns::new(&self.shared, &self.clients).run().await
     }
 
-    /// Measures requests, and exchanges and logs problems, for ever.
+    /// Measures requests, exchanges and logs problems, and keeps the timeline, for ever.
     pub fn keep_watch(&self) {
         self.shared.platform.spawn(Box::pin(crate::problems::watch(Rc::clone(&self.shared))));
+        self.shared.platform.spawn(Box::pin(crate::timeline::watch(Rc::clone(&self.shared))));
     }
 
     /// Returns the problems of the cluster, as far as this node has heard.

@@ -29,6 +29,7 @@ mod signal;
 pub mod simulated;
 mod space;
 mod throttle;
+mod timeline;
 mod turns;
 
 pub use self::http::connection::accept_http;

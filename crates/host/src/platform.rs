@@ -73,6 +73,10 @@ pub trait Directory {
     fn read(&self, name: &str) -> Option<String>;
     /// Replaces a file at once. Only its owner may read it.
     fn write(&self, name: &str, text: &str) -> io::Result<()>;
+    /// The same without waiting for the disk: a power failure may damage the file.
+    fn write_unsynced(&self, name: &str, text: &str) -> io::Result<()> {
+        self.write(name, text)
+    }
     /// Saves the incarnation durably.
     fn save_incarnation(&self, incarnation: Incarnation) -> io::Result<()>;
     /// Saves cluster time for the next process. A reboot invalidates it.

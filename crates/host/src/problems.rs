@@ -4,7 +4,7 @@
 //! Each node looks for its own symptoms once a second, and whenever it is asked. While it has any
 //! it exchanges them with its peers every second; a cluster that is well sends nothing.
 
-mod facts;
+pub(crate) mod facts;
 mod kinds;
 mod list;
 mod outages;
@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use causality::NodeId;
+use http::documents::events::EventKind;
 use http::documents::operators::{ClusterProblem, ClusterProblems, Diagnosis, Severity};
 use node::Liveness;
 use redis::ClusterHealth;
@@ -96,6 +97,13 @@ impl Shared {
         answers
     }
 
+    /// The datacenters that did not answer this node at its last look, not even through others.
+    pub(crate) fn datacenters_down(&self) -> Vec<String> {
+        let list = self.problems.list.borrow();
+        let down = list.own().iter().filter(|it| it.kind == kinds::DATACENTER_DOWN.name);
+        down.map(|problem| problem.subject.clone()).collect()
+    }
+
     /// Whether only the peers can tell if there is a problem.
     fn has_doubts(&self) -> bool {
         self.backup_age_ms().is_some_and(|ms| ms > BACKUP_AGE_MS)
@@ -144,10 +152,15 @@ impl Shared {
         for ClusterProblem { kind, what, since_ms, .. } in ended {
             let lasted = span(self.platform.wall().minus(since_ms).0);
             self.platform.info(format_args!("problem {kind} is over after {lasted}: {what}"));
+            self.record(EventKind::Recovered, format!("Over after {lasted}: {what}"));
         }
         for ClusterProblem { kind, severity, what, effect, action, .. } in begun {
             let level = if severity == Severity::Critical { Level::Error } else { Level::Warn };
             self.platform.log(level, &format_args!("problem {kind}: {what}. {effect} {action}"));
+            self.record(
+                if level == Level::Error { EventKind::Critical } else { EventKind::Warning },
+                what,
+            );
         }
     }
 }

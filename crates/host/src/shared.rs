@@ -24,6 +24,8 @@ use crate::problems::state::Problems;
 use crate::requests::Requests;
 use crate::space::FreeSpace;
 use crate::throttle::Throttle;
+use crate::timeline::partitions::Partitions;
+use crate::timeline::state::Timeline;
 use crate::turns::caller::Caller;
 use crate::turns::inbox::Inbox;
 use crate::turns::profile::Profile;
@@ -56,6 +58,8 @@ pub(crate) struct Shared {
     pub(crate) hub: Rc<ClientHub>,
     pub(crate) requests: Rc<Requests>,
     pub(crate) problems: Problems,
+    pub(crate) timeline: RefCell<Timeline>,
+    pub(crate) partitions: RefCell<Partitions>,
     /// When the host was opened.
     pub(crate) started: Instant,
     pub(crate) metadata: Metadata,

@@ -10,6 +10,7 @@ pub mod changes;
 pub mod cluster;
 pub mod conflicts;
 pub mod data;
+pub mod events;
 pub mod members;
 pub mod node;
 pub mod operators;

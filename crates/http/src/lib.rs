@@ -95,6 +95,8 @@ pub enum Query {
     Node,
     /// The problems of the cluster.
     Problems,
+    /// The timeline.
+    Events,
     /// The recent requests of all nodes.
     Traffic,
     /// The default consistency and the home of each keyspace.

@@ -23,24 +23,39 @@ pub(crate) struct DataDirectory {
     pub(crate) identity: RefCell<Identity>,
 }
 
-impl Directory for DataDirectory {
-    fn read(&self, name: &str) -> Option<String> {
-        fs::read_to_string(self.path.join(name)).ok()
-    }
-
-    fn write(&self, name: &str, text: &str) -> io::Result<()> {
+impl DataDirectory {
+    fn replace(
+        &self,
+        name: &str,
+        text: &str,
+        sync: fn(&fs::File) -> io::Result<()>,
+    ) -> io::Result<()> {
         let path = self.path.join(name);
         let replace = || {
             let (draft, mut options) = (path.with_extension("new"), fs::File::options());
             let mut file =
                 options.write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
             file.write_all(text.as_bytes())?;
-            file.sync_all()?;
+            sync(&file)?;
             fs::rename(&draft, &path)?;
-            // Or a power failure could bring back a list of users from before a revocation.
-            fs::File::open(&self.path)?.sync_all()
+            sync(&fs::File::open(&self.path)?)
         };
         replace().map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    }
+}
+
+impl Directory for DataDirectory {
+    fn read(&self, name: &str) -> Option<String> {
+        fs::read_to_string(self.path.join(name)).ok()
+    }
+
+    fn write(&self, name: &str, text: &str) -> io::Result<()> {
+        // Unsynced, a power failure could bring back a list of users from before a revocation.
+        self.replace(name, text, fs::File::sync_all)
+    }
+
+    fn write_unsynced(&self, name: &str, text: &str) -> io::Result<()> {
+        self.replace(name, text, |_| Ok(()))
     }
 
     fn save_incarnation(&self, incarnation: Incarnation) -> io::Result<()> {

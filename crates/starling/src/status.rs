@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use http::documents::events::Event;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
@@ -47,9 +49,14 @@ impl Status {
         let is_well = all["health"] == "well";
         let waits =
             if is_well { String::new() } else { nodes.iter().filter_map(waiting).collect() };
+        let partition = last_partition(&all).unwrap_or_default();
         output::line(match self.json {
             true => all.to_string(),
-            false => format!("{}\n\n{}\n{waits}{settings}", problems(&all), table(nodes).text()),
+            false => format!(
+                "{}\n{partition}\n{}\n{waits}{settings}",
+                problems(&all),
+                table(nodes).text()
+            ),
         })?;
         Ok(if is_well { Exit::Done } else { Exit::Degraded })
     }
@@ -93,6 +100,15 @@ pub(crate) fn problems(all: &Value) -> String {
         }
     }
     lines
+}
+
+/// A line on a partition that has healed within the last day.
+fn last_partition(all: &Value) -> Option<String> {
+    const DAY_MS: u64 = 24 * 3_600 * 1_000;
+    let Event { at_ms, what, partition, .. } = Event::deserialize(&all["last_partition"]).ok()?;
+    let age_ms = all["now_ms"].as_u64()?.saturating_sub(at_ms);
+    let hint = if partition?.conflicting_keys == Some(0) { "" } else { " (`starling conflicts`)" };
+    (age_ms < DAY_MS).then(|| format!("{} ago: {what}{hint}\n", host::span(age_ms)))
 }
 
 /// Fetches a node's status.

@@ -137,10 +137,14 @@ impl Shared {
 
     /// Sends a query to every linked peer, and ignores the replies.
     pub(crate) fn tell_peers(&self, query: &Value) {
-        let (request, bytes) = (RequestId(0), to_bytes(query));
         let linked = self.peer_reports().into_iter().filter(|peer| peer.link == "up");
-        let message = || Message::StatusRequest { request, bytes: bytes.clone() };
-        self.peers.send(linked.map(|peer| (peer.id, message())).collect::<Vec<_>>());
+        self.tell(linked.map(|peer| peer.id), query);
+    }
+
+    /// The same for some peers.
+    pub(crate) fn tell(&self, peers: impl IntoIterator<Item = NodeId>, query: &Value) {
+        let message = Message::StatusRequest { request: RequestId(0), bytes: to_bytes(query) };
+        self.peers.send(peers.into_iter().map(|peer| (peer, message.clone())));
     }
 
     /// Queries every reachable peer, and returns the replies that arrive in time.
@@ -277,6 +281,7 @@ impl Shared {
             replication: self.node.borrow().settings().now.copies().min(largest.unwrap_or(u8::MAX)),
             diagnosis,
             nodes,
+            events_count: self.timeline.borrow().last_number(),
             history: None,
         }
     }

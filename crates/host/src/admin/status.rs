@@ -63,6 +63,11 @@ impl Shared {
                 Value::Bool(true)
             }
             Some("holders") => json!(self.holders_here(query)),
+            Some("events") => {
+                self.hear_events(query);
+                Value::Null
+            }
+            Some("partition") => json!(self.partition_here(query)),
             Some("trace") => self.versions_here(query),
             Some("applied") => self.applied_here(query),
             Some("converged") => {
@@ -134,6 +139,7 @@ impl Shared {
         });
         let mut all = json!(problems);
         all["nodes"] = nodes.collect();
+        all["last_partition"] = json!(self.timeline.borrow().last_healed());
         all
     }
 

@@ -39,7 +39,7 @@ impl Shared {
 }
 
 impl PeerReport {
-    fn has_all_older_than(&self, age_ms: u64) -> bool {
+    pub(crate) fn has_all_older_than(&self, age_ms: u64) -> bool {
         self.writes_behind == 0 || self.behind_ms.is_some_and(|behind_ms| behind_ms < age_ms)
     }
 }

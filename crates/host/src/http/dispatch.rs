@@ -183,6 +183,7 @@ impl Http {
                 Response::json(200, &cluster)
             }
             Query::Problems => Response::json(200, &self.shared.cluster_problems().await),
+            Query::Events => Response::json(200, &self.shared.timeline.borrow().describe()),
             Query::Traffic => {
                 let mut traffic = self.shared.traffic().await;
                 if !self.may_see_all_names(user) {

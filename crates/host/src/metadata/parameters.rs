@@ -24,6 +24,10 @@ impl Parameters {
         self.apply(&self.record.copy.pairs());
     }
 
+    pub(crate) fn pairs(&self) -> Pairs {
+        self.record.copy.pairs()
+    }
+
     /// Sets a parameter of the node's file, by its own name. The error says why it has no effect.
     pub(crate) fn configure(&self, name: &str, value: &str) -> Result<(), String> {
         if let Some((_, set)) = self.record.copy.pairs().iter().find(|(other, _)| other == name) {

@@ -13,7 +13,7 @@ use crate::admin::status::PeerReport;
 use crate::shared::Shared;
 
 /// A peer that has missed a query and sent nothing for this long is not just slow.
-const SILENCE_MS: u64 = 1_500;
+pub(crate) const SILENCE_MS: u64 = 1_500;
 /// For how long a refused connection is a problem.
 const REJECTED_MS: u64 = 10_000;
 const MINUTE_MS: u64 = 60_000;

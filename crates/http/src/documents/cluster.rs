@@ -111,6 +111,8 @@ pub struct Cluster {
     #[serde(flatten)]
     pub diagnosis: Diagnosis,
     pub nodes: Vec<Member>,
+    /// It grows whenever the timeline has a new event.
+    pub events_count: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
 }

@@ -8,7 +8,8 @@ use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
 use super::{
-    backups, changes, cluster, conflicts, data, members, node, operators, problems, requests,
+    backups, changes, cluster, conflicts, data, events, members, node, operators, problems,
+    requests,
 };
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
@@ -48,6 +49,7 @@ fn derive() -> Map<String, Value> {
         data::Summary,
         data::TextContent,
         data::VersionedValue,
+        events::Events,
         members::Membership,
         node::AcceptedLosses,
         node::Health,

@@ -37,6 +37,7 @@ const FILES: &[File] = files! {
     "conflicts.js": SCRIPT,
     "documents.js": SCRIPT,
     "dom.js": SCRIPT,
+    "events.js": SCRIPT,
     "format.js": SCRIPT,
     "keys.js": SCRIPT,
     "keyspaces.js": SCRIPT,

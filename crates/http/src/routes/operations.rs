@@ -82,6 +82,13 @@ pub(crate) const ROUTES: &[Route] = &[
         |_| Ok(Step::Query(Query::Problems)),
     ),
     Route::get(
+        "/v1/events",
+        "events",
+        "The timeline: problems, elections, healed partitions, changes of members and settings",
+        &[ResponseSpec { status: 200, about: "The events", media: &[document("Events")] }],
+        |_| Ok(Step::Query(Query::Events)),
+    ),
+    Route::get(
         "/v1/requests",
         "requests",
         "Rates, errors and latencies of recent requests; the hottest and the largest keys",

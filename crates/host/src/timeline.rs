@@ -1,0 +1,101 @@
+//! The timeline of events. Each node keeps its own copy, in a file.
+//!
+//! Every node sees problems, members and settings for itself. What only one node knows, it tells
+//! each peer once, as soon as they have a link. So a cluster in which nothing happens sends nothing.
+
+pub(crate) mod partitions;
+pub(crate) mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use api::keyspaces;
+use causality::NodeId;
+use http::documents::events::{Event, EventKind};
+use placement::Setting;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::shared::Shared;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Records changes, tells the peers, and saves the timeline, for ever.
+pub(crate) async fn watch(shared: Rc<Shared>) {
+    let NodeId(me) = shared.config.node.me;
+    let version = env!("CARGO_PKG_VERSION");
+    shared.record(EventKind::Started, format!("Node {me} has started, with version {version}"));
+    // By linked peer, how many of this node's own events it has been told.
+    let mut told: BTreeMap<NodeId, u64> = BTreeMap::new();
+    loop {
+        shared.platform.sleep(INTERVAL).await;
+        shared.note_changes();
+        shared.follow_partitions();
+        let members = shared.active_members().into_iter().map(|member| member.id);
+        let linked = BTreeSet::from_iter(members.filter(|id| shared.peers.state(*id).is_up));
+        told.retain(|peer, _| linked.contains(peer));
+        let mut timeline = shared.timeline.borrow_mut();
+        for peer in linked {
+            let events = timeline.own_since(me, told.entry(peer).or_default());
+            if !events.is_empty() {
+                shared.tell([peer], &json!({ "what": "events", "events": events }));
+            }
+        }
+        timeline.save(&*shared.directory);
+    }
+}
+
+impl Shared {
+    /// Adds an event of this moment.
+    pub(crate) fn record(&self, kind: EventKind, what: String) {
+        self.timeline.borrow_mut().add(self.event(kind, what));
+    }
+
+    fn event(&self, kind: EventKind, what: String) -> Event {
+        let NodeId(node) = self.config.node.me;
+        Event { at_ms: self.platform.wall().0, kind, node, what, partition: None }
+    }
+
+    pub(crate) fn hear_events(&self, query: &Value) {
+        let events = Vec::deserialize(&query["events"]).unwrap_or_default();
+        events.into_iter().for_each(|event| self.timeline.borrow_mut().add(event));
+    }
+
+    fn note_changes(&self) {
+        let node = self.node.borrow();
+        if node.is_starting() || !node.is_founded() || !self.metadata.is_loaded() {
+            return;
+        }
+        let members = node.members().into_iter();
+        let members = members
+            .map(|it| (format!("Node {} in {}", it.id.0, it.datacenter), it.state.to_string()));
+        for (kind, now) in
+            [(EventKind::Members, members.collect()), (EventKind::Settings, self.all_settings())]
+        {
+            let changes = self.timeline.borrow_mut().changes(kind, now);
+            changes.into_iter().for_each(|what| self.record(kind, what));
+        }
+    }
+
+    /// The settings that hold for the whole cluster.
+    fn all_settings(&self) -> BTreeMap<String, String> {
+        let node = self.node.borrow();
+        let of_cluster = Setting::ALL.map(|it| (it.name().to_owned(), node.settings().now.get(it)));
+        let named = of_cluster.into_iter().chain(self.metadata.parameters.pairs());
+        let mut all = BTreeMap::from_iter(named.map(|(name, value)| (format!("`{name}`"), value)));
+        let statuses = node.keyspace_statuses();
+        for (keyspace, name) in keyspaces() {
+            let status = statuses.iter().find(|it| it.keyspace == keyspace);
+            let home = match status.and_then(|it| it.home.as_ref()) {
+                Some(home) if home.is_linearizable => format!("{}, linearizable", home.datacenter),
+                Some(home) => format!("{}, else {}", home.datacenter, home.away.name()),
+                None => "none".into(),
+            };
+            let defaults = self.metadata.default_consistency().of(keyspace).describe();
+            let values = defaults.into_iter().chain([("home", home)]);
+            all.extend(values.map(|(what, value)| (format!("`{what}` of {name}"), value)));
+        }
+        all
+    }
+}

@@ -1,0 +1,115 @@
+//! The events that a node keeps, and their file.
+//!
+//! Bound: so many of each kind, so that a link that flaps does not push out last week's changes.
+
+use std::collections::BTreeMap;
+
+use http::documents::events::{Event, EventKind, Events};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::platform::Directory;
+
+const FILE: &str = "events.json";
+const COUNT_PER_KIND_MAX: usize = 100;
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Timeline {
+    /// In the order of arrival, each with its number. A wrong clock must not decide what is kept.
+    events: Vec<(u64, Event)>,
+    /// The members and the settings as they were last seen, by name.
+    seen: BTreeMap<EventKind, BTreeMap<String, String>>,
+    #[serde(skip)]
+    is_unsaved: bool,
+}
+
+impl Timeline {
+    /// Reads the file. One that a power failure has damaged counts as none.
+    pub(crate) fn open(directory: &dyn Directory) -> Self {
+        directory.read(FILE).and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+    }
+
+    /// If the disk refuses the file, the next call tries again.
+    pub(super) fn save(&mut self, directory: &dyn Directory) {
+        if self.is_unsaved {
+            self.is_unsaved = directory.write_unsynced(FILE, &json!(self).to_string()).is_err();
+        }
+    }
+
+    pub(crate) fn add(&mut self, event: Event) {
+        if self.events.iter().any(|(_, known)| *known == event) {
+            return;
+        }
+        let number = self.last_number() + 1;
+        let mut alike = (0..self.events.len()).filter(|at| self.events[*at].1.kind == event.kind);
+        if let Some(oldest) = alike.nth_back(COUNT_PER_KIND_MAX - 1) {
+            self.events.remove(oldest);
+        }
+        self.events.push((number, event));
+        self.is_unsaved = true;
+    }
+
+    /// Returns the events that only a node itself can know, from after a number, and raises that.
+    pub(super) fn own_since(&self, me: u32, told: &mut u64) -> Vec<&Event> {
+        use EventKind::{Election, Healed, Started};
+        let after = std::mem::replace(told, self.last_number());
+        let newer = &self.events[self.events.partition_point(|(number, _)| *number <= after)..];
+        let is_own = |it: &&Event| it.node == me && matches!(it.kind, Started | Election | Healed);
+        newer.iter().map(|(_, event)| event).filter(is_own).collect()
+    }
+
+    /// Says what differs from the last look, if there was one.
+    pub(super) fn changes(
+        &mut self,
+        kind: EventKind,
+        now: BTreeMap<String, String>,
+    ) -> Vec<String> {
+        let before = self.seen.get(&kind);
+        let describe = |(name, value): (&String, &String)| match before?.get(name) {
+            Some(old) if old == value => None,
+            Some(old) => Some(format!("{name} has changed from `{old}` to `{value}`")),
+            None => Some(format!("{name} is now `{value}`")),
+        };
+        let changes = now.iter().filter_map(describe).collect();
+        self.is_unsaved |= before != Some(&now);
+        self.seen.insert(kind, now);
+        changes
+    }
+
+    pub(crate) fn describe(&self) -> Events {
+        let mut events = Vec::from_iter(self.events.iter().map(|(_, event)| event.clone()));
+        events.sort_unstable_by(|one, other| other.cmp(one));
+        Events { events }
+    }
+
+    /// The report on the last partition.
+    pub(crate) fn last_healed(&self) -> Option<&Event> {
+        self.events.iter().map(|(_, event)| event).filter(|it| it.kind == EventKind::Healed).max()
+    }
+
+    /// It changes with each event.
+    pub(crate) fn last_number(&self) -> u64 {
+        self.events.last().map_or(0, |(number, _)| *number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(kind: EventKind, at_ms: u64) -> Event {
+        Event { at_ms, kind, node: 1, what: String::new(), partition: None }
+    }
+
+    #[test]
+    fn a_flood_of_one_kind_spares_the_others_and_each_event_is_told_once() {
+        let mut timeline = Timeline::default();
+        (0..2).for_each(|_| timeline.add(event(EventKind::Election, 0)));
+        (1..1_000).for_each(|at| timeline.add(event(EventKind::Warning, at)));
+        let times = timeline.describe().events.into_iter().map(|event| event.at_ms);
+        assert!(times.eq((900..1_000).rev().chain([0])));
+        let told = &mut 0;
+        assert_eq!(timeline.own_since(1, told), [&event(EventKind::Election, 0)]);
+        assert!(timeline.own_since(1, told).is_empty());
+    }
+}
