@@ -135,7 +135,7 @@ function announce() {
 }
 
 addEventListener("report", () => {
-  cluster = arrange(feed.report);
+  cluster = arrange(feed.report, cluster);
   redraw();
 });
 addEventListener("hashchange", () => {

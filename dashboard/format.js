@@ -12,6 +12,7 @@ const known = (format) => (value) => value === null || value === undefined ? NON
 export const whole = known((value) => WHOLE.format(Math.round(value)));
 export const short = known((value) => SHORT.format(Math.round(value * 10) / 10));
 export const rate = known((value) => `${short(value)}/s`);
+export const percent = known((part) => `${Math.round(100 * part)} %`);
 export const words = known((name) => name.replaceAll("_", " "));
 export const level = known((name) => name.toUpperCase());
 export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");

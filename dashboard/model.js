@@ -8,7 +8,9 @@ import { sum } from "./format.js";
 const FRESH_MS = 3500;
 
 /// Returns the report with its nodes sorted and completed, and with `datacenters` and `trunks`.
-export function arrange(report) {
+/// `last` is what this has returned for the report before.
+export function arrange(report, last) {
+  const earlier = new Map(last?.nodes.map((node) => [node.node, node]));
   const nodes = report.nodes.map((node) => {
     const answers = node.age_ms !== null && node.age_ms <= FRESH_MS;
     return {
@@ -16,6 +18,7 @@ export function arrange(report) {
       answers,
       // An old report says nothing about the present.
       live: answers ? node.report : null,
+      rates: answers ? ratesOf(node.report, earlier.get(node.node)) : {},
       peers: new Map((answers ? node.report.peers : []).map((row) => [row[0], row])),
       problems: report.problems.filter((problem) => problem.nodes.includes(node.node)),
     };
@@ -30,6 +33,23 @@ export function arrange(report) {
   const waitedMs = Math.max(0, ...nodes.map((from) =>
     Math.max(...nodes.map((to) => view(from, to).lackingMs ?? 0))));
   return { ...report, nodes, datacenters, trunks, me, trips, waitedMs };
+}
+
+// What a node has done in each second since its last report. Nothing is known across a restart.
+function ratesOf(report, earlier) {
+  const seconds = (report.uptime_ms - earlier?.live?.uptime_ms) / 1000;
+  if (!(seconds > 0)) {
+    return seconds === 0 ? earlier.rates : {};
+  }
+  const growth = (of) => of(report) === null || of(report) < of(earlier.live) ? null
+    : (of(report) - of(earlier.live)) / seconds;
+  const reads = growth(({ work }) => work.hits + work.misses);
+  return {
+    reads,
+    writes: growth(({ minted }) => minted),
+    cores: growth(({ work }) => work.cpu_ms && work.cpu_ms / 1000),
+    hitRate: reads > 0 ? growth(({ work }) => work.hits) / reads : null,
+  };
 }
 
 /// Every two of a list, once.

@@ -1,9 +1,11 @@
 // All nodes in a table, and one node in full.
 
+import { ask } from "./api.js";
 import { h } from "./dom.js";
-import { age, rate, size, span, sum, whole, words } from "./format.js";
+import { age, date, percent, rate, size, span, sum, whole, words } from "./format.js";
 import { role, view } from "./model.js";
-import { badge, bar, card, empty, facts, nodeLink, note, pageOf, table } from "./parts.js";
+import { badge, bar, card, empty, facts, loaded, nodeLink, note, pageOf, table, value }
+  from "./parts.js";
 import { problemList } from "./problems.js";
 
 const memoryOf = (report) => report?.memory && sum(Object.values(report.memory));
@@ -22,12 +24,14 @@ function all(cluster) {
     ["Node", (node) => nodeLink(node.node)],
     ["State", (node) => state(node, cluster)],
     ["Datacenter", (node) => node.datacenter],
-    ["Rack", (node) => node.rack],
     ["Requests", ({ live }) => rate(live?.load?.requests_per_s), "number"],
+    ["Executed", ({ rates }) => rate(rates.reads + rates.writes || rates.reads), "number"],
     ["Errors", ({ live }) => rate(live?.load?.errors_per_s), "number"],
     ["p99", ({ live }) => span(live?.load?.p99_ms), "number"],
     ["Clients", ({ live }) => whole(live?.clients), "number"],
-    ["Shards", ({ live }) => whole(live?.shards), "number"],
+    ["Keys", ({ live }) => whole(live?.keys), "number"],
+    ["Hit rate", ({ rates }) => percent(rates.hitRate), "number"],
+    ["CPU", ({ rates }) => percent(rates.cores), "number"],
     ["Memory", ({ live }) => size(memoryOf(live)), "number"],
     ["Disk used", ({ live }) => size(live?.disk.used_bytes), "number"],
     ["Disk free", ({ live }) => size(live?.disk.free_bytes), "number"],
@@ -47,7 +51,7 @@ function state(node, cluster) {
 }
 
 function one(node, cluster) {
-  const { report, live } = node;
+  const { report, live, rates } = node;
   return [
     h("div.heading", {}, h("h2", {}, `Node ${node.node}`), state(node, cluster),
       h("span.note", {}, `${node.datacenter}, rack ${node.rack}`),
@@ -58,7 +62,10 @@ function one(node, cluster) {
     !report ? empty("It has not answered since this node began to ask.") : [
       h("div.columns", {},
         card({ title: "Serving" }, facts([
-          ["Requests", rate(report.load?.requests_per_s)],
+          ["Requests of its clients", rate(report.load?.requests_per_s)],
+          ["Reads and writes executed here", `${rate(rates.reads)}, ${rate(rates.writes)}`],
+          ["Hit rate", percent(rates.hitRate)],
+          ["CPU, of one core", percent(rates.cores)],
           ["Errors", rate(report.load?.errors_per_s)],
           ["Latency, p50 and p99", `${span(report.load?.p50_ms)}, ${span(report.load?.p99_ms)}`],
           ["Clients", whole(report.clients)],
@@ -72,7 +79,31 @@ function one(node, cluster) {
       h("div.columns.wide-last", {},
         card({ title: "Data" }, data(report)),
         card({ id: "peers", title: "Its peers, as it sees them" }, peers(node, cluster))),
+      live && clients(node),
     ],
+  ];
+}
+
+function clients({ node }) {
+  const answer = ask(`/v1/nodes/${node}/clients`, { everyMs: 5000 });
+  const { count, clients: shown } = answer.data ?? {};
+  const aside = count > shown?.length && `the ${shown.length} most active of ${whole(count)}`;
+  return [
+    card({ id: "slow", title: "Slow log" }, loaded(answer, ({ slow_log: all }) => table(all, [
+      ["When", (one) => date(one.at_ms)],
+      ["Took", (one) => span(one.took_us / 1000), "number"],
+      ["Client", (one) => one.client],
+      ["Command", (one) => value(one.command), "sentence"],
+    ], "No command of its clients has been slow."))),
+    card({ id: "clients", title: "Clients", aside }, loaded(answer, () => table(shown, [
+      ["Address", (one) => one.addr],
+      ["Name", (one) => one.name],
+      ["User", (one) => one.user],
+      ["Library", (one) => one["lib-name"]],
+      ["Last command", (one) => one.cmd],
+      ["Connected for", (one) => age(1000 * one.age), "number"],
+      ["Idle for", (one) => `${whole(one.idle)} s`, "number"],
+    ], "None is connected."))),
   ];
 }
 
@@ -92,6 +123,7 @@ function data(report) {
   return facts([
     ["Shards", `${whole(report.shards)}, primary of ${whole(report.primary_shards)}`],
     report.fetching && ["Fetching", report.fetching],
+    ["Keys", whole(report.keys)],
     ["Live versions", whole(report.elements)],
     ["Hints kept for others", `${whole(handoff.hints)}, ${size(handoff.hint_bytes)}`],
     ["Damaged shards", whole(verification.shards_damaged)],

@@ -141,6 +141,21 @@ async function chartsRequests(page) {
   await has(page, ".chart .cursor", 0);
 }
 
+async function showsWhatANodeDoes(page) {
+  await write(2, "CONFIG SET slowlog-log-slower-than 0", "STRLEN visits",
+    "CONFIG SET slowlog-log-slower-than 10000");
+  const client = connect(port + 1, "127.0.0.1", () => client.write("CLIENT SETNAME shop\r\n"));
+  await visit(page, "nodes/2");
+  await shows(page, "#slow", /STRLEN visits/);
+  await shows(page, "#clients", /shop\s+default/);
+  client.destroy();
+  await visit(page, "nodes");
+  await page.until("a node's hits and processor time are shown", async () => {
+    await write(2, "GET visits");
+    return /\s1\s+100 %\s+\d+ %/.test(await page.text("#nodes"));
+  });
+}
+
 async function findsKeys(page) {
   const many = Array.from({ length: 60 }, (_, at) => `many:${at} v`).join(" ");
   await write(2, "SET greeting hello EX 7300", `MSET ${many}`, `SET "${MARKUP}" "${MARKUP}"`,
@@ -404,8 +419,8 @@ const browser = await start(process.env.CHROMIUM ?? "chromium");
 const child = await cluster();
 try {
   const page = await open(browser, { width: 1440, height: 900, scheme: "light" });
-  for (const step of [loads, chartsRequests, findsKeys, worksByKeyboard, showsACut, heals,
-    showsADocument, callsNothingResolvedThatItCannotRead, resolvesConflicts,
+  for (const step of [loads, chartsRequests, showsWhatANodeDoes, findsKeys, worksByKeyboard,
+    showsACut, heals, showsADocument, callsNothingResolvedThatItCannotRead, resolvesConflicts,
     showsEveryView, fitsAPhone, fitsSixtyNodes,
     saysWhenItIsAlone, asksForALogin]) {
     await step(page);

@@ -29,7 +29,7 @@ pub mod text;
 use std::collections::BTreeSet;
 
 use api::{Call, KeyspaceConsistency, Outcome, Token};
-use causality::Millis;
+use causality::{Millis, NodeId};
 use cells::Keyspace;
 
 pub use compression::compress;
@@ -95,6 +95,8 @@ pub enum Query {
     Node,
     /// The problems of the cluster.
     Problems,
+    /// The clients and the slow log of a node.
+    Clients(NodeId),
     /// The timeline.
     Events,
     /// The recent requests of all nodes.

@@ -147,6 +147,12 @@ impl Problem {
         Self { kind, detail: detail.into(), particulars: Box::default(), headers: Vec::new() }
     }
 
+    /// The path names no member.
+    #[must_use]
+    pub fn no_such_node() -> Self {
+        Self::new(NOT_FOUND, "no member has this id")
+    }
+
     /// The node is overloaded.
     #[must_use]
     pub fn busy(detail: &str) -> Self {

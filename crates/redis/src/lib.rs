@@ -65,6 +65,7 @@ pub use dispatch::{bears_on_messages, begin};
 pub use export::local::{LocalExport, Selection, SetAside};
 pub use glob::matches_exactly;
 pub use hub::channels::Topic;
+pub use hub::command_stats::SlowEntry;
 pub use hub::crossings::Crossing;
 pub use hub::orders::{ClientFilter, ClientOrder, FoundClients};
 pub use hub::outage::Outage;

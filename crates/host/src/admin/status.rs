@@ -1,6 +1,7 @@
 //! A node's status as JSON: the reply to `STARLING STATUS`.
 
 use causality::{Instant, NodeId};
+use cells::Keyspace;
 use futures_lite::future::zip;
 use http::documents::cluster::{Basics, Node, Peer, Report};
 use node::{
@@ -40,6 +41,9 @@ impl Shared {
             Some("status") => json!(self.describe()),
             Some("problems") => self.answer_problems(query),
             Some("traffic") => json!(self.own_traffic()),
+            Some("connections") if query["node"] == self.config.node.me.0 => {
+                json!(self.own_clients())
+            }
             Some("load") => {
                 self.note_load(query);
                 Value::Null
@@ -146,8 +150,12 @@ impl Shared {
     /// The fields that the compact report and the full status share.
     fn describe_basics(&self, status: &Status) -> Basics {
         let (usage, memory, disk) = (self.usage(), self.memory_by_use(), self.disk_by_use());
+        let work = self.work();
         let node = self.node.borrow();
+        let of_clients = node.key_counts().filter(|(keyspace, _)| *keyspace != Keyspace::OWN);
         Basics {
+            work,
+            keys: of_clients.map(|(_, count)| count).sum(),
             version: env!("CARGO_PKG_VERSION"),
             uptime_ms: self.platform.now().since(self.started),
             load: self.requests.own_rate().load(),

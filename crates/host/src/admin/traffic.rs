@@ -5,17 +5,22 @@ use std::collections::BTreeMap;
 use api::{KeyType, keyspace_name};
 use causality::NodeId;
 use cells::Family;
-use http::documents::operators::{FamilyTraffic, HotKey, LargeKey, Traffic};
+use http::documents::operators::{
+    FamilyTraffic, HotKey, LargeKey, NodeClients, SlowCommand, Traffic, Work,
+};
+use redis::{ClientFilter, ClientOrder};
 use replica::KeySize;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::peer_queries::REPORT_TIMEOUT;
+use super::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
 use crate::requests::Rate;
 use crate::shared::Shared;
 
 /// How many keys a list shows.
 const KEYS_COUNT: usize = 10;
+/// How many clients and slow commands are shown.
+const ROWS_COUNT: usize = 100;
 
 /// One node's part of [`Traffic`].
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -67,6 +72,48 @@ impl Shared {
         sum(parts.chain([self.own_traffic()]))
     }
 
+    /// Moves the node's counts of hits and misses to the hub.
+    pub(crate) fn count_lookups(&self) {
+        let lookups = self.node.borrow_mut().take_lookups();
+        self.hub.count_lookups(lookups.hit_count, lookups.miss_count);
+    }
+
+    pub(super) fn work(&self) -> Work {
+        self.count_lookups();
+        let [hits, misses] = self.hub.lookups();
+        let cpu_ms = self.platform.process().1.map(|it| it.user_ms + it.system_ms);
+        Work { cpu_ms, hits, misses }
+    }
+
+    /// The clients of any node; `None` if it does not answer.
+    pub(crate) async fn clients_of(&self, node: NodeId) -> Option<NodeClients> {
+        if node == self.config.node.me {
+            return Some(self.own_clients());
+        }
+        let query = json!({ "what": "connections", "node": node.0 });
+        let asked = self.ask_peers_until(&query, OPERATOR_TIMEOUT, |all| all.contains_key(&node));
+        NodeClients::deserialize(asked.await.get(&node)?).ok()
+    }
+
+    pub(super) fn own_clients(&self) -> NodeClients {
+        let all = ClientOrder::List(ClientFilter::default()).run(&self.hub, self.platform.now());
+        let mut lines = Vec::from_iter(all.lines.lines());
+        let idle = |line| fields(line).find(|(name, _)| *name == "idle")?.1.parse::<u64>().ok();
+        lines.sort_by_cached_key(|line| idle(*line));
+        let owned = |line| fields(line).map(|(name, value)| (name.into(), value.into())).collect();
+        let slow_log = self.hub.slow_log(ROWS_COUNT).into_iter().map(|entry| SlowCommand {
+            at_ms: entry.at.0,
+            took_us: entry.micros,
+            command: entry.args.join(&b' ').into(),
+            client: entry.peer,
+        });
+        NodeClients {
+            count: lines.len(),
+            clients: lines.into_iter().take(ROWS_COUNT).map(owned).collect(),
+            slow_log: slow_log.collect(),
+        }
+    }
+
     /// The bytes of memory by use. What the process has beyond the counted uses is `other`.
     pub(crate) fn memory_by_use(&self) -> BTreeMap<&'static str, u64> {
         let usage = self.usage();
@@ -89,6 +136,11 @@ impl Shared {
         let (log, history) = (usage.log_bytes, usage.history_bytes);
         BTreeMap::from([("tables", usage.table_bytes), ("log", log), ("history", history)])
     }
+}
+
+/// The names and values in a line of `CLIENT LIST`.
+fn fields(line: &str) -> impl Iterator<Item = (&str, &str)> {
+    line.split(' ').filter_map(|field| field.split_once('='))
 }
 
 /// Rates add up. A large key is reported by each of its owners, and counts once.

@@ -13,9 +13,8 @@ const SAMPLING_MICROS: u64 = 2_000;
 impl Clients {
     /// Tells the hub what the node holds.
     pub(super) fn record_usage(&self) {
-        let mut node = self.shared.node.borrow_mut();
-        let lookups = node.take_lookups();
-        self.hub.count_lookups(lookups.hit_count, lookups.miss_count);
+        self.shared.count_lookups();
+        let node = self.shared.node.borrow();
         self.hub.set_usage(node.key_counts(), node.data_size().bytes);
         self.hub.set_expired_count(node.expired_count());
     }

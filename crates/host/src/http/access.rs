@@ -51,6 +51,10 @@ impl Http {
             }
             Step::Query(Query::Keys(scan)) => check(access("scan", scan.keyspace)),
             Step::Query(Query::Synced(_)) => check(access("starling|token", Keyspace::OWN)),
+            Step::Query(Query::Clients(_)) => {
+                check(access("client|list", Keyspace::OWN))?;
+                check(access("slowlog|get", Keyspace::OWN))
+            }
             // Its answer is what the user may read.
             Step::Query(Query::Changes(_)) => Ok(()),
             // The list of conflicts reveals the key names of all users.

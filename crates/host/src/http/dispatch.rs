@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, UserTag, keyspaces};
+use causality::NodeId;
 use cells::Keyspace;
 use http::documents::conflicts::Conflicts;
 use http::documents::node::{KeyspaceDefaults, Keyspaces};
@@ -183,6 +184,7 @@ impl Http {
                 Response::json(200, &cluster)
             }
             Query::Problems => Response::json(200, &self.shared.cluster_problems().await),
+            Query::Clients(node) => self.clients(node).await.unwrap_or_else(Problem::response),
             Query::Events => Response::json(200, &self.shared.timeline.borrow().describe()),
             Query::Traffic => {
                 let mut traffic = self.shared.traffic().await;
@@ -194,6 +196,14 @@ impl Http {
             Query::Node => Response::json(200, &self.shared.describe()),
             Query::Keyspaces => Response::json(200, &self.keyspaces()),
         }
+    }
+
+    async fn clients(&self, node: NodeId) -> Result<Response, Problem> {
+        if !self.shared.active_members().iter().any(|member| member.id == node) {
+            return Err(Problem::no_such_node());
+        }
+        let clients = self.shared.clients_of(node).await;
+        Ok(Response::json(200, &clients.ok_or_else(|| Problem::busy("that node did not answer"))?))
     }
 
     async fn conflicts(&self, scan: &ConflictScan, user: &str) -> Response {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::operators::{Diagnosis, Load};
+use super::operators::{Diagnosis, Load, Work};
 use super::values::Bytes;
 
 /// A node, as it sees itself and its peers.
@@ -36,6 +36,9 @@ pub struct Basics {
     pub http: Option<String>,
     pub clients: usize,
     pub load: Load,
+    pub work: Work,
+    /// In its shards, with expired ones that are still stored.
+    pub keys: u64,
     pub shards: usize,
     /// The shards of which it is the primary in its datacenter.
     pub primary_shards: usize,

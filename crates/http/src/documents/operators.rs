@@ -1,5 +1,7 @@
 //! What an operator asks first: what is wrong, and what the clients are doing.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::values::Bytes;
@@ -67,6 +69,39 @@ pub struct SessionSync {
     pub synced: Vec<String>,
     /// The others.
     pub pending: Vec<String>,
+}
+
+/// What a node has done for the clients of all nodes, since its start or `CONFIG RESETSTAT`.
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Work {
+    /// The processor time of its process; null where the system does not tell.
+    pub cpu_ms: Option<u64>,
+    /// Reads that it has executed, and that found their key.
+    pub hits: u64,
+    pub misses: u64,
+}
+
+/// The connections and the slow log of one node.
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct NodeClients {
+    pub count: usize,
+    /// The 100 that were active last, with the fields of `CLIENT LIST`.
+    pub clients: Vec<BTreeMap<String, String>>,
+    /// The latest 100, the latest first.
+    pub slow_log: Vec<SlowCommand>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct SlowCommand {
+    /// In milliseconds since 1970.
+    pub at_ms: u64,
+    pub took_us: u64,
+    pub command: Bytes,
+    /// The address of its client.
+    pub client: String,
 }
 
 /// The requests of one node in the last second.

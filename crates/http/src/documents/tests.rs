@@ -58,6 +58,7 @@ fn derive() -> Map<String, Value> {
         node::Repairs,
         node::Tasks,
         operators::ClusterProblems,
+        operators::NodeClients,
         operators::SessionSync,
         operators::Traffic,
         problems::Problem,

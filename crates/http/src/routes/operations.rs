@@ -1,6 +1,7 @@
 //! The operational routes: health, metrics, status and the API description.
 
 use api::Keyspaces;
+use causality::NodeId;
 use serde_json::json;
 
 use crate::exposition::TextFormat;
@@ -18,6 +19,13 @@ const PROBLEM_NAME: Parameter = Parameter {
     location: Location::Path,
     about: "The kind of problem",
     schema: || json!({ "enum": PROBLEMS.iter().map(|kind| kind.name).collect::<Vec<_>>() }),
+};
+
+const NODE: Parameter = Parameter {
+    name: "node",
+    location: Location::Path,
+    about: "The node's id",
+    schema: || json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX, "example": 1 }),
 };
 
 const HEALTH: &[ResponseSpec] =
@@ -102,6 +110,17 @@ pub(crate) const ROUTES: &[Route] = &[
         &[ResponseSpec { status: 200, about: "The node", media: &[document("Node")] }],
         |_| Ok(Step::Query(Query::Node)),
     ),
+    Route {
+        parameters: &[NODE],
+        problems: &[BAD_PARAMETER, NOT_FOUND, BUSY],
+        ..Route::get(
+            "/v1/nodes/{node}/clients",
+            "clients",
+            "The connections and the slow log of any node",
+            &[ResponseSpec { status: 200, about: "Both lists", media: &[document("NodeClients")] }],
+            clients,
+        )
+    },
     Route {
         parameters: &[KEYSPACE, KEY],
         problems: &[NO_SUCH_KEYSPACE, BUSY],
@@ -215,6 +234,13 @@ fn convergence(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let is_stream =
         routed.request.method == Method::Get && routed.request.prefers("text/event-stream");
     Ok(Step::Query(if is_stream { Query::Watch } else { Query::Convergence }))
+}
+
+fn clients(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let raw = routed.value(0);
+    let id = parameter::parse(raw);
+    let id = id.ok_or_else(|| parameter::invalid_value(&NODE, raw, "expected a node's id"))?;
+    Ok(Step::Query(Query::Clients(NodeId(id))))
 }
 
 fn trace(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {

@@ -37,13 +37,17 @@ const REJECTIONS: [&str; 9] = [
 ];
 
 /// An entry of the slow log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SlowEntry {
+#[derive(Clone, Debug)]
+pub struct SlowEntry {
     pub(crate) id: i64,
-    pub(crate) at: Millis,
-    pub(crate) micros: u64,
-    pub(crate) args: Vec<Vec<u8>>,
-    pub(crate) peer: String,
+    /// When the command ended.
+    pub at: Millis,
+    /// How long it took.
+    pub micros: u64,
+    /// Its first words, without secrets.
+    pub args: Vec<Vec<u8>>,
+    /// The address of its client.
+    pub peer: String,
     pub(crate) name: Vec<u8>,
 }
 

@@ -4,6 +4,7 @@ use api::CacheSettings;
 use causality::Instant;
 
 use super::ClientHub;
+use super::command_stats::SlowEntry;
 use super::usage::{ExpirySample, ProcessUsage};
 
 impl ClientHub {
@@ -61,6 +62,18 @@ impl ClientHub {
     pub fn count_lookups(&self, hit_count: u64, miss_count: u64) {
         self.usage.hit_count.update(|count| count + hit_count);
         self.usage.miss_count.update(|count| count + miss_count);
+    }
+
+    /// Returns the hits and the misses.
+    #[must_use]
+    pub const fn lookups(&self) -> [u64; 2] {
+        [self.usage.hit_count.get(), self.usage.miss_count.get()]
+    }
+
+    /// Returns the latest entries of the slow log, the latest first.
+    #[must_use]
+    pub fn slow_log(&self, count_max: usize) -> Vec<SlowEntry> {
+        self.statistics.borrow().slow.iter().take(count_max).cloned().collect()
     }
 
     /// Counts evicted keys.
