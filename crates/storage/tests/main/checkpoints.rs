@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use storage::{Crash, DurableStore, FlushPolicy, Options, Row, ScanControl, SimDisk, Store, Work};
+use storage::{
+    Crash, DurableStore, FlushPolicy, Options, Row, ScanControl, SimDisk, Splice, Store, Work,
+};
 
 use crate::conformance::{SeedGuard, seeds};
 
@@ -79,6 +81,49 @@ fn a_checkpoint_excludes_concurrent_changes() {
             assert_eq!(content(&mut store), snapshot, "the checkpoint has the earlier rows");
             assert_eq!(store.state(SHARD).unwrap().unwrap(), b"at the moment");
             rows = snapshot;
+        }
+    }
+}
+
+#[test]
+fn a_checkpoint_has_the_splices_before_it_and_none_after() {
+    let splice = |store: &mut DurableStore, rows: &mut Memtable, rng: &mut fastrand::Rng| {
+        for ((group, column), value) in rows.iter_mut() {
+            let start = rng.usize(..value.len() - 20);
+            let bytes = &vec![rng.u8(..); rng.usize(..20)];
+            let splice = Splice { range: start..start + rng.usize(..20), bytes };
+            if rng.bool() {
+                store.splice(Row { shard: SHARD, group, column }, &splice).unwrap();
+                value.splice(splice.range, bytes.clone());
+            }
+        }
+    };
+    for seed in 0..seeds(40) {
+        let _guard = SeedGuard(seed);
+        let rng = &mut fastrand::Rng::with_seed(seed);
+        let disk = SimDisk::new(seed);
+        let mut store = open(&disk);
+        let mut rows = Memtable::new();
+        for (group, column) in [(b"a", b"0"), (b"b", b"0"), (b"b", b"1"), (b"b", b"2")] {
+            let value = vec![0; rng.choice([8_200, 20_000, 70_000]).unwrap()];
+            store.put(Row { shard: SHARD, group, column }, &value).unwrap();
+            rows.insert((group.into(), column.into()), value);
+        }
+        for _ in 0..6 {
+            splice(&mut store, &mut rows, rng);
+            let snapshot = rows.clone();
+            store.set_state(SHARD, b"state").unwrap();
+            store.begin_checkpoint().unwrap();
+            splice(&mut store, &mut rows, rng);
+            while store.maintain(1 << 14).unwrap() == Work::More {}
+            assert!(content(&mut store) == rows);
+            if rng.bool() {
+                drop(store);
+                disk.crash(Crash::PowerLosesAll);
+                store = open(&disk);
+                rows = content(&mut store);
+                assert!(rows == snapshot);
+            }
         }
     }
 }
