@@ -33,7 +33,7 @@ use crate::config::Config;
 pub(crate) const RESTORING: &str = "restoring";
 
 /// The format of a data directory that this release writes, and the only one that it reads.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
