@@ -128,3 +128,11 @@ fn an_emptied_node_does_not_make_a_removal_safe() {
     give_up(cluster.redis(1), 3);
     until("a write", TIMEOUT, || cluster.client(2).set("k", "w").then_some(()));
 }
+
+#[test]
+fn a_plan_warns_of_nodes_without_a_shard() {
+    let cluster = start::cluster_with("shard_count = 2");
+    let plan = |line| order(cluster.redis(1), line).1;
+    assert!(plan("set primaries spread replication 1").contains("no shard is left for node"));
+    assert!(!plan("leave 3").contains("no shard is left"));
+}

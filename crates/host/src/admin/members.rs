@@ -323,6 +323,7 @@ impl Shared {
             "seconds": SECONDS_MIN + bytes / gainers as u64 / BYTES_PER_SECOND,
             "endangered_shards": forecast.endangered.len(),
             "lost_shards": forecast.lost.len(),
+            "idle_nodes": Vec::from_iter(forecast.idle.iter().map(|id| id.0)),
             "absent_nodes": forecast.absent.iter().map(|id| id.0).collect::<Vec<_>>(),
             "lost_homes": lost_homes.collect::<Vec<_>>(),
         })

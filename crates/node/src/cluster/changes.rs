@@ -159,6 +159,8 @@ pub struct Forecast {
     pub lost: Vec<u16>,
     /// The members that go while they are down, and so hand nothing over.
     pub absent: Vec<NodeId>,
+    /// The members that stay, and own no shard.
+    pub idle: Vec<NodeId>,
     /// The keyspaces whose home loses its last node, each with that datacenter.
     pub lost_homes: Vec<(Keyspace, String)>,
 }
@@ -362,12 +364,14 @@ fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<()
 fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
     let plan = transition.plan();
     let going = plan.tallies().keys().filter(|id| transition.new.datacenter_of(**id).is_none());
+    let empty = plan.tallies().iter().filter(|(_, tally)| tally.after == 0).map(|(id, _)| *id);
     let mut forecast = Forecast {
         copies_in: copies_in(transition),
         tallies: plan.tallies().clone(),
         copies: plan.fetch_count(),
         elements: plan.fetch_count() * elements_per_shard(cx),
         absent: going.copied().filter(|id| is_down(cx, *id)).collect(),
+        idle: empty.filter(|id| transition.new.datacenter_of(*id).is_some()).collect(),
         lost_homes: lost_homes(cx, transition),
         ..Forecast::default()
     };

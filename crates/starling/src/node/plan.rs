@@ -28,7 +28,8 @@ pub(super) fn show(
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
     let warnings = [stranded(forecast), lost_homes(forecast), without_fallbacks(forecast)].concat();
-    for line in consequences(forecast).into_iter().chain(warnings).chain(outgrown(forecast)) {
+    let advice = idle(forecast).into_iter().chain(outgrown(forecast));
+    for line in consequences(forecast).into_iter().chain(warnings).chain(advice) {
         output::line(line)?;
     }
     for warning in forecast["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
@@ -132,6 +133,18 @@ fn without_fallbacks(forecast: &Value) -> Vec<String> {
         )
     };
     full.map(warning).collect()
+}
+
+/// A warning if some nodes will have no data to serve.
+fn idle(forecast: &Value) -> Option<String> {
+    let nodes = Vec::from_iter(forecast["idle_nodes"].as_array()?.iter().map(Value::to_string));
+    (!nodes.is_empty()).then(|| {
+        format!(
+            "WARNING: no shard is left for node {}. A datacenter can use at most `shard_count` \
+             times `replication` nodes, and `shard_count` is fixed when the cluster is founded",
+            nodes.join(", ")
+        )
+    })
 }
 
 /// A reminder if the copies grow, where reads and writes at fixed levels have overlapped so far.
