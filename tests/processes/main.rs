@@ -31,6 +31,7 @@ mod moving;
 mod notifications;
 mod ordering;
 mod outages;
+mod partitions;
 mod plans;
 mod problems;
 mod races;

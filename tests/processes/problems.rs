@@ -1,5 +1,7 @@
 //! The list of problems says the same wherever it is shown; requests are measured.
 
+use std::net::TcpStream;
+
 use kit::{Cluster, TIMEOUT, text, until};
 use serde_json::{Value, json};
 
@@ -202,4 +204,15 @@ fn the_hottest_and_the_largest_keys_are_named_at_any_node() {
     assert_eq!(sizes, [json!(["blob", "string", 1, 15]), json!(["queue", "list", 100, 5])]);
     let top = run(&cluster, 1, &["top", "--once"]).1;
     assert!(top.contains("db0 hot") && top.contains("db0 blob"), "{top}");
+}
+
+#[test]
+fn a_node_that_refuses_clients_is_critical() {
+    let cluster = start::lone("clients_count_max = 4");
+    let _held = Vec::from_iter((0..8).map(|_| TcpStream::connect(cluster.redis(1)).unwrap()));
+    until("the problem is listed", TIMEOUT, || {
+        get(cluster.http(1), "/v1/problems").text().contains("clients-refused").then_some(())
+    });
+    let (code, status) = run(&cluster, 1, &["status"]);
+    assert!(code == Some(4) && status.starts_with("critical"), "{status}");
 }

@@ -1,0 +1,111 @@
+//! What the cluster tells about a partition: during it, and when it has healed.
+
+use std::collections::BTreeSet;
+
+use kit::{TIMEOUT, Up, until};
+use serde_json::{Value, json};
+
+use crate::start;
+use crate::tools::say;
+use crate::web::{ask, get};
+
+const CONFLICTS: usize = 2_500;
+
+fn run(up: &Up, node: usize, line: &str) -> String {
+    let node = up.redis(node).to_string();
+    let output = up.starling().args(line.split(' ')).args(["--node", &node]).output().unwrap();
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The keys of all pages.
+fn conflicts(up: &Up, node: usize, filter: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    let mut cursor = String::new();
+    loop {
+        let page = get(up.http(node), &format!("/v1/conflicts?limit=97{filter}{cursor}")).json();
+        let found = page["conflicts"].as_array().unwrap_or_else(|| panic!("{page}"));
+        assert!(found.len() <= 97);
+        keys.extend(found.iter().map(|conflict| conflict["key"].as_str().unwrap().to_owned()));
+        let Some(next) = page["next"].as_str() else { return keys };
+        cursor = format!("&cursor={next}");
+    }
+}
+
+fn reports(up: &Up, node: usize) -> Vec<Value> {
+    let timeline = get(up.http(node), "/v1/events").json();
+    let events = timeline["events"].as_array().unwrap().iter();
+    events.filter_map(|event| event.get("partition").cloned()).collect()
+}
+
+/// Writes the same keys at node 1 and at `far` while their datacenters are cut off from each other.
+fn diverge_and_heal(up: &Up, far: usize) {
+    up.order(&["cut", "dc1", "dc2"]);
+    for (node, value) in [(1, "west"), (far, "east")] {
+        let client = &mut up.client(node);
+        for tag in 0..CONFLICTS / 50 {
+            let pairs = Vec::from_iter((0..50).map(|at| format!("{{{tag}}}:{at} {value}")));
+            say(client, &format!("MSET {}", pairs.join(" ")));
+        }
+    }
+    let client = &mut up.client(1);
+    say(client, "SET alone 1");
+    let synced = format!("STARLING TOKEN SYNCED {}", say(client, "STARLING TOKEN"));
+    for node in 1..=far {
+        until("the cut is noticed", TIMEOUT, || {
+            get(up.http(node), "/v1/events").text().contains("does not answer").then_some(())
+        });
+    }
+    until("the write is saved", TIMEOUT, || (say(client, &synced) == "dc1").then_some(()));
+    up.order(&["heal"]);
+    until("the write is synced", TIMEOUT, || (say(client, &synced) == "dc1 dc2").then_some(()));
+
+    let report = until("the report", TIMEOUT, || reports(up, far).pop());
+    assert_eq!(report["conflicting_keys"], CONFLICTS, "{report}");
+    let sides = json!([
+        { "datacenter": "dc1", "writes": CONFLICTS + 1 },
+        { "datacenter": "dc2", "writes": CONFLICTS },
+    ]);
+    assert_eq!(report["sides"], sides, "{report}");
+    let listed = conflicts(up, far, "");
+    assert_eq!((listed.len(), BTreeSet::from_iter(&listed).len()), (CONFLICTS, CONFLICTS));
+}
+
+#[test]
+fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomically() {
+    let up = start::up(&["--nodes", "6", "--dcs", "2"]);
+    diverge_and_heal(&up, 6);
+    assert!(run(&up, 6, "status").contains("Keys with conflicts: 2500 (`starling conflicts`)"));
+    assert_eq!(conflicts(&up, 2, "&keyspace=db1").len(), 0);
+    assert_eq!(run(&up, 2, "conflicts --match *:7").lines().count(), 50);
+
+    let versions = "/v1/keyspaces/db0/keys/%7B0%7D:0/versions";
+    let read = get(up.http(2), versions).json();
+    say(&mut up.client(1), "SET {0}:0 newer");
+    let keep = format!("POST {versions}/{}?keep=0", read["tag"].as_str().unwrap());
+    assert_eq!(ask(up.http(2), &keep, "", b"").status, 412);
+    assert_eq!(say(&mut up.client(1), "GET {0}:0"), "newer");
+
+    let shown = run(&up, 2, "conflicts {0}:1");
+    assert!(shown.ends_with("clients read: east\n"), "{shown}");
+    let loser = shown.lines().find(|line| line.contains("west")).unwrap();
+    run(&up, 2, &format!("conflicts {{0}}:1 --keep {}", loser.split(' ').next().unwrap()));
+    let far = &mut up.client(6);
+    until("the choice arrives", TIMEOUT, || (say(far, "GET {0}:1") == "west").then_some(()));
+
+    up.order(&["kill", "6"]);
+    up.order(&["start", "6"]);
+    until("the node serves", TIMEOUT, || {
+        (get(up.http(6), "/health/ready").status == 200).then_some(())
+    });
+    until("two are resolved", TIMEOUT, || {
+        (conflicts(&up, 6, "").len() == CONFLICTS - 2).then_some(())
+    });
+    until("one report", TIMEOUT, || (reports(&up, 6).len() == 1).then_some(()));
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_node_lists_the_conflicts_of_shards_that_it_does_not_own() {
+    let up = start::up(&["--nodes", "8", "--dcs", "2"]);
+    diverge_and_heal(&up, 8);
+}
