@@ -161,7 +161,7 @@ function node(one, { at, size, captionY }, cluster) {
   const name = [`Node ${one.node}`, caption, problem?.what].filter(Boolean).join(": ");
   const corner = size * 0.74;
   return h("a.node", {
-    href: `#/nodes/${one.node}`, "aria-label": name, transform: `translate(${at})`,
+    href: `#/nodes/${one.node}`, transform: `translate(${at})`,
     "data-kind": !one.answers ? "silent" : primary ? "primary" : "replica",
   },
   h("title", {}, name), h("circle", { r: size }),

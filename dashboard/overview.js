@@ -16,7 +16,7 @@ export function overview(cluster) {
   return h("div.overview", { "data-well": problems.length === 0 },
     card({ id: "problems", title: `${problems.length === 0 ? "Nothing" : "What"} ${verb} wrong`,
       aside: problems.length > 1 && `${problems.length} problems, the worst first` },
-    h("div.scroll", {}, problems.length > 0 ? problemList(problems) : vitals(cluster),
+    h("div.scroll", { tabindex: 0 }, problems.length > 0 ? problemList(problems) : vitals(cluster),
       recentEvents())),
     card({ id: "map", title: "Cluster", aside: legend() }, map(cluster)),
     charts(cluster, "requests", "errors", "latency", "convergence"));

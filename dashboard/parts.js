@@ -18,7 +18,7 @@ export function table(items, columns, emptyText = "Nothing.") {
   if (items.length === 0) {
     return empty(emptyText);
   }
-  return h("div.scroll", {}, h("table", {},
+  return h("div.scroll", { tabindex: 0 }, h("table", {},
     h("thead", {}, h("tr", {}, columns.map(([title, , kind]) =>
       h("th", { scope: "col", class: kind }, title)))),
     h("tbody", {}, items.map((item) => h("tr", {}, columns.map(([, show, kind]) =>

@@ -3,6 +3,7 @@
 // cut and its healing; keys and conflicts; the keyboard; a login; sixty nodes with a day of
 // history; no console errors and no external requests.
 //
+// Run `npm install --prefix tests/dashboard` first, for the accessibility checks.
 // Needs target/release/starling (or the program that STARLING names) and chromium; uses four ports
 // each from 7501 (or PORT), and from 1000, 2000 and 3000 above. PICTURES=FOLDER saves screenshots.
 
@@ -12,6 +13,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+
+import axe from "axe-core";
 
 import { open, start } from "./browser.mjs";
 import { serve } from "./large.mjs";
@@ -111,6 +114,16 @@ async function fill(page, name, text) {
 async function fitsTheScreen(page) {
   const fits = "document.documentElement.scrollHeight <= innerHeight";
   assert.ok(await page.run(fits), "the first screen needs no scrolling");
+}
+
+async function isAccessible(page, what) {
+  if (!await page.run("'axe' in window")) {
+    await page.run(`${axe.source};0`);
+  }
+  const { violations } = await page.run("axe.run({ preload: false, resultTypes: ['violations'] })");
+  const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact))
+    .flatMap(({ nodes }) => nodes.map((node) => `${node.target}: ${node.failureSummary}`));
+  assert.deepEqual(serious, [], what);
 }
 
 async function loads(page) {
@@ -232,6 +245,7 @@ async function showsACut(page) {
   await has(page, ".map .backlog");
   await shows(page, "#chart-convergence .now", /and counting/);
   await has(page, ".map .node[data-kind=silent]", 2);
+  await isAccessible(page, "a cut");
   await fitsTheScreen(page);
 }
 
@@ -302,6 +316,7 @@ async function showsEveryView(page, suffix = "") {
     const unnamed = await page.run(`${all("button, input, select, a, [role=img], [role=meter]")}` +
       ".filter((one) => !(one.textContent || one.labels?.length || one.ariaLabel)).length");
     assert.equal(unnamed, 0, `everything in ${view} has an accessible name`);
+    await isAccessible(page, `${view}${suffix}`);
     await picture(page, `${view}${suffix}`);
   }
 }
@@ -391,6 +406,7 @@ async function asksForALogin(page) {
   await page.send("Page.reload");
   await logIn("default", "wrong");
   await shows(page, "#login", /The user or the password is wrong/);
+  await isAccessible(page, "login");
   await picture(page, "login");
   await logIn("default", "secret");
   await has(page, "#nodes tbody tr", 4);
