@@ -8,6 +8,7 @@ mod homes;
 pub(crate) mod members;
 pub(crate) mod peer_queries;
 mod prediction;
+pub(crate) mod query;
 mod settings;
 pub(crate) mod status;
 mod synced;

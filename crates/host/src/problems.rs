@@ -6,7 +6,7 @@
 
 pub(crate) mod facts;
 mod kinds;
-mod list;
+pub(crate) mod list;
 mod outages;
 pub(crate) mod state;
 pub(crate) mod symptoms;
@@ -22,9 +22,10 @@ use http::documents::operators::{ClusterProblem, ClusterProblems, Diagnosis, Sev
 use node::Liveness;
 use redis::ClusterHealth;
 use serde::Deserialize as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::admin::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
+use crate::admin::query::PeerQuery;
 use crate::platform::Level;
 use crate::shared::Shared;
 use list::Word;
@@ -68,13 +69,13 @@ impl Shared {
     }
 
     /// Takes a peer's word, and answers with this node's.
-    pub(crate) fn answer_problems(&self, query: &Value) -> Value {
-        self.hear(&query["word"]);
+    pub(crate) fn answer_problems(&self, word: Word, is_fresh: bool) -> Word {
+        self.hear(word);
         // Only an operator's question is worth a new look: all peers may ask in every second.
-        if query["is_fresh"] == true {
+        if is_fresh {
             self.observe();
         }
-        json!(self.word())
+        self.word()
     }
 
     /// What `CLUSTER INFO` says. Cluster clients use only the first keyspace, and
@@ -88,7 +89,7 @@ impl Shared {
     /// Queries the peers, and notes which of them do not answer.
     pub(crate) async fn poll_peers(
         &self,
-        query: &Value,
+        query: &PeerQuery,
         limit: Duration,
     ) -> BTreeMap<NodeId, Value> {
         let answers = self.ask_peers(query, limit).await;
@@ -131,18 +132,17 @@ impl Shared {
         }
     }
 
-    fn hear(&self, word: &Value) {
-        if let Ok(mut word) = Word::deserialize(word) {
-            word.is_relayed = !self.peers.state(NodeId(word.node)).is_up;
-            self.problems.list.borrow_mut().hear(word, (self.platform.now(), self.platform.wall()));
-        }
+    fn hear(&self, mut word: Word) {
+        word.is_relayed = !self.peers.state(NodeId(word.node)).is_up;
+        self.problems.list.borrow_mut().hear(word, (self.platform.now(), self.platform.wall()));
     }
 
     async fn exchange_problems(&self, freshness: Freshness) {
         let is_fresh = freshness == Freshness::Now;
-        let query = json!({ "what": "problems", "word": self.word(), "is_fresh": is_fresh });
+        let query = PeerQuery::Problems { word: self.word(), is_fresh };
         let limit = if is_fresh { OPERATOR_TIMEOUT } else { REPORT_TIMEOUT };
-        self.poll_peers(&query, limit).await.values().for_each(|word| self.hear(word));
+        let answers = self.poll_peers(&query, limit).await;
+        answers.values().flat_map(Word::deserialize).for_each(|word| self.hear(word));
         self.observe();
     }
 

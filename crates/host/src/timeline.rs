@@ -14,9 +14,8 @@ use api::keyspaces;
 use causality::NodeId;
 use http::documents::events::{Event, EventKind};
 use placement::Setting;
-use serde::Deserialize as _;
-use serde_json::{Value, json};
 
+use crate::admin::query::PeerQuery;
 use crate::shared::Shared;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +38,7 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
         for peer in linked {
             let events = timeline.own_since(me, told.entry(peer).or_default());
             if !events.is_empty() {
-                shared.tell([peer], &json!({ "what": "events", "events": events }));
+                shared.tell([peer], &PeerQuery::Events { events });
             }
         }
         timeline.save(&*shared.directory);
@@ -57,8 +56,7 @@ impl Shared {
         Event { at_ms: self.platform.wall().0, kind, node, what, partition: None }
     }
 
-    pub(crate) fn hear_events(&self, query: &Value) {
-        let events = Vec::deserialize(&query["events"]).unwrap_or_default();
+    pub(crate) fn hear_events(&self, events: Vec<Event>) {
         events.into_iter().for_each(|event| self.timeline.borrow_mut().add(event));
     }
 

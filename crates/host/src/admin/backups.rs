@@ -6,10 +6,10 @@ use codec::Coded;
 use http::documents::backups::{Backups, NodeBackup};
 use node::Event;
 use serde::Deserialize as _;
-use serde_json::json;
 use wire::archive::{Report, Request};
 
 use super::peer_queries::REPORT_TIMEOUT;
+use super::query::PeerQuery;
 use crate::shared::{Shared, stamp};
 use state::FILE;
 
@@ -87,7 +87,7 @@ impl Shared {
 
     /// What the nodes that answer know of archivers. An archiver asks only some of them.
     pub(crate) async fn describe_backups(&self) -> Backups {
-        let answers = self.ask_peers(&json!({ "what": "backup" }), REPORT_TIMEOUT).await;
+        let answers = self.ask_peers(&PeerQuery::Backup, REPORT_TIMEOUT).await;
         let told = answers.values().filter_map(|answer| NodeBackup::deserialize(answer).ok());
         let mut nodes: Vec<NodeBackup> = told.chain([self.backup_here()]).collect();
         nodes.sort_by_key(|one| one.node);

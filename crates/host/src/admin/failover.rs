@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use causality::NodeId;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::query::PeerQuery;
 use crate::admin::peer_queries::REPORT_TIMEOUT;
 use crate::shared::Shared;
 
@@ -17,10 +18,10 @@ impl Shared {
         if !self.node.borrow().has_one_primary() {
             return Err("ERR the cluster is sharded: each shard has its own primary".into());
         }
-        let query = json!({ "what": "promote", "node": node.0 });
+        let query = PeerQuery::Promote { node: node.0 };
         let leads = async || {
             if node == self.config.node.me {
-                return self.answer_promotion(&query);
+                return self.take_over();
             }
             let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, |it| it.contains_key(&node));
             answers.await.get(&node) == Some(&Value::Bool(true))
@@ -35,9 +36,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Asks for the primary's role if the query names this node; returns whether it has it.
-    pub(crate) fn answer_promotion(&self, query: &Value) -> bool {
-        query["node"] == self.config.node.me.0
-            && self.node.borrow_mut().take_over(self.platform.now())
+    /// Asks for the primary's role; returns whether it has it.
+    pub(crate) fn take_over(&self) -> bool {
+        self.node.borrow_mut().take_over(self.platform.now())
     }
 }

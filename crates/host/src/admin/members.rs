@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 use wire::{ProtocolRange, ProtocolVersion};
 
 use super::peer_queries::REPORT_TIMEOUT;
+use super::query::PeerQuery;
 use super::settings;
 use crate::shared::Shared;
 
@@ -131,7 +132,7 @@ impl Shared {
             return Vec::new();
         }
         let mut names = self.node.borrow().queues_without_home();
-        for answer in self.ask_peers(&json!({ "what": "queues" }), REPORT_TIMEOUT).await.values() {
+        for answer in self.ask_peers(&PeerQuery::Queues, REPORT_TIMEOUT).await.values() {
             names.extend(Vec::<String>::deserialize(answer).unwrap_or_default());
         }
         names.sort_unstable();
@@ -231,7 +232,7 @@ impl Shared {
 
     /// The members, each with the transfers that it reports itself.
     pub(crate) async fn describe_members(&self) -> Membership {
-        let mut answers = self.ask_peers(&json!({ "what": "transfers" }), REPORT_TIMEOUT).await;
+        let mut answers = self.ask_peers(&PeerQuery::Transfers, REPORT_TIMEOUT).await;
         answers.insert(self.config.node.me, json!(self.transfers_here()));
         let mut membership = self.membership();
         for member in &mut membership.members {

@@ -12,9 +12,11 @@ use std::time::Duration;
 use causality::NodeId;
 use http::documents::cluster::{Cluster, Member, Report};
 use node::{MemberStatus, Micros};
+use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 use wire::{Message, RequestId};
 
+use super::query::PeerQuery;
 use crate::shared::Shared;
 use crate::signal::{Signal, Waiters};
 
@@ -68,7 +70,7 @@ impl Shared {
         &self,
         from: NodeId,
         message: Message,
-        answer: impl Fn(&Value) -> Value,
+        answer: impl Fn(PeerQuery) -> Value,
     ) {
         match message {
             Message::StatusRequest { request, bytes } => {
@@ -108,13 +110,13 @@ impl Shared {
         from: NodeId,
         request: RequestId,
         query: &Value,
-        answer: impl Fn(&Value) -> Value,
+        answer: impl Fn(PeerQuery) -> Value,
     ) -> (NodeId, Message) {
         let me = self.config.node.me;
         if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
             return (to, Message::StatusRequest { request, bytes: to_bytes(query) });
         }
-        let mut answer = answer(query);
+        let mut answer = PeerQuery::deserialize(query).map_or(Value::Null, answer);
         if query["to"].is_number() {
             answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
         }
@@ -124,7 +126,7 @@ impl Shared {
     /// Sets parameters, and returns once the peers that answer in time have set them too.
     pub(crate) async fn set_parameters(&self, pairs: &[(String, String)]) -> Result<(), String> {
         let pairs = self.metadata.parameters.set(pairs).await?;
-        self.ask_peers(&json!({ "what": "parameters", "pairs": pairs }), REPORT_TIMEOUT).await;
+        self.ask_peers(&PeerQuery::Parameters { pairs }, REPORT_TIMEOUT).await;
         Ok(())
     }
 
@@ -136,13 +138,13 @@ impl Shared {
     }
 
     /// Sends a query to every linked peer, and ignores the replies.
-    pub(crate) fn tell_peers(&self, query: &Value) {
+    pub(crate) fn tell_peers(&self, query: &PeerQuery) {
         let linked = self.peer_reports().into_iter().filter(|peer| peer.link == "up");
         self.tell(linked.map(|peer| peer.id), query);
     }
 
     /// The same for some peers.
-    pub(crate) fn tell(&self, peers: impl IntoIterator<Item = NodeId>, query: &Value) {
+    pub(crate) fn tell(&self, peers: impl IntoIterator<Item = NodeId>, query: &PeerQuery) {
         let message = Message::StatusRequest { request: RequestId(0), bytes: to_bytes(query) };
         self.peers.send(peers.into_iter().map(|peer| (peer, message.clone())));
     }
@@ -150,7 +152,7 @@ impl Shared {
     /// Queries every reachable peer, and returns the replies that arrive in time.
     pub(crate) async fn ask_peers(
         &self,
-        query: &Value,
+        query: &PeerQuery,
         limit: Duration,
     ) -> BTreeMap<NodeId, Value> {
         self.ask_peers_until(query, limit, |_| false).await
@@ -159,7 +161,7 @@ impl Shared {
     /// Like [`Self::ask_peers`], but returns as soon as `is_enough` holds.
     pub(crate) async fn ask_peers_until(
         &self,
-        query: &Value,
+        query: &PeerQuery,
         limit: Duration,
         is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
     ) -> BTreeMap<NodeId, Value> {
@@ -182,7 +184,7 @@ impl Shared {
             let Some(by) = by.get(to) else {
                 return (*to, Message::StatusRequest { request, bytes: direct.clone() });
             };
-            let mut passed = query.clone();
+            let mut passed = json!(query);
             (passed["to"], passed["for"]) = (json!(to.0), json!(self.config.node.me.0));
             (*by, Message::StatusRequest { request, bytes: to_bytes(&passed) })
         };
@@ -227,7 +229,7 @@ impl Shared {
     pub(crate) async fn announce_records(&self) {
         loop {
             self.metadata.changed_here.notified().await;
-            self.ask_peers(&json!({ "what": "records" }), REPORT_TIMEOUT).await;
+            self.ask_peers(&PeerQuery::Records, REPORT_TIMEOUT).await;
             // Coalesces a burst of changes.
             self.platform.sleep(Duration::from_millis(10)).await;
         }
@@ -235,7 +237,7 @@ impl Shared {
 
     /// Asks every peer for its report.
     pub(crate) async fn gather_reports(&self) {
-        let answers = self.poll_peers(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
+        let answers = self.poll_peers(&PeerQuery::Report, REPORT_TIMEOUT).await;
         let at = self.platform.steady();
         let mut last_reports = self.peer_queries.last_reports.borrow_mut();
         last_reports
@@ -319,8 +321,8 @@ impl PeerQueries {
     }
 }
 
-fn to_bytes(value: &Value) -> Box<[u8]> {
-    value.to_string().into_bytes().into()
+fn to_bytes(value: &impl Serialize) -> Box<[u8]> {
+    serde_json::to_vec(value).expect("its keys are strings").into()
 }
 
 fn node_of(value: &Value) -> Option<NodeId> {

@@ -6,9 +6,9 @@ use http::documents::node::{Measured, PredictedLevels, Prediction};
 use node::pbs::{Datacenter, Peer, Quorum, Scenario, predict};
 use node::{Histogram, MemberStatus};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::peer_queries::REPORT_TIMEOUT;
+use super::query::PeerQuery;
 use crate::shared::Shared;
 
 /// Monte Carlo samples per row: about a millisecond of work.
@@ -56,7 +56,7 @@ impl Shared {
 
     /// Predicts each useful pair of read and write levels, for readers in each datacenter.
     pub(crate) async fn predict(&self) -> Prediction {
-        let answers = self.ask_peers(&json!({ "what": "measurements" }), REPORT_TIMEOUT).await;
+        let answers = self.ask_peers(&PeerQuery::Measurements, REPORT_TIMEOUT).await;
         let others = answers.into_values().filter_map(|one| serde_json::from_value(one).ok());
         let all: Vec<Measurements> = [self.measurements()].into_iter().chain(others).collect();
         let has_written = |name: &&str| {

@@ -7,6 +7,7 @@ use redis::ClientHub;
 use serde_json::{Map, Value, json};
 
 use super::peer_queries::REPORT_TIMEOUT;
+use super::query::PeerQuery;
 use crate::shared::Shared;
 
 impl Shared {
@@ -48,7 +49,7 @@ impl Shared {
 
     /// The same for all nodes, the most frequent first, and the members that have not answered.
     pub(super) async fn crossings(&self, hub: &ClientHub) -> Value {
-        let mut answers = self.ask_peers(&json!({ "what": "crossings" }), REPORT_TIMEOUT).await;
+        let mut answers = self.ask_peers(&PeerQuery::Crossings, REPORT_TIMEOUT).await;
         answers.insert(self.config.node.me, self.crossings_here(hub));
         let mut sums: BTreeMap<&str, (u64, &Value)> = BTreeMap::new();
         for row in answers.values().filter_map(Value::as_array).flatten() {

@@ -10,6 +10,7 @@ use node::{
 };
 use serde_json::{Value, json};
 
+use super::query::PeerQuery;
 use crate::admin::peer_queries::OPERATOR_TIMEOUT;
 use crate::admin::{convergence, settings};
 use crate::platform::LinkState;
@@ -34,53 +35,6 @@ pub(crate) struct PeerReport {
 }
 
 impl Shared {
-    /// Answers a JSON query from a peer, or from this node.
-    pub(crate) fn answer_query(&self, query: &Value) -> Value {
-        match query["what"].as_str() {
-            Some("report") => json!(self.report()),
-            Some("status") => json!(self.describe()),
-            Some("problems") => self.answer_problems(query),
-            Some("traffic") => json!(self.own_traffic()),
-            Some("connections") if query["node"] == self.config.node.me.0 => {
-                json!(self.own_clients())
-            }
-            Some("load") => {
-                self.note_load(query);
-                Value::Null
-            }
-            Some("measurements") => json!(self.measurements()),
-            Some("convergence") => {
-                let buckets: Vec<(u64, u32)> =
-                    serde_json::from_value(query["buckets"].clone()).unwrap_or_default();
-                let mut told = self.peers_convergence.borrow_mut();
-                buckets.into_iter().for_each(|(end, count)| told.record_many(end, count.into()));
-                Value::Null
-            }
-            Some("records") => {
-                self.metadata.request_reload();
-                Value::Bool(true)
-            }
-            Some("parameters") => {
-                let pairs: Vec<_> =
-                    serde_json::from_value(query["pairs"].clone()).unwrap_or_default();
-                self.metadata.parameters.apply(&pairs);
-                Value::Bool(true)
-            }
-            Some("holders") => json!(self.holders_here(query)),
-            Some("events") => {
-                self.hear_events(query);
-                Value::Null
-            }
-            Some("partition") => json!(self.partition_here(query)),
-            Some("trace") => self.versions_here(query),
-            Some("applied") => self.applied_here(query),
-            Some("converged") => {
-                query["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
-            }
-            _ => Value::Null,
-        }
-    }
-
     /// A compact report for cluster overviews.
     pub(crate) fn report(&self) -> Report {
         let row = |peer: PeerReport| {
@@ -130,7 +84,7 @@ impl Shared {
 
     /// The problems of the cluster, and the status of each member that answers.
     pub(crate) async fn describe_all(&self) -> Value {
-        let query = json!({ "what": "status" });
+        let query = PeerQuery::Status;
         let asked = zip(self.ask_peers(&query, OPERATOR_TIMEOUT), self.cluster_problems());
         let (mut answers, problems) = asked.await;
         answers.insert(self.config.node.me, json!(self.describe()));

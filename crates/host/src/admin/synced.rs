@@ -6,9 +6,10 @@ use api::{Holders, Token, TokenError};
 use causality::NodeId;
 use http::documents::operators::SessionSync;
 use serde::Deserialize as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::peer_queries::REPORT_TIMEOUT;
+use super::query::PeerQuery;
 use crate::shared::Shared;
 
 impl Shared {
@@ -17,7 +18,7 @@ impl Shared {
         let mut holders = self.node.borrow().datacenters_with(token)?;
         if holders.contains(&None) {
             self.room_for_client_query().await;
-            let query = json!({ "what": "holders", "token": token.to_string() });
+            let query = PeerQuery::Holders { token: token.to_string() };
             let is_enough = |answers: &_| !completed(holders.clone(), answers).contains(&None);
             let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, is_enough).await;
             holders = completed(holders, &answers);
@@ -30,8 +31,8 @@ impl Shared {
         Ok(SessionSync { synced, pending })
     }
 
-    pub(super) fn holders_here(&self, query: &Value) -> Option<Holders> {
-        self.node.borrow().datacenters_with(&query["token"].as_str()?.parse().ok()?).ok()
+    pub(crate) fn holders_here(&self, token: &str) -> Option<Holders> {
+        self.node.borrow().datacenters_with(&token.parse().ok()?).ok()
     }
 }
 

@@ -15,6 +15,7 @@ use http::text;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::query::PeerQuery;
 use crate::shared::Shared;
 
 /// The timeout of each of the two requests.
@@ -23,11 +24,8 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 const DOTS_COUNT_MAX: usize = 1024;
 
 impl Shared {
-    pub(super) fn versions_here(&self, query: &Value) -> Value {
-        let keyspace = query["keyspace"].as_u64().and_then(|number| u32::try_from(number).ok());
-        let key = query["key"].as_str().and_then(hexadecimal::parse);
-        let (Some(keyspace), Some(key)) = (keyspace, key) else { return Value::Null };
-        let address = KeyAddress { keyspace: Keyspace(keyspace), key: &key };
+    pub(crate) fn versions_here(&self, keyspace: Keyspace, key: &[u8]) -> Value {
+        let address = KeyAddress { keyspace, key };
         let now = self.platform.now();
         let trace = self.node.borrow_mut().trace(now, address);
         let primary = self.node.borrow().primary_of(now, trace.shard);
@@ -40,20 +38,18 @@ impl Shared {
         })
     }
 
-    pub(super) fn applied_here(&self, query: &Value) -> Value {
-        let shard = query["shard"].as_u64().and_then(|shard| u16::try_from(shard).ok());
-        let dots = query["dots"].as_array().into_iter().flatten().take(DOTS_COUNT_MAX);
-        let dots: Option<Vec<Dot>> = dots.map(|dot| parse_dot(dot.as_str()?)).collect();
-        let (Some(shard), Some(dots)) = (shard, dots) else { return Value::Null };
+    pub(crate) fn applied_here(&self, shard: u16, dots: &[String]) -> Value {
+        let dots = dots.iter().take(DOTS_COUNT_MAX).map(|dot| parse_dot(dot));
+        let Some(dots) = dots.collect::<Option<Vec<Dot>>>() else { return Value::Null };
         json!(self.node.borrow().applied(shard, &dots))
     }
 }
 
 /// Queries every owner of a key and merges the replies; `None` if no owner replies.
 pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Option<Trace> {
-    let query = json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
+    let query = PeerQuery::Trace { keyspace: keyspace.0, key: hexadecimal::encode(key) };
     let mut replies = shared.ask_peers(&query, TIMEOUT).await;
-    let own = shared.answer_query(&query);
+    let own = shared.versions_here(keyspace, key);
     let (shard, owners) = (u16::deserialize(&own["shard"]).ok()?, ids(&own["owners"]));
     replies.insert(shared.config.node.me, own);
     replies.retain(|node, answer| owners.contains(node) && answer["versions"].is_array());
@@ -61,10 +57,11 @@ pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Op
         return None;
     }
     let versions = all_versions(&replies);
-    let dots: Vec<&str> = versions.values().filter_map(|one| one["dot"].as_str()).collect();
-    let query = json!({ "what": "applied", "shard": shard, "dots": dots });
+    let dots = versions.values().filter_map(|one| one["dot"].as_str());
+    let dots = Vec::from_iter(dots.map(String::from));
+    let query = PeerQuery::Applied { shard, dots: dots.clone() };
     let mut applied = shared.ask_peers(&query, TIMEOUT).await;
-    applied.insert(shared.config.node.me, shared.answer_query(&query));
+    applied.insert(shared.config.node.me, shared.applied_here(shard, &dots));
     let traced = versions.values().enumerate().filter_map(|(index, version)| {
         let at = owners.iter().map(|owner| AtOwner {
             node: owner.0,

@@ -11,9 +11,9 @@ use http::documents::operators::{
 use redis::{ClientFilter, ClientOrder};
 use replica::KeySize;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
+use super::query::PeerQuery;
 use crate::requests::Rate;
 use crate::shared::Shared;
 
@@ -24,7 +24,7 @@ const ROWS_COUNT: usize = 100;
 
 /// One node's part of [`Traffic`].
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub(super) struct OwnTraffic {
+pub(crate) struct OwnTraffic {
     families: Vec<(String, String, Rate)>,
     hottest: Vec<HotKey>,
     largest: Vec<LargeKey>,
@@ -38,19 +38,11 @@ impl Shared {
         let rate = self.requests.own_rate();
         if !was_idle || rate.per_s > 0.0 {
             let me = self.config.node.me.0;
-            self.tell_peers(&json!({ "what": "load", "node": me, "rate": rate }));
+            self.tell_peers(&PeerQuery::Load { node: me, rate });
         }
     }
 
-    pub(super) fn note_load(&self, query: &Value) {
-        if let Ok(node) = u32::deserialize(&query["node"])
-            && let Ok(rate) = Rate::deserialize(&query["rate"])
-        {
-            self.requests.note_told(NodeId(node), self.platform.now(), rate);
-        }
-    }
-
-    pub(super) fn own_traffic(&self) -> OwnTraffic {
+    pub(crate) fn own_traffic(&self) -> OwnTraffic {
         let families = self.requests.recent().into_iter();
         // A key that is hot in the cluster may be less so at each node.
         let hottest = self
@@ -67,7 +59,7 @@ impl Shared {
 
     /// The recent requests of every node that answers.
     pub(crate) async fn traffic(&self) -> Traffic {
-        let answers = self.ask_peers(&json!({ "what": "traffic" }), REPORT_TIMEOUT).await;
+        let answers = self.ask_peers(&PeerQuery::Traffic, REPORT_TIMEOUT).await;
         let parts = answers.values().filter_map(|answer| OwnTraffic::deserialize(answer).ok());
         sum(parts.chain([self.own_traffic()]))
     }
@@ -90,12 +82,12 @@ impl Shared {
         if node == self.config.node.me {
             return Some(self.own_clients());
         }
-        let query = json!({ "what": "connections", "node": node.0 });
+        let query = PeerQuery::Connections { node: node.0 };
         let asked = self.ask_peers_until(&query, OPERATOR_TIMEOUT, |all| all.contains_key(&node));
         NodeClients::deserialize(asked.await.get(&node)?).ok()
     }
 
-    pub(super) fn own_clients(&self) -> NodeClients {
+    pub(crate) fn own_clients(&self) -> NodeClients {
         let all = ClientOrder::List(ClientFilter::default()).run(&self.hub, self.platform.now());
         let mut lines = Vec::from_iter(all.lines.lines());
         let idle = |line| fields(line).find(|(name, _)| *name == "idle")?.1.parse::<u64>().ok();

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
+use super::query::{PeerQuery, Question};
 use crate::metadata::accounts::{Accounts, Draft, Knowledge, Tombstones};
 use crate::metadata::local_copy::Pairs;
 use crate::metadata::user_changes::Rules;
@@ -34,20 +35,6 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Deleted users are forgotten after two sweeps, each this many rounds of upkeep apart.
 const SWEEP_ROUNDS: u32 = 60;
-
-/// What nodes ask each other.
-#[derive(Deserialize, Serialize)]
-enum Question {
-    /// Answered by [`Copy`].
-    Copy,
-    Hold {
-        versions: Pairs,
-        /// The node whose files were used to reset the user `default`.
-        reset_at: Option<u32>,
-    },
-    /// Answered by those of them that the peer has too.
-    Tombstones(Tombstones),
-}
 
 #[derive(Deserialize, Serialize)]
 struct Copy {
@@ -104,21 +91,20 @@ impl Shared {
     }
 
     /// Answers a peer's [`Question`].
-    pub(crate) fn answer_about_users(&self, query: &Value) -> Value {
+    pub(crate) fn answer_about_users(&self, question: Question) -> Value {
         let accounts = &self.metadata.accounts;
-        match Question::deserialize(&query["question"]) {
-            Ok(Question::Copy) => {
+        match question {
+            Question::Copy => {
                 json!(Copy {
                     versions: accounts.copy(),
                     is_founded: self.node.borrow().is_founded()
                 })
             }
-            Ok(Question::Hold { versions, reset_at }) => {
+            Question::Hold { versions, reset_at } => {
                 reset_at.inspect(|node| self.log_reset(NodeId(*node)));
                 accounts.hold(versions).into()
             }
-            Ok(Question::Tombstones(asked)) => json!(in_both(asked, &accounts.tombstones())),
-            Err(_) => Value::Null,
+            Question::Tombstones(asked) => json!(in_both(asked, &accounts.tombstones())),
         }
     }
 
@@ -187,7 +173,7 @@ impl Shared {
         let accounts = &self.metadata.accounts;
         let has_copy = |answer: &Value| answer["versions"].is_array();
         let is_enough = |answers: &BTreeMap<_, _>| answers.values().any(has_copy);
-        let query = query(&Question::Copy);
+        let query = PeerQuery::Users { question: Question::Copy };
         let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, is_enough).await;
         let mut new_count = 0;
         let mut is_founded = self.node.borrow().is_founded();
@@ -227,7 +213,7 @@ impl Shared {
     /// Returns whether a peer has the versions on its disk.
     async fn tell_versions(&self, drafts: &[Draft], reset_at: Option<u32>) -> bool {
         let versions = drafts.iter().map(|draft| draft.version.pair()).collect();
-        let query = query(&Question::Hold { versions, reset_at });
+        let query = PeerQuery::Users { question: Question::Hold { versions, reset_at } };
         self.ask_peers(&query, REPORT_TIMEOUT).await.values().any(|is_saved| *is_saved == true)
     }
 
@@ -276,7 +262,7 @@ impl Shared {
         }
         let mut agreed = accounts.tombstones();
         if !agreed.is_empty() {
-            let query = query(&Question::Tombstones(agreed.clone()));
+            let query = PeerQuery::Users { question: Question::Tombstones(agreed.clone()) };
             let answers = self.ask_peers(&query, OPERATOR_TIMEOUT).await;
             for member in members.iter().filter(|member| **member != self.config.node.me) {
                 let theirs = answers.get(member).and_then(|it| Tombstones::deserialize(it).ok());
@@ -288,10 +274,6 @@ impl Shared {
         accounts.sweep(in_both(agreed_before, &agreed)).await;
         agreed
     }
-}
-
-fn query(question: &Question) -> Value {
-    json!({ "what": "users", "question": question })
 }
 
 fn in_both(mut ours: Tombstones, theirs: &Tombstones) -> Tombstones {

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
+use super::query::PeerQuery;
 use crate::admin::status::PeerReport;
 use crate::shared::Shared;
 
@@ -18,7 +17,7 @@ impl Shared {
         let began = self.platform.steady();
         loop {
             let age_ms = self.platform.steady().since(began) / 1_000;
-            let request = json!({ "what": "converged", "age_ms": age_ms });
+            let request = PeerQuery::Converged { age_ms };
             let answers = self.ask_peers(&request, ANSWER_TIMEOUT).await;
             // A node that does not answer may have writes that no other node has.
             let converged_count = answers.values().filter(|answer| **answer == true).count();

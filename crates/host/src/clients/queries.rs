@@ -4,7 +4,9 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use causality::SKEW_BOUND_MS;
+use api::hexadecimal;
+use causality::{NodeId, SKEW_BOUND_MS};
+use cells::Keyspace;
 use codec::Coded as _;
 use redis::{ClientOrder, FoundClients, Liveness, Now, Proof, Query, Session, UsersChange};
 use resp::Writer;
@@ -13,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::Clients;
 use crate::admin::peer_queries::{ANSWER_SIZE_MAX, REPORT_TIMEOUT};
+use crate::admin::query::PeerQuery;
 use crate::admin::{backups, trace};
 use crate::metadata::logins::LastLogin;
 use crate::metadata::passwords;
@@ -106,7 +109,7 @@ pub(super) async fn answer_later(
         Query::ChangeConsistency { keyspace, changes } => {
             let fields = keyspaces.change(keyspace, &changes).await?;
             if !fields.is_empty() {
-                shared.tell_peers(&json!({ "what": "keyspaces", "fields": fields }));
+                shared.tell_peers(&PeerQuery::Keyspaces { fields });
             }
             Ok(Answer::Done)
         }
@@ -145,28 +148,57 @@ pub(super) fn write_answer(
 }
 
 impl Clients {
-    /// Answers a JSON query from a peer, or from this node.
-    pub(crate) fn answer_query(&self, query: &Value) -> Value {
-        match query["what"].as_str() {
-            Some("crossings") => return self.shared.crossings_here(&self.hub),
-            Some("transfers") => return serde_json::json!(self.shared.transfers_here()),
-            Some("backup") => return serde_json::json!(self.shared.backup_here()),
-            Some("keyspaces") => {
-                let fields = Vec::deserialize(&query["fields"]).unwrap_or_default();
-                self.shared.metadata.keyspaces.amend(&fields);
-                return Value::Null;
+    /// Answers a query from a peer, or from this node.
+    pub(crate) fn answer_query(&self, query: PeerQuery) -> Value {
+        let shared = &self.shared;
+        let NodeId(me) = shared.config.node.me;
+        match query {
+            PeerQuery::Report => json!(shared.report()),
+            PeerQuery::Status => json!(shared.describe()),
+            PeerQuery::Traffic => json!(shared.own_traffic()),
+            PeerQuery::Measurements => json!(shared.measurements()),
+            PeerQuery::Transfers => json!(shared.transfers_here()),
+            PeerQuery::Backup => json!(shared.backup_here()),
+            PeerQuery::Queues => json!(shared.node.borrow().queues_without_home()),
+            PeerQuery::Crossings => shared.crossings_here(&self.hub),
+            PeerQuery::Connections { node } => json!((node == me).then(|| shared.own_clients())),
+            PeerQuery::Problems { word, is_fresh } => json!(shared.answer_problems(word, is_fresh)),
+            PeerQuery::Partition { between, age_ms } => {
+                json!(shared.partition_here(between.each_ref(), age_ms))
             }
-            Some("users") => return self.shared.answer_about_users(query),
-            Some("clients") => return self.run_for_peer(query).unwrap_or_default(),
-            Some("queues") => return json!(self.shared.node.borrow().queues_without_home()),
-            Some("promote") => return self.shared.answer_promotion(query).into(),
-            Some("end_script") => {}
-            _ => return self.shared.answer_query(query),
-        }
-        match self.end_script(query["function"] == true) {
-            Some(Ok(())) => Value::Bool(true),
-            Some(Err(text)) => text.into(),
-            None => Value::Null,
+            PeerQuery::Trace { keyspace, key } => {
+                json!(
+                    hexadecimal::parse(&key)
+                        .map(|it| shared.versions_here(Keyspace(keyspace), &it))
+                )
+            }
+            PeerQuery::Applied { shard, dots } => shared.applied_here(shard, &dots),
+            PeerQuery::Holders { token } => json!(shared.holders_here(&token)),
+            PeerQuery::Converged { age_ms } => json!(shared.has_converged(age_ms)),
+            PeerQuery::Load { node, rate } => {
+                json!(shared.requests.note_told(NodeId(node), shared.platform.now(), rate))
+            }
+            PeerQuery::Convergence { buckets } => {
+                let mut told = shared.peers_convergence.borrow_mut();
+                for (end, count) in buckets {
+                    told.record_many(end, count.min(u32::MAX.into()));
+                }
+                Value::Null
+            }
+            PeerQuery::Events { events } => json!(shared.hear_events(events)),
+            PeerQuery::Records => json!(shared.metadata.request_reload()),
+            PeerQuery::Parameters { pairs } => json!(shared.metadata.parameters.apply(&pairs)),
+            PeerQuery::Keyspaces { fields } => json!(shared.metadata.keyspaces.amend(&fields)),
+            PeerQuery::Users { question } => shared.answer_about_users(question),
+            PeerQuery::Clients { order, time } => {
+                self.run_for_peer(&order, time).unwrap_or_default()
+            }
+            PeerQuery::Promote { node } => json!(node == me && shared.take_over()),
+            PeerQuery::EndScript { is_function } => match self.end_script(is_function) {
+                Some(Ok(())) => Value::Bool(true),
+                Some(Err(text)) => text.into(),
+                None => Value::Null,
+            },
         }
     }
 
@@ -177,7 +209,7 @@ impl Clients {
         let mut found = order.run(&self.hub, self.shared.platform.now());
         self.deliver();
         let time = self.shared.now().time;
-        let query = json!({ "what": "clients", "order": order.to_bytes(), "time": time.0 });
+        let query = PeerQuery::Clients { order: order.to_bytes(), time: time.0 };
         let have_all_answered = |answers: &BTreeMap<_, _>| {
             let view = self.view();
             let mut up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
@@ -194,10 +226,10 @@ impl Clients {
         Ok(found)
     }
 
-    fn run_for_peer(&self, query: &Value) -> Option<Value> {
-        let order = ClientOrder::from_bytes(&Vec::deserialize(&query["order"]).ok()?).ok()?;
+    fn run_for_peer(&self, order: &[u8], sent_ms: u64) -> Option<Value> {
+        let order = ClientOrder::from_bytes(order).ok()?;
         let now = self.shared.now();
-        let age_ms = now.time.0.saturating_sub(query["time"].as_u64()?);
+        let age_ms = now.time.0.saturating_sub(sent_ms);
         // This node was frozen, and the client has its reply: the order would hit newer
         // connections, or begin a pause that is over. A late `UNPAUSE` is still needed.
         let is_late = Duration::from_millis(age_ms.saturating_sub(SKEW_BOUND_MS)) > REPORT_TIMEOUT;
@@ -211,8 +243,8 @@ impl Clients {
 
     /// Kills the running script, on whichever node it runs.
     async fn kill_script(&self, is_function: bool) -> Result<(), String> {
-        let query = json!({ "what": "end_script", "function": is_function });
-        let here = self.answer_query(&query);
+        let query = PeerQuery::EndScript { is_function };
+        let here = self.answer_query(PeerQuery::EndScript { is_function });
         let mut answers = vec![here];
         if answers[0].is_null() {
             let is_ended =

@@ -12,6 +12,7 @@ use http::float;
 use node::Histogram;
 use serde_json::{Value, json};
 
+use crate::admin::query::PeerQuery;
 use crate::admin::status::PeerReport;
 use crate::shared::Shared;
 
@@ -158,7 +159,7 @@ impl Rings {
         // Only primaries write, so they tell the others how long that takes.
         let Recent(own) = self.own_window.advance(&seen.ledger.everywhere, 1);
         if !own.is_empty() {
-            shared.tell_peers(&json!({ "what": "convergence", "buckets": Vec::from_iter(own) }));
+            shared.tell_peers(&PeerQuery::Convergence { buckets: Vec::from_iter(own) });
         }
         let mut all = shared.peers_convergence.borrow().clone();
         all.merge(&seen.ledger.everywhere);

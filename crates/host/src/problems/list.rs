@@ -27,7 +27,7 @@ type Name = (String, String);
 /// What one node tells the others.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-pub(super) struct Word {
+pub(crate) struct Word {
     pub(super) node: u32,
     pub(super) now_ms: u64,
     pub(super) problems: Vec<ClusterProblem>,

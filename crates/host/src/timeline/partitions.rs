@@ -12,10 +12,10 @@ use causality::{Instant, NodeId};
 use http::documents::events::{Event, EventKind, HealedPartition, PartitionSide};
 use http::{ConflictCursor, ConflictScan};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::INTERVAL;
 use crate::admin::peer_queries::OPERATOR_TIMEOUT;
+use crate::admin::query::PeerQuery;
 use crate::admin::status::PeerReport;
 use crate::problems::facts::SILENCE_MS;
 use crate::problems::symptoms::span;
@@ -110,14 +110,13 @@ impl Shared {
     }
 
     /// This node's share of a partition between two datacenters, if it has seen one lately.
-    pub(crate) fn partition_here(&self, query: &Value) -> Option<Share> {
+    pub(crate) fn partition_here(&self, pair: [&String; 2], age_ms: u64) -> Option<Share> {
         let datacenter = self.config.own().datacenter.clone();
-        let pair = <[String; 2]>::deserialize(&query["between"]).ok()?;
-        let other = &pair[1 - pair.iter().position(|name| *name == datacenter)?];
+        let other = pair[1 - pair.iter().position(|name| **name == datacenter)?];
         let partitions = self.partitions.borrow();
         let &Partition { began, seen_at, writes, phase, .. } = partitions.0.get(other)?;
         let lasted_ms = began.map(|began| seen_at.since(began));
-        let is_same = self.platform.now().since(seen_at) <= query["age_ms"].as_u64()?;
+        let is_same = self.platform.now().since(seen_at) <= age_ms;
         is_same.then_some(Share { datacenter, lasted_ms, writes, phase })
     }
 
@@ -164,7 +163,7 @@ impl Shared {
             // Links come back one by one.
             self.platform.sleep(INTERVAL).await;
             let age_ms = self.platform.now().since(began);
-            let query = json!({ "what": "partition", "between": between, "age_ms": age_ms });
+            let query = PeerQuery::Partition { between: between.map(String::clone), age_ms };
             let answers = self.ask_peers(&query, OPERATOR_TIMEOUT).await.into_iter();
             let shares = answers.filter_map(|(id, it)| Some((id, Share::deserialize(it).ok()?)));
             let mut shares = BTreeMap::from_iter(shares);
@@ -172,7 +171,7 @@ impl Shared {
             if !is_current || shares.range(..me).any(|(_, share)| share.lasted_ms.is_some()) {
                 return None;
             }
-            shares.insert(me, self.partition_here(&query)?);
+            shares.insert(me, self.partition_here(between, age_ms)?);
             if shares.values().all(|share| share.converging_ms().is_some()) {
                 return Some(shares);
             }

@@ -50,12 +50,12 @@ impl Timeline {
     }
 
     /// Returns the events that only a node itself can know, from after a number, and raises that.
-    pub(super) fn own_since(&self, me: u32, told: &mut u64) -> Vec<&Event> {
+    pub(super) fn own_since(&self, me: u32, told: &mut u64) -> Vec<Event> {
         use EventKind::{Election, Healed, Started};
         let after = std::mem::replace(told, self.last_number());
         let newer = &self.events[self.events.partition_point(|(number, _)| *number <= after)..];
         let is_own = |it: &&Event| it.node == me && matches!(it.kind, Started | Election | Healed);
-        newer.iter().map(|(_, event)| event).filter(is_own).collect()
+        newer.iter().map(|(_, event)| event).filter(is_own).cloned().collect()
     }
 
     /// Says what differs from the last look, if there was one.
@@ -109,7 +109,7 @@ mod tests {
         let times = timeline.describe().events.into_iter().map(|event| event.at_ms);
         assert!(times.eq((900..1_000).rev().chain([0])));
         let told = &mut 0;
-        assert_eq!(timeline.own_since(1, told), [&event(EventKind::Election, 0)]);
+        assert_eq!(timeline.own_since(1, told), [event(EventKind::Election, 0)]);
         assert!(timeline.own_since(1, told).is_empty());
     }
 }
