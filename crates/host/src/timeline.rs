@@ -1,9 +1,9 @@
 //! The timeline of events. Each node keeps its own copy, in a file.
 //!
 //! Every node sees problems, members and settings for itself. What only one node knows, it tells
-//! each peer once, as soon as they have a link. So a cluster in which nothing happens sends nothing.
+//! each peer once, as soon as they have a link. So a quiet cluster sends nothing.
 
-pub(crate) mod partitions;
+mod partitions;
 pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet};

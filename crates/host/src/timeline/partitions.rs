@@ -14,6 +14,7 @@ use http::{ConflictCursor, ConflictScan};
 use serde::{Deserialize, Serialize};
 
 use super::INTERVAL;
+use super::state::{Partition, Partitions, Phase};
 use crate::admin::peer_queries::OPERATOR_TIMEOUT;
 use crate::admin::query::PeerQuery;
 use crate::admin::status::PeerReport;
@@ -23,28 +24,6 @@ use crate::shared::Shared;
 
 /// The conflicts that are counted in one turn: about a millisecond.
 const COUNTED_AT_ONCE: u32 = 500;
-
-/// What this node has seen of the last partition from each other datacenter.
-#[derive(Debug, Default)]
-pub(crate) struct Partitions(BTreeMap<String, Partition>);
-
-#[derive(Debug)]
-struct Partition {
-    /// When the other side was last heard; `None` if not since this node's start.
-    began: Option<Instant>,
-    /// The last look that found it cut off, and how many writes this node had made by then.
-    seen_at: Instant,
-    minted: u64,
-    writes: u64,
-    phase: Phase,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
-enum Phase {
-    Cut,
-    Converging,
-    Converged { took_ms: u64 },
-}
 
 /// One node's part of the report.
 #[derive(Debug, Deserialize, Serialize)]
@@ -138,8 +117,8 @@ impl Shared {
         let conflicting_keys = self.count_conflicting_keys().await;
         let conflicts = conflicting_keys.map_or_else(|| "not known".into(), |it| it.to_string());
         let what = format!(
-            "{here} and {other} were apart for {}, and converged within {}. Writes from {here}: {}; \
-             from {other}: {}. Keys with conflicts: {conflicts}",
+            "{here} and {other} were apart for {}, and converged within {}. \
+             Writes from {here}: {}; from {other}: {}. Keys with conflicts: {conflicts}",
             span(lasted_ms),
             span(converging_ms.next_multiple_of(100)),
             sides[0].writes,

@@ -1,9 +1,10 @@
-//! The events that a node keeps, and their file.
+//! The events that a node keeps, their file, and the partitions that it follows.
 //!
 //! Bound: so many of each kind, so that a link that flaps does not push out last week's changes.
 
 use std::collections::BTreeMap;
 
+use causality::Instant;
 use http::documents::events::{Event, EventKind, Events};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -21,6 +22,28 @@ pub(crate) struct Timeline {
     seen: BTreeMap<EventKind, BTreeMap<String, String>>,
     #[serde(skip)]
     is_unsaved: bool,
+}
+
+/// What this node has seen of the last partition from each other datacenter.
+#[derive(Debug, Default)]
+pub(crate) struct Partitions(pub(super) BTreeMap<String, Partition>);
+
+#[derive(Debug)]
+pub(super) struct Partition {
+    /// When the other side was last heard; `None` if not since this node's start.
+    pub(super) began: Option<Instant>,
+    /// The last look that found it cut off, and how many writes this node had made by then.
+    pub(super) seen_at: Instant,
+    pub(super) minted: u64,
+    pub(super) writes: u64,
+    pub(super) phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) enum Phase {
+    Cut,
+    Converging,
+    Converged { took_ms: u64 },
 }
 
 impl Timeline {
