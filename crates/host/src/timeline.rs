@@ -6,7 +6,7 @@
 mod partitions;
 pub(crate) mod state;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,18 +25,14 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
     let NodeId(me) = shared.config.node.me;
     let version = env!("CARGO_PKG_VERSION");
     shared.record(EventKind::Started, format!("Node {me} has started, with version {version}"));
-    // By linked peer, how many of this node's own events it has been told.
-    let mut told: BTreeMap<NodeId, u64> = BTreeMap::new();
     loop {
         shared.platform.sleep(INTERVAL).await;
         shared.note_changes();
         shared.follow_partitions();
         let members = shared.active_members().into_iter().map(|member| member.id);
-        let linked = BTreeSet::from_iter(members.filter(|id| shared.peers.state(*id).is_up));
-        told.retain(|peer, _| linked.contains(peer));
         let mut timeline = shared.timeline.borrow_mut();
-        for peer in linked {
-            let events = timeline.own_since(me, told.entry(peer).or_default());
+        for peer in members.filter(|id| shared.peers.state(*id).is_up) {
+            let events = timeline.news_for(peer, me);
             if !events.is_empty() {
                 shared.tell([peer], &PeerQuery::Events { events });
             }

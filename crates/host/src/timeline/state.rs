@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::Instant;
+use causality::{Instant, NodeId};
 use http::documents::events::{Event, EventKind, Events};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -22,6 +22,9 @@ pub(crate) struct Timeline {
     seen: BTreeMap<EventKind, BTreeMap<String, String>>,
     #[serde(skip)]
     is_unsaved: bool,
+    /// The number up to which each peer has been told.
+    #[serde(skip)]
+    told: BTreeMap<NodeId, u64>,
 }
 
 /// What this node has seen of the last partition from each other datacenter.
@@ -72,10 +75,15 @@ impl Timeline {
         self.is_unsaved = true;
     }
 
-    /// Returns the events that only a node itself can know, from after a number, and raises that.
-    pub(super) fn own_since(&self, me: u32, told: &mut u64) -> Vec<Event> {
+    /// Tells a peer everything again: it may have crashed before saving, or missed a message.
+    pub(crate) fn on_link_up(&mut self, peer: NodeId) {
+        self.told.remove(&peer);
+    }
+
+    /// Takes the events that only this node knows and has not told a peer yet.
+    pub(super) fn news_for(&mut self, peer: NodeId, me: u32) -> Vec<Event> {
         use EventKind::{Election, Healed, Started};
-        let after = std::mem::replace(told, self.last_number());
+        let after = self.told.insert(peer, self.last_number()).unwrap_or(0);
         let newer = &self.events[self.events.partition_point(|(number, _)| *number <= after)..];
         let is_own = |it: &&Event| it.node == me && matches!(it.kind, Started | Election | Healed);
         newer.iter().map(|(_, event)| event).filter(is_own).cloned().collect()
@@ -131,8 +139,10 @@ mod tests {
         (1..1_000).for_each(|at| timeline.add(event(EventKind::Warning, at)));
         let times = timeline.describe().events.into_iter().map(|event| event.at_ms);
         assert!(times.eq((900..1_000).rev().chain([0])));
-        let told = &mut 0;
-        assert_eq!(timeline.own_since(1, told), [event(EventKind::Election, 0)]);
-        assert!(timeline.own_since(1, told).is_empty());
+        let peer = NodeId(2);
+        assert_eq!(timeline.news_for(peer, 1), [event(EventKind::Election, 0)]);
+        assert!(timeline.news_for(peer, 1).is_empty());
+        timeline.on_link_up(peer);
+        assert_eq!(timeline.news_for(peer, 1).len(), 1);
     }
 }
