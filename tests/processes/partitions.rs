@@ -1,8 +1,9 @@
 //! What the cluster tells about a partition: during it, and when it has healed.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use kit::{TIMEOUT, Up, until};
+use kit::{TIMEOUT, Up, sleep, until};
 use serde_json::{Value, json};
 
 use crate::start;
@@ -108,4 +109,24 @@ fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomica
 fn a_node_lists_the_conflicts_of_shards_that_it_does_not_own() {
     let up = start::up(&["--nodes", "8", "--dcs", "2"]);
     diverge_and_heal(&up, 8);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn the_writes_of_a_cut_are_reported_although_the_link_fails_again_at_once() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    for key in ["first", "second"] {
+        up.order(&["cut", "dc1", "dc2"]);
+        say(&mut up.client(1), &format!("SET {key} 1"));
+        sleep(Duration::from_secs(4));
+        up.order(&["heal"]);
+        until("it arrives", TIMEOUT, || {
+            (say(&mut up.client(2), &format!("EXISTS {key}")) == "1").then_some(())
+        });
+        sleep(Duration::from_millis(700));
+    }
+    until("both writes are reported", TIMEOUT, || {
+        let writes = reports(&up, 1).into_iter().filter_map(|it| it["sides"][0]["writes"].as_u64());
+        (writes.sum::<u64>() == 2).then_some(())
+    });
 }

@@ -24,6 +24,8 @@ use crate::shared::Shared;
 
 /// The conflicts that are counted in one turn: about a millisecond.
 const COUNTED_AT_ONCE: u32 = 500;
+/// A cut that comes this long after convergence is a new partition in any case.
+const FLAP_MS: u64 = 10_000;
 
 /// One node's part of the report.
 #[derive(Debug, Deserialize, Serialize)]
@@ -57,14 +59,25 @@ impl Shared {
                     .iter()
                     .all(|it| it.link != "up" || it.silence_ms.is_none_or(|ms| ms >= SILENCE_MS))
                 {
-                    all.insert(
-                        name,
-                        Partition { began, seen_at: now, minted, writes, phase: Phase::Cut },
-                    );
+                    let mut cut = Partition {
+                        began,
+                        seen_at: now,
+                        minted,
+                        writes,
+                        phase: Phase::Cut,
+                        has_flapped: false,
+                    };
+                    if let Some(last) = all.get(&name).filter(|last| self.goes_on(last, began)) {
+                        cut.began = last.began;
+                        cut.writes = last.writes + minted.saturating_sub(last.minted);
+                        cut.has_flapped = true;
+                    }
+                    all.insert(name, cut);
                 }
             } else if let Some(partition) = all.get_mut(&name) {
                 if partition.phase == Phase::Cut {
                     partition.writes += minted.saturating_sub(partition.minted);
+                    partition.minted = minted;
                     partition.phase = Phase::Converging;
                 }
                 let took_ms = now.since(partition.seen_at);
@@ -78,6 +91,20 @@ impl Shared {
                         self.platform.spawn(Box::pin(Rc::clone(self).report_healed(name, began)));
                     }
                 }
+            }
+        }
+    }
+
+    /// Whether a link that flaps has brought a partition back before it was reported.
+    fn goes_on(&self, last: &Partition, heard_at: Option<Instant>) -> bool {
+        let age_ms = self.platform.now().since(last.seen_at);
+        match last.phase {
+            _ if last.began.is_none() => false,
+            Phase::Cut => last.has_flapped || heard_at > Some(last.seen_at),
+            Phase::Converging => true,
+            Phase::Converged { took_ms } => {
+                let reported_at = self.timeline.borrow().last_healed().map_or(0, |it| it.at_ms);
+                reported_at < self.platform.wall().minus(age_ms).0 && age_ms < took_ms + FLAP_MS
             }
         }
     }
@@ -138,6 +165,8 @@ impl Shared {
         began: Instant,
     ) -> Option<BTreeMap<NodeId, Share>> {
         let me = self.config.node.me;
+        let seen_at = || self.partitions.borrow().0.get(between[1]).map(|it| it.seen_at);
+        let healed_at = seen_at();
         loop {
             // Links come back one by one.
             self.platform.sleep(INTERVAL).await;
@@ -146,7 +175,7 @@ impl Shared {
             let answers = self.ask_peers(&query, OPERATOR_TIMEOUT).await.into_iter();
             let shares = answers.filter_map(|(id, it)| Some((id, Share::deserialize(it).ok()?)));
             let mut shares = BTreeMap::from_iter(shares);
-            let is_current = self.partitions.borrow().0.get(between[1])?.began == Some(began);
+            let is_current = seen_at() == healed_at;
             if !is_current || shares.range(..me).any(|(_, share)| share.lasted_ms.is_some()) {
                 return None;
             }

@@ -40,6 +40,8 @@ pub(super) struct Partition {
     pub(super) minted: u64,
     pub(super) writes: u64,
     pub(super) phase: Phase,
+    /// Some of its writes have crossed in between, so the backlog no longer tells their number.
+    pub(super) has_flapped: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
