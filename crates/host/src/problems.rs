@@ -2,7 +2,8 @@
 //! log and the alerts show this list, and judge nothing themselves.
 //!
 //! Each node looks for its own symptoms once a second, and whenever it is asked. While it has any
-//! it exchanges them with its peers every second; a cluster that is well sends nothing.
+//! it exchanges them with its peers every second; a cluster that is well sends nothing. In a large
+//! cluster the peers take turns, but an operator's question goes to all.
 
 pub(crate) mod facts;
 mod kinds;
@@ -35,7 +36,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Measures requests, and exchanges and logs problems, for ever.
 pub(crate) async fn watch(shared: Rc<Shared>) {
-    let (mut due, mut was_well) = (shared.platform.steady(), true);
+    let mut due = shared.platform.steady();
+    // After the last problem has ended, every peer is told so once.
+    let mut turns_left = 0_u64;
     loop {
         // Seconds that a stall has missed are not made up for.
         while due <= shared.platform.steady() {
@@ -46,7 +49,11 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
         shared.observe();
         shared.note_outage();
         let is_well = shared.problems.list.borrow().own().is_empty() && !shared.has_doubts();
-        if !(std::mem::replace(&mut was_well, is_well) && is_well) {
+        if !is_well {
+            turns_left = 2 + shared.turn_wait_ms() / 1_000;
+        }
+        if turns_left > 0 {
+            turns_left -= 1;
             shared.exchange_problems(Freshness::LastSecond).await;
         }
         shared.log_problems();
@@ -86,15 +93,17 @@ impl Shared {
         ClusterHealth { name: health, problem_count: problems.len(), unavailable_count }
     }
 
-    /// Queries the peers, and notes which of them do not answer.
+    /// Queries some peers, and notes which of them do not answer.
     pub(crate) async fn poll_peers(
         &self,
+        peers: &[NodeId],
         query: &PeerQuery,
         limit: Duration,
     ) -> BTreeMap<NodeId, Value> {
-        let answers = self.ask_peers(query, limit).await;
-        let members = self.active_members().into_iter().map(|member| member.id);
-        self.problems.unanswered.replace(members.filter(|id| !answers.contains_key(id)).collect());
+        let answers = self.ask_some(peers, query, limit, |_| false).await;
+        let mut unanswered = self.problems.unanswered.borrow_mut();
+        unanswered.extend(peers);
+        unanswered.retain(|peer| !answers.contains_key(peer));
         answers
     }
 
@@ -107,8 +116,9 @@ impl Shared {
 
     /// Whether only the peers can tell if there is a problem.
     fn has_doubts(&self) -> bool {
+        let node = self.node.borrow();
         self.backup_age_ms().is_some_and(|ms| ms > BACKUP_AGE_MS)
-            || self.active_members().iter().any(|member| member.liveness == Liveness::Suspect)
+            || node.other_members().any(|peer| node.liveness(peer) == Liveness::Suspect)
     }
 
     fn observe(&self) {
@@ -118,7 +128,9 @@ impl Shared {
     }
 
     fn last_diagnosis(&self) -> Diagnosis {
-        self.problems.list.borrow().diagnosis(self.config.node.me.0, self.active_members().len())
+        let node = self.node.borrow();
+        let node_count = node.other_members().count() + usize::from(!node.own_state().is_out());
+        self.problems.list.borrow().diagnosis(self.config.node.me.0, node_count)
     }
 
     fn word(&self) -> Word {
@@ -140,10 +152,27 @@ impl Shared {
     async fn exchange_problems(&self, freshness: Freshness) {
         let is_fresh = freshness == Freshness::Now;
         let query = PeerQuery::Problems { word: self.word(), is_fresh };
-        let limit = if is_fresh { OPERATOR_TIMEOUT } else { REPORT_TIMEOUT };
-        let answers = self.poll_peers(&query, limit).await;
+        let answers = match freshness {
+            Freshness::Now => self.poll_peers(&self.all_peers(), &query, OPERATOR_TIMEOUT).await,
+            Freshness::LastSecond => self.poll_peers(&self.peers_due(), &query, REPORT_TIMEOUT).await,
+        };
         answers.values().flat_map(Word::deserialize).for_each(|word| self.hear(word));
         self.observe();
+    }
+
+    /// Those whose turn it is, and as many again of which only an answer tells whether they live.
+    fn peers_due(&self) -> Vec<NodeId> {
+        let mut due = self.peers_in_turn();
+        let node = self.node.borrow();
+        let unanswered = self.problems.unanswered.borrow();
+        let is_doubted = |peer: &NodeId| {
+            node.seems_alive(*peer) && (node.liveness(*peer) != Liveness::Up || unanswered.contains(peer))
+        };
+        let count = due.len();
+        due.extend(node.other_members().filter(is_doubted).take(count));
+        due.sort_unstable();
+        due.dedup();
+        due
     }
 
     fn log_problems(&self) {

@@ -186,9 +186,9 @@ impl Requests {
         past.told.retain(|_, (at, _)| now.since(*at) < TOLD_MS);
     }
 
-    /// Notes the last second of a peer.
-    pub(crate) fn note_told(&self, peer: NodeId, now: Instant, rate: Rate) {
-        self.past.borrow_mut().told.insert(peer, (now, rate));
+    /// Notes the last second of a peer, whose next news is due a second after `until`.
+    pub(crate) fn note_told(&self, peer: NodeId, until: Instant, rate: Rate) {
+        self.past.borrow_mut().told.insert(peer, (until, rate));
     }
 
     /// All requests since the start.

@@ -6,6 +6,7 @@ pub(crate) mod absences;
 pub(crate) mod bootstrap;
 pub(crate) mod changes;
 pub(crate) mod clock_sync;
+pub(crate) mod contacts;
 pub(crate) mod datacenters;
 pub(crate) mod fitness;
 pub(crate) mod gossiping;

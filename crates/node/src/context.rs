@@ -60,6 +60,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) membership: Membership,
     pub(crate) topology: Topology,
     pub(crate) peers: BTreeMap<NodeId, Peer>,
+    /// The peer that counts as a contact for this round only.
+    pub(crate) visited: Option<NodeId>,
     pub(crate) replicas: ByShard<Replica>,
     pub(crate) fallbacks: Fallbacks,
     pub(crate) transfers: Transfers,

@@ -119,6 +119,11 @@ impl Fallbacks {
         owed.is_some_and(|owed| owed.to.contains(&owner))
     }
 
+    /// The shards that have a fallback replica.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = u16> + '_ {
+        self.open.keys().copied()
+    }
+
     /// The clock of each fallback replica.
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + '_ {
         self.open.iter().map(|(shard, fallback)| (*shard, fallback.replica.whole_clock()))

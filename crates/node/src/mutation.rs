@@ -235,6 +235,10 @@ pub enum Mutation {
     ReapedInOutage,
     /// A datacenter counts as cut off since the reaping node has lost its own links to it.
     CutOffByOwnLinks,
+    /// A peer that has had no reason to speak counts as silent.
+    UnwatchedTakenForSilent,
+    /// A node forwards calls to a primary without asking for its claims.
+    PrimaryUnwatched,
     /// The link on which a write is stuck stays when the write is given up.
     SilentLinkKept,
     /// A deposed primary keeps its proposals, as if they were committed.

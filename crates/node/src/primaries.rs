@@ -160,6 +160,8 @@ pub(crate) struct Primaries {
     lag: Lag,
     rivals: Rivals,
     next_claim: Instant,
+    /// How many shards this node had won when it last sent a claim to its whole datacenter.
+    announced_count: u64,
     last_tick: Instant,
     next_tick: Instant,
     /// The owner that has asked to take over, and when it last did.
@@ -395,6 +397,13 @@ fn is_sole(cx: &Context, shard: u16) -> bool {
 fn near_peers(cx: &Context) -> Vec<NodeId> {
     let peers = cx.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id);
     peers.filter(|peer| cx.topology.is_near(*peer)).collect()
+}
+
+/// The contacts in this datacenter, among which are the other owners of this node's shards.
+fn near_contacts(cx: &Context) -> Vec<NodeId> {
+    let mut contacts = cx.contacts();
+    contacts.retain(|peer| cx.topology.is_near(*peer));
+    contacts
 }
 
 fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {

@@ -56,6 +56,9 @@ pub(crate) const VERDICT_MS: u64 = UNANSWERED_MS + SLACK_MS;
 /// How long receipts are kept.
 pub(crate) const RECEIPT_LIFETIME_MS: u64 = 5 * SILENCE_MS;
 
+/// For how long a peer is watched after a call was forwarded to it: until the call's fate is known.
+pub(crate) const WATCH_MS: u64 = RECEIPT_LIFETIME_MS;
+
 /// For how long after a home's answer calls are sent there. Those that go into a cut have an
 /// unknown end.
 pub(crate) const FRESH_MS: u64 = CLAIM_MS + DISTANCE_MS + 2 * SLACK_MS;

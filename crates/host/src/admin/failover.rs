@@ -18,13 +18,11 @@ impl Shared {
         if !self.node.borrow().has_one_primary() {
             return Err("ERR the cluster is sharded: each shard has its own primary".into());
         }
-        let query = PeerQuery::Promote { node: node.0 };
         let leads = async || {
             if node == self.config.node.me {
                 return self.take_over();
             }
-            let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, |it| it.contains_key(&node));
-            answers.await.get(&node) == Some(&Value::Bool(true))
+            self.ask_peer(node, &PeerQuery::Promote, REPORT_TIMEOUT).await == Some(Value::Bool(true))
         };
         let deadline = self.platform.steady() + TIMEOUT;
         while !leads().await {

@@ -33,11 +33,16 @@ const TRIPS_COUNT: usize = 64;
 /// How often reports are gathered while a client watches.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// With how many peers a node exchanges its news in one second. If there are more, they take turns.
+const AT_ONCE_MAX: usize = 16;
+
 /// The queries in flight, and the latest report of each peer.
 #[derive(Default)]
 pub(crate) struct PeerQueries {
     open: RefCell<BTreeMap<RequestId, OpenQuery>>,
     last_request: Cell<u64>,
+    /// The second whose peers have their turn.
+    turn: Cell<usize>,
     last_reports: RefCell<BTreeMap<NodeId, LastReport>>,
     trips: RefCell<BTreeMap<NodeId, VecDeque<Duration>>>,
     watchers_count: Cell<usize>,
@@ -137,16 +142,35 @@ impl Shared {
         }
     }
 
-    /// Sends a query to every linked peer, and ignores the replies.
-    pub(crate) fn tell_peers(&self, query: &PeerQuery) {
-        let linked = self.peer_reports().into_iter().filter(|peer| peer.link == "up");
-        self.tell(linked.map(|peer| peer.id), query);
+    /// The other members, in ascending order.
+    pub(crate) fn all_peers(&self) -> Vec<NodeId> {
+        self.node.borrow().other_members().collect()
     }
 
-    /// The same for some peers.
+    /// The peers with which this node exchanges its news in this second, in ascending order.
+    pub(crate) fn peers_in_turn(&self) -> Vec<NodeId> {
+        let all = self.all_peers();
+        let turns_count = all.len().div_ceil(AT_ONCE_MAX).max(1);
+        let turn = self.peer_queries.turn.get() + self.config.node.me.0 as usize;
+        all.into_iter().skip(turn % turns_count).step_by(turns_count).collect()
+    }
+
+    /// Gives the next peers their turn.
+    pub(crate) fn next_turn(&self) {
+        self.peer_queries.turn.update(|turn| turn + 1);
+    }
+
+    /// For how much longer than a second a peer waits for its next turn; 0 in a small cluster.
+    pub(crate) fn turn_wait_ms(&self) -> u64 {
+        let peers_count = self.node.borrow().other_members().count();
+        1_000 * (peers_count.saturating_sub(1) / AT_ONCE_MAX) as u64
+    }
+
+    /// Sends a query to those of some peers that have a link, and ignores the replies.
     pub(crate) fn tell(&self, peers: impl IntoIterator<Item = NodeId>, query: &PeerQuery) {
         let message = Message::StatusRequest { request: RequestId(0), bytes: to_bytes(query) };
-        self.peers.send(peers.into_iter().map(|peer| (peer, message.clone())));
+        let linked = peers.into_iter().filter(|peer| self.peers.state(*peer).is_up);
+        self.peers.send(linked.map(|peer| (peer, message.clone())));
     }
 
     /// Queries every reachable peer, and returns the replies that arrive in time.
@@ -165,14 +189,36 @@ impl Shared {
         limit: Duration,
         is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
     ) -> BTreeMap<NodeId, Value> {
-        let reports = self.peer_reports();
-        let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
-        let linked: BTreeSet<NodeId> = linked.collect();
+        // A node that has left, or is not admitted yet, may have a link and clients.
+        let known = Vec::from_iter(self.node.borrow().known_peers());
+        self.ask_some(&known, query, limit, is_enough).await
+    }
+
+    /// Queries one peer; `None` if it does not answer in time.
+    pub(crate) async fn ask_peer(
+        &self,
+        peer: NodeId,
+        query: &PeerQuery,
+        limit: Duration,
+    ) -> Option<Value> {
+        self.ask_some(&[peer], query, limit, |_| false).await.remove(&peer)
+    }
+
+    /// Like [`Self::ask_peers_until`], for some of the peers.
+    pub(crate) async fn ask_some(
+        &self,
+        peers: &[NodeId],
+        query: &PeerQuery,
+        limit: Duration,
+        is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
+    ) -> BTreeMap<NodeId, Value> {
+        let is_linked =
+            |id: &NodeId| self.peers.state(*id).is_up && self.node.borrow().is_linked_to(*id);
+        let (linked, others): (Vec<NodeId>, Vec<NodeId>) = peers.iter().copied().partition(is_linked);
         // Live nodes without a direct link are queried through a linked peer.
-        let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
-        let others = others.filter(|id| self.node.borrow().seems_alive(*id));
-        let by = others.zip(linked.iter().cycle());
-        let by: BTreeMap<NodeId, NodeId> = by.map(|(node, by)| (node, *by)).collect();
+        let others = others.into_iter().filter(|id| self.node.borrow().seems_alive(*id));
+        let relays = self.all_peers().into_iter().filter(is_linked).cycle();
+        let by: BTreeMap<NodeId, NodeId> = others.zip(relays).collect();
         let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
         if missing.is_empty() || self.peer_queries.open.borrow().len() >= OPEN_COUNT_MAX {
             return BTreeMap::new();
@@ -237,7 +283,7 @@ impl Shared {
 
     /// Asks every peer for its report.
     pub(crate) async fn gather_reports(&self) {
-        let answers = self.poll_peers(&PeerQuery::Report, REPORT_TIMEOUT).await;
+        let answers = self.poll_peers(&self.all_peers(), &PeerQuery::Report, REPORT_TIMEOUT).await;
         let at = self.platform.steady();
         let mut last_reports = self.peer_queries.last_reports.borrow_mut();
         last_reports
@@ -271,10 +317,12 @@ impl Shared {
         };
         let members = self.active_members();
         let nodes = members.iter().map(node).collect();
-        let beside = |one: &MemberStatus| {
-            members.iter().filter(|it| it.datacenter == one.datacenter).count()
-        };
-        let largest = members.iter().map(beside).max().and_then(|count| u8::try_from(count).ok());
+        let mut sizes: BTreeMap<&str, u8> = BTreeMap::new();
+        for member in &members {
+            let size = sizes.entry(&member.datacenter).or_default();
+            *size = size.saturating_add(1);
+        }
+        let largest = sizes.into_values().max();
         let config = &self.config;
         Cluster {
             now_ms: self.platform.wall().0,

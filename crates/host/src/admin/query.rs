@@ -21,7 +21,7 @@ pub(crate) enum PeerQuery {
     Backup,
     Queues,
     Crossings,
-    Connections { node: u32 },
+    Connections,
     Problems { word: Word, is_fresh: bool },
     Partition { between: [String; 2], age_ms: u64 },
 
@@ -42,7 +42,7 @@ pub(crate) enum PeerQuery {
 
     // Orders.
     Clients { order: Vec<u8>, time: u64 },
-    Promote { node: u32 },
+    Promote,
     EndScript { is_function: bool },
 }
 

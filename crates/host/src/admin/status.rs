@@ -25,6 +25,10 @@ pub(crate) struct PeerReport {
     pub(crate) liveness: &'static str,
     /// The time since its last message, if there was one.
     pub(crate) silence_ms: Option<u64>,
+    /// Whether it is expected to speak in every round.
+    pub(crate) is_watched: bool,
+    /// For how long it has had no link, also across restarts; `None` for the first seconds.
+    pub(crate) unlinked_ms: Option<u64>,
     /// Not known without a link.
     pub(crate) shards_differing: Option<usize>,
     pub(crate) dropped_count: u64,
@@ -32,6 +36,13 @@ pub(crate) struct PeerReport {
     pub(crate) writes_behind: u64,
     /// How long the peer has lacked the oldest of those writes.
     pub(crate) behind_ms: Option<u64>,
+}
+
+impl PeerReport {
+    /// Finds a peer among the [reports](Shared::peer_reports).
+    pub(crate) fn find(reports: &[Self], id: NodeId) -> Option<&Self> {
+        reports.binary_search_by_key(&id, |report| report.id).ok().map(|at| &reports[at])
+    }
 }
 
 impl Shared {
@@ -159,11 +170,14 @@ impl Shared {
         members
     }
 
-    /// Returns this node's view of each peer. A link is up only if the node and the driver agree.
+    /// Returns this node's view of each peer, in ascending order. A link is up only if the node and
+    /// the driver agree.
     pub(crate) fn peer_reports(&self) -> Vec<PeerReport> {
         let (seen, now) = (self.introspect(), self.platform.now());
+        let time = self.node.borrow().time(now);
+        let lags = &seen.ledger.peers;
         let report = |peer: &PeerStatus| {
-            let lag = seen.ledger.peers.iter().find(|lag| lag.id == peer.id);
+            let lag = lags.binary_search_by_key(&peer.id, |lag| lag.id).ok().map(|at| &lags[at]);
             let link = self.peers.state(peer.id);
             PeerReport {
                 id: peer.id,
@@ -174,6 +188,8 @@ impl Shared {
                 },
                 liveness: peer.liveness.name(),
                 silence_ms: (peer.last_heard > Instant(0)).then(|| now.since(peer.last_heard)),
+                is_watched: peer.is_watched,
+                unlinked_ms: peer.unlinked_since.map(|since| time.minus(since.0).0),
                 shards_differing: (link.is_up && peer.is_linked).then_some(peer.shards_differing),
                 dropped_count: link.dropped_count,
                 writes_behind: lag.map_or(0, |lag| lag.writes_behind),
@@ -184,7 +200,7 @@ impl Shared {
     }
 
     fn describe_peer(&self, report: PeerReport, members: &[MemberStatus]) -> Peer {
-        let member = members.iter().find(|member| member.id == report.id);
+        let member = members.binary_search_by_key(&report.id, |it| it.id).ok().map(|at| &members[at]);
         let redis = member.map(|member| &member.redis).filter(|address| !address.is_empty());
         let http = self.config.member(report.id).and_then(|member| member.http.as_ref());
         Peer {

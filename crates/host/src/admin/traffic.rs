@@ -35,10 +35,11 @@ impl Shared {
     pub(crate) fn end_second(&self) {
         let was_idle = self.requests.own_rate().per_s == 0.0;
         self.requests.tick(self.platform.now());
+        self.next_turn();
         let rate = self.requests.own_rate();
         if !was_idle || rate.per_s > 0.0 {
             let me = self.config.node.me.0;
-            self.tell_peers(&PeerQuery::Load { node: me, rate });
+            self.tell(self.peers_in_turn(), &PeerQuery::Load { node: me, rate });
         }
     }
 
@@ -82,9 +83,8 @@ impl Shared {
         if node == self.config.node.me {
             return Some(self.own_clients());
         }
-        let query = PeerQuery::Connections { node: node.0 };
-        let asked = self.ask_peers_until(&query, OPERATOR_TIMEOUT, |all| all.contains_key(&node));
-        NodeClients::deserialize(asked.await.get(&node)?).ok()
+        let answer = self.ask_peer(node, &PeerQuery::Connections, OPERATOR_TIMEOUT).await?;
+        NodeClients::deserialize(answer).ok()
     }
 
     pub(crate) fn own_clients(&self) -> NodeClients {

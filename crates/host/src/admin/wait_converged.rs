@@ -54,6 +54,8 @@ mod tests {
             link: "up",
             liveness: "up",
             silence_ms: None,
+            is_watched: true,
+            unlinked_ms: None,
             shards_differing: None,
             dropped_count: 0,
             writes_behind,

@@ -109,7 +109,7 @@ pub(super) async fn answer_later(
         Query::ChangeConsistency { keyspace, changes } => {
             let fields = keyspaces.change(keyspace, &changes).await?;
             if !fields.is_empty() {
-                shared.tell_peers(&PeerQuery::Keyspaces { fields });
+                shared.tell(shared.all_peers(), &PeerQuery::Keyspaces { fields });
             }
             Ok(Answer::Done)
         }
@@ -161,7 +161,7 @@ impl Clients {
             PeerQuery::Backup => json!(shared.backup_here()),
             PeerQuery::Queues => json!(shared.node.borrow().queues_without_home()),
             PeerQuery::Crossings => shared.crossings_here(&self.hub),
-            PeerQuery::Connections { node } => json!((node == me).then(|| shared.own_clients())),
+            PeerQuery::Connections => json!(shared.own_clients()),
             PeerQuery::Problems { word, is_fresh } => json!(shared.answer_problems(word, is_fresh)),
             PeerQuery::Partition { between, age_ms } => {
                 json!(shared.partition_here(between.each_ref(), age_ms))
@@ -176,7 +176,8 @@ impl Clients {
             PeerQuery::Holders { token } => json!(shared.holders_here(&token)),
             PeerQuery::Converged { age_ms } => json!(shared.has_converged(age_ms)),
             PeerQuery::Load { node, rate } => {
-                json!(shared.requests.note_told(NodeId(node), shared.platform.now(), rate))
+                let until = shared.platform.now().plus(shared.turn_wait_ms());
+                json!(shared.requests.note_told(NodeId(node), until, rate))
             }
             PeerQuery::Convergence { buckets } => {
                 let mut told = shared.peers_convergence.borrow_mut();
@@ -193,7 +194,7 @@ impl Clients {
             PeerQuery::Clients { order, time } => {
                 self.run_for_peer(&order, time).unwrap_or_default()
             }
-            PeerQuery::Promote { node } => json!(node == me && shared.take_over()),
+            PeerQuery::Promote => json!(shared.take_over()),
             PeerQuery::EndScript { is_function } => match self.end_script(is_function) {
                 Some(Ok(())) => Value::Bool(true),
                 Some(Err(text)) => text.into(),

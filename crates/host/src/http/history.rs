@@ -159,7 +159,8 @@ impl Rings {
         // Only primaries write, so they tell the others how long that takes.
         let Recent(own) = self.own_window.advance(&seen.ledger.everywhere, 1);
         if !own.is_empty() {
-            shared.tell_peers(&PeerQuery::Convergence { buckets: Vec::from_iter(own) });
+            let buckets = Vec::from_iter(own);
+            shared.tell(shared.peers_in_turn(), &PeerQuery::Convergence { buckets });
         }
         let mut all = shared.peers_convergence.borrow().clone();
         all.merge(&seen.ledger.everywhere);

@@ -90,7 +90,7 @@ impl Shared {
         recent.map(with_members).filter(|(_, nodes)| !nodes.is_empty()).collect()
     }
 
-    /// The members that have no link to this node, or do not answer on it.
+    /// The members that have no link to this node, or do not answer on it, in ascending order.
     pub(super) fn unlinked_members(
         &self,
         members: &[MemberStatus],
@@ -99,7 +99,7 @@ impl Shared {
         let unanswered = self.problems.unanswered.borrow();
         let is_delayed = self.node.borrow().is_delayed(self.platform.now());
         let is_linked = |member: &MemberStatus| {
-            let report = reports.iter().find(|it| it.id == member.id && it.link == "up");
+            let report = PeerReport::find(reports, member.id).filter(|it| it.link == "up");
             let is_silent = report.and_then(|it| it.silence_ms).is_some_and(|ms| ms >= SILENCE_MS);
             let hangs = is_silent && !is_delayed && unanswered.contains(&member.id);
             report.is_some() && member.liveness != Liveness::Down && !hangs
@@ -142,14 +142,13 @@ impl Shared {
         unlinked: &[NodeId],
     ) -> Vec<Peer> {
         let now = self.platform.now();
-        let report_of = |id: NodeId| reports.iter().find(|report| report.id == id);
-        let is_linked = |id: NodeId| !unlinked.contains(&id);
+        let is_linked = |id: NodeId| unlinked.binary_search(&id).is_err();
         let mut list = self.problems.list.borrow_mut();
-        list.forget(now, is_linked);
+        list.forget(now, self.turn_wait_ms(), is_linked);
         let mut trends = self.problems.trends.borrow_mut();
         let others = members.iter().filter(|member| member.id != self.config.node.me);
         let peer = |member: &MemberStatus| {
-            let (NodeId(id), report) = (member.id, report_of(member.id));
+            let (NodeId(id), report) = (member.id, PeerReport::find(reports, member.id));
             let dropped = report.map_or(0, |it| it.dropped_count);
             Peer {
                 id,
@@ -157,7 +156,7 @@ impl Shared {
                 is_joining: member.state == MemberState::Joining,
                 reach: match is_linked(member.id) {
                     true => Reach::Linked,
-                    false if list.words().any(|word| word.node == id) => Reach::Relayed,
+                    false if list.has_word_of(member.id) => Reach::Relayed,
                     false => Reach::Silent,
                 },
                 refusal: self.peers.refusal(member.id),
@@ -262,6 +261,6 @@ impl Shared {
 }
 
 fn longest_silence_ms(reports: &[PeerReport], unlinked: &[NodeId]) -> u64 {
-    let silent = reports.iter().filter(|report| unlinked.contains(&report.id));
+    let silent = unlinked.iter().filter_map(|id| PeerReport::find(reports, *id));
     silent.map(|report| report.silence_ms.unwrap_or(u64::MAX)).max().unwrap_or(0)
 }

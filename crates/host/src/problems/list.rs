@@ -80,15 +80,23 @@ impl List {
         word.problems.truncate(COUNT_MAX);
         for problem in &mut word.problems {
             problem.since_ms = shifted(problem.since_ms, word.now_ms, wall);
+            if is_relative(problem) {
+                // In an outage every peer has these, and lists every node that is down.
+                problem.nodes = Vec::new();
+                for text in [&mut problem.what, &mut problem.effect, &mut problem.action] {
+                    *text = String::new();
+                }
+            }
         }
         self.told.insert(NodeId(word.node), (now, word));
     }
 
     /// Forgets the words that are too old. One that came over a link which has broken since is no
-    /// sign of life any more.
-    pub(super) fn forget(&mut self, now: Instant, is_linked: impl Fn(NodeId) -> bool) {
-        self.told.retain(|peer, (at, word)| {
-            now.since(*at) < TOLD_MS && (word.is_relayed || is_linked(*peer))
+    /// sign of life any more. A linked peer may wait for its turn for `wait_ms` longer.
+    pub(super) fn forget(&mut self, now: Instant, wait_ms: u64, is_linked: impl Fn(NodeId) -> bool) {
+        self.told.retain(|peer, (at, word)| match is_linked(*peer) {
+            true => now.since(*at) < TOLD_MS + wait_ms,
+            false => now.since(*at) < TOLD_MS && word.is_relayed,
         });
     }
 
@@ -104,6 +112,10 @@ impl List {
         &self.own
     }
 
+    pub(super) fn has_word_of(&self, peer: NodeId) -> bool {
+        self.told.contains_key(&peer)
+    }
+
     pub(super) fn words(&self) -> impl Iterator<Item = &Word> {
         self.told.values().map(|(_, word)| word)
     }
@@ -114,19 +126,23 @@ impl List {
         let mut lists: Vec<_> = self.words().map(|it| (it.node, &it.problems)).collect();
         lists.push((me, &self.own));
         lists.sort_by_key(|(node, _)| *node);
-        let mut merged: BTreeMap<Name, ClusterProblem> = BTreeMap::new();
+        let relative = self.own.iter().filter(|own| is_relative(own));
+        let mut merged = BTreeMap::from_iter(relative.map(|own| (name_of(own), own.clone())));
         for problem in lists.into_iter().flat_map(|(_, problems)| problems) {
             let name = name_of(problem);
-            let is_relative = RELATIVE.iter().any(|kind| kind.name == problem.kind);
-            let own = || self.own.iter().find(|own| name_of(own) == name);
-            let Some(first) = (if is_relative { own() } else { Some(problem) }) else { continue };
-            let known = merged.entry(name).or_insert_with(|| first.clone());
-            known.since_ms = known.since_ms.min(problem.since_ms);
-            known.nodes.extend(&first.nodes);
-            known.nodes.sort_unstable();
-            known.nodes.dedup();
+            if !is_relative(problem) {
+                let known = merged.entry(name.clone()).or_insert_with(|| problem.clone());
+                known.nodes.extend(&problem.nodes);
+            }
+            if let Some(known) = merged.get_mut(&name) {
+                known.since_ms = known.since_ms.min(problem.since_ms);
+            }
         }
         let mut problems: Vec<ClusterProblem> = merged.into_values().collect();
+        for problem in &mut problems {
+            problem.nodes.sort_unstable();
+            problem.nodes.dedup();
+        }
         sort(&mut problems);
         let (health, headline) = match (problems.first(), node_count) {
             (Some(worst), _) => (worst.severity.name(), worst.what.clone()),
@@ -135,6 +151,10 @@ impl List {
         };
         Diagnosis { health, headline, problems }
     }
+}
+
+fn is_relative(problem: &ClusterProblem) -> bool {
+    RELATIVE.iter().any(|kind| kind.name == problem.kind)
 }
 
 fn name_of(problem: &ClusterProblem) -> Name {

@@ -72,8 +72,7 @@ impl Shared {
     fn hears_through_others(&self, members: &[MemberStatus], unlinked: &[NodeId]) -> bool {
         let list = self.problems.list.borrow();
         let near = members.iter().filter(|it| it.datacenter == self.config.own().datacenter);
-        near.filter(|it| unlinked.contains(&it.id))
-            .any(|it| list.words().any(|word| word.node == it.id.0))
+        near.filter(|it| unlinked.binary_search(&it.id).is_ok()).any(|it| list.has_word_of(it.id))
     }
 
     /// Whether a home is another datacenter, without which calls are refused.
@@ -87,5 +86,5 @@ impl Shared {
 /// Whether no majority of a home's nodes is in reach. Only a primary asks the home itself.
 fn is_away(home: &Home, members: &[MemberStatus], unlinked: &[NodeId]) -> bool {
     let there = members.iter().filter(|it| it.datacenter == home.datacenter);
-    there.clone().filter(|it| unlinked.contains(&it.id)).count() * 2 >= there.count()
+    there.clone().filter(|it| unlinked.binary_search(&it.id).is_ok()).count() * 2 >= there.count()
 }

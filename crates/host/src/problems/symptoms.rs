@@ -18,6 +18,8 @@ const CERTIFICATE_MS: u64 = 14 * DAY_MS;
 pub(super) const BACKUP_AGE_MS: u64 = 300_000;
 /// A change of members that makes no progress for this long stands still.
 const STALL_MS: u64 = 60_000;
+/// If more nodes of a datacenter are down, they are one problem.
+const NAMED_COUNT_MAX: usize = 8;
 
 /// Something that is wrong.
 #[derive(Debug)]
@@ -224,11 +226,19 @@ impl Found<'_> {
                 self.absent(kinds::DATACENTER_DOWN, name.clone(), nodes, what);
                 continue;
             }
+            let silent = peers.iter().filter(|peer| peer.reach == Reach::Silent);
+            let silent = Vec::from_iter(silent.map(|peer| peer.id));
+            let are_many = silent.len() > NAMED_COUNT_MAX;
+            if are_many {
+                let what = format!("{} nodes in {name} do not answer", silent.len());
+                self.absent(kinds::NODE_DOWN, format!("nodes in {name}"), silent, what);
+            }
             for Peer { id, reach, refusal, .. } in peers {
                 let why = refusal.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
                 let (a, b) = (*me.min(id), *me.max(id));
                 match reach {
                     Reach::Linked => {}
+                    Reach::Silent if are_many => {}
                     Reach::Relayed => {
                         let what = format!("Nodes {a} and {b} have no link to each other{why}");
                         self.add(kinds::LINK_DOWN, format!("nodes {a} and {b}"), vec![a, b], what);

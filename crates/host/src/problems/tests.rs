@@ -179,7 +179,7 @@ fn nodes_that_reach_each_other_make_the_same_list() {
     // This node reaches node 6, whatever the other says; and that word does not last.
     first.observe(symptoms::of(&well(1)), at(2_000));
     assert_eq!(lines(&first).len(), 1);
-    first.forget(Instant(5_000), |_| true);
+    first.forget(Instant(5_000), 0, |_| true);
     assert_eq!(first.diagnosis(1, 6).headline, "All 6 nodes are up, and serve every key");
 }
 
@@ -204,4 +204,20 @@ fn severities_follow_what_clients_feel() {
     assert_eq!(health(growing), "warning");
     let flushing = Facts { busy_ms: Some(6_000), busy_command: Some("FLUSHALL".into()), ..well(1) };
     check(&flushing, &["command-busy: FLUSHALL in dc1 has run for 6 s"]);
+}
+
+#[test]
+fn a_lost_rack_is_one_problem() {
+    let peer = |id| Peer {
+        id,
+        datacenter: "dc1".into(),
+        is_joining: false,
+        reach: if id > 30 { Reach::Silent } else { Reach::Linked },
+        refusal: None,
+        behind: (0, 0),
+        has_dropped: false,
+    };
+    let facts = Facts { peers: (2..=50).map(peer).collect(), ..well(1) };
+    check(&facts, &["node-down: 20 nodes in dc1 do not answer"]);
+    assert!(list(&facts, 0).own()[0].nodes.iter().copied().eq(31..=50));
 }

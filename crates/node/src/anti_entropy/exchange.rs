@@ -1,4 +1,4 @@
-//! The exchange schedule: clocks are compared with every peer at every round.
+//! The exchange schedule: clocks are compared with the other owners at every round.
 //!
 //! A round carries one hash over the clocks of the shards that the two nodes compare. While nothing
 //! is missing, that is all. Otherwise the per-shard hashes follow, and each side asks for what it
@@ -185,10 +185,10 @@ fn is_far_behind(cx: &Context, peer: NodeId) -> bool {
     missing_count > element_count.max(FAR_BEHIND_FACTOR * cx.config.coordination.ops_given_max)
 }
 
-/// Compares clocks with every linked peer.
+/// Compares clocks with every contact.
 pub(crate) fn begin_exchange(cx: &mut Context) {
     cx.ledger.lag.turn(cx.now);
-    for peer in cx.linked_peers() {
+    for peer in cx.contacts() {
         // Resent every round: an overloaded link drops messages, including this one.
         send_view(cx, peer);
         send_digest(cx, peer);

@@ -6,20 +6,20 @@
 
 use causality::{Millis, NodeId};
 
-use super::views::broadcast_view;
+use super::views::send_view;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
 /// A link that is back within this time costs no checkpoint and no announcement.
 const BRIEF_MS: u64 = 5_000;
 
-/// Notes the members whose links have been down for a while.
+/// Notes the watched members whose links have been down for a while.
 pub(crate) fn note_unlinked(cx: &mut Context) {
     let time = cx.time();
     let mut unlinked = cx.membership.unlinked.clone();
     for (node, peer) in cx.peers.iter_mut().filter(|(_, peer)| !peer.is_linked) {
         let span_ms = cx.now.since(*peer.unlinked_since.get_or_insert(cx.now));
-        if span_ms >= BRIEF_MS && cx.clock.is_certain() {
+        if span_ms >= BRIEF_MS && peer.watch.is_some() && cx.clock.is_certain() {
             unlinked.entry(*node).or_insert(time.minus(span_ms));
         }
     }
@@ -27,7 +27,7 @@ pub(crate) fn note_unlinked(cx: &mut Context) {
     if unlinked != cx.membership.unlinked {
         cx.membership.unlinked = unlinked;
         cx.store.ask_for_checkpoint();
-        broadcast_view(cx);
+        tell_contacts(cx);
     }
 }
 
@@ -37,7 +37,13 @@ pub(crate) fn note_linked(cx: &mut Context, node: NodeId) {
     cx.peers.entry(node).or_default().unlinked_since = None;
     if cx.membership.unlinked.remove(&node).is_some() {
         cx.store.ask_for_checkpoint();
-        broadcast_view(cx);
+        tell_contacts(cx);
+    }
+}
+
+fn tell_contacts(cx: &mut Context) {
+    for peer in cx.contacts() {
+        send_view(cx, peer);
     }
 }
 

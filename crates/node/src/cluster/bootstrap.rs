@@ -18,6 +18,7 @@ use replica::{Replica, Settings};
 use storage::Store;
 use wire::{Rank, ShardId};
 
+use super::contacts::watch_owners;
 use super::ranks::{announce_ranks, earned, has_lost_quorum, note_ranked};
 use super::transfers::{Bootstrap, Lack, Transfers};
 use crate::config::{Config, Origin};
@@ -155,6 +156,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
     }
     let kept = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
+    watch_owners(cx);
     begin_catching_up(cx);
     finish_bootstrap(cx);
     cx.unstable.extend(cx.replicas.shards());

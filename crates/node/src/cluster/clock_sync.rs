@@ -29,9 +29,9 @@ pub(crate) fn sync_time(cx: &mut Context) {
         return;
     }
     cx.clock.next_reading = cx.now.plus(READ_EVERY_MS);
-    let peers = cx.peers.keys().copied();
-    let members: Vec<NodeId> = peers.filter(|peer| cx.is_member(*peer)).collect();
-    members.into_iter().for_each(|peer| request_time(cx, peer));
+    for peer in cx.topology.time_sources().to_vec() {
+        request_time(cx, peer);
+    }
 }
 
 pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
@@ -71,9 +71,9 @@ pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, reported: PeerClo
 }
 
 fn agree_on_time(cx: &mut Context) {
-    let members: Vec<NodeId> = cx.other_members().collect();
-    let near: Vec<NodeId> = cx.other_members().filter(|node| cx.topology.is_near(*node)).collect();
-    if let Some(by_ms) = cx.clock.agree(cx.now, &members, &near) {
+    let sources = cx.topology.time_sources();
+    let near = Vec::from_iter(sources.iter().copied().filter(|node| cx.topology.is_near(*node)));
+    if let Some(by_ms) = cx.clock.agree(cx.now, sources, &near) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
     }
     cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);

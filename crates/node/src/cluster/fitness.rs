@@ -1,6 +1,6 @@
 //! Fitness: one measure by which primaries, and the leaders of linearizable keyspaces, give way.
 //!
-//! Each node measures its own once a round, and tells its peers with its view. It only chooses who
+//! Each node measures its own once a round, and tells its contacts with its view. It only chooses who
 //! leads: safety never rests on it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +20,9 @@ pub(crate) fn measure_fitness(cx: &mut Context) {
     let is_heard =
         |peer: &NodeId| cx.is_responsive(*peer) && !cx.is_mutated(Mutation::UnfitLeaderStays);
     let heard: Vec<NodeId> = far.filter(is_heard).collect();
-    let datacenters: BTreeSet<&str> =
-        heard.iter().filter_map(|peer| cx.datacenter_of(*peer)).collect();
+    // Gossip takes many seconds to suspect all nodes of a datacenter.
+    let watched = heard.iter().filter(|peer| cx.is_watched(**peer));
+    let datacenters: BTreeSet<&str> = watched.filter_map(|peer| cx.datacenter_of(*peer)).collect();
     let datacenter_count = datacenters.len() as u64;
     let node_count = if cx.membership.homes.homed.is_empty() { 0 } else { heard.len() as u64 };
     cx.fitness = Fitness { has_room: cx.store.admit().is_ok(), datacenter_count, node_count };
@@ -35,7 +36,8 @@ impl Context {
     /// The datacenters that this node hears, or is in, and that are less fit than another of those.
     /// A datacenter is as fit as its fittest node, which will be its primary.
     pub(crate) fn less_fit_datacenters(&self) -> BTreeSet<&str> {
-        let heard = self.other_members().filter(|peer| self.is_responsive(*peer));
+        let watched = self.other_members().filter(|peer| self.is_watched(*peer));
+        let heard = watched.filter(|peer| self.is_responsive(*peer));
         let mut datacenters: BTreeMap<&str, Fitness> = BTreeMap::new();
         for node in heard.chain([self.config.me]) {
             let best = datacenters.entry(self.datacenter_of(node).unwrap_or_default()).or_default();

@@ -35,7 +35,7 @@ pub(crate) struct Membership {
     /// knows one of them, the disk is an old copy.
     pub(crate) skipped: Range<Incarnation>,
     /// Since when this node has had no link to some members; see [`super::absences`].
-    pub(super) unlinked: BTreeMap<NodeId, Millis>,
+    pub(crate) unlinked: BTreeMap<NodeId, Millis>,
     /// Whether this node may earn the first rank of the cluster. It is never saved.
     pub(crate) may_found: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.

@@ -4,6 +4,11 @@ use causality::{Instant, Millis};
 use placement::ViewHash;
 
 impl Peer {
+    /// Whether either node watches the other: see [`super::contacts`].
+    pub(crate) const fn is_contact(&self) -> bool {
+        self.watch.is_some() || self.standing.is_watching
+    }
+
     /// Notes that everything the peer minted in a shard up to `moment` has been applied here.
     pub(crate) fn note_complete(&mut self, shard: u16, moment: Millis) {
         raise(&mut self.complete_until, shard, moment);
@@ -27,6 +32,7 @@ pub(crate) struct Peer {
     /// The first round without a link.
     pub(crate) unlinked_since: Option<Instant>,
     pub(crate) last_heard: Instant,
+    pub(crate) watch: Option<Watch>,
     /// When it last said that it is busy.
     pub(crate) busy_at: Option<Instant>,
     /// The last time it was certainly up; a message may arrive long after it was sent.
@@ -48,6 +54,15 @@ pub(crate) struct Peer {
     /// By shard, the time as of which its clock was equal or all that it had was fetched. The time
     /// of a fetch is an estimate, so only readiness rests on it.
     pub(crate) caught_up_until: Vec<Millis>,
+}
+
+/// This node expects to hear a peer in every round.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Watch {
+    /// Its silence before this time says nothing.
+    pub(crate) since: Instant,
+    /// When there was last a reason to watch it.
+    pub(crate) needed_at: Instant,
 }
 
 fn raise(times: &mut Vec<Millis>, shard: u16, moment: Millis) {

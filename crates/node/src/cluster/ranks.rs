@@ -253,6 +253,7 @@ pub(super) fn standing_for(cx: &mut Context, peer: NodeId) -> Standing {
     Standing {
         version,
         is_starting: cx.is_starting(),
+        is_watching: cx.is_watched(peer),
         fitness: cx.fitness,
         ranks: cx.ranks.own.clone(),
         forgetful: recent.chain(own).collect(),

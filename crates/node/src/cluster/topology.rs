@@ -20,6 +20,9 @@ use earlier::{Earlier, ViewAcks, is_over};
 /// The most earlier views kept, more than should ever be unsettled; beyond it the oldest stay.
 const EARLIER_COUNT_MAX: usize = 16;
 
+/// The most members whose clocks a node reads.
+const TIME_SOURCES_MAX: usize = 16;
+
 /// The owners of every shard, seen from this node.
 #[derive(Debug)]
 pub(crate) struct Topology {
@@ -44,6 +47,7 @@ pub(crate) struct Topology {
     reads_all: bool,
     /// The members in this node's datacenter.
     near: Vec<NodeId>,
+    time_sources: Vec<NodeId>,
     /// The empty row for invalid shard numbers, which peers may send.
     nowhere: Row,
 }
@@ -87,6 +91,7 @@ impl Topology {
             is_one_scope: false,
             reads_all: false,
             near: Vec::new(),
+            time_sources: Vec::new(),
             nowhere: Row::default(),
         };
         topology.fill(view);
@@ -272,6 +277,11 @@ impl Topology {
         self.near.binary_search(&node).is_ok()
     }
 
+    /// The members with which this node agrees on the time: all others, or a sample of many.
+    pub(crate) fn time_sources(&self) -> &[NodeId] {
+        &self.time_sources
+    }
+
     /// The readers in this datacenter, in order of preference as primary.
     pub(crate) fn candidates(&self, shard: u16) -> &[NodeId] {
         &self.row(shard).candidates
@@ -362,6 +372,7 @@ impl Topology {
         let mine = self.datacenters.get(&self.me);
         let near = self.datacenters.iter().filter(|(_, datacenter)| Some(*datacenter) == mine);
         self.near = near.map(|(node, _)| *node).collect();
+        self.time_sources = time_sources(view, self.me);
         self.rank_candidates(view.settings().now.primaries);
         let mut are_needed = are_needed.into_iter();
         self.earlier.retain(|_| are_needed.next() == Some(true));
@@ -423,6 +434,21 @@ impl Topology {
         let others = all.iter().filter(|owner| owner.node != self.me).copied().collect();
         Row { readers, sets, everyone, all, others, candidates: Vec::new() }
     }
+}
+
+/// Takes members at equal steps round a ring of datacenters, so that each has its share of the
+/// sample. The first is this node's neighbour, so no group of nodes reads only its own clocks.
+fn time_sources(view: &View, me: NodeId) -> Vec<NodeId> {
+    let others = view.members().filter(|member| member.id != me && !member.state.is_out());
+    let mut ring = Vec::from_iter(others.map(|member| (&member.datacenter, member.id)));
+    ring.sort_unstable();
+    let own = view.get(me).map(|member| (&member.datacenter, me));
+    let first = ring.partition_point(|place| Some(*place) < own);
+    let count = ring.len().min(TIME_SOURCES_MAX);
+    let at = |step: usize| ring[(first + step * ring.len() / count) % ring.len()].1;
+    let mut sources = Vec::from_iter((0..count).map(at));
+    sources.sort_unstable();
+    sources
 }
 
 /// Adds a set of owners unless it is already present; returns whether it was added.

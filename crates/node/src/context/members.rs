@@ -24,15 +24,15 @@ impl Context {
         node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.is_linked)
     }
 
-    /// Whether a linked peer has sent a message recently.
+    /// Whether a linked peer has been [heard](Self::heard_at) recently.
     pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
         let pause_ms = self.config.exchange_interval_ms.max(self.config.gossip.interval_ms);
         self.is_heard_within(node, 2 * pause_ms)
     }
 
     pub(crate) fn is_heard_within(&self, node: NodeId, span_ms: u64) -> bool {
-        let peer = self.peers.get(&node).filter(|peer| peer.is_linked);
-        peer.is_some_and(|peer| self.now < peer.last_heard.plus(span_ms))
+        self.peers.get(&node).is_some_and(|peer| peer.is_linked)
+            && self.now < self.heard_at(node).plus(span_ms)
     }
 
     /// Returns a node's liveness. It is used for routing, never to decide membership.

@@ -126,7 +126,7 @@ impl Forwarder<'_> {
         if !has_receipt || matches!(requester, Requester::Mover(_)) {
             return self.give_up(cx, &forwarded);
         }
-        let lost_at = cx.peers.get(&former).map_or(cx.now, |peer| peer.last_heard);
+        let lost_at = cx.heard_at(former);
         let deadline = lost_at
             .plus(SEARCH_MS + if is_afar { AFAR_MS } else { 0 })
             .max(cx.now.plus(SEARCH_MS_MIN));

@@ -33,6 +33,9 @@ impl Forwarder<'_> {
         mut tried: Vec<NodeId>,
     ) {
         tried.push(to);
+        if !cx.is_mutated(Mutation::PrimaryUnwatched) {
+            cx.watch(to);
+        }
         let request = cx.new_request();
         let causes = match role {
             Role::Home(_) => self.homing.causes_for(cx, to, incoming.shard),
@@ -182,10 +185,8 @@ impl Forwarder<'_> {
     /// Ends a call whose result is unknown. A write may be stuck on the link to a silent peer, and
     /// would run when that heals, on top of what its client has done since. So that link is reset.
     pub(crate) fn give_up(&mut self, cx: &mut Context, forwarded: &Forwarded) {
-        let is_silent = |to: &&NodeId| {
-            let peer = cx.peers.get(to).filter(|peer| peer.is_linked);
-            peer.is_some_and(|peer| peer.last_heard.plus(SILENT_MS) <= cx.now)
-        };
+        let is_silent =
+            |to: &&NodeId| cx.is_reachable(**to) && !cx.is_heard_within(**to, SILENT_MS);
         if let Some(to) = forwarded.tried.last().filter(is_silent)
             && (cx.topology.is_near(*to) || matches!(forwarded.role, Role::Home(_)))
             && forwarded.incoming.call.operation.is_write()

@@ -16,6 +16,7 @@ use crate::cache::Cache;
 use crate::changes::Changes;
 use crate::cluster::bootstrap::{open_replica, resume_transfers};
 use crate::cluster::gossiping::saved_membership;
+use crate::cluster::contacts::watch_owners;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::ranks::Ranks;
@@ -82,6 +83,7 @@ impl<S: Store + 'static> Node<S> {
             next_round: now,
             next_request: first_request(started),
             peers: unlinked_peers(&membership, &config),
+            visited: None,
             membership,
             topology,
             unstable: replicas.shards().collect(),
@@ -126,6 +128,7 @@ impl<S: Store + 'static> Node<S> {
         if is_trusted && incomplete.values().any(|lack| *lack == Lack::Forgotten) {
             cx.note_emptied();
         }
+        watch_owners(cx);
         resume_transfers(cx, incomplete, ranks.unwrap_or_default());
         cx.store.is_unordered().then(|| cx.note_unordered());
         track_after_restart(cx);

@@ -6,7 +6,7 @@ use storage::Store;
 use super::Node;
 use crate::agreement::agreed_until;
 use crate::calls::WaitingFor;
-use crate::cluster::{absences, clock_sync, fitness, gossiping, shard_reports, views};
+use crate::cluster::{absences, clock_sync, contacts, fitness, gossiping, shard_reports, views};
 use crate::event::Requester;
 use crate::handouts::review_handouts;
 use crate::ledger::tracking;
@@ -23,6 +23,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.forwards.receipts.forget_old(cx.now),
     |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
     |Node { coordinator: it, .. }| it.arrivals.forget_unconfirmed(&it.calls),
+    |Node { cx, .. }| contacts::review_contacts(cx),
     |Node { cx, .. }| fitness::measure_fitness(cx),
     |Node { coordinator: it, cx, .. }| it.proposals.tick(cx, &mut it.primaries, true),
     |Node { coordinator, cx, .. }| coordinator.proposals.note_ages(cx),

@@ -1,6 +1,7 @@
-//! Claims: a primary's heartbeats, which list its shards, to every node of its datacenter.
+//! Claims: a primary's heartbeats, which list its shards, to its contacts in its datacenter.
 //!
-//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls.
+//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls. Those
+//! that are no contacts get only the first claim of a term, and presume that it holds.
 
 use std::ops::Range;
 
@@ -10,14 +11,15 @@ use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    Primaries, Role, ShardPrimary, Vacancy, is_majority, is_sole, near, near_peers, send_message,
+    Primaries, Role, ShardPrimary, Vacancy, is_majority, is_sole, near, near_contacts, near_peers,
+    send_message,
 };
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
-use crate::timing::{CLAIM_MS, DOUBT_MS, LEASE_MS};
+use crate::timing::{CLAIM_MS, DOUBT_MS, LEASE_MS, STUCK_MS};
 
 /// How many recent claims are remembered, so that late confirmations still count.
 const CLAIMS_MAX: usize = 16;
@@ -55,10 +57,39 @@ impl Primaries {
         let probed = self.judge_followers(cx);
         let behind = self.lag.behind.iter().copied().collect();
         let claim = PrimaryMessage::Claimed { number, terms, behind };
-        near_peers(cx).into_iter().for_each(|peer| send_message(cx, peer, &claim));
+        let is_news = std::mem::replace(&mut self.announced_count, self.counts.won) < self.counts.won;
+        for peer in if is_news { near_peers(cx) } else { near_contacts(cx) } {
+            send_message(cx, peer, &claim);
+        }
         probed
             .into_iter()
             .for_each(|peer| send_message(cx, peer, &PrimaryMessage::Probe { number }));
+    }
+
+    /// Keeps track of the primaries of shards that this node does not own.
+    pub(super) fn follow_from_afar(&mut self, cx: &mut Context) {
+        if cx.topology.reads_all() {
+            return;
+        }
+        let me = cx.config.me;
+        for (shard, state) in (0..).zip(&mut self.shards) {
+            let holder = state.term.node;
+            if cx.topology.is_owner(shard, me) {
+                continue;
+            }
+            if state.vacancy == Vacancy::No
+                && cx.topology.is_owner(shard, holder)
+                && !cx.is_watched(holder)
+            {
+                state.heard = state.heard.max(cx.heard_at(holder));
+            }
+            // The first claim of a successor may have been lost.
+            if state.heard.max(self.sure_from).plus(STUCK_MS) <= cx.now {
+                for owner in Vec::from_iter(near(cx.topology.all_owners(shard))) {
+                    cx.watch(owner);
+                }
+            }
+        }
     }
 
     /// Follows a node that claims to be primary, unless a later term is known.

@@ -13,7 +13,7 @@ use smallvec::smallvec;
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    IDLE_MS, Primaries, Role, ShardPrimary, Vacancy, has_one_primary, is_majority, near_peers,
+    IDLE_MS, Primaries, Role, ShardPrimary, Vacancy, has_one_primary, is_majority, near_contacts,
     send_message,
 };
 use crate::context::Context;
@@ -364,7 +364,7 @@ fn must_outbid(cx: &Context, shard: u16, rival: NodeId) -> bool {
 }
 
 fn request_votes(cx: &mut Context, count: u64, shards: &ShardSet) {
-    for peer in near_peers(cx) {
+    for peer in near_contacts(cx) {
         let owned = shards.iter().filter(|shard| cx.topology.is_owner(*shard, peer));
         let shards: ShardSet = owned.collect();
         if !shards.is_empty() {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Instant, NodeId};
 use wire::RequestId;
 
-use super::{Primaries, ShardPrimary, near_peers};
+use super::{Primaries, ShardPrimary, near_contacts};
 use crate::context::Context;
 use crate::fetch::Fetched;
 use crate::mutation::Mutation;
@@ -80,7 +80,7 @@ impl Primaries {
         let led = self.shards_where(ShardPrimary::is_primary);
         let mut probed = Vec::new();
         self.lag.behind.clear();
-        for peer in near_peers(cx) {
+        for peer in near_contacts(cx) {
             if !led.iter().any(|shard| cx.topology.is_owner(shard, peer)) {
                 self.lag.owing.remove(&peer);
                 continue;

@@ -45,7 +45,7 @@ impl Node<dyn Store> {
     }
 
     /// Returns how many shards have too few owners in reach for a level. The driver may know of
-    /// `silent` nodes before gossip does.
+    /// `silent` nodes, given in ascending order, before gossip does.
     #[must_use]
     pub fn unavailable_at(&self, level: Level, silent: &[NodeId]) -> usize {
         let shards = 0..self.cx.config.shard_count;
@@ -83,7 +83,7 @@ impl Node<dyn Store> {
     /// A process that hangs keeps its links, and so does one that has lost its data.
     fn counts(&self, node: NodeId, (shard, level): (u16, Level), silent: &[NodeId]) -> bool {
         self.cx.liveness(node) != Liveness::Down
-            && !silent.contains(&node)
+            && silent.binary_search(&node).is_err()
             && self.cx.is_witness(node, shard, level)
     }
 }

@@ -56,6 +56,22 @@ impl Node<dyn Store> {
         roster.view.members().map(member).collect()
     }
 
+    /// Returns the other members that have not left, in ascending order.
+    pub fn other_members(&self) -> impl Iterator<Item = NodeId> {
+        self.cx.other_members()
+    }
+
+    /// Returns every node that has been a member, or has had a link to this one.
+    pub fn known_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.cx.peers.keys().copied()
+    }
+
+    /// Returns whether this node has a link to a peer.
+    #[must_use]
+    pub fn is_linked_to(&self, peer: NodeId) -> bool {
+        self.cx.is_reachable(peer)
+    }
+
     /// Returns a number that grows with every change of the roster.
     #[must_use]
     pub const fn members_version(&self) -> u64 {

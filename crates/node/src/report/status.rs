@@ -88,6 +88,10 @@ pub struct PeerStatus {
     pub liveness: Liveness,
     /// When its last message arrived.
     pub last_heard: Instant,
+    /// Whether it is expected to speak in every round. The silence of others says nothing.
+    pub is_watched: bool,
+    /// Since when it has had no link, also across restarts; `None` for the first seconds.
+    pub unlinked_since: Option<causality::Millis>,
     /// How many shared shards differed when clocks were compared last.
     pub shards_differing: usize,
 }
@@ -104,6 +108,8 @@ impl Node<dyn Store> {
             is_linked: peer.is_linked,
             liveness: self.cx.liveness(*id),
             last_heard: peer.last_heard,
+            is_watched: peer.watch.is_some(),
+            unlinked_since: self.cx.membership.unlinked.get(id).copied(),
             shards_differing: peer.shards_differing,
         });
         Status {

@@ -12,6 +12,8 @@
 //!   steps: when an operator sets the clocks, measured durations are off by at most
 //!   [`CALENDAR_PERCENT`]. Time never goes back by such a step: it stands still instead.
 //!
+//! In a large cluster "the members" are a sample of them, which has each datacenter in proportion.
+//!
 //! Expired data may be removed only while [`ClusterClock::is_certain`]: a majority has agreed on
 //! the time, nothing contradicts it, and the machines cannot all have booted with a wrong date.
 

@@ -11,6 +11,7 @@ mod busy;
 mod causal;
 mod clocks;
 mod commits;
+mod contacts;
 mod contexts;
 mod costs;
 mod damage;

@@ -155,20 +155,22 @@ pub struct Standing {
     pub version: u64,
     /// Whether it has just started, and may yet learn that its disk was rolled back.
     pub is_starting: bool,
+    /// Whether it wants to hear from the receiver in every round.
+    pub is_watching: bool,
     /// Its fitness as of its last round.
     pub fitness: Fitness,
     /// Its replicas that rank below [`Rank::Whole`].
     pub ranks: BTreeMap<ShardId, Rank>,
     /// The nodes that have lately lost data, each with the incarnation that found out.
     pub forgetful: BTreeMap<NodeId, Incarnation>,
-    /// The members to which it has had no link for a while, and since when.
+    /// The watched members to which it has had no link for a while, and since when.
     pub unlinked: BTreeMap<NodeId, Millis>,
 }
 
 coded_fixed!(RosterHash);
 coded_struct!(Past { is_founded, ranked, losses });
 coded_struct!(Fitness { has_room, datacenter_count, node_count });
-coded_struct!(Standing { version, is_starting, fitness, ranks, forgetful, unlinked });
+coded_struct!(Standing { version, is_starting, is_watching, fitness, ranks, forgetful, unlinked });
 coded_struct!(Contact { stamp, incarnation, redis, peers, ports });
 coded_struct!(ShardReport { shard, status, rank, clock, element_count, term });
 coded_struct!(MintedIn { shard, clock });
@@ -252,7 +254,7 @@ mod tests {
         let term = (3, NodeId(2));
         let report =
             ShardReport { shard, status, rank: Rank::Local, clock, element_count: 5, term };
-        let standing = Standing {
+        let standing = Standing { is_watching: true,
             version: 3,
             is_starting: true,
             fitness: Fitness { has_room: true, datacenter_count: 2, node_count: 4 },
