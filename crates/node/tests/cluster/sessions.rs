@@ -181,3 +181,22 @@ fn moving_sessions_keep_monotonic_reads() {
     }
     assert!(served > count * 60, "only {served} calls were served");
 }
+
+#[test]
+fn a_write_that_was_lost_with_its_node_is_never_shown_as_synced() {
+    let mut net = Net::start(&[3], 1);
+    assert_eq!(net.ask(id(1), at_one("k", set("kept"), SESSION)), Outcome::Done);
+    let kept = net.nodes[&id(1)].session_token(SESSION);
+    net.run(2_000);
+    net.isolate(id(1));
+    assert_eq!(net.ask(id(1), at_one("k", set("lost"), SESSION)), Outcome::Done);
+    let lost = net.nodes[&id(1)].session_token(SESSION);
+    net.empty(id(1));
+    net.heal();
+    net.run(120_000);
+    let holders_count = |token| {
+        let holders = net.nodes[&id(2)].datacenters_with(token).unwrap();
+        holders.into_iter().map(|of_shard| of_shard.unwrap().len()).min()
+    };
+    assert_eq!([&kept, &lost].map(holders_count), [Some(1), Some(0)]);
+}

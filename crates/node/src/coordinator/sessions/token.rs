@@ -131,10 +131,13 @@ fn holders(cx: &Context, shard: u16, clock: &Clock) -> Option<BTreeSet<String>> 
     let has_all = |owner: &&Owner| {
         let is_me = owner.node == cx.config.me;
         let theirs = if is_me { Some(replica.clock()) } else { replica.reported_by(owner.node) };
-        clock.iter().all(|(actor, wanted)| {
-            wanted.highest() <= replica.confirmed_through(actor)
-                || replica.sealed().is_retired(actor)
-                || theirs.and_then(|it| it.get(actor)).is_some_and(|it| it.covers(wanted))
+        clock.iter().all(|(actor, wanted)| match replica.sealed().get(actor) {
+            // Every owner has what a retired actor was sealed with. The rest died with its node.
+            Some(sealed) => sealed.covers(wanted),
+            None => {
+                wanted.highest() <= replica.confirmed_through(actor)
+                    || theirs.and_then(|it| it.get(actor)).is_some_and(|it| it.covers(wanted))
+            }
         })
     };
     let owners = cx.topology.owners(shard);
