@@ -186,6 +186,17 @@ pub(crate) fn invalid_value(
         .with(|it| it.parameter = Some(parameter.name.into()))
 }
 
+/// Reads a parameter of the query, if it is there. `takes` says what is wrong if `read` fails.
+pub(crate) fn optional<T>(
+    routed: &RoutedRequest<'_>,
+    parameter: &Parameter,
+    takes: &str,
+    read: fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, Problem> {
+    let raw = routed.request.query(parameter.name);
+    raw.map(|raw| read(raw).ok_or_else(|| invalid_value(parameter, raw, takes))).transpose()
+}
+
 /// Reads the keyspace, which is the first path parameter.
 pub(crate) fn keyspace(routed: &RoutedRequest<'_>) -> Result<Keyspace, Problem> {
     let keyspace = api::parse_keyspace(routed.value(0));

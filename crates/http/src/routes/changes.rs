@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use cells::Keyspace;
 use serde_json::json;
 
-use crate::parameter::{Location, Parameter, invalid_value, parse};
+use crate::parameter::{Location, Parameter, optional, parse};
 use crate::problem::{BAD_PARAMETER, NO_FEED, POSITION_GONE, Problem};
 use crate::route::{Media, ResponseSpec, Route, RoutedRequest, document};
 use crate::{Query, Step, percent};
@@ -102,13 +102,12 @@ impl ChangesQuery {
 
 fn changes(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let request = routed.request;
-    let name = request.query(KEYSPACE.name).unwrap_or(b"db0");
-    let keyspace = api::parse_keyspace(name)
-        .ok_or_else(|| invalid_value(&KEYSPACE, name, "expected db0 to db15"))?;
-    let wait_ms = request.query(WAIT.name).map_or(Ok(WAIT_MS), |raw| {
-        let number = parse(raw).filter(|number| *number <= WAIT_MS_MAX);
-        number.ok_or_else(|| invalid_value(&WAIT, raw, "expected a number up to 300000"))
+    let keyspace = optional(routed, &KEYSPACE, "expected db0 to db15", api::parse_keyspace)?;
+    let keyspace = keyspace.or_else(|| api::parse_keyspace(b"db0")).expect("db0 exists");
+    let wait_ms = optional(routed, &WAIT, "expected a number up to 300000", |raw| {
+        parse(raw).filter(|number| *number <= WAIT_MS_MAX)
     })?;
+    let wait_ms = wait_ms.unwrap_or(WAIT_MS);
     // A browser sends the id of its last event when it connects again.
     let from = request.header("last-event-id").map(str::as_bytes).or(request.query(FROM.name));
     Ok(Step::Query(Query::Changes(ChangesQuery {

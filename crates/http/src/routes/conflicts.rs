@@ -9,7 +9,7 @@ use serde_json::json;
 use super::data::{ELEMENT, ResponseFormat, one};
 use super::keys::MATCH;
 use crate::parameter::{
-    KEY, KEYSPACE, Location, Parameter, SESSION, WRITE_LEVEL, invalid_value, parse,
+    KEY, KEYSPACE, Location, Parameter, SESSION, WRITE_LEVEL, invalid_value, optional, parse,
 };
 use crate::problem::{
     BAD_PARAMETER, BAD_SESSION, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS,
@@ -156,16 +156,6 @@ fn keep(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let index = optional(routed, &KEEP, "expected an index", parse)?;
     let name = routed.request.query(ELEMENT.name).map(<[u8]>::to_vec);
     one(routed, Operation::KeepSibling { name, tag, index }, ResponseFormat::Conditional)
-}
-
-fn optional<T>(
-    routed: &RoutedRequest<'_>,
-    parameter: &Parameter,
-    why: &str,
-    read: fn(&[u8]) -> Option<T>,
-) -> Result<Option<T>, Problem> {
-    let raw = routed.request.query(parameter.name);
-    raw.map(|raw| read(raw).ok_or_else(|| invalid_value(parameter, raw, why))).transpose()
 }
 
 fn hexadecimal(raw: &[u8]) -> Option<u64> {

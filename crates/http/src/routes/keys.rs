@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::data;
 use crate::parameter::{
-    self, KEY, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse,
+    self, KEY, KEYSPACE, Location, Parameter, READ_LEVEL, optional, parse,
 };
 use crate::problem::{
     BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY,
@@ -123,30 +123,21 @@ pub struct KeySummary {
 fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let keyspace = parameter::keyspace(routed)?;
     let level = parameter::read_level(routed, routed.default_consistency.of(keyspace))?;
-    let from = match routed.request.query(CURSOR.name) {
-        Some(raw) => {
-            parse_cursor(raw).ok_or_else(|| invalid_value(&CURSOR, raw, "invalid cursor"))?
-        }
-        None => (0, Position::START),
-    };
-    let limit = match routed.request.query(PAGE_LIMIT.name) {
-        Some(raw) => {
-            let number = parse(raw).filter(|number| (1..=LIMIT_MAX).contains(number));
-            number.ok_or_else(|| {
-                invalid_value(&PAGE_LIMIT, raw, "expected a number from 1 to 10000")
-            })?
-        }
-        None => LIMIT,
-    };
+    let from = optional(routed, &CURSOR, "invalid cursor", parse_cursor)?;
+    let from = from.unwrap_or((0, Position::START));
+    let limit = optional(routed, &PAGE_LIMIT, "expected a number from 1 to 10000", |raw| {
+        parse(raw).filter(|number| (1..=LIMIT_MAX).contains(number))
+    })?;
+    let limit = limit.unwrap_or(LIMIT);
     let pattern = routed.request.query(MATCH.name).map(<[u8]>::to_vec);
     Ok(Step::Query(Query::Keys(KeyScan { keyspace, level, from, limit, pattern })))
 }
 
 fn summary(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    let raw = routed.request.query(ELEMENTS.name).unwrap_or(b"0");
-    let count = parse(raw).filter(|count| *count <= SHOWN_MAX);
-    let elements_count =
-        count.ok_or_else(|| invalid_value(&ELEMENTS, raw, "expected a number from 0 to 100"))?;
+    let elements_count = optional(routed, &ELEMENTS, "expected a number from 0 to 100", |raw| {
+        parse(raw).filter(|count| *count <= SHOWN_MAX)
+    })?;
+    let elements_count = elements_count.unwrap_or(0);
     let call = Box::new(data::call(routed, Operation::Type)?);
     Ok(Step::Query(Query::Summary(KeySummary { call, elements_count })))
 }
