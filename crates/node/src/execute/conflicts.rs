@@ -84,9 +84,14 @@ fn add_shown(
     }
     if shown == Kind::Json {
         // Only the whole document tells where a cell is. One that is too large is named as such.
-        let paths = json::conflicting_paths(cells).unwrap_or_else(|_| vec![b"$".to_vec()]);
-        let paths = paths.into_iter().take(api::copies_max(cell.key.key.len()));
-        conflicts.extend(paths.map(|path| at(Some(path))));
+        let paths = match json::conflicting_paths(cells) {
+            Ok(paths) if paths.len() <= api::copies_max(cell.key.key.len()) => paths,
+            Ok(_) | Err(CallError::TooManyElements | CallError::TooLarge { .. }) => {
+                vec![b"$".to_vec()]
+            }
+            Err(error) => return Err(error),
+        };
+        conflicts.extend(paths.into_iter().map(|path| at(Some(path))));
         return Ok(true);
     }
     if cells.read(cell.column, |stored| stored.live.len() > 1)? {
