@@ -81,9 +81,10 @@ fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomica
 
     let versions = "/v1/keyspaces/db0/keys/%7B0%7D:0/versions";
     let read = get(up.http(2), versions).json();
+    let keep = |index| format!("POST {versions}/{}?keep={index}", read["tag"].as_str().unwrap());
+    assert_eq!(ask(up.http(2), &keep(9), "", b"").status, 400);
     say(&mut up.client(1), "SET {0}:0 newer");
-    let keep = format!("POST {versions}/{}?keep=0", read["tag"].as_str().unwrap());
-    assert_eq!(ask(up.http(2), &keep, "", b"").status, 412);
+    assert_eq!(ask(up.http(2), &keep(0), "", b"").status, 412);
     assert_eq!(say(&mut up.client(1), "GET {0}:0"), "newer");
 
     let shown = run(&up, 2, "conflicts {0}:1");

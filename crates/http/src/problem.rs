@@ -343,6 +343,7 @@ impl From<CallError> for Problem {
             | CallError::TooManyElements
             | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
+            CallError::NoSuchIndex => Self::new(BAD_PARAMETER, detail),
             CallError::OtherHome | CallError::OtherShard => Self::new(BAD_REQUEST, detail),
             CallError::NoOwner
             | CallError::NoPrimary

@@ -116,11 +116,13 @@ pub(super) fn keep(
         None => strings::siblings(cells, contexts)?,
     };
     let Outcome::Siblings(read) = read else { unreachable!("both return siblings") };
-    let kept = match index {
-        Some(index) => read.versions.get(index as usize).map(|it| &it.value),
-        None => read.value.as_ref(),
+    let Some(shown) = read.value.as_ref().filter(|_| read.tag() == tag) else {
+        return Ok(Outcome::Nothing);
     };
-    let Some(value) = kept.filter(|_| read.tag() == tag) else { return Ok(Outcome::Nothing) };
+    let value = match index {
+        Some(index) => &read.versions.get(index as usize).ok_or(CallError::NoSuchIndex)?.value,
+        None => shown,
+    };
     match (key::kinds(cells)?.map(|kinds| kinds.shown), name) {
         (Some(Kind::String), None) => {
             string::set(cells, value, read.expiry, draft)?;
