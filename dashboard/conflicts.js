@@ -9,10 +9,13 @@ import { KEYSPACES, badge, card, empty, failure, keyLink, keyPath, loaded, nodeL
 const PAGE_COUNT = 20;
 const ALL = "all";
 
-/// The choice that waits for its confirmation or its answer: `{ path, read, kept, isBusy, error }`.
+/// The choice that waits for its confirmation or its answer: `{ path, isBusy, error }`, with
+/// either `read` and `kept`, or `type`.
 let choice = null;
+/// The types that were chosen on this page, by the path of their key.
+const keptTypes = new Map();
 
-addEventListener("hashchange", () => { choice = null; });
+addEventListener("hashchange", () => { choice = null; keptTypes.clear(); });
 
 export function conflicts(_, { parts: [named], query }) {
   const keyspace = KEYSPACES.includes(named) ? named : ALL;
@@ -50,10 +53,24 @@ function frame({ keyspace, key, type, element }, identity, state, ...content) {
 }
 
 function ofTypes(one) {
-  const state = badge("warning", `${1 + one.hidden_types.length} types`);
-  return frame(one, keyPath(one.keyspace, one.key), state,
-    note(`It was also written as ${one.hidden_types.join(" and ")}, which clients do not see. ` +
-      "Deleting the key removes every type."));
+  const path = `${keyPath(one.keyspace, one.key)}/types`;
+  const types = [one.type, ...one.hidden_types];
+  if (keptTypes.has(path)) {
+    return frame(one, path, badge("good", "resolved"), note(`It is a ${keptTypes.get(path)}.`));
+  }
+  const choose = (type) => () => { choice = { path, type }; redraw(); };
+  return frame(one, path, badge("warning", `${types.length} types`),
+    h("ul.candidates", {}, types.map((type, index) =>
+      h("li", { "aria-current": choice?.path === path && choice.type === type },
+        h("p", {}, `Written as a ${type}`),
+        h("p.links", {}, index === 0 && badge("accent", "clients read this"),
+          h("button", { type: "button", onclick: choose(type) }, "Keep this"))))),
+    choice?.path === path && confirmation(keepType));
+}
+
+async function keepType({ path, type }) {
+  await post(`${path}/${type}`);
+  keptTypes.set(path, type);
 }
 
 function versionsPath({ keyspace, key, element }, tag = null, ...more) {
@@ -71,7 +88,7 @@ function ofValues(one) {
     (count > 1 ? badge("warning", `${count} values`) : badge("good", "resolved"));
   return frame(one, path, state,
     !isGone && loaded(answer, (read) => count > 1 ? candidates(path, read) : value(read.value)),
-    choice?.path === path && confirmation(one));
+    choice?.path === path && confirmation((own) => keepValue(one, own)));
 }
 
 function candidates(path, read) {
@@ -89,26 +106,29 @@ function candidates(path, read) {
         h("button", { type: "button", onclick: choose(version) }, "Keep this")))));
 }
 
-function confirmation(one) {
+function confirmation(keep) {
   const own = choice;
   const confirm = async () => {
     own.isBusy = true;
     redraw();
-    own.error = await keep(one, own).then(() => null, (error) => error);
+    own.error = await keep(own).then(() => null, (error) => error);
     choice = own.error || choice !== own ? choice : null;
     forget(own.path);
   };
   const cancel = () => { choice = null; redraw(); };
-  const expiry = own.read.expires_ms === null ? "" : " The expiry stays.";
+  const expiry = own.read?.expires_ms ? " The expiry stays." : "";
   return own.error ? failure(own.error) : h("p.confirm", { role: "alert" },
     h("span", {}, `The other values are discarded in every datacenter.${expiry}`),
     h("button.main", { type: "button", disabled: own.isBusy, onclick: confirm }, "Resolve"),
     h("button", { type: "button", disabled: own.isBusy, onclick: cancel }, "Cancel"));
 }
 
-function keep(one, { read, kept }) {
+function keepValue(one, { read, kept }) {
   const index = read.versions.indexOf(kept);
-  const path = versionsPath(one, read.tag, index >= 0 && `keep=${index}`);
+  return post(versionsPath(one, read.tag, index >= 0 && `keep=${index}`));
+}
+
+function post(path) {
   return request(path, { method: "POST" }).catch((error) => {
     throw error.status !== 412 ? error
       : new Error("The key has been written meanwhile, so nothing was changed.");

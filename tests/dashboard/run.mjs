@@ -228,6 +228,7 @@ async function showsACut(page) {
   for (const [node, side] of [[1, "west"], [3, "east"]]) {
     await write(node, `SET title ${side} EX 9000`, `HSET cart item ${side}`, `SET late ${side}`,
       `ZADD board ${node}.5 ann`, `JSON.SET user address.city '"${side}"'`);
+    await write(node, node === 1 ? "SADD mixed west" : "SET mixed east");
     const many = Array.from({ length: 25 }, (_, at) => `left:${at} ${side}`);
     await write(node, `MSET ${many.join(" ")}`);
   }
@@ -253,7 +254,7 @@ async function heals(page) {
   order("heal");
   await isWell(page);
   await has(page, ".trunk[data-state=up]");
-  await shows(page, "#problems .recent", /were apart[^]*Keys with conflicts: 30\s+see the/);
+  await shows(page, "#problems .recent", /were apart[^]*Keys with conflicts: 31\s+see the/);
   await page.send("Page.reload");
   await shows(page, "#problems .recent", /were apart/);
   assert.ok(await count(page, "#chart-requests .event[data-tone=critical]") > 0);
@@ -282,10 +283,10 @@ async function resolvesConflicts(page) {
   await visit(page, "conflicts");
   await has(page, ".conflict", 20);
   await page.run(`${all(".more a")}.at(-1).click()`);
-  await has(page, ".conflict", 10);
+  await has(page, ".conflict", 11);
   await fill(page, "match", "*[a-z]");
   await page.press("Enter", "\r");
-  await has(page, ".candidates li", 10);
+  await has(page, ".candidates li", 12);
   await picture(page, "conflicts-open");
   const card = (key) => `.conflict:has(a[title=${key}])`;
   // Each is the earlier write, which clients do not read.
@@ -299,6 +300,10 @@ async function resolvesConflicts(page) {
     await page.until(read, async () => (await call(3, read)).includes(kept));
   }
   assert.match(await call(3, "TTL title"), /^:8\d\d\d\r/);
+  await click(page, "Keep this", `${card("mixed")} li`, "a set");
+  await click(page, "Resolve", card("mixed"));
+  await shows(page, card("mixed"), /resolved/);
+  await page.until("the set", async () => (await call(3, "SMEMBERS mixed")).includes("west"));
   await click(page, "Keep this", `${card("late")} li`, "west");
   await write(1, "SET late newer");
   await click(page, "Resolve", card("late"));

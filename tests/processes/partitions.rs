@@ -107,6 +107,40 @@ fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomica
 
 #[test]
 #[ignore = "runs in CI"]
+fn either_type_of_a_key_can_be_kept() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let writes = [
+        "SET K 1", "INCR K", "HINCRBY K f 1", "SADD K m", "ZINCRBY K 1 m", "RPUSH K a b",
+        "XADD K * f v", "JSON.SET K $ [1]",
+    ];
+    let types = ["string", "string", "hash", "set", "zset", "list", "stream", "ReJSON-RL"];
+    let all = || (0..writes.len()).flat_map(|one| (0..writes.len()).map(move |two| (one, two)));
+    let pairs = Vec::from_iter(all().filter(|(one, two)| types[*one] != types[*two]));
+    up.order(&["cut", "dc1", "dc2"]);
+    let mut clients = [up.client(1), up.client(2)];
+    for (one, two) in &pairs {
+        for (client, write) in clients.iter_mut().zip([one, two]) {
+            say(client, &writes[*write].replace(" K", &format!(" {one}-{two}")));
+        }
+    }
+    up.order(&["heal"]);
+    until("all conflict", TIMEOUT, || (conflicts(&up, 1, "").len() == pairs.len()).then_some(()));
+    assert_eq!(ask(up.http(1), "POST /v1/keyspaces/db0/keys/0-2/types/list", "", b"").status, 412);
+    // Each pair of types occurs in both orders, so the hidden one is kept as often as the shown.
+    for (one, two) in &pairs {
+        let said = run(&up, 1, &format!("conflicts {one}-{two} --keep-type {}", types[*one]));
+        assert_eq!(said, format!("kept the {}\n", types[*one]), "{one}-{two}");
+    }
+    until("none is left", TIMEOUT, || conflicts(&up, 2, "").is_empty().then_some(()));
+    for (one, two) in &pairs {
+        for client in &mut clients {
+            assert_eq!(say(client, &format!("TYPE {one}-{two}")), types[*one], "{one}-{two}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "runs in CI"]
 fn a_node_lists_the_conflicts_of_shards_that_it_does_not_own() {
     let up = start::up(&["--nodes", "8", "--dcs", "2"]);
     diverge_and_heal(&up, 8);

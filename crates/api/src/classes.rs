@@ -169,7 +169,7 @@ fn class(operation: &Operation) -> Class {
         O::Set { .. } | O::Persist | O::SetReplace { .. } | O::MapSetAbsent { .. } => {
             (Write, Metadata)
         }
-        O::MapIncrementDecimal { .. } | O::KeepSibling { .. } => (Write, Content),
+        O::MapIncrementDecimal { .. } | O::KeepSibling { .. } | O::KeepType(_) => (Write, Content),
         O::Atomic { is_write: false, .. } => (Read, Content),
         O::Atomic { reads: Reads::Keys(keys), .. } if keys.is_empty() => (BlindWrite, Content),
         O::Atomic { needs_room, .. } => (if *needs_room { Write } else { Removal }, Content),

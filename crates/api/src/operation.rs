@@ -214,6 +214,9 @@ pub enum Operation {
         /// Which of its versions; `None` for the value that readers see, with its increments.
         index: Option<u32>,
     },
+    /// Of the types that were written to a key concurrently, keeps one and removes the others.
+    /// Returns `Done`, or `Nothing` if the key has no data of that type.
+    KeepType(crate::KeyType),
     /// Returns an `Integer` that changes whenever the key does; 0 if the key does not exist.
     Version,
     /// Like `Version`, but a later check also fails if the key or an element was added and removed
@@ -276,6 +279,7 @@ coded_enum!(Operation {
     40 => Evict,
     41 => Use(operation),
     42 => KeepSibling { name, tag, index },
+    43 => KeepType(kind),
     48 => Text(operation),
     49 => Json(operation),
     200 => OnShard { shard, operation },

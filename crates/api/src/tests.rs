@@ -289,6 +289,7 @@ fn others() -> Vec<Operation> {
         Operation::Page { of: Paged::Zset, after: Some(b"m".to_vec()), limit: 0 },
         Operation::SketchMerge { sketches },
         Operation::ElementSiblings { name: b"f".to_vec() },
+        Operation::KeepType(KeyType::Hash),
     ]
 }
 

@@ -401,6 +401,7 @@ fn run(
         }
         Operation::Siblings => strings::siblings(cells, contexts),
         Operation::ElementSiblings { name } => siblings::of_element(cells, name),
+        Operation::KeepType(kind) => conflicts::keep_type(cells, *kind, draft, said),
         Operation::KeepSibling { name, tag, index } => {
             conflicts::keep(cells, name.as_deref(), (*tag, *index), draft, said, contexts)
         }

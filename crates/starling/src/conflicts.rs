@@ -40,6 +40,10 @@ pub(crate) struct Conflicts {
     /// Keep this version and discard the others
     #[arg(long, value_name = "VERSION", requires = "key", conflicts_with = "json")]
     keep: Option<String>,
+    /// Of the types that KEY was written as, keep this one and discard the others
+    #[arg(long, value_name = "TYPE", requires = "key")]
+    #[arg(conflicts_with_all = ["json", "keep", "element"])]
+    keep_type: Option<String>,
     /// Print JSON, one line for each conflict
     #[arg(long)]
     json: bool,
@@ -76,6 +80,11 @@ impl Conflicts {
     fn show_or_keep(&self, node: &Endpoint, key: &str) -> anyhow::Result<Exit> {
         let keyspace = percent::encode(self.keyspace.as_deref().unwrap_or("db0").as_bytes());
         let key = percent::encode(key.as_bytes());
+        if let Some(kind) = &self.keep_type {
+            let name = percent::encode(kind.as_bytes());
+            http_client::post(node, &format!("/v1/keyspaces/{keyspace}/keys/{key}/types/{name}"))?;
+            return output::line(format!("kept the {kind}"));
+        }
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/versions");
         let element = ("element", &self.element);
         let read: VersionedValue =

@@ -125,6 +125,31 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
     Ok(was_there)
 }
 
+/// Removes the cells of some of a key's types, and leaves its other types and its expiry.
+///
+/// # Errors
+/// Reading failed.
+pub fn discard_kinds(
+    cells: &mut impl ReadCells,
+    kinds: &[Kind],
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    let is_discarded = |family: &Family| match family {
+        Family::StreamMark => kinds.contains(&Kind::Stream),
+        _ => Kind::of(*family).is_some_and(|kind| kinds.contains(&kind)),
+    };
+    let families = (0..=u8::MAX).filter_map(|number| Family::of_column(&[number]));
+    for family in families.filter(is_discarded) {
+        cells.stored(|stored| {
+            stored.scan_prefix(&[family as u8], |column, cell| {
+                draft.remove(column.to_vec(), cell.dots());
+                Ok(ReadControl::Continue)
+            })
+        })?;
+    }
+    Ok(())
+}
+
 /// Clears a collection that the draft writes anew, and that keeps its expiry.
 ///
 /// # Errors

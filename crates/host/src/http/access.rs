@@ -194,9 +194,9 @@ fn command(operation: &Operation) -> &'static str {
         Operation::Zset(ZsetOperation::Add { .. }) => "zadd",
         Operation::Zset(ZsetOperation::Remove { .. }) => "zrem",
         Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
-        Operation::String(StringOperation::Resolve { .. }) | Operation::KeepSibling { .. } => {
-            "starling|resolve"
-        }
+        Operation::String(StringOperation::Resolve { .. })
+        | Operation::KeepSibling { .. }
+        | Operation::KeepType(_) => "starling|resolve",
         Operation::String(StringOperation::Range { .. }) => "getrange",
         Operation::String(StringOperation::Length) => "strlen",
         Operation::Stream(operation) if **operation == StreamOperation::Length => "xlen",

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use api::{ConflictPosition, Keyspaces, Operation};
+use api::{ConflictPosition, KeyType, Keyspaces, Operation};
 use cells::Keyspace;
 use serde_json::json;
 
@@ -13,7 +13,7 @@ use crate::parameter::{
 };
 use crate::problem::{
     BAD_PARAMETER, BAD_SESSION, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS,
-    PRECONDITION_FAILED, Problem, SESSION_AHEAD, UNANSWERED, WRONG_TYPE,
+    PRECONDITION_FAILED, Problem, ProblemKind, SESSION_AHEAD, TOO_LARGE, UNANSWERED, WRONG_TYPE,
 };
 use crate::request::Method;
 use crate::route::{ResponseSpec, Route, RoutedRequest, document};
@@ -53,6 +53,32 @@ const KEEP: Parameter = Parameter {
     schema: || json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX }),
 };
 
+const TYPES: [KeyType; 9] = {
+    use KeyType::{Bounded, Hash, Json, List, Set, Stream, String, Text, Zset};
+    [String, Set, Hash, Zset, List, Stream, Json, Text, Bounded]
+};
+
+const TYPE: Parameter = Parameter {
+    name: "type",
+    location: Location::Path,
+    about: "The type to keep: the conflict's `type`, or one of its `hidden_types`",
+    schema: || json!({ "enum": TYPES.map(KeyType::name) }),
+};
+
+const PROBLEMS_OF_KEEPING: &[&ProblemKind] = &[
+    BAD_PARAMETER,
+    BAD_SESSION,
+    NO_SUCH_KEYSPACE,
+    WRONG_TYPE,
+    PRECONDITION_FAILED,
+    TOO_LARGE,
+    BUSY,
+    NOT_ENOUGH_REPLICAS,
+    NO_OWNER,
+    SESSION_AHEAD,
+    UNANSWERED,
+];
+
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         parameters: &[ONLY, MATCH, CURSOR, PAGE_LIMIT],
@@ -69,24 +95,26 @@ pub(crate) const ROUTES: &[Route] = &[
         method: Method::Post,
         tag: "Data",
         parameters: &[KEYSPACE, KEY, TAG, ELEMENT, KEEP, WRITE_LEVEL, SESSION],
-        problems: &[
-            BAD_PARAMETER,
-            BAD_SESSION,
-            NO_SUCH_KEYSPACE,
-            WRONG_TYPE,
-            PRECONDITION_FAILED,
-            BUSY,
-            NOT_ENOUGH_REPLICAS,
-            NO_OWNER,
-            SESSION_AHEAD,
-            UNANSWERED,
-        ],
+        problems: PROBLEMS_OF_KEEPING,
         ..Route::get(
             "/v1/keyspaces/{keyspace}/keys/{key}/versions/{tag}",
             "keepVersion",
             "Resolve a conflict: keep one version, unless they have changed since they were read",
             &[ResponseSpec { status: 204, about: "Resolved", media: &[] }],
             keep,
+        )
+    },
+    Route {
+        method: Method::Post,
+        tag: "Data",
+        parameters: &[KEYSPACE, KEY, TYPE, WRITE_LEVEL, SESSION],
+        problems: PROBLEMS_OF_KEEPING,
+        ..Route::get(
+            "/v1/keyspaces/{keyspace}/keys/{key}/types/{type}",
+            "keepType",
+            "Resolve a conflict of types: keep one, and remove what was written as the others",
+            &[ResponseSpec { status: 204, about: "Resolved", media: &[] }],
+            keep_type,
         )
     },
 ];
@@ -156,6 +184,13 @@ fn keep(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let index = optional(routed, &KEEP, "expected an index", parse)?;
     let name = routed.request.query(ELEMENT.name).map(<[u8]>::to_vec);
     one(routed, Operation::KeepSibling { name, tag, index }, ResponseFormat::Conditional)
+}
+
+fn keep_type(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let raw = routed.value(2);
+    let kind = TYPES.into_iter().find(|kind| kind.name().as_bytes() == raw);
+    let kind = kind.ok_or_else(|| invalid_value(&TYPE, raw, "expected the name of a type"))?;
+    one(routed, Operation::KeepType(kind), ResponseFormat::Conditional)
 }
 
 fn hexadecimal(raw: &[u8]) -> Option<u64> {

@@ -2,7 +2,7 @@
 
 use api::{
     CallError, ChangeKind, Conflict, ConflictPage, ConflictPosition, JsonAction, JsonOperation,
-    Keyspaces, Outcome, SetCondition,
+    KeyType, Keyspaces, Outcome, SetCondition,
 };
 use causality::Millis;
 use cells::types::key::{self, Kind, Kinds};
@@ -151,6 +151,35 @@ pub(super) fn keep(
             return run(JsonAction::Set { value: value.clone(), condition: SetCondition::Always });
         }
         _ => return Err(CallError::WrongType),
+    }
+    Ok(Outcome::Done)
+}
+
+/// Runs [`api::Operation::KeepType`].
+#[cold]
+pub(super) fn keep_type(
+    cells: &mut Reader<'_>,
+    wanted: KeyType,
+    draft: &mut Draft,
+    said: &mut ChangeKinds,
+) -> Evaluated {
+    let Some(Kinds { shown, hidden }) = key::kinds(cells)? else { return Ok(Outcome::Nothing) };
+    let mut others = [vec![shown], hidden].concat();
+    let Some(at) = others.iter().position(|kind| type_of(*kind) == wanted) else {
+        return Ok(Outcome::Nothing);
+    };
+    let kept = others.remove(at);
+    if others.contains(&Kind::Bounded) {
+        return Err(CallError::NotForBounded { what: "discarding it for another type".into() });
+    }
+    key::discard_kinds(cells, &others, draft)?;
+    if kept != shown {
+        // To clients the whole value is replaced, and those that are blocked must look again.
+        for kind in [ChangeKind::Elements, ChangeKind::Entries, ChangeKind::Restore] {
+            said.push(kind);
+        }
+    } else if !others.is_empty() {
+        said.push(ChangeKind::Other);
     }
     Ok(Outcome::Done)
 }
