@@ -10,6 +10,7 @@ use crate::cluster::levels::{FallbackNode, Nodes};
 use crate::event::KeyOf;
 use crate::fallbacks::ReplicaKind;
 use crate::fetch::{Fetch, Fetched};
+use crate::ledger::sample::Sample;
 
 /// The largest unit that is replicated as one message; larger ones go in pieces.
 pub(crate) const MESSAGE_SIZE_MAX: usize = 16 << 20;
@@ -65,6 +66,8 @@ pub(crate) enum Effect {
     },
     /// A read at one owner was chosen for read repair in the background.
     ReadSampled(SampledRead),
+    /// The writes that it had missed are here.
+    ReadRepaired(Box<Sample>),
     /// A stream has trimmed entries whose rows can be reclaimed.
     StreamTrimmed(KeyOf),
     /// The rights of a bounded counter should be evened out among the datacenters.
@@ -137,6 +140,8 @@ pub(crate) struct SampledRead {
     pub(crate) keys: Vec<KeyOf>,
     /// See [`wire::shard::KeySum::read`].
     pub(crate) elements: Vec<u32>,
+    /// The call, if it reads a part of its key that no list of elements describes.
+    pub(crate) partial: Option<Box<api::Call>>,
 }
 
 /// What a primary's write needs of its followers.

@@ -17,6 +17,7 @@ mod incarnations;
 mod lag;
 mod open;
 pub(crate) mod report;
+pub(crate) mod sample;
 pub(crate) mod tracking;
 
 use std::collections::{BTreeMap, BTreeSet};

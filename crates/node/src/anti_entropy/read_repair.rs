@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::{HybridTime, Instant, Millis, NodeId};
+use causality::{HybridTime, Instant, NodeId};
 use cells::KeyAddress;
 use wire::shard::{KeySum, OpsRequest, OpsResponse};
 use wire::{Repair, RequestId};
@@ -22,9 +22,10 @@ use super::exchange::Exchange;
 use super::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
-use crate::effect::SampledRead;
+use crate::effect::{Effect, SampledRead};
 use crate::event::KeyOf;
 use crate::fetch::{Fetch, Fetched, fetch_keys};
+use crate::ledger::sample::{Question, Sample};
 use crate::ledger::tracking::note_covered;
 use crate::mutation::Mutation;
 
@@ -65,31 +66,6 @@ struct OpenRepair {
     /// The answer to a peer that waits for this repair.
     owed: Option<(Rpc, OpsResponse)>,
     sample: Option<Sample>,
-}
-
-/// A read whose staleness is being measured.
-#[derive(Debug)]
-struct Sample {
-    shard: u16,
-    elements: Vec<u32>,
-    read_at: Millis,
-    /// The owners that have not said yet what it has missed.
-    silent: Vec<NodeId>,
-    /// Those that have answered, but could not tell.
-    unsure: Vec<NodeId>,
-    /// When the oldest write was made that it has missed.
-    missed: Option<Millis>,
-}
-
-impl Sample {
-    /// Records the read, with what is known by now.
-    fn end(self, cx: &mut Context) {
-        let unknown = self.silent.iter().chain(&self.unsure);
-        match unknown.map(|owner| cx.caught_up_with(*owner, self.shard)).min() {
-            Some(until) if self.missed.is_none() => cx.ledger.reads.unknown(self.read_at, until),
-            _ => cx.ledger.reads.compared(self.read_at, self.missed),
-        }
-    }
 }
 
 /// A peer's request for some keys.
@@ -218,7 +194,7 @@ impl ReadRepairs {
         let missed = oldest.map(HybridTime::millis).filter(|time| *time <= sample.read_at);
         sample.missed = sample.missed.into_iter().chain(missed).min();
         sample.silent.retain(|owner| *owner != peer);
-        if let Some(sample) = open.take_if(|it| it.silent.is_empty()) {
+        if let Some(sample) = open.take_if(|it| it.silent.is_empty() && !it.awaits_repair()) {
             sample.end(cx);
         }
     }
@@ -241,13 +217,20 @@ impl ReadRepairs {
             // This replica still lacks data that the read would return, so it must not answer yet.
             return self.failed.push(fetch);
         }
+        if let Some(sample) = &mut open.sample
+            && !matches!(fetched, Fetched::Completely { .. })
+        {
+            sample.question = None;
+        }
         open.left -= 1;
         if open.left > 0 {
             return;
         }
         let open = self.open.remove(&request).expect("it was found just now");
-        if let Some(sample) = open.sample {
-            sample.end(cx);
+        match open.sample {
+            Some(sample) if sample.awaits_repair() => cx.emit(Effect::ReadRepaired(sample.into())),
+            Some(sample) => sample.end(cx),
+            None => {}
         }
         if let Some((rpc, response)) = open.owed {
             rpc.send_ops(cx, response);
@@ -255,12 +238,23 @@ impl ReadRepairs {
     }
 
     /// Compares what was read with all other owners, in the background.
-    pub(crate) fn compare(&mut self, cx: &mut Context, read: SampledRead) {
-        let SampledRead { shard, keys, elements } = read;
+    pub(crate) fn compare(
+        &mut self,
+        cx: &mut Context,
+        SampledRead { shard, keys, elements, .. }: SampledRead,
+        question: Option<Question>,
+    ) {
         let silent = Vec::from_iter(cx.topology.other_readers(shard));
         let asked = Vec::from_iter(silent.iter().copied().filter(|node| cx.is_reachable(*node)));
-        let read_at = cx.time();
-        let sample = Sample { shard, elements, read_at, silent, unsure: Vec::new(), missed: None };
+        let sample = Sample {
+            shard,
+            elements,
+            question,
+            read_at: cx.time(),
+            silent,
+            unsure: Vec::new(),
+            missed: None,
+        };
         if asked.is_empty() || self.open.len() >= REPAIRS_MAX {
             return sample.end(cx);
         }

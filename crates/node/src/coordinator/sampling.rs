@@ -3,12 +3,17 @@
 use api::{Call, Operation, PointCall, ZsetOperation};
 use cells::types::Item;
 use cells::{Family, Keyspace};
+use codec::Coded as _;
 use replica::column_hash;
 
 use crate::calls::read_plan::keys_of;
 use crate::config::ReadRepair;
 use crate::context::Context;
 use crate::effect::{Effect, SampledRead};
+use crate::execute::execute;
+use crate::fallbacks::ReplicaKind;
+use crate::ledger::sample::{Question, Sample};
+use crate::primaries::Primaries;
 
 /// The share of reads that is sampled is counted in thousandths.
 const THOUSAND: u32 = 1_000;
@@ -57,7 +62,7 @@ impl Sampler {
             let keys = vec![(call.key.keyspace, call.key.key.into())];
             let item = Some(call.operation.item()).filter(|item| *item != Item::String);
             let elements = item.map(hash_of).into_iter().collect();
-            cx.emit(Effect::ReadSampled(SampledRead { shard, keys, elements }));
+            cx.emit(Effect::ReadSampled(SampledRead { shard, keys, elements, partial: None }));
         }
     }
 
@@ -106,7 +111,59 @@ fn read_of(cx: &Context, shard: u16, call: &Call) -> Option<SampledRead> {
         _ => Vec::new(),
     };
     let keys = keys_of(call)?.into_iter().map(|key| (key.keyspace, key.key.into())).collect();
-    Some(SampledRead { shard, keys, elements })
+    let is_partial = Vec::is_empty(&elements) && reads_a_part(&call.operation);
+    Some(SampledRead { shard, keys, elements, partial: is_partial.then(|| call.clone().into()) })
+}
+
+const fn reads_a_part(operation: &Operation) -> bool {
+    use Operation as O;
+    matches!(
+        operation,
+        O::Zset(_)
+            | O::List(_)
+            | O::Stream(_)
+            | O::String(_)
+            | O::Json(_)
+            | O::Page { .. }
+            | O::MapCount
+            | O::SetCount
+            | O::Exists
+            | O::Type
+    )
+}
+
+/// Notes the answer to a sampled read of a part of its key.
+pub(crate) fn question_of(
+    cx: &mut Context,
+    primaries: &Primaries,
+    read: &mut SampledRead,
+) -> Option<Question> {
+    let call = read.partial.take()?;
+    answer_to(cx, primaries, read.shard, &call).map(|answer| Question { call, answer })
+}
+
+/// Ends a sample whose missed writes have arrived. It was fresh if they do not change its answer.
+pub(crate) fn ask_again(cx: &mut Context, primaries: &Primaries, mut sample: Sample) {
+    if let Some(Question { call, answer }) = &sample.question
+        && answer_to(cx, primaries, sample.shard, call) == Some(*answer)
+    {
+        sample.missed = None;
+    }
+    sample.end(cx);
+}
+
+/// The hash of what a read returns now.
+fn answer_to(cx: &mut Context, primaries: &Primaries, shard: u16, call: &Call) -> Option<u64> {
+    if !cx.serves(shard) || cx.has_unfinished_writes() {
+        return None;
+    }
+    // No client has looked the key up.
+    let lookups = cx.cache.lookups;
+    let executed = execute(cx, primaries, (shard, ReplicaKind::Owned), call);
+    cx.cache.lookups = lookups;
+    let (outcome, ops) = executed.ok()?;
+    assert!(ops.is_empty(), "a read mints nothing");
+    Some(xxhash_rust::xxh3::xxh3_64(&outcome.to_bytes()))
 }
 
 fn hash_of(item: Item<'_>) -> u32 {

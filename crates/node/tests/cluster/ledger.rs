@@ -257,6 +257,26 @@ fn a_read_is_stale_only_if_its_field_is_also_in_a_transaction() {
 }
 
 #[test]
+fn a_read_of_a_range_is_stale_only_if_the_missed_write_changes_it() {
+    use api::{ListEnd, ListOperation, PushRule};
+    for (end, stale_count) in [(ListEnd::Front, 1), (ListEnd::Back, 0)] {
+        let mut net = sampling(&[1, 1]);
+        let push = |end, value: &str| {
+            let push = ListOperation::Push { end, values: vec![value.into()], rule: PushRule::Always };
+            call("a", Operation::List(push))
+        };
+        net.ask(id(2), push(ListEnd::Back, "first"));
+        net.run(500);
+        [id(1), id(2)].into_iter().for_each(|node| net.slow_down(node, 30));
+        net.ask(id(2), push(end, "missed"));
+        net.ask(id(1), call("a", Operation::List(ListOperation::Range { start: 0, stop: 0 })));
+        net.run(500);
+        let reads = introspect(&net, 1).ledger.reads;
+        assert_eq!((reads.compared, reads.stale, reads.unknown), (1, stale_count, 0), "{end:?}");
+    }
+}
+
+#[test]
 fn a_restarted_node_resumes_tracking_unconverged_writes() {
     let mut net = Net::start(&[3], 8);
     net.cut(id(1), id(2));
