@@ -165,3 +165,22 @@ fn the_writes_of_a_cut_are_reported_although_the_link_fails_again_at_once() {
         (writes.sum::<u64>() == 2).then_some(())
     });
 }
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_partition_is_reported_although_every_node_has_restarted_during_it() {
+    const LASTS: Duration = Duration::from_secs(9);
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    up.order(&["cut", "dc1", "dc2"]);
+    say(&mut up.client(1), "SET k 1");
+    sleep(LASTS);
+    for node in ["1", "2"] {
+        up.order(&["kill", node]);
+        up.order(&["start", node]);
+    }
+    sleep(Duration::from_secs(3));
+    up.order(&["heal"]);
+    let report = until("the report", TIMEOUT, || reports(&up, 1).pop());
+    assert!(u128::from(report["lasted_ms"].as_u64().unwrap()) > LASTS.as_millis(), "{report}");
+    assert_eq!(report["sides"][0]["writes"], 1, "{report}");
+}

@@ -26,7 +26,8 @@ use crate::problems::state::Problems;
 use crate::shared::Shared;
 use crate::space::{self, FreeSpace};
 use crate::throttle::Throttle;
-use crate::timeline::state::Timeline;
+use crate::timeline::partitions;
+use crate::timeline::state::{Partitions, Timeline};
 use crate::turns::Turns;
 use crate::turns::caller::Caller;
 use crate::turns::inbox::Inbox;
@@ -77,7 +78,7 @@ impl Host {
             requests: Rc::default(),
             problems: Problems::default(),
             timeline: RefCell::new(Timeline::open(&*directory)),
-            partitions: RefCell::default(),
+            partitions: Partitions::default(),
             started: platform.now(),
             metadata,
             backups: Backups::open(&*directory),
@@ -114,6 +115,7 @@ impl Host {
     pub fn keep_watch(&self) {
         self.shared.platform.spawn(Box::pin(crate::problems::watch(Rc::clone(&self.shared))));
         self.shared.platform.spawn(Box::pin(crate::timeline::watch(Rc::clone(&self.shared))));
+        self.shared.platform.spawn(Box::pin(partitions::follow(Rc::clone(&self.shared))));
     }
 
     /// Returns the problems of the cluster, as far as this node has heard.

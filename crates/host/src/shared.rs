@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) requests: Rc<Requests>,
     pub(crate) problems: Problems,
     pub(crate) timeline: RefCell<Timeline>,
-    pub(crate) partitions: RefCell<Partitions>,
+    pub(crate) partitions: Partitions,
     /// When the host was opened.
     pub(crate) started: Instant,
     pub(crate) metadata: Metadata,

@@ -3,7 +3,7 @@
 //! Every node sees problems, members and settings for itself. What only one node knows, it tells
 //! each peer once, as soon as they have a link. So a quiet cluster sends nothing.
 
-mod partitions;
+pub(crate) mod partitions;
 pub(crate) mod state;
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use api::keyspaces;
 use causality::NodeId;
 use http::documents::events::{Event, EventKind};
+use node::MemberStatus;
 use placement::Setting;
 
 use crate::admin::query::PeerQuery;
@@ -25,13 +26,12 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
     let NodeId(me) = shared.config.node.me;
     let version = env!("CARGO_PKG_VERSION");
     shared.record(EventKind::Started, format!("Node {me} has started, with version {version}"));
+    let mut members_version = None;
     loop {
         shared.platform.sleep(INTERVAL).await;
-        shared.note_changes();
-        shared.follow_partitions();
-        let members = shared.active_members().into_iter().map(|member| member.id);
+        shared.note_changes(&mut members_version);
         let mut timeline = shared.timeline.borrow_mut();
-        for peer in members.filter(|id| shared.peers.state(*id).is_up) {
+        for peer in shared.all_peers().into_iter().filter(|id| shared.peers.state(*id).is_up) {
             let events = timeline.news_for(peer, me);
             if !events.is_empty() {
                 shared.tell([peer], &PeerQuery::Events { events });
@@ -56,20 +56,23 @@ impl Shared {
         events.into_iter().for_each(|event| self.timeline.borrow_mut().add(event));
     }
 
-    fn note_changes(&self) {
+    /// `members_version` is that of the last look at the members.
+    fn note_changes(&self, members_version: &mut Option<u64>) {
         let node = self.node.borrow();
         if node.is_starting() || !node.is_founded() || !self.metadata.is_loaded() {
             return;
         }
-        let members = node.members().into_iter();
-        let members = members
-            .map(|it| (format!("Node {} in {}", it.id.0, it.datacenter), it.state.to_string()));
-        for (kind, now) in
-            [(EventKind::Members, members.collect()), (EventKind::Settings, self.all_settings())]
-        {
-            let changes = self.timeline.borrow_mut().changes(kind, now);
-            changes.into_iter().for_each(|what| self.record(kind, what));
+        if members_version.replace(node.members_version()) != Some(node.members_version()) {
+            let name = |it: &MemberStatus| format!("Node {} in {}", it.id.0, it.datacenter);
+            let states = node.members().into_iter().map(|it| (name(&it), it.state.to_string()));
+            self.record_changes(EventKind::Members, states.collect());
         }
+        self.record_changes(EventKind::Settings, self.all_settings());
+    }
+
+    fn record_changes(&self, kind: EventKind, now: BTreeMap<String, String>) {
+        let changes = self.timeline.borrow_mut().changes(kind, now);
+        changes.into_iter().for_each(|what| self.record(kind, what));
     }
 
     /// The settings that hold for the whole cluster.

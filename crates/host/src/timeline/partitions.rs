@@ -1,11 +1,12 @@
 //! The report on a partition between two datacenters, once it has healed.
 //!
 //! Each node knows only how many of its own writes have waited, and when they arrived. When that is
-//! so, it asks the others for their shares. The lowest node that has seen the partition begin adds
-//! them up, counts the conflicts, and records the event.
+//! so, it asks the others for their shares. The lowest node that knows when the partition began
+//! adds them up, counts the conflicts, and records the event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use api::{Keyspaces, UserTag};
 use causality::{Instant, NodeId};
@@ -14,7 +15,7 @@ use http::{ConflictCursor, ConflictScan};
 use serde::{Deserialize, Serialize};
 
 use super::INTERVAL;
-use super::state::{Partition, Partitions, Phase};
+use super::state::{Lasted, Partition, Phase};
 use crate::admin::peer_queries::OPERATOR_TIMEOUT;
 use crate::admin::query::PeerQuery;
 use crate::admin::status::PeerReport;
@@ -26,84 +27,125 @@ use crate::shared::Shared;
 const COUNTED_AT_ONCE: u32 = 500;
 /// A cut that comes this long after convergence is a new partition in any case.
 const FLAP_MS: u64 = 10_000;
+/// How often a partition is looked at while it converges.
+const CONVERGING_INTERVAL: Duration = Duration::from_millis(100);
+/// For how long after the first link the other nodes are waited for, although they seem down.
+const LINKING_MS: u64 = 3_000;
+/// So many nodes are asked whether one of them reports, before all are asked for their shares.
+const EARLIER_COUNT_MAX: usize = 16;
 
 /// One node's part of the report.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Share {
     datacenter: String,
-    lasted_ms: Option<u64>,
+    lasted: Option<Lasted>,
     writes: u64,
     phase: Phase,
 }
 
+/// Follows partitions, for ever.
+pub(crate) async fn follow(shared: Rc<Shared>) {
+    let mut has_new_link = false;
+    loop {
+        let is_converging = shared.follow_partitions(has_new_link);
+        let pause = if is_converging { CONVERGING_INTERVAL } else { INTERVAL };
+        let linked = shared.partitions.linked.notified();
+        has_new_link = shared.platform.timeout(pause, linked).await.is_some();
+    }
+}
+
 impl Shared {
-    /// Notes which datacenters are cut off, are back, or have caught up.
-    pub(super) fn follow_partitions(self: &Rc<Self>) {
+    /// Notes which datacenters are cut off, are back, or have caught up. Returns whether one is
+    /// catching up.
+    fn follow_partitions(self: &Rc<Self>, has_new_link: bool) -> bool {
         let down = self.datacenters_down();
-        let Partitions(all) = &mut *self.partitions.borrow_mut();
+        let mut all = self.partitions.last.borrow_mut();
         let open = all.iter().filter(|(_, it)| !matches!(it.phase, Phase::Converged { .. }));
         let followed: BTreeSet<String> = open.map(|it| it.0).chain(&down).cloned().collect();
         for name in followed {
             let there = self.peers_in(&name);
-            let now = self.platform.now();
-            let minted = self.introspect().ledger.minted;
+            // The list of problems is up to a second old, and the links may be back.
+            let is_cut = down.contains(&name) && !there.iter().any(is_heard);
             if there.is_empty() {
                 all.remove(&name);
-            } else if down.contains(&name) {
-                let silence_ms = there.iter().filter_map(|peer| peer.silence_ms).min();
-                let began = silence_ms.map(|ms| now.minus(ms));
-                let copies = there.len().min(self.node.borrow().settings().now.copies().into());
-                let writes = there.iter().map(|it| it.writes_behind).sum::<u64>() / copies as u64;
-                // The list of problems is up to a second old, and the links may be back.
-                if there
-                    .iter()
-                    .all(|it| it.link != "up" || it.silence_ms.is_none_or(|ms| ms >= SILENCE_MS))
-                {
-                    let mut cut = Partition {
-                        began,
-                        seen_at: now,
-                        minted,
-                        writes,
-                        phase: Phase::Cut,
-                        has_flapped: false,
-                    };
-                    if let Some(last) = all.get(&name).filter(|last| self.goes_on(last, began)) {
-                        cut.began = last.began;
-                        cut.writes = last.writes + minted.saturating_sub(last.minted);
-                        cut.has_flapped = true;
-                    }
-                    all.insert(name, cut);
-                }
+            } else if is_cut {
+                let cut = self.cut_from(&name, &there, all.get(&name));
+                all.insert(name, cut);
             } else if let Some(partition) = all.get_mut(&name) {
-                if partition.phase == Phase::Cut {
-                    partition.writes += minted.saturating_sub(partition.minted);
-                    partition.minted = minted;
-                    partition.phase = Phase::Converging;
-                }
-                let took_ms = now.since(partition.seen_at);
-                let mut alive = there
-                    .iter()
-                    .filter(|it| self.node.borrow().seems_alive(it.id) || it.link == "up")
-                    .peekable();
-                if alive.peek().is_some() && alive.all(|peer| peer.has_all_older_than(took_ms)) {
-                    partition.phase = Phase::Converged { took_ms };
-                    if let Some(began) = partition.began {
-                        self.platform.spawn(Box::pin(Rc::clone(self).report_healed(name, began)));
-                    }
+                let was_converged = matches!(partition.phase, Phase::Converged { .. });
+                self.note_converging(partition, &there, has_new_link);
+                let is_converged = matches!(partition.phase, Phase::Converged { .. });
+                if is_converged && !was_converged && partition.lasted.is_some() {
+                    self.platform.spawn(Box::pin(Rc::clone(self).report_healed(name)));
                 }
             }
+        }
+        all.values().any(|it| it.phase == Phase::Converging)
+    }
+
+    /// The state of a partition that is there now.
+    fn cut_from(&self, name: &str, there: &[PeerReport], last: Option<&Partition>) -> Partition {
+        let now = self.platform.now();
+        let minted = self.introspect().ledger.minted;
+        let watched = || there.iter().filter(|peer| peer.is_watched);
+        let silence_ms = watched().filter_map(|peer| peer.silence_ms).min();
+        let unlinked_ms = watched().filter_map(|peer| peer.unlinked_ms).min();
+        let copies = there.len().min(self.node.borrow().settings().now.copies().into());
+        let mut cut = Partition {
+            lasted: silence_ms.map(Lasted::Seen).or(unlinked_ms.map(Lasted::Remembered)),
+            seen_at: now,
+            minted,
+            writes: there.iter().map(|it| it.writes_behind).sum::<u64>() / copies as u64,
+            phase: Phase::Cut,
+            has_flapped: false,
+            caught_up_ms: None,
+        };
+        let heard_at = silence_ms.map(|ms| now.minus(ms));
+        if let Some(last) = last.filter(|last| self.goes_on(name, last, heard_at)) {
+            cut.lasted = last.lasted.map(|lasted| lasted.plus(now.since(last.seen_at)));
+            cut.writes = last.writes + minted.saturating_sub(last.minted);
+            cut.has_flapped = true;
+        }
+        cut
+    }
+
+    fn note_converging(&self, partition: &mut Partition, there: &[PeerReport], has_new_link: bool) {
+        let now = self.platform.now();
+        if partition.phase == Phase::Cut {
+            let minted = self.introspect().ledger.minted;
+            partition.writes += minted.saturating_sub(partition.minted);
+            partition.minted = minted;
+            partition.phase = Phase::Converging;
+            if has_new_link {
+                partition.lasted = partition.lasted.map(|it| it.plus(now.since(partition.seen_at)));
+                partition.seen_at = now;
+            }
+        }
+        if partition.phase != Phase::Converging {
+            return;
+        }
+        let age_ms = now.since(partition.seen_at);
+        let is_alive = |it: &&PeerReport| it.link == "up" || self.node.borrow().seems_alive(it.id);
+        let mut alive = there.iter().filter(is_alive).peekable();
+        let have_all = alive.peek().is_some() && alive.all(|it| it.has_all_older_than(age_ms));
+        partition.caught_up_ms = partition.caught_up_ms.or(Some(age_ms)).filter(|_| have_all);
+        // Links come back one by one, and a node that seems down may only be the next.
+        let is_final = age_ms >= LINKING_MS || there.iter().all(|it| it.has_all_older_than(age_ms));
+        if let Some(took_ms) = partition.caught_up_ms.filter(|_| is_final) {
+            partition.phase = Phase::Converged { took_ms };
         }
     }
 
     /// Whether a link that flaps has brought a partition back before it was reported.
-    fn goes_on(&self, last: &Partition, heard_at: Option<Instant>) -> bool {
+    fn goes_on(&self, other: &str, last: &Partition, heard_at: Option<Instant>) -> bool {
         let age_ms = self.platform.now().since(last.seen_at);
         match last.phase {
-            _ if last.began.is_none() => false,
+            _ if last.lasted.is_none() => false,
             Phase::Cut => last.has_flapped || heard_at > Some(last.seen_at),
             Phase::Converging => true,
             Phase::Converged { took_ms } => {
-                let reported_at = self.timeline.borrow().last_healed().map_or(0, |it| it.at_ms);
+                let pair = [&self.config.own().datacenter[..], other];
+                let reported_at = self.timeline.borrow().last_healed_between(pair);
                 reported_at < self.platform.wall().minus(age_ms).0 && age_ms < took_ms + FLAP_MS
             }
         }
@@ -119,16 +161,15 @@ impl Shared {
     pub(crate) fn partition_here(&self, pair: [&String; 2], age_ms: u64) -> Option<Share> {
         let datacenter = self.config.own().datacenter.clone();
         let other = pair[1 - pair.iter().position(|name| **name == datacenter)?];
-        let partitions = self.partitions.borrow();
-        let &Partition { began, seen_at, writes, phase, .. } = partitions.0.get(other)?;
-        let lasted_ms = began.map(|began| seen_at.since(began));
+        let partitions = self.partitions.last.borrow();
+        let &Partition { lasted, seen_at, writes, phase, .. } = partitions.get(other)?;
         let is_same = self.platform.now().since(seen_at) <= age_ms;
-        is_same.then_some(Share { datacenter, lasted_ms, writes, phase })
+        is_same.then_some(Share { datacenter, lasted, writes, phase })
     }
 
-    async fn report_healed(self: Rc<Self>, other: String, began: Instant) {
+    async fn report_healed(self: Rc<Self>, other: String) {
         let here = self.config.own().datacenter.clone();
-        let Some(shares) = self.gather_shares([&here, &other], began).await else { return };
+        let Some(shares) = self.gather_shares([&here, &other]).await else { return };
         let in_datacenter = |name| shares.values().filter(move |it| it.datacenter == name);
         let side = |name: &String| PartitionSide {
             datacenter: name.clone(),
@@ -139,7 +180,7 @@ impl Shared {
         if 2 * in_datacenter(here.clone()).count() <= 1 + self.peers_in(&here).len() {
             return;
         }
-        let lasted_ms = shares.values().filter_map(|it| it.lasted_ms).max().unwrap_or(0);
+        let lasted_ms = shares.values().filter_map(|it| it.lasted).max().map_or(0, Lasted::ms);
         let converging_ms = shares.values().filter_map(Share::converging_ms).max().unwrap_or(0);
         let conflicting_keys = self.count_conflicting_keys().await;
         let conflicts = conflicting_keys.map_or_else(|| "not known".into(), |it| it.to_string());
@@ -159,28 +200,32 @@ impl Shared {
 
     /// Waits until all shares have converged. `None` if another node reports, or the partition is
     /// back.
-    async fn gather_shares(
-        &self,
-        between: [&String; 2],
-        began: Instant,
-    ) -> Option<BTreeMap<NodeId, Share>> {
+    async fn gather_shares(&self, between: [&String; 2]) -> Option<BTreeMap<NodeId, Share>> {
         let me = self.config.node.me;
-        let seen_at = || self.partitions.borrow().0.get(between[1]).map(|it| it.seen_at);
-        let healed_at = seen_at();
+        let look = || self.partitions.last.borrow().get(between[1]).map(|it| (it.seen_at, it.lasted));
+        let (healed_at, Some(lasted)) = look()? else { return None };
+        let members = self.active_members().into_iter().filter(|it| it.id != me);
+        let involved = members.filter(|it| between.contains(&&it.datacenter));
+        let involved = Vec::from_iter(involved.map(|it| it.id));
+        let earlier = involved.iter().copied().filter(|id| *id < me && self.peers.state(*id).is_up);
+        let earlier = Vec::from_iter(earlier.take(EARLIER_COUNT_MAX));
+        // If one of those reports, nobody else need be asked.
+        let mut asked = if earlier.len() < EARLIER_COUNT_MAX { &involved } else { &earlier };
         loop {
             // Links come back one by one.
             self.platform.sleep(INTERVAL).await;
-            let age_ms = self.platform.now().since(began);
+            let age_ms = self.platform.now().since(healed_at) + lasted.ms();
             let query = PeerQuery::Partition { between: between.map(String::clone), age_ms };
-            let answers = self.ask_peers(&query, OPERATOR_TIMEOUT).await.into_iter();
+            let answers = self.ask_some(asked, &query, OPERATOR_TIMEOUT, |_| false).await.into_iter();
             let shares = answers.filter_map(|(id, it)| Some((id, Share::deserialize(it).ok()?)));
             let mut shares = BTreeMap::from_iter(shares);
-            let is_current = seen_at() == healed_at;
-            if !is_current || shares.range(..me).any(|(_, share)| share.lasted_ms.is_some()) {
+            let is_current = look().is_some_and(|(seen_at, _)| seen_at == healed_at);
+            if !is_current || shares.range(..me).any(|(_, share)| share.lasted.is_some()) {
                 return None;
             }
             shares.insert(me, self.partition_here(between, age_ms)?);
-            if shares.values().all(|share| share.converging_ms().is_some()) {
+            let has_all = std::mem::replace(&mut asked, &involved).len() == involved.len();
+            if has_all && shares.values().all(|share| share.converging_ms().is_some()) {
                 return Some(shares);
             }
         }
@@ -206,6 +251,10 @@ impl Shared {
         }
         Some(count)
     }
+}
+
+fn is_heard(peer: &PeerReport) -> bool {
+    peer.link == "up" && peer.silence_ms.is_some_and(|ms| ms < SILENCE_MS)
 }
 
 impl Share {

@@ -2,6 +2,7 @@
 //!
 //! Bound: so many of each kind, so that a link that flaps does not push out last week's changes.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::platform::Directory;
+use crate::signal::Signal;
 
 const FILE: &str = "events.json";
 const COUNT_PER_KIND_MAX: usize = 100;
@@ -27,14 +29,18 @@ pub(crate) struct Timeline {
     told: BTreeMap<NodeId, u64>,
 }
 
-/// What this node has seen of the last partition from each other datacenter.
 #[derive(Debug, Default)]
-pub(crate) struct Partitions(pub(super) BTreeMap<String, Partition>);
+pub(crate) struct Partitions {
+    /// What this node has seen of the last partition from each other datacenter.
+    pub(super) last: RefCell<BTreeMap<String, Partition>>,
+    /// A link has come up during one.
+    pub(super) linked: Signal,
+}
 
 #[derive(Debug)]
 pub(super) struct Partition {
-    /// When the other side was last heard; `None` if not since this node's start.
-    pub(super) began: Option<Instant>,
+    /// How long it had lasted at `seen_at`, if this node knows.
+    pub(super) lasted: Option<Lasted>,
     /// The last look that found it cut off, and how many writes this node had made by then.
     pub(super) seen_at: Instant,
     pub(super) minted: u64,
@@ -42,6 +48,16 @@ pub(super) struct Partition {
     pub(super) phase: Phase,
     /// Some of its writes have crossed in between, so the backlog no longer tells their number.
     pub(super) has_flapped: bool,
+    /// How long after `seen_at` the nodes that are alive over there had all those writes.
+    pub(super) caught_up_ms: Option<u64>,
+}
+
+/// The length of a partition in milliseconds. What a node has seen ranks above what one remembers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+pub(super) enum Lasted {
+    /// This node has started since. It may have lost its links before the others did.
+    Remembered(u64),
+    Seen(u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -49,6 +65,28 @@ pub(super) enum Phase {
     Cut,
     Converging,
     Converged { took_ms: u64 },
+}
+
+impl Partitions {
+    pub(crate) fn on_link_up(&self) {
+        if self.last.borrow().values().any(|it| it.phase == Phase::Cut) {
+            self.linked.notify();
+        }
+    }
+}
+
+impl Lasted {
+    pub(super) const fn ms(self) -> u64 {
+        let (Self::Remembered(ms) | Self::Seen(ms)) = self;
+        ms
+    }
+
+    pub(super) const fn plus(self, more_ms: u64) -> Self {
+        match self {
+            Self::Remembered(ms) => Self::Remembered(ms + more_ms),
+            Self::Seen(ms) => Self::Seen(ms + more_ms),
+        }
+    }
 }
 
 impl Timeline {
@@ -118,6 +156,16 @@ impl Timeline {
     /// The report on the last partition.
     pub(crate) fn last_healed(&self) -> Option<&Event> {
         self.events.iter().map(|(_, event)| event).filter(|it| it.kind == EventKind::Healed).max()
+    }
+
+    /// When a partition between two datacenters was last reported; 0 if never.
+    pub(super) fn last_healed_between(&self, pair: [&str; 2]) -> u64 {
+        let is_theirs = |event: &&Event| {
+            let sides = event.partition.iter().flat_map(|it| &it.sides);
+            sides.filter(|side| pair.contains(&&side.datacenter[..])).count() == pair.len()
+        };
+        let events = self.events.iter().map(|(_, event)| event);
+        events.filter(is_theirs).map(|event| event.at_ms).max().unwrap_or(0)
     }
 
     /// It changes with each event.
