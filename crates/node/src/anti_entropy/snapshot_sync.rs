@@ -75,10 +75,17 @@ struct SnapshotSync {
 enum Step {
     /// The source was asked for a snapshot.
     Asked(RequestId),
-    /// Pages from `next` on are in flight, each since some time.
-    Copying { next: u64, in_flight: VecDeque<Instant> },
+    /// Pages from `next` on are in flight.
+    Copying { next: u64, in_flight: VecDeque<AskedPage> },
     /// The replica installs the snapshot, or cleans up.
     Finishing,
+}
+
+#[derive(Debug)]
+struct AskedPage {
+    at: Instant,
+    /// How many pages of all shards were in flight then.
+    ahead_count: usize,
 }
 
 impl SnapshotSync {
@@ -297,7 +304,9 @@ impl SnapshotSyncs {
         }
         *next += 1;
         (sync.silent_since, sync.asked_at) = (cx.now, cx.now);
-        in_flight.pop_front().into_iter().for_each(|at| self.window.answered(cx.now.since(at)));
+        if let Some(AskedPage { at, ahead_count }) = in_flight.pop_front() {
+            self.window.answered(cx.now.since(at), ahead_count);
+        }
         page.is_last |= cx.is_mutated(Mutation::SnapshotSyncEarly);
         cx.transfers.fetched(page.rows.len() as u64);
         let known = sync.known.as_mut().and_then(|all| all.remove(&number)).unwrap_or_default();
@@ -318,7 +327,7 @@ impl SnapshotSyncs {
     /// Fills the window, evenly among the syncs.
     fn ask_for_pages(&mut self, cx: &mut Context) {
         let in_flight_count: usize = self.open.values().map(SnapshotSync::in_flight_count).sum();
-        for _ in in_flight_count..self.window.size() {
+        for ahead_count in in_flight_count..self.window.size() {
             let able = self.open.iter_mut().filter(|(_, sync)| sync.room(cx).is_some());
             let Some((shard, sync)) = able.min_by_key(|(_, sync)| sync.room(cx)) else { return };
             let (Step::Copying { next, in_flight }, Some(session)) = (&mut sync.step, sync.session)
@@ -329,7 +338,7 @@ impl SnapshotSyncs {
             if in_flight.is_empty() {
                 sync.asked_at = cx.now;
             }
-            in_flight.push_back(cx.now);
+            in_flight.push_back(AskedPage { at: cx.now, ahead_count });
             let request = if sync.known.is_some() {
                 Message::HashesRequest { shard, session, number }
             } else {

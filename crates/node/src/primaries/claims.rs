@@ -57,7 +57,8 @@ impl Primaries {
         let probed = self.judge_followers(cx);
         let behind = self.lag.behind.iter().copied().collect();
         let claim = PrimaryMessage::Claimed { number, terms, behind };
-        let is_news = std::mem::replace(&mut self.announced_count, self.counts.won) < self.counts.won;
+        let is_news =
+            std::mem::replace(&mut self.announced_count, self.counts.won) < self.counts.won;
         for peer in if is_news { near_peers(cx) } else { near_contacts(cx) } {
             send_message(cx, peer, &claim);
         }

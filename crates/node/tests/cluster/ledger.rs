@@ -262,7 +262,8 @@ fn a_read_of_a_range_is_stale_only_if_the_missed_write_changes_it() {
     for (end, stale_count) in [(ListEnd::Front, 1), (ListEnd::Back, 0)] {
         let mut net = sampling(&[1, 1]);
         let push = |end, value: &str| {
-            let push = ListOperation::Push { end, values: vec![value.into()], rule: PushRule::Always };
+            let push =
+                ListOperation::Push { end, values: vec![value.into()], rule: PushRule::Always };
             call("a", Operation::List(push))
         };
         net.ask(id(2), push(ListEnd::Back, "first"));
