@@ -110,8 +110,14 @@ fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomica
 fn either_type_of_a_key_can_be_kept() {
     let up = start::up(&["--nodes", "2", "--dcs", "2"]);
     let writes = [
-        "SET K 1", "INCR K", "HINCRBY K f 1", "SADD K m", "ZINCRBY K 1 m", "RPUSH K a b",
-        "XADD K * f v", "JSON.SET K $ [1]",
+        "SET K 1",
+        "INCR K",
+        "HINCRBY K f 1",
+        "SADD K m",
+        "ZINCRBY K 1 m",
+        "RPUSH K a b",
+        "XADD K * f v",
+        "JSON.SET K $ [1]",
     ];
     let types = ["string", "string", "hash", "set", "zset", "list", "stream", "ReJSON-RL"];
     let all = || (0..writes.len()).flat_map(|one| (0..writes.len()).map(move |two| (one, two)));

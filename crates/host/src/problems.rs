@@ -88,9 +88,10 @@ impl Shared {
     /// What `CLUSTER INFO` says. Cluster clients use only the first keyspace, and
     /// give up on a node that says `fail`.
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
-        let Diagnosis { health, problems, .. } = self.diagnose();
+        let Diagnosis { problems, .. } = self.diagnose();
+        let name = problems.first().map_or("well", |worst| worst.severity.name());
         let unavailable_count = self.unavailable_in(cells::Keyspace(1));
-        ClusterHealth { name: health, problem_count: problems.len(), unavailable_count }
+        ClusterHealth { name, problem_count: problems.len(), unavailable_count }
     }
 
     /// Queries some peers, and notes which of them do not answer.
@@ -154,7 +155,9 @@ impl Shared {
         let query = PeerQuery::Problems { word: self.word(), is_fresh };
         let answers = match freshness {
             Freshness::Now => self.poll_peers(&self.all_peers(), &query, OPERATOR_TIMEOUT).await,
-            Freshness::LastSecond => self.poll_peers(&self.peers_due(), &query, REPORT_TIMEOUT).await,
+            Freshness::LastSecond => {
+                self.poll_peers(&self.peers_due(), &query, REPORT_TIMEOUT).await
+            }
         };
         answers.values().flat_map(Word::deserialize).for_each(|word| self.hear(word));
         self.observe();
@@ -166,7 +169,8 @@ impl Shared {
         let node = self.node.borrow();
         let unanswered = self.problems.unanswered.borrow();
         let is_doubted = |peer: &NodeId| {
-            node.seems_alive(*peer) && (node.liveness(*peer) != Liveness::Up || unanswered.contains(peer))
+            node.seems_alive(*peer)
+                && (node.liveness(*peer) != Liveness::Up || unanswered.contains(peer))
         };
         let count = due.len();
         due.extend(node.other_members().filter(is_doubted).take(count));

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::table::Table;
@@ -120,9 +120,9 @@ impl Check {
 
     fn plan(&self, endpoints: Vec<Endpoint>) -> Plan {
         let name = RandomState::new().hash_one("prefix");
-        let status = status::ask(&endpoints[0]).unwrap_or_default();
+        let status = status::ask(&endpoints[0]);
         Plan {
-            is_ordered_across_shards: status["causal_order"] == "cluster",
+            is_ordered_across_shards: status.is_ok_and(|it| it.basics.causal_order == "cluster"),
             endpoints,
             duration: Duration::from_millis(self.duration),
             pause: Duration::from_millis(self.pause),
@@ -152,9 +152,8 @@ impl Check {
 /// The addresses of all nodes that `node` knows, including itself.
 fn members(node: &Endpoint) -> anyhow::Result<Vec<Endpoint>> {
     let status = status::ask(node)?;
-    let peers = status["peers"].as_array().into_iter().flatten();
-    let texts = peers.map(|peer| &peer["redis"]).chain([&status["redis"]]);
-    let mut members: Vec<&str> = texts.filter_map(Value::as_str).collect();
+    let peers = status.peers.iter().filter_map(|peer| peer.redis.as_deref());
+    let mut members: Vec<&str> = peers.chain([&status.redis[..]]).collect();
     members.sort_unstable();
     members.into_iter().map(|text| node.at(text)).collect()
 }

@@ -64,7 +64,7 @@ impl Conflicts {
                 ("match", &self.pattern),
                 ("cursor", &cursor),
             ]);
-            let page: Page = http_client::fetch(node, &format!("/v1/conflicts{filters}"))?;
+            let page: Page = http_client::get(node, &format!("/v1/conflicts{filters}"))?.typed;
             count += page.conflicts.len();
             for conflict in page.conflicts {
                 output::line(if self.json { json!(conflict).to_string() } else { line(conflict) })?;
@@ -82,20 +82,23 @@ impl Conflicts {
         let key = percent::encode(key.as_bytes());
         if let Some(kind) = &self.keep_type {
             let name = percent::encode(kind.as_bytes());
-            http_client::post(node, &format!("/v1/keyspaces/{keyspace}/keys/{key}/types/{name}"))?;
+            http_client::post::<()>(
+                node,
+                &format!("/v1/keyspaces/{keyspace}/keys/{key}/types/{name}"),
+            )?;
             return output::line(format!("kept the {kind}"));
         }
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/versions");
         let element = ("element", &self.element);
         let read: VersionedValue =
-            http_client::fetch(node, &format!("{path}{}", query(&[element])))?;
+            http_client::get(node, &format!("{path}{}", query(&[element])))?.typed;
         let Some(kept) = &self.keep else {
             return output::line(if self.json { json!(read).to_string() } else { versions(read) });
         };
         let index = read.versions.iter().position(|version| version.dot == *kept);
         let index = index.with_context(|| format!("there is no version {kept}, or no longer"))?;
         let choice = query(&[element, ("keep", &Some(index.to_string()))]);
-        http_client::post(node, &format!("{path}/{}{choice}", read.tag))?;
+        http_client::post::<()>(node, &format!("{path}/{}{choice}", read.tag))?;
         output::line(format!("kept {kept}, discarded {}", read.versions.len() - 1))
     }
 }
@@ -131,7 +134,7 @@ fn versions(read: VersionedValue) -> String {
 }
 
 /// Names come from clients, and must not control the terminal.
-fn printable(bytes: Bytes) -> String {
+pub(crate) fn printable(bytes: Bytes) -> String {
     match bytes {
         Bytes::Text(text) if !text.contains(char::is_control) => text,
         other => Vec::from(other).escape_ascii().to_string(),

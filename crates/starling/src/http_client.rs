@@ -21,6 +21,7 @@ use ureq::unversioned::transport::{
 };
 
 use crate::address::{Endpoint, NodeAddress};
+use crate::document::Document;
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,23 +49,21 @@ pub(crate) fn address_of(node: &NodeAddress) -> anyhow::Result<Endpoint> {
 /// Like [`address_of`], for an endpoint.
 pub(crate) fn http_of(node: &Endpoint) -> anyhow::Result<Endpoint> {
     let status = status::ask(node)?;
-    let address = status["http"].as_str();
-    node.at(address.with_context(|| format!("{node} has HTTP disabled: see http_address"))?)
+    let address = status.basics.http;
+    node.at(&address.with_context(|| format!("{node} has HTTP disabled: see http_address"))?)
 }
 
 /// Sends a GET. A problem document becomes an error.
-pub(crate) fn get(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
-    ask(address, Method::GET, path)
-}
-
-/// Like [`get`], for a document of a known type.
-pub(crate) fn fetch<T: DeserializeOwned>(address: &Endpoint, path: &str) -> anyhow::Result<T> {
-    serde_json::from_value(get(address, path)?).context("the node's answer has an unknown form")
+pub(crate) fn get<T: DeserializeOwned>(
+    address: &Endpoint,
+    path: &str,
+) -> anyhow::Result<Document<T>> {
+    Document::of(ask(address, Method::GET, path)?)
 }
 
 /// Sends a POST without a body. A problem document becomes an error.
-pub(crate) fn post(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
-    ask(address, Method::POST, path)
+pub(crate) fn post<T: DeserializeOwned>(address: &Endpoint, path: &str) -> anyhow::Result<T> {
+    Ok(Document::of(ask(address, Method::POST, path)?)?.typed)
 }
 
 fn ask(address: &Endpoint, method: Method, path: &str) -> anyhow::Result<Value> {

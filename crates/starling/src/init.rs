@@ -78,7 +78,7 @@ impl Init {
 
 /// Tells a node that its cluster is new. A node that restarts forgets that.
 pub(crate) fn request(node: &Endpoint) -> anyhow::Result<Founding> {
-    Ok(serde_json::from_value(node::ask(node, &["INIT"])?)?)
+    Ok(node::ask(node, &["INIT"])?.typed)
 }
 
 /// Whether the node has answered, and would answer the same again.

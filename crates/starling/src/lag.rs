@@ -1,9 +1,11 @@
 //! `starling lag`: how far each node is from each other one, as a table.
 
 use clap::Args;
+use http::documents::cluster::{Basics, Cluster, PeerRow, Report};
 use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
+use crate::document::Document;
 use crate::table::Table;
 use crate::{Exit, http_client, output};
 
@@ -26,95 +28,116 @@ pub(crate) struct Lag {
 /// A report older than this many milliseconds is stale.
 const FRESH_MS: u64 = 3500;
 
+/// A member, with what it has reported last.
+pub(crate) struct Reported {
+    pub(crate) node: u32,
+    pub(crate) datacenter: String,
+    pub(crate) age_ms: Option<u64>,
+    pub(crate) basics: Option<Basics>,
+    pub(crate) peers: Vec<PeerRow>,
+}
+
 impl Lag {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
-        let cluster = http_client::get(&http_client::address_of(&self.address)?, "/v1/cluster")?;
-        output::line(if self.json { pairs(&cluster).to_string() } else { table(&cluster).text() })?;
-        Ok(if is_healthy(&cluster) { Exit::Done } else { Exit::Degraded })
+        let address = http_client::address_of(&self.address)?;
+        let cluster: Cluster = http_client::get(&address, "/v1/cluster")?.typed;
+        let nodes = Reported::all(&cluster)?;
+        output::line(match self.json {
+            true => pairs(cluster.node, &nodes).to_string(),
+            false => table(&nodes).text(),
+        })?;
+        Ok(if is_healthy(&nodes) { Exit::Done } else { Exit::Degraded })
+    }
+}
+
+impl Reported {
+    pub(crate) fn all(cluster: &Cluster) -> anyhow::Result<Vec<Self>> {
+        let mut all = Vec::new();
+        for member in &cluster.nodes {
+            let report = Document::<Option<Report>>::of(member.report.clone())?.typed;
+            let (basics, peers) = report.map(|it| (it.basics, it.peers)).unzip();
+            all.push(Self {
+                node: member.node,
+                datacenter: member.datacenter.clone(),
+                age_ms: member.age_ms,
+                basics,
+                peers: peers.unwrap_or_default(),
+            });
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.age_ms.is_some_and(|age| age <= FRESH_MS)
     }
 }
 
 /// Whether every node answers and every link is up.
-pub(crate) fn is_healthy(cluster: &Value) -> bool {
-    let rows = nodes(cluster).flat_map(|node| peers(node).map(|peer| peer[1] == "up"));
-    nodes(cluster).all(is_fresh) && rows.into_iter().all(|is_up| is_up)
-}
-
-/// The members, as the asked node reports them.
-pub(crate) fn nodes(cluster: &Value) -> impl Iterator<Item = &Value> {
-    cluster["nodes"].as_array().into_iter().flatten()
-}
-
-/// How a node sees the others: rows of id, link, silence, differing shards, and more.
-pub(crate) fn peers(node: &Value) -> impl Iterator<Item = &Value> {
-    node["report"]["peers"].as_array().into_iter().flatten()
-}
-
-/// Whether a node's report is recent.
-pub(crate) fn is_fresh(node: &Value) -> bool {
-    node["age_ms"].as_u64().is_some_and(|age| age <= FRESH_MS)
+fn is_healthy(nodes: &[Reported]) -> bool {
+    nodes.iter().all(|node| node.is_fresh() && node.peers.iter().all(|peer| peer.link == "up"))
 }
 
 /// One row and one column for each node.
-pub(crate) fn table(cluster: &Value) -> Table {
-    let name = |node: &Value| {
-        format!("{} {}", node["datacenter"].as_str().unwrap_or_default(), node["node"])
-    };
-    let names: Vec<String> = nodes(cluster).map(name).collect();
+pub(crate) fn table(nodes: &[Reported]) -> Table {
+    let names = Vec::from_iter(nodes.iter().map(|it| format!("{} {}", it.datacenter, it.node)));
     let titles: Vec<&str> = ["sees"].into_iter().chain(names.iter().map(String::as_str)).collect();
     let mut table = Table::new(&titles);
-    for (from, name) in nodes(cluster).zip(&names) {
-        let signs = nodes(cluster).map(|to| json!(sign(from, to)));
+    for (from, name) in nodes.iter().zip(&names) {
+        let signs = nodes.iter().map(|to| json!(sign(from, to.node)));
         table.row([json!(name)].into_iter().chain(signs));
     }
     table
 }
 
-fn sign(from: &Value, to: &Value) -> String {
-    if from["node"] == to["node"] {
+fn sign(from: &Reported, to: u32) -> String {
+    if from.node == to {
         return ".".into();
     }
-    let row = peers(from).find(|peer| peer[0] == to["node"]).filter(|_| is_fresh(from));
-    match row {
-        None => "?".into(),
-        Some(row) if row[1] != "up" => "x".into(),
-        Some(row) if row[3] == 0 => "=".into(),
-        Some(row) => row[3].to_string(),
+    match from.peers.iter().find(|peer| peer.node == to).filter(|_| from.is_fresh()) {
+        Some(peer) if peer.link != "up" => "x".into(),
+        Some(PeerRow { shards_differing: Some(0), .. }) => "=".into(),
+        Some(PeerRow { shards_differing: Some(count), .. }) => count.to_string(),
+        _ => "?".into(),
     }
 }
 
 /// The table as JSON, with one object per pair of nodes.
-fn pairs(cluster: &Value) -> Value {
-    let pair = |from: &Value, row: &Value| {
+fn pairs(asked: u32, nodes: &[Reported]) -> Value {
+    let pair = |from: &Reported, to: &PeerRow| {
         json!({
-            "from": from["node"],
-            "to": row[0],
-            "link": row[1],
-            "silence_ms": row[2],
-            "shards_differing": row[3],
+            "from": from.node,
+            "to": to.node,
+            "link": to.link,
+            "silence_ms": to.silence_ms,
+            "shards_differing": to.shards_differing,
         })
     };
-    let fresh = nodes(cluster).filter(|node| is_fresh(node));
-    let pairs: Vec<Value> =
-        fresh.flat_map(|from| peers(from).map(move |row| pair(from, row))).collect();
-    let silent: Vec<&Value> =
-        nodes(cluster).filter(|node| !is_fresh(node)).map(|node| &node["node"]).collect();
-    json!({ "asked": cluster["node"], "pairs": pairs, "silent": silent })
+    let fresh = nodes.iter().filter(|node| node.is_fresh());
+    let pairs = Vec::from_iter(fresh.flat_map(|it| it.peers.iter().map(move |to| pair(it, to))));
+    let silent = Vec::from_iter(nodes.iter().filter(|it| !it.is_fresh()).map(|it| it.node));
+    json!({ "asked": asked, "pairs": pairs, "silent": silent })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn cluster() -> Value {
-        json!({ "node": 1, "nodes": [
-            { "node": 1, "datacenter": "a", "age_ms": 0,
-              "report": { "peers": [[2, "up", 5, 0, 0, "alive"], [3, "up", 5, 7, 0, "alive"]] } },
-            { "node": 2, "datacenter": "a", "age_ms": 10,
-              "report": { "peers": [[1, "up", 5, 0, 0, "alive"], [3, "cut", 5, 0, 0, "dead"]] } },
-            { "node": 3, "datacenter": "b", "age_ms": 9000,
-              "report": { "peers": [[1, "up", 5, 0, 0, "alive"], [2, "up", 5, 0, 0, "alive"]] } },
-        ]})
+    fn cluster() -> [Reported; 3] {
+        let peer = |(node, link, count): (u32, &str, usize)| {
+            serde_json::from_value(json!([node, link, 5, count, 0, "up", 0, null])).unwrap()
+        };
+        let node = |node, datacenter: &str, age_ms, peers: [_; 2]| Reported {
+            node,
+            datacenter: datacenter.into(),
+            age_ms: Some(age_ms),
+            basics: None,
+            peers: peers.map(peer).into(),
+        };
+        [
+            node(1, "a", 0, [(2, "up", 0), (3, "up", 7)]),
+            node(2, "a", 10, [(1, "up", 0), (3, "cut", 0)]),
+            node(3, "b", 9_000, [(1, "up", 0), (2, "up", 0)]),
+        ]
     }
 
     #[test]
@@ -125,7 +148,7 @@ mod tests {
             "sees  a 1  a 2  b 3\na 1   .    =    7\na 2   =    .    x\nb 3   ?    ?    ."
         );
         assert!(!is_healthy(&cluster()));
-        let pairs = pairs(&cluster());
+        let pairs = pairs(1, &cluster());
         assert_eq!(pairs["pairs"].as_array().unwrap().len(), 4);
         assert_eq!(pairs["silent"], json!([3]));
     }

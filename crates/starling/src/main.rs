@@ -15,6 +15,7 @@ mod completions;
 mod config;
 mod conflicts;
 mod data;
+mod document;
 mod duration;
 mod export;
 mod http_client;

@@ -9,15 +9,16 @@ pub(crate) mod settings;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use serde_json::Value;
+use http::documents::members::{ListedMember, MemberList};
+use serde::de::DeserializeOwned;
 use server::config::{Config, Settings};
 use server::{Join, JoinError, Sources};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
 use crate::clock::{now, sleep};
+use crate::document::Document;
 use crate::{Exit, output};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -179,7 +180,7 @@ impl ChangeOptions {
                 {
                     sleep(POLL_INTERVAL);
                 }
-                forecast => return plan::show(&forecast?, title, self.yes, self.json),
+                forecast => return plan::show(forecast?, title, self.yes, self.json),
             }
         }
     }
@@ -189,11 +190,10 @@ impl ChangeOptions {
         let node = self.address.endpoint()?;
         loop {
             sleep(POLL_INTERVAL);
-            let seen = ask(&node, &["LIST"])?;
-            let mut members = seen["members"].as_array().into_iter().flatten();
-            let knows = |one: &Value| one["agrees"] == true || one["liveness"] != "up";
-            if seen["at_rest"] == true && members.all(knows) {
-                let summary = format!("the cluster is {}", settings::summary(&seen["settings"]));
+            let seen = members_at(&node)?.membership;
+            let knows = |one: &ListedMember| one.agrees || one.liveness != "up";
+            if seen.at_rest && seen.members.iter().all(knows) {
+                let summary = format!("the cluster is {}", settings::summary(&seen.settings));
                 return if self.json { Ok(Exit::Done) } else { output::line(summary) };
             }
         }
@@ -206,20 +206,17 @@ impl ChangeOptions {
         }
         let node = self.address.endpoint()?;
         loop {
-            let seen = ask(&node, &["LIST"])?;
-            let members = seen["members"].as_array().into_iter().flatten();
-            let gone = members.clone().find(|member| member["node"] == id);
-            let address = gone.and_then(|member| node.at(member["redis"].as_str()?).ok());
+            let seen = members_at(&node)?;
+            let gone = seen.membership.members.iter().find(|member| member.node == id);
+            let address = gone.and_then(|member| node.at(&member.redis).ok());
             // An unreachable node has nothing to hand off. A reachable one must first learn of its
             // removal, because peers may rely on it until then.
-            let own = address.and_then(|address| ask(&address, &["LIST"]).ok());
+            let own = address.and_then(|address| members_at(&address).ok());
             let is_done = own.is_none_or(|own| {
-                own["progress"]["shards_to_drop"] == 0
-                    && own["view"] == seen["view"]
-                    && seen["view_acknowledged"] == true
+                own.progress.shards_to_drop == 0 && own.view == seen.view && seen.view_acknowledged
             });
-            let is_removed = gone.is_some_and(|member| member["state"] == "removed");
-            if seen["at_rest"] == true && is_removed && is_done {
+            let is_removed = gone.is_some_and(|member| member.state == "removed");
+            if seen.membership.at_rest && is_removed && is_done {
                 if !self.json {
                     output::line(format!("node {id} has left: it can be stopped and deleted"))?;
                 }
@@ -247,7 +244,7 @@ fn join_cluster(
         Some(lost) => format!("node {} replaces node {lost}", config.me.0),
         None => format!("node {} joins", config.me.0),
     };
-    let exit = plan::show(&forecast, &title, options.yes, options.json)?;
+    let exit = plan::show(forecast, &title, options.yes, options.json)?;
     if options.yes {
         let join = Join { address: node.to_string(), replaces };
         let sources = Sources { file: Some(path.into()), in_file, given: Settings::default() };
@@ -260,32 +257,15 @@ fn join_cluster(
 }
 
 /// Sends a subcommand of `STARLING NODE`.
-pub(crate) fn ask(node: &Endpoint, arguments: &[&str]) -> anyhow::Result<Value> {
+pub(crate) fn ask<T: DeserializeOwned>(
+    node: &Endpoint,
+    arguments: &[&str],
+) -> anyhow::Result<Document<T>> {
     let arguments = arguments.iter().map(|word| word.as_bytes());
     let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(arguments).collect();
-    let reply = Client::connect(node, TIMEOUT)?.call(&args)?;
-    let text = reply.as_bytes().context("the node's answer is not text")?;
-    parse_answer(text)
+    Document::of_reply(&Client::connect(node, TIMEOUT)?.call(&args)?)
 }
 
-/// Callers add fields to the answer and to its members, which panics unless they are objects.
-fn parse_answer(text: &[u8]) -> anyhow::Result<Value> {
-    let answer: Value = serde_json::from_slice(text).context("the node's answer is not JSON")?;
-    let mut members = answer["members"].as_array().into_iter().flatten();
-    let is_valid = answer.is_object() && members.all(Value::is_object);
-    anyhow::ensure!(is_valid, "the node's answer has an unexpected format");
-    Ok(answer)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn answers_and_members_must_be_objects() {
-        for text in ["1", "[]", r#"{"members":[1]}"#] {
-            assert!(parse_answer(text.as_bytes()).is_err(), "{text}");
-        }
-        assert!(parse_answer(br#"{"members":[{}]}"#).is_ok());
-    }
+fn members_at(node: &Endpoint) -> anyhow::Result<MemberList> {
+    Ok(ask(node, &["LIST"])?.typed)
 }

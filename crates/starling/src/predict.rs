@@ -1,9 +1,10 @@
 //! `starling predict`: what each level would cost here, and how fresh its reads would be.
 
 use clap::Args;
-use serde_json::{Value, json};
+use http::documents::node::Prediction;
 
 use crate::address::NodeAddress;
+use crate::document::Document;
 use crate::table::Table;
 use crate::{Exit, http_client, output};
 
@@ -25,14 +26,14 @@ pub(crate) struct Predict {
 
 impl Predict {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
-        let predicted = http_client::get(&http_client::address_of(&self.address)?, "/v1/predict")?;
-        output::line(if self.json { predicted.to_string() } else { show(&predicted) })?;
-        let is_there = predicted["rows"].as_array().is_some_and(|rows| !rows.is_empty());
-        Ok(if is_there { Exit::Done } else { Exit::NotFound })
+        let address = http_client::address_of(&self.address)?;
+        let Document { json, typed } = http_client::get(&address, "/v1/predict")?;
+        output::line(if self.json { json.to_string() } else { show(&typed) })?;
+        Ok(if typed.rows.is_empty() { Exit::NotFound } else { Exit::Done })
     }
 }
 
-fn show(predicted: &Value) -> String {
+fn show(Prediction { writer, rows, measured, .. }: &Prediction) -> String {
     let titles = [
         "reader",
         "read",
@@ -45,28 +46,33 @@ fn show(predicted: &Value) -> String {
         "order",
     ];
     let mut table = Table::new(&titles);
-    for row in predicted["rows"].as_array().into_iter().flatten() {
-        let times = ["wait_ms_for_99_9_percent", "write_p50_ms", "write_p99_ms", "read_p99_ms"];
-        let fresh = row["fresh_at_once"].as_f64().map(|part| format!("{:.2} %", part * 100.0));
-        let cells = [&row["reader"], &row["read"], &row["write"], &json!(fresh)].map(Value::clone);
-        let times = times.map(|name| json!(row[name].as_f64().map(|ms| format!("{ms:.1} ms"))));
-        table.row(cells.iter().chain(&times).chain([&row["order"]]));
+    let time = |ms: f64| format!("{ms:.1} ms");
+    for row in rows {
+        table.push((
+            &row.reader,
+            &row.read,
+            &row.write,
+            format!("{:.2} %", row.fresh_at_once * 100.0),
+            time(row.wait_ms_for_99_9_percent),
+            time(row.write_p50_ms),
+            time(row.write_p99_ms),
+            time(row.read_p99_ms),
+            &row.order,
+        ));
     }
-    let measured = &predicted["measured"];
-    let number = |name: &str| measured[name].as_f64().unwrap_or_default();
     format!(
         "{}\nfor a write in {}; measured over {} writes: answered after p50 {:.1} ms, p99 {:.1} \
          ms; at every owner after p50 {:.1} ms, p99 {:.1} ms; {} of {} sampled reads were stale, \
          and {} more could not be compared",
         table.text(),
-        predicted["writer"].as_str().unwrap_or_default(),
-        measured["writes"],
-        number("answered_p50_ms"),
-        number("answered_p99_ms"),
-        number("everywhere_p50_ms"),
-        number("everywhere_p99_ms"),
-        measured["reads_stale"],
-        measured["reads_compared"],
-        measured["reads_unknown"],
+        writer,
+        measured.writes,
+        measured.answered_p50_ms,
+        measured.answered_p99_ms,
+        measured.everywhere_p50_ms,
+        measured.everywhere_p99_ms,
+        measured.reads_stale,
+        measured.reads_compared,
+        measured.reads_unknown,
     )
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::Args;
-use serde_json::{Value, json};
+use http::documents::node::{Repair as Report, State};
+use serde_json::json;
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::clock::sleep;
@@ -42,9 +42,8 @@ impl Repair {
         let first = self.address.endpoint()?;
         let mut nodes = vec![first.clone()];
         if !self.only {
-            let asked = status::ask(&first)?;
-            let peers = asked["peers"].as_array().into_iter().flatten();
-            nodes.extend(peers.filter_map(|peer| first.at(peer["redis"].as_str()?).ok()));
+            let peers = status::ask(&first)?.peers.into_iter();
+            nodes.extend(peers.filter_map(|peer| first.at(&peer.redis?).ok()));
         }
         let (mut repairs, mut failed) = (Vec::new(), false);
         for node in nodes {
@@ -59,29 +58,27 @@ impl Repair {
         if self.json {
             output::line(json!({ "repairs": repairs }).to_string())?;
         }
-        let is_clean = repairs.iter().all(|repair| repair["is_clean"] == true);
+        let is_clean = repairs.iter().all(|repair| repair.is_clean);
         Ok(if is_clean && !failed { Exit::Done } else { Exit::Degraded })
     }
 
     /// Repairs one node, and shows its progress.
-    fn repair(&self, node: &Endpoint) -> anyhow::Result<Value> {
+    fn repair(&self, node: &Endpoint) -> anyhow::Result<Report> {
         let address = http_client::http_of(node)?;
         let query = self.shards.as_ref().map(|shards| format!("?shards={shards}"));
-        let begun =
+        let Report { id, .. } =
             http_client::post(&address, &format!("/v1/repairs{}", query.unwrap_or_default()))?;
-        let id = begun["id"].as_u64().context("the node returned no repair id")?;
         let mut shown = 0;
         loop {
-            let repair = http_client::get(&address, &format!("/v1/repairs/{id}"))?;
-            if repair["state"] == "done" {
+            let repair: Report = http_client::get(&address, &format!("/v1/repairs/{id}"))?.typed;
+            if repair.progress.state == State::Done {
                 if !self.json {
                     output::line(ended(&repair))?;
                 }
                 return Ok(repair);
             }
-            let done = repair["shards_done"].as_u64().unwrap_or_default();
-            if !self.json && done > shown {
-                shown = done;
+            if !self.json && repair.shards_done > shown {
+                shown = repair.shards_done;
                 output::note(&progress(&repair));
             }
             sleep(POLL_INTERVAL);
@@ -90,38 +87,35 @@ impl Repair {
 }
 
 /// Formats the progress of a repair.
-fn progress(repair: &Value) -> String {
-    let left = repair["ends_in_ms"]
-        .as_u64()
+fn progress(repair: &Report) -> String {
+    let left = repair
+        .progress
+        .ends_in_ms
         .map_or_else(String::new, |left_ms| format!(", {} s left", left_ms.div_ceil(1_000)));
-    format!(
-        "node {}: {} of {} shards{left}",
-        repair["node"], repair["shards_done"], repair["shards_total"]
-    )
+    format!("node {}: {} of {} shards{left}", repair.node, repair.shards_done, repair.shards_total)
 }
 
 /// Formats the result of a repair.
-fn ended(repair: &Value) -> String {
-    let count = |name: &str| repair[name].as_u64().unwrap_or_default();
-    let took_ms = count("ended_ms").saturating_sub(count("began_ms"));
+fn ended(repair: &Report) -> String {
+    let took_ms = repair.progress.ended_ms.unwrap_or(0).saturating_sub(repair.progress.began_ms);
     let mut text = format!(
         "node {}: {} shards read and compared in {}.{} s; {} lost versions restored, {} sent to \
          peers",
-        repair["node"],
-        count("shards_done"),
+        repair.node,
+        repair.shards_done,
         took_ms / 1_000,
         took_ms % 1_000 / 100,
-        count("restored"),
-        count("offered"),
+        repair.restored,
+        repair.offered,
     );
-    for (name, what) in [
-        ("unrepaired", "comparisons still differ"),
-        ("skipped", "comparisons could not be made: an owner does not answer"),
-        ("shards_damaged", "shards had rows that did not match their digest"),
-        ("shards_unusable", "shards are out of service here until they are fetched again"),
+    for (count, what) in [
+        (repair.unrepaired, "comparisons still differ"),
+        (repair.skipped, "comparisons could not be made: an owner does not answer"),
+        (repair.shards_damaged, "shards had rows that did not match their digest"),
+        (repair.shards_unusable, "shards are out of service here until they are fetched again"),
     ] {
-        if count(name) > 0 {
-            text += &format!("; {} {what}", count(name));
+        if count > 0 {
+            text += &format!("; {count} {what}");
         }
     }
     text
@@ -134,14 +128,15 @@ mod tests {
     #[test]
     fn lines_show_progress_and_findings() {
         let running = json!({
-            "node": 2, "state": "running", "shards_total": 64, "shards_done": 16,
-            "ends_in_ms": 2_400,
+            "id": 1, "node": 2, "state": "running", "began_ms": 1_000, "ends_in_ms": 2_400,
+            "is_clean": false, "shards_total": 64, "shards_done": 16, "shards_per_second": 1.0,
+            "shards_damaged": 1, "shards_unusable": 0, "equal": 0, "different": 0, "restored": 3,
+            "offered": 0, "unrepaired": 0, "skipped": 7, "bytes": 0,
         });
+        let running: Report = serde_json::from_value(running).unwrap();
         assert_eq!(progress(&running), "node 2: 16 of 64 shards, 3 s left");
-        let done = json!({
-            "node": 2, "state": "done", "began_ms": 1_000, "ended_ms": 2_250, "shards_done": 64,
-            "restored": 3, "offered": 0, "skipped": 7, "unrepaired": 0, "shards_damaged": 1,
-        });
+        let mut done = Report { shards_done: 64, ..running };
+        done.progress.ended_ms = Some(2_250);
         assert_eq!(
             ended(&done),
             "node 2: 64 shards read and compared in 1.2 s; 3 lost versions restored, 0 sent to \

@@ -3,14 +3,16 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::Args;
+use http::documents::cluster::{ClusterStatus, Node, NodeStatus};
 use http::documents::events::Event;
-use serde::Deserialize as _;
-use serde_json::{Value, json};
+use http::documents::operators::{ClusterProblem, Diagnosis, Severity};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
+use crate::document::Document;
 use crate::node::settings::summary;
 use crate::table::Table;
 use crate::{Exit, output};
@@ -42,20 +44,21 @@ impl Status {
             }
             all => all?,
         };
-        let nodes = all["nodes"].as_array().context("the node's status lists no nodes")?;
-        let asked = nodes.iter().find(|node| node["node"] == all["node"]);
-        let settings = asked.map(|node| summary(&node["settings"])).unwrap_or_default();
+        let Document { json, typed: ClusterStatus { problems: found, nodes, last_partition } } =
+            all;
+        let answering = || nodes.iter().filter_map(answer_of);
+        let asked = answering().find(|node| node.node == found.node);
+        let settings = asked.map(|node| summary(&node.settings)).unwrap_or_default();
         // In a healthy cluster some calls always wait, and never for long.
-        let is_well = all["health"] == "well";
-        let waits =
-            if is_well { String::new() } else { nodes.iter().filter_map(waiting).collect() };
-        let partition = last_partition(&all).unwrap_or_default();
+        let is_well = found.diagnosis.problems.is_empty();
+        let waits = if is_well { String::new() } else { answering().filter_map(waiting).collect() };
+        let partition = last_partition.and_then(|it| healed(it, found.now_ms)).unwrap_or_default();
         output::line(match self.json {
-            true => all.to_string(),
+            true => json.to_string(),
             false => format!(
                 "{}\n{partition}\n{}\n{waits}{settings}",
-                problems(&all),
-                table(nodes).text()
+                problems(&found.diagnosis, found.now_ms),
+                table(&nodes).text()
             ),
         })?;
         Ok(if is_well { Exit::Done } else { Exit::Degraded })
@@ -77,79 +80,70 @@ impl Status {
     }
 }
 
-/// The node's list of problems as text, from a document that has it.
-pub(crate) fn problems(all: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let list = all["problems"].as_array().map_or(&[][..], Vec::as_slice);
-    let mut lines = match list.len() {
-        0 => return format!("well: {}", text(&all["headline"])),
-        1 => format!("{}: 1 problem", text(&all["health"])),
-        count => format!("{}: {count} problems", text(&all["health"])),
+/// A list of problems as text.
+pub(crate) fn problems(
+    Diagnosis { health, headline, problems }: &Diagnosis,
+    now_ms: u64,
+) -> String {
+    let mut lines = match problems.len() {
+        0 => return format!("well: {headline}"),
+        1 => format!("{health}: 1 problem"),
+        count => format!("{health}: {count} problems"),
     };
-    let advice = |problem: &Value| (text(&problem["effect"]), text(&problem["action"]));
-    for (index, problem) in list.iter().enumerate() {
-        let [now, since] =
-            [&all["now_ms"], &problem["since_ms"]].map(|ms| ms.as_u64().unwrap_or(0));
-        let (kind, lasted) = (text(&problem["kind"]), host::span(now.saturating_sub(since)));
-        let mark = if problem["severity"] == "critical" { "!!" } else { "! " };
-        _ = write!(lines, "\n{mark} {} ({kind}, for {lasted})", text(&problem["what"]));
+    for (index, problem) in problems.iter().enumerate() {
+        let ClusterProblem { kind, what, effect, action, .. } = problem;
+        let lasted = host::span(now_ms.saturating_sub(problem.since_ms));
+        let mark = if problem.severity == Severity::Critical { "!!" } else { "! " };
+        _ = write!(lines, "\n{mark} {what} ({kind}, for {lasted})");
         // Problems of one kind share their advice.
-        if list.get(index + 1).is_none_or(|next| advice(next) != advice(problem)) {
-            let (effect, action) = advice(problem);
+        let next = problems.get(index + 1);
+        if next.is_none_or(|next| (&next.effect, &next.action) != (effect, action)) {
             _ = write!(lines, "\n     for clients: {effect}\n     what to do:  {action}");
         }
     }
     lines
 }
 
-/// A line on a partition that has healed within the last day.
-fn last_partition(all: &Value) -> Option<String> {
+/// A line on a partition, if it has healed within the last day.
+fn healed(Event { at_ms, what, partition, .. }: Event, now_ms: u64) -> Option<String> {
     const DAY_MS: u64 = 24 * 3_600 * 1_000;
-    let Event { at_ms, what, partition, .. } = Event::deserialize(&all["last_partition"]).ok()?;
-    let age_ms = all["now_ms"].as_u64()?.saturating_sub(at_ms);
+    let age_ms = now_ms.saturating_sub(at_ms);
     let hint = if partition?.conflicting_keys == Some(0) { "" } else { " (`starling conflicts`)" };
     (age_ms < DAY_MS).then(|| format!("{} ago: {what}{hint}\n", host::span(age_ms)))
 }
 
 /// Fetches a node's status.
-pub(crate) fn ask(address: &Endpoint) -> anyhow::Result<Value> {
-    request(address, &[], TIMEOUT)
+pub(crate) fn ask(address: &Endpoint) -> anyhow::Result<Node> {
+    Ok(request(address, &[], TIMEOUT)?.typed)
 }
 
-fn request(address: &Endpoint, words: &[&[u8]], timeout: Duration) -> anyhow::Result<Value> {
+fn request<T: DeserializeOwned>(
+    address: &Endpoint,
+    words: &[&[u8]],
+    timeout: Duration,
+) -> anyhow::Result<Document<T>> {
     let command = [&[&b"STARLING"[..], b"STATUS"], words].concat();
-    let reply = Client::connect(address, timeout)?.call(&command)?;
-    let text = reply.as_bytes().context("the node's status is not text")?;
-    serde_json::from_slice(text).context("the node's status is not JSON")
+    Document::of_reply(&Client::connect(address, timeout)?.call(&command)?)
 }
 
 /// How many of a node's links are down.
-pub(crate) fn links_down_count(status: &Value) -> usize {
-    let peers = status["peers"].as_array();
-    peers.map_or(0, |peers| peers.iter().filter(|peer| peer["link"] != "up").count())
+pub(crate) fn links_down_count(status: &Node) -> usize {
+    status.peers.iter().filter(|peer| peer.link != "up").count()
 }
 
-/// Whether this is a real status, not the placeholder for an unreachable node.
-fn is_answering(status: &Value) -> bool {
-    status["peers"].is_array()
-}
-
-/// The number of unconverged writes, and the p99 convergence time.
-fn convergence(node: &Value) -> (Value, Value) {
-    let times = &node["convergence"]["everywhere_us"];
-    let p99 = times["p99"].as_u64().filter(|_| times["count"] != 0);
-    let text = p99.map(|micros| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100));
-    (node["convergence"]["open"].clone(), json!(text))
+fn answer_of(status: &NodeStatus) -> Option<&Node> {
+    if let NodeStatus::Answering(node) = status { Some(node) } else { None }
 }
 
 /// A line that says what a node's calls wait for, if any do.
-fn waiting(node: &Value) -> Option<String> {
-    let counts = node["waiting"].as_object().filter(|counts| !counts.is_empty())?;
-    let parts = Vec::from_iter(counts.iter().map(|(reason, count)| format!("{reason} {count}")));
-    Some(format!("calls waiting at node {}: {}\n", node["node"], parts.join(", ")))
+fn waiting(node: &Node) -> Option<String> {
+    let counts = node.basics.waiting.iter();
+    let parts = Vec::from_iter(counts.map(|(reason, count)| format!("{reason} {count}")));
+    (!parts.is_empty())
+        .then(|| format!("calls waiting at node {}: {}\n", node.node, parts.join(", ")))
 }
 
-fn table(nodes: &[Value]) -> Table {
+fn table(nodes: &[NodeStatus]) -> Table {
     let mut table = Table::new(&[
         "node",
         "state",
@@ -164,27 +158,51 @@ fn table(nodes: &[Value]) -> Table {
         "open writes",
         "p99 to all",
     ]);
-    for node in nodes {
-        let is_answering = is_answering(node);
-        let state = json!(match node["primaries"]["shards"].as_u64() {
-            _ if !is_answering => "does not answer",
-            Some(1..) => "primary",
-            _ => "up",
-        });
-        let links_down = json!(is_answering.then(|| links_down_count(node)));
-        let keys = ["datacenter", "redis"].map(|key| &node[key]);
-        let counts =
-            [&node["shards"], &node["primaries"]["shards"], &node["elements"], &node["clients"]];
-        let (open, p99) = convergence(node);
-        let state = [&node["node"], &state].into_iter().chain(keys).chain([&links_down]);
-        table.row(state.chain(counts).chain([&rate(&node["load"]["requests_per_s"]), &open, &p99]));
+    for status in nodes {
+        let node = match status {
+            NodeStatus::Answering(node) => node,
+            NodeStatus::Silent { node, datacenter, redis } => {
+                table.push((
+                    node,
+                    "does not answer",
+                    datacenter,
+                    redis,
+                    (),
+                    (),
+                    (),
+                    (),
+                    (),
+                    (),
+                    (),
+                    (),
+                ));
+                continue;
+            }
+        };
+        let Node { basics, convergence, .. } = &**node;
+        let times = &convergence.everywhere_us;
+        let p99 = format!("{}.{} ms", times.p99 / 1_000, times.p99 % 1_000 / 100);
+        table.push((
+            node.node,
+            if basics.primary_shards > 0 { "primary" } else { "up" },
+            &node.datacenter,
+            &node.redis,
+            links_down_count(node),
+            basics.shards,
+            basics.primary_shards,
+            basics.elements,
+            basics.clients,
+            rate(basics.load.requests_per_s),
+            convergence.open,
+            (times.count > 0).then_some(p99),
+        ));
     }
     table
 }
 
 /// A rate without its fraction.
-pub(crate) fn rate(per_second: &Value) -> Value {
-    json!(per_second.as_f64().map(|rate| format!("{rate:.0}")))
+pub(crate) fn rate(per_second: f64) -> String {
+    format!("{per_second:.0}")
 }
 
 #[cfg(test)]
@@ -193,16 +211,25 @@ mod tests {
 
     #[test]
     fn problems_of_one_kind_share_their_advice() {
-        let problem = |severity, kind: &str, what| {
-            json!({
-                "severity": severity, "kind": kind, "what": what, "since_ms": 1_000,
-                "effect": format!("{kind} hurts."), "action": "Act.",
-            })
+        let problem = |severity, kind: &str, what: &str| ClusterProblem {
+            kind: kind.into(),
+            severity,
+            subject: String::new(),
+            nodes: Vec::new(),
+            what: what.into(),
+            effect: format!("{kind} hurts."),
+            action: "Act.".into(),
+            since_ms: 1_000,
+            runbook: String::new(),
         };
-        let list = [("critical", "a", "A"), ("warning", "b", "B1"), ("warning", "b", "B2")];
-        let list = list.map(|(severity, kind, what)| problem(severity, kind, what));
+        let list = vec![
+            problem(Severity::Critical, "a", "A"),
+            problem(Severity::Warning, "b", "B1"),
+            problem(Severity::Warning, "b", "B2"),
+        ];
+        let health = "critical".into();
         assert_eq!(
-            problems(&json!({ "health": "critical", "now_ms": 8_000, "problems": list })),
+            problems(&Diagnosis { health, headline: String::new(), problems: list }, 8_000),
             "critical: 3 problems
 !! A (a, for 7 s)
      for clients: a hurts.

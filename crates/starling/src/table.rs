@@ -2,7 +2,8 @@
 
 use std::borrow::Borrow;
 
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -24,6 +25,11 @@ impl Table {
         self.rows.push(cells.into_iter().map(|cell| show(cell.borrow())).collect());
     }
 
+    /// Like [`Self::row`], for a tuple of cells of any types.
+    pub(crate) fn push(&mut self, cells: impl Serialize) {
+        self.row(json!(cells).as_array().expect("a tuple is written as an array"));
+    }
+
     /// Returns the table with its columns aligned, without a trailing newline.
     pub(crate) fn text(&self) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
@@ -42,8 +48,6 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -4,10 +4,14 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use http::documents::cluster::{Cluster, History};
+use http::documents::operators::Traffic;
+use http::documents::values::Bytes;
 
 use crate::address::NodeAddress;
 use crate::clock::sleep;
+use crate::document::Document;
+use crate::lag::Reported;
 use crate::table::Table;
 use crate::{Exit, http_client, lag, output, status};
 
@@ -36,21 +40,18 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let address = http_client::address_of(&self.address)?;
-        let fetch = || -> anyhow::Result<Value> {
-            let mut now = http_client::get(&address, "/v1/convergence")?;
-            now["requests"] = http_client::get(&address, "/v1/requests")?;
-            Ok(now)
+        let fetch = || -> anyhow::Result<String> {
+            let mut now: Document<Cluster> = http_client::get(&address, "/v1/convergence")?;
+            let traffic: Document<Traffic> = http_client::get(&address, "/v1/requests")?;
+            now.json["requests"] = traffic.json;
+            if self.json { Ok(now.json.to_string()) } else { screen(&now.typed, &traffic.typed) }
         };
-        if self.json {
-            return output::line(fetch()?.to_string());
-        }
-        if self.once || !std::io::stdout().is_terminal() {
-            return output::line(screen(&fetch()?));
+        if self.json || self.once || !std::io::stdout().is_terminal() {
+            return output::line(fetch()?);
         }
         loop {
             // Errors are displayed and retried, since the node may come back.
-            let text =
-                fetch().map_or_else(|error| format!("{error:#}\ntrying again"), |now| screen(&now));
+            let text = fetch().unwrap_or_else(|error| format!("{error:#}\ntrying again"));
             output::line(format!("{CLEAR}{text}"))?;
             sleep(INTERVAL);
         }
@@ -58,18 +59,19 @@ impl Top {
 }
 
 /// Renders one screen.
-fn screen(now: &Value) -> String {
-    let tables = [Some(nodes(now)), families(now), keys(now), Some(lag::table(now))];
+fn screen(cluster: &Cluster, traffic: &Traffic) -> anyhow::Result<String> {
+    let all = Reported::all(cluster)?;
+    let tables = [Some(nodes(&all)), families(traffic), keys(traffic), Some(lag::table(&all))];
     let tables: Vec<String> = tables.iter().flatten().map(Table::text).collect();
-    format!("{}\n{}\n\n{}", status::problems(now), figures(now), tables.join("\n\n"))
+    let problems = status::problems(&cluster.diagnosis, cluster.now_ms);
+    Ok(format!("{problems}\n{}\n\n{}", figures(cluster.history.as_ref()), tables.join("\n\n")))
 }
 
 /// The latest sample of the queried node's history.
-fn figures(now: &Value) -> String {
-    let last = now["history"]["seconds"].as_array().and_then(|rows| rows.last());
+fn figures(history: Option<&History>) -> String {
     let figure = |name: &str| {
-        let place = rows(&now["history"]["series"]).iter().position(|series| series == name);
-        last.zip(place).and_then(|(row, place)| row[place + 1].as_f64())
+        let History { series, seconds, .. } = history?;
+        seconds.last()?.get(1 + series.iter().position(|one| one == name)?)?.as_f64()
     };
     let rate = |name| figure(name).map_or("-".into(), |rate| format!("{rate:.0}"));
     let time = |name| figure(name).map_or("-".into(), |ms| format!("{ms:.2} ms"));
@@ -82,7 +84,7 @@ fn figures(now: &Value) -> String {
     )
 }
 
-fn nodes(now: &Value) -> Table {
+fn nodes(all: &[Reported]) -> Table {
     let mut table = Table::new(&[
         "node",
         "datacenter",
@@ -95,69 +97,88 @@ fn nodes(now: &Value) -> Table {
         "errors/s",
         "p99 ms",
     ]);
-    for node in lag::nodes(now) {
-        let (report, load) = (&node["report"], &node["report"]["load"]);
-        let age = match node["age_ms"].as_u64() {
-            None => json!("never"),
-            Some(_) if lag::is_fresh(node) => json!("now"),
-            Some(age) => json!(format!("{} s ago", age / 1000)),
+    for node in all {
+        let age = match node.age_ms {
+            None => "never".into(),
+            Some(_) if node.is_fresh() => "now".into(),
+            Some(age) => format!("{} s ago", age / 1000),
         };
-        let counts = ["shards", "primary_shards", "elements", "clients"].map(|name| &report[name]);
-        let rates = ["requests_per_s", "errors_per_s"].map(|name| status::rate(&load[name]));
-        let start = [&node["node"], &node["datacenter"], &age].into_iter();
-        table.row(start.chain(counts).chain(&rates).chain([&load["p99_ms"]]));
+        let basics = node.basics.as_ref();
+        table.push((
+            node.node,
+            &node.datacenter,
+            age,
+            basics.map(|it| it.shards),
+            basics.map(|it| it.primary_shards),
+            basics.map(|it| it.elements),
+            basics.map(|it| it.clients),
+            basics.map(|it| status::rate(it.load.requests_per_s)),
+            basics.map(|it| status::rate(it.load.errors_per_s)),
+            basics.map(|it| it.load.p99_ms),
+        ));
     }
     table
 }
 
 /// The busiest families of commands, if there are any.
-fn families(now: &Value) -> Option<Table> {
-    let all = rows(&now["requests"]["families"]);
+fn families(Traffic { families, .. }: &Traffic) -> Option<Table> {
     let mut table = Table::new(&["family", "level", "requests/s", "errors/s", "p50 ms", "p99 ms"]);
-    for one in all.iter().take(ROWS_COUNT) {
-        let [rate, errors] = ["per_s", "errors_per_s"].map(|name| status::rate(&one[name]));
-        table.row([&one["family"], &one["level"], &rate, &errors, &one["p50_ms"], &one["p99_ms"]]);
+    for one in families.iter().take(ROWS_COUNT) {
+        let [rate, errors] = [one.per_s, one.errors_per_s].map(status::rate);
+        table.push((&one.family, &one.level, rate, errors, one.p50_ms, one.p99_ms));
     }
-    (!all.is_empty()).then_some(table)
+    (!families.is_empty()).then_some(table)
 }
 
 /// The hottest keys beside the largest, if there are any.
-fn keys(now: &Value) -> Option<Table> {
-    let [hottest, largest] = ["hottest", "largest"].map(|name| &now["requests"][name]);
-    let count = rows(hottest).len().max(rows(largest).len()).min(ROWS_COUNT);
+fn keys(Traffic { hottest, largest, .. }: &Traffic) -> Option<Table> {
+    let count = hottest.len().max(largest.len()).min(ROWS_COUNT);
     // A name is any bytes, and must not reach the terminal as control characters.
-    let name = |one: &Value| {
-        let key = one["key"].as_str().or(one["key"]["base64"].as_str());
-        let key = key.map(|key| key.escape_debug().take(NAME_SIZE_MAX).collect::<String>());
-        json!(one["keyspace"].as_str().zip(key).map(|(keyspace, key)| format!("{keyspace} {key}")))
+    let name = |keyspace: &str, key: &Bytes| {
+        let key = match key {
+            Bytes::Text(text) => text.escape_debug().to_string(),
+            Bytes::Binary { base64: bytes } => bytes.escape_ascii().to_string(),
+        };
+        format!("{keyspace} {}", String::from_iter(key.chars().take(NAME_SIZE_MAX)))
     };
     let mut table = Table::new(&["hottest", "requests/s", "largest", "type", "elements", "bytes"]);
-    for (hot, large) in (0..count).map(|index| (&hottest[index], &largest[index])) {
-        let start = [name(hot), status::rate(&hot["per_s"]), name(large)];
-        table.row(start.iter().chain(["type", "elements", "bytes"].map(|name| &large[name])));
+    for (hot, large) in (0..count).map(|index| (hottest.get(index), largest.get(index))) {
+        table.push((
+            hot.map(|it| name(&it.keyspace, &it.key)),
+            hot.map(|it| status::rate(it.per_s)),
+            large.map(|it| name(&it.keyspace, &it.key)),
+            large.map(|it| &it.kind),
+            large.map(|it| it.elements),
+            large.map(|it| it.bytes),
+        ));
     }
     (count > 0).then_some(table)
 }
 
-fn rows(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn the_screen_starts_with_the_verdict_of_the_node() {
-        let text = screen(&json!({
-            "node": 1, "health": "well", "headline": "Fine", "problems": [],
-            "nodes": [
-                { "node": 1, "datacenter": "a", "age_ms": 0, "report": {} },
-                { "node": 2, "datacenter": "a", "age_ms": 60_000, "report": null },
-            ],
-            "history": { "series": ["errors_per_s"], "seconds": [[7, 0], [8, 3]] },
-            "requests": { "hottest": [{ "keyspace": "db0", "key": "a\u{1b}[J", "per_s": 9.5 }] },
-        }));
+        let member = |node, age_ms| {
+            json!({
+                "node": node, "datacenter": "a", "rack": "r", "redis": "", "state": "active",
+                "age_ms": age_ms, "report": null,
+            })
+        };
+        let cluster = json!({
+            "now_ms": 0, "node": 1, "shard_count": 64, "replication": 2, "events_count": 0,
+            "health": "well", "headline": "Fine", "problems": [],
+            "nodes": [member(1, 0), member(2, 60_000)],
+            "history": { "series": ["errors_per_s"], "seconds": [[7, 0], [8, 3]], "minutes": [] },
+        });
+        let hottest = json!([{ "keyspace": "db0", "key": "a\u{1b}[J", "per_s": 9.5 }]);
+        let traffic = json!({ "families": [], "hottest": hottest, "largest": [] });
+        let cluster = Document::of(cluster).unwrap().typed;
+        let text = screen(&cluster, &Document::of(traffic).unwrap().typed).unwrap();
         assert!(text.starts_with("well: Fine\nrequests/s -   errors/s 3 "), "{text}");
         assert!(text.contains("60 s ago") && text.contains("db0 a\\u{1b}[J"), "{text}");
     }

@@ -1,9 +1,12 @@
 //! `starling trace`: where each version of a key came from, and which owners have it.
 
 use clap::Args;
-use serde_json::{Value, json};
+use http::documents::cluster::{self, TracedVersion, VersionState};
+use serde_json::json;
 
 use crate::address::NodeAddress;
+use crate::conflicts::printable;
+use crate::document::Document;
 use crate::table::Table;
 use crate::{Exit, http_client, output};
 
@@ -31,40 +34,30 @@ impl Trace {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let (keyspace, key) = (&self.keyspace, http::percent::encode(self.key.as_bytes()));
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/trace");
-        let found = http_client::get(&http_client::address_of(&self.address)?, &path)?;
-        output::line(if self.json { found.to_string() } else { show(&found) })?;
-        let is_there = found["versions"].as_array().is_some_and(|all| !all.is_empty());
-        Ok(if is_there { Exit::Done } else { Exit::NotFound })
+        let address = http_client::address_of(&self.address)?;
+        let Document::<cluster::Trace> { json, typed } = http_client::get(&address, &path)?;
+        let exit = if typed.versions.is_empty() { Exit::NotFound } else { Exit::Done };
+        output::line(if self.json { json.to_string() } else { show(typed) })?;
+        Ok(exit)
     }
 }
 
-fn show(found: &Value) -> String {
-    let owners: Vec<&Value> = found["owners"].as_array().into_iter().flatten().collect();
-    let names: Vec<String> = owners.iter().map(|owner| format!("node {}", owner["node"])).collect();
+fn show(cluster::Trace { shard, owners, versions, .. }: cluster::Trace) -> String {
+    let names: Vec<String> = owners.iter().map(|owner| format!("node {}", owner.node)).collect();
     let mut titles = vec!["what", "dot", "written at", "value"];
     titles.extend(names.iter().map(String::as_str));
     let mut table = Table::new(&titles);
-    for version in found["versions"].as_array().into_iter().flatten() {
-        let value = match &version["value"] {
-            Value::String(text) => json!(text),
-            coded => json!(format!("base64 {}", coded["base64"].as_str().unwrap_or_default())),
+    for TracedVersion { version, at } in versions {
+        let state = |node| match at.iter().find(|one| one.node == node).map(|one| one.state) {
+            Some(VersionState::Live) => "has it",
+            Some(VersionState::Gone) => "superseded",
+            Some(VersionState::Missing) => "not yet",
+            Some(VersionState::Silent) | None => "does not answer",
         };
-        let at = json!(format!("node {}", version["node"]));
-        let states: Vec<Value> = owners.iter().map(|owner| state(version, owner)).collect();
-        let fixed = [&version["place"], &version["dot"], &at, &value];
-        table.row(fixed.into_iter().chain(&states));
+        let writer = format!("node {}", version.node);
+        let fixed = [version.place, version.dot, writer, printable(version.value)];
+        let states = owners.iter().map(|owner| json!(state(owner.node)));
+        table.row(fixed.map(|cell| json!(cell)).into_iter().chain(states));
     }
-    format!("shard {}\n{}", found["shard"], table.text())
-}
-
-/// Describes the state of a version at one owner.
-fn state(version: &Value, owner: &Value) -> Value {
-    let all = version["at"].as_array().into_iter().flatten();
-    let found = all.clone().find(|one| one["node"] == owner["node"]);
-    json!(match found.and_then(|one| one["state"].as_str()) {
-        Some("live") => "has it",
-        Some("gone") => "superseded",
-        Some("missing") => "not yet",
-        _ => "does not answer",
-    })
+    format!("shard {shard}\n{}", table.text())
 }

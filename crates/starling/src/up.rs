@@ -204,7 +204,7 @@ impl Directory {
         let cluster = self.cluster()?;
         let cuts = cluster.layout.links_between(&[a, b])?;
         let answer = cluster.request(&format!("cut {a} {b}"))?;
-        cluster.wait_for_peers(|link, peer| !cuts.contains(&link) || peer["link"] != "up")?;
+        cluster.wait_for_peers(|link, peer| !cuts.contains(&link) || peer.link != "up")?;
         self.print(&answer)
     }
 
@@ -213,7 +213,7 @@ impl Directory {
         let cluster = self.cluster()?;
         let cuts = cluster.layout.links_of_partition(groups)?;
         let answer = cluster.request(&format!("partition {}", groups.join(" ")))?;
-        cluster.wait_for_peers(|link, peer| cuts.contains(&link) != (peer["link"] == "up"))?;
+        cluster.wait_for_peers(|link, peer| cuts.contains(&link) != (peer.link == "up"))?;
         self.print(&answer)
     }
 
@@ -222,7 +222,7 @@ impl Directory {
         let cluster = self.cluster()?;
         let answer = cluster.request("heal")?;
         cluster.wait_for_peers(|_, peer| {
-            peer["link"] == "up" && peer["writes_behind"] == 0 && peer["shards_differing"] == 0
+            peer.link == "up" && peer.writes_behind == 0 && peer.shards_differing == Some(0)
         })?;
         self.print(&answer)
     }
@@ -236,18 +236,15 @@ impl Directory {
 
     fn status(&self) -> anyhow::Result<Exit> {
         let cluster = self.cluster()?;
-        let answer = cluster.request("status")?;
+        let answer = cluster.processes()?;
         if self.json {
-            return output::line(answer.to_string());
+            return output::line(answer.json.to_string());
         }
         let mut table = Table::new(&["node", "state", "pid", "datacenter", "redis", "links down"]);
-        for node in answer["nodes"].as_array().into_iter().flatten() {
-            let number = node["node"].as_u64().and_then(|number| u16::try_from(number).ok());
-            let number = number.filter(|_| node["state"] == "running");
-            let status = number.and_then(|node| cluster.layout.status(node).ok());
-            let down = json!(status.map(|status| status::links_down_count(&status)));
-            let cells = ["node", "state", "pid", "datacenter", "redis"].map(|key| &node[key]);
-            table.row(cells.into_iter().chain([&down]));
+        for it in answer.typed.nodes {
+            let status = it.is_running().then(|| cluster.layout.status(it.node).ok()).flatten();
+            let down = status.as_ref().map(status::links_down_count);
+            table.push((it.node, it.state, it.pid, it.datacenter, it.redis, down));
         }
         output::line(table.text())
     }

@@ -1,10 +1,11 @@
 //! How far a node's writes have replicated, as JSON: a part of `STARLING STATUS`.
 
+use http::documents::cluster::{Convergence, Times};
 use node::{Histogram, Introspection, PeerLag};
 use serde_json::{Map, Value, json};
 
 /// Describes what the node has measured. Times are in microseconds.
-pub(crate) fn describe(seen: &Introspection) -> Value {
+pub(crate) fn describe(seen: &Introspection) -> Convergence {
     let ledger = &seen.ledger;
     let arrivals = ledger.arrivals.iter().map(|(datacenter, arrivals)| {
         let sides = json!({
@@ -13,12 +14,10 @@ pub(crate) fn describe(seen: &Introspection) -> Value {
         });
         (datacenter.clone(), sides)
     });
-    json!({
+    let counters = json!({
         "minted": ledger.minted,
         "converged": ledger.converged,
-        "open": ledger.open,
         "answered_us": describe_times(&ledger.answered),
-        "everywhere_us": describe_times(&ledger.everywhere),
         "datacenters": arrivals.collect::<Map<_, _>>(),
         "peers": ledger.peers.iter().map(describe_lag).collect::<Vec<_>>(),
         "closed_by_answer": ledger.closed_by_answer,
@@ -36,7 +35,8 @@ pub(crate) fn describe(seen: &Introspection) -> Value {
             "duplicates": seen.status.exchange.duplicates,
             "rounds_differing": seen.status.exchange.rounds_differing,
         },
-    })
+    });
+    Convergence { open: ledger.open, everywhere_us: describe_times(&ledger.everywhere), counters }
 }
 
 fn describe_lag(lag: &PeerLag) -> Value {
@@ -48,12 +48,12 @@ fn describe_lag(lag: &PeerLag) -> Value {
     })
 }
 
-fn describe_times(times: &Histogram) -> Value {
-    json!({
-        "count": times.count(),
-        "p50": times.quantile(0.5),
-        "p95": times.quantile(0.95),
-        "p99": times.quantile(0.99),
-        "max": times.max(),
-    })
+fn describe_times(times: &Histogram) -> Times {
+    Times {
+        count: times.count(),
+        p50: times.quantile(0.5),
+        p95: times.quantile(0.95),
+        p99: times.quantile(0.99),
+        max: times.max(),
+    }
 }

@@ -22,7 +22,8 @@ impl Shared {
             if node == self.config.node.me {
                 return self.take_over();
             }
-            self.ask_peer(node, &PeerQuery::Promote, REPORT_TIMEOUT).await == Some(Value::Bool(true))
+            self.ask_peer(node, &PeerQuery::Promote, REPORT_TIMEOUT).await
+                == Some(Value::Bool(true))
         };
         let deadline = self.platform.steady() + TIMEOUT;
         while !leads().await {

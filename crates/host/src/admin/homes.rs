@@ -60,10 +60,10 @@ impl Shared {
 pub(super) fn describe(status: KeyspaceStatus) -> KeyspaceHome {
     KeyspaceHome {
         name: keyspace_name(status.keyspace),
-        away: status.home.as_ref().map(|home| home.away.name()),
+        away: status.home.as_ref().map(|home| home.away.name().into()),
         is_linearizable: status.home.as_ref().is_some_and(|home| home.is_linearizable),
         home: status.home.map(|home| home.datacenter),
-        state: status.state.name(),
+        state: status.state.name().into(),
         awaited: status.awaited.iter().map(|node| node.0).collect(),
         taken_twice: status.taken_twice_count,
     }

@@ -17,7 +17,9 @@ use std::collections::BTreeMap;
 use api::{hexadecimal, keyspace_name};
 use causality::{ContextKey, Incarnation, NodeId};
 use codec::Coded;
-use http::documents::members::{ListedMember, Membership, Transfers};
+use http::documents::members::{
+    DatacenterPlan, ListedMember, LostHome, MemberList, Membership, NodePlan, Plan, Transfers,
+};
 use node::{Admission, ChangeError, Event, Forecast, Loss, MemberChange, MemberStatus, Wait};
 use placement::PrimaryMode;
 use redis::ClientHub;
@@ -100,7 +102,7 @@ impl Shared {
         let (verb, rest) =
             args.split_first().ok_or("ERR say what: LIST, INIT, PLAN, LEAVE, REMOVE, SET")?;
         if verb.eq_ignore_ascii_case("list") && rest.is_empty() {
-            return Ok(self.list());
+            return Ok(json!(self.list()));
         }
         if verb.eq_ignore_ascii_case("init") && rest.is_empty() {
             return Ok(self.init());
@@ -116,13 +118,13 @@ impl Shared {
             self.wait_until_saved().await.map_err(|why| format!("ERR {why}"))?;
         }
         warnings.iter().filter(|_| !is_plan).for_each(|text| self.platform.warn(text));
-        answer["warnings"] = json!(warnings);
-        answer["settings_before"] = settings::describe(&before);
-        answer["settings_after"] = settings::describe(&after);
+        answer.warnings = warnings;
+        answer.settings_before = settings::describe(&before);
+        answer.settings_after = settings::describe(&after);
         if (before.primaries, after.primaries) == (PrimaryMode::One, PrimaryMode::Spread) {
-            answer["refused"] = self.crossings(hub).await;
+            answer.refused = Some(self.crossings(hub).await);
         }
-        Ok(answer)
+        Ok(json!(answer))
     }
 
     /// If a change adds a datacenter, a warning for each keyspace that will need a home.
@@ -213,19 +215,19 @@ impl Shared {
         }))
     }
 
-    fn plan(&self, change: &MemberChange) -> Result<Value, String> {
+    fn plan(&self, change: &MemberChange) -> Result<Plan, String> {
         let forecast = self.node.borrow().forecast(self.platform.now(), change).map_err(refusal)?;
         Ok(self.describe_forecast(&forecast))
     }
 
     /// Starts a change. The node's next turn persists it and notifies the peers.
-    fn begin(&self, change: &MemberChange) -> Result<Value, String> {
+    fn begin(&self, change: &MemberChange) -> Result<Plan, String> {
         let begun = self.node.borrow_mut().change_members(self.platform.now(), change);
         let (forecast, roster) = begun.map_err(refusal)?;
         self.inbox.push(Event::Woken);
         let mut answer = self.describe_forecast(&forecast);
         if matches!(change, MemberChange::Admit(_)) {
-            answer["roster"] = json!(hexadecimal::encode(&roster.to_bytes()));
+            answer.roster = Some(hexadecimal::encode(&roster.to_bytes()));
         }
         Ok(answer)
     }
@@ -266,7 +268,7 @@ impl Shared {
             rack: member.rack,
             redis: member.redis,
             peers: member.peers,
-            liveness: member.liveness.name(),
+            liveness: member.liveness.name().into(),
             agrees: member.agrees,
             shards: owners.iter().filter(|owners| owners.contains(&member.id)).count(),
             progress: None,
@@ -280,54 +282,57 @@ impl Shared {
         }
     }
 
-    fn list(&self) -> Value {
-        let (mut list, node) = (json!(self.membership()), self.node.borrow());
-        list["state"] = json!(node.own_state().to_string());
-        list["view"] = json!(node.view_hash().to_string());
-        list["epoch"] = json!(node.view_epoch().0);
-        list["primary_of"] = json!(node.status().primary_count);
-        list["view_acknowledged"] = json!(node.is_view_acknowledged());
-        list["progress"] = json!(self.transfers_here());
-        list
+    fn list(&self) -> MemberList {
+        let node = self.node.borrow();
+        MemberList {
+            membership: self.membership(),
+            state: node.own_state().to_string(),
+            view: node.view_hash().to_string(),
+            epoch: node.view_epoch().0,
+            primary_of: node.status().primary_count,
+            view_acknowledged: node.is_view_acknowledged(),
+            progress: self.transfers_here(),
+        }
     }
 
-    fn describe_forecast(&self, forecast: &Forecast) -> Value {
+    fn describe_forecast(&self, forecast: &Forecast) -> Plan {
         let bytes = forecast.elements * self.bytes_per_element();
-        let nodes = forecast.tallies.iter().map(|(id, tally)| {
-            json!({
-                "node": id.0, "shards_before": tally.before, "shards_after": tally.after,
-                "fetches": tally.gains, "drops": tally.losses,
-            })
+        let nodes = forecast.tallies.iter().map(|(id, tally)| NodePlan {
+            node: id.0,
+            shards_before: tally.before,
+            shards_after: tally.after,
+            fetches: tally.gains,
+            drops: tally.losses,
         });
         let gainers = forecast.tallies.values().filter(|tally| tally.gains > 0).count().max(1);
         // A quorum survives the loss of fewer than half of the copies.
         let may_be_down = |copies: usize| copies.saturating_sub(1) / 2;
-        let datacenters = forecast.copies_in.iter().map(|(name, copies)| {
-            json!({
-                "datacenter": name,
-                "copies_before": copies.before, "copies_after": copies.after,
-                "may_be_down_before": may_be_down(copies.before),
-                "may_be_down_after": may_be_down(copies.after),
-                "fallback_nodes_after": copies.fallbacks_after,
-            })
+        let datacenters = forecast.copies_in.iter().map(|(name, copies)| DatacenterPlan {
+            datacenter: name.clone(),
+            copies_before: copies.before,
+            copies_after: copies.after,
+            may_be_down_before: may_be_down(copies.before),
+            may_be_down_after: may_be_down(copies.after),
+            fallback_nodes_after: copies.fallbacks_after,
         });
-        let lost_homes = forecast
-            .lost_homes
-            .iter()
-            .map(|(keyspace, home)| json!({ "keyspace": keyspace_name(*keyspace), "home": home }));
-        json!({
-            "nodes": nodes.collect::<Vec<_>>(),
-            "datacenters": datacenters.collect::<Vec<_>>(),
-            "copies": forecast.copies,
-            "elements": forecast.elements,
-            "bytes": bytes,
-            "seconds": SECONDS_MIN + bytes / gainers as u64 / BYTES_PER_SECOND,
-            "endangered_shards": forecast.endangered.len(),
-            "lost_shards": forecast.lost.len(),
-            "idle_nodes": Vec::from_iter(forecast.idle.iter().map(|id| id.0)),
-            "absent_nodes": forecast.absent.iter().map(|id| id.0).collect::<Vec<_>>(),
-            "lost_homes": lost_homes.collect::<Vec<_>>(),
-        })
+        let lost_homes = forecast.lost_homes.iter().map(|(keyspace, home)| LostHome {
+            keyspace: keyspace_name(*keyspace),
+            home: home.clone(),
+        });
+        Plan {
+            nodes: nodes.collect(),
+            datacenters: datacenters.collect(),
+            copies: forecast.copies,
+            elements: forecast.elements,
+            bytes,
+            seconds: SECONDS_MIN + bytes / gainers as u64 / BYTES_PER_SECOND,
+            endangered_shards: forecast.endangered.len(),
+            lost_shards: forecast.lost.len(),
+            idle_nodes: forecast.idle.iter().map(|id| id.0).collect(),
+            absent_nodes: forecast.absent.iter().map(|id| id.0).collect(),
+            lost_homes: lost_homes.collect(),
+            ..Plan::default()
+        }
     }
 
     /// The average size of a live version in this node's store.

@@ -214,7 +214,8 @@ impl Shared {
     ) -> BTreeMap<NodeId, Value> {
         let is_linked =
             |id: &NodeId| self.peers.state(*id).is_up && self.node.borrow().is_linked_to(*id);
-        let (linked, others): (Vec<NodeId>, Vec<NodeId>) = peers.iter().copied().partition(is_linked);
+        let (linked, others): (Vec<NodeId>, Vec<NodeId>) =
+            peers.iter().copied().partition(is_linked);
         // Live nodes without a direct link are queried through a linked peer.
         let others = others.into_iter().filter(|id| self.node.borrow().seems_alive(*id));
         let relays = self.all_peers().into_iter().filter(is_linked).cycle();

@@ -163,9 +163,9 @@ fn row(
     let prediction = predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1))?;
     Some(PredictedLevels {
         reader: sites[reader.0].name.to_owned(),
-        read: read_level,
-        write: write_level,
-        order: if is_at_primary { "primary" } else { "near" },
+        read: read_level.into(),
+        write: write_level.into(),
+        order: if is_at_primary { "primary" } else { "near" }.into(),
         owners: peers.len() + 1,
         fresh_at_once: prediction.seen_after(0),
         fresh_after_10_ms: prediction.seen_after(10_000),

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use http::documents::members::{Refused, RefusedCommand, Settings};
 use placement::{ClusterSettings, Setting};
-use redis::ClientHub;
-use serde_json::{Map, Value, json};
+use redis::{ClientHub, Crossing};
+use serde::Deserialize as _;
 
 use super::peer_queries::REPORT_TIMEOUT;
 use super::query::PeerQuery;
@@ -42,34 +43,36 @@ impl Shared {
     }
 
     /// The commands that this node has run lately, and that a sharded cluster would refuse.
-    pub(crate) fn crossings_here(&self, hub: &ClientHub) -> Value {
-        let crossings = hub.crossings(self.platform.now()).into_iter();
-        crossings.map(|one| json!([one.command, one.count, one.example])).collect()
+    pub(crate) fn crossings_here(&self, hub: &ClientHub) -> Vec<RefusedCommand> {
+        let describe = |one: Crossing| RefusedCommand {
+            command: one.command.into(),
+            count: one.count,
+            example: one.example,
+        };
+        hub.crossings(self.platform.now()).into_iter().map(describe).collect()
     }
 
-    /// The same for all nodes, the most frequent first, and the members that have not answered.
-    pub(super) async fn crossings(&self, hub: &ClientHub) -> Value {
-        let mut answers = self.ask_peers(&PeerQuery::Crossings, REPORT_TIMEOUT).await;
+    /// The same for all nodes, and the members that have not answered.
+    pub(super) async fn crossings(&self, hub: &ClientHub) -> Refused {
+        let answers = self.ask_peers(&PeerQuery::Crossings, REPORT_TIMEOUT).await.into_iter();
+        let answers = answers.filter_map(|(id, answer)| Some((id, Vec::deserialize(answer).ok()?)));
+        let mut answers = BTreeMap::from_iter(answers);
         answers.insert(self.config.node.me, self.crossings_here(hub));
-        let mut sums: BTreeMap<&str, (u64, &Value)> = BTreeMap::new();
-        for row in answers.values().filter_map(Value::as_array).flatten() {
-            let sum = sums.entry(row[0].as_str().unwrap_or_default()).or_insert((0, &row[2]));
-            sum.0 = sum.0.saturating_add(row[1].as_u64().unwrap_or(0));
+        let unheard = self.all_peers().into_iter().filter(|id| !answers.contains_key(id));
+        let nodes_unheard = unheard.map(|id| id.0).collect();
+        let mut commands: Vec<RefusedCommand> = Vec::new();
+        for one in answers.into_values().flatten() {
+            match commands.iter_mut().find(|known| known.command == one.command) {
+                Some(known) => known.count = known.count.saturating_add(one.count),
+                None => commands.push(one),
+            }
         }
-        let mut sums: Vec<_> = sums.into_iter().collect();
-        sums.sort_by_key(|(_, (count, _))| std::cmp::Reverse(*count));
-        let commands = sums.into_iter().map(|(command, (count, example))| {
-            json!({ "command": command, "count": count, "example": example })
-        });
-        let members = self.active_members().into_iter().map(|member| member.id);
-        let unheard: Vec<u32> =
-            members.filter(|id| !answers.contains_key(id)).map(|id| id.0).collect();
-        json!({ "commands": commands.collect::<Vec<_>>(), "nodes_unheard": unheard })
+        commands.sort_by(|one, next| (next.count, &one.command).cmp(&(one.count, &next.command)));
+        Refused { commands, nodes_unheard }
     }
 }
 
-/// Every setting by its name, as text.
-pub(super) fn describe(settings: &ClusterSettings) -> Value {
-    let values = Setting::ALL.map(|one| (one.name().to_owned(), settings.get(one).into()));
-    Map::from_iter(values).into()
+pub(super) fn describe(settings: &ClusterSettings) -> Settings {
+    let [shard_count, replication, primaries, quorum] = Setting::ALL.map(|one| settings.get(one));
+    Settings { shard_count, replication, primaries, quorum }
 }

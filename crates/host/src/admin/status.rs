@@ -3,7 +3,7 @@
 use causality::{Instant, NodeId};
 use cells::Keyspace;
 use futures_lite::future::zip;
-use http::documents::cluster::{Basics, Node, Peer, Report};
+use http::documents::cluster::{Basics, ClusterStatus, Node, NodeStatus, Peer, PeerRow, Report};
 use node::{
     ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
     VerificationStatus,
@@ -48,17 +48,15 @@ impl PeerReport {
 impl Shared {
     /// A compact report for cluster overviews.
     pub(crate) fn report(&self) -> Report {
-        let row = |peer: PeerReport| {
-            json!([
-                peer.id.0,
-                peer.link,
-                peer.silence_ms,
-                peer.shards_differing,
-                peer.dropped_count,
-                peer.liveness,
-                peer.writes_behind,
-                peer.behind_ms,
-            ])
+        let row = |peer: PeerReport| PeerRow {
+            node: peer.id.0,
+            link: peer.link.into(),
+            silence_ms: peer.silence_ms,
+            shards_differing: peer.shards_differing,
+            dropped: peer.dropped_count,
+            liveness: peer.liveness.into(),
+            writes_behind: peer.writes_behind,
+            behind_ms: peer.behind_ms,
         };
         let seen = self.introspect();
         Report {
@@ -102,14 +100,10 @@ impl Shared {
         let nodes = self.active_members().into_iter().map(|member| {
             let MemberStatus { id, datacenter, redis, .. } = member;
             let answer = answers.remove(&id).filter(Value::is_object);
-            answer.unwrap_or_else(
-                || json!({ "node": id.0, "datacenter": datacenter, "redis": redis }),
-            )
+            answer.unwrap_or_else(|| json!(NodeStatus::Silent { node: id.0, datacenter, redis }))
         });
-        let mut all = json!(problems);
-        all["nodes"] = nodes.collect();
-        all["last_partition"] = json!(self.timeline.borrow().last_healed());
-        all
+        let last_partition = self.timeline.borrow().last_healed().cloned();
+        json!(ClusterStatus { problems, nodes: nodes.collect(), last_partition })
     }
 
     /// The fields that the compact report and the full status share.
@@ -121,11 +115,11 @@ impl Shared {
         Basics {
             work,
             keys: of_clients.map(|(_, count)| count).sum(),
-            version: env!("CARGO_PKG_VERSION"),
+            version: env!("CARGO_PKG_VERSION").into(),
             uptime_ms: self.platform.now().since(self.started),
             load: self.requests.own_rate().load(),
             primary_shards: status.primary_count,
-            memory,
+            memory: memory.into_iter().map(|(name, size)| (name.into(), size)).collect(),
             http: self.config.own().http.as_ref().map(ToString::to_string),
             clients: self.clients_count.get(),
             shards: status.shard_count,
@@ -135,6 +129,7 @@ impl Shared {
                 .by_reason()
                 .into_iter()
                 .filter(|(_, count)| *count > 0)
+                .map(|(reason, count)| (reason.into(), count))
                 .collect(),
             delivered: delivered(status),
             handoff: describe_handoff(&status.handoff),
@@ -142,7 +137,7 @@ impl Shared {
             clock: describe_clock(node.clock_status()),
             coverage: describe_coverage(&node.coverage()),
             fetching: self.fetching(),
-            causal_order: status.causal_order.name(),
+            causal_order: status.causal_order.name().into(),
             keyspaces: node.keyspace_statuses().into_iter().map(super::homes::describe).collect(),
             disk: json!({
                 "free_bytes": usage.disk_free_bytes,
@@ -200,15 +195,16 @@ impl Shared {
     }
 
     fn describe_peer(&self, report: PeerReport, members: &[MemberStatus]) -> Peer {
-        let member = members.binary_search_by_key(&report.id, |it| it.id).ok().map(|at| &members[at]);
+        let member =
+            members.binary_search_by_key(&report.id, |it| it.id).ok().map(|at| &members[at]);
         let redis = member.map(|member| &member.redis).filter(|address| !address.is_empty());
         let http = self.config.member(report.id).and_then(|member| member.http.as_ref());
         Peer {
             node: report.id.0,
             redis: redis.cloned(),
             http: http.map(ToString::to_string),
-            link: report.link,
-            liveness: report.liveness,
+            link: report.link.into(),
+            liveness: report.liveness.into(),
             last_heard_ms_ago: report.silence_ms,
             shards_differing: report.shards_differing,
             writes_behind: report.writes_behind,

@@ -151,7 +151,6 @@ impl Clients {
     /// Answers a query from a peer, or from this node.
     pub(crate) fn answer_query(&self, query: PeerQuery) -> Value {
         let shared = &self.shared;
-        let NodeId(me) = shared.config.node.me;
         match query {
             PeerQuery::Report => json!(shared.report()),
             PeerQuery::Status => json!(shared.describe()),
@@ -160,7 +159,7 @@ impl Clients {
             PeerQuery::Transfers => json!(shared.transfers_here()),
             PeerQuery::Backup => json!(shared.backup_here()),
             PeerQuery::Queues => json!(shared.node.borrow().queues_without_home()),
-            PeerQuery::Crossings => shared.crossings_here(&self.hub),
+            PeerQuery::Crossings => json!(shared.crossings_here(&self.hub)),
             PeerQuery::Connections => json!(shared.own_clients()),
             PeerQuery::Problems { word, is_fresh } => json!(shared.answer_problems(word, is_fresh)),
             PeerQuery::Partition { between, age_ms } => {

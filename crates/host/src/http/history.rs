@@ -128,7 +128,7 @@ impl History {
         let rings = self.rings.borrow();
         let rows = |samples: &VecDeque<Sample>| samples.iter().map(row).collect();
         cluster::History {
-            series: &SERIES,
+            series: SERIES.map(String::from).into(),
             seconds: rows(&rings.seconds),
             minutes: rows(&rings.minutes),
         }

@@ -93,7 +93,12 @@ impl List {
 
     /// Forgets the words that are too old. One that came over a link which has broken since is no
     /// sign of life any more. A linked peer may wait for its turn for `wait_ms` longer.
-    pub(super) fn forget(&mut self, now: Instant, wait_ms: u64, is_linked: impl Fn(NodeId) -> bool) {
+    pub(super) fn forget(
+        &mut self,
+        now: Instant,
+        wait_ms: u64,
+        is_linked: impl Fn(NodeId) -> bool,
+    ) {
         self.told.retain(|peer, (at, word)| match is_linked(*peer) {
             true => now.since(*at) < TOLD_MS + wait_ms,
             false => now.since(*at) < TOLD_MS && word.is_relayed,
@@ -149,7 +154,7 @@ impl List {
             (None, 1) => ("well", "The node is up, and serves every key".into()),
             (None, _) => ("well", format!("All {node_count} nodes are up, and serve every key")),
         };
-        Diagnosis { health, headline, problems }
+        Diagnosis { health: health.into(), headline, problems }
     }
 }
 

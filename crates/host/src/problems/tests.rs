@@ -160,7 +160,7 @@ fn an_election_is_no_problem_and_one_that_lasts_is_dated_from_its_start() {
     list.observe(symptoms::of(&electing), at(10_000));
     let diagnosis = list.diagnosis(1, 6);
     assert_eq!(diagnosis.headline, "All 64 shards have no primary in dc1");
-    assert_eq!((diagnosis.health, diagnosis.problems[0].since_ms), ("critical", DATE + 5_000));
+    assert_eq!((&*diagnosis.health, diagnosis.problems[0].since_ms), ("critical", DATE + 5_000));
 }
 
 #[test]

@@ -202,7 +202,8 @@ impl Shared {
     /// back.
     async fn gather_shares(&self, between: [&String; 2]) -> Option<BTreeMap<NodeId, Share>> {
         let me = self.config.node.me;
-        let look = || self.partitions.last.borrow().get(between[1]).map(|it| (it.seen_at, it.lasted));
+        let look =
+            || self.partitions.last.borrow().get(between[1]).map(|it| (it.seen_at, it.lasted));
         let (healed_at, Some(lasted)) = look()? else { return None };
         let members = self.active_members().into_iter().filter(|it| it.id != me);
         let involved = members.filter(|it| between.contains(&&it.datacenter));
@@ -216,7 +217,8 @@ impl Shared {
             self.platform.sleep(INTERVAL).await;
             let age_ms = self.platform.now().since(healed_at) + lasted.ms();
             let query = PeerQuery::Partition { between: between.map(String::clone), age_ms };
-            let answers = self.ask_some(asked, &query, OPERATOR_TIMEOUT, |_| false).await.into_iter();
+            let answers =
+                self.ask_some(asked, &query, OPERATOR_TIMEOUT, |_| false).await.into_iter();
             let shares = answers.filter_map(|(id, it)| Some((id, Share::deserialize(it).ok()?)));
             let mut shares = BTreeMap::from_iter(shares);
             let is_current = look().is_some_and(|(seen_at, _)| seen_at == healed_at);

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::operators::{Diagnosis, Load, Work};
+use super::events::Event;
+use super::members::Settings;
+use super::operators::{ClusterProblems, Diagnosis, Load, Work};
 use super::values::Bytes;
 
 /// A node, as it sees itself and its peers.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Node {
     pub node: u32,
@@ -22,16 +24,54 @@ pub struct Node {
     pub basics: Basics,
     pub requests: Value,
     pub primaries: Value,
-    pub settings: Value,
-    pub convergence: Value,
+    pub settings: Settings,
+    pub convergence: Convergence,
     pub peers: Vec<Peer>,
 }
 
-#[derive(Debug, Serialize)]
+/// How far a node's writes have replicated.
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Convergence {
+    /// Writes that some owner is not known to have.
+    pub open: u64,
+    /// From a write until every owner has confirmed it.
+    pub everywhere_us: Times,
+    #[serde(flatten)]
+    pub counters: Value,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Times {
+    pub count: u64,
+    pub p50: u64,
+    pub p95: u64,
+    pub p99: u64,
+    pub max: u64,
+}
+
+/// The answer to `STARLING STATUS CLUSTER`. The answering node passes each status on as it came.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct ClusterStatus<Status = NodeStatus> {
+    #[serde(flatten)]
+    pub problems: ClusterProblems,
+    pub nodes: Vec<Status>,
+    pub last_partition: Option<Event>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(untagged, deny_unknown_fields)]
+pub enum NodeStatus {
+    Answering(Box<Node>),
+    Silent { node: u32, datacenter: String, redis: String },
+}
+
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Basics {
     /// Its release.
-    pub version: &'static str,
+    pub version: String,
     pub uptime_ms: u64,
     pub http: Option<String>,
     pub clients: usize,
@@ -44,7 +84,7 @@ pub struct Basics {
     pub primary_shards: usize,
     pub elements: u64,
     /// How many calls wait, by the reasons of the metric `starling_calls_waiting`.
-    pub waiting: BTreeMap<&'static str, usize>,
+    pub waiting: BTreeMap<String, usize>,
     pub delivered: Value,
     pub handoff: Value,
     pub verification: Value,
@@ -52,17 +92,17 @@ pub struct Basics {
     pub coverage: Value,
     pub disk: Value,
     /// Bytes by use.
-    pub memory: BTreeMap<&'static str, u64>,
+    pub memory: BTreeMap<String, u64>,
     /// How far it has got with fetching shards, or what it waits for; null if it has all.
     pub fetching: Option<String>,
     /// Across which keys it shows whole transactions and causes first; a repair may suspend that.
     #[cfg_attr(test, schemars(extend("enum" = ["cluster", "shard", "suspended"])))]
-    pub causal_order: &'static str,
+    pub causal_order: String,
     /// The keyspaces that have a home, or seem to need one.
     pub keyspaces: Vec<KeyspaceHome>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeyspaceHome {
     pub name: String,
@@ -71,25 +111,25 @@ pub struct KeyspaceHome {
     /// Whether a majority there agrees on each call. The home may then be `all`.
     pub is_linearizable: bool,
     /// What the others do while they cannot reach it: `refuse` or `merge`.
-    pub away: Option<&'static str>,
+    pub away: Option<String>,
     /// Where this node's calls run. Only a primary knows that the home is away.
     #[cfg_attr(test, schemars(extend("enum" = ["here", "afar", "away", "moving"])))]
-    pub state: &'static str,
+    pub state: String,
     /// The nodes that a change of home waits for.
     pub awaited: Vec<u32>,
     /// Elements that this node has popped, and another datacenter has taken too; at least so many.
     pub taken_twice: u64,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Peer {
     pub node: u32,
     pub redis: Option<String>,
     pub http: Option<String>,
     #[cfg_attr(test, schemars(extend("enum" = ["up", "down", "cut"])))]
-    pub link: &'static str,
-    pub liveness: &'static str,
+    pub link: String,
+    pub liveness: String,
     pub last_heard_ms_ago: Option<u64>,
     /// Null while the link is down.
     pub shards_differing: Option<usize>,
@@ -101,7 +141,7 @@ pub struct Peer {
 }
 
 /// Every member, with its last report.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Cluster {
     /// The time at the node that answers.
@@ -120,7 +160,7 @@ pub struct Cluster {
     pub history: Option<History>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Member {
     pub node: u32,
@@ -137,7 +177,7 @@ pub struct Member {
     pub report: Value,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Report {
     #[serde(flatten)]
@@ -154,22 +194,44 @@ pub struct Report {
     /// Rows of id, link, silence in ms, differing shards, dropped messages, liveness, writes
     /// behind, and ms behind.
     #[cfg_attr(test, schemars(with = "Vec<Vec<Value>>"))]
-    pub peers: Vec<Value>,
+    pub peers: Vec<PeerRow>,
     /// Of the node that answers: rows of a peer's id, and the median and 99th percentile in ms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trips: Option<Value>,
 }
 
+/// How a node sees a peer. It is written as an array, since a report has one for every member.
+#[derive(Debug, Deserialize)]
+pub struct PeerRow {
+    pub node: u32,
+    pub link: String,
+    pub silence_ms: Option<u64>,
+    pub shards_differing: Option<usize>,
+    pub dropped: u64,
+    pub liveness: String,
+    pub writes_behind: u64,
+    pub behind_ms: Option<u64>,
+}
+
+impl Serialize for PeerRow {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { node, link, silence_ms, shards_differing, dropped, liveness, .. } = self;
+        let Self { writes_behind, behind_ms, .. } = self;
+        (node, link, silence_ms, shards_differing, dropped, liveness, writes_behind, behind_ms)
+            .serialize(serializer)
+    }
+}
+
 /// Rows of the time in ms and the numbers that `series` names.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct History {
-    pub series: &'static [&'static str],
+    pub series: Vec<String>,
     pub seconds: Vec<Vec<Value>>,
     pub minutes: Vec<Vec<Value>>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Trace {
     pub key: Bytes,
@@ -180,7 +242,7 @@ pub struct Trace {
     pub is_cut_off: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Owner {
     pub node: u32,
@@ -189,7 +251,7 @@ pub struct Owner {
     pub is_primary: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TracedVersion {
     #[serde(flatten)]
@@ -211,7 +273,7 @@ pub struct LiveVersion {
     pub value: Bytes,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AtOwner {
     pub node: u32,
@@ -219,7 +281,7 @@ pub struct AtOwner {
 }
 
 /// gone: superseded or removed there; missing: not there yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum VersionState {

@@ -1,6 +1,6 @@
 //! The responses about one node: its health, its background work, and what it has measured.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -63,7 +63,7 @@ pub struct Repairs {
 }
 
 /// The progress and results of a repair.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Repair {
     pub id: u64,
@@ -96,7 +96,7 @@ pub struct Repair {
     pub bytes: u64,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Progress {
     pub state: State,
@@ -107,7 +107,7 @@ pub struct Progress {
     pub ends_in_ms: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum State {
@@ -169,7 +169,7 @@ pub enum TaskUnit {
 }
 
 /// By probabilistically bounded staleness, from the round trips that all nodes have measured.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Prediction {
     pub node: u32,
@@ -180,15 +180,15 @@ pub struct Prediction {
     pub measured: Measured,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PredictedLevels {
     /// The datacenter of the reader.
     pub reader: String,
-    pub read: &'static str,
-    pub write: &'static str,
+    pub read: String,
+    pub write: String,
     /// Where the read runs: `primary`, the default, or `near`.
-    pub order: &'static str,
+    pub order: String,
     pub owners: usize,
     /// How likely a read right after the answer to a write sees it.
     pub fresh_at_once: f64,
@@ -201,7 +201,7 @@ pub struct PredictedLevels {
     pub read_p99_ms: f64,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Measured {
     pub writes: u64,

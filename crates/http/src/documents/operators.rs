@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::values::Bytes;
 
 /// The problems of the cluster, as one node knows them.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClusterProblems {
     /// The node that answers.
@@ -18,12 +18,12 @@ pub struct ClusterProblems {
     pub diagnosis: Diagnosis,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Diagnosis {
     /// The severity of the worst problem.
     #[cfg_attr(test, schemars(extend("enum" = ["well", "warning", "critical"])))]
-    pub health: &'static str,
+    pub health: String,
     /// The worst problem, or that there is none.
     pub headline: String,
     /// The worst first.
@@ -105,7 +105,7 @@ pub struct SlowCommand {
 }
 
 /// The requests of one node in the last second.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Load {
     pub requests_per_s: f64,
@@ -115,7 +115,7 @@ pub struct Load {
 }
 
 /// The requests of all nodes in the last ten seconds.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Traffic {
     /// The busiest first.
@@ -126,7 +126,7 @@ pub struct Traffic {
     pub largest: Vec<LargeKey>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FamilyTraffic {
     /// The group of the commands, as in `COMMAND DOCS`; or `http`.

@@ -5,9 +5,7 @@ use cells::Keyspace;
 use serde_json::json;
 
 use super::data;
-use crate::parameter::{
-    self, KEY, KEYSPACE, Location, Parameter, READ_LEVEL, optional, parse,
-};
+use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter, READ_LEVEL, optional, parse};
 use crate::problem::{
     BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY,
     Problem, TOO_STALE, UNANSWERED,

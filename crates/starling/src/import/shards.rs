@@ -5,11 +5,12 @@
 //! read again, and each shard skips what it has.
 
 use anyhow::Context as _;
+use http::documents::cluster::Node;
 use placement::ShardCount;
-use serde_json::Value;
 
 use super::progress::{Progress, SHARD_PREFIX};
 use super::target::{Target, parse_progress};
+use crate::document::Document;
 
 /// The shards of a sharded cluster.
 pub(super) struct Shards {
@@ -34,13 +35,11 @@ impl Shards {
     /// Returns `None` if the cluster is not sharded.
     pub(super) fn of(target: &mut Target) -> anyhow::Result<Option<Self>> {
         let status = target.ask(0, &[b"STARLING", b"STATUS"])?;
-        let status: Value = serde_json::from_slice(status.as_bytes().unwrap_or_default())?;
-        if status["settings"]["primaries"] == "one" {
+        let settings = Document::<Node>::of_reply(&status)?.typed.settings;
+        if settings.primaries == "one" {
             return Ok(None);
         }
-        let count = status["coverage"]["shards"].as_u64();
-        let count = count.context("the node's status names no shards")?;
-        Ok(Some(Self::new(ShardCount::new(count.try_into()?)?)))
+        Ok(Some(Self::new(ShardCount::new(settings.shard_count.parse()?)?)))
     }
 
     fn new(count: ShardCount) -> Self {

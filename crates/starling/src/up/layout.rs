@@ -175,7 +175,7 @@ impl Layout {
     }
 
     /// Fetches a node's status.
-    pub(super) fn status(&self, node: u16) -> anyhow::Result<Value> {
+    pub(super) fn status(&self, node: u16) -> anyhow::Result<http::documents::cluster::Node> {
         status::ask(&self.endpoint(node)?)
     }
 

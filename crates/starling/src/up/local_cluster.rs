@@ -6,12 +6,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use http::documents::cluster::Peer;
 use serde_json::Value;
 
 use super::layout::Layout;
+use super::process::{ProcessStatus, Processes};
 use super::{absolute, process};
 use crate::address::Endpoint;
 use crate::clock::{now, sleep};
+use crate::document::Document;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -80,16 +83,15 @@ impl LocalCluster {
     /// far end. A timeout is not an error: under load, some writes are always in flight.
     pub(super) fn wait_for_peers(
         &self,
-        is_settled: impl Fn((u16, u16), &Value) -> bool,
+        is_settled: impl Fn((u16, u16), &Peer) -> bool,
     ) -> anyhow::Result<()> {
         let running = self.running()?;
         let deadline = now() + TIMEOUT;
         let is_node_settled = |node: &u16| {
-            let status = self.layout.status(*node).unwrap_or_default();
-            let peers = status["peers"].as_array().into_iter().flatten();
-            let other = |peer: &Value| running.iter().find(|other| peer["node"] == **other);
-            let mut peers = peers.filter_map(|peer| Some((*other(peer)?, peer)));
-            status.is_object() && peers.all(|(other, peer)| is_settled((*node, other), peer))
+            let Ok(status) = self.layout.status(*node) else { return false };
+            let other = |peer: &Peer| running.iter().find(|it| peer.node == u32::from(**it));
+            let mut peers = status.peers.iter().filter_map(|peer| Some((*other(peer)?, peer)));
+            peers.all(|(other, peer)| is_settled((*node, other), peer))
         };
         while !running.iter().all(is_node_settled) && now() < deadline {
             sleep(process::POLL_INTERVAL);
@@ -98,10 +100,12 @@ impl LocalCluster {
     }
 
     fn running(&self) -> anyhow::Result<Vec<u16>> {
-        let status = self.request("status")?;
-        let nodes = status["nodes"].as_array().context("unexpected reply from the cluster")?;
-        let running = nodes.iter().filter(|node| node["state"] == "running");
-        Ok(running.filter_map(|node| node["node"].as_u64()?.try_into().ok()).collect())
+        let nodes = self.processes()?.typed.nodes.into_iter();
+        Ok(nodes.filter(ProcessStatus::is_running).map(|it| it.node).collect())
+    }
+
+    pub(super) fn processes(&self) -> anyhow::Result<Document<Processes>> {
+        Document::of(self.request("status")?)
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, create_directory};
 use crate::backup::location::Location;
@@ -154,3 +155,25 @@ impl Process {
 
 /// How often processes are polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The supervisor's answer to `status`.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Processes {
+    pub(super) nodes: Vec<ProcessStatus>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct ProcessStatus {
+    pub(super) node: u16,
+    pub(super) datacenter: String,
+    pub(super) redis: String,
+    pub(super) peers: String,
+    pub(super) state: String,
+    pub(super) pid: Option<u32>,
+}
+
+impl ProcessStatus {
+    pub(super) fn is_running(&self) -> bool {
+        self.state == "running"
+    }
+}

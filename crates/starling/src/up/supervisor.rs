@@ -16,7 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
 use super::layout::{FOUNDING, Layout, Links, create_directory};
-use super::process::{POLL_INTERVAL, Process};
+use super::process::{POLL_INTERVAL, Process, ProcessStatus, Processes};
 use crate::backup::location::Location;
 use crate::{init, output, status};
 
@@ -206,7 +206,7 @@ impl Supervisor {
     fn execute(&mut self, request: &str) -> anyhow::Result<Value> {
         let args: Vec<&str> = request.split(' ').collect();
         match args[..] {
-            ["status"] => return Ok(self.status()),
+            ["status"] => return Ok(json!(self.status())),
             ["stop"] => self.is_stopping = true,
             ["heal"] => self.set_cuts(Links::new())?,
             ["cut", a, b] => self.set_cuts(&self.cuts | &self.layout.links_between(&[a, b])?)?,
@@ -222,18 +222,16 @@ impl Supervisor {
         Ok(json!({ "done": request }))
     }
 
-    fn status(&self) -> Value {
-        let node = |process: &Process| {
-            json!({
-                "node": process.node,
-                "datacenter": self.layout.datacenter(process.node),
-                "redis": self.layout.redis(process.node).to_string(),
-                "peers": self.layout.peers(process.node).to_string(),
-                "state": process.state(),
-                "pid": process.pid(),
-            })
+    fn status(&self) -> Processes {
+        let node = |process: &Process| ProcessStatus {
+            node: process.node,
+            datacenter: self.layout.datacenter(process.node),
+            redis: self.layout.redis(process.node).to_string(),
+            peers: self.layout.peers(process.node).to_string(),
+            state: process.state().into(),
+            pid: process.pid(),
         };
-        json!({ "nodes": self.processes.iter().map(node).collect::<Vec<_>>() })
+        Processes { nodes: self.processes.iter().map(node).collect() }
     }
 
     /// Tells each node which of its links are cut.

@@ -254,7 +254,8 @@ mod tests {
         let term = (3, NodeId(2));
         let report =
             ShardReport { shard, status, rank: Rank::Local, clock, element_count: 5, term };
-        let standing = Standing { is_watching: true,
+        let standing = Standing {
+            is_watching: true,
             version: 3,
             is_starting: true,
             fitness: Fitness { has_room: true, datacenter_count: 2, node_count: 4 },
