@@ -9,7 +9,7 @@ use sim::{Line, Plot, Scale};
 
 use crate::Size;
 use crate::section::{Section, bytes, number, whole};
-use pair::{Pair, VALUE_SIZE};
+use pair::{Pair, Rows, VALUE_SIZE};
 
 /// The traffic of one repair, in both directions.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,13 +28,15 @@ struct Repair {
 
 pub(crate) fn run(size: Size, section: &mut Section) {
     let keys = if size == Size::Full { 1_000_000 } else { 2_000 };
-    let mut pair = Pair::new(keys);
+    let mut pair = Pair::new(keys, VALUE_SIZE);
     let powers = (0..=keys.ilog10()).map(|exponent| 10_u64.pow(exponent));
     let counts: Vec<u64> = std::iter::once(0).chain(powers).filter(|one| *one <= keys).collect();
     let rows: Vec<Repair> = counts.iter().map(|count| measure(&mut pair, *count)).collect();
     let copy = pair.copy();
     by_difference(keys, &rows, copy, section);
     judge(&rows, section);
+    drop(pair);
+    by_share(keys, section);
     let sizes: &[u64] = if size == Size::Full { &[1_000, 10_000, 100_000] } else { &[100, 1_000] };
     by_size(sizes, section);
 }
@@ -43,7 +45,7 @@ pub(crate) fn run(size: Size, section: &mut Section) {
 fn measure(pair: &mut Pair, differences: u64) -> Repair {
     pair.differ(differences);
     let by_tree = pair.compare_trees();
-    let by_snapshot = pair.compare_pages();
+    let by_snapshot = pair.send_snapshot(Rows::Differing);
     let by_clock = pair.compare_clocks(differences);
     Repair { differences, by_clock, by_tree, by_snapshot }
 }
@@ -123,11 +125,62 @@ fn judge(rows: &[Repair], section: &mut Section) {
     );
 }
 
+/// What a node is sent that was away for longer than the log reaches.
+fn by_share(keys: u64, section: &mut Section) {
+    const LARGE_SIZE: usize = 1_000;
+    const PERMILLES: [u64; 7] = [1, 3, 10, 30, 100, 300, 1_000];
+    let mut pair = Pair::new(keys, LARGE_SIZE);
+    let mut order = Vec::from_iter(0..keys);
+    fastrand::Rng::with_seed(59).shuffle(&mut order);
+    let mut order = order.into_iter();
+    let whole_size = pair.send_snapshot(Rows::All).bytes as f64;
+    let mut changed_count = 0;
+    let sizes = PERMILLES.map(|permille| {
+        let count = keys * permille / 1_000;
+        pair.overwrite((changed_count..count).zip(&mut order).map(|(_, number)| number));
+        changed_count = count;
+        pair.send_snapshot(Rows::Differing).bytes as f64
+    });
+    section.paragraph(&format!(
+        "After a long absence: {} keys with values of {LARGE_SIZE} bytes, some of which, drawn at \
+         random, have changed. The whole snapshot has {}. Nothing is compressed.",
+        whole(keys),
+        bytes(whole_size)
+    ));
+    let percents = PERMILLES.map(|permille| permille as f64 / 10.0);
+    let share = |size: f64| format!("{} %", number(100.0 * size / whole_size));
+    let row = |(percent, size): (f64, f64)| {
+        vec![
+            ("changed", format!("{percent} %")),
+            ("sent", bytes(size)),
+            ("of the whole", share(size)),
+        ]
+    };
+    let points = || percents.into_iter().zip(sizes);
+    section.table(&Vec::from_iter(points().map(row)));
+    let all = Line::new("the whole snapshot", percents.map(|percent| (percent, whole_size)));
+    section.plot(
+        "snapshot",
+        Plot {
+            title: format!("Bytes to catch up on {} keys of 1 kB", whole(keys)),
+            x: "keys that have changed, in percent".into(),
+            y: "bytes on the wire".into(),
+            scale_x: Scale::Logarithmic,
+            scale_y: Scale::Logarithmic,
+            lines: vec![Line::new("sent", points()), Line { is_dashed: true, ..all }],
+            ..Plot::default()
+        },
+    );
+    let [_, _, few, .., all] = sizes;
+    section.target(few <= 0.1 * whole_size, "with 1 % changed, at most 10 % is sent", share(few));
+    section.target(all <= 1.05 * whole_size, "with all changed, at most 105 %", share(all));
+}
+
 /// How the cost grows with the number of keys.
 fn by_size(sizes: &[u64], section: &mut Section) {
     let mut rows = Vec::new();
     for &keys in sizes {
-        let mut pair = Pair::new(keys);
+        let mut pair = Pair::new(keys, VALUE_SIZE);
         for (name, count) in
             [("identical", 0), ("one key", 1), ("10 %", keys / 10), ("100 %", keys)]
         {

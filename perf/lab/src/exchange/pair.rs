@@ -3,7 +3,7 @@
 use causality::{Actor, Dot, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
-use replica::{Page, Replica, SealedDetail, Settings};
+use replica::{KnownRows, Page, Replica, SealedDetail, Settings};
 use storage::{MemoryStore, Store};
 use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining, SnapshotId};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
@@ -21,12 +21,20 @@ const REQUEST: RequestId = RequestId(77);
 const BUDGET: u32 = 1 << 20;
 const PAGE_SIZE: usize = 256 << 10;
 
+/// Which rows of a snapshot are sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    All,
+    Differing,
+}
+
 /// A replica with its store and encoder.
 struct Side {
     replica: Replica,
     store: MemoryStore,
     link: Encoder,
     sent: Cost,
+    value_size: usize,
 }
 
 /// A source replica that takes writes, and a receiver that is repaired from it.
@@ -40,9 +48,9 @@ pub(super) struct Pair {
 
 impl Pair {
     /// Creates two identical replicas with `keys` keys.
-    pub(super) fn new(keys: u64) -> Self {
-        let mut pair =
-            Self { source: Side::new(1), receiver: Side::new(2), dots: Vec::new(), writes: 0 };
+    pub(super) fn new(keys: u64, value_size: usize) -> Self {
+        let [source, receiver] = [1, 2].map(|node| Side::new(node, value_size));
+        let mut pair = Self { source, receiver, dots: Vec::new(), writes: 0 };
         for number in 0..keys {
             let dot = pair.source.write(number, 0, Dots::new());
             pair.dots.push(dot);
@@ -57,8 +65,12 @@ impl Pair {
     /// Overwrites `count` evenly spaced keys at the source only.
     pub(super) fn differ(&mut self, count: u64) {
         let keys = self.dots.len() as u64;
-        for index in 0..count {
-            let number = index * keys / count;
+        self.overwrite((0..count).map(|index| index * keys / count));
+    }
+
+    /// Overwrites some keys at the source only.
+    pub(super) fn overwrite(&mut self, numbers: impl Iterator<Item = u64>) {
+        for number in numbers {
             let place = usize::try_from(number).expect("keys are in memory");
             self.writes += 1;
             let removed = Dots::from_iter([self.dots[place]]);
@@ -103,8 +115,8 @@ impl Pair {
         self.take_cost()
     }
 
-    /// Sends a snapshot without the rows that the receiver has; the receiver is left unchanged.
-    pub(super) fn compare_pages(&mut self) -> Cost {
+    /// Sends a snapshot; the receiver is left unchanged.
+    pub(super) fn send_snapshot(&mut self, rows: Rows) -> Cost {
         let (shard, session) = (SHARD, SnapshotId(1));
         let Self { source, receiver, .. } = self;
         let pin = source.replica.pin_snapshot(&mut source.store).expect("the source is serving");
@@ -115,16 +127,19 @@ impl Pair {
         for number in 0.. {
             let read = snapshot.page(&mut source.store, number).expect("the pin lasts");
             let Some(whole) = read else { break };
-            let hashes = whole.hashes(session);
-            let known =
-                receiver.replica.find_known(&mut receiver.store, session, &hashes, 2 * PAGE_SIZE);
-            let known = known.expect("the hashes are valid");
+            let mut known = KnownRows::default();
+            if rows == Rows::Differing {
+                let hashes = whole.hashes(session);
+                let Side { replica, store, .. } = receiver;
+                let found = replica.find_known(store, session, &hashes, 2 * PAGE_SIZE);
+                known = found.expect("the hashes are valid");
+                receiver.send(&Message::HashesRequest { shard, session, number });
+                source.send(&Message::PageHashes { shard, session, number, hashes });
+            }
             let mut page = whole.clone();
             page.omit(session, &known.omitted);
             let omitted = known.omitted.clone();
             let Page { rows, is_last } = page.clone();
-            receiver.send(&Message::HashesRequest { shard, session, number });
-            source.send(&Message::PageHashes { shard, session, number, hashes });
             receiver.send(&Message::PageRequest { shard, session, number, omitted });
             source.send(&Message::Page { shard, session, number, is_last, rows });
             assert!(page.complete(&known).is_ok() && page == whole, "the page has arrived");
@@ -175,20 +190,20 @@ impl Pair {
 }
 
 impl Side {
-    fn new(node: u32) -> Self {
+    fn new(node: u32, value_size: usize) -> Self {
         let me = Actor::new(NodeId(node), Incarnation(200_000_000));
         let mut store = MemoryStore::new();
         let opened = Replica::open(SHARD.0, me, Settings::default(), &mut store);
         let replica = opened.expect("an empty store opens");
         let link = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
-        Self { replica, store, link, sent: Cost::default() }
+        Self { replica, store, link, sent: Cost::default(), value_size }
     }
 
     fn write(&mut self, number: u64, value: u64, removed: Dots) -> Dot {
         let key = format!("{number:0KEY_SIZE$}");
         let key = KeyAddress { keyspace: Keyspace(1), key: key.as_bytes() };
         let mut payload = cells::types::register::write_payload(&value.to_le_bytes());
-        payload.resize(VALUE_SIZE, 7);
+        payload.resize(self.value_size, 7);
         let column = Family::Register.column(&[]);
         let change = Change { column, removed, insert: Some((payload, None)) };
         self.replica.mint(&mut self.store, NOW, key, change).expect("it is minted").dot
