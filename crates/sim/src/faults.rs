@@ -175,10 +175,10 @@ impl Fault {
     /// Starts the fault.
     pub(crate) fn inject(&self, world: &mut World<'_>) {
         match *self {
-            Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.cut(from, to)),
+            Self::Cut { ref ways, .. } => world.cut(ways),
             Self::Split { datacenter, ref ways, .. } => {
                 ways.replace(links_of_split(world, datacenter));
-                ways.borrow().iter().for_each(|&(from, to)| world.cut(from, to));
+                world.cut(&ways.borrow());
             }
             Self::Slow { ref ways, by_ms, .. } => {
                 ways.iter().for_each(|way| world.network.slow(*way, by_ms));

@@ -4,6 +4,7 @@
 use causality::Millis;
 use node::Event;
 
+use crate::network::Link;
 use crate::process::Process;
 use crate::world::{Due, World};
 
@@ -14,10 +15,12 @@ const CONNECT_MS: u64 = 20;
 const RECONNECT_MS: u64 = 200;
 
 impl World<'_> {
-    /// Cuts a link in one direction.
-    pub(crate) fn cut(&mut self, from: usize, to: usize) {
-        self.network.cut((from, to));
-        self.notice_later(from, to);
+    /// Cuts links, each in one direction.
+    pub(crate) fn cut(&mut self, links: &[Link]) {
+        self.network.cut(links);
+        for (from, to) in links {
+            self.notice_later(*from, *to);
+        }
     }
 
     /// Removes one cut.

@@ -162,7 +162,9 @@ impl Machine {
         if self.opened == 1 {
             process.host.node_mut().found(self.clock.monotonic(now));
         }
-        setup.is_watched.then(|| process.host.keep_watch());
+        if setup.keeps_watch || setup.is_watched {
+            process.host.keep_watch();
+        }
         self.process = Some(process);
         Ok(())
     }
@@ -404,7 +406,8 @@ impl Machine {
 
     fn host_config(&self, setup: &Setup) -> host::Config {
         let (id, address) = (self.id.0, address(self.id));
-        let own = format!("{id},dc{},r{id},{address},{address}", self.datacenter);
+        let rack = setup.rack_of(self.id);
+        let own = format!("{id},dc{},r{rack},{address},{address}", self.datacenter);
         let own: Member = own.parse().expect("it has the format of a member");
         let usual = host::Config::new(self.config(setup), vec![own]);
         let Setup { work_divisor, log_history_size, .. } = *setup;
@@ -423,7 +426,7 @@ impl Machine {
         let member = |(id, datacenter): (NodeId, usize)| MemberConfig {
             id,
             datacenter: format!("dc{datacenter}"),
-            rack: format!("r{}", id.0),
+            rack: format!("r{}", setup.rack_of(id)),
         };
         let contact = |id: NodeId| (id, address(id), address(id));
         let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);

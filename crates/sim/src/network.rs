@@ -3,7 +3,7 @@
 //! A cut affects one direction. Cuts, clogs and added latency accumulate, so faults may overlap.
 //! Heartbeats have a connection of their own: they keep their order, but overtake other messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::Millis;
 use fastrand::Rng;
@@ -150,10 +150,13 @@ impl Network {
         self.in_flight.keys().next().map(|(at, _)| *at)
     }
 
-    /// Cuts a link in one direction, dropping its messages in flight.
-    pub(crate) fn cut(&mut self, link: Link) {
-        *self.cuts.entry(link).or_default() += 1;
-        self.lose(|other| other == link);
+    /// Cuts links, each in one direction, dropping their messages in flight.
+    pub(crate) fn cut(&mut self, links: &[Link]) {
+        for link in links {
+            *self.cuts.entry(*link).or_default() += 1;
+        }
+        let links = BTreeSet::from_iter(links);
+        self.lose(|link| links.contains(&link));
     }
 
     /// Removes one cut.

@@ -110,8 +110,12 @@ pub struct Setup {
     pub is_linearizable: bool,
     /// Whether archivers run beside the cluster.
     pub has_archive: bool,
-    /// Whether nodes exchange their problems, as servers do, and the lists are checked at the end.
+    /// Whether nodes exchange their problems and events, as servers do.
+    pub keeps_watch: bool,
+    /// Whether they do, and their lists of problems are checked.
     pub is_watched: bool,
+    /// The racks of each datacenter, which take its nodes in turn; `None` for a rack each.
+    pub racks: Option<u32>,
     /// How much of the old log nodes keep for them.
     pub log_history_size: u64,
     /// Read and write levels; each command takes one of these.
@@ -265,8 +269,15 @@ impl Setup {
         (1..).map(NodeId).zip(datacenters)
     }
 
-    /// The founding nodes of a datacenter.
-    pub(crate) fn nodes_of(&self, datacenter: usize) -> Range<usize> {
+    /// The number of a node's rack.
+    #[must_use]
+    pub fn rack_of(&self, NodeId(id): NodeId) -> u32 {
+        self.racks.map_or(id, |count| (id - 1) % count + 1)
+    }
+
+    /// The indexes of the founding nodes of a datacenter.
+    #[must_use]
+    pub fn nodes_of(&self, datacenter: usize) -> Range<usize> {
         let first: u32 = self.datacenters[..datacenter].iter().sum();
         first as usize..(first + self.datacenters[datacenter]) as usize
     }
@@ -348,7 +359,9 @@ impl Default for Setup {
             has_homes: false,
             is_linearizable: false,
             has_archive: false,
+            keeps_watch: false,
             is_watched: false,
+            racks: None,
             log_history_size: host::Config::LOG_HISTORY_SIZE,
             levels: vec![(consistency.read, consistency.write)],
             order: consistency.order,

@@ -42,6 +42,9 @@ pub(crate) const STARTUP: &str = "startup";
 /// The interval between convergence checks.
 const SURVEY_MS: u64 = 1_000;
 
+/// How much of a fault's description is kept for the report: a cut names each of its links.
+const FAULT_WORDS_SIZE_MAX: usize = 400;
+
 /// A scheduled event.
 #[derive(Debug)]
 pub(crate) enum Due {
@@ -193,7 +196,7 @@ impl<'a> World<'a> {
         fault.inject(self);
         if let Some(meter) = &mut self.meter {
             let from_ms = self.now.0 - START.0;
-            let words = format!("{fault:?}");
+            let words = format!("{fault:?}").chars().take(FAULT_WORDS_SIZE_MAX).collect();
             meter.measures.faults.push((from_ms, from_ms + span_ms, words));
         }
         self.after(span_ms, Due::End(fault));

@@ -6,9 +6,10 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use api::{CallOrder, Level};
-use clap::Args;
+use causality::NodeId;
+use clap::{Args, value_parser};
 use sim::{Delay, Noise, Outage, Plan, Profile, Report, Setup, Violation};
 
 use crate::clock::now;
@@ -19,7 +20,8 @@ use summary::Summary;
 ///
 /// Nothing is started and nothing is written but the page that `--html` names. The same flags and
 /// the same seed give the same run. `--cut` and `--crash` take `FROM-TO`, in seconds, and the
-/// numbers of the nodes: `--cut 10-20:1,2` cuts nodes 1 and 2 off from the others.
+/// nodes: `--cut 10-20:1,2` cuts nodes 1 and 2 off from the others. `dc2` stands for the nodes of a
+/// datacenter, and `dc1/rack3` for those of a rack.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  starling sim --nodes 6 --dcs 2 --cut 10-20:1,2,3\n  \
                         starling sim --loss 5 --runs 10 --html report.html\n  \
@@ -35,6 +37,12 @@ pub(crate) struct Sim {
     /// Replication factor per datacenter
     #[arg(long, default_value_t = 3)]
     rf: u8,
+    /// Racks in each datacenter [default: one for each node]
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    racks: Option<u32>,
+    /// Shards: a power of two
+    #[arg(long, default_value_t = Setup::default().shards)]
+    shards: u16,
     /// Messages that are lost, in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0)]
     loss: f64,
@@ -46,10 +54,10 @@ pub(crate) struct Sim {
     dc_latency: u64,
     /// Cut nodes off from the others for a while
     #[arg(long, value_name = "FROM-TO[:NODES]", value_parser = parse_outage)]
-    cut: Vec<Outage>,
+    cut: Vec<NamedOutage>,
     /// Crash nodes for a while
     #[arg(long, value_name = "FROM-TO[:NODES]", value_parser = parse_outage)]
-    crash: Vec<Outage>,
+    crash: Vec<NamedOutage>,
     /// Clients, each with one command at a time
     #[arg(long, default_value_t = 10)]
     clients: u32,
@@ -94,6 +102,51 @@ pub(crate) struct Sim {
     html: Option<PathBuf>,
 }
 
+/// An outage as it is written on the command line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct NamedOutage {
+    from_ms: u64,
+    to_ms: u64,
+    nodes: Vec<Nodes>,
+}
+
+/// Some nodes; everything is numbered from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Nodes {
+    One(u32),
+    In { datacenter: usize, rack: Option<u32> },
+}
+
+impl NamedOutage {
+    fn within(&self, setup: &Setup) -> anyhow::Result<Outage> {
+        let mut nodes = Vec::new();
+        for named in &self.nodes {
+            match *named {
+                Nodes::One(number) if (1..=setup.node_count()).contains(&(number as usize)) => {
+                    nodes.push(number);
+                }
+                Nodes::One(number) => {
+                    bail!("nodes are numbered from 1 to {}, not {number}", setup.node_count())
+                }
+                Nodes::In { datacenter, rack } => {
+                    let count = setup.datacenters.len();
+                    ensure!((1..=count).contains(&datacenter), "there is no dc{datacenter}");
+                    let ids =
+                        setup.nodes_of(datacenter - 1).filter_map(|at| (at + 1).try_into().ok());
+                    let is_named =
+                        |id: &u32| rack.is_none_or(|it| setup.rack_of(NodeId(*id)) == it);
+                    let ids = Vec::from_iter(ids.filter(is_named));
+                    ensure!(!ids.is_empty(), "dc{datacenter} has no such rack");
+                    nodes.extend(ids);
+                }
+            }
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        Ok(Outage { from_ms: self.from_ms, to_ms: self.to_ms, nodes })
+    }
+}
+
 impl Sim {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         if self.list_profiles {
@@ -105,7 +158,7 @@ impl Sim {
         }
         let (mut summary, started) = (Summary::new(self.describe()), now());
         for seed in self.seeds() {
-            let plan = self.plan(seed);
+            let plan = self.plan(seed)?;
             let (outcome, measures) = sim::measure(&plan);
             if let (Err(violation), true) = (&outcome, self.runs > 1) {
                 output::note(&format!("seed {seed}: {violation}"));
@@ -131,7 +184,7 @@ impl Sim {
 
     /// Runs one seed. If it fails, shrinks it and runs the result.
     fn replay(&self, seed: u64) -> anyhow::Result<Exit> {
-        let plan = self.plan(seed);
+        let plan = self.plan(seed)?;
         let Err(violation) = self.follow(&plan) else {
             return output::line(format!("seed {seed}: all checks passed"));
         };
@@ -156,17 +209,13 @@ impl Sim {
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        let outages = self.cut.iter().chain(&self.crash);
-        let named = outages.flat_map(|outage| &outage.nodes).max().copied().unwrap_or(1);
         if self.nodes == 0 || self.dcs == 0 || self.rf == 0 {
             bail!("a cluster has at least one node, one datacenter and one copy");
         }
         if self.dcs > self.nodes {
             bail!("{} datacenters need at least as many nodes, not {}", self.dcs, self.nodes);
         }
-        if named == 0 || named > self.nodes {
-            bail!("nodes are numbered from 1 to {}, not {named}", self.nodes);
-        }
+        placement::ShardCount::new(self.shards.into())?;
         if self.rate == 0 || self.rate > 1_000 || self.duration == 0 || self.clients == 0 {
             bail!("there must be clients, a duration, and a rate of 1 to 1000");
         }
@@ -176,15 +225,19 @@ impl Sim {
         Ok(())
     }
 
-    fn plan(&self, seed: u64) -> Plan {
+    fn plan(&self, seed: u64) -> anyhow::Result<Plan> {
         if let Some(profile) = &self.profile {
-            return Plan::draw(seed, profile.setup(seed));
+            return Ok(Plan::draw(seed, profile.setup(seed)));
         }
         let mut plan = Plan::draw(seed, self.setup());
         plan.ask_when_ready();
-        self.cut.iter().for_each(|outage| plan.cut(outage));
-        self.crash.iter().for_each(|outage| plan.crash(outage));
-        plan
+        for outage in &self.cut {
+            plan.cut(&outage.within(&plan.setup)?);
+        }
+        for outage in &self.crash {
+            plan.crash(&outage.within(&plan.setup)?);
+        }
+        Ok(plan)
     }
 
     fn setup(&self) -> Setup {
@@ -195,6 +248,9 @@ impl Sim {
         Setup {
             datacenters: (0..self.dcs).map(in_datacenter).collect(),
             replication: self.rf,
+            racks: self.racks,
+            shards: self.shards,
+            keeps_watch: true,
             clients: self.clients,
             sessions: self.clients,
             duration_ms: self.duration * 1_000,
@@ -246,8 +302,8 @@ fn parse_order(text: &str) -> Result<CallOrder, String> {
 }
 
 /// Parses a time span in seconds and the affected nodes; node 1 if none is named.
-fn parse_outage(text: &str) -> Result<Outage, String> {
-    let problem = || "expected FROM-TO or FROM-TO:NODES in seconds, like 10-20:1,2".to_owned();
+fn parse_outage(text: &str) -> Result<NamedOutage, String> {
+    let problem = || "expected FROM-TO or FROM-TO:NODES in seconds, like 10-20:1,2,dc2".to_owned();
     let (span, nodes) = text.split_once(':').unwrap_or((text, "1"));
     let (from, to) = span.split_once('-').ok_or_else(problem)?;
     let millis = |text: &str| {
@@ -256,12 +312,21 @@ fn parse_outage(text: &str) -> Result<Outage, String> {
         seconds.map(|seconds| (seconds * 1000.0).round() as u64).ok_or_else(problem)
     };
     let (from_ms, to_ms) = (millis(from)?, millis(to)?);
-    let nodes = nodes.split(',').map(|node| node.parse::<u32>().map_err(|_| problem()));
-    let nodes = nodes.collect::<Result<Vec<u32>, _>>()?;
+    let nodes = nodes.split(',').map(|name| parse_nodes(name).ok_or_else(problem));
+    let nodes = nodes.collect::<Result<_, _>>()?;
     if from_ms >= to_ms {
         return Err(problem());
     }
-    Ok(Outage { from_ms, to_ms, nodes })
+    Ok(NamedOutage { from_ms, to_ms, nodes })
+}
+
+fn parse_nodes(name: &str) -> Option<Nodes> {
+    let Some(place) = name.strip_prefix("dc") else { return name.parse().ok().map(Nodes::One) };
+    let (datacenter, rack) = match place.split_once("/rack") {
+        Some((datacenter, rack)) => (datacenter, Some(rack.parse().ok()?)),
+        None => (place, None),
+    };
+    Some(Nodes::In { datacenter: datacenter.parse().ok()?, rack })
 }
 
 #[cfg(test)]
@@ -272,15 +337,21 @@ mod tests {
     fn outages() {
         let outage =
             |from_ms, to_ms, nodes: &[u32]| Some(Outage { from_ms, to_ms, nodes: nodes.to_vec() });
+        let setup = Setup { datacenters: vec![3, 4], racks: Some(2), ..Setup::default() };
+        let parse = |text| parse_outage(text).ok()?.within(&setup).ok();
         for (text, expected) in [
+            ("1-2:dc2/rack1,dc1", outage(1_000, 2_000, &[1, 2, 3, 5, 7])),
             ("10-20", outage(10_000, 20_000, &[1])),
             ("0.5-1:3", outage(500, 1_000, &[3])),
             ("1-2:1,2,3", outage(1_000, 2_000, &[1, 2, 3])),
         ] {
-            assert_eq!(parse_outage(text).ok(), expected, "{text}");
+            assert_eq!(parse(text), expected, "{text}");
         }
         for text in ["", "5", "20-10", "-1-2", "a-b", "1-2:", "1-2:x", "1-1e99"] {
             assert!(parse_outage(text).is_err(), "{text}");
+        }
+        for text in ["1-2:0", "1-2:8", "1-2:dc0", "1-2:dc3", "1-2:dc1/rack3"] {
+            assert_eq!(parse(text), None, "{text}");
         }
     }
 }

@@ -57,7 +57,7 @@ fn serves_immediately(mutation: Option<node::Mutation>) -> bool {
     world.remove(0, NodeId(4), Loss::Accepted);
     assert!(world.orders.dismissed.contains(&NodeId(4)), "the removal was refused");
     run(world, 5_000);
-    world.cut(0, 2);
+    world.cut(&[(0, 2)]);
     world.boot(2);
     run(world, 3_000);
     assert_eq!(node(world, 1).view_hash(), node(world, 2).view_hash(), "n3 knows of the removal");
