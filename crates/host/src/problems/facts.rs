@@ -16,6 +16,8 @@ use crate::shared::Shared;
 pub(crate) const SILENCE_MS: u64 = 1_500;
 /// For how long a refused connection is a problem.
 const REJECTED_MS: u64 = 10_000;
+/// How long a node that joins may take to reach every member.
+const DIALLING_MS: u64 = 3_000;
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
@@ -25,7 +27,10 @@ impl Shared {
         let (node, now, status) = (self.node.borrow(), self.platform.now(), &seen.status);
         let (homes, verification) = (node.keyspace_statuses(), &status.verification);
         let reports = self.peer_reports();
-        let unlinked = self.unlinked_members(&members, &reports);
+        let dialling = self.dialling_members(&members, &reports);
+        let mut unlinked = self.unlinked_members(&members, &reports);
+        unlinked.retain(|id| !dialling.contains(id));
+        let must_serve = dialling.is_empty() && self.is_expected_to_serve(&members);
         let mut facts = Facts {
             me: status.id.0,
             datacenter: status.datacenter.clone(),
@@ -35,7 +40,11 @@ impl Shared {
             log_size: usage.log_bytes.saturating_sub(usage.history_bytes),
             peers: self.peer_facts(&members, &reports, &unlinked),
             shard_count: self.config.node.shard_count.into(),
-            needs: self.usual_needs(&homes, &reports, &unlinked),
+            needs: if must_serve {
+                self.usual_needs(&homes, &reports, &unlinked)
+            } else {
+                Vec::new()
+            },
             busy_ms: self.hub.busy_ms(now),
             busy_command: self.hub.busy_command(now),
             is_left_alone: members.len() == 1
@@ -43,7 +52,11 @@ impl Shared {
                 && node.members().len() > 1
                 && node.settings().now.replication > 1,
             under_replicated_count: node.unavailable_at(Level::All, &unlinked),
-            leaderless_count: node.shards_without_primary(now, &unlinked),
+            leaderless_count: if must_serve {
+                node.shards_without_primary(now, &unlinked)
+            } else {
+                0
+            },
             keyspaces: homes,
             disk_low: usage.is_disk_low.then_some(usage.disk_free_bytes),
             disk_lasts_ms: self.space.full_in_ms(self.config.disk_free_min),
@@ -61,21 +74,37 @@ impl Shared {
             change: self.change_under_way(&members),
             ..Facts::default()
         };
-        if node.own_state().is_out() {
-            // It no longer gossips, so it may go on counting owners that the members have dropped.
-            facts.needs.clear();
-        }
-        let near = || members.iter().filter(|member| member.datacenter == facts.datacenter);
-        // A datacenter that is being added is not expected to serve yet. And a node that comes or
-        // goes lacks links to owners that are well.
-        let is_passing = node.own_state() != MemberState::Active
-            && near().all(|member| member.liveness != Liveness::Down);
-        if is_passing || near().all(|member| member.state == MemberState::Joining) {
-            facts.needs.clear();
-            facts.leaderless_count = 0;
-        }
         self.add_trends(&mut facts, &seen);
         facts
+    }
+
+    /// Whether it is a problem if this node cannot serve some keys.
+    fn is_expected_to_serve(&self, members: &[MemberStatus]) -> bool {
+        let mut near = members.iter().filter(|it| it.datacenter == self.config.own().datacenter);
+        match self.node.borrow().own_state() {
+            MemberState::Active => true,
+            // It no longer gossips, so it may go on counting owners that the members have dropped.
+            state if state.is_out() => false,
+            // A node that comes or goes lacks links to owners that are well, and a datacenter that
+            // is being added has no clients yet.
+            _ => {
+                near.clone().any(|it| it.liveness == Liveness::Down)
+                    && near.any(|it| it.state != MemberState::Joining)
+            }
+        }
+    }
+
+    /// The members whose first link to this node is being made, because one of the two is joining.
+    fn dialling_members(&self, members: &[MemberStatus], reports: &[PeerReport]) -> Vec<NodeId> {
+        let now = self.platform.now();
+        let mut trends = self.problems.trends.borrow_mut();
+        let is_joining = self.node.borrow().own_state() == MemberState::Joining;
+        let is_dialling = |member: &&MemberStatus| {
+            (is_joining || member.state == MemberState::Joining)
+                && PeerReport::find(reports, member.id).is_some_and(|it| it.silence_ms.is_none())
+                && trends.has_grown(("member", member.id.0), 1, (now, DIALLING_MS))
+        };
+        members.iter().filter(is_dialling).map(|member| member.id).collect()
     }
 
     /// The datacenters that have lost a majority of their copies within a day, and still exist.
