@@ -122,8 +122,8 @@ pub(crate) struct Meter {
     round_ms: u64,
     open: BTreeMap<Name, Open>,
     known: BTreeSet<Name>,
-    /// The operations that each node was handed since it last ran.
-    arrived: BTreeMap<usize, Vec<(Name, Path)>>,
+    /// The operations that each node was handed and has not applied yet, such as proposals.
+    arrived: BTreeMap<usize, BTreeMap<Name, Path>>,
     owners: BTreeMap<u16, BTreeSet<usize>>,
     encoders: BTreeMap<Link, Encoder>,
     buffer: Vec<u8>,
@@ -164,15 +164,17 @@ impl Meter {
     /// Records that a node is handed an event.
     pub(crate) fn arrived(&mut self, at: usize, event: &Event) {
         let brought = self.brought(at, event);
-        self.arrived.entry(at).or_default().extend(brought);
+        let arrived = self.arrived.entry(at).or_default();
+        for (name, path) in brought {
+            arrived.entry(name).or_insert(path);
+        }
     }
 
     /// Records which of the operations that it was handed a node has applied.
     pub(crate) fn ran(&mut self, now: Millis, at: usize, has_applied: impl Fn(Name) -> bool) {
-        for (name, path) in self.arrived.remove(&at).unwrap_or_default() {
-            if has_applied(name) {
-                self.applied(now, at, name, path);
-            }
+        let Some(arrived) = self.arrived.get_mut(&at) else { return };
+        for (name, path) in Vec::from_iter(arrived.extract_if(.., |name, _| has_applied(*name))) {
+            self.applied(now, at, name, path);
         }
     }
 
@@ -311,5 +313,15 @@ mod tests {
         }
         assert_eq!(percentile(&[7], 999), Some(7));
         assert_eq!(percentile(&[], 500), None);
+    }
+
+    #[test]
+    fn writes_that_followers_hold_before_they_apply_them_are_measured() {
+        let setup = crate::Setup { fault_every_ms: None, duration_ms: 2_500, ..crate::Setup::default() };
+        let mut plan = crate::Plan::draw(1, setup);
+        plan.ask_when_ready();
+        let (outcome, measures) = crate::measure(&plan);
+        assert!(outcome.is_ok() && measures.write_ms.len() > 10, "{outcome:?}");
+        assert!(2 * measures.converged_ms.len() > measures.write_ms.len(), "{measures:?}");
     }
 }
