@@ -43,6 +43,9 @@ const TRIES: u32 = 20;
 
 /// The maximum number of nodes at which each place is read at the end.
 const READERS: usize = 32;
+/// The same above so many nodes, where each of those reads keeps the whole cluster running.
+const READERS_IN_CROWD: usize = 8;
+const CROWD_COUNT: usize = 128;
 
 /// The names of the checkers that run both during a run and at its end.
 const REMOVAL: &str = "deletes cover earlier writes";
@@ -182,7 +185,8 @@ pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
     let data_loss_count = world.data_loss_count;
     let places: Vec<Place> = world.history.places().collect();
     let members = world.members();
-    let every = members.len().div_ceil(READERS).max(1);
+    let readers_count = if members.len() > CROWD_COUNT { READERS_IN_CROWD } else { READERS };
+    let every = members.len().div_ceil(readers_count).max(1);
     let mut same = same::Same::default();
     if world.setup.has_changes() {
         world.judge(TRANSFERS, transfers::check_ownership(world))?;
