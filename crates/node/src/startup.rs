@@ -75,9 +75,8 @@ impl Startup {
     }
 
     /// The members that have not answered.
-    fn unheard(&self, cx: &Context) -> Vec<NodeId> {
-        let members = cx.peers.keys().copied().filter(|peer| cx.is_member(*peer));
-        members.filter(|peer| !self.heard.contains(peer)).collect()
+    fn unheard(&self, cx: &Context) -> impl Iterator<Item = NodeId> {
+        cx.peers.keys().copied().filter(|peer| !self.heard.contains(peer) && cx.is_member(*peer))
     }
 
     /// Keeps a peer's fetch until the node serves.
@@ -132,18 +131,20 @@ impl Startup {
         if !cx.is_starting() {
             return false;
         }
-        let unheard = self.unheard(cx);
-        let is_answered = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
+        let has_heard_all = self.unheard(cx).next().is_none();
+        let is_answered = has_heard_all && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
         let is_due = cx.now >= self.next_ask;
         if !(is_answered || is_due && self.asks_left == 0) {
             if is_due {
                 self.next_ask = cx.now.plus(ASK_EVERY_MS);
                 self.asks_left -= 1;
-                unheard.into_iter().for_each(|peer| self.request_history(cx, peer));
+                for peer in Vec::from_iter(self.unheard(cx)) {
+                    self.request_history(cx, peer);
+                }
             }
             return false;
         }
-        self.is_confirmed = unheard.is_empty() && self.evidence.is_none();
+        self.is_confirmed = has_heard_all && self.evidence.is_none();
         // Ranks fall before any peer is told that they count.
         if let Some((notice, lack)) = self.evidence.take() {
             cx.out.notices.push(notice);

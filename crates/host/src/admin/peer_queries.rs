@@ -160,10 +160,9 @@ impl Shared {
         self.peer_queries.turn.update(|turn| turn + 1);
     }
 
-    /// For how much longer than a second a peer waits for its next turn; 0 in a small cluster.
+    /// [`turn_wait_ms`] in this cluster.
     pub(crate) fn turn_wait_ms(&self) -> u64 {
-        let peers_count = self.node.borrow().other_members().count();
-        1_000 * (peers_count.saturating_sub(1) / AT_ONCE_MAX) as u64
+        turn_wait_ms(self.node.borrow().other_members().count())
     }
 
     /// Sends a query to those of some peers that have a link, and ignores the replies.
@@ -368,6 +367,11 @@ impl PeerQueries {
         self.watched.notify();
         Watcher(self)
     }
+}
+
+/// For how much longer than a second a peer waits for its next turn; 0 in a small cluster.
+pub(crate) const fn turn_wait_ms(peers_count: usize) -> u64 {
+    1_000 * (peers_count.saturating_sub(1) / AT_ONCE_MAX) as u64
 }
 
 fn to_bytes(value: &impl Serialize) -> Box<[u8]> {

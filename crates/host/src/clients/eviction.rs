@@ -27,7 +27,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
         clients.shared.platform.sleep(INTERVAL).await;
         let now = clients.shared.platform.now();
         clients.maintain_subscriptions(now);
-        clients.maintain_subscribers(now);
+        clients.poll_subscribers(now);
         clients.hub.close_idle(now);
         clients.hub.recheck_changed(clients.view().me, now);
         clients.record_usage();

@@ -18,6 +18,9 @@ pub(super) struct SubscriberSync {
     pub(super) version: u64,
     pub(super) last_number: u64,
     pub(super) waiting: VecDeque<Waiting>,
+    pub(super) maintained_at: Instant,
+    /// By how much probes are rarer, because there are many peers.
+    pub(super) probe_wait_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -48,17 +51,22 @@ impl Peer {
         self.silent_since.is_some_and(|since| now.since(since) >= span_ms)
     }
 
+    pub(super) fn has_news(&self) -> bool {
+        !self.unsent.is_empty() || self.last_number.is_none()
+    }
+
     pub(super) fn next_message(
         &mut self,
         hub: &ClientHub,
         number: u64,
         now: Instant,
+        probe_wait_ms: u64,
     ) -> Option<ClientMessage> {
         let version = hub.subscriptions_version();
         let is_free = self.silent_since.is_none();
-        let has_news = !self.unsent.is_empty() || self.last_number.is_none();
-        let is_probe_due = now.since(self.sent_at) >= PROBE_MS && (version > 0 || !is_free);
-        if !(is_free && has_news || is_probe_due) {
+        let pause_ms = PROBE_MS + if is_free { probe_wait_ms } else { 0 };
+        let is_probe_due = now.since(self.sent_at) >= pause_ms && (version > 0 || !is_free);
+        if !(is_free && self.has_news() || is_probe_due) {
             return None;
         }
         let topics = std::iter::from_fn(|| self.unsent.pop_first());

@@ -13,6 +13,7 @@ use redis::{ClientId, Liveness};
 
 use super::Clients;
 use super::subscriber_sync::{Peer, Waiting};
+use crate::admin::peer_queries::turn_wait_ms;
 use crate::mutation::Mutation;
 
 /// No client waits longer for a peer, or for one that has been silent for so long.
@@ -33,7 +34,17 @@ impl Clients {
         }
     }
 
-    /// Follows the links, and does what time has made due.
+    /// Does what time has made due.
+    pub(super) fn poll_subscribers(&self, now: Instant) {
+        let sync = self.subscriber_sync.borrow();
+        let is_due = !sync.waiting.is_empty() || now.since(sync.maintained_at) >= LATE_MS;
+        drop(sync);
+        if is_due {
+            self.maintain_subscribers(now);
+        }
+    }
+
+    /// Follows the links, and sends what is due.
     pub(super) fn maintain_subscribers(&self, now: Instant) {
         let view = self.view();
         let up = view.nodes.iter().filter(|it| it.id != view.me && it.liveness == Liveness::Up);
@@ -41,6 +52,8 @@ impl Clients {
         let reached = BTreeSet::from_iter(reached);
         self.hub.keep_subscribers_of(|id| reached.contains(&id));
         let mut sync = self.subscriber_sync.borrow_mut();
+        sync.maintained_at = now;
+        sync.probe_wait_ms = turn_wait_ms(reached.len());
         sync.peers.retain(|id, peer| reached.contains(id) && !peer.is_silent_for(SILENT_MS, now));
         for id in reached {
             sync.peers.entry(id).or_insert_with(|| Peer::new(&self.hub));
@@ -50,7 +63,8 @@ impl Clients {
     }
 
     pub(super) fn on_subscribers_taken(&self, from: NodeId, number: u64, has_gap: bool) {
-        if let Some(peer) = self.subscriber_sync.borrow_mut().peers.get_mut(&from)
+        let mut sync = self.subscriber_sync.borrow_mut();
+        if let Some(peer) = sync.peers.get_mut(&from)
             && peer.last_number == Some(number)
         {
             peer.silent_since = None;
@@ -59,7 +73,12 @@ impl Clients {
                 *peer = Peer::new(&self.hub);
             }
         }
-        self.share_subscribers();
+        // Most answers are to probes, and each would cost a walk through all peers.
+        let is_due = !sync.waiting.is_empty() || sync.peers.get(&from).is_some_and(Peer::has_news);
+        drop(sync);
+        if is_due {
+            self.share_subscribers();
+        }
     }
 
     /// Sends what is due, and releases the confirmations that need wait no longer.
@@ -73,7 +92,9 @@ impl Clients {
         for (id, peer) in &mut sync.peers {
             self.work().spend_step(0, changed.len() as u64);
             peer.unsent.extend(changed.iter().cloned());
-            if let Some(message) = peer.next_message(&self.hub, sync.last_number, now) {
+            if let Some(message) =
+                peer.next_message(&self.hub, sync.last_number, now, sync.probe_wait_ms)
+            {
                 self.shared.peers.send([(*id, message.into())]);
             }
             if peer.taken_version < common_version

@@ -47,6 +47,13 @@ fn of_members(
     }
 }
 
+/// For how long a view is kept whatever happens. When a rack or a datacenter goes, news come
+/// from hundreds of nodes, and each would cost a walk through all members and shards.
+pub(crate) fn pause_ms(view: &ClusterView) -> u64 {
+    const FEW_COUNT: usize = 32;
+    view.nodes.len().saturating_sub(FEW_COUNT) as u64 / 4
+}
+
 /// Returns whether the view disagrees with the node about which peers are down.
 pub(crate) fn has_stale_liveness(view: &ClusterView, seems: impl Fn(NodeId) -> Seems) -> bool {
     let mut peers = view.nodes.iter().filter(|node| node.id != view.me);
@@ -55,9 +62,9 @@ pub(crate) fn has_stale_liveness(view: &ClusterView, seems: impl Fn(NodeId) -> S
 
 /// Describes a member; `None` if its address is unknown.
 fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
-    let configured = config.member(member.id);
-    let redis: Address = member.redis.parse().ok().or(configured.map(|one| one.redis.clone()))?;
-    let peers: Address = member.peers.parse().ok().or(configured.map(|one| one.peers.clone()))?;
+    let configured = || config.member(member.id);
+    let redis: Address = member.redis.parse().ok().or_else(|| Some(configured()?.redis.clone()))?;
+    let peers: Address = member.peers.parse().ok().or_else(|| Some(configured()?.peers.clone()))?;
     let is_up = member.id == config.node.me || member.liveness != Seems::Down;
     Some(ClusterNode {
         id: member.id,

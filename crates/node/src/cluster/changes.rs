@@ -296,7 +296,7 @@ fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(),
         peers,
         ..Contact::default()
     };
-    let _ = put_contact(roster, id, contact);
+    let _ = put_contact(roster, id, &contact);
     Ok(())
 }
 

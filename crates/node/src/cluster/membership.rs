@@ -61,7 +61,7 @@ impl Membership {
         // Peers' addresses may have changed while this node was down.
         if let Origin::Admitted(admitted) = &config.gossip.origin {
             for (id, contact) in admitted.contacts.iter().filter(|(id, _)| **id != config.me) {
-                let _ = roster::put_contact(&mut roster, *id, contact.clone());
+                let _ = roster::put_contact(&mut roster, *id, contact);
             }
         }
         if roster.view.get(config.me).is_none() {

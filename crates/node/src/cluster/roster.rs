@@ -99,9 +99,10 @@ pub(super) fn founding(config: &Config) -> Roster {
 
 /// Merges the newer entries of `other`.
 pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
-    let mut change = roster.view.merge(&other.view);
+    let mut change =
+        if roster.view == other.view { Change::Nothing } else { roster.view.merge(&other.view) };
     for (id, contact) in &other.contacts {
-        if put_contact(roster, *id, contact.clone()) == Change::Changed {
+        if put_contact(roster, *id, contact) == Change::Changed {
             change = Change::Changed;
         }
     }
@@ -114,11 +115,11 @@ pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
 }
 
 /// Keeps a contact if it is later than the known one.
-pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: Contact) -> Change {
-    if roster.contacts.get(&id).is_some_and(|known| *known >= contact) {
+pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: &Contact) -> Change {
+    if roster.contacts.get(&id).is_some_and(|known| known >= contact) {
         return Change::Nothing;
     }
-    roster.contacts.insert(id, contact);
+    roster.contacts.insert(id, contact.clone());
     Change::Changed
 }
 
@@ -148,11 +149,11 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
     if !is_known {
         let after = known.map_or(0, |known| known.stamp + 1);
         let contact = Contact { stamp: now.0.max(after), incarnation, redis, peers, ports };
-        let _ = put_contact(roster, config.me, contact);
+        let _ = put_contact(roster, config.me, &contact);
     }
     for (id, redis, peers) in &config.gossip.contacts {
-        let (redis, peers) = (redis.clone(), peers.clone());
-        roster.contacts.entry(*id).or_insert(Contact { redis, peers, ..Contact::default() });
+        let first = || Contact { redis: redis.clone(), peers: peers.clone(), ..Contact::default() };
+        roster.contacts.entry(*id).or_insert_with(first);
     }
 }
 
@@ -194,7 +195,7 @@ mod tests {
                 let _ = roster.view.merge_member(member(id, state));
             }
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };
-            let _ = put_contact(&mut roster, NodeId(rng.u32(1..6)), contact);
+            let _ = put_contact(&mut roster, NodeId(rng.u32(1..6)), &contact);
             let choice = HomeChoice { revision: rng.u64(1..3), home: None, is_forced: rng.bool() };
             let steps = [(NodeId(id), MoveStep::from_bytes(&[rng.u8(..3)]).unwrap())].into();
             let known = roster.homes.entry(cells::Keyspace(rng.u32(1..3))).or_default();

@@ -37,8 +37,8 @@ const MEMBERS_MAX: usize = 16_384;
 /// would send N * N lists of N addresses, repeatedly.
 const FEW_PEERS: usize = 15;
 
-/// In a large cluster, the most peers that are sent addresses per round.
-const ROSTERS_SENT_MAX: u32 = 8;
+/// In a large cluster, the most peers that are sent addresses per round. They pass them on.
+const ROSTERS_SENT_MAX: u32 = 2;
 
 /// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
