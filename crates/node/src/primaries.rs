@@ -162,6 +162,8 @@ pub(crate) struct Primaries {
     next_claim: Instant,
     /// How many shards this node had won when it last sent a claim to its whole datacenter.
     announced_count: u64,
+    /// The last visited peer that has had a claim.
+    visited: Option<NodeId>,
     last_tick: Instant,
     next_tick: Instant,
     /// The owner that has asked to take over, and when it last did.

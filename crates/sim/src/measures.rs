@@ -317,7 +317,8 @@ mod tests {
 
     #[test]
     fn writes_that_followers_hold_before_they_apply_them_are_measured() {
-        let setup = crate::Setup { fault_every_ms: None, duration_ms: 2_500, ..crate::Setup::default() };
+        let setup =
+            crate::Setup { fault_every_ms: None, duration_ms: 2_500, ..crate::Setup::default() };
         let mut plan = crate::Plan::draw(1, setup);
         plan.ask_when_ready();
         let (outcome, measures) = crate::measure(&plan);

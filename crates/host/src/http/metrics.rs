@@ -223,7 +223,8 @@ families! { |it|
         => it.by_peer(|peer| Some(float(peer.dropped_count)));
     Counter "starling_link_sent_bytes" "Bytes sent to a peer, after compression."
         => it.by_peer(|peer| Some(float(it.shared.peers.state(peer.id).sent_size)));
-    Gauge "starling_peer_silence_seconds" "Time since the last message from a peer that shares a shard or takes calls from this node."
+    Gauge "starling_peer_silence_seconds"
+        "Time since the last message from a peer that shares a shard or takes calls from this node."
         => it.by_peer(|peer| peer.silence_ms.filter(|_| peer.is_watched).map(seconds));
     Gauge "starling_replication_lag_seconds"
         "Age of the oldest write of this node that a peer lacks."

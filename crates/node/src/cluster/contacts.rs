@@ -1,12 +1,13 @@
 //! Contacts: the peers to which this node speaks in every round, although nothing has happened.
 //!
 //! A node *watches* the other owners of its shards, and for a while any peer that it forwards calls
-//! to. It tells them so with its view, and they keep up a flow of views, digests and claims, whose
-//! absence it can judge. Of all other peers it knows only what gossip says. So the traffic of an
-//! idle node depends on the number of its shards, and not on the size of the cluster.
+//! to. It tells them so with its view, and they keep up a flow of views and digests, whose absence
+//! it can judge. The primaries of its shards, and those that it calls, it also *follows*: they send
+//! it their claims. Of all other peers it knows only what gossip says. So the traffic of an idle
+//! node depends on the number of its shards, and not on the size of the cluster.
 //!
 //! Changes still go to every peer at once. In case such a message is lost, each round also *visits*
-//! one peer that is no contact.
+//! one peer, which gets a view, a digest and a claim.
 
 use causality::{Instant, NodeId};
 
@@ -29,20 +30,26 @@ pub(crate) fn review_contacts(cx: &mut Context) {
     for node in Vec::from_iter(cx.peers.iter().filter(is_unsure).map(|(node, _)| *node)) {
         cx.watch(node);
     }
-    // A silent peer stays watched, or it would be presumed alive again.
-    let is_over = |(node, peer): &(&NodeId, &Peer)| {
-        peer.watch.is_some_and(|watch| watch.needed_at.plus(WATCH_MS) <= cx.now)
-            && (!peer.is_linked || cx.is_responsive(**node))
-    };
-    for node in Vec::from_iter(cx.peers.iter().filter(is_over).map(|(node, _)| *node)) {
-        cx.peers.entry(node).and_modify(|peer| peer.watch = None);
-        send_view(cx, node);
+    for node in Vec::from_iter(cx.peers.iter().filter_map(|(node, it)| it.watch.map(|_| *node))) {
+        let_go(cx, node);
     }
     let last = cx.visited.unwrap_or(cx.config.me);
-    let others = cx.peers.iter().filter(|(_, peer)| peer.is_linked && !peer.is_contact());
-    let mut others = others.map(|(node, _)| *node);
+    let mut others = cx.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(node, _)| *node);
     let first = others.clone().next();
     cx.visited = others.find(|node| *node > last).or(first);
+}
+
+/// Ends as much of a watch as is no longer needed. That of a silent peer stays, or the peer would
+/// be presumed alive again.
+fn let_go(cx: &mut Context, node: NodeId) {
+    let is_silent = cx.is_reachable(node) && !cx.is_responsive(node);
+    let is_over = |at: Instant| at.plus(WATCH_MS) <= cx.now && !is_silent;
+    let Some(Peer { watch, .. }) = cx.peers.get_mut(&node) else { return };
+    if watch.take_if(|it| is_over(it.needed_at)).is_some()
+        || watch.as_mut().and_then(|it| it.followed_at.take_if(|at| is_over(*at))).is_some()
+    {
+        send_view(cx, node);
+    }
 }
 
 /// Watches the owners of every shard of which this node has a replica, also as a fallback node.
@@ -58,16 +65,36 @@ pub(crate) fn watch_owners(cx: &mut Context) {
 
 impl Context {
     /// Begins to watch a peer, or goes on doing so.
-    pub(crate) fn watch(&mut self, node: NodeId) {
-        let needed_at = self.now;
-        let Some(peer) = self.peers.get_mut(&node) else { return };
-        if let Some(watch) = &mut peer.watch {
-            watch.needed_at = needed_at;
-            return;
-        }
-        let watch = Watch { since: self.heard_at(node), needed_at };
+    fn watch(&mut self, node: NodeId) {
+        self.renew_watch(node, None);
+    }
+
+    /// The same, with its claims.
+    pub(crate) fn follow(&mut self, node: NodeId) {
+        self.renew_watch(node, Some(self.now));
+    }
+
+    fn renew_watch(&mut self, node: NodeId, followed_at: Option<Instant>) {
+        let Some(old) = self.peers.get(&node).map(|peer| peer.watch) else { return };
+        let watch = Watch {
+            since: old.map_or_else(|| self.heard_at(node), |old| old.since),
+            needed_at: self.now,
+            followed_at: followed_at.or(old.and_then(|old| old.followed_at)),
+        };
         self.peers.entry(node).and_modify(|peer| peer.watch = Some(watch));
-        send_view(self, node);
+        if old.is_none_or(|old| old.followed_at.is_some() != watch.followed_at.is_some()) {
+            send_view(self, node);
+        }
+    }
+
+    pub(crate) fn is_followed(&self, node: NodeId) -> bool {
+        self.peers.get(&node).and_then(|peer| peer.watch?.followed_at).is_some()
+    }
+
+    /// Whether a peer is sent every claim, also if it owns none of the claimed shards here.
+    pub(crate) fn wants_claims(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.standing.is_following)
+            || !self.shares_view(node)
     }
 
     pub(crate) fn is_watched(&self, node: NodeId) -> bool {

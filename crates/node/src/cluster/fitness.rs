@@ -1,7 +1,7 @@
 //! Fitness: one measure by which primaries, and the leaders of linearizable keyspaces, give way.
 //!
-//! Each node measures its own once a round, and tells its contacts with its view. It only chooses who
-//! leads: safety never rests on it.
+//! Each node measures its own once a round, and tells its contacts with its view. It only chooses
+//! who leads: safety never rests on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

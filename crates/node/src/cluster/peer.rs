@@ -63,6 +63,8 @@ pub(crate) struct Watch {
     pub(crate) since: Instant,
     /// When there was last a reason to watch it.
     pub(crate) needed_at: Instant,
+    /// The same for its claims, if they are wanted.
+    pub(crate) followed_at: Option<Instant>,
 }
 
 fn raise(times: &mut Vec<Millis>, shard: u16, moment: Millis) {

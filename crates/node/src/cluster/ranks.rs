@@ -254,6 +254,7 @@ pub(super) fn standing_for(cx: &mut Context, peer: NodeId) -> Standing {
         version,
         is_starting: cx.is_starting(),
         is_watching: cx.is_watched(peer),
+        is_following: cx.is_followed(peer),
         fitness: cx.fitness,
         ranks: cx.ranks.own.clone(),
         forgetful: recent.chain(own).collect(),

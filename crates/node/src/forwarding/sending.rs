@@ -5,8 +5,9 @@
 //! percent of calls at most; the first answer counts. Invariant: a write runs on at most one owner,
 //! and not at all if it is dequeued after its timeout.
 
-use api::{CallError, Outcome};
+use api::{CallError, CallOrder, Outcome};
 use causality::NodeId;
+use cells::Keyspace;
 use codec::Coded;
 use wire::Message;
 
@@ -33,8 +34,13 @@ impl Forwarder<'_> {
         mut tried: Vec<NodeId>,
     ) {
         tried.push(to);
-        if !cx.is_mutated(Mutation::PrimaryUnwatched) {
-            cx.watch(to);
+        // The owners of a shard follow its primary anyway.
+        let is_owner = cx.topology.is_owner(incoming.shard, cx.config.me);
+        // Every node polls the users and settings, which would make all follow the same few.
+        let is_poll =
+            incoming.call.keyspace == Keyspace::OWN && incoming.call.order == CallOrder::Near;
+        if !is_owner && !is_poll && !cx.is_mutated(Mutation::PrimaryUnwatched) {
+            cx.follow(to);
         }
         let request = cx.new_request();
         let causes = match role {

@@ -1,7 +1,7 @@
-//! Claims: a primary's heartbeats, which list its shards, to its contacts in its datacenter.
+//! Claims: a primary's heartbeats, which list its shards, to the nodes that follow it.
 //!
-//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls. Those
-//! that are no contacts get only the first claim of a term, and presume that it holds.
+//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls. The
+//! rest of the datacenter gets only the first claim of a term, and presumes that it holds.
 
 use std::ops::Range;
 
@@ -59,7 +59,16 @@ impl Primaries {
         let claim = PrimaryMessage::Claimed { number, terms, behind };
         let is_news =
             std::mem::replace(&mut self.announced_count, self.counts.won) < self.counts.won;
-        for peer in if is_news { near_peers(cx) } else { near_contacts(cx) } {
+        let is_visiting = std::mem::replace(&mut self.visited, cx.visited) != cx.visited;
+        let led = self.shards_where(ShardPrimary::is_primary);
+        let mut told = if is_news { near_peers(cx) } else { near_contacts(cx) };
+        told.retain(|peer| {
+            is_news
+                || led.iter().any(|shard| cx.topology.is_owner(shard, *peer))
+                || cx.wants_claims(*peer)
+                || is_visiting && cx.visited == Some(*peer)
+        });
+        for peer in told {
             send_message(cx, peer, &claim);
         }
         probed
@@ -67,8 +76,8 @@ impl Primaries {
             .for_each(|peer| send_message(cx, peer, &PrimaryMessage::Probe { number }));
     }
 
-    /// Keeps track of the primaries of shards that this node does not own.
-    pub(super) fn follow_from_afar(&mut self, cx: &mut Context) {
+    /// Follows the primaries whose claims this node needs, and presumes that the others hold on.
+    pub(super) fn choose_followed(&mut self, cx: &mut Context) {
         if cx.topology.reads_all() {
             return;
         }
@@ -76,18 +85,23 @@ impl Primaries {
         for (shard, state) in (0..).zip(&mut self.shards) {
             let holder = state.term.node;
             if cx.topology.is_owner(shard, me) {
+                // The holder may count only on other owners by now.
+                if state.vacancy == Vacancy::No {
+                    cx.follow(holder);
+                }
                 continue;
             }
-            if state.vacancy == Vacancy::No
+            let is_presumed = state.vacancy == Vacancy::No
                 && cx.topology.is_owner(shard, holder)
-                && !cx.is_watched(holder)
-            {
-                state.heard = state.heard.max(cx.heard_at(holder));
+                && !cx.is_followed(holder)
+                && cx.is_responsive(holder);
+            if is_presumed {
+                state.heard = cx.now;
             }
             // The first claim of a successor may have been lost.
             if state.heard.max(self.sure_from).plus(STUCK_MS) <= cx.now {
                 for owner in Vec::from_iter(near(cx.topology.all_owners(shard))) {
-                    cx.watch(owner);
+                    cx.follow(owner);
                 }
             }
         }

@@ -56,7 +56,7 @@ impl Primaries {
 
     /// Hands shards over, apart from the `busy` ones, stands for election, and renews claims.
     pub(crate) fn run_elections(&mut self, cx: &mut Context, busy: &ShardSet) {
-        self.follow_from_afar(cx);
+        self.choose_followed(cx);
         self.announce_wanted(cx);
         self.hand_over(cx, busy);
         self.stand_for_election(cx);

@@ -157,6 +157,8 @@ pub struct Standing {
     pub is_starting: bool,
     /// Whether it wants to hear from the receiver in every round.
     pub is_watching: bool,
+    /// Whether it wants each of the receiver's claims too.
+    pub is_following: bool,
     /// Its fitness as of its last round.
     pub fitness: Fitness,
     /// Its replicas that rank below [`Rank::Whole`].
@@ -170,7 +172,16 @@ pub struct Standing {
 coded_fixed!(RosterHash);
 coded_struct!(Past { is_founded, ranked, losses });
 coded_struct!(Fitness { has_room, datacenter_count, node_count });
-coded_struct!(Standing { version, is_starting, is_watching, fitness, ranks, forgetful, unlinked });
+coded_struct!(Standing {
+    version,
+    is_starting,
+    is_watching,
+    is_following,
+    fitness,
+    ranks,
+    forgetful,
+    unlinked
+});
 coded_struct!(Contact { stamp, incarnation, redis, peers, ports });
 coded_struct!(ShardReport { shard, status, rank, clock, element_count, term });
 coded_struct!(MintedIn { shard, clock });
@@ -256,6 +267,7 @@ mod tests {
             ShardReport { shard, status, rank: Rank::Local, clock, element_count: 5, term };
         let standing = Standing {
             is_watching: true,
+            is_following: false,
             version: 3,
             is_starting: true,
             fitness: Fitness { has_room: true, datacenter_count: 2, node_count: 4 },
