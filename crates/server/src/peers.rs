@@ -235,10 +235,15 @@ impl Peers {
             if let Err(error) = link.send(&message, now) {
                 self.log.error(format_args!("node {}: not sent: {error}", to.0));
             }
+            link.is_unflushed.set(true);
         }
-        for known in self.known.borrow().values() {
-            known.link.flush(now);
-            known.link.has_sent_large.take().then(|| self.heartbeats.note_large_progress());
+        for Peer { link, .. } in self.known.borrow().values() {
+            if link.is_unflushed.take() {
+                link.flush(now);
+            }
+            if link.has_sent_large.take() {
+                self.heartbeats.note_large_progress();
+            }
         }
     }
 

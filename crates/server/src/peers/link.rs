@@ -48,6 +48,8 @@ pub(crate) struct Link {
     pub(super) sent_size: Cell<u64>,
     /// Whether the peer is in another datacenter. Then its frames are compressed.
     pub(super) is_far: Cell<bool>,
+    /// Whether a message has been queued since the last flush.
+    pub(super) is_unflushed: Cell<bool>,
     /// Whether a part of a large message has left since this was last asked.
     pub(super) has_sent_large: Cell<bool>,
     /// Ends the task that reads the peer's heartbeats: the link is down, or another task does it.
@@ -106,6 +108,7 @@ impl Link {
             dropped_count: Cell::new(0),
             sent_size: Cell::new(0),
             is_far: Cell::new(false),
+            is_unflushed: Cell::new(false),
             has_sent_large: Cell::new(false),
             heartbeats_ended: Notify::new(),
             answered: Notify::new(),
