@@ -67,7 +67,7 @@ pub const EXPERIMENTS: &[Experiment] = &[
     },
     Experiment {
         name: "metadata",
-        question: "What does an idle node of a large cluster cost?",
+        question: "What does it cost to start a node of a large cluster?",
         run: metadata::run,
     },
     Experiment {

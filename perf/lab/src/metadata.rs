@@ -1,7 +1,7 @@
-//! The startup time, memory and idle cost of one node in a large cluster.
+//! The startup time and the memory of one node in a large cluster.
 
-use causality::{ContextKey, Instant, Millis, NodeId};
-use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox};
+use causality::{ContextKey, Millis, NodeId};
+use node::{Clocks, Config, GossipConfig, MemberConfig, Node};
 use storage::MemoryStore;
 
 use crate::Size;
@@ -11,8 +11,6 @@ use crate::section::{Row, Section, bytes, number, whole};
 const START: Millis = Millis(1_700_000_000_000);
 const DATACENTERS: u32 = 3;
 const RACKS: u32 = 4;
-/// How long the node idles while linked to every peer.
-const IDLE_SECONDS: u64 = 9;
 
 pub(crate) fn run(size: Size, section: &mut Section) {
     let cases: &[(u32, u16)] = match size {
@@ -22,9 +20,7 @@ pub(crate) fn run(size: Size, section: &mut Section) {
     let rows: Vec<Row> = cases.iter().map(|&(nodes, shards)| row(nodes, shards)).collect();
     section.paragraph(&format!(
         "One node starts on an empty store, then restarts: {DATACENTERS} datacenters, three \
-         copies in each. Idle is one second with a link to every peer and no requests; peers are \
-         silent, so the node also declares them all down. Times are CPU time on the machine that \
-         generated this page."
+         copies in each. Times are CPU time on the machine that generated this page."
     ));
     section.table(&rows);
 }
@@ -37,27 +33,10 @@ fn row(nodes: u32, shards: u16) -> Row {
     let memory = MEMORY.current_usage().saturating_sub(before);
     let owned = node.shard_summaries().len();
 
-    let mut out = Outbox::default();
-    let mut now = Instant(START.0);
-    for peer in 2..=nodes {
-        node.handle(now, Event::LinkUp(NodeId(peer)), &mut out);
-    }
-    out.sends.clear();
-    let end = now.plus(IDLE_SECONDS * 1_000);
-    let (messages, idle_ms) = timed(|| {
-        let mut messages = 0_u64;
-        while now < end {
-            now = node.next_deadline().map_or(end, |at| at.max(now.plus(1)).min(end));
-            node.handle(now, Event::Woken, &mut out);
-            messages += out.sends.len() as u64;
-            out.sends.clear();
-        }
-        messages
-    });
     node.save_states().expect("the store is in memory");
     let store = std::mem::take(node.store_mut());
     drop(node);
-    let (_node, restart_ms) = timed(|| open(config, store, Millis(end.0)));
+    let (_node, restart_ms) = timed(|| open(config, store, START.plus(1_000)));
     let ms = |value: f64| format!("{} ms", number(value));
     vec![
         ("nodes", whole(u64::from(nodes))),
@@ -66,8 +45,6 @@ fn row(nodes: u32, shards: u16) -> Row {
         ("first start", ms(start_ms)),
         ("restart", ms(restart_ms)),
         ("memory", bytes(memory as f64)),
-        ("idle, per second", ms(idle_ms / IDLE_SECONDS as f64)),
-        ("messages", whole(messages / IDLE_SECONDS)),
     ]
 }
 
