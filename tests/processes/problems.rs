@@ -53,8 +53,8 @@ fn lost_nodes_are_a_warning_until_keys_are_unavailable() {
     let later = check(&cluster, 1, "critical", &kinds);
     assert!(later["problems"][2]["since_ms"].as_u64() <= list["now_ms"].as_u64(), "{later}");
     assert!(cluster.client(1).call(&["SET", "k", "v"]).unwrap().is_error());
-    cluster.start_node(2);
-    cluster.start_node(3);
+    cluster.start_until_ready(2);
+    cluster.start_until_ready(3);
     check(&cluster, 1, "well", &[]);
     cluster.wait_for_log(1, "problem keys-unavailable is over");
 }
