@@ -106,7 +106,6 @@ fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomica
 }
 
 #[test]
-#[ignore = "runs in CI"]
 fn either_type_of_a_key_can_be_kept() {
     let up = start::up(&["--nodes", "2", "--dcs", "2"]);
     let writes = [

@@ -141,8 +141,8 @@ pub fn discard_kinds(
     let families = (0..=u8::MAX).filter_map(|number| Family::of_column(&[number]));
     for family in families.filter(is_discarded) {
         cells.stored(|stored| {
-            stored.scan_prefix(&[family as u8], |column, cell| {
-                draft.remove(column.to_vec(), cell.dots());
+            stored.scan_prefix(&[family as u8], |subkey, cell| {
+                draft.remove(family.column(subkey), cell.dots());
                 Ok(ReadControl::Continue)
             })
         })?;
