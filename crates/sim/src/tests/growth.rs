@@ -10,12 +10,13 @@ use api::{
     Operation, Outcome, PushRule, Score, ScoreRule, SetCondition, StringOperation, TextOperation,
     ZsetOperation,
 };
-use causality::Millis;
+use causality::{Clock, Millis};
 use cells::Keyspace;
 use storage::Crash;
 
 use crate::Setup;
 use crate::faults::Fault;
+use crate::machine::Machine;
 use crate::trace::Trace;
 use crate::world::World;
 
@@ -31,6 +32,7 @@ const FIELD: u64 = 11;
 #[derive(Clone, Copy, Debug)]
 struct Sizes {
     elements: u64,
+    /// The entries of past processes, and the runs after gaps.
     clocks: u64,
     events: u64,
 }
@@ -121,10 +123,15 @@ fn grown(
         }
         assert!(!world.checked.values().any(|outcome| matches!(outcome, Outcome::Failed(_))));
         let node = world.machines[0].node().unwrap();
-        let clocks = node.open_clocks().into_iter();
+        // A running process takes one entry in a shard's clock, whenever it first writes there.
+        let running = || world.machines.iter().filter_map(Machine::node);
+        let history_of = |(_, clock): (u16, Clock)| {
+            let past = clock.iter().filter(|(actor, _)| !running().any(|it| it.mints_as(*actor)));
+            (past.count() + clock.run_count()) as u64
+        };
         Sizes {
             elements: node.status().element_count,
-            clocks: clocks.map(|(_, clock)| (clock.actor_count() + clock.run_count()) as u64).sum(),
+            clocks: node.open_clocks().into_iter().map(history_of).sum(),
             events: world.event_count - events_before,
         }
     });
