@@ -7,7 +7,7 @@
 use causality::{Actor, Clock, Dot, Dots, Millis};
 
 use super::counter::SharedWriter;
-use crate::{Change, Family, ReadCells, TypeError};
+use crate::{Change, Family, ReadCells, ReadControl, TypeError};
 
 /// A clear reads all of its key, so it takes the place of no fewer removals than this part of it.
 const GATHERED_PART_MIN: u64 = 16;
@@ -284,6 +284,18 @@ impl Draft {
         let was_there = !removed.is_empty();
         self.remove(column, removed);
         Ok(was_there)
+    }
+
+    /// Does the same for every cell whose column begins with `prefix`.
+    pub(crate) fn delete_all(
+        &mut self,
+        cells: &mut impl ReadCells,
+        prefix: &[u8],
+    ) -> Result<(), TypeError> {
+        cells.scan_prefix(prefix, |rest, cell| {
+            self.remove([prefix, rest].concat(), cell.dots());
+            Ok(ReadControl::Continue)
+        })
     }
 
     /// Returns the dot of the next change.

@@ -138,14 +138,8 @@ pub fn discard_kinds(
         Family::StreamMark => kinds.contains(&Kind::Stream),
         _ => Kind::of(*family).is_some_and(|kind| kinds.contains(&kind)),
     };
-    let families = (0..=u8::MAX).filter_map(|number| Family::of_column(&[number]));
-    for family in families.filter(is_discarded) {
-        cells.stored(|stored| {
-            stored.scan_prefix(&[family as u8], |subkey, cell| {
-                draft.remove(family.column(subkey), cell.dots());
-                Ok(ReadControl::Continue)
-            })
-        })?;
+    for family in (0..=u8::MAX).filter_map(Family::from_byte).filter(is_discarded) {
+        cells.stored(|stored| draft.delete_all(stored, &[family as u8]))?;
     }
     Ok(())
 }

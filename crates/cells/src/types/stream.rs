@@ -197,8 +197,8 @@ impl<'r, R: ReadStream> Stream<'r, R> {
             self.header.removed_count = removed_count.ok_or(StreamError::FewerThanLength)?;
         }
         if last < self.header.last {
-            self.remove_all(&FENCES, draft)?;
-            self.remove_all(&WATERMARKS, draft)?;
+            draft.delete_all(self.cells, &FENCES)?;
+            draft.delete_all(self.cells, &WATERMARKS)?;
         }
         self.header.last = last;
         self.header.max_deleted = max_deleted.unwrap_or(self.header.max_deleted);
@@ -229,7 +229,7 @@ impl<'r, R: ReadStream> Stream<'r, R> {
     /// Removes marks that were written while the stream was being deleted elsewhere.
     fn remove_orphaned_marks(&mut self, draft: &mut Draft) -> Result<(), TypeError> {
         if !self.exists && self.cells.families().may_have(Family::StreamMark) {
-            self.remove_all(&[Family::StreamMark as u8], draft)?;
+            draft.delete_all(self.cells, &[Family::StreamMark as u8])?;
         }
         Ok(())
     }
@@ -266,13 +266,6 @@ impl<'r, R: ReadStream> Stream<'r, R> {
     /// Empties a cell; returns whether it held anything.
     fn remove(&mut self, column: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
         draft.delete(self.cells, column.to_vec())
-    }
-
-    fn remove_all(&mut self, prefix: &[u8], draft: &mut Draft) -> Result<(), TypeError> {
-        self.cells.scan_prefix(prefix, |rest, cell| {
-            draft.remove([prefix, rest].concat(), cell.dots());
-            Ok(ReadControl::Continue)
-        })
     }
 }
 

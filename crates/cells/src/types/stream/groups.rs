@@ -283,7 +283,7 @@ impl<R: ReadStream> Stream<'_, R> {
     }
 
     fn empty_group(&mut self, group: &[u8], draft: &mut Draft) -> Result<(), TypeError> {
-        self.remove_all(&below(CONSUMERS, group), draft)?;
-        self.remove_all(&below(PENDING, group), draft)
+        draft.delete_all(self.cells, &below(CONSUMERS, group))?;
+        draft.delete_all(self.cells, &below(PENDING, group))
     }
 }
