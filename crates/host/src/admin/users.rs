@@ -174,10 +174,7 @@ impl Shared {
         let has_copy = |answer: &Value| answer["versions"].is_array();
         let is_enough = |answers: &BTreeMap<_, _>| answers.values().any(has_copy);
         let query = PeerQuery::Users { question: Question::Copy };
-        // Only a password waits for the word of every founder.
-        let peers =
-            if self.config.password.is_some() { self.all_peers() } else { self.peers_in_turn() };
-        let answers = self.ask_some(&peers, &query, REPORT_TIMEOUT, is_enough).await;
+        let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, is_enough).await;
         let mut new_count = 0;
         let mut is_founded = self.node.borrow().is_founded();
         for copy in answers.values().filter_map(|answer| Copy::deserialize(answer).ok()) {
