@@ -181,7 +181,7 @@ fn text(
     }
     let mut table = Table::new(&["guarantee", "checked", "broken"]);
     for verdict in verdicts {
-        table.row([json!(verdict.guarantee), json!(verdict.checked), json!(verdict.broken)]);
+        table.push((&verdict.guarantee, verdict.checked, verdict.broken));
     }
     text.push_str(&table.text());
     for example in verdicts.iter().flat_map(|verdict| &verdict.examples) {
@@ -195,16 +195,16 @@ fn faults_table(recoveries: &[Recovery]) -> String {
     let heads = ["fault", "node", "lasted", "failed", "slowest", "writes delayed", "healed after"];
     let mut table = Table::new(&heads);
     for one in recoveries {
-        let span = |millis: f64| json!(format!("{millis:.0} ms"));
-        table.row([
-            json!(one.fault),
-            json!(one.endpoint),
+        let span = |millis: f64| format!("{millis:.0} ms");
+        table.push((
+            &one.fault,
+            &one.endpoint,
             span(one.lasted_ms),
-            json!(one.refused_elsewhere),
+            one.refused_elsewhere,
             span(one.slowest_elsewhere_ms),
-            json!(one.held_up),
+            one.held_up,
             span(one.healed_ms),
-        ]);
+        ));
     }
     table.text()
 }

@@ -128,7 +128,7 @@ fn versions(read: VersionedValue) -> String {
     let mut table = Table::new(&["version", "written", "value"]);
     for version in read.versions {
         let written = dates::show(Millis(version.time_ms));
-        table.row([json!(version.dot), json!(written), json!(printable(version.value))]);
+        table.push((version.dot, written, printable(version.value)));
     }
     format!("{}\nclients read: {}", table.text(), printable(read.value))
 }

@@ -122,7 +122,7 @@ impl Summary {
         if !self.measures.failures.is_empty() {
             let mut table = Table::new(&["failed", "because"]);
             for (error, count) in &self.measures.failures {
-                table.row([&json!(count), &json!(error)]);
+                table.push((count, error));
             }
             lines.push(String::new());
             lines.push(table.text());
