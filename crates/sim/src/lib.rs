@@ -57,6 +57,7 @@ pub use page::{Page, page};
 pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
 pub use profile::Profile;
-pub use run::{Report, Violation, measure, replay, run_plan};
+pub use run::{Report, Violation, measure, measure_with_progress, replay, run_plan};
 pub use setup::{Delay, Noise, Setup, Workload};
 pub use shrink::shrink;
+pub use trace::{Progress, Stage};

@@ -7,7 +7,7 @@ use crate::measures::Measures;
 use crate::operator::Change;
 use crate::plan::Plan;
 use crate::setup::Workload;
-use crate::trace::Trace;
+use crate::trace::{Progress, Stage, Trace};
 use crate::world::{START, World};
 
 /// A violated guarantee.
@@ -67,8 +67,16 @@ pub fn run_plan(plan: &Plan) -> Result<Report, Violation> {
 
 /// Executes a plan and measures it, even if it fails.
 pub fn measure(plan: &Plan) -> (Result<Report, Violation>, Measures) {
+    measure_with_progress(plan, &mut |_| {})
+}
+
+/// The same; `on_progress` is called whenever virtual time moves on.
+pub fn measure_with_progress(
+    plan: &Plan,
+    on_progress: &mut dyn FnMut(Progress),
+) -> (Result<Report, Violation>, Measures) {
     let mut measures = Measures::default();
-    let outcome = execute(plan, Trace::new(None), Some(&mut measures));
+    let outcome = execute(plan, Trace::with_progress(on_progress), Some(&mut measures));
     (outcome, measures)
 }
 
@@ -80,9 +88,9 @@ pub fn replay(plan: &Plan, lines: impl FnMut(&str)) -> Result<Report, Violation>
     execute(plan, Trace::new(Some(Box::new(lines))), None)
 }
 
-fn execute(
-    plan: &Plan,
-    trace: Trace<'_>,
+fn execute<'a>(
+    plan: &'a Plan,
+    trace: Trace<'a>,
     measures: Option<&mut Measures>,
 ) -> Result<Report, Violation> {
     let mut world = World::start(plan.seed, &plan.setup, trace);
@@ -151,6 +159,7 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
 
 /// Ends all faults and waits until the nodes are equal.
 fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
+    world.trace.stage = Stage::Recovery;
     world.end_all_faults();
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;

@@ -9,14 +9,49 @@ use crate::world::START;
 /// A callback that receives the trace lines.
 pub(crate) type Lines<'a> = Box<dyn FnMut(&str) + 'a>;
 
+/// What a run is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Clients send commands, and faults come and go.
+    Workload,
+    /// All nodes have been restarted, and must converge.
+    Recovery,
+    /// The data is read and checked.
+    FinalReads,
+}
+
+/// How far a run has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// What it is doing.
+    pub stage: Stage,
+    /// The virtual time since its start.
+    pub at_ms: u64,
+    /// The events that nodes have handled.
+    pub event_count: u64,
+}
+
 pub(crate) struct Trace<'a> {
     hash: u64,
     lines: Option<Lines<'a>>,
+    pub(crate) stage: Stage,
+    on_progress: Option<&'a mut dyn FnMut(Progress)>,
 }
 
 impl<'a> Trace<'a> {
     pub(crate) const fn new(lines: Option<Lines<'a>>) -> Self {
-        Self { hash: 0, lines }
+        Self { hash: 0, lines, stage: Stage::Workload, on_progress: None }
+    }
+
+    pub(crate) fn with_progress(on_progress: &'a mut dyn FnMut(Progress)) -> Self {
+        Self { on_progress: Some(on_progress), ..Self::new(None) }
+    }
+
+    /// Reports that virtual time has moved on.
+    pub(crate) fn note_progress(&mut self, now: Millis, event_count: u64) {
+        if let Some(on_progress) = &mut self.on_progress {
+            on_progress(Progress { stage: self.stage, at_ms: now.0 - START.0, event_count });
+        }
     }
 
     /// Mixes numbers into the trace hash.

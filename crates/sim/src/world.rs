@@ -28,7 +28,7 @@ use crate::process::Output;
 use crate::run::Violation;
 use crate::sessions::Sessions;
 use crate::setup::Setup;
-use crate::trace::Trace;
+use crate::trace::{Stage, Trace};
 
 /// The true time at which every run begins.
 pub(crate) const START: Millis = Millis(1_700_000_000_000);
@@ -166,7 +166,10 @@ impl<'a> World<'a> {
             && let Some(due) = self.next_due()
             && due <= end
         {
-            self.now = due.max(self.now);
+            if due > self.now {
+                self.now = due;
+                self.trace.note_progress(due, self.event_count);
+            }
             self.history.set_now(self.now);
             self.step();
             #[cfg(test)]
@@ -458,6 +461,7 @@ impl<'a> World<'a> {
 
     /// Runs the final checks; false if data loss on a disk has interrupted them.
     pub(crate) fn check_end(&mut self) -> Result<bool, Violation> {
+        self.trace.stage = Stage::FinalReads;
         let checkers = self.checkers.take();
         let outcome = check::final_reads(self);
         self.checkers = checkers;

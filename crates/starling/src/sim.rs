@@ -5,16 +5,22 @@ mod summary;
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use api::{CallOrder, Level};
 use causality::NodeId;
 use clap::{Args, value_parser};
-use sim::{Delay, Noise, Outage, Plan, Profile, Report, Setup, Violation};
+use sim::{
+    Delay, Measures, Noise, Outage, Plan, Profile, Progress, Report, Setup, Stage, Violation,
+};
 
 use crate::clock::now;
 use crate::{Exit, output};
 use summary::Summary;
+
+/// How often a long run says how far it has got.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Simulate a cluster: production nodes in virtual time, with correctness checks
 ///
@@ -159,7 +165,7 @@ impl Sim {
         let (mut summary, started) = (Summary::new(self.describe()), now());
         for seed in self.seeds() {
             let plan = self.plan(seed)?;
-            let (outcome, measures) = sim::measure(&plan);
+            let (outcome, measures) = measure(seed, &plan);
             if let (Err(violation), true) = (&outcome, self.runs > 1) {
                 output::note(&format!("seed {seed}: {violation}"));
             }
@@ -290,6 +296,30 @@ impl Sim {
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         format!("starling {}", arguments.join(" "))
     }
+}
+
+/// Runs one seed. A large cluster takes minutes, and reports its progress on standard error.
+fn measure(seed: u64, plan: &Plan) -> (Result<Report, Violation>, Measures) {
+    let started = now();
+    let mut due = PROGRESS_INTERVAL;
+    sim::measure_with_progress(plan, &mut |Progress { stage, at_ms, event_count }| {
+        let elapsed = started.elapsed();
+        if elapsed < due {
+            return;
+        }
+        due = elapsed + PROGRESS_INTERVAL;
+        let doing = match stage {
+            Stage::Workload => "clients are sending commands",
+            Stage::Recovery => "all nodes restart and converge",
+            Stage::FinalReads => "the data is checked",
+        };
+        output::note(&format!(
+            "seed {seed} after {} s: {}.{} s simulated, {event_count} events; {doing}",
+            elapsed.as_secs(),
+            at_ms / 1_000,
+            at_ms % 1_000 / 100,
+        ));
+    })
 }
 
 fn parse_profile(text: &str) -> Result<Profile, String> {
