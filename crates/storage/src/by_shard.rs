@@ -6,11 +6,13 @@ use std::ops::Index;
 #[derive(Clone, Debug)]
 pub struct ByShard<T> {
     slots: Vec<Option<Box<T>>>,
+    /// The shards that have a value, ascending. A node of a large cluster has few of many.
+    present: Vec<u16>,
 }
 
 impl<T> Default for ByShard<T> {
     fn default() -> Self {
-        Self { slots: Vec::new() }
+        Self { slots: Vec::new(), present: Vec::new() }
     }
 }
 
@@ -34,42 +36,53 @@ impl<T> ByShard<T> {
 
     /// Sets a shard's value and returns the previous one.
     pub fn insert(&mut self, shard: u16, value: T) -> Option<T> {
-        self.slot(shard).replace(Box::new(value)).map(|held| *held)
+        if let Some(held) = self.get_mut(shard) {
+            return Some(std::mem::replace(held, value));
+        }
+        self.add(shard, value);
+        None
     }
 
     /// Removes and returns a shard's value.
     pub fn remove(&mut self, shard: u16) -> Option<T> {
-        self.slots.get_mut(usize::from(shard))?.take().map(|held| *held)
+        self.present.remove(self.present.binary_search(&shard).ok()?);
+        self.slots[usize::from(shard)].take().map(|held| *held)
     }
 
     /// Iterates in shard order.
     pub fn iter(&self) -> impl Iterator<Item = (u16, &T)> {
-        let slots = (0..=u16::MAX).zip(&self.slots);
-        slots.filter_map(|(shard, slot)| Some((shard, slot.as_deref()?)))
+        self.shards().filter_map(|shard| Some((shard, self.get(shard)?)))
     }
 
     /// Iterates mutably in shard order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (u16, &mut T)> {
-        let slots = (0..=u16::MAX).zip(&mut self.slots);
-        slots.filter_map(|(shard, slot)| Some((shard, slot.as_deref_mut()?)))
+        let mut slots = self.slots.iter_mut();
+        let mut passed_count = 0;
+        self.present.iter().filter_map(move |&shard| {
+            let slot = slots.nth(usize::from(shard) - passed_count)?;
+            passed_count = usize::from(shard) + 1;
+            Some((shard, slot.as_deref_mut()?))
+        })
     }
 
     /// The shards that have a value, in order.
     pub fn shards(&self) -> impl Iterator<Item = u16> {
-        self.iter().map(|(shard, _)| shard)
+        self.present.iter().copied()
     }
 
     /// The values, in shard order.
     pub fn values(&self) -> impl Iterator<Item = &T> {
-        self.slots.iter().filter_map(Option::as_deref)
+        self.iter().map(|(_, value)| value)
     }
 
     /// Returns the first shard at or after one that has a value.
     #[must_use]
     pub fn first_from(&self, shard: u16) -> Option<u16> {
-        let slots = self.slots.iter().enumerate().skip(usize::from(shard));
-        let found = slots.filter(|(_, slot)| slot.is_some()).map(|(shard, _)| shard).next()?;
-        u16::try_from(found).ok()
+        self.present.get(self.place_of(shard)).copied()
+    }
+
+    fn place_of(&self, shard: u16) -> usize {
+        self.present.partition_point(|present| *present < shard)
     }
 }
 
@@ -81,21 +94,20 @@ impl<T: Default> ByShard<T> {
 
 impl<T> ByShard<T> {
     pub(crate) fn get_or_insert(&mut self, shard: u16, new: impl FnOnce() -> T) -> &mut T {
-        self.slot(shard).get_or_insert_with(|| Box::new(new()))
-    }
-
-    #[inline]
-    fn slot(&mut self, shard: u16) -> &mut Option<Box<T>> {
-        let index = usize::from(shard);
-        if self.slots.len() <= index {
-            self.grow(index + 1);
+        if !self.contains(shard) {
+            self.add(shard, new());
         }
-        &mut self.slots[index]
+        self.get_mut(shard).expect("it has just been added")
     }
 
     #[cold]
-    fn grow(&mut self, len: usize) {
-        self.slots.resize_with(len, || None);
+    fn add(&mut self, shard: u16, value: T) {
+        let index = usize::from(shard);
+        if self.slots.len() <= index {
+            self.slots.resize_with(index + 1, || None);
+        }
+        self.slots[index] = Some(Box::new(value));
+        self.present.insert(self.place_of(shard), shard);
     }
 }
 
