@@ -49,7 +49,7 @@ impl World<'_> {
     pub(crate) fn break_link(&mut self, left: usize, right: usize) {
         self.network.reset(left, right);
         for (at, other) in [(left, right), (right, left)] {
-            if self.believed.remove(&(at, other)) {
+            if std::mem::take(self.believed.at((at, other))) {
                 let other = self.machines[other].id;
                 self.event(at, Event::LinkDown(other));
             }
@@ -68,12 +68,12 @@ impl World<'_> {
             self.after(RECONNECT_MS, Due::Connect(left, right));
             return;
         }
-        if !self.can_connect(left, right) || ends.iter().all(|end| self.believed.contains(end)) {
+        if !self.can_connect(left, right) || ends.iter().all(|end| *self.believed.at(*end)) {
             return;
         }
         self.break_link(left, right);
         for (at, other) in ends {
-            self.believed.insert((at, other));
+            *self.believed.at((at, other)) = true;
             let other = self.machines[other].id;
             self.event(at, Event::LinkUp(other));
         }

@@ -9,7 +9,7 @@ use wire::shard::OpsResponse;
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion};
 
 use crate::history::Record;
-use crate::network::Link;
+use crate::network::{ByLink, Link};
 
 /// How an operation came to an owner that did not mint it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,7 +125,7 @@ pub(crate) struct Meter {
     /// The operations that each node was handed and has not applied yet, such as proposals.
     arrived: BTreeMap<usize, BTreeMap<Name, Path>>,
     owners: BTreeMap<u16, BTreeSet<usize>>,
-    encoders: BTreeMap<Link, Encoder>,
+    encoders: ByLink<Option<Encoder>>,
     buffer: Vec<u8>,
     answered: u64,
     failed: u64,
@@ -142,8 +142,8 @@ impl Meter {
         message.ops().for_each(|(shard, op)| self.minted(now, link.0, (shard.0, op.dot)));
         let encoder = self
             .encoders
-            .entry(link)
-            .or_insert_with(|| Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default()));
+            .at(link)
+            .get_or_insert_with(|| Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default()));
         self.buffer.clear();
         let sent = self.measures.sent.entry(message.kind()).or_default();
         sent.messages += 1;

@@ -3,7 +3,7 @@
 //! A cut affects one direction. Cuts, clogs and added latency accumulate, so faults may overlap.
 //! Heartbeats have a connection of their own: they keep their order, but overtake other messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causality::Millis;
 use fastrand::Rng;
@@ -25,6 +25,37 @@ pub(crate) struct Arrival {
     pub(crate) message: Message,
 }
 
+/// A value for each link. A thousand nodes have a million, and each message looks up several.
+#[derive(Debug, Default)]
+pub(crate) struct ByLink<T>(Vec<Vec<T>>);
+
+impl<T: Default> ByLink<T> {
+    pub(crate) fn get(&self, (from, to): Link) -> Option<&T> {
+        self.0.get(from)?.get(to)
+    }
+
+    pub(crate) fn at(&mut self, (from, to): Link) -> &mut T {
+        if self.0.len() <= from {
+            self.0.resize_with(from + 1, Vec::new);
+        }
+        let row = &mut self.0[from];
+        if row.len() <= to {
+            row.resize_with(to + 1, T::default);
+        }
+        &mut row[to]
+    }
+}
+
+/// The state of one direction of a link.
+#[derive(Clone, Copy, Debug, Default)]
+struct Way {
+    /// The count in flight, so that resetting an idle link needs no scan.
+    in_flight_count: u32,
+    cuts_count: u32,
+    last_arrival: Millis,
+    last_heartbeat_arrival: Millis,
+}
+
 #[derive(Debug)]
 pub(crate) struct Network {
     rng: Rng,
@@ -33,22 +64,18 @@ pub(crate) struct Network {
     pub(crate) lossless_until: Millis,
     /// Whether messages may still be late, which holds up all behind them on their link.
     has_stalls: bool,
-    in_flight: BTreeMap<(Millis, u64), Arrival>,
-    /// The count in flight per link, so that resetting an idle link needs no scan.
-    in_flight_counts: BTreeMap<Link, u32>,
-    /// By link, and by whether it is the connection for heartbeats.
-    last_arrival: BTreeMap<(Link, bool), Millis>,
+    /// By the time of arrival, in the order of sending. No queue is empty.
+    in_flight: BTreeMap<Millis, VecDeque<Arrival>>,
+    ways: ByLink<Way>,
     /// By receiver, the bytes a millisecond that each link to it carries; no limit for the others.
     pub(crate) bandwidths: BTreeMap<usize, u64>,
     /// When each such link will have carried all that was sent, in microseconds.
     drained_at: BTreeMap<Link, u64>,
     /// By sender, until when a large message is leaving.
     pub(crate) large_until: BTreeMap<usize, Millis>,
-    cuts: BTreeMap<Link, u32>,
     slow_ms: BTreeMap<Link, u64>,
     clogs: BTreeMap<Link, u32>,
     held: Vec<Arrival>,
-    number: u64,
     pub(crate) lost_count: u64,
 }
 
@@ -60,23 +87,20 @@ impl Network {
             lossless_until: Millis(0),
             has_stalls: true,
             in_flight: BTreeMap::new(),
-            in_flight_counts: BTreeMap::new(),
-            last_arrival: BTreeMap::new(),
+            ways: ByLink::default(),
             bandwidths: BTreeMap::new(),
             drained_at: BTreeMap::new(),
             large_until: BTreeMap::new(),
-            cuts: BTreeMap::new(),
             slow_ms: BTreeMap::new(),
             clogs: BTreeMap::new(),
             held: Vec::new(),
-            number: 0,
             lost_count: 0,
         }
     }
 
     pub(crate) fn send(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
         let link = (arrival.from, arrival.to);
-        if self.cuts.contains_key(&link)
+        if self.way(link).cuts_count > 0
             || now >= self.lossless_until && self.is_drawn(self.noise.lost_permille)
         {
             self.lost_count += 1;
@@ -105,14 +129,24 @@ impl Network {
             arrival.message.kind(),
             Kind::Page | Kind::PageRequest | Kind::PageHashes | Kind::HashesRequest
         );
-        if !self.is_drawn(self.noise.overtaking_permille) || is_paging && !self.has_stalls {
-            let last = self.last_arrival.entry((link, arrival.message.is_heartbeat())).or_default();
+        let keeps_order =
+            !self.is_drawn(self.noise.overtaking_permille) || is_paging && !self.has_stalls;
+        let way = self.ways.at(link);
+        if keeps_order {
+            let last = if arrival.message.is_heartbeat() {
+                &mut way.last_heartbeat_arrival
+            } else {
+                &mut way.last_arrival
+            };
             *last = at.max(*last);
             at = *last;
         }
-        self.number += 1;
-        self.in_flight.insert((at, self.number), arrival);
-        *self.in_flight_counts.entry(link).or_default() += 1;
+        way.in_flight_count += 1;
+        self.in_flight.entry(at).or_default().push_back(arrival);
+    }
+
+    fn way(&self, link: Link) -> Way {
+        self.ways.get(link).copied().unwrap_or_default()
     }
 
     /// When the last byte of a message leaves its sender.
@@ -139,21 +173,24 @@ impl Network {
 
     /// Takes the next message that has arrived by now.
     pub(crate) fn next_arrival(&mut self, now: Millis) -> Option<Arrival> {
-        let first = self.in_flight.first_entry().filter(|first| first.key().0 <= now)?;
-        let arrival = first.remove();
-        count_down(&mut self.in_flight_counts, (arrival.from, arrival.to));
+        let mut first = self.in_flight.first_entry().filter(|first| *first.key() <= now)?;
+        let arrival = first.get_mut().pop_front()?;
+        if first.get().is_empty() {
+            first.remove();
+        }
+        self.ways.at((arrival.from, arrival.to)).in_flight_count -= 1;
         Some(arrival)
     }
 
     /// When the next message arrives.
     pub(crate) fn next_due(&self) -> Option<Millis> {
-        self.in_flight.keys().next().map(|(at, _)| *at)
+        self.in_flight.keys().next().copied()
     }
 
     /// Cuts links, each in one direction, dropping their messages in flight.
     pub(crate) fn cut(&mut self, links: &[Link]) {
         for link in links {
-            *self.cuts.entry(*link).or_default() += 1;
+            self.ways.at(*link).cuts_count += 1;
         }
         let links = BTreeSet::from_iter(links);
         self.lose(|link| links.contains(&link));
@@ -161,12 +198,13 @@ impl Network {
 
     /// Removes one cut.
     pub(crate) fn heal(&mut self, link: Link) {
-        count_down(&mut self.cuts, link);
+        let way = self.ways.at(link);
+        way.cuts_count = way.cuts_count.saturating_sub(1);
     }
 
     /// Whether the link between two nodes is cut in either direction.
     pub(crate) fn is_cut(&self, left: usize, right: usize) -> bool {
-        self.cuts.contains_key(&(left, right)) || self.cuts.contains_key(&(right, left))
+        self.way((left, right)).cuts_count > 0 || self.way((right, left)).cuts_count > 0
     }
 
     /// Holds back every message on a link from now on.
@@ -176,8 +214,8 @@ impl Network {
 
     /// Ends one clog; after the last, the held messages arrive together.
     pub(crate) fn unclog(&mut self, now: Millis, link: Link) {
-        count_down(&mut self.clogs, link);
-        if self.clogs.contains_key(&link) {
+        if let Some(count @ 2..) = self.clogs.remove(&link) {
+            self.clogs.insert(link, count - 1);
             return;
         }
         let held = std::mem::take(&mut self.held);
@@ -203,8 +241,7 @@ impl Network {
     /// Drops the messages in flight between two nodes that reconnect.
     pub(crate) fn reset(&mut self, left: usize, right: usize) {
         let ways = [(left, right), (right, left)];
-        if !self.held.is_empty() || ways.iter().any(|link| self.in_flight_counts.contains_key(link))
-        {
+        if !self.held.is_empty() || ways.iter().any(|link| self.way(*link).in_flight_count > 0) {
             self.lose(|link| ways.contains(&link));
         }
     }
@@ -215,20 +252,19 @@ impl Network {
     }
 
     fn lose(&mut self, is_lost: impl Fn(Link) -> bool) {
-        let before = self.in_flight.len() + self.held.len();
         self.drained_at.retain(|link, _| !is_lost(*link));
-        self.in_flight_counts.retain(|link, _| !is_lost(*link));
-        self.in_flight.retain(|_, arrival| !is_lost((arrival.from, arrival.to)));
-        self.held.retain(|arrival| !is_lost((arrival.from, arrival.to)));
-        self.lost_count += (before - self.in_flight.len() - self.held.len()) as u64;
-    }
-}
-
-fn count_down(counts: &mut BTreeMap<Link, u32>, link: Link) {
-    if let Some(count) = counts.get_mut(&link) {
-        *count -= 1;
-        if *count == 0 {
-            counts.remove(&link);
-        }
+        self.in_flight.retain(|_, arrivals| {
+            arrivals.retain(|&Arrival { from, to, .. }| {
+                if !is_lost((from, to)) {
+                    return true;
+                }
+                self.ways.at((from, to)).in_flight_count -= 1;
+                self.lost_count += 1;
+                false
+            });
+            !arrivals.is_empty()
+        });
+        let held = self.held.extract_if(.., |arrival| is_lost((arrival.from, arrival.to)));
+        self.lost_count += held.count() as u64;
     }
 }

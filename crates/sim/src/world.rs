@@ -21,7 +21,7 @@ use crate::faults::Fault;
 use crate::history::History;
 use crate::machine::{Machine, SimStore, StartError};
 use crate::measures::Meter;
-use crate::network::{Arrival, Network};
+use crate::network::{Arrival, ByLink, Network};
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
 use crate::process::Output;
@@ -79,8 +79,8 @@ pub(crate) struct World<'a> {
     pub(crate) network: Network,
     pub(crate) history: History,
     pub(crate) trace: Trace<'a>,
-    /// The links that a node believes to be up, as (node, peer).
-    pub(crate) believed: BTreeSet<(usize, usize)>,
+    /// Whether a node believes a link to be up, by (node, peer).
+    pub(crate) believed: ByLink<bool>,
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
     pub(crate) order: Order,
@@ -125,7 +125,7 @@ impl<'a> World<'a> {
             machines,
             history: History::default(),
             trace,
-            believed: BTreeSet::new(),
+            believed: ByLink::default(),
             sessions: Sessions::default(),
             applications: Applications::default(),
             order: Order::default(),
@@ -477,7 +477,7 @@ impl<'a> World<'a> {
         self.read_connections(at);
         self.open.retain(|_, open| open.at != at);
         for other in (0..self.machines.len()).filter(|other| *other != at) {
-            self.believed.remove(&(at, other));
+            *self.believed.at((at, other)) = false;
             match crash {
                 Crash::Process => {
                     self.notice(at, other);
