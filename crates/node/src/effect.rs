@@ -101,6 +101,8 @@ pub(crate) enum Effect {
     ViewChanged,
     /// A peer has announced this node's view, or a rank has changed: more answers may count.
     ViewConfirmed,
+    /// This node has asked a peer for its claims.
+    Followed(NodeId),
     /// A peer has lost data, so what it has acknowledged may be gone.
     PeerForgot(NodeId),
     /// A keyspace gets another home, or a member has made a step towards that.

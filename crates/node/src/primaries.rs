@@ -81,7 +81,8 @@ pub struct PrimaryCounts {
 struct ShardPrimary {
     /// The latest known term, whose holder this node follows.
     term: Term,
-    /// The time of the last contact with the holder.
+    /// The time of the last contact with the holder. It is in the future while this node gets no
+    /// claims from it, and presumes that it holds on.
     heard: Instant,
     vacancy: Vacancy,
     role: Role,
@@ -129,6 +130,8 @@ pub(crate) type InSync = BTreeMap<NodeId, ShardSet>;
 pub(crate) struct Primaries {
     /// Indexed by shard.
     shards: Vec<ShardPrimary>,
+    /// Those in which this node has stood for election. In all others its role is [`Role::Owner`].
+    stood_in: ShardSet,
     /// The time from which any vote that this node cast before its start is known or harmless.
     sure_from: Instant,
     /// The peers that have reported their terms since this node started.
@@ -223,6 +226,10 @@ impl ShardPrimary {
         (self.term.count > 0 && is_live).then_some(self.term.node)
     }
 
+    fn stop_presuming(&mut self, now: Instant) {
+        self.heard = self.heard.min(now);
+    }
+
     const fn is_primary(&self) -> bool {
         matches!(self.role, Role::Primary { .. })
     }
@@ -242,7 +249,7 @@ impl Primaries {
 
     /// The shards on which this node runs the calls.
     pub(crate) fn leased(&self, now: Instant) -> ShardSet {
-        self.shards_where(|state| now < state.lease_end)
+        self.own_where(|state| now < state.lease_end)
     }
 
     /// The number of the term under which this node is primary of a shard.
@@ -293,7 +300,7 @@ impl Primaries {
 
     /// How many shards this node is primary of.
     pub(crate) fn primary_count(&self) -> usize {
-        self.shards.iter().filter(|state| state.is_primary()).count()
+        self.own().filter(|(_, state)| state.is_primary()).count()
     }
 
     /// Whether this node runs the calls on all shards.
@@ -313,8 +320,18 @@ impl Primaries {
         (0..).zip(&self.shards)
     }
 
-    fn shards_where(&self, holds: impl Fn(&ShardPrimary) -> bool) -> ShardSet {
-        self.numbered().filter(|(_, state)| holds(state)).map(|(shard, _)| shard).collect()
+    /// The shards in which this node may have a role.
+    fn own(&self) -> impl Iterator<Item = (u16, &ShardPrimary)> {
+        self.stood_in.iter().map(|shard| (shard, &self.shards[usize::from(shard)]))
+    }
+
+    fn own_where(&self, holds: impl Fn(&ShardPrimary) -> bool) -> ShardSet {
+        self.own().filter(|(_, state)| holds(state)).map(|(shard, _)| shard).collect()
+    }
+
+    /// The shards of which this node is primary.
+    fn led(&self) -> ShardSet {
+        self.own_where(ShardPrimary::is_primary)
     }
 
     /// Whether the periodic work is due.

@@ -47,6 +47,8 @@ pub(crate) struct Startup {
     asks_left: u8,
     /// The peers that have answered.
     heard: BTreeSet<NodeId>,
+    /// One that had not at the last look. While it is silent, the others need not be looked at.
+    awaited: Option<NodeId>,
     /// The latest incarnation of this node that a peer has reported.
     last_incarnation: Incarnation,
     /// Evidence that the store has lost something, the gravest so far.
@@ -63,6 +65,7 @@ impl Startup {
             next_ask: now.plus(ASK_EVERY_MS),
             asks_left: ASKS_COUNT,
             heard: BTreeSet::new(),
+            awaited: None,
             last_incarnation: Incarnation(0),
             evidence: None,
             is_confirmed: false,
@@ -76,7 +79,11 @@ impl Startup {
 
     /// The members that have not answered.
     fn unheard(&self, cx: &Context) -> impl Iterator<Item = NodeId> {
-        cx.peers.keys().copied().filter(|peer| !self.heard.contains(peer) && cx.is_member(*peer))
+        cx.peers.keys().copied().filter(|peer| self.is_unheard(cx, *peer))
+    }
+
+    fn is_unheard(&self, cx: &Context, peer: NodeId) -> bool {
+        !self.heard.contains(&peer) && cx.is_member(peer)
     }
 
     /// Keeps a peer's fetch until the node serves.
@@ -131,7 +138,9 @@ impl Startup {
         if !cx.is_starting() {
             return false;
         }
-        let has_heard_all = self.unheard(cx).next().is_none();
+        let awaited = self.awaited.filter(|peer| self.is_unheard(cx, *peer));
+        self.awaited = awaited.or_else(|| self.unheard(cx).next());
+        let has_heard_all = self.awaited.is_none();
         let is_answered = has_heard_all && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
         let is_due = cx.now >= self.next_ask;
         if !(is_answered || is_due && self.asks_left == 0) {

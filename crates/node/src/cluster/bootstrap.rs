@@ -13,13 +13,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Dot, Incarnation, Instant, NodeId};
+use causality::{Dot, Instant, NodeId};
 use replica::{Replica, Settings};
 use storage::Store;
 use wire::{Rank, ShardId};
 
 use super::contacts::watch_owners;
 use super::ranks::{announce_ranks, earned, has_lost_quorum, note_ranked};
+use super::roster::incarnation_of;
 use super::transfers::{Bootstrap, Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::Context;
@@ -167,16 +168,11 @@ pub(super) fn shards_changed(cx: &mut Context) {
 
 /// Forgets reports that are old or from an earlier incarnation: the source may have lost the data.
 pub(super) fn forget_old_answers(cx: &mut Context) {
-    let incarnations: BTreeMap<NodeId, Incarnation> =
-        cx.peers.keys().map(|node| (*node, cx.incarnation_of(*node))).collect();
     let oldest = cx.now.minus(cx.rounds_ms(ABSENCE_ROUNDS));
     let Transfers { bootstrapping, catching_up, .. } = &mut cx.transfers;
     for bootstrapping in bootstrapping.values_mut().chain(catching_up.values_mut()) {
         bootstrapping.reports.retain(|node, heard| {
-            heard.at >= oldest
-                && incarnations
-                    .get(node)
-                    .is_none_or(|incarnation| *incarnation == heard.incarnation)
+            heard.at >= oldest && heard.incarnation == incarnation_of(&cx.membership.roster, *node)
         });
     }
 }
@@ -329,8 +325,8 @@ pub(super) fn is_long_absent(cx: &Context, node: NodeId) -> bool {
 }
 
 pub(super) fn note_absences(cx: &mut Context) {
-    let absent: BTreeSet<NodeId> =
-        cx.peers.keys().copied().filter(|node| !cx.seems_alive(*node)).collect();
+    let unlinked = cx.peers.iter().filter(|(_, peer)| !peer.is_linked).map(|(node, _)| *node);
+    let absent: BTreeSet<NodeId> = unlinked.filter(|node| !cx.seems_alive(*node)).collect();
     for (node, peer) in &mut cx.peers {
         peer.absent_since = match absent.contains(node) {
             true => peer.absent_since.or(Some(cx.now)),

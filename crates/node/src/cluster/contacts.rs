@@ -6,21 +6,24 @@
 //! it their claims. Of all other peers it knows only what gossip says. So the traffic of an idle
 //! node depends on the number of its shards, and not on the size of the cluster.
 //!
-//! Changes still go to every peer at once. In case such a message is lost, each round also *visits*
-//! one peer, which gets a view, a digest and a claim.
+//! Changes still go to every peer. In case such a message is lost, each round also *visits* one
+//! peer, which gets a view, a digest and a claim.
 
 use causality::{Instant, NodeId};
 
 use super::liveness::Liveness;
 use super::peer::{Peer, Watch};
+use super::ranks::spread_ranks;
 use super::views::send_view;
 use crate::context::Context;
+use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::timing::WATCH_MS;
 
 /// Watches the peers that are needed now, lets go of those that are not, and moves the visit on.
 pub(crate) fn review_contacts(cx: &mut Context) {
     watch_owners(cx);
+    spread_ranks(cx);
     // Its announcement may have been lost, and its answers count for nothing without one.
     let view = Some(cx.view_hash());
     let is_unsure = |(_, peer): &(&NodeId, &Peer)| {
@@ -82,7 +85,11 @@ impl Context {
             followed_at: followed_at.or(old.and_then(|old| old.followed_at)),
         };
         self.peers.entry(node).and_modify(|peer| peer.watch = Some(watch));
-        if old.is_none_or(|old| old.followed_at.is_some() != watch.followed_at.is_some()) {
+        let begins_following = followed_at.is_some() && old.and_then(|it| it.followed_at).is_none();
+        if begins_following {
+            self.emit(Effect::Followed(node));
+        }
+        if old.is_none() || begins_following {
             send_view(self, node);
         }
     }
@@ -99,6 +106,15 @@ impl Context {
 
     pub(crate) fn is_watched(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.watch.is_some())
+    }
+
+    pub(crate) fn is_contact(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(Peer::is_contact)
+    }
+
+    /// Whether a peer owns a shard of which this node has a replica.
+    pub(crate) fn shares_a_shard_with(&self, node: NodeId) -> bool {
+        self.replicas.shards().any(|shard| self.topology.is_owner(shard, node))
     }
 
     /// The contacts that have a link, and the peer that is visited in this round.

@@ -129,7 +129,7 @@ pub(crate) fn has_view(cx: &Context, node: NodeId) -> bool {
 }
 
 /// Whether every owner has bootstrapped under the current view, and no earlier view serves reads.
-fn is_stable(cx: &Context) -> bool {
+pub(super) fn is_stable(cx: &Context) -> bool {
     let view = &cx.membership.roster.view;
     cx.topology.is_settled() && cx.membership.base == *view && view.is_at_rest()
 }

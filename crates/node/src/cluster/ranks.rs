@@ -27,7 +27,7 @@ use wire::{ControlMessage, Rank, ShardId, Standing};
 use super::notice::ClusterNotice;
 use super::peer::Peer;
 use super::transfers::Bootstrap;
-use super::views::{broadcast_view, send_view};
+use super::views::send_view;
 use crate::context::{Context, PATIENCE_MS};
 use crate::effect::Effect;
 use crate::mutation::Mutation;
@@ -43,6 +43,10 @@ pub(crate) struct Ranks {
     pub(super) own: BTreeMap<ShardId, Rank>,
     /// Whether they have changed since they were announced.
     is_unannounced: bool,
+    /// Whether one of those changes is a fall.
+    has_fallen: bool,
+    /// Whether only the contacts know of a rise.
+    is_rise_unspread: bool,
     /// By node, the last incarnation that has forgotten, and when that became known here.
     forgetful: BTreeMap<NodeId, (Incarnation, Instant)>,
     /// The peers that have not been told of the last of those.
@@ -60,6 +64,7 @@ impl Ranks {
 
     pub(super) fn set(&mut self, shard: u16, rank: Rank) {
         self.is_unannounced |= self.of(shard) != rank;
+        self.has_fallen |= rank < self.of(shard);
         match rank {
             Rank::Whole => self.own.remove(&ShardId(shard)),
             Rank::None | Rank::Local => self.own.insert(ShardId(shard), rank),
@@ -267,8 +272,21 @@ pub(super) fn announce_ranks(cx: &mut Context) {
     if std::mem::take(&mut cx.ranks.is_unannounced) {
         // Or the next process must earn them again, perhaps after the witnesses are lost.
         cx.membership.is_unsaved |= cx.transfers.bootstrapping.is_empty();
-        broadcast_view(cx);
+        // Shards earn their ranks one by one, and each step would be a message on every link.
+        let is_for_all = std::mem::take(&mut cx.ranks.has_fallen) || cx.ranks.own.is_empty();
+        cx.ranks.is_rise_unspread = !is_for_all;
+        let told = if is_for_all { cx.linked_peers() } else { cx.contacts() };
+        told.into_iter().for_each(|peer| send_view(cx, peer));
         cx.emit(Effect::ViewConfirmed);
+    }
+}
+
+/// Tells the peers that are no contacts of the ranks that have risen in this round.
+pub(super) fn spread_ranks(cx: &mut Context) {
+    if std::mem::take(&mut cx.ranks.is_rise_unspread) {
+        let mut others = cx.linked_peers();
+        others.retain(|peer| !cx.is_contact(*peer));
+        others.into_iter().for_each(|peer| send_view(cx, peer));
     }
 }
 

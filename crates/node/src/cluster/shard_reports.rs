@@ -123,9 +123,14 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
         }
     }
     finish_bootstrap(cx);
-    if is_view_settled(cx, cx.now) {
+    if may_hand_off(cx) {
         drop_handed_off(cx);
     }
+}
+
+/// Whether this node has shards that it no longer owns, and the members in reach know that.
+fn may_hand_off(cx: &Context) -> bool {
+    !cx.transfers.leaving.is_empty() && is_view_settled(cx, cx.now)
 }
 
 /// Completes the bootstraps and handoffs that are ready, and requests reports for the rest.
@@ -133,8 +138,8 @@ pub(crate) fn move_shards(cx: &mut Context) {
     note_absences(cx);
     forget_old_answers(cx);
     finish_bootstrap(cx);
-    let is_settled = is_view_settled(cx, cx.now);
-    if is_settled || cx.is_mutated(Mutation::DroppedEarly) {
+    let may_hand_off = may_hand_off(cx);
+    if may_hand_off || cx.is_mutated(Mutation::DroppedEarly) {
         drop_handed_off(cx);
     }
     let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
@@ -145,7 +150,7 @@ pub(crate) fn move_shards(cx: &mut Context) {
             questions.entry(node).or_default().push(ShardId(*shard));
         }
     }
-    for shard in cx.transfers.leaving.keys().filter(|_| is_settled) {
+    for shard in cx.transfers.leaving.keys().filter(|_| may_hand_off) {
         for node in cx.topology.final_owners(*shard) {
             questions.entry(node).or_default().push(ShardId(*shard));
         }

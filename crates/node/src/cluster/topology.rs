@@ -45,6 +45,7 @@ pub(crate) struct Topology {
     is_one_scope: bool,
     /// This node is a reader of every shard.
     reads_all: bool,
+    own_shards: Vec<u16>,
     /// The members in this node's datacenter.
     near: Vec<NodeId>,
     time_sources: Vec<NodeId>,
@@ -90,6 +91,7 @@ impl Topology {
             has_same_candidates: false,
             is_one_scope: false,
             reads_all: false,
+            own_shards: Vec::new(),
             near: Vec::new(),
             time_sources: Vec::new(),
             nowhere: Row::default(),
@@ -208,6 +210,11 @@ impl Topology {
     pub(crate) fn shards_of(&self, node: NodeId) -> Vec<u16> {
         let rows = (0..).zip(&self.rows);
         rows.filter(|(_, row)| row.everyone.contains(&node)).map(|(shard, _)| shard).collect()
+    }
+
+    /// The same for this node.
+    pub(crate) fn own_shards(&self) -> &[u16] {
+        &self.own_shards
     }
 
     /// The owners that serve reads.
@@ -368,6 +375,7 @@ impl Topology {
         let mut are_needed = vec![false; self.earlier.len()];
         let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_needed));
         self.rows = rows.collect();
+        self.own_shards = self.shards_of(self.me);
         self.reads_all = (0..self.shards.get()).all(|shard| self.is_reader(shard, self.me));
         let mine = self.datacenters.get(&self.me);
         let near = self.datacenters.iter().filter(|(_, datacenter)| Some(*datacenter) == mine);

@@ -14,7 +14,9 @@ use placement::{Change, Member, MemberState, SettingsRecord, View, ViewHash};
 use wire::{ControlMessage, Roster, RosterHash, Standing};
 
 use super::bootstrap::{begin_bootstrap, finish_bootstrap, is_long_absent, shards_changed};
-use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
+use super::gossiping::{
+    SETTLE_ROUNDS, gossip_event, has_view, is_stable, is_view_settled, published,
+};
 use super::homes::Homes;
 use super::incarnations::detect_newer_incarnation;
 use super::notice::ClusterNotice;
@@ -275,7 +277,7 @@ fn apply_view(cx: &mut Context) {
 pub(crate) fn advance_view(cx: &mut Context) {
     cx.membership.rosters_sent = 0;
     remove_by_detector(cx);
-    if !is_view_settled(cx, cx.now) {
+    if is_stable(cx) || !is_view_settled(cx, cx.now) {
         return;
     }
     let view = cx.membership.roster.view.clone();

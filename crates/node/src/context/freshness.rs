@@ -97,8 +97,8 @@ impl Context {
     /// its shards; `None` if it has not caught up with one of them yet.
     #[must_use]
     pub(crate) fn behind(&self, now: Instant) -> Option<Millis> {
-        let shards = self.topology.shards_of(self.config.me);
-        let pairs = shards.into_iter().flat_map(|shard| {
+        let shards = self.topology.own_shards();
+        let pairs = shards.iter().flat_map(|&shard| {
             let owners = self.topology.all_owners(shard).iter();
             let near = owners.filter(|owner| owner.is_local && owner.node != self.config.me);
             near.map(move |owner| (owner.node, shard))

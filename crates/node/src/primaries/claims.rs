@@ -11,8 +11,7 @@ use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    Primaries, Role, ShardPrimary, Vacancy, is_majority, is_sole, near, near_contacts, near_peers,
-    send_message,
+    Primaries, Role, Vacancy, is_majority, is_sole, near, near_contacts, near_peers, send_message,
 };
 use crate::context::Context;
 use crate::effect::Effect;
@@ -23,6 +22,9 @@ use crate::timing::{CLAIM_MS, DOUBT_MS, LEASE_MS, STUCK_MS};
 
 /// How many recent claims are remembered, so that late confirmations still count.
 const CLAIMS_MAX: usize = 16;
+
+/// For how long a primary is presumed to hold on before gossip is consulted again.
+const PRESUMED_MS: u64 = 1_000;
 
 /// The confirmation of a sole owner, which needs none.
 const UNBOUNDED: Instant = Instant(u64::MAX);
@@ -35,14 +37,14 @@ impl Primaries {
     pub(super) fn claim(&mut self, cx: &mut Context) {
         self.next_claim = cx.now.plus(CLAIM_MS);
         let mut terms = Terms::new();
-        for (shard, state) in (0..).zip(&mut self.shards) {
-            if state.is_primary() {
-                state.assert_consistent(cx.config.me);
-                state.heard = cx.now;
-                match terms.iter_mut().find(|(count, _)| *count == state.term.count) {
-                    Some((_, shards)) => shards.insert(shard),
-                    None => terms.push((state.term.count, ShardSet::from_iter([shard]))),
-                }
+        let led = self.led();
+        for shard in led.iter() {
+            let state = &mut self.shards[usize::from(shard)];
+            state.assert_consistent(cx.config.me);
+            state.heard = cx.now;
+            match terms.iter_mut().find(|(count, _)| *count == state.term.count) {
+                Some((_, shards)) => shards.insert(shard),
+                None => terms.push((state.term.count, ShardSet::from_iter([shard]))),
             }
         }
         if terms.is_empty() {
@@ -60,7 +62,6 @@ impl Primaries {
         let is_news =
             std::mem::replace(&mut self.announced_count, self.counts.won) < self.counts.won;
         let is_visiting = std::mem::replace(&mut self.visited, cx.visited) != cx.visited;
-        let led = self.shards_where(ShardPrimary::is_primary);
         let mut told = if is_news { near_peers(cx) } else { near_contacts(cx) };
         told.retain(|peer| {
             is_news
@@ -82,7 +83,8 @@ impl Primaries {
             return;
         }
         let me = cx.config.me;
-        for (shard, state) in (0..).zip(&mut self.shards) {
+        let now = cx.now;
+        for (shard, state) in (0..).zip(&mut self.shards).filter(|(_, it)| it.heard <= now) {
             let holder = state.term.node;
             if cx.topology.is_owner(shard, me) {
                 // The holder may count only on other owners by now.
@@ -96,7 +98,7 @@ impl Primaries {
                 && !cx.is_followed(holder)
                 && cx.is_responsive(holder);
             if is_presumed {
-                state.heard = cx.now;
+                state.heard = now.plus(PRESUMED_MS);
             }
             // The first claim of a successor may have been lost.
             if state.heard.max(self.sure_from).plus(STUCK_MS) <= cx.now {
@@ -104,6 +106,14 @@ impl Primaries {
                     cx.follow(owner);
                 }
             }
+        }
+    }
+
+    /// Lets a peer's silence count from now on: its claims are expected, or its link is down.
+    pub(crate) fn stop_presuming(&mut self, cx: &Context, peer: NodeId) {
+        if cx.topology.is_near(peer) {
+            let held = self.shards.iter_mut().filter(|state| state.term.node == peer);
+            held.for_each(|state| state.stop_presuming(cx.now));
         }
     }
 
@@ -177,7 +187,7 @@ impl Primaries {
     /// Extends the leases according to the confirmed claims.
     pub(super) fn renew_leases(&mut self, cx: &Context) {
         let mut last: Option<(u16, Instant)> = None;
-        for shard in self.shards_where(ShardPrimary::is_primary).iter() {
+        for shard in self.led().iter() {
             let same = last.filter(|(of, _)| cx.write_sets(*of) == cx.write_sets(shard));
             let since = same.map_or_else(|| self.confirmed_since(cx, shard), |(_, since)| since);
             last = Some((shard, since));
@@ -298,9 +308,13 @@ impl Primaries {
     }
 
     /// Notes that a peer's process seems to be gone: its port refuses connections.
-    pub(crate) fn peer_is_gone(&mut self, peer: NodeId) {
+    pub(crate) fn peer_is_gone(&mut self, cx: &Context, peer: NodeId) {
+        if !cx.topology.is_near(peer) {
+            return;
+        }
         for state in &mut self.shards {
             if state.term.node == peer && state.vacancy == Vacancy::No {
+                state.stop_presuming(cx.now);
                 state.vacancy = Vacancy::Gone;
             }
         }
@@ -308,8 +322,9 @@ impl Primaries {
     }
 
     /// Forgets a follower's state when its link breaks: it may restart with less data.
-    pub(crate) fn forget_follower(&mut self, now: Instant, peer: NodeId) {
-        self.unlinked.insert(peer, now);
+    pub(crate) fn forget_follower(&mut self, cx: &Context, peer: NodeId) {
+        self.stop_presuming(cx, peer);
+        self.unlinked.insert(peer, cx.now);
         self.in_sync.remove(&peer);
         self.confirmed.remove(&peer);
         self.unserved.remove(&peer);

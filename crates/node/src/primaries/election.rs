@@ -53,6 +53,7 @@ impl Primaries {
         }
         self.highest += 1;
         let count = self.highest;
+        self.stood_in.insert_all(&shards);
         for shard in shards.iter() {
             let Some(state) = self.state_mut(shard) else { continue };
             state.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
@@ -68,7 +69,8 @@ impl Primaries {
     fn take_turns(&mut self, cx: &Context) -> ShardSet {
         let mut shards = ShardSet::default();
         let mut next_turn: Option<Instant> = None;
-        for (shard, state) in self.numbered() {
+        for shard in cx.replicas.shards() {
+            let Some(state) = self.state(shard) else { continue };
             let is_open = state.may_vote_for(cx, cx.config.me);
             let opens_soon = is_open || state.free_from(cx) <= cx.now.plus(IDLE_MS);
             if !matches!(state.role, Role::Owner) || !opens_soon || !may_stand(cx, shard) {
@@ -90,7 +92,7 @@ impl Primaries {
             matches!(state.role, Role::Owner) && state.may_vote_for(cx, cx.config.me)
         };
         if self.shards.iter().all(is_open) {
-            self.shards_where(is_open)
+            (0..cx.topology.shard_count()).collect()
         } else {
             ShardSet::default()
         }
@@ -130,7 +132,7 @@ impl Primaries {
         }
         self.next_reminder = cx.now.plus(ANSWERS_TIMEOUT_MS);
         let mut won: BTreeMap<u64, ShardSet> = BTreeMap::new();
-        for (shard, state) in self.numbered() {
+        for (shard, state) in self.own() {
             if matches!(state.role, Role::CatchingUp { .. }) {
                 won.entry(state.term.count).or_default().insert(shard);
             }
@@ -150,7 +152,8 @@ impl Primaries {
         let doublings = self.slow_elections_count.min(if is_patient { 6 } else { 3 });
         let opening_ms = ANSWERS_TIMEOUT_MS.max((2 * VOTES_TIMEOUT_MS) << doublings);
         let mut is_slow = false;
-        for (shard, state) in (0..).zip(&mut self.shards) {
+        for shard in self.stood_in.iter() {
+            let state = &mut self.shards[usize::from(shard)];
             let is_over = match &state.role {
                 Role::Candidate { since, .. } => since.plus(timeout_ms) <= now,
                 Role::CatchingUp { since, .. } => since.plus(opening_ms) <= now,
@@ -308,6 +311,7 @@ impl Primaries {
     /// Makes this node primary. The lease runs from `since`, when the votes were requested: each
     /// voter's silence began later, however long the votes and the fetches took.
     pub(super) fn lead(&mut self, cx: &mut Context, shard: u16, since: Instant) {
+        assert!(self.stood_in.contains(shard), "only a candidate wins");
         let since = self.confirmed_since(cx, shard).max(since);
         let Some(state) = self.state_mut(shard) else { return };
         assert!(!state.is_primary(), "a term is won once");
@@ -323,7 +327,7 @@ impl Primaries {
         self.version += 1;
         self.counts.won += 1;
         // The shards that are still catching up need the longer timeout as much as this one did.
-        if !self.shards.iter().any(|state| matches!(state.role, Role::CatchingUp { .. })) {
+        if !self.own().any(|(_, state)| matches!(state.role, Role::CatchingUp { .. })) {
             self.slow_elections_count = 0;
         }
         self.schedule_now();

@@ -107,11 +107,14 @@ impl Primaries {
             shards.iter().for_each(|shard| self.learn_term(cx, shard, term));
         }
         self.reported_by.insert(from);
+        if self.has_vote(cx.now) {
+            return;
+        }
         let me = cx.config.me;
-        let owned = cx.topology.shards_of(me);
+        let owned = cx.topology.own_shards();
         let mut others = owned.iter().flat_map(|shard| near(cx.topology.all_owners(*shard)));
         if others.all(|node| node == me || self.reported_by.contains(&node)) {
-            self.sure_from = self.sure_from.min(cx.now);
+            self.sure_from = cx.now;
             self.schedule_now();
         }
     }
@@ -135,6 +138,8 @@ impl Primaries {
     pub(crate) fn on_view_changed(&mut self, cx: &mut Context) {
         let term = Term { count: self.highest + 1, node: cx.config.me };
         let now = cx.now;
+        // It may own other shards now, and their primaries must be heard.
+        self.shards.iter_mut().for_each(|state| state.stop_presuming(now));
         let all = 0..cx.topology.shard_count();
         let may_differ = !has_one_primary(cx) || all.clone().all(|shard| is_sole(cx, shard));
         // What it holds of an earlier term is decided as after any election.
@@ -147,6 +152,7 @@ impl Primaries {
             state.term = term;
             (state.heard, state.vacancy) = (cx.now, Vacancy::No);
             state.role = Role::CatchingUp { since: cx.now };
+            self.stood_in.insert(shard);
             self.highest = term.count;
             if !has_undecided {
                 self.lead(cx, shard, now);

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use causality::{Instant, NodeId};
 
 use super::messages::{NO_NODE, PrimaryMessage, Term};
-use super::{Primaries, Role, ShardPrimary, Vacancy, has_one_primary, near_peers, send_message};
+use super::{Primaries, Role, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
@@ -56,7 +56,7 @@ impl Primaries {
 
     /// Whether peers still depend on this node as primary, and another owner could succeed it.
     pub(crate) fn is_awaited_as_primary(&self, cx: &Context) -> bool {
-        let mut led = self.numbered().filter(|(_, state)| state.is_primary());
+        let mut led = self.own().filter(|(_, state)| state.is_primary());
         led.any(|(shard, _)| self.has_successor(cx, shard))
     }
 
@@ -136,7 +136,7 @@ impl Primaries {
         let held = cx.replicas.iter().map(|(shard, _)| shard);
         let unserved = held.filter(|shard| cx.topology.is_reader(*shard, me) && !cx.serves(*shard));
         self.unserved.insert(me, unserved.collect());
-        let led = self.shards_where(ShardPrimary::is_primary);
+        let led = self.led();
         let is_urgent = self.is_leaving || self.is_degraded(me);
         let at = if is_urgent { AT_ONCE } else { cx.now };
         let of_all =
@@ -184,6 +184,7 @@ impl Primaries {
         for shard in shards.iter() {
             // The release of an earlier term may arrive after its holder has won another.
             if let Some(state) = self.state_mut(shard).filter(|state| state.term == term) {
+                state.stop_presuming(now);
                 state.vacancy = Vacancy::Released(now, (to != NO_NODE).then_some(to));
             }
         }

@@ -77,7 +77,7 @@ impl Primaries {
     /// Judges the followers for a claim. Returns those to probe.
     pub(super) fn judge_followers(&mut self, cx: &Context) -> Vec<NodeId> {
         let has_written = std::mem::take(&mut self.lag.has_written);
-        let led = self.shards_where(ShardPrimary::is_primary);
+        let led = self.led();
         let mut probed = Vec::new();
         self.lag.behind.clear();
         for peer in near_contacts(cx) {
@@ -115,7 +115,7 @@ impl Primaries {
     }
 
     fn is_catching_up(&self, cx: &Context, follower: NodeId) -> bool {
-        self.numbered().any(|(shard, state)| {
+        self.own().any(|(shard, state)| {
             state.is_primary()
                 && cx.topology.is_owner(shard, follower)
                 && !self.is_in_sync(follower, shard)

@@ -35,7 +35,7 @@ impl Primaries {
 
     /// Updates the time at which this node steps down unless claims are confirmed.
     pub(super) fn update_tenure_end(&mut self, cx: &Context) {
-        let oldest = self.shards.iter().filter_map(confirmed).min();
+        let oldest = self.own().filter_map(|(_, state)| confirmed(state)).min();
         self.tenure_end = oldest.map(|confirmed| self.tenure_end_after(cx, confirmed));
     }
 
@@ -45,7 +45,7 @@ impl Primaries {
             return;
         }
         let mut is_prolonged = false;
-        for shard in self.shards_where(ShardPrimary::is_primary).iter() {
+        for shard in self.led().iter() {
             let Some(confirmed) = self.state(shard).and_then(confirmed) else { continue };
             if cx.now < confirmed.plus(tenure_ms(cx)) {
                 continue;

@@ -68,7 +68,7 @@ impl Node<dyn Store> {
         if !self.cx.is_founded() {
             return Err(NotReady::NotFounded);
         }
-        let owned = self.cx.topology.shards_of(self.cx.config.me);
+        let owned = self.cx.topology.own_shards();
         let left = owned.iter().filter(|shard| self.cx.transfers.lacks(**shard)).count();
         if left > 0 {
             return Err(NotReady::Fetching { left, total: owned.len() });
