@@ -1,7 +1,8 @@
 //! The timeline of events. Each node keeps its own copy, in a file.
 //!
 //! Every node sees problems, members and settings for itself. What only one node knows, it tells
-//! each peer once, as soon as they have a link. So a quiet cluster sends nothing.
+//! each peer once, as soon as they have a link; in a large cluster, when it is that peer's turn. So
+//! a quiet cluster sends nothing.
 
 pub(crate) mod partitions;
 pub(crate) mod state;
@@ -31,7 +32,7 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
         shared.platform.sleep(INTERVAL).await;
         shared.note_changes(&mut members_version);
         let mut timeline = shared.timeline.borrow_mut();
-        for peer in shared.all_peers().into_iter().filter(|id| shared.peers.state(*id).is_up) {
+        for peer in shared.peers_in_turn().into_iter().filter(|id| shared.peers.state(*id).is_up) {
             let events = timeline.news_for(peer, me);
             if !events.is_empty() {
                 shared.tell([peer], &PeerQuery::Events { events });

@@ -108,8 +108,10 @@ impl ClusterView {
         self.node(self.me).map_or(0, |node| node.port_for(role))
     }
 
-    pub(crate) fn node(&self, id: NodeId) -> Option<&ClusterNode> {
-        self.nodes.iter().find(|node| node.id == id)
+    /// Returns a member.
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> Option<&ClusterNode> {
+        self.nodes.get(self.nodes.binary_search_by_key(&id, |node| node.id).ok()?)
     }
 
     /// The owners of a range, reachable ones first, so that clients fail over when the first is

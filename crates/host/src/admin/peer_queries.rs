@@ -33,6 +33,9 @@ const TRIPS_COUNT: usize = 64;
 /// How often reports are gathered while a client watches.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The number of a request that only tells something. A link's ping has 0, and needs its answer.
+const UNANSWERED: RequestId = RequestId(u64::MAX);
+
 /// With how many peers a node exchanges its news in one second. If there are more, they take turns.
 const AT_ONCE_MAX: usize = 16;
 
@@ -80,7 +83,8 @@ impl Shared {
         match message {
             Message::StatusRequest { request, bytes } => {
                 let Ok(query) = serde_json::from_slice(&bytes) else { return };
-                self.peers.send([self.answer_or_forward(from, request, &query, answer)]);
+                let message = self.answer_or_forward(from, request, &query, answer);
+                self.peers.send((request != UNANSWERED).then_some(message));
             }
             Message::StatusResponse { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
                 let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
@@ -149,7 +153,11 @@ impl Shared {
 
     /// The peers with which this node exchanges its news in this second, in ascending order.
     pub(crate) fn peers_in_turn(&self) -> Vec<NodeId> {
-        let all = self.all_peers();
+        self.in_turn(self.all_peers())
+    }
+
+    /// Those of some peers whose turn it is in this second.
+    pub(crate) fn in_turn(&self, all: Vec<NodeId>) -> Vec<NodeId> {
         let turns_count = all.len().div_ceil(AT_ONCE_MAX).max(1);
         let turn = self.peer_queries.turn.get() + self.config.node.me.0 as usize;
         all.into_iter().skip(turn % turns_count).step_by(turns_count).collect()
@@ -165,9 +173,9 @@ impl Shared {
         turn_wait_ms(self.node.borrow().other_members().count())
     }
 
-    /// Sends a query to those of some peers that have a link, and ignores the replies.
+    /// Sends a query to those of some peers that have a link. They do not reply.
     pub(crate) fn tell(&self, peers: impl IntoIterator<Item = NodeId>, query: &PeerQuery) {
-        let message = Message::StatusRequest { request: RequestId(0), bytes: to_bytes(query) };
+        let message = Message::StatusRequest { request: UNANSWERED, bytes: to_bytes(query) };
         let linked = peers.into_iter().filter(|peer| self.peers.state(*peer).is_up);
         self.peers.send(linked.map(|peer| (peer, message.clone())));
     }

@@ -174,9 +174,15 @@ impl Shared {
         let has_copy = |answer: &Value| answer["versions"].is_array();
         let is_enough = |answers: &BTreeMap<_, _>| answers.values().any(has_copy);
         let query = PeerQuery::Users { question: Question::Copy };
-        let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, is_enough).await;
-        let mut new_count = 0;
         let mut is_founded = self.node.borrow().is_founded();
+        let mut peers = Vec::from_iter(self.node.borrow().known_peers());
+        // To take the cluster for new needs the word of all. Otherwise any copy will do.
+        if is_founded || accounts.knowledge() == Knowledge::Assumed {
+            peers = self.in_turn(peers);
+        }
+        let answers = self.ask_some(&peers, &query, REPORT_TIMEOUT, is_enough).await;
+        is_founded |= self.node.borrow().is_founded();
+        let mut new_count = 0;
         for copy in answers.values().filter_map(|answer| Copy::deserialize(answer).ok()) {
             new_count += usize::from(!copy.is_founded);
             is_founded |= copy.is_founded;

@@ -179,7 +179,7 @@ impl Clients {
 
     /// Replaces the cluster view that clients see.
     pub(crate) fn set_view(&self, view: ClusterView) {
-        let is_up = |id| view.nodes.iter().any(|it| it.id == id && it.liveness == Liveness::Up);
+        let is_up = |id| view.node(id).is_some_and(|it| it.liveness == Liveness::Up);
         self.hub.keep_waiters_of(is_up);
         // Wake-ups may have been lost, and a new primary must learn who waits.
         self.hub.recheck_all();
