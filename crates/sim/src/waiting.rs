@@ -3,6 +3,7 @@
 
 mod bundles;
 mod cache;
+mod conflicts;
 mod one_server;
 mod users;
 
