@@ -97,7 +97,7 @@ problems! {
     IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "The idempotency key was reused",
         "Nothing was written. Give each request an Idempotency-Key of its own.";
     PRECONDITION_FAILED = "precondition-failed", 412, "The key is not as the condition says",
-        "Nothing was written. Read the key again, for its value and its ETag.";
+        "Nothing was written. Read the key again, and decide on what it holds now.";
     TOO_LARGE = "too-large", 413, "A size limit was exceeded",
         "Nothing was written.";
     HEAD_TOO_LARGE = "head-too-large", 431, "The request line and headers are too long",
@@ -343,7 +343,7 @@ impl From<CallError> for Problem {
             | CallError::TooManyElements
             | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
-            CallError::NoSuchIndex => Self::new(BAD_PARAMETER, detail),
+            CallError::NoSuchIndex => Self::new(BAD_PARAMETER, "there is nothing at this index"),
             CallError::OtherHome | CallError::OtherShard => Self::new(BAD_REQUEST, detail),
             CallError::NoOwner
             | CallError::NoPrimary

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use causality::Millis;
 use clap::Args;
 use http::documents::conflicts::{Conflict, Conflicts as Page};
@@ -57,28 +57,50 @@ impl Conflicts {
 
     fn list(&self, node: &Endpoint) -> anyhow::Result<Exit> {
         let mut count = 0;
-        let mut cursor = None;
-        loop {
-            let filters = query(&[
-                ("keyspace", &self.keyspace),
-                ("match", &self.pattern),
-                ("cursor", &cursor),
-            ]);
-            let page: Page = http_client::get(node, &format!("/v1/conflicts{filters}"))?.typed;
-            count += page.conflicts.len();
-            for conflict in page.conflicts {
-                output::line(if self.json { json!(conflict).to_string() } else { line(conflict) })?;
-            }
-            cursor = page.next;
-            if cursor.is_none() {
-                output::note(&format!("{count} conflict{}", if count == 1 { "" } else { "s" }));
+        for_each(node, (&self.keyspace, &self.pattern), |conflict| {
+            count += 1;
+            self.print(conflict)
+        })?;
+        output::note(&format!("{count} conflict{}", if count == 1 { "" } else { "s" }));
+        Ok(Exit::Done)
+    }
+
+    fn print(&self, conflict: Conflict) -> anyhow::Result<Exit> {
+        output::line(if self.json { json!(conflict).to_string() } else { line(conflict) })
+    }
+
+    /// Lists the conflicts of a key that are of its types or elements, and says how to go on.
+    /// Returns whether it has any.
+    fn list_within(&self, node: &Endpoint, keyspace: &str, key: &str) -> anyhow::Result<bool> {
+        let escape = |it: char| "*?[]\\".contains(it).then_some('\\').into_iter().chain([it]);
+        let pattern = Some(key.chars().flat_map(escape).collect());
+        let mut has_types = false;
+        let mut has_elements = false;
+        for_each(node, (&Some(keyspace.into()), &pattern), |conflict| {
+            if conflict.hidden_types.is_empty() && conflict.element.is_none() {
                 return Ok(Exit::Done);
             }
+            has_types |= !conflict.hidden_types.is_empty();
+            has_elements |= conflict.element.is_some();
+            self.print(conflict)
+        })?;
+        if has_types {
+            output::note("The key was written with several types. Keep one with --keep-type TYPE.");
         }
+        if has_elements {
+            output::note("Name an element after the key to see its versions.");
+        }
+        Ok(has_types || has_elements)
     }
 
     fn show_or_keep(&self, node: &Endpoint, key: &str) -> anyhow::Result<Exit> {
-        let keyspace = percent::encode(self.keyspace.as_deref().unwrap_or("db0").as_bytes());
+        let keyspace = self.keyspace.as_deref().unwrap_or("db0");
+        let names_only_key =
+            self.element.is_none() && self.keep.is_none() && self.keep_type.is_none();
+        if names_only_key && self.list_within(node, keyspace, key)? {
+            return Ok(Exit::Done);
+        }
+        let keyspace = percent::encode(keyspace.as_bytes());
         let key = percent::encode(key.as_bytes());
         if let Some(kind) = &self.keep_type {
             let name = percent::encode(kind.as_bytes());
@@ -90,8 +112,15 @@ impl Conflicts {
         }
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/versions");
         let element = ("element", &self.element);
-        let read: VersionedValue =
-            http_client::get(node, &format!("{path}{}", query(&[element])))?.typed;
+        let read = http_client::get(node, &format!("{path}{}", query(&[element])));
+        let read: VersionedValue = match read {
+            Err(error) if http_client::is_problem(&error, "wrong-type") => {
+                ensure!(names_only_key, "the key is of a type that has no such versions");
+                output::note("0 conflicts");
+                return Ok(Exit::Done);
+            }
+            read => read?.typed,
+        };
         let Some(kept) = &self.keep else {
             return output::line(if self.json { json!(read).to_string() } else { versions(read) });
         };
@@ -100,6 +129,24 @@ impl Conflicts {
         let choice = query(&[element, ("keep", &Some(index.to_string()))]);
         http_client::post::<()>(node, &format!("{path}/{}{choice}", read.tag))?;
         output::line(format!("kept {kept}, discarded {}", read.versions.len() - 1))
+    }
+}
+
+/// Goes through the conflicts of a keyspace, or of all, whose keys match a pattern.
+fn for_each(
+    node: &Endpoint,
+    (keyspace, pattern): (&Option<String>, &Option<String>),
+    mut take: impl FnMut(Conflict) -> anyhow::Result<Exit>,
+) -> anyhow::Result<()> {
+    let mut cursor = None;
+    loop {
+        let filters = query(&[("keyspace", keyspace), ("match", pattern), ("cursor", &cursor)]);
+        let page: Page = http_client::get(node, &format!("/v1/conflicts{filters}"))?.typed;
+        page.conflicts.into_iter().try_for_each(|conflict| take(conflict).map(drop))?;
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(());
+        }
     }
 }
 

@@ -53,6 +53,21 @@ pub(crate) fn http_of(node: &Endpoint) -> anyhow::Result<Endpoint> {
     node.at(&address.with_context(|| format!("{node} has HTTP disabled: see http_address"))?)
 }
 
+/// A problem document that a node has answered with.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+struct Problem {
+    kind: String,
+    text: String,
+}
+
+/// Whether a node has answered with the problem of this name.
+pub(crate) fn is_problem(error: &anyhow::Error, name: &str) -> bool {
+    error
+        .downcast_ref()
+        .is_some_and(|it: &Problem| it.kind.strip_prefix("/problems/") == Some(name))
+}
+
 /// Sends a GET. A problem document becomes an error.
 pub(crate) fn get<T: DeserializeOwned>(
     address: &Endpoint,
@@ -77,7 +92,8 @@ fn ask(address: &Endpoint, method: Method, path: &str) -> anyhow::Result<Value> 
     let document: Value = serde_json::from_slice(&body).context("the answer is not JSON")?;
     if !(200..300).contains(&status) {
         let part = |name: &str| document[name].as_str().unwrap_or_default().to_owned();
-        bail!("{}: {}. {}", part("title"), part("detail"), part("advice"));
+        let text = format!("{}: {}. {}", part("title"), part("detail"), part("advice"));
+        bail!(Problem { kind: part("type"), text });
     }
     Ok(document)
 }

@@ -99,7 +99,7 @@ fn nodes(all: &[Reported]) -> Table {
     ]);
     for node in all {
         let age = match node.age_ms {
-            None => "never".into(),
+            None => "no".into(),
             Some(_) if node.is_fresh() => "now".into(),
             Some(age) => format!("{} s ago", age / 1000),
         };

@@ -183,14 +183,22 @@ fn keep(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let tag = hexadecimal(raw).ok_or_else(|| invalid_value(&TAG, raw, "invalid tag"))?;
     let index = optional(routed, &KEEP, "expected an index", parse)?;
     let name = routed.request.query(ELEMENT.name).map(<[u8]>::to_vec);
-    one(routed, Operation::KeepSibling { name, tag, index }, ResponseFormat::Conditional)
+    let unmet = "the versions have changed since they were read";
+    one(routed, Operation::KeepSibling { name, tag, index }, ResponseFormat::Conditional { unmet })
 }
 
 fn keep_type(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let raw = routed.value(2);
     let kind = TYPES.into_iter().find(|kind| kind.name().as_bytes() == raw);
-    let kind = kind.ok_or_else(|| invalid_value(&TYPE, raw, "expected the name of a type"))?;
-    one(routed, Operation::KeepType(kind), ResponseFormat::Conditional)
+    let kind = kind.ok_or_else(|| {
+        invalid_value(
+            &TYPE,
+            raw,
+            format!("expected one of {}", TYPES.map(KeyType::name).join(", ")),
+        )
+    })?;
+    let unmet = "the key does not exist, or holds nothing of this type";
+    one(routed, Operation::KeepType(kind), ResponseFormat::Conditional { unmet })
 }
 
 fn hexadecimal(raw: &[u8]) -> Option<u64> {

@@ -148,7 +148,10 @@ pub(crate) enum ResponseFormat {
     /// 204 No Content.
     Done,
     /// The same, unless a condition has failed.
-    Conditional,
+    Conditional {
+        /// What it means if it has not.
+        unmet: &'static str,
+    },
     /// A JSON object with the numeric result of each operation, under these names.
     Numbers(Vec<Number>),
     /// The content of a collection, as this function shows it.
@@ -204,7 +207,11 @@ fn write(routed: &RoutedRequest<'_>, operation: Operation) -> Result<Step, Probl
     let part = part(routed, operation)?;
     let checks = vec![Check { keyspace: part.keyspace, key: part.key.clone(), version }];
     let batch = Batch { checks, ..Batch::of(vec![part]) };
-    one(routed, Operation::Batch(batch), ResponseFormat::Conditional)
+    one(
+        routed,
+        Operation::Batch(batch),
+        ResponseFormat::Conditional { unmet: "the key has another ETag" },
+    )
 }
 
 fn versions(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -289,13 +296,13 @@ impl ResponseFormat {
         // Several changes of one key were sent as one batch call.
         let outcomes = match (&self, outcomes.as_slice()) {
             (
-                Self::Numbers(_) | Self::Content(_) | Self::Tagged | Self::Conditional,
+                Self::Numbers(_) | Self::Content(_) | Self::Tagged | Self::Conditional { .. },
                 [Outcome::Batch(parts)],
             ) => parts.clone(),
             _ => outcomes,
         };
-        if matches!((&self, &outcomes[..]), (Self::Conditional, [Outcome::Nothing])) {
-            return Err(Problem::new(PRECONDITION_FAILED, "the key has another version"));
+        if let (Self::Conditional { unmet }, [Outcome::Nothing]) = (&self, &outcomes[..]) {
+            return Err(Problem::new(PRECONDITION_FAILED, *unmet));
         }
         // In a batch, each request fails separately.
         let is_alone = !matches!(self, Self::Batch(_));
@@ -303,7 +310,7 @@ impl ResponseFormat {
             return Err(error.clone().into());
         }
         match self {
-            Self::Done | Self::Conditional => Ok(match outcomes.into_iter().next() {
+            Self::Done | Self::Conditional { .. } => Ok(match outcomes.into_iter().next() {
                 Some(Outcome::Value(context)) => {
                     Response::empty(204).with(CONTEXT.name, SealedContext(context).to_string())
                 }
