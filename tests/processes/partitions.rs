@@ -131,6 +131,9 @@ fn either_type_of_a_key_can_be_kept() {
     up.order(&["heal"]);
     until("all conflict", TIMEOUT, || (conflicts(&up, 1, "").len() == pairs.len()).then_some(()));
     assert_eq!(ask(up.http(1), "POST /v1/keyspaces/db0/keys/0-2/types/list", "", b"").status, 412);
+    for key in ["0-2", "2-0", "3-5"] {
+        assert!(run(&up, 1, &format!("conflicts {key}")).contains("(also written as "), "{key}");
+    }
     // Each pair of types occurs in both orders, so the hidden one is kept as often as the shown.
     for (one, two) in &pairs {
         let said = run(&up, 1, &format!("conflicts {one}-{two} --keep-type {}", types[*one]));
@@ -188,4 +191,34 @@ fn a_partition_is_reported_although_every_node_has_restarted_during_it() {
     let report = until("the report", TIMEOUT, || reports(&up, 1).pop());
     assert!(u128::from(report["lasted_ms"].as_u64().unwrap()) > LASTS.as_millis(), "{report}");
     assert_eq!(report["sides"][0]["writes"], 1, "{report}");
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn the_report_counts_the_writes_of_primaries_that_restart_or_stay_down() {
+    let up = start::up(&["--nodes", "6", "--dcs", "2"]);
+    let write = |node: usize, count: usize| {
+        for at in 0..count {
+            assert_eq!(say(&mut up.client(node), &format!("SET {node}:{count}:{at} 1")), "OK");
+        }
+    };
+    write(1, 5);
+    sleep(Duration::from_secs(1));
+    up.order(&["cut", "dc1", "dc2"]);
+    write(1, 6);
+    write(4, 3);
+    for node in ["1", "4"] {
+        up.order(&["kill", node]);
+    }
+    up.order(&["start", "1"]);
+    for node in [1, 2, 3, 5, 6] {
+        until("the cut is noticed", TIMEOUT, || {
+            get(up.http(node), "/v1/problems").text().contains("datacenter-down").then_some(())
+        });
+    }
+    sleep(Duration::from_secs(1));
+    up.order(&["heal"]);
+    let report = until("the report", TIMEOUT, || reports(&up, 2).pop());
+    let sides = json!([{ "datacenter": "dc1", "writes": 6 }, { "datacenter": "dc2", "writes": 3 }]);
+    assert_eq!(report["sides"], sides, "{report}");
 }

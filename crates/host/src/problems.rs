@@ -188,6 +188,10 @@ impl Shared {
             self.record(EventKind::Recovered, format!("Over after {lasted}: {what}"));
         }
         for ClusterProblem { kind, severity, what, effect, action, .. } in begun {
+            if kind == kinds::DATACENTER_DOWN.name {
+                // It may be over before the next regular look, and must be reported all the same.
+                self.partitions.changed.notify();
+            }
             let level = if severity == Severity::Critical { Level::Error } else { Level::Warn };
             self.platform.log(level, &format_args!("problem {kind}: {what}. {effect} {action}"));
             self.record(

@@ -2,13 +2,12 @@
 //!
 //! Bound: so many of each kind, so that a link that flaps does not push out last week's changes.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 use http::documents::events::{Event, EventKind, Events};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::platform::Directory;
 use crate::signal::Signal;
@@ -33,23 +32,32 @@ pub(crate) struct Timeline {
 pub(crate) struct Partitions {
     /// What this node has seen of the last partition from each other datacenter.
     pub(super) last: RefCell<BTreeMap<String, Partition>>,
-    /// A link has come up during one.
-    pub(super) linked: Signal,
+    /// A partition has been noticed, or a link has come up during one.
+    pub(crate) changed: Signal,
+    pub(super) has_new_link: Cell<bool>,
 }
 
 #[derive(Debug)]
 pub(super) struct Partition {
     /// How long it had lasted at `seen_at`, if this node knows.
     pub(super) lasted: Option<Lasted>,
-    /// The last look that found it cut off, and how many writes this node had made by then.
+    /// The last look that found it cut off.
     pub(super) seen_at: Instant,
-    pub(super) minted: u64,
-    pub(super) writes: u64,
+    pub(super) writes: BTreeMap<u16, Writes>,
     pub(super) phase: Phase,
-    /// Some of its writes have crossed in between, so the backlog no longer tells their number.
+    /// The link has been back in between, and `writes` count from the first cut.
     pub(super) has_flapped: bool,
     /// How long after `seen_at` the nodes that are alive over there had all those writes.
     pub(super) caught_up_ms: Option<u64>,
+}
+
+/// The [`node::WriteCounts`] of a shard: what had crossed before a partition, and what was made
+/// here until it healed.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(super) struct Writes {
+    pub(super) made: u64,
+    pub(super) delivered: u64,
+    pub(super) received: u64,
 }
 
 /// The length of a partition in milliseconds. What a node has seen ranks above what one remembers.
@@ -70,7 +78,8 @@ pub(super) enum Phase {
 impl Partitions {
     pub(crate) fn on_link_up(&self) {
         if self.last.borrow().values().any(|it| it.phase == Phase::Cut) {
-            self.linked.notify();
+            self.has_new_link.set(true);
+            self.changed.notify();
         }
     }
 }
@@ -98,7 +107,8 @@ impl Timeline {
     /// If the disk refuses the file, the next call tries again.
     pub(super) fn save(&mut self, directory: &dyn Directory) {
         if self.is_unsaved {
-            self.is_unsaved = directory.write_unsynced(FILE, &json!(self).to_string()).is_err();
+            let text = serde_json::to_string(self).expect("its keys are strings");
+            self.is_unsaved = directory.write_unsynced(FILE, &text).is_err();
         }
     }
 
