@@ -158,6 +158,13 @@ impl ControlMessage {
         self.to_bytes().into()
     }
 
+    /// Decodes only a request for reports, or a relayed message, which may hold one. Most others
+    /// are larger, and need not be decoded twice.
+    #[must_use]
+    pub fn decode_if_asking_reports(bytes: &[u8]) -> Option<Self> {
+        matches!(bytes.first(), Some(4 | 10)).then(|| Self::decode(bytes).ok())?
+    }
+
     /// Decodes a control message.
     ///
     /// # Errors
@@ -173,5 +180,21 @@ impl ControlMessage {
 impl From<ControlMessage> for Message {
     fn from(control: ControlMessage) -> Self {
         Self::Gossip(control.encode())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_for_reports_are_recognized_by_their_first_byte() {
+        let request = ControlMessage::ReportsRequest { view: ViewHash(7), shards: Vec::new() };
+        let control = request.encode().into();
+        let relayed = ControlMessage::Relayed { from: NodeId(1), to: NodeId(2), control };
+        let other = ControlMessage::TimeRequest { sent_at: 4 };
+        let is_decoded =
+            |it: ControlMessage| ControlMessage::decode_if_asking_reports(&it.encode()).is_some();
+        assert_eq!([request, relayed, other].map(is_decoded), [true, true, false]);
     }
 }

@@ -52,6 +52,8 @@ impl Shared {
         let has_no_primary =
             is_vacant || is_most(node.unavailable_at(Level::LocalQuorum, &unlinked));
         let (homes, defaults) = (node.keyspace_statuses(), self.metadata.default_consistency());
+        // Most keyspaces have the same levels.
+        let mut lacking = BTreeMap::new();
         let is_unwritable = |keyspace: &Keyspace| {
             let status = homes.iter().find(|it| it.keyspace == *keyspace);
             let home = status.and_then(|it| it.home.as_ref());
@@ -62,7 +64,8 @@ impl Shared {
                 matches!(defaults.of(*keyspace).write, Level::Any | Level::One | Level::LocalOne);
             let needs_primary = !is_alone_enough || home.is_some_and(|it| it.is_linearizable);
             let [_, need] = self.needs_of(*keyspace, &homes, 0);
-            is_vacant && needs_primary || is_most(self.lacking(need, &unlinked))
+            is_vacant && needs_primary
+                || is_most(*lacking.entry(need).or_insert_with(|| self.lacking(need, &unlinked)))
         };
         let unwritable: Keyspaces = keyspaces().map(|it| it.0).filter(is_unwritable).collect();
         Outage { unwritable, has_no_primary }

@@ -159,13 +159,11 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
 
 /// Hashes a roster without its epoch, in which equal rosters may differ.
 pub(super) fn hash(roster: &Roster) -> RosterHash {
-    let members = roster.view.members().cloned();
-    let view = View::restore(members, roster.view.placement_version(), Epoch(0));
-    let view = view.with_settings(*roster.view.settings());
-    let Roster { contacts, homes, past, .. } = roster;
-    let bytes =
-        Roster { view, contacts: contacts.clone(), homes: homes.clone(), past: past.clone() }
-            .to_bytes();
+    let Roster { view, contacts, homes, past } = roster;
+    let mut bytes = view.hash().to_bytes();
+    contacts.put(&mut bytes);
+    homes.put(&mut bytes);
+    past.put(&mut bytes);
     RosterHash(xxhash_rust::xxh3::xxh3_64(&bytes))
 }
 

@@ -1,5 +1,7 @@
 //! Which shards can be read and written now, and which have fewer copies than they should.
 
+use std::cell::LazyCell;
+
 use api::Level;
 use causality::{Instant, NodeId};
 use storage::Store;
@@ -7,6 +9,7 @@ use storage::Store;
 use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::levels::meet_level;
 use crate::cluster::liveness::Liveness;
+use crate::context::Context;
 use crate::node::Node;
 
 /// The reported levels, weakest first.
@@ -36,6 +39,44 @@ impl Coverage {
     }
 }
 
+/// Which owners count for a level. The few that may not are found once, since a large cluster has
+/// thousands of copies and this is asked every second.
+struct Witnesses<'a> {
+    cx: &'a Context,
+    level: Level,
+    /// Both are in ascending order.
+    down: Vec<NodeId>,
+    with_low_ranks: Vec<NodeId>,
+}
+
+impl<'a> Witnesses<'a> {
+    fn new(cx: &'a Context, level: Level, silent: &[NodeId]) -> Self {
+        let mut down = silent.to_vec();
+        let mut with_low_ranks = vec![cx.config.me];
+        for (node, peer) in &cx.peers {
+            if !peer.is_linked || cx.liveness(*node) == Liveness::Down {
+                down.push(*node);
+            } else if !peer.standing.ranks.is_empty() {
+                with_low_ranks.push(*node);
+            }
+        }
+        down.sort_unstable();
+        with_low_ranks.sort_unstable();
+        Self { cx, level, down, with_low_ranks }
+    }
+
+    /// A process that hangs keeps its links, and so does one that has lost its data.
+    fn counts(&self, node: NodeId, shard: u16) -> bool {
+        self.down.binary_search(&node).is_err()
+            && (self.with_low_ranks.binary_search(&node).is_err()
+                || self.cx.is_witness(node, shard, self.level))
+    }
+
+    fn can_meet(&self, shard: u16) -> bool {
+        meet_level(self.level, self.cx.write_sets(shard), |node| self.counts(node, shard))
+    }
+}
+
 impl Node<dyn Store> {
     /// Computes the availability of every shard.
     #[must_use]
@@ -48,17 +89,18 @@ impl Node<dyn Store> {
     /// `silent` nodes, given in ascending order, before gossip does.
     #[must_use]
     pub fn unavailable_at(&self, level: Level, silent: &[NodeId]) -> usize {
-        let shards = 0..self.cx.config.shard_count;
-        shards.filter(|shard| !self.can_meet(*shard, level, silent)).count()
+        let witnesses = Witnesses::new(&self.cx, level, silent);
+        (0..self.cx.config.shard_count).filter(|shard| !witnesses.can_meet(*shard)).count()
     }
 
     /// Like [`Self::unavailable_at`], but in a sloppy quorum fallback nodes count for owners.
     #[must_use]
     pub fn unserved_at(&self, level: Level, silent: &[NodeId]) -> usize {
+        let witnesses = Witnesses::new(&self.cx, level, silent);
         let is_served = |shard| {
             let replaced = fallback_nodes(&self.cx, shard);
             let is_replaced = |node| replaced.iter().any(|one| one.owner == node);
-            let counts = |node| self.counts(node, (shard, level), silent) || is_replaced(node);
+            let counts = |node| witnesses.counts(node, shard) || is_replaced(node);
             meet_level(level, self.cx.write_sets(shard), counts)
         };
         (0..self.cx.config.shard_count).filter(|shard| !is_served(*shard)).count()
@@ -71,19 +113,7 @@ impl Node<dyn Store> {
         let is_led =
             |shard| primaries.leads(now, shard) || primaries.primary_of(now, shard).is_some();
         let vacant = (0..self.cx.config.shard_count).filter(|shard| !is_led(*shard));
-        vacant.filter(|shard| self.can_meet(*shard, Level::LocalQuorum, silent)).count()
-    }
-
-    fn can_meet(&self, shard: u16, level: Level, silent: &[NodeId]) -> bool {
-        meet_level(level, self.cx.write_sets(shard), |node| {
-            self.counts(node, (shard, level), silent)
-        })
-    }
-
-    /// A process that hangs keeps its links, and so does one that has lost its data.
-    fn counts(&self, node: NodeId, (shard, level): (u16, Level), silent: &[NodeId]) -> bool {
-        self.cx.liveness(node) != Liveness::Down
-            && silent.binary_search(&node).is_err()
-            && self.cx.is_witness(node, shard, level)
+        let witnesses = LazyCell::new(|| Witnesses::new(&self.cx, Level::LocalQuorum, silent));
+        vacant.filter(|shard| witnesses.can_meet(*shard)).count()
     }
 }

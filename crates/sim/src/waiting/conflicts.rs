@@ -59,7 +59,8 @@ fn diverge(load: &mut Load<'_>) -> Checked {
 
 /// What all nodes answer to a command; an error if they differ.
 fn ask_everywhere(load: &mut Load<'_>, line: &str) -> Result<String, String> {
-    let mut replies = Vec::from_iter((0..load.world.machines.len()).map(|at| ask_at(load, at, line)));
+    let mut replies =
+        Vec::from_iter((0..load.world.machines.len()).map(|at| ask_at(load, at, line)));
     replies.dedup();
     match &replies[..] {
         [reply] => Ok(reply.clone()),
