@@ -69,8 +69,8 @@ impl AntiEntropy {
         let Self { exchange, repairs, snapshot_syncs, verification, .. } = self;
         let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
-            Message::RootDigest { now: at, handed_over, root, is_ordered } => {
-                on_root_digest(cx, from, at, handed_over, root, is_ordered);
+            Message::RootDigest { now: at, root, is_ordered } => {
+                on_root_digest(cx, from, at, root, is_ordered);
             }
             Message::ShardDigests { now: at, shards } => {
                 exchange.on_shard_digests(cx, snapshot_syncs, from, at, &shards);

@@ -4,7 +4,7 @@
 //! receiver; the values that only replicas understand are in [`crate::shard`].
 
 use api::UserTag;
-use causality::{HybridTime, Incarnation, Millis, NodeId};
+use causality::{HybridTime, Incarnation, NodeId};
 use merkle::{WalkRequest, WalkResponse};
 
 use crate::clients::ClientMessage;
@@ -104,8 +104,6 @@ pub enum Message {
     RootDigest {
         /// The sender's current time.
         now: HybridTime,
-        /// The sender holds no hint written before this time.
-        handed_over: Millis,
         /// The hash of the clocks of all shared shards.
         root: RootHash,
         /// Whether the sender's replicas are in causal order.

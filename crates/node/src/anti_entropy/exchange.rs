@@ -199,16 +199,15 @@ pub(crate) fn begin_exchange(cx: &mut Context) {
 pub(crate) fn send_digest(cx: &mut Context, peer: NodeId) {
     let moment = cx.ledger.lag.moment(cx.time());
     let root = root_of(&shard_hashes(cx, peer, moment));
-    let (now, handed_over) = (HybridTime::at(moment), cx.handed_over_until(moment));
+    let now = HybridTime::at(moment);
     let is_ordered = cx.order.unordered_at().is_none() && cx.transfers.has_all();
-    cx.send(peer, Message::RootDigest { now, handed_over, root, is_ordered });
+    cx.send(peer, Message::RootDigest { now, root, is_ordered });
 }
 
 pub(crate) fn on_root_digest(
     cx: &mut Context,
     from: NodeId,
     at: HybridTime,
-    handed_over: Millis,
     root: RootHash,
     is_ordered: bool,
 ) {
@@ -216,7 +215,6 @@ pub(crate) fn on_root_digest(
     let lived_until = cx.now.minus(cx.time().minus(moment.0).0);
     if let Some(peer) = cx.peers.get_mut(&from) {
         peer.lived_until = peer.lived_until.max(lived_until);
-        peer.handed_over = handed_over;
     }
     let shards = shard_hashes(cx, from, moment);
     let is_equal = root == root_of(&shards);

@@ -37,8 +37,6 @@ pub(crate) struct Peer {
     pub(crate) busy_at: Option<Instant>,
     /// The last time it was certainly up; a message may arrive long after it was sent.
     pub(crate) lived_until: Instant,
-    /// As last reported, it holds no write older than this on behalf of another owner.
-    pub(crate) handed_over: Millis,
     /// Shards that differed from ours when clocks were compared last.
     pub(crate) shards_differing: usize,
     /// The view that it has announced on the current link.

@@ -111,10 +111,4 @@ impl Context {
             Some(until) => Some(self.time_at(now).minus(until.0)),
         }
     }
-
-    /// Returns a time such that no fallback replica here holds an older write for an owner.
-    pub(crate) fn handed_over_until(&self, moment: Millis) -> Millis {
-        // The write times of those operations are not tracked.
-        if self.fallbacks.len() == 0 { moment } else { Millis(0) }
-    }
 }

@@ -61,7 +61,7 @@ messages! {
     4 => Forward { request, user, bytes },
     5 => Forwarded { request, bytes },
     7 => Acknowledged { shard, request, outcome, is_primary },
-    8 => RootDigest { now, handed_over, root, is_ordered },
+    8 => RootDigest { now, root, is_ordered },
     9 => ShardDigests { now, shards },
     10 => OpsRequest { shard, request, query },
     11 => OpsResponse { shard, request, response },

@@ -104,12 +104,7 @@ impl Generator {
             }
             Kind::RootDigest => {
                 let root = RootHash(self.rng.u64(..));
-                Message::RootDigest {
-                    now: self.time(),
-                    handed_over: self.millis(),
-                    root,
-                    is_ordered: self.rng.bool(),
-                }
+                Message::RootDigest { now: self.time(), root, is_ordered: self.rng.bool() }
             }
             Kind::ShardDigests => {
                 Message::ShardDigests { now: self.time(), shards: self.shard_hashes() }

@@ -166,12 +166,7 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::RootDigest => {
             let now = HybridTime::at(LATER).next();
-            Message::RootDigest {
-                now,
-                handed_over: horizon,
-                root: RootHash(0x0102_0304_0506_0708),
-                is_ordered: true,
-            }
+            Message::RootDigest { now, root: RootHash(0x0102_0304_0506_0708), is_ordered: true }
         }
         Kind::ShardDigests => {
             let hash = |shard| ShardHash { shard: ShardId(shard), hash: ClockHash::of(0xa1b2) };

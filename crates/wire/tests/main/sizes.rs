@@ -69,15 +69,9 @@ fn entropy_bound(chance: f64) -> f64 {
 fn rounds_are_small() {
     let mut encoder = encoder();
     let now = HybridTime::from_bits(HybridTime::at(Millis(NOW)).bits() + 70);
-    let horizon = Millis(NOW - HOUR_MS);
     let round = encoded(
         &mut encoder,
-        &Message::RootDigest {
-            now,
-            handed_over: horizon,
-            root: RootHash(u64::MAX),
-            is_ordered: true,
-        },
+        &Message::RootDigest { now, root: RootHash(u64::MAX), is_ordered: true },
     );
     println!("a round takes {} bytes, 32 allowed", round.len());
     assert!(round.len() <= 32);

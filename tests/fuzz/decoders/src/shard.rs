@@ -89,8 +89,8 @@ fn take(
         Message::Summary { summary, .. } => _ = replica.confirm(&summary),
         Message::Reinstate { reinstate, .. } => replica.reinstate(store, &reinstate)?,
         Message::Sealing { sealing, .. } => drop(replica.handle_sealing(store, &sealing)?),
-        Message::RootDigest { handed_over, .. } => {
-            replica.adopt_horizon(store, NOW, handed_over)?;
+        Message::RootDigest { now, .. } => {
+            replica.adopt_horizon(store, NOW, now.millis())?;
         }
         _ => {}
     }

@@ -107,12 +107,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
         _ => Sealing::Seal { actor, counters },
     };
     let mut said = vec![
-        Message::RootDigest {
-            now: one.replica.last_time(),
-            handed_over: Millis(5000),
-            root: RootHash(1),
-            is_ordered: true,
-        },
+        Message::RootDigest { now: one.replica.last_time(), root: RootHash(1), is_ordered: true },
         Message::KeyOpsRequest {
             shard,
             request,
