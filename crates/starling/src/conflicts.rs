@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use causality::Millis;
 use clap::Args;
 use http::documents::conflicts::{Conflict, Conflicts as Page};
@@ -97,7 +97,9 @@ impl Conflicts {
         let keyspace = self.keyspace.as_deref().unwrap_or("db0");
         let names_only_key =
             self.element.is_none() && self.keep.is_none() && self.keep_type.is_none();
-        if names_only_key && self.list_within(node, keyspace, key)? {
+        // The list needs all shards and an operator's permissions. A string's versions do not.
+        let listed = names_only_key.then(|| self.list_within(node, keyspace, key));
+        if matches!(listed, Some(Ok(true))) {
             return Ok(Exit::Done);
         }
         let keyspace = percent::encode(keyspace.as_bytes());
@@ -115,7 +117,7 @@ impl Conflicts {
         let read = http_client::get(node, &format!("{path}{}", query(&[element])));
         let read: VersionedValue = match read {
             Err(error) if http_client::is_problem(&error, "wrong-type") => {
-                ensure!(names_only_key, "the key is of a type that has no such versions");
+                listed.context("the key is of a type that has no such versions")??;
                 output::note("0 conflicts");
                 return Ok(Exit::Done);
             }
