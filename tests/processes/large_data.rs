@@ -111,13 +111,23 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
 /// Restarts all nodes, with nothing of what was written so far in their memory.
 ///
 /// A start reads the rows of its log's entries, and the cache keeps the last of them. So the last
-/// entries are of other rows, twice as many as the cache holds.
+/// entries are of other rows, twice as many as the cache holds. Afterwards large shards are read
+/// through the cache, to verify them, so the other rows are read once more when that is over.
 fn restart_cold(cluster: &mut Cluster) {
     let mut client = cluster.client(1);
     let large = "x".repeat(300 << 10);
-    (0..40).for_each(|number| set(&mut client, &format!("filler{number}"), &large));
+    let fillers = Vec::from_iter((0..40).map(|number| format!("filler{number}")));
+    fillers.iter().for_each(|key| set(&mut client, key, &large));
     cluster.stop_all();
     cluster.start_all();
+    until("all shards are read", TIMEOUT, || {
+        let is_read = |id| cluster.status(id).is_some_and(|it| it["verification"]["shards_unread"] == 0);
+        (1..=3).all(is_read).then_some(())
+    });
+    let mut client = cluster.client(1);
+    for key in &fillers {
+        assert_eq!(kit::text(&client.call(&["GET", key]).unwrap()).len(), large.len());
+    }
 }
 
 fn disk_waits(cluster: &Cluster) -> u64 {

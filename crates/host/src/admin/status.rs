@@ -261,6 +261,7 @@ fn describe_verification(status: &VerificationStatus, now: Instant) -> Value {
         "bytes": counts.bytes,
         "shards_damaged": status.damaged_count,
         "shards_repairing": status.repairing_count,
+        "shards_unread": status.unread_count,
     })
 }
 

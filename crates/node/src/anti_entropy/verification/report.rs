@@ -46,6 +46,8 @@ pub struct VerificationStatus {
     pub damaged_count: usize,
     /// Shards with lost rows that are not known to be fully restored.
     pub repairing_count: usize,
+    /// Shards that were opened without reading their rows, which is being made up for.
+    pub unread_count: usize,
 }
 
 impl Verification {
@@ -68,6 +70,7 @@ impl Verification {
             oldest,
             damaged_count: replicas().filter(|one| is_damaged(one.condition())).count(),
             repairing_count: replicas().filter(|one| one.has_losses()).count(),
+            unread_count: replicas().filter(|one| one.is_unverified()).count(),
         }
     }
 }
