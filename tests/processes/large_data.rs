@@ -121,7 +121,8 @@ fn restart_cold(cluster: &mut Cluster) {
     cluster.stop_all();
     cluster.start_all();
     until("all shards are read", TIMEOUT, || {
-        let is_read = |id| cluster.status(id).is_some_and(|it| it["verification"]["shards_unread"] == 0);
+        let is_read =
+            |id| cluster.status(id).is_some_and(|it| it["verification"]["shards_unread"] == 0);
         (1..=3).all(is_read).then_some(())
     });
     let mut client = cluster.client(1);

@@ -137,7 +137,7 @@ fn either_type_of_a_key_can_be_kept() {
     // Each pair of types occurs in both orders, so the hidden one is kept as often as the shown.
     for (one, two) in &pairs {
         let said = run(&up, 1, &format!("conflicts {one}-{two} --keep-type {}", types[*one]));
-        assert_eq!(said, format!("kept the {}\n", types[*one]), "{one}-{two}");
+        assert!(said.starts_with(&format!("kept the {};", types[*one])), "{one}-{two}: {said}");
     }
     until("none is left", TIMEOUT, || conflicts(&up, 2, "").is_empty().then_some(()));
     for (one, two) in &pairs {

@@ -43,7 +43,7 @@ problems! {
     BAD_REQUEST = "bad-request", 400, "The request cannot be understood",
         "Compare it with the document at /openapi.json.";
     BAD_PARAMETER = "bad-parameter", 400, "A parameter has an invalid value",
-        "The detail names the parameter and what it takes.";
+        "Nothing was done. Correct the parameter.";
     BAD_BODY = "bad-body", 400, "The request body is invalid",
         "Nothing was written. Compare it with the document at /openapi.json.";
     BAD_SESSION = "bad-session", 400, "The session token was not issued by this cluster",

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use anyhow::Context as _;
 use causality::Millis;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use http::documents::conflicts::{Conflict, Conflicts as Page};
 use http::documents::data::VersionedValue;
 use http::documents::values::Bytes;
@@ -28,6 +29,7 @@ pub(crate) struct Conflicts {
     #[command(flatten)]
     address: NodeAddress,
     /// Show the versions of this key
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
     /// A field of the hash, a member of the sorted set, or a path in the JSON document
     element: Option<String>,
@@ -42,6 +44,7 @@ pub(crate) struct Conflicts {
     keep: Option<String>,
     /// Of the types that KEY was written as, keep this one and discard the others
     #[arg(long, value_name = "TYPE", requires = "key")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["json", "keep", "element"])]
     keep_type: Option<String>,
     /// Print JSON, one line for each conflict
@@ -105,21 +108,24 @@ impl Conflicts {
         let keyspace = percent::encode(keyspace.as_bytes());
         let key = percent::encode(key.as_bytes());
         if let Some(kind) = &self.keep_type {
-            let name = percent::encode(kind.as_bytes());
-            http_client::post::<()>(
-                node,
-                &format!("/v1/keyspaces/{keyspace}/keys/{key}/types/{name}"),
-            )?;
-            return output::line(format!("kept the {kind}"));
+            return keep_type(node, &format!("/v1/keyspaces/{keyspace}/keys/{key}"), kind);
         }
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/versions");
         let element = ("element", &self.element);
         let read = http_client::get(node, &format!("{path}{}", query(&[element])));
         let read: VersionedValue = match read {
             Err(error) if http_client::is_problem(&error, "wrong-type") => {
-                listed.context("the key is of a type that has no such versions")??;
+                listed.context(match self.element {
+                    Some(_) => "only hashes, sorted sets and documents have elements with versions",
+                    None => "the key is no string: name a field, a member or a path after it",
+                })??;
                 output::note("0 conflicts");
                 return Ok(Exit::Done);
+            }
+            Err(error) if http_client::is_problem(&error, "no-such-key") => {
+                let what = if self.element.is_some() { "key or element" } else { "key" };
+                output::note(&format!("there is no such {what}"));
+                return Ok(Exit::NotFound);
             }
             read => read?.typed,
         };
@@ -131,6 +137,18 @@ impl Conflicts {
         let choice = query(&[element, ("keep", &Some(index.to_string()))]);
         http_client::post::<()>(node, &format!("{path}/{}{choice}", read.tag))?;
         output::line(format!("kept {kept}, discarded {}", read.versions.len() - 1))
+    }
+}
+
+fn keep_type(node: &Endpoint, path: &str, kind: &str) -> anyhow::Result<Exit> {
+    let name = percent::encode(kind.as_bytes());
+    match http_client::post::<()>(node, &format!("{path}/types/{name}")) {
+        Ok(()) => output::line(format!("kept the {kind}; the key has no other type now")),
+        Err(error) if http_client::is_problem(&error, "precondition-failed") => {
+            output::note(&format!("the key holds no {kind}, or does not exist"));
+            Ok(Exit::NotFound)
+        }
+        Err(error) => Err(error),
     }
 }
 
