@@ -302,8 +302,8 @@ fn writes_from<'a>(datacenter: &str, shares: impl Iterator<Item = &'a Share>) ->
 struct Tally {
     /// The most that a sender had. One that has noticed the partition has looked when it healed.
     made: Option<(bool, u64)>,
-    /// The most that a sender knew to have crossed. After a flap only those that have seen both cuts
-    /// know that of the first.
+    /// The most that a sender knew to have crossed. After a flap only those that have seen both
+    /// cuts know that of the first.
     delivered: Option<(bool, u64)>,
     /// The least that a receiver had. One that noticed the cut late may have had more by then from
     /// a neighbour whose links were back.
