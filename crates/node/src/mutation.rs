@@ -283,6 +283,8 @@ pub enum Mutation {
     MergingWriteShared,
     /// A bootstrap waits for the proposals of its sources, although no term may ever decide them.
     BootstrapAwaitsPrimary,
+    /// A damaged replica is not emptied while the sound owner has undecided proposals.
+    RebuildAwaitsProposals,
     /// Held proposals are applied as far as a rebuilt peer has them, and causal order is claimed.
     UnevenClocksTrusted,
     /// A follower that is behind in some shards holds proposals in others, and claims causal order.

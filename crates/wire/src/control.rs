@@ -129,6 +129,20 @@ pub enum ControlMessage {
         /// Which request it answers.
         request: u64,
     },
+    /// Asks which of some shards, damaged at the sender, the receiver has intact.
+    SoundRequest {
+        /// The requester's view.
+        view: ViewHash,
+        /// The shards.
+        shards: Vec<ShardId>,
+    },
+    /// Those of the shards that are complete and undamaged at the sender.
+    SoundResponse {
+        /// The hash of the sender's current view.
+        view: ViewHash,
+        /// Their clocks, without proposals.
+        clocks: Vec<(ShardId, Clock)>,
+    },
 }
 
 coded_enum!(ControlMessage {
@@ -149,6 +163,8 @@ coded_enum!(ControlMessage {
     23 => HomeResponse(probe),
     24 => CausesRequest { request, causes },
     25 => CausesResponse { request },
+    26 => SoundRequest { view, shards },
+    27 => SoundResponse { view, clocks },
 });
 
 impl ControlMessage {

@@ -4,8 +4,10 @@
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Instant;
 use node::{Mutation, Notice};
+use wire::Message;
 use wire::shard::LostVersion;
 
+use crate::commits::add;
 use crate::net::{Net, call, id};
 use crate::verification::repaired;
 
@@ -251,6 +253,35 @@ fn a_replica_that_was_emptied_just_before_a_crash_is_fetched_before_it_is_used()
 #[test]
 fn damage_found_by_a_read_is_repaired_online() {
     (0..4).for_each(|seed| assert_eq!(damage_found_by_a_read(seed, None), Ok(()), "seed {seed}"));
+}
+
+/// Seed 1798943399759 of `small`: the damaged owners waited for a report of the sound one, which
+/// waited for a term, which waited for them.
+#[test]
+fn two_damaged_owners_are_rebuilt_while_the_third_has_undecided_proposals() {
+    let is_served = |damaged: [u32; 2], mutation| {
+        let mut net = start(1, mutation);
+        let (shard, keys) = shard_with_keys(&net);
+        let counter = other_keys(&net, shard, 1).remove(0);
+        for node in damaged {
+            damage(&mut net, node, shard);
+            // Or the primary's rewind would undo the damage.
+            net.nodes.get_mut(&id(node)).unwrap().save_states().unwrap();
+        }
+        net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Held(_))));
+        net.ask_later(id(1), add(&counter, 1));
+        net.run(100);
+        damaged.into_iter().for_each(|node| net.restart(id(node)));
+        net.tap = None;
+        net.run(30_000);
+        check_no_false_misses(&mut net, 1, &keys).unwrap();
+        let outcome = net.ask(id(2), add(&counter, 1));
+        net.run(1_000);
+        // Every owner had logged the first increment.
+        outcome == Outcome::Integer(2) && check_all_keys(&mut net).is_ok()
+    };
+    assert_eq!([[2, 3], [1, 2], [1, 3]].map(|damaged| is_served(damaged, None)), [true; 3]);
+    assert!(!is_served([2, 3], Some(Mutation::RebuildAwaitsProposals)));
 }
 
 #[test]

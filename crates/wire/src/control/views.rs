@@ -280,6 +280,8 @@ mod tests {
         check(&ControlMessage::Settings { settings: *roster().view.settings(), is_blank: true });
         check(&ControlMessage::ReportsRequest { view, shards: vec![ShardId(0), ShardId(1023)] });
         check(&ControlMessage::ReportsResponse { view, reports: vec![report] });
+        check(&ControlMessage::SoundRequest { view, shards: vec![shard] });
+        check(&ControlMessage::SoundResponse { view, clocks: vec![(shard, Clock::new())] });
         check(&ControlMessage::Relayed {
             from: NodeId(1),
             to: NodeId(2),

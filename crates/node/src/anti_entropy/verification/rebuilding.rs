@@ -16,15 +16,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Clock, Instant, NodeId};
 use replica::{Condition, Scrubbed};
 use thiserror::Error;
-use wire::{ReplicaStatus, ShardId, ShardReport};
+use wire::{ControlMessage, ShardId};
 
 use super::Verification;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::bootstrap::begin_bootstrap;
 use crate::cluster::incarnations::begin_incarnation_for;
-use crate::cluster::shard_reports::request_reports;
+use crate::cluster::shard_reports::SHARDS_PER_REQUEST;
 use crate::cluster::transfers::Lack;
 use crate::context::Context;
+use crate::context::shard_state::ReplicaHealth;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
 
@@ -45,14 +46,38 @@ pub enum AcceptError {
     Unreadable(u16),
 }
 
-/// The damaged local shards, and the other owners' reports on them.
+/// The damaged local shards.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilding {
-    reports: BTreeMap<u16, BTreeMap<NodeId, (ReplicaStatus, Clock)>>,
+    /// The clocks of the owners that have called their replicas sound since the last round.
+    sound: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
     /// Shards with a row that could not be read or decoded.
     suspects: BTreeSet<u16>,
     /// When each suspect shard was last scrubbed.
     read: BTreeMap<u16, Instant>,
+}
+
+/// Tells an owner with damaged replicas which of them are sound here, and with what clocks.
+///
+/// Unlike a shard report, this does not wait for proposals to be decided. If most owners are
+/// damaged, no term opens until they have been emptied.
+pub(crate) fn on_sound_request(cx: &mut Context, from: NodeId, shards: &[ShardId]) {
+    let sound = |shard: &ShardId| {
+        let replica = cx.replicas.get(shard.0)?;
+        let waits = cx.is_mutated(Mutation::RebuildAwaitsProposals) && replica.has_undecided();
+        let is_sound = cx.health(shard.0) == Some(ReplicaHealth::Healthy) && !waits;
+        is_sound.then(|| (*shard, cx.finished_clock(shard.0, replica)))
+    };
+    let clocks = shards.iter().take(SHARDS_PER_REQUEST).filter_map(sound).collect();
+    let view = cx.view_hash();
+    cx.send(from, ControlMessage::SoundResponse { view, clocks }.into());
+}
+
+/// Whether a sound owner has all the operations of a damaged replica.
+fn may_rebuild(cx: &Context, shard: u16, sound: &BTreeMap<NodeId, Clock>) -> bool {
+    let Some(replica) = cx.replicas.get(shard) else { return false };
+    let here = replica.whole_clock();
+    sound.values().any(|clock| clock.covers(&here) || cx.is_mutated(Mutation::EmptiedWithoutCopy))
 }
 
 impl Verification {
@@ -81,38 +106,38 @@ impl Verification {
         }
     }
 
-    /// Requests reports on damaged shards; empties one once another owner has all its operations.
+    /// Asks the other owners about damaged shards; empties one once they have all its operations.
     pub(crate) fn rebuild_damaged(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
         self.read_suspect(cx);
-        let damaged = cx.quarantined_shards();
-        self.rebuilding.reports.retain(|shard, _| damaged.contains(shard));
+        // An answer counts once: its sender may be damaged by the next round.
+        let sound = std::mem::take(&mut self.rebuilding.sound);
         let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
-        for shard in damaged {
-            if self.may_rebuild(cx, shard) {
+        for shard in cx.quarantined_shards() {
+            if sound.get(&shard).is_some_and(|clocks| may_rebuild(cx, shard, clocks)) {
                 self.rebuild(cx, snapshot_syncs, shard);
                 continue;
             }
-            self.rebuilding.reports.entry(shard).or_default();
+            self.rebuilding.sound.entry(shard).or_default();
             for owner in cx.topology.other_owners(shard) {
                 questions.entry(owner).or_default().push(ShardId(shard));
             }
         }
-        request_reports(cx, questions);
+        let view = cx.view_hash();
+        for (owner, all) in questions {
+            for shards in all.chunks(SHARDS_PER_REQUEST).map(Vec::from) {
+                cx.send(owner, ControlMessage::SoundRequest { view, shards }.into());
+            }
+        }
     }
 
-    /// Records another owner's reports on shards that are damaged here.
-    pub(crate) fn note_replica_status(
-        &mut self,
-        cx: &Context,
-        from: NodeId,
-        reports: &[ShardReport],
-    ) {
+    /// Records the clocks of another owner's sound replicas of shards that are damaged here.
+    pub(crate) fn note_sound(&mut self, cx: &Context, from: NodeId, clocks: Vec<(ShardId, Clock)>) {
         if !cx.is_reachable(from) {
             return;
         }
-        for ShardReport { shard, status, clock, .. } in reports {
-            if let Some(of_shard) = self.rebuilding.reports.get_mut(&shard.0) {
-                of_shard.insert(from, (*status, clock.clone()));
+        for (shard, clock) in clocks {
+            if let Some(of_shard) = self.rebuilding.sound.get_mut(&shard.0) {
+                of_shard.insert(from, clock);
             }
         }
     }
@@ -133,17 +158,6 @@ impl Verification {
         Ok(left)
     }
 
-    fn may_rebuild(&self, cx: &Context, shard: u16) -> bool {
-        let Some(replica) = cx.replicas.get(shard) else { return false };
-        let here = replica.whole_clock();
-        let has_all = |(status, clock): &(ReplicaStatus, Clock)| {
-            *status == ReplicaStatus::Ready
-                && (clock.covers(&here) || cx.is_mutated(Mutation::EmptiedWithoutCopy))
-        };
-        let reports = self.rebuilding.reports.get(&shard);
-        reports.is_some_and(|reports| reports.values().any(has_all))
-    }
-
     fn rebuild(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs, shard: u16) {
         let Some(replica) = cx.replicas.get(shard) else { return };
         if replica.clock().get(replica.actor()).is_some() {
@@ -157,7 +171,6 @@ impl Verification {
         }
         // The other shards keep effects whose causes were in this one.
         cx.note_unordered();
-        self.rebuilding.reports.remove(&shard);
         self.counts.rebuilt += 1;
         self.notify(Notice::Emptied { shard });
         snapshot_syncs.forget(cx, shard);
