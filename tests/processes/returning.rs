@@ -1,8 +1,9 @@
 //! What crosses the WAN, in operation and when a datacenter returns after its logs have ended.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
-use kit::{Cluster, TIMEOUT, until};
+use kit::{Cluster, TIMEOUT, sleep, until};
 use resp::Reply;
 
 use crate::start;
@@ -57,6 +58,8 @@ fn a_returning_datacenter_fetches_the_difference_once() {
         for node in 2..=4 {
             cluster.wait_for_log(1, &format!("node {node} is down, and the log is larger"));
         }
+        // That may have been said in the midst of the writes. The next round drops the others.
+        sleep(Duration::from_millis(2 * node::Config::EXCHANGE_INTERVAL_MS));
         let before = sent_size(&cluster, 1..=1, 2..=4);
         (2..=4).for_each(|node| cluster.start_node(node));
         converge(&cluster);
