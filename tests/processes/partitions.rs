@@ -51,15 +51,7 @@ fn diverge_and_heal(up: &Up, far: usize) {
     let client = &mut up.client(1);
     say(client, "SET alone 1");
     let synced = format!("STARLING TOKEN SYNCED {}", say(client, "STARLING TOKEN"));
-    // Only a cut that most nodes of a datacenter have noticed is reported. The timeline does not
-    // show that, since it has the events of other nodes too.
-    for node in 1..=far {
-        until("the cut is noticed", TIMEOUT, || {
-            get(up.http(node), "/v1/problems").text().contains("datacenter-down").then_some(())
-        });
-    }
-    // A node looks for partitions among its problems once a second.
-    sleep(Duration::from_millis(1_500));
+    await_notice_of_cut(up, 1..=far);
     until("the write is saved", TIMEOUT, || (say(client, &synced) == "dc1").then_some(()));
     up.order(&["heal"]);
     until("the write is synced", TIMEOUT, || (say(client, &synced) == "dc1 dc2").then_some(()));
@@ -215,14 +207,21 @@ fn the_report_counts_the_writes_of_primaries_that_restart_or_stay_down() {
         up.order(&["kill", node]);
     }
     up.order(&["start", "1"]);
-    for node in [1, 2, 3, 5, 6] {
-        until("the cut is noticed", TIMEOUT, || {
-            get(up.http(node), "/v1/problems").text().contains("datacenter-down").then_some(())
-        });
-    }
-    sleep(Duration::from_secs(1));
+    await_notice_of_cut(&up, [1, 2, 3, 5, 6]);
     up.order(&["heal"]);
     let report = until("the report", TIMEOUT, || reports(&up, 2).pop());
     let sides = json!([{ "datacenter": "dc1", "writes": 6 }, { "datacenter": "dc2", "writes": 3 }]);
     assert_eq!(report["sides"], sides, "{report}");
+}
+
+/// Only a cut that most nodes of a datacenter have noticed is reported. The timeline does not show
+/// that, since it has the events of other nodes too.
+fn await_notice_of_cut(up: &Up, nodes: impl IntoIterator<Item = usize>) {
+    for node in nodes {
+        until("the cut is noticed", TIMEOUT, || {
+            get(up.http(node), "/v1/problems").text().contains("datacenter-down").then_some(())
+        });
+    }
+    // A node looks for partitions among its problems once a second.
+    sleep(Duration::from_millis(1_500));
 }
