@@ -77,7 +77,7 @@ pub enum ServeError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The store cannot be opened. Nothing was served.
-    #[error("the store failed, so the node stopped: {0}")]
+    #[error("the store failed, so the node stopped")]
     Store(#[from] StoreError),
     /// The node failed while it ran.
     #[error(transparent)]
@@ -94,7 +94,7 @@ pub enum ServeError {
         store: PathBuf,
     },
     /// The runtime or a signal handler cannot be set up.
-    #[error("operating system error: {0}")]
+    #[error("operating system error")]
     System(#[from] io::Error),
 }
 
