@@ -40,4 +40,9 @@ fn the_control_messages_of_every_release_are_read() {
         Message::Gossip(bytes) => Some(bytes),
         _ => None,
     });
+    let is_rumour = |message: &Message| {
+        let Message::Gossip(bytes) = message else { return false };
+        matches!(ControlMessage::from_bytes(bytes), Ok(ControlMessage::Rumours(_)))
+    };
+    assert!(LINKS.iter().all(|frames| messages(frames).iter().any(is_rumour)));
 }
