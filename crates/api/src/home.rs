@@ -88,6 +88,12 @@ impl Keyspaces {
         self.0 == 0
     }
 
+    /// Those that are in either.
+    #[must_use]
+    pub const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
     /// Those that are in both.
     #[must_use]
     pub const fn intersection(self, other: Self) -> Self {

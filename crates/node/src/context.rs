@@ -4,6 +4,7 @@ pub(crate) mod freshness;
 mod members;
 pub(crate) mod pauses;
 pub(crate) mod shard_state;
+pub(crate) mod winning_deletes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,8 +72,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) diverged: BTreeSet<(u16, NodeId)>,
     /// This node's, as of the last round.
     pub(crate) fitness: Fitness,
-    /// The keyspaces whose new strings get logins, so that a delete beats concurrent overwrites.
-    pub(crate) winning_deletes: api::Keyspaces,
+    pub(crate) winning_deletes: winning_deletes::WinningDeletes,
     pub(crate) cache: Cache,
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,

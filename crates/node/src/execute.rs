@@ -228,7 +228,7 @@ fn execute_on_key(
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let mut draft = Draft::new(replica.next_dot())
         .with_history(history)
-        .with_deletes_winning(cx.winning_deletes.contains(call.keyspace))
+        .with_deletes_winning(cx.winning_deletes.contains(call.keyspace, cx.now))
         .with_shared_writer(cx.shared_writer)
         .with_gathered_min(gathered_min(replica, cx.config.coordination.bulk_clear_min));
     let elements_max = cx.config.coordination.command_elements_max;

@@ -151,7 +151,7 @@ impl Forwards {
     /// Encodes a call for another node.
     pub(crate) fn envelope(
         &self,
-        now: Instant,
+        cx: &Context,
         incoming: &IncomingCall,
         role: (Role, &Causes),
     ) -> Box<[u8]> {
@@ -165,7 +165,9 @@ impl Forwards {
             role,
             &incoming.needs,
             has_session,
-            incoming.deadline.since(now),
+            incoming.deadline.since(cx.now),
+            cx.winning_deletes
+                .to_forward(cx.now, self.peer_calls.contains_key(&incoming.requester)),
         )
         .into()
     }

@@ -493,4 +493,6 @@ pub enum Mutation {
     ChangesAheadOfUnit,
     /// A unit is acknowledged with the outcome of its last part.
     LastPartAcknowledged,
+    /// A forwarded write gets a login only if its primary has heard of the setting.
+    WinningDeletesNotForwarded,
 }

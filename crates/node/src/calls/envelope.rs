@@ -1,6 +1,6 @@
 //! The bodies of a forwarded call and of its answer, with the session's clocks.
 
-use api::{Call, CallError, CallOrder, Outcome};
+use api::{Call, CallError, CallOrder, Keyspaces, Outcome};
 use causality::{Clock, NodeId};
 use codec::{Coded, DecodeError, coded_enum, coded_struct};
 use wire::{Causes, Message, RequestId};
@@ -59,8 +59,10 @@ pub(crate) struct ForwardedCall {
     pub(crate) timeout_ms: u64,
     /// What the sender had, if it is sent to a home.
     pub(crate) causes: Causes,
+    /// The keyspaces in which the sender's deletes win. The receiver may not have heard of that.
+    pub(crate) winning_deletes: Keyspaces,
 }
-coded_struct!(ForwardedCall { timeout_ms, role, causes, needs, wants_seen, call });
+coded_struct!(ForwardedCall { timeout_ms, role, causes, needs, wants_seen, winning_deletes, call });
 
 /// An answer as it comes from another node.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,6 +95,7 @@ pub(crate) fn encode_call(
     needs: &Needs,
     wants_seen: bool,
     timeout_ms: u64,
+    winning_deletes: Keyspaces,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(SIZE_USUAL);
     timeout_ms.put(&mut out);
@@ -100,6 +103,7 @@ pub(crate) fn encode_call(
     causes.put(&mut out);
     needs.put(&mut out);
     (wants_seen || *needs != Needs::Nothing).put(&mut out);
+    winning_deletes.put(&mut out);
     call.put(&mut out);
     out
 }
@@ -191,11 +195,13 @@ mod tests {
                     &needs,
                     session.is_some(),
                     700,
+                    Keyspaces::ALL,
                 ))
                 .unwrap();
                 assert_eq!((asked.role, &asked.causes), (role, &causes));
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.timeout_ms, 700);
+                assert_eq!(asked.winning_deletes, Keyspaces::ALL);
                 assert_eq!(asked.wants_seen, session.is_some() || needs != Needs::Nothing);
                 assert_eq!(asked.call.staleness, Some(Staleness(0)));
                 assert_eq!(asked.call.session, None, "the session id is not forwarded");

@@ -320,7 +320,9 @@ fn mint_point(
     let (result, is_changed, is_created) = match operation {
         PointOperation::Read(_) => return None,
         // The value needs its logins.
-        PointOperation::Write(Item::String, _) if cx.winning_deletes.contains(key.keyspace) => {
+        PointOperation::Write(Item::String, _)
+            if cx.winning_deletes.contains(key.keyspace, cx.now) =>
+        {
             return None;
         }
         PointOperation::Write(item, value) => {

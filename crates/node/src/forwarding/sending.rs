@@ -47,7 +47,7 @@ impl Forwarder<'_> {
             Role::Home(_) => self.homing.causes_for(cx, to, incoming.shard),
             _ => Vec::new(),
         };
-        let bytes = self.forwards.envelope(cx.now, &incoming, (role, &causes));
+        let bytes = self.forwards.envelope(cx, &incoming, (role, &causes));
         let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
@@ -75,7 +75,7 @@ impl Forwarder<'_> {
                 && self.forwards.budget.take()
             {
                 let role = (forwarded.role, &Vec::new());
-                let bytes = self.forwards.envelope(cx.now, &forwarded.incoming, role);
+                let bytes = self.forwards.envelope(cx, &forwarded.incoming, role);
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;

@@ -27,6 +27,7 @@ use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
 use crate::context::freshness::Settling;
 use crate::context::pauses::Pauses;
+use crate::context::winning_deletes::WinningDeletes;
 use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
@@ -94,7 +95,7 @@ impl<S: Store + 'static> Node<S> {
             settling: Settling::resumed(saved.as_ref().map_or(Millis(0), |it| it.settled_until)),
             diverged: BTreeSet::new(),
             fitness: Fitness::default(),
-            winning_deletes: api::Keyspaces::default(),
+            winning_deletes: WinningDeletes::default(),
             cache: Cache::default(),
             unfinished: BTreeMap::new(),
             order: Order::default(),

@@ -2,10 +2,12 @@
 //! rule.
 
 use api::{
-    Batch, Bit, CallError, Comparison, Counted, IdempotencyKey, Level, Lifetime, ListEnd,
-    ListOperation, Operation, Order, Outcome, Part, Presence, PushRule, Score, ScoreRule,
-    SetCondition, Splice, StringOperation, TextError, TextOperation, ZsetOperation, ZsetRange,
+    Batch, Bit, Call, CallError, CallOrder, Comparison, Counted, IdempotencyKey, Keyspaces, Level,
+    Lifetime, ListEnd, ListOperation, Operation, Order, Outcome, Part, Presence, PushRule, Score,
+    ScoreRule, SetCondition, Splice, StringOperation, TextError, TextOperation, ZsetOperation,
+    ZsetRange,
 };
+use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -21,12 +23,16 @@ fn partitioned(seed: u64, first: &[(&str, Operation)]) -> Net {
         assert!(!matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
     }
     net.run(3_000);
+    partition(&mut net);
+    net
+}
+
+fn partition(net: &mut Net) {
     for left in 1..=3 {
         for right in 4..=6 {
             net.cut(id(left), id(right));
         }
     }
-    net
 }
 
 fn ask(net: &mut Net, node: u32, key: &str, operation: Operation) -> Outcome {
@@ -237,7 +243,7 @@ fn an_edit_whose_context_is_ahead_succeeds_once_when_retried_with_its_idempotenc
     ask(&mut net, LEFT, "k", edit(None, 0, "hello"));
     let read = ask(&mut net, LEFT, "k", Operation::Text(TextOperation::GetWithContext));
     let Outcome::Text { context, .. } = read else { panic!("{read:?}") };
-    let api::Call { keyspace, key, operation, .. } = call("k", edit(Some(context), 5, "!"));
+    let Call { keyspace, key, operation, .. } = call("k", edit(Some(context), 5, "!"));
     let once = Operation::Batch(Batch {
         idempotency_key: Some(IdempotencyKey { user: "ann".into(), name: vec![1] }),
         ..Batch::of(vec![Part { keyspace, key, operation }])
@@ -248,4 +254,27 @@ fn an_edit_whose_context_is_ahead_succeeds_once_when_retried_with_its_idempotenc
     assert_eq!(agreed(&mut net, "k", get()), Outcome::Value(b"hello".to_vec()));
     assert_eq!(ask(&mut net, RIGHT, "k", once.clone()), ask(&mut net, RIGHT, "k", once));
     assert_eq!(agreed(&mut net, "k", get()), Outcome::Value(b"hello!".to_vec()));
+}
+
+/// Only the node that the client speaks to has heard that deletes win.
+fn session_after_logout(mutation: Option<Mutation>) -> Outcome {
+    let mut net = Net::start(&[3, 3], 0);
+    net.mutate(mutation);
+    net.run(3_000);
+    let shard = net.shard_of("session");
+    let follower = (1..=3).map(id).find(|node| net.nodes[node].own_term(shard).is_none()).unwrap();
+    let login = Call { order: CallOrder::Primary, ..call("session", set("user")) };
+    net.nodes.get_mut(&follower).unwrap().set_winning_deletes(Keyspaces::of(login.keyspace));
+    assert!(!matches!(net.ask(follower, login), Outcome::Failed(_)));
+    net.run(3_000);
+    partition(&mut net);
+    ask(&mut net, follower.0, "session", Operation::Delete);
+    ask(&mut net, RIGHT, "session", set("saved"));
+    agreed(&mut net, "session", Operation::Get)
+}
+
+#[test]
+fn a_logout_wins_although_the_primary_has_not_heard_of_the_setting() {
+    assert_eq!(session_after_logout(None), Outcome::Nothing);
+    assert_eq!(session_after_logout(Some(Mutation::WinningDeletesNotForwarded)), value("saved"));
 }
