@@ -13,12 +13,12 @@ pub(crate) mod verification;
 
 use causality::{Clock, Millis, NodeId};
 use wire::shard::{OpsResponse, Remaining};
-use wire::{LogPage, Message, RequestId, ShardId};
+use wire::{LogPage, Message, RequestId, ShardDot, ShardId};
 
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fetch::{Fetch, Fetched, UNAWAITED};
+use crate::fetch::{Backlog, Fetch, Fetched, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::mutation::calls::taken_groups;
 use crate::primaries::Primaries;
@@ -115,6 +115,14 @@ impl AntiEntropy {
         }
     }
 
+    /// Takes from a peer in this datacenter what a proposal or an election waits for.
+    pub(crate) fn catch_up(&mut self, cx: &mut Context, peer: NodeId, backlog: Backlog) {
+        self.log_fetches.fetch_needed(cx, peer, backlog.fetched);
+        for shard in backlog.copied.iter() {
+            self.snapshot_syncs.request_snapshot(cx, shard, peer);
+        }
+    }
+
     /// Takes a page of a peer's log.
     pub(crate) fn on_log_page(
         &mut self,
@@ -123,6 +131,13 @@ impl AntiEntropy {
         (peer, request): (NodeId, RequestId),
         page: LogPage,
     ) {
+        // The exchange would find that out too, but writes are waiting.
+        for ShardDot { shard, dot } in &page.skipped {
+            let is_lacking = cx.replicas.get(shard.0).is_some_and(|it| !it.is_applied(*dot));
+            if is_lacking && self.log_fetches.is_needed(cx, peer, shard.0) {
+                self.snapshot_syncs.request_snapshot(cx, shard.0, peer);
+            }
+        }
         let counts = &mut self.exchange.counts;
         if self.log_fetches.on_page(cx, (primaries, counts), (peer, request), page) {
             primaries.note_fetched(cx, peer, Fetched::Partly, 1);

@@ -9,7 +9,7 @@ use wire::{Batch, Message, Outcome, Parts, RequestId, ShardOps};
 use crate::cluster::levels::{FallbackNode, Nodes};
 use crate::event::KeyOf;
 use crate::fallbacks::ReplicaKind;
-use crate::fetch::{Fetch, Fetched};
+use crate::fetch::{Backlog, Fetch, Fetched};
 use crate::ledger::sample::Sample;
 
 /// The largest unit that is replicated as one message; larger ones go in pieces.
@@ -57,6 +57,11 @@ pub(crate) enum Effect {
     CausesMissing {
         sender: NodeId,
         shard: u16,
+    },
+    /// A proposal or an election waits until this node has what a peer in its datacenter has.
+    Behind {
+        peer: NodeId,
+        backlog: Backlog,
     },
     /// The operations that a peer has named in answer to a fetch have come, or will not.
     Fetched {

@@ -5,13 +5,14 @@
 //! keep that order gets them at once, by cell. The component that asked learns how far it got:
 //! [`Fetched`].
 
-use causality::{Instant, NodeId};
+use causality::{Clock, Instant, NodeId};
 use replica::SealedDetail;
 use wire::shard::{KeySum, OpsRequest};
 use wire::{Message, Repair, RequestId, ShardId};
 
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
 
 /// The request id of messages whose answer no call waits for.
 pub(crate) const UNAWAITED: RequestId = RequestId(0);
@@ -50,6 +51,31 @@ pub(crate) enum Fetched {
     Failed,
     /// The peer offers a snapshot instead.
     SnapshotNeeded,
+}
+
+/// The shards of one scope in which a peer is ahead of this node.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    /// Those to take from its log.
+    pub(crate) fetched: ShardSet,
+    /// Those that await a snapshot, and lack too much for that.
+    pub(crate) copied: ShardSet,
+}
+
+impl Backlog {
+    /// Adds a shard, given the peer's clock.
+    pub(crate) fn add(&mut self, cx: &Context, shard: u16, theirs: &Clock) {
+        let count = theirs.count_beyond(cx.replicas[shard].clock());
+        if cx.transfers.is_syncing(shard) && count > cx.config.coordination.ops_given_max {
+            self.copied.insert(shard);
+        } else {
+            self.fetched.insert(shard);
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.fetched.is_empty() && self.copied.is_empty()
+    }
 }
 
 /// Asks a peer for all missing operations of a shard.

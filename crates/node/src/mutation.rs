@@ -493,6 +493,16 @@ pub enum Mutation {
     ChangesAheadOfUnit,
     /// A unit is acknowledged with the outcome of its last part.
     LastPartAcknowledged,
+    /// A primary installs a snapshot before its followers have what that brings.
+    PrimaryInstallsFirst,
+    /// A primary reads another datacenter's log however far its followers lag.
+    FollowersOutrun,
+    /// A follower fetches nothing from its primary for a shard that awaits a snapshot.
+    ProposalAwaitsSnapshot,
+    /// A page of the log leaves out the entries below a floor that a snapshot has raised.
+    FloorHidesEntries,
+    /// A snapshot is copied from afar although the primary has it, and waits.
+    FarSourceKept,
     /// A forwarded write gets a login only if its primary has heard of the setting.
     WinningDeletesNotForwarded,
 }

@@ -191,6 +191,13 @@ impl Context {
             && !(self.topology.is_one_scope() && self.transfers.is_syncing(shard))
     }
 
+    /// Whether a replica has a snapshot sync, and could take a peer's log otherwise.
+    pub(crate) fn only_awaits_snapshot(&self, shard: u16) -> bool {
+        self.transfers.is_syncing(shard)
+            && self.will_serve(shard)
+            && self.store.has_room_for_copies()
+    }
+
     /// Whether [`Self::takes_in_order`] surely holds for every owned replica that is not damaged.
     #[inline]
     pub(crate) fn takes_all_in_order(&self) -> bool {

@@ -298,6 +298,14 @@ impl Primaries {
         self.in_sync = in_sync;
     }
 
+    /// The followers that hold this node's proposals for a shard, and have room for more.
+    pub(crate) fn followers(&self, cx: &Context, shard: u16) -> Nodes {
+        let is_following = |node: &NodeId| {
+            self.is_in_sync(*node, shard) && cx.is_reachable(*node) && cx.fitness_of(*node).has_room
+        };
+        self.in_sync.keys().copied().filter(is_following).collect()
+    }
+
     fn is_in_sync(&self, follower: NodeId, shard: u16) -> bool {
         self.in_sync.get(&follower).is_some_and(|shards| shards.contains(shard))
     }

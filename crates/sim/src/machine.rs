@@ -178,7 +178,15 @@ impl Machine {
     fn options(&mut self, setup: &Setup) -> Options {
         self.opened += 1;
         let (store, flush) = (u128::from(self.seed), setup.flush);
-        let usual = Options { cluster: 7, store, flush, free_bytes_min: 0, ..Options::default() };
+        let log_bytes_max = setup.log_bytes_max;
+        let usual = Options {
+            cluster: 7,
+            store,
+            flush,
+            free_bytes_min: 0,
+            log_bytes_max,
+            ..Options::default()
+        };
         if !setup.is_scaled {
             return usual;
         }
@@ -186,7 +194,6 @@ impl Machine {
             segment_bytes: 4 << 10,
             free_bytes_min: if setup.refuses_at_low_disks() { FREE_BYTES_MIN } else { 0 },
             replay_bytes_max: 32 << 10,
-            log_bytes_max: setup.log_bytes_max,
             load_bytes_min: self.scaled(setup, usual.load_bytes_min, 0),
             ..usual
         }

@@ -4,6 +4,8 @@
 //! Heartbeats have a connection of their own: they keep their order, but overtake other messages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+#[cfg(test)]
+use std::ops::Range;
 
 use causality::Millis;
 use fastrand::Rng;
@@ -67,8 +69,8 @@ pub(crate) struct Network {
     /// By the time of arrival, in the order of sending. No queue is empty.
     in_flight: BTreeMap<Millis, VecDeque<Arrival>>,
     ways: ByLink<Way>,
-    /// By receiver, the bytes a millisecond that each link to it carries; no limit for the others.
-    pub(crate) bandwidths: BTreeMap<usize, u64>,
+    /// The bytes a millisecond that a link carries; no limit for the others.
+    bandwidths: BTreeMap<Link, u64>,
     /// When each such link will have carried all that was sent, in microseconds.
     drained_at: BTreeMap<Link, u64>,
     /// By sender, until when a large message is leaving.
@@ -95,6 +97,14 @@ impl Network {
             clogs: BTreeMap::new(),
             held: Vec::new(),
             lost_count: 0,
+        }
+    }
+
+    /// Limits each link from some machines to some others, in bytes a millisecond.
+    #[cfg(test)]
+    pub(crate) fn limit(&mut self, senders: Range<usize>, receivers: Range<usize>, bandwidth: u64) {
+        for from in senders {
+            self.bandwidths.extend(receivers.clone().map(|to| ((from, to), bandwidth)));
         }
     }
 
@@ -151,7 +161,7 @@ impl Network {
 
     /// When the last byte of a message leaves its sender.
     fn leaves_at(&mut self, now: Millis, Arrival { from, to, message }: &Arrival) -> Millis {
-        let bandwidth = self.bandwidths.get(to).filter(|_| !message.is_heartbeat());
+        let bandwidth = self.bandwidths.get(&(*from, *to)).filter(|_| !message.is_heartbeat());
         let Some(bandwidth) = bandwidth else { return now };
         let mut bytes = Vec::new();
         let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());

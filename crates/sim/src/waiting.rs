@@ -4,6 +4,7 @@
 mod bundles;
 mod cache;
 mod conflicts;
+mod healing;
 mod one_server;
 mod users;
 
@@ -133,7 +134,7 @@ impl<'a> Load<'a> {
         self.run_for(1_000)?;
         let mut keys = (0..160).zip(prefixes.iter().cycle());
         keys.try_for_each(|(key, prefix)| self.set(1, &format!("{prefix}{key}"), 100_000))?;
-        self.world.network.bandwidths.insert(0, 250);
+        self.world.network.limit(0..self.world.machines.len(), 0..1, 250);
         self.world.end_faults();
         Ok(())
     }
@@ -389,7 +390,7 @@ fn merging_write_behind_a_proposal(seed: u64, mutation: Option<M>) -> Checked {
 fn large_value(seed: u64, mutation: Option<M>) -> Checked {
     let setup = few_shards(3, mutation);
     let mut load = Load::start(seed, &setup);
-    load.world.network.bandwidths.extend((0..3).map(|at| (at, 1_000)));
+    load.world.network.limit(0..3, 0..3, 1_000);
     load.wait_ms_max = 20_000;
     load.add_clients(0..3);
     let won_count = load.won_count();
@@ -404,7 +405,7 @@ fn full_links(seed: u64, mutation: Option<M>) -> Checked {
     let setup = few_shards(3, mutation);
     let mut load = Load::start(seed, &setup);
     let [mut publisher, mut reader] = [0, 0].map(|at| load.connect(at));
-    load.world.network.bandwidths.extend([(1, 1_000), (2, 1_000)]);
+    load.world.network.limit(0..3, 1..3, 1_000);
     let won_count = load.won_count();
     let messages = vec![format!("PUBLISH news {}", "m".repeat(10_000)); 500];
     ask_all(&mut load, &mut publisher.connection, &messages);

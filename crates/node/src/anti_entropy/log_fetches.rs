@@ -20,6 +20,7 @@ use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
 use crate::mutation::calls::{refuses_frozen, taken_parts};
 use crate::primaries::Primaries;
+use crate::shard_set::ShardSet;
 
 /// After how long a request is first repeated; the wait doubles each time.
 const RESEND_MS: u64 = 300;
@@ -34,6 +35,9 @@ const FAR_BUDGET_MAX: usize = 2 << 20;
 /// For how long a follower that has caught up a little from nearby fetches nothing from afar.
 const FED_MS: u64 = 1_000;
 
+/// How often a paused fetch is looked at.
+const PAUSE_MS: u64 = 5;
+
 /// The fetches under way, and the answers that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct LogFetches {
@@ -43,6 +47,8 @@ pub(crate) struct LogFetches {
     /// The earliest time at which one of those is due; it may have ended since.
     due: Option<Instant>,
     fed_until: Instant,
+    /// The time of this node's oldest uncommitted proposal.
+    oldest_proposed: Option<Millis>,
 }
 
 #[derive(Debug)]
@@ -56,11 +62,32 @@ struct LogFetch {
     /// Whether some shards of the scope were left out, because they are being rebuilt.
     is_partial: bool,
     is_urgent: bool,
+    pause: Option<Pause>,
+    /// The shards for which a proposal or an election waits.
+    needed: ShardSet,
     sealed: SealedDetail,
     /// The pages of a unit that has not ended yet.
     collected: Vec<LogPage>,
     /// Their dots, by shard.
     collected_dots: BTreeMap<u16, Clock>,
+}
+
+/// A primary asks for the next page from afar when its proposals from before the last one are
+/// committed. Followers hold a proposal only after all pages before it, so they set the pace.
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    since: Millis,
+    due: Instant,
+}
+
+/// Who waits for a fetch.
+#[derive(Debug)]
+enum Urgency {
+    Background,
+    /// A call or a unit.
+    Awaited,
+    /// A proposal or an election, for these shards.
+    Needed(ShardSet),
 }
 
 /// A fetch of one shard that is complete when the dots that the peer has named are here.
@@ -77,8 +104,12 @@ struct Awaited {
 
 impl LogFetches {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let resends = self.open.values().map(|open| open.asked_at.plus(open.patience_ms));
-        resends.chain(self.due).min()
+        let due = |it: &LogFetch| it.pause.map_or(it.asked_at.plus(it.patience_ms), |it| it.due);
+        self.open.values().map(due).chain(self.due).min()
+    }
+
+    pub(crate) const fn note_oldest_proposed(&mut self, oldest: Option<Millis>) {
+        self.oldest_proposed = oldest;
     }
 
     /// Notes that a fetch is complete when some dots are here, and fetches them after `delay_ms`.
@@ -96,7 +127,7 @@ impl LogFetches {
         let awaited = Awaited { fetch, dots, named_at, asks_at, deadline };
         self.awaited.entry(fetch.shard).or_default().push(awaited);
         if asks_at.is_none() {
-            self.begin(cx, fetch.peer, fetch.shard, true);
+            self.begin(cx, fetch.peer, fetch.shard, Urgency::Awaited);
         }
     }
 
@@ -109,10 +140,21 @@ impl LogFetches {
         shard: u16,
     ) {
         if cx.topology.is_near(sender) {
-            self.begin(cx, sender, shard, true);
+            self.begin(cx, sender, shard, Urgency::Awaited);
         } else {
             self.fetch_unless_busy(cx, primaries, sender, shard);
         }
+    }
+
+    /// Fetches some shards of one scope for a proposal or an election, even if they await a
+    /// snapshot: that may be minutes away.
+    pub(super) fn fetch_needed(&mut self, cx: &mut Context, peer: NodeId, shards: ShardSet) {
+        let Some(shard) = shards.iter().next() else { return };
+        self.begin(cx, peer, shard, Urgency::Needed(shards));
+    }
+
+    pub(super) fn is_needed(&self, cx: &Context, peer: NodeId, shard: u16) -> bool {
+        self.open.get(&(cx.scope(shard).start, peer)).is_some_and(|it| it.needed.contains(shard))
     }
 
     /// Fetches from a peer, unless the same operations are probably coming from another.
@@ -129,7 +171,7 @@ impl LogFetches {
             cx.topology.is_near(*other) == is_near && open.asked_at == open.since
         });
         if !is_busy && !self.is_left_to_primary(cx, primaries, peer, shard) {
-            self.begin(cx, peer, shard, false);
+            self.begin(cx, peer, shard, Urgency::Background);
         }
     }
 
@@ -149,10 +191,16 @@ impl LogFetches {
         cx.now < self.fed_until && !cx.topology.is_near(peer) && primaries.own_term(shard).is_none()
     }
 
-    fn begin(&mut self, cx: &mut Context, peer: NodeId, shard: u16, is_urgent: bool) {
+    fn begin(&mut self, cx: &mut Context, peer: NodeId, shard: u16, urgency: Urgency) {
         let key = (cx.scope(shard).start, peer);
+        let is_urgent = !matches!(urgency, Urgency::Background);
+        let needed = match urgency {
+            Urgency::Needed(shards) if !cx.is_mutated(Mutation::ProposalAwaitsSnapshot) => shards,
+            _ => ShardSet::default(),
+        };
         if let Some(open) = self.open.get_mut(&key) {
             open.is_urgent |= is_urgent;
+            open.needed.insert_all(&needed);
             return;
         }
         let open = LogFetch {
@@ -163,6 +211,8 @@ impl LogFetches {
             budget: cx.config.coordination.page_size,
             is_partial: false,
             is_urgent,
+            pause: None,
+            needed,
             sealed: SealedDetail::Hash,
             collected: Vec::new(),
             collected_dots: BTreeMap::new(),
@@ -228,7 +278,14 @@ impl LogFetches {
         let has_moved = counts.applied + counts.duplicates > known_count;
         let is_more = end == PageEnd::Mark && !cx.is_mutated(Mutation::TruncationIgnored);
         let is_left = !open.is_urgent && self.is_left_to_primary(cx, primaries, peer, key.0);
-        if is_more && has_moved && !is_left || self.fail_awaited(cx, key, request) {
+        let goes_on = is_more && has_moved && !is_left;
+        let has_tail = self.oldest_proposed.is_some() && !cx.is_mutated(Mutation::FollowersOutrun);
+        if goes_on && has_tail && !cx.topology.is_near(peer) {
+            // A repeated answer to the last request is not taken again.
+            open.request = cx.new_request();
+            open.pause = Some(Pause { since: cx.time(), due: cx.now.plus(PAUSE_MS) });
+            self.open.insert(key, open);
+        } else if goes_on || self.fail_awaited(cx, key, request) {
             self.ask_for_page(cx, key, open);
         }
         is_more && is_new
@@ -267,8 +324,9 @@ impl LogFetches {
 
     /// Repeats the requests that were not answered, and does what is due for awaited dots.
     pub(crate) fn time_out(&mut self, cx: &mut Context, primaries: &Primaries) {
+        self.resume_paused(cx);
         self.open.retain(|key, open| {
-            if cx.now < open.asked_at.plus(open.patience_ms) {
+            if open.pause.is_some() || cx.now < open.asked_at.plus(open.patience_ms) {
                 return true;
             }
             open.patience_ms *= 2;
@@ -295,6 +353,19 @@ impl LogFetches {
         }
     }
 
+    fn resume_paused(&mut self, cx: &mut Context) {
+        let is_due = |_: &_, open: &mut LogFetch| open.pause.is_some_and(|it| it.due <= cx.now);
+        for (key, mut open) in Vec::from_iter(self.open.extract_if(.., is_due)) {
+            open.pause.take_if(|pause| self.oldest_proposed.is_none_or(|it| it > pause.since));
+            if let Some(pause) = &mut open.pause {
+                pause.due = cx.now.plus(PAUSE_MS);
+                self.open.insert(key, open);
+            } else {
+                self.ask_for_page(cx, key, open);
+            }
+        }
+    }
+
     /// Forgets a peer whose link is gone: its next process may have another log.
     pub(crate) fn forget(&mut self, peer: NodeId) {
         self.open.retain(|(_, of), _| *of != peer);
@@ -307,10 +378,11 @@ impl LogFetch {
         let budget = u32::try_from(self.budget).unwrap_or(u32::MAX);
         let mut shards = Vec::new();
         for shard in cx.scope(scope) {
-            let Some(replica) = cx.replicas.get(shard).filter(|_| cx.takes_in_order(shard)) else {
-                self.is_partial = true;
-                continue;
-            };
+            let is_ordered = cx.takes_in_order(shard);
+            let is_needed = self.needed.contains(shard) && cx.only_awaits_snapshot(shard);
+            let replica = cx.replicas.get(shard).filter(|_| is_ordered || is_needed);
+            self.is_partial |= replica.is_none() || !is_ordered;
+            let Some(replica) = replica else { continue };
             let mut query = replica.groups_request(budget, self.sealed);
             self.collected_dots.get(&shard).inspect(|dots| query.applied.union(dots));
             shards.push(ShardQuery { shard: ShardId(shard), query });

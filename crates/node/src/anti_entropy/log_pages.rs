@@ -44,7 +44,12 @@ impl Merge<'_> {
     fn advance(&mut self, cx: &Context, index: usize) -> bool {
         let shard = self.streams[index].shard;
         let Some(dot) = self.streams[index].dots.next() else { return false };
-        let Some(position) = cx.replicas[shard].log_position(&cx.store, dot) else {
+        let position = if cx.is_mutated(Mutation::FloorHidesEntries) {
+            cx.replicas[shard].log_position(&cx.store, dot)
+        } else {
+            cx.replicas[shard].kept_position(&cx.store, dot)
+        };
+        let Some(position) = position else {
             self.skip(index, dot);
             return false;
         };

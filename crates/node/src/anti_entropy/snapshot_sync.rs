@@ -4,6 +4,9 @@
 //! The replica does the work, and serves and takes writes meanwhile. This file carries its pages,
 //! and has it take a step now and then. [`sources`] is the other side. A replica that has data asks
 //! for the hashes of each page first, and then only for the rows that it lacks.
+//!
+//! A primary is the last in its datacenter to install a snapshot. A follower holds a proposal only
+//! when it has all that the primary had, so no write would commit until it had copied the same.
 
 mod neighbours;
 mod sources;
@@ -12,7 +15,8 @@ mod window;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-use causality::{Instant, NodeId};
+use api::Level;
+use causality::{Clock, Instant, NodeId};
 use replica::{KnownRows, Page, Replica, ReplicaError, SnapshotState, SyncProgress};
 use wire::shard::{FarSync, SnapshotId};
 use wire::{Message, RequestId, ShardId};
@@ -20,12 +24,14 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::bootstrap::sources;
 use crate::cluster::incarnations::detect_rollback;
+use crate::cluster::levels::meet_level;
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::mutation::calls::mutate_replica;
 use crate::notice::Notice;
+use crate::primaries::Primaries;
 use neighbours::{Neighbours, announce};
 use sources::Sources;
 use window::Window;
@@ -36,8 +42,15 @@ const TIMEOUT_MS: u64 = 10_000;
 const RESEND_MS: u64 = 2_000;
 /// How often a checkpoint that is awaited is looked for.
 const POLL_MS: u64 = 5;
-/// The most concurrent snapshot syncs.
+/// How often a primary looks whether its followers have what a snapshot brings.
+const FOLLOWERS_POLL_MS: u64 = 50;
+/// For how long it waits for all of them, and for a majority. That must end too: where primaries
+/// are spread, each node's places may be taken by copies that wait for the others.
+const ALL_FOLLOWERS_MS: u64 = 10_000;
+const MAJORITY_MS: u64 = 30_000;
+/// The most concurrent snapshot syncs, and those from afar: an election may wait for a near one.
 const SNAPSHOT_SYNCS_MAX: usize = 8;
+const FAR_SYNCS_MAX: usize = 6;
 /// A sync with fewer pages than this does not wait for a broken link.
 const PAGES_WORTH_WAITING: u64 = 16;
 /// Hashes are compared if this replica has at least this part of the snapshot's versions.
@@ -50,7 +63,9 @@ const SEARCHED_FACTOR: usize = 4;
 pub(crate) struct SnapshotSyncs {
     open: BTreeMap<u16, SnapshotSync>,
     waiting: BTreeMap<u16, NodeId>,
-    window: Window,
+    /// A slow WAN must not hold up the pages from this datacenter.
+    near_window: Window,
+    far_window: Window,
     sources: Sources,
     neighbours: Neighbours,
     /// When the replicas take their next steps, and which one first.
@@ -69,6 +84,10 @@ struct SnapshotSync {
     step: Step,
     /// What this replica has of the pages in flight; `None` if it takes them whole.
     known: Option<BTreeMap<u64, KnownRows>>,
+    /// The snapshot's clock, until it may be installed.
+    brought: Option<Clock>,
+    /// Since when the copy has waited for this node's followers.
+    held_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -123,22 +142,33 @@ impl SnapshotSyncs {
         self.close(cx, shard, FarSync::Abandoned);
     }
 
-    /// Asks a peer for its state of a shard.
+    /// Asks a peer for its state of a shard. One in this datacenter takes the place of a source
+    /// afar: an election may be waiting for what it has.
     pub(super) fn request_snapshot(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
-        if !self.open.contains_key(&shard) && may_be_source(cx, shard, source) {
+        let gives_way = |open: &SnapshotSync| {
+            cx.topology.is_near(source)
+                && !cx.topology.is_near(open.source)
+                && !matches!(open.step, Step::Finishing)
+                && !cx.is_mutated(Mutation::FarSourceKept)
+        };
+        if self.open.get(&shard).is_none_or(gives_way) && may_be_source(cx, shard, source) {
+            self.abort(cx, shard, None);
             let source = self.neighbours.take_source(cx, shard).unwrap_or(source);
             let chosen = self.waiting.entry(shard).or_insert(source);
             if cx.topology.is_near(source) || !cx.topology.is_near(*chosen) {
                 *chosen = source;
             }
+            if !cx.transfers.is_syncing(shard) {
+                self.neighbours.expect(cx);
+            }
             cx.transfers.begin_sync(cx.now, shard);
-            self.begin_waiting(cx);
+            self.wake_at(cx.now);
         }
     }
 
-    fn begin_waiting(&mut self, cx: &mut Context) {
+    fn begin_waiting(&mut self, cx: &mut Context, primaries: &Primaries) {
         while self.open.len() < SNAPSHOT_SYNCS_MAX
-            && let Some((shard, source)) = self.take_waiting(cx)
+            && let Some((shard, source)) = self.take_waiting(cx, primaries)
         {
             let may_begin = may_be_source(cx, shard, source) && cx.store.has_room_for_copies();
             let replica = cx.replicas.get_mut(shard).filter(|_| may_begin);
@@ -155,6 +185,8 @@ impl SnapshotSyncs {
                 asked_at: now,
                 step,
                 known: None,
+                brought: None,
+                held_since: None,
             };
             self.open.insert(shard, sync);
             cx.send(source, Message::SnapshotRequest { shard: ShardId(shard), request });
@@ -163,14 +195,25 @@ impl SnapshotSyncs {
     }
 
     /// Takes the next sync that need not wait for a neighbour. Each node has an order of its own
-    /// for those from afar, so that two seldom begin the same at once.
-    fn take_waiting(&mut self, cx: &Context) -> Option<(u16, NodeId)> {
+    /// for those from afar, so that two seldom begin the same at once. A primary leaves those to
+    /// its followers, unless they show no sign of copying.
+    fn take_waiting(&mut self, cx: &Context, primaries: &Primaries) -> Option<(u16, NodeId)> {
+        let far_count = self.open.values().filter(|sync| !cx.topology.is_near(sync.source)).count();
+        let is_left = |shard| {
+            self.neighbours.is_copying(cx, shard)
+                || self.neighbours.are_expected(cx)
+                    && !primaries.followers(cx, shard).is_empty()
+                    && !cx.is_mutated(Mutation::PrimaryInstallsFirst)
+        };
         let rank = |(&shard, &source): (&u16, &NodeId)| {
+            if self.open.contains_key(&shard) {
+                return None;
+            }
             if cx.topology.is_near(source) {
                 return Some((0, shard));
             }
             let own = xxh3_64_with_seed(&shard.to_le_bytes(), cx.config.me.0.into());
-            (!self.neighbours.is_copying(cx, shard)).then_some((own, shard))
+            (far_count < FAR_SYNCS_MAX && !is_left(shard)).then_some((own, shard))
         };
         let (_, shard) = self.waiting.iter().filter_map(rank).min()?;
         self.waiting.remove_entry(&shard)
@@ -251,6 +294,7 @@ impl SnapshotSyncs {
         let Some(state) = SnapshotState::decode(state) else { return self.abort(cx, shard, None) };
         let own_count = cx.replicas.get(shard).map_or(0, |it| it.summary().element_count);
         sync.known = (own_count > state.version_count() / COMPARED_PART_MIN).then(BTreeMap::new);
+        sync.brought = Some(state.applied().clone());
         detect_rollback(cx, from, shard, state.applied());
         learn_sealed(cx, from, shard, state.sealed());
         mutate_replica(cx, shard);
@@ -305,7 +349,12 @@ impl SnapshotSyncs {
         *next += 1;
         (sync.silent_since, sync.asked_at) = (cx.now, cx.now);
         if let Some(AskedPage { at, ahead_count }) = in_flight.pop_front() {
-            self.window.answered(cx.now.since(at), ahead_count);
+            let window = if cx.topology.is_near(from) {
+                &mut self.near_window
+            } else {
+                &mut self.far_window
+            };
+            window.answered(cx.now.since(at), ahead_count);
         }
         page.is_last |= cx.is_mutated(Mutation::SnapshotSyncEarly);
         cx.transfers.fetched(page.rows.len() as u64);
@@ -324,11 +373,17 @@ impl SnapshotSyncs {
         self.ask_for_pages(cx);
     }
 
-    /// Fills the window, evenly among the syncs.
     fn ask_for_pages(&mut self, cx: &mut Context) {
-        let in_flight_count: usize = self.open.values().map(SnapshotSync::in_flight_count).sum();
-        for ahead_count in in_flight_count..self.window.size() {
-            let able = self.open.iter_mut().filter(|(_, sync)| sync.room(cx).is_some());
+        self.fill_window(cx, self.near_window.size(), |cx, source| cx.topology.is_near(source));
+        self.fill_window(cx, self.far_window.size(), |cx, source| !cx.topology.is_near(source));
+    }
+
+    /// Fills a window, evenly among the syncs whose sources share it.
+    fn fill_window(&mut self, cx: &mut Context, size: usize, shares: fn(&Context, NodeId) -> bool) {
+        let sharing = self.open.values().filter(|sync| shares(cx, sync.source));
+        for ahead_count in sharing.map(SnapshotSync::in_flight_count).sum()..size {
+            let sharing = self.open.iter_mut().filter(|(_, sync)| shares(cx, sync.source));
+            let able = sharing.filter(|(_, sync)| sync.room(cx).is_some());
             let Some((shard, sync)) = able.min_by_key(|(_, sync)| sync.room(cx)) else { return };
             let (Step::Copying { next, in_flight }, Some(session)) = (&mut sync.step, sync.session)
             else {
@@ -349,17 +404,23 @@ impl SnapshotSyncs {
     }
 
     /// Lets the replicas take their next steps, until one has worked; opens what peers wait for.
-    pub(crate) fn advance(&mut self, cx: &mut Context) {
+    pub(crate) fn advance(&mut self, cx: &mut Context, primaries: &Primaries) {
         if self.due.take_if(|due| *due <= cx.now).is_none() {
             return;
         }
         if self.sources.open_pinned(cx) {
             self.wake_at(cx.now.plus(POLL_MS));
         }
+        self.begin_waiting(cx, primaries);
         let is_finishing = |(_, sync): &(&u16, &SnapshotSync)| matches!(sync.step, Step::Finishing);
         let shards = self.open.range(self.next_shard..).chain(self.open.range(..self.next_shard));
         let shards: Vec<u16> = shards.filter(is_finishing).map(|(shard, _)| *shard).collect();
         for shard in shards {
+            if self.open.get_mut(&shard).is_some_and(|it| it.awaits_followers(cx, primaries, shard))
+            {
+                self.wake_at(cx.now.plus(FOLLOWERS_POLL_MS));
+                continue;
+            }
             let time = cx.time();
             let Some(replica) = cx.replicas.get_mut(shard) else { continue };
             let progress = replica.advance_snapshot_sync(&mut cx.store, time);
@@ -391,16 +452,22 @@ impl SnapshotSyncs {
                 }
             }
         }
-        self.begin_waiting(cx);
     }
 
     /// Repeats what was not answered, and gives up on silent sources; the exchange finds others.
     pub(crate) fn retry_or_time_out(&mut self, cx: &mut Context) {
         self.sources.time_out(cx);
-        let (mut hopeless, resend_ms) = (Vec::new(), RESEND_MS.max(self.window.patience_ms()));
+        let mut hopeless = Vec::new();
+        let [near_ms, far_ms] = [&self.near_window, &self.far_window].map(Window::patience_ms);
         for (shard, sync) in &mut self.open {
+            let (window, patience_ms) = if cx.topology.is_near(sync.source) {
+                (&mut self.near_window, near_ms)
+            } else {
+                (&mut self.far_window, far_ms)
+            };
+            let resend_ms = RESEND_MS.max(patience_ms);
             // On a full disk it may wait for a checkpoint for ever, and must hold up no neighbour.
-            if cx.store.has_room_for_copies() {
+            if cx.store.has_room_for_copies() && sync.held_since.is_none() {
                 announce(cx, *shard, sync.source, FarSync::Running);
             }
             if sync.room(cx).is_some_and(|(count, _)| count == 0) {
@@ -420,22 +487,27 @@ impl SnapshotSyncs {
                 }
                 Step::Copying { in_flight, .. } => {
                     in_flight.clear();
-                    self.window.lost();
+                    window.lost();
                 }
             }
         }
         hopeless.into_iter().for_each(|shard| self.abort(cx, shard, None));
         self.ask_for_pages(cx);
-        self.begin_waiting(cx);
+        if !self.waiting.is_empty() {
+            self.wake_at(cx.now);
+        }
         if self.open.is_empty() {
-            self.window = Window::default();
+            self.near_window = Window::default();
+            self.far_window = Window::default();
         }
     }
 
     /// Gives up the syncs from a peer that have little to lose. The others resume with its link.
     pub(crate) fn link_down(&mut self, cx: &mut Context, peer: NodeId) {
         for (shard, _) in self.waiting.extract_if(.., |_, source| *source == peer) {
-            cx.transfers.cancel_sync(shard);
+            if !self.open.contains_key(&shard) {
+                cx.transfers.cancel_sync(shard);
+            }
         }
         let mut short = Vec::new();
         for (shard, sync) in self.open.iter_mut().filter(|(_, sync)| sync.source == peer) {
@@ -453,6 +525,7 @@ impl SnapshotSyncs {
         let Some(sync) = self.open.get_mut(&shard) else { return };
         cx.replicas.get_mut(shard).into_iter().for_each(Replica::abort_snapshot_sync);
         sync.step = Step::Finishing;
+        sync.brought = None;
         sync.release(cx, shard, matches!(error, Some(ReplicaError::SnapshotDamaged)));
         if let Some(error) = error.filter(|error| !matches!(error, ReplicaError::SnapshotGone)) {
             let (peer, why) = (sync.source, error.to_string());
@@ -462,11 +535,14 @@ impl SnapshotSyncs {
     }
 
     fn close(&mut self, cx: &mut Context, shard: u16, end: FarSync) {
-        cx.transfers.cancel_sync(shard);
+        if !self.waiting.contains_key(&shard) {
+            cx.transfers.cancel_sync(shard);
+        }
         if let Some(mut sync) = self.open.remove(&shard) {
             sync.release(cx, shard, false);
             announce(cx, shard, sync.source, end);
             cx.emit(Effect::SyncsEnded);
+            self.wake_at(cx.now);
         }
     }
 
@@ -476,6 +552,31 @@ impl SnapshotSyncs {
 }
 
 impl SnapshotSync {
+    /// Whether the copy must not be installed yet, because this node's followers lack some of it.
+    fn awaits_followers(&mut self, cx: &mut Context, primaries: &Primaries, shard: u16) -> bool {
+        let Some((brought, replica)) = self.brought.as_ref().zip(cx.replicas.get(shard)) else {
+            return false;
+        };
+        let new = brought.difference(replica.clock());
+        let has_it = |node: NodeId| replica.is_stable(&new, &[node]);
+        let followers = primaries.followers(cx, shard);
+        let held_ms = self.held_since.map_or(0, |at| cx.now.since(at));
+        let has_majority = meet_level(Level::LocalQuorum, cx.write_sets(shard), has_it);
+        if followers.iter().copied().all(has_it)
+            || held_ms >= if has_majority { ALL_FOLLOWERS_MS } else { MAJORITY_MS }
+            || cx.is_mutated(Mutation::PrimaryInstallsFirst)
+        {
+            self.brought = None;
+            return false;
+        }
+        if self.held_since.is_none() {
+            self.held_since = Some(cx.now);
+            // They may be waiting to copy it from this node.
+            announce(cx, shard, self.source, FarSync::Abandoned);
+        }
+        true
+    }
+
     /// Tells the source that its snapshot is no longer needed.
     fn release(&mut self, cx: &mut Context, shard: u16, is_damaged: bool) {
         if let Some(session) = self.session.take() {

@@ -86,7 +86,9 @@ const TIMERS: &[Timer] = &[
     ),
     Timer::new(
         |node| node.anti_entropy.snapshot_syncs.next_deadline(),
-        |Node { anti_entropy, cx, .. }| anti_entropy.snapshot_syncs.advance(cx),
+        |Node { anti_entropy, coordinator, cx, .. }| {
+            anti_entropy.snapshot_syncs.advance(cx, &coordinator.primaries);
+        },
     ),
     Timer::new(|node| node.is_starting().then(|| node.startup.deadline()), Node::finish_startup),
     Timer::new(
@@ -133,6 +135,7 @@ const TIMERS: &[Timer] = &[
     Timer::new(
         |node| node.anti_entropy.log_fetches.next_deadline(),
         |Node { anti_entropy, coordinator, cx, .. }| {
+            anti_entropy.log_fetches.note_oldest_proposed(coordinator.proposals.oldest_proposed());
             anti_entropy.log_fetches.time_out(cx, &coordinator.primaries);
         },
     ),

@@ -14,11 +14,13 @@ use super::terms::Opening;
 use super::{Proposals, Role, Scope, encode};
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::fetch::Backlog;
 use crate::mutation::Mutation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
 use crate::primaries::{Primaries, Term};
 use crate::replication::apply::has_room_for;
 use crate::replication::waiting::{awaited_cause, note_dependencies};
+use crate::shard_set::ShardSet;
 
 /// The most bytes of proposals that wait behind the first. Then the follower starts over.
 const QUEUE_SIZE_MAX: usize = 64 << 20;
@@ -131,8 +133,8 @@ impl Following {
     /// Catches up with an `Accept`. Returns whether that is done.
     fn has_caught_up(&mut self, cx: &mut Context) -> bool {
         let Some(accept) = &self.accept else { return true };
-        let mut behind = Vec::new();
-        self.progress.lacking = crate::shard_set::ShardSet::default();
+        let mut backlog = Backlog::default();
+        self.progress.lacking = ShardSet::default();
         for (shard, clock) in &accept.clocks {
             let Some(replica) = cx.replicas.get(*shard).filter(|_| cx.is_writable(*shard)) else {
                 self.progress.lacking.insert(*shard);
@@ -147,16 +149,15 @@ impl Following {
             if cx.ranks.of(*shard) == Rank::None {
                 self.progress.lacking.insert(*shard);
             } else {
-                behind.push(*shard);
+                backlog.add(cx, *shard, clock);
             }
         }
-        if !behind.is_empty() && self.due.is_none_or(|due| due <= cx.now) {
+        let is_behind = !backlog.is_empty();
+        if is_behind && self.due.is_none_or(|due| due <= cx.now) {
             self.due = Some(cx.now.plus(AGAIN_MS));
-            for shard in &behind {
-                cx.emit(Effect::CausesMissing { sender: self.term.node, shard: *shard });
-            }
+            cx.emit(Effect::Behind { peer: self.term.node, backlog });
         }
-        behind.is_empty()
+        !is_behind
     }
 
     /// Holds the proposals whose causes are here.
@@ -172,10 +173,9 @@ impl Following {
                 let asks_at = cx.now.plus(patience_ms(cx, self.term.node, cause));
                 if *self.due.get_or_insert(asks_at) <= cx.now {
                     self.due = Some(cx.now.plus(AGAIN_MS));
-                    cx.emit(Effect::CausesMissing {
-                        sender: self.term.node,
-                        shard: parts[0].shard.0,
-                    });
+                    let fetched = self.scope.shards().filter(|it| !lacking.contains(*it)).collect();
+                    let backlog = Backlog { fetched, ..Backlog::default() };
+                    cx.emit(Effect::Behind { peer: self.term.node, backlog });
                 }
                 return Stream::Intact;
             }

@@ -19,6 +19,7 @@ use super::{Proposals, Role, Scope};
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::fetch::Backlog;
 use crate::mutation::Mutation;
 use crate::order::AGAIN_MS;
 use crate::primaries::{Primaries, Term};
@@ -302,9 +303,11 @@ impl Proposals {
         let is_due = candidacy.due <= cx.now;
         for (node, promise) in &mut candidacy.promises {
             if !std::mem::replace(&mut promise.is_fetched, true) || is_due {
+                let mut backlog = Backlog::default();
                 for shard in promise.lacking_shards(cx) {
-                    cx.emit(Effect::CausesMissing { sender: *node, shard });
+                    backlog.add(cx, shard, &promise.reports[&shard].clock);
                 }
+                cx.emit(Effect::Behind { peer: *node, backlog });
             }
         }
         if is_due {

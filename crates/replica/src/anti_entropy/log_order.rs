@@ -58,8 +58,14 @@ impl Replica {
     /// Returns where the store's log has an operation; `None` if it is truncated.
     #[must_use]
     pub fn log_position(&self, store: &dyn Store, dot: Dot) -> Option<u64> {
-        let position = store.log_order()?.position(self.shard, entry_id(dot));
-        position.filter(|_| dot.counter > self.state.floor(dot.actor))
+        self.kept_position(store, dot).filter(|_| dot.counter > self.state.floor(dot.actor))
+    }
+
+    /// The same, also below the floor. A snapshot raises that past entries which the log still has
+    /// or gets later, and a follower may lack only those.
+    #[must_use]
+    pub fn kept_position(&self, store: &dyn Store, dot: Dot) -> Option<u64> {
+        store.log_order()?.position(self.shard, entry_id(dot))
     }
 
     /// Whether an actor's operations are known to be logged in the order of their counters.

@@ -17,7 +17,11 @@ const ROUNDS_COUNT: u64 = 6;
 
 /// The last that was heard of each shard.
 #[derive(Debug, Default)]
-pub(super) struct Neighbours(BTreeMap<u16, Heard>);
+pub(super) struct Neighbours {
+    heard: BTreeMap<u16, Heard>,
+    /// Until when they are expected to go on to further shards.
+    expected_until: Instant,
+}
 
 #[derive(Debug)]
 struct Heard {
@@ -28,19 +32,30 @@ struct Heard {
 
 impl Neighbours {
     pub(super) fn note(&mut self, cx: &Context, from: NodeId, shard: u16, state: FarSync) {
-        let until = cx.now.plus(ROUNDS_COUNT * cx.config.exchange_interval_ms);
-        self.0.insert(shard, Heard { from, state, until });
+        self.heard.insert(shard, Heard { from, state, until: believed_until(cx) });
+        if state != FarSync::Abandoned {
+            self.expect(cx);
+        }
+    }
+
+    /// Gives them some time to begin: they probably lack what this node lacks.
+    pub(super) fn expect(&mut self, cx: &Context) {
+        self.expected_until = believed_until(cx);
+    }
+
+    pub(super) fn are_expected(&self, cx: &Context) -> bool {
+        cx.now < self.expected_until
     }
 
     /// Whether a neighbour is copying a shard.
     pub(super) fn is_copying(&self, cx: &Context, shard: u16) -> bool {
-        self.0.get(&shard).is_some_and(|it| it.state == FarSync::Running && it.is_fresh(cx))
+        self.heard.get(&shard).is_some_and(|it| it.state == FarSync::Running && it.is_fresh(cx))
     }
 
     /// Returns a neighbour that has just copied a shard, once: it may not have had all of it.
     pub(super) fn take_source(&mut self, cx: &Context, shard: u16) -> Option<NodeId> {
         let has_it = |it: &mut Heard| it.state == FarSync::Installed && it.is_fresh(cx);
-        self.0.extract_if(shard..=shard, |_, it| has_it(it)).next().map(|(_, it)| it.from)
+        self.heard.extract_if(shard..=shard, |_, it| has_it(it)).next().map(|(_, it)| it.from)
     }
 }
 
@@ -48,6 +63,10 @@ impl Heard {
     fn is_fresh(&self, cx: &Context) -> bool {
         cx.now < self.until && cx.is_reachable(self.from)
     }
+}
+
+fn believed_until(cx: &Context) -> Instant {
+    cx.now.plus(ROUNDS_COUNT * cx.config.exchange_interval_ms)
 }
 
 /// Tells the other owners in this datacenter of a sync, if its source is in another.

@@ -1,0 +1,186 @@
+//! The end of a long partition: both datacenters go on serving while they catch up.
+
+use node::Mutation as M;
+use storage::Crash;
+
+use super::{Checked, Load, ask, ask_all, check, setup};
+use crate::connections::connection::Connection;
+use crate::faults::Fault;
+use crate::setup::Setup;
+
+const LASTING_MS: u64 = 1_000_000;
+
+/// Keys of each datacenter's backlog.
+const KEYS_COUNT: usize = 400;
+
+/// A connection to each datacenter.
+type Sides = [Connection; 2];
+
+/// Pages have their real size, so that links limit the catch-up, and not round trips.
+fn two_datacenters(mutation: Option<M>) -> Setup {
+    let datacenters = vec![3, 3];
+    Setup { datacenters, shards: 32, is_scaled: false, notice_ms: 500, ..setup(3, mutation) }
+}
+
+fn partition(load: &mut Load<'_>) -> Result<Sides, String> {
+    // The logs soon lack these, so a node with a new disk needs snapshots.
+    let client = &mut load.connect(0).connection;
+    let lines = (0..200).flat_map(|key| [format!("SET old{key} v"), format!("DEL old{key}")]);
+    ask_all(load, client, &Vec::from_iter(lines));
+    load.run_for(5_000)?;
+    load.world.inject(Fault::cut_off(&[0, 1, 2], load.world.setup, LASTING_MS).into());
+    load.run_for(15_000)?;
+    Ok([0, 3].map(|at| load.connect(at).connection))
+}
+
+/// Ends the partition. Each link between the datacenters carries 2 Mbit/s.
+fn heal_slowly(load: &mut Load<'_>) {
+    load.world.network.limit(0..3, 3..6, 250);
+    load.world.network.limit(3..6, 0..3, 250);
+    load.world.end_faults();
+}
+
+fn write_backlog(load: &mut Load<'_>, sides: &mut Sides, size: usize) {
+    for (side, client) in sides.iter_mut().enumerate() {
+        let line = |key| format!("SET {side}:{key} {}", "v".repeat(size));
+        for lines in Vec::from_iter((0..KEYS_COUNT).map(line)).chunks(20) {
+            assert!(ask_all(load, client, lines).iter().all(|reply| reply == "OK"));
+        }
+    }
+}
+
+/// Serves until the nodes have converged or the time is up; returns which. Each side overwrites the
+/// other's keys, as eviction would delete them. No command may wait or fail.
+fn serve(load: &mut Load<'_>, span_ms: u64) -> Result<bool, String> {
+    load.add_clients([0, 1, 3, 4]);
+    let mut writers = [0, 3].map(|at| load.connect(at));
+    for _ in 0..span_ms / 40 {
+        for (side, writer) in writers.iter_mut().enumerate() {
+            load.poll(writer)?;
+            if writer.asked.is_none() {
+                let key = load.rng.usize(..KEYS_COUNT);
+                load.ask(writer, &format!("SET {}:{key} again XX", 1 - side));
+            }
+        }
+        load.run_for(40)?;
+        if load.failed_count > 0 {
+            return Err("a command has failed".into());
+        }
+        // The other clients write 64 keys.
+        let least = 2 * KEYS_COUNT as u64 + 64;
+        if load.world.processes().all(|node| node.data_size().key_count >= least) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn serve_until_converged(load: &mut Load<'_>) -> Checked {
+    serve(load, 120_000)?.then_some(()).ok_or_else(|| "the nodes have not converged".into())
+}
+
+/// Neither side keeps its log. In odd seeds only one node lacks it, since it gets a new disk.
+fn without_logs(seed: u64, mutation: Option<M>) -> Setup {
+    let setup = two_datacenters(mutation);
+    if seed % 2 == 1 { setup } else { Setup { log_bytes_max: 1 << 20, ..setup } }
+}
+
+fn heal_by_snapshots(seed: u64, setup: &Setup) -> Result<Load<'_>, String> {
+    let mut load = Load::start(seed, setup);
+    let mut sides = partition(&mut load)?;
+    write_backlog(&mut load, &mut sides, 10_000);
+    if seed % 2 == 1 {
+        load.world.inject(Fault::Wipe { node: 2, span_ms: 100, is_under_way: false.into() }.into());
+    }
+    load.run_for(12_000)?;
+    load.world.network.limit(0..6, 0..6, 10_000);
+    heal_slowly(&mut load);
+    Ok(load)
+}
+
+fn by_snapshots(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = without_logs(seed, mutation);
+    let mut load = heal_by_snapshots(seed, &setup)?;
+    serve_until_converged(&mut load)?;
+    let counts = load.world.processes().map(|node| node.status().delivered.snapshot_syncs);
+    let count: u64 = counts.skip(3).sum();
+    assert!(count >= 16, "dc2 has taken only {count} snapshots");
+    Ok(())
+}
+
+/// The node with the new disk sends its snapshots very slowly, while the others send their logs.
+fn beside_slow_snapshots(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = without_logs(2 * seed + 1, mutation);
+    let mut load = heal_by_snapshots(2 * seed + 1, &setup)?;
+    load.world.network.limit(2..3, 3..6, 20);
+    serve(&mut load, 10_000).map(drop)
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn no_write_waits_while_datacenters_catch_up_by_snapshots() {
+    check(by_snapshots, 2, &[M::PrimaryInstallsFirst, M::FloorHidesEntries]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn no_write_waits_for_a_followers_slow_snapshot() {
+    check(beside_slow_snapshots, 1, &[M::ProposalAwaitsSnapshot]);
+}
+
+/// The primary of dc2 dies in the midst of it, when each follower has shards that the other lacks.
+fn failover_between_snapshots(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = without_logs(seed, mutation);
+    let mut load = heal_by_snapshots(seed, &setup)?;
+    load.run_for(2_500)?;
+    fail_over(&mut load)
+}
+
+/// The followers do not hear each other at first, so both copy from afar, and one very slowly.
+fn failover_beside_a_slow_copy(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = Setup { shards: 4, ..without_logs(2 * seed, mutation) };
+    let mut load = heal_by_snapshots(2 * seed, &setup)?;
+    load.world.network.limit(0..3, 5..6, 10);
+    load.world.inject(Fault::Cut { ways: vec![(4, 5), (5, 4)], span_ms: 6_000 }.into());
+    load.run_for(10_000)?;
+    fail_over(&mut load)
+}
+
+fn fail_over(load: &mut Load<'_>) -> Checked {
+    let client = &mut load.connect(4).connection;
+    load.crash(&[3], Crash::Process, LASTING_MS);
+    let crashed_at = load.world.now;
+    while ask(load, client, "SET key value") != "OK" {
+        *client = load.connect(4).connection;
+        if crashed_at.plus(20_000) < load.world.now {
+            break;
+        }
+    }
+    let took_ms = load.world.now.0 - crashed_at.0;
+    if took_ms <= 2_500 { Ok(()) } else { Err(format!("the failover took {took_ms} ms")) }
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_failover_does_not_wait_for_the_whole_backlog() {
+    check(failover_between_snapshots, 2, &[]);
+    check(failover_beside_a_slow_copy, 1, &[M::FarSourceKept]);
+}
+
+/// The primaries can take the other side's log much faster than their followers.
+fn by_log(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = two_datacenters(mutation);
+    let mut load = Load::start(seed, &setup);
+    let mut sides = partition(&mut load)?;
+    write_backlog(&mut load, &mut sides, 60_000);
+    load.world.network.limit(0..6, 1..3, 10_000);
+    load.world.network.limit(0..6, 4..6, 10_000);
+    load.world.end_faults();
+    serve_until_converged(&mut load)
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_primary_reads_a_backlog_no_faster_than_its_followers() {
+    check(by_log, 1, &[M::FollowersOutrun]);
+}
