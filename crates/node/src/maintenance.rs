@@ -2,7 +2,7 @@
 
 mod accounts;
 mod dropped_edits;
-mod expiry;
+pub(crate) mod expiry;
 mod leftovers;
 mod pruning;
 pub(crate) mod races;

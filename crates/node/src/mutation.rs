@@ -503,6 +503,10 @@ pub enum Mutation {
     FloorHidesEntries,
     /// A snapshot is copied from afar although the primary has it, and waits.
     FarSourceKept,
+    /// The expired keys in another datacenter's backlog take the room of live ones.
+    BacklogEvicts,
+    /// Live keys are evicted while expired ones wait for an owner that is far behind.
+    ExpiredKeysKept,
     /// A forwarded write gets a login only if its primary has heard of the setting.
     WinningDeletesNotForwarded,
 }

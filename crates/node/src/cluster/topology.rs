@@ -202,6 +202,10 @@ impl Topology {
         self.shards.shard_of_key(key).0
     }
 
+    pub(crate) fn datacenter_count(&self) -> u64 {
+        BTreeSet::from_iter(self.datacenters.values()).len() as u64
+    }
+
     pub(crate) const fn shard_count(&self) -> u16 {
         self.shards.get()
     }

@@ -8,7 +8,8 @@
 //! - **Those who are not heard never had it.** It was written after they were cut off. So what is
 //!   kept for them is what was live then, however long they stay away.
 //! - **There is no room**: the node is above `maxmemory`, or low on disk. It then waits only for
-//!   the owners in reach, and may end a key that has been renewed elsewhere.
+//!   the owners in reach, and may end a key that has been renewed elsewhere. If live keys would be
+//!   evicted instead, it does not wait for an owner whose backlog it is still reading either.
 
 use std::collections::BTreeMap;
 
@@ -65,6 +66,14 @@ struct Room {
     bytes_max: u64,
     /// When these have been passed too, nothing that has expired is left.
     shards_left: usize,
+    patience: Patience,
+}
+
+/// Whether a node that lacks room waits for the owners in reach, however far behind it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Patience {
+    Waits,
+    Exhausted,
 }
 
 /// The absence of a datacenter's majority. The keys from before it are passed only once.
@@ -95,6 +104,10 @@ impl Heard {
         Self { in_reach, everyone: in_reach.min(cx.majorities_complete_until(shard)) }
     }
 
+    fn is_far_behind(self, now: Millis) -> bool {
+        self.in_reach.plus(MARGIN_MS) < now
+    }
+
     /// What may be done for having heard everyone.
     fn limits(self, cx: &Context) -> ReapLimits {
         let may_state = cx.time() < self.everyone.plus(IN_TOUCH_MS);
@@ -108,11 +121,11 @@ impl Reaper {
     }
 
     /// Asks for expired keys to be deleted until the data has at most this size.
-    pub(crate) fn make_room(&mut self, cx: &Context, bytes_max: u64) {
+    pub(crate) fn make_room(&mut self, cx: &Context, bytes_max: u64, patience: Patience) {
         // The pass may be in the middle of a shard.
         let shards_left =
             self.room.map_or(cx.replicas.shards().count() + 1, |room| room.shards_left);
-        self.room = Some(Room { bytes_max, shards_left });
+        self.room = Some(Room { bytes_max, shards_left, patience });
         self.due = cx.now;
     }
 
@@ -170,12 +183,16 @@ impl Reaper {
         let keyspaces: SmallVec<[_; 4]> = keyspaces.filter(|it| *it != Keyspace::OWN).collect();
         let heard = Heard::of(cx, shard);
         let lacks_room = self.room.is_some() || cx.store.admit().is_err();
+        let is_impatient = self.room.is_some_and(|room| room.patience == Patience::Exhausted);
+        let now = expiry_time(cx);
+        let awaited_until =
+            if is_impatient && heard.is_far_behind(now) { now } else { heard.in_reach };
         let mut outage = self.take_outage(cx, shard);
         for keyspace in keyspaces {
             let mut limits = heard.limits(cx);
             // Where a home or an agreement orders the writes, a renewal is a promise.
             if lacks_room && !cx.membership.homes.foreign.contains(keyspace) {
-                limits.until = heard.in_reach.minus(SKEW_BOUND_MS);
+                limits.until = awaited_until.minus(SKEW_BOUND_MS);
             }
             let agreed = agreed_until(cx, keyspace, shard);
             limits.until = limits.until.min(agreed);
@@ -209,6 +226,20 @@ impl Reaper {
         let since = if cx.is_mutated(Mutation::ReapedInOutage) { Millis(0) } else { since };
         Some(known.filter(|it| it.since == since).unwrap_or(Outage { since, ..Outage::default() }))
     }
+}
+
+/// Whether expired keys are kept because this node is far behind an owner in reach, which may have
+/// renewed them.
+pub(crate) fn awaits_backlog(cx: &mut Context) -> bool {
+    let now = cx.time();
+    Vec::from_iter(cx.replicas.shards()).into_iter().any(|shard| {
+        let heard = Heard::of(cx, shard);
+        heard.is_far_behind(now) && {
+            let first =
+                cx.replicas[shard].expirations(&mut cx.store, None, (heard.in_reach, now), 1);
+            first.is_ok_and(|first| !first.is_empty())
+        }
+    })
 }
 
 /// Deletes up to `left` of a keyspace's expired keys and fields, from a position in its index on.

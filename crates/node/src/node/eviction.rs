@@ -3,6 +3,9 @@
 //! A shard's primary evicts at the end of each turn, in the unit of the turn's writes, and at least
 //! as much as those have added. So writers pay for their room, and other datacenters get both
 //! together. An eviction is an ordinary delete: no key vanishes silently. Expired keys go first.
+//!
+//! After a partition, another datacenter's backlog brings keys that look expired, and whose deletes
+//! or renewals are still to come. They get room of their own until then.
 
 use api::{
     CacheSettings, Call, CallOrder, Exemptions, Keyspaces, Level, Operation, Outcome, SessionId,
@@ -15,6 +18,8 @@ use super::Node;
 use crate::cache::victims::{Search, Sources, Victims};
 use crate::cache::{Lookups, data_size, key_count};
 use crate::event::KeyOf;
+use crate::maintenance::expiry::{Patience, awaits_backlog};
+use crate::mutation::Mutation;
 use crate::primaries::has_one_primary;
 use crate::primaries::route::Route;
 
@@ -61,6 +66,10 @@ pub(super) struct Evictor {
     ceiling: Option<u64>,
     reaping_due: Instant,
     was_reaping: bool,
+    /// Whether expired keys wait for a peer's backlog, and when to look again.
+    awaits_backlog: bool,
+    datacenter_count: u64,
+    backlog_due: Instant,
     /// Set while the policy finds no victim: when to look again.
     exhausted_until: Option<Instant>,
     /// It needs another turn at once.
@@ -107,7 +116,7 @@ impl Node<dyn Store> {
     /// Has expired keys deleted, also without having heard every datacenter, until the data has at
     /// most this size.
     pub fn make_room(&mut self, bytes_max: u64) {
-        self.maintenance.reaper.make_room(&self.cx, bytes_max);
+        self.maintenance.reaper.make_room(&self.cx, bytes_max, Patience::Waits);
     }
 
     /// Whether expired keys may be left that [`Self::make_room`] will delete.
@@ -181,6 +190,7 @@ impl Node<dyn Store> {
             return;
         }
         let mut size = self.cx.data_size();
+        let bytes_max = self.limit_with_backlog(bytes_max, size);
         let ceiling = self.evictor.ceiling.unwrap_or(size);
         let may_evict = self.cx.cache.settings.policy.is_some();
         let is_hopeless = if size <= bytes_max {
@@ -204,6 +214,28 @@ impl Node<dyn Store> {
         self.evictor.ceiling = Some(ceiling.min(size).max(bytes_max));
     }
 
+    /// Returns the limit for now. Every other datacenter has kept to the limit, so that much is
+    /// enough for its backlog. As much again is left for what is written while that is read.
+    fn limit_with_backlog(&mut self, bytes_max: u64, size: u64) -> u64 {
+        let Self { evictor, cx, .. } = self;
+        if size <= bytes_max || cx.cache.settings.policy.is_none() {
+            evictor.awaits_backlog = false;
+            return bytes_max;
+        }
+        // One page or snapshot may bring much, and must not be paid for with live keys.
+        let has_jumped = evictor.ceiling.is_some_and(|it| size > it + bytes_max / ROOM_PART);
+        if evictor.backlog_due <= cx.now || has_jumped && !evictor.awaits_backlog {
+            evictor.backlog_due = cx.now.plus(PAUSE_MS);
+            evictor.awaits_backlog = awaits_backlog(cx);
+            evictor.datacenter_count = cx.topology.datacenter_count();
+        }
+        if evictor.awaits_backlog && !cx.is_mutated(Mutation::BacklogEvicts) {
+            bytes_max.saturating_mul(2 * evictor.datacenter_count.max(1) - 1)
+        } else {
+            bytes_max
+        }
+    }
+
     /// Has expired keys deleted; returns whether that is under way.
     fn is_reaping(&mut self, bytes_max: u64) -> bool {
         if !self.is_making_room() && self.evictor.reaping_due <= self.cx.now {
@@ -214,7 +246,11 @@ impl Node<dyn Store> {
                 first.is_ok_and(|first| !first.is_empty())
             });
             if has_expired {
-                self.make_room(bytes_max - bytes_max / ROOM_PART);
+                let is_exhausted =
+                    self.evictor.awaits_backlog && !self.cx.is_mutated(Mutation::ExpiredKeysKept);
+                let patience = if is_exhausted { Patience::Exhausted } else { Patience::Waits };
+                let target = bytes_max - bytes_max / ROOM_PART;
+                self.maintenance.reaper.make_room(&self.cx, target, patience);
             }
         }
         // If a whole pass does not free enough, eviction gets its turn.

@@ -184,3 +184,43 @@ fn by_log(seed: u64, mutation: Option<M>) -> Checked {
 fn a_primary_reads_a_backlog_no_faster_than_its_followers() {
     check(by_log, 1, &[M::FollowersOutrun]);
 }
+
+/// Both sides keep a full cache beside a few sessions, and one session lives by its renewals. In
+/// odd seeds the limit is lowered at the heal, so that the backlog cannot be given room.
+fn with_full_caches(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = Setup { shards: 8, is_scaled: true, ..two_datacenters(mutation) };
+    let mut load = Load::start(seed, &setup);
+    let operator = &mut load.connect(0).connection;
+    let line = "CONFIG SET maxmemory 200000 maxmemory-policy volatile-ttl";
+    assert_eq!(ask(&mut load, operator, line), "OK");
+    let mut sides = partition(&mut load)?;
+    let sessions = Vec::from_iter((0..20).map(|it| format!("session{it}")));
+    let logins = Vec::from_iter(sessions.iter().map(|key| format!("SET {key} user EX 9000")));
+    ask_all(&mut load, &mut sides[0], &logins);
+    ask(&mut load, &mut sides[1], "SET renewed user EX 25");
+    for round in 0..16 {
+        for (side, client) in sides.iter_mut().enumerate() {
+            let line = |key| format!("SET {side}:{round}:{key} {} EX 15", "v".repeat(1_000));
+            ask_all(&mut load, client, &Vec::from_iter((0..60).map(line)));
+        }
+        let seconds = if round == 15 { 9_000 } else { 25 };
+        assert_eq!(ask(&mut load, &mut sides[1], &format!("EXPIRE renewed {seconds}")), "1");
+        load.run_for(4_000)?;
+    }
+    let has_room = seed.is_multiple_of(2);
+    if !has_room {
+        assert_eq!(ask(&mut load, &mut sides[0], "CONFIG SET maxmemory 40000"), "OK");
+    }
+    heal_slowly(&mut load);
+    load.run_for(30_000)?;
+    let kept = sessions.iter().map(String::as_str).chain(has_room.then_some("renewed"));
+    let lost = kept.filter(|key| ask(&mut load, &mut sides[0], &format!("GET {key}")) != "user");
+    let lost = Vec::from_iter(lost);
+    if lost.is_empty() { Ok(()) } else { Err(format!("{lost:?} are gone")) }
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn the_expired_keys_of_a_backlog_evict_no_session() {
+    check(with_full_caches, 2, &[M::BacklogEvicts, M::ExpiredKeysKept]);
+}
