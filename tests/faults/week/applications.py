@@ -62,6 +62,10 @@ class Cache(Application):
 
     name, database, rate = "cache", 0, 100
 
+    def __init__(self, ports, lifetime_seconds):
+        super().__init__(ports)
+        self.lifetime_seconds = lifetime_seconds
+
     @staticmethod
     def page(key):
         return hashlib.shake_128(key.encode()).hexdigest(500)
@@ -72,7 +76,7 @@ class Cache(Application):
         def read_through():
             found = self.clients[dc].get(key)
             if found is None:
-                self.clients[dc].set(key, self.page(key), ex=600)
+                self.clients[dc].set(key, self.page(key), ex=self.lifetime_seconds)
             elif found != self.page(key):
                 self.complaints.append(f"{key} had another value")
 

@@ -34,6 +34,8 @@ NODES = range(1, 7)
 METRICS = {"disk": "starling_disk_used_bytes"}
 # The cache writes several times as much.
 MAXMEMORY = min(32_000_000, max(3_000_000, SECONDS * 30_000))
+# What a node may have resident in the last tenth of the run, when all faults are long over.
+RESIDENT_MAX = 200_000_000
 SMALL_DISK = "size=1536m"
 OUTAGE_SECONDS_MAX = 20
 CONVERGENCE_SECONDS_MAX = 120
@@ -259,8 +261,10 @@ def run(up, archive, stack):
     admin.config_set("maxmemory-policy", "volatile-ttl", "maxmemory", MAXMEMORY)
     jobs = Jobs(PROXIES, up.folder)
     stack.callback(jobs.stop)
-    applications = [kind(PROXIES) for kind in (Cache, Sessions, Limiters, Leaderboard, Profiles)]
-    applications.append(jobs)
+    # Most of what the cache writes during the partition has expired when that heals.
+    cache = Cache(PROXIES, lifetime_seconds=max(1, SECONDS // 6))
+    others = (kind(PROXIES) for kind in (Sessions, Limiters, Leaderboard, Profiles))
+    applications = [cache, *others, jobs]
 
     week = Week(up)
     unmount = lambda: week.small_disk and subprocess.run(["umount", "--lazy", week.small_disk])
@@ -289,6 +293,9 @@ def run(up, archive, stack):
     for node, info in zip(NODES, stats):
         if info["used_memory"] > 1.1 * MAXMEMORY:
             complaints.append(f"node {node} uses {info['used_memory']} bytes of {MAXMEMORY}")
+        late = (one for one in week.samples if one["node"] == node and one["at"] > 0.9 * SECONDS)
+        if (resident := max(one["resident"] for one in late)) > RESIDENT_MAX:
+            complaints.append(f"node {node} has {resident} bytes resident")
     complaints += check_nodes(applications)
     return complaints + check_backup(archive, applications)
 
