@@ -7,6 +7,9 @@ use api::Keyspaces;
 use causality::Instant;
 use cells::Keyspace;
 
+use super::Context;
+use crate::mutation::Mutation;
+
 #[derive(Debug, Default)]
 pub(crate) struct WinningDeletes {
     /// By this node's copy of the settings.
@@ -22,16 +25,6 @@ impl WinningDeletes {
         self.own.contains(keyspace) || self.heard(now).contains(keyspace)
     }
 
-    /// Notes those of a forwarded call, which may run until its deadline.
-    #[inline]
-    pub(crate) fn hear(&mut self, theirs: Keyspaces, now: Instant, deadline: Instant) {
-        let news = theirs.difference(self.own);
-        if !news.is_empty() {
-            self.heard = self.heard(now).union(news);
-            self.heard_until = deadline;
-        }
-    }
-
     /// Those to send with a call. What was heard goes only with a peer's call: otherwise two nodes
     /// could keep telling each other of a setting that has ended.
     pub(crate) fn to_forward(&self, now: Instant, is_for_peer: bool) -> Keyspaces {
@@ -40,5 +33,17 @@ impl WinningDeletes {
 
     fn heard(&self, now: Instant) -> Keyspaces {
         if now < self.heard_until { self.heard } else { Keyspaces::default() }
+    }
+}
+
+impl Context {
+    /// Notes those of a forwarded call, which may run until its deadline.
+    #[inline]
+    pub(crate) fn hear_winning_deletes(&mut self, theirs: Keyspaces) {
+        let news = theirs.difference(self.winning_deletes.own);
+        if !news.is_empty() && !self.is_mutated(Mutation::WinningDeletesNotForwarded) {
+            self.winning_deletes.heard = self.winning_deletes.heard(self.now).union(news);
+            self.winning_deletes.heard_until = self.deadline();
+        }
     }
 }

@@ -331,9 +331,7 @@ impl Coordinator {
     ) {
         let Ok(forwarded) = envelope::decode_call(bytes) else { return };
         let ForwardedCall { mut call, role, needs, wants_seen, timeout_ms, causes, .. } = forwarded;
-        if !cx.is_mutated(Mutation::WinningDeletesNotForwarded) {
-            cx.winning_deletes.hear(forwarded.winning_deletes, cx.now, cx.deadline());
-        }
+        cx.hear_winning_deletes(forwarded.winning_deletes);
         order_at_home(cx, &mut call);
         let shard = shard_of_call(cx, &call);
         let seen_of = shard.filter(|_| wants_seen);
