@@ -115,7 +115,7 @@ fn systemd_hears_of_a_start_without_peers_a_reload_and_a_stop() {
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let expect = |beginning: &str| {
         let mut buffer = [0; 1024];
-        let size = socket.recv(&mut buffer).unwrap();
+        let size = kit::uninterrupted(|| socket.recv(&mut buffer)).unwrap();
         let message = String::from_utf8_lossy(&buffer[..size]).into_owned();
         assert!(message.starts_with(beginning), "{message}");
         message

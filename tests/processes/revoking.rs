@@ -132,7 +132,7 @@ fn a_revocation_ends_event_streams_and_idle_connections() {
         check(admin, revocation, "");
         let mut buffer = vec![0; 1 << 20];
         until("the stream ends", TIMEOUT, || {
-            (stream.read(&mut buffer).unwrap() == 0).then_some(())
+            (kit::uninterrupted(|| stream.read(&mut buffer)).unwrap() == 0).then_some(())
         });
         // The same name and password do not bring a connection back.
         check(admin, &format!("ACL SETUSER u on #{hash} +@all"), "OK");

@@ -253,7 +253,7 @@ fn clients_of_a_dropped_authority_are_closed_and_stay_out() {
         certificates.make(&["ca", "--drop-old"]);
         node.signal(1, Signal::HUP);
         node.wait_for_log(1, "reloaded: applied certificates");
-        let ended = blocked.read(&mut [0]).map_err(|error| error.kind());
+        let ended = kit::uninterrupted(|| blocked.read(&mut [0])).map_err(|error| error.kind());
         assert!(matches!(ended, Ok(0) | Err(io::ErrorKind::UnexpectedEof)), "{ended:?}");
         let mut again = connect(node.redis(1), &old);
         assert_eq!([&mut open, &mut resumed, &mut slow, &mut again].map(is_served), [false; 4]);

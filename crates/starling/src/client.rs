@@ -2,7 +2,7 @@
 //!
 //! Bound: every call has a timeout; a node that does not answer is an error.
 
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -90,14 +90,13 @@ impl Client {
             if let Some(reply) = self.replies.take()? {
                 return Ok(reply);
             }
-            let mut buffer = [0; 16 * 1024];
-            let count = self.stream.read(&mut buffer).map_err(|error| match error.kind() {
-                ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
-                _ => explain_io_error(error),
-            });
-            match count.with_context(|| self.lost())? {
-                0 => bail!("{} closed the connection", self.address),
-                count => self.replies.receive(&buffer[..count]),
+            let size =
+                self.replies.receive_from(&mut self.stream).map_err(|error| match error.kind() {
+                    ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
+                    _ => explain_io_error(error),
+                });
+            if size.with_context(|| self.lost())? == 0 {
+                bail!("{} closed the connection", self.address);
             }
         }
     }

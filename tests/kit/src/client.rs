@@ -2,7 +2,7 @@
 //!
 //! Unlike a stock client it sends nothing unasked, and shows every reply as it came.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -74,14 +74,12 @@ impl Client {
 
     /// Reads the next reply.
     pub fn receive(&mut self) -> io::Result<Reply> {
-        let mut buffer = [0; 64 * 1024];
         loop {
             if let Some(reply) = self.replies.take().map_err(io::Error::other)? {
                 return Ok(reply);
             }
-            match self.socket.read(&mut buffer)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.replies.receive(&buffer[..count]),
+            if self.replies.receive_from(&mut self.socket)? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
     }
@@ -115,5 +113,16 @@ pub fn text(reply: &Reply) -> String {
     match reply {
         Reply::Integer(number) => number.to_string(),
         reply => String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned(),
+    }
+}
+
+/// Repeats a read that a signal has interrupted. On a socket with a timeout any signal does, such
+/// as the `SIGCHLD` from another test's node.
+pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            done => return done,
+        }
     }
 }

@@ -18,7 +18,7 @@ mod seeds;
 mod up;
 
 pub use binary::binary;
-pub use client::{Client, text};
+pub use client::{Client, text, uninterrupted};
 pub use clock::{TIMEOUT, now, poll, seconds, sleep, until};
 pub use cluster::{Cluster, Member};
 pub use ports::Addresses;

@@ -72,11 +72,9 @@ impl Connection {
         }
         self.socket.write_all(&request).expect("the server reads");
         let (mut replies, mut all) = (Replies::new(ReplyLimits::default()), Vec::new());
-        let mut chunk = [0; 16_384];
         while all.len() < count {
-            let size = self.socket.read(&mut chunk).expect("the server answers");
+            let size = replies.receive_from(&mut self.socket).expect("the server answers");
             assert!(size > 0, "the server hung up");
-            replies.receive(&chunk[..size]);
             all.extend(std::iter::from_fn(|| replies.take().expect("a valid reply")));
         }
         all

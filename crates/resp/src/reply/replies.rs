@@ -1,5 +1,7 @@
 //! A reply parser with its own input buffer.
 
+use std::io;
+
 use super::{ParsedReply, Reply, ReplyError, ReplyParser};
 use crate::limits::ReplyLimits;
 
@@ -37,6 +39,23 @@ impl Replies {
         self.input.extend_from_slice(bytes);
     }
 
+    /// Receives what one read of a blocking stream gives. Returns its size, which is 0 at the end.
+    ///
+    /// A socket with a timeout fails a read at any signal, even one that is ignored, and when the
+    /// process is stopped and continued. Such a read is repeated.
+    ///
+    /// # Errors
+    /// The stream failed or timed out.
+    pub fn receive_from(&mut self, stream: &mut dyn io::Read) -> io::Result<usize> {
+        let mut buffer = [0; 64 * 1024];
+        loop {
+            match stream.read(&mut buffer) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => return read.inspect(|size| self.receive(&buffer[..*size])),
+            }
+        }
+    }
+
     /// Takes the next reply; `None` when more bytes are needed.
     ///
     /// # Errors
@@ -58,5 +77,29 @@ impl Replies {
     #[must_use]
     pub fn pending(&self) -> &[u8] {
         &self.input[self.done..]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Reads(Vec<io::Result<&'static [u8]>>);
+
+    impl io::Read for Reads {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            self.0.remove(0)?.read(buffer)
+        }
+    }
+
+    #[test]
+    fn an_interrupted_read_is_repeated_and_one_that_timed_out_is_not() {
+        let [interrupted, timed_out] = [io::ErrorKind::Interrupted, io::ErrorKind::WouldBlock];
+        let stream =
+            &mut Reads(vec![Err(interrupted.into()), Ok(b":7\r\n"), Err(timed_out.into())]);
+        let mut replies = Replies::new(ReplyLimits::default());
+        assert_eq!(replies.receive_from(stream).unwrap(), 4);
+        assert_eq!(replies.take(), Ok(Some(Reply::Integer(7))));
+        assert_eq!(replies.receive_from(stream).unwrap_err().kind(), timed_out);
     }
 }

@@ -3,7 +3,7 @@
 //! The secret is not sent: the request carries a proof made with it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 use api::hexadecimal;
@@ -220,16 +220,14 @@ fn call(address: &str, tls: Option<&ClientTls>, args: &[&[u8]]) -> io::Result<Op
     resp::encode_command(&mut request, args);
     socket.write_all(&request)?;
     let mut replies = Replies::new(ReplyLimits::default());
-    let mut buffer = [0; 16 * 1024];
     loop {
         match replies.take() {
             Ok(Some(reply)) => return Ok(Some(reply)),
             Ok(None) => {}
             Err(_) => return Ok(None),
         }
-        match socket.read(&mut buffer)? {
-            0 => return Ok(None),
-            count => replies.receive(&buffer[..count]),
+        if replies.receive_from(&mut socket)? == 0 {
+            return Ok(None);
         }
     }
 }
