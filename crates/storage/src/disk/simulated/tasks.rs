@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::{Fate, File, SimDisk, State, SyncFault};
+use super::{Change, Fate, File, SimDisk, State, SyncFault, write_at};
 use crate::disk::{ReadTask, SyncTask};
 
 /// Returns a task that syncs the file that now has this name.
@@ -70,7 +70,17 @@ impl State {
 impl File {
     /// Makes everything written so far durable, even when the file was unlinked meanwhile.
     fn settle(&mut self) {
-        self.pending.clear();
-        self.durable.clone_from(&self.live);
+        for change in self.pending.drain(..) {
+            match change {
+                // The bytes may have been flipped, freed or cut off since.
+                Change::Write { offset, bytes } => {
+                    let end = self.live.len().min(offset + bytes.len());
+                    let start = offset.min(end);
+                    write_at(&mut self.durable, start, &self.live[start..end]);
+                }
+                Change::Cut { len } => self.durable.truncate(len),
+            }
+        }
+        self.durable.resize(self.live.len(), 0);
     }
 }
