@@ -3,6 +3,7 @@
 pub(crate) mod conflicts;
 pub(crate) mod expiry;
 pub(crate) mod field_ends;
+pub(crate) mod gaps;
 mod holders;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;

@@ -114,9 +114,9 @@ impl Replica {
         let is_wanted = |keyspace| only.map_or(keyspace != Keyspace::OWN, |only| only == keyspace);
         let first = from.0.to_be_bytes();
         let mut found = Vec::new();
-        self.scan_index(store, Index::Expiry, &first, |column| {
+        self.scan_by_time(store, Index::Expiry, (&first, until), |column| {
             let (at, cell) = read_expiry_column(column)?;
-            if at > until || found.len() == count_max {
+            if found.len() == count_max {
                 return Ok(ScanControl::Stop);
             }
             if cell.family() == Some(Family::Generation) && is_wanted(cell.key.keyspace) {
@@ -186,9 +186,9 @@ impl Replica {
         count_max: usize,
     ) -> Result<Vec<Expiration>, ReplicaError> {
         let mut found = Vec::new();
-        self.scan_index(store, index, from, |column| {
+        self.scan_by_time(store, index, (from, until), |column| {
             let (at, cell) = read_deadline_column(keyspace, column)?;
-            if at > until || found.len() == count_max {
+            if found.len() == count_max {
                 return Ok(ScanControl::Stop);
             }
             found.push(Expiration { at, cell: cell.into() });

@@ -7,6 +7,7 @@ use super::receiver::check_counted;
 use super::{SnapshotSync, Stage};
 use crate::error::ReplicaError;
 use crate::format::decode_record;
+use crate::index::gaps::Gaps;
 use crate::mutation::Mutation;
 use crate::read::inspect::entry_id;
 use crate::replica::Replica;
@@ -95,6 +96,7 @@ impl Replica {
         let Self { rows, state, tree, totals, ranks, races, .. } = staged;
         (self.rows, self.state, self.tree, self.totals) = (rows, state, tree, totals);
         self.ranks = ranks;
+        self.gaps = Gaps::default();
         (self.resize, self.is_unverified, self.cached_hash) = (None, false, None);
         self.races.extend(races);
         self.drop_index();

@@ -381,7 +381,10 @@ impl Replica {
         let column = &self.scratch.index;
         let at = Row { shard: self.rows, group: &index.group(), column };
         match listed {
-            Listed::Yes => store.put(at, &[])?,
+            Listed::Yes => {
+                self.gaps.note_row(index, column);
+                store.put(at, &[])?;
+            }
             Listed::No => store.delete(at)?,
         }
         Ok(())

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Clock, Dot, Dots, Millis};
+use cells::types::deadline::NEVER;
 use cells::{CellAddress, Family, KeyAddress, OwnedBody, OwnedCellAddress, OwnedOp};
-use replica::Condition;
+use replica::{Condition, Replica};
 use storage::{EntryId, Store};
 
 use crate::sim::{CheckResult, Sim};
@@ -50,6 +51,7 @@ fn check_node(sim: &mut Sim, at: usize) -> CheckResult {
         check_live(sim, at)?;
         check_digest(sim, at)?;
     }
+    check_first_expiry(sim, at)?;
     check_gone(sim, at)?;
     check_log(sim, at)?;
     check_own_dots(sim, at)
@@ -165,6 +167,19 @@ fn check_digest(sim: &mut Sim, at: usize) -> CheckResult {
     } else {
         Err(format!("node {at} has a wrong digest"))
     }
+}
+
+/// A replica that remembers where nothing expires finds the same as a copy that has to look.
+fn check_first_expiry(sim: &mut Sim, at: usize) -> CheckResult {
+    let node = &mut sim.nodes[at];
+    let copy = node.replica.trial(node.replica.actor(), node.replica.last_time());
+    let mut first = |replica: &Replica, until| {
+        let found = replica.expirations(&mut node.store, None, (Millis(0), until), 1);
+        found.ok()?.into_iter().next()
+    };
+    let expected = first(&copy, NEVER);
+    let found = first(&node.replica, expected.as_ref().map_or(NEVER, |it| it.at));
+    if found == expected { Ok(()) } else { Err(format!("node {at} overlooks {expected:?}")) }
 }
 
 /// The times of one actor rise with its dots.
