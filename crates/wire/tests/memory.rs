@@ -1,6 +1,7 @@
 //! Memory use of decoding. A separate binary, because the allocator counts the whole process.
 //!
-//! Decoding allocates at most 64 bytes per byte of any frame.
+//! Decoding allocates at most 64 bytes per byte of any frame. A compressed frame counts with its
+//! expanded size, which is at most 255 times its own.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests panic and print")]
 
@@ -143,7 +144,8 @@ fn check_corrupt_frames() {
             let mut decoder = Decoder::new();
             let peak = peak_during(|| drop(decoder.message(&frame)));
             let note = format!("seed {seed}, {:?}: {} bytes take {peak}", frame.kind, bytes.len());
-            assert!(peak <= 64 * bytes.len() + 1024, "{note}");
+            let size = frame.expanded_size().clamp(bytes.len(), 255 * bytes.len());
+            assert!(peak <= 64 * size + 1024, "{note}");
         }
     }
 }
