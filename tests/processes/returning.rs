@@ -1,4 +1,4 @@
-//! What crosses the WAN, in operation and when a datacenter returns after its logs have ended.
+//! What crosses the WAN, in operation and when a datacenter returns.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -69,4 +69,24 @@ fn a_returning_datacenter_fetches_the_difference_once() {
         assert!(metric(&cluster, 2, "starling_snapshot_syncs_total") > 32);
         assert!(sent_percent < sent_percent_max, "{sent_percent} % for {changed_percent} %");
     }
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_returning_datacenter_fetches_the_log_once() {
+    const BACKLOG_COUNT: usize = 3 * KEYS_COUNT;
+    let mut cluster = start::cluster_in(&[1, 2, 2, 2], "");
+    let mut rng = fastrand::Rng::with_seed(1);
+    write(&cluster, BACKLOG_COUNT, String::new);
+    converge(&cluster);
+    (2..=4).for_each(|node| cluster.kill(node));
+    write(&cluster, BACKLOG_COUNT, || (0..VALUE_SIZE).map(|_| rng.alphanumeric()).collect());
+    let before = sent_size(&cluster, 1..=1, 2..=4);
+    (2..=4).for_each(|node| cluster.start_node(node));
+    converge(&cluster);
+    let sent = sent_size(&cluster, 1..=1, 2..=4) - before + sent_size(&cluster, 2..=4, 1..=1);
+    let sent_percent = 100 * sent / (BACKLOG_COUNT * VALUE_SIZE);
+    println!("{sent_percent} % sent");
+    assert!((2..=4).all(|node| metric(&cluster, node, "starling_snapshot_syncs_total") == 0));
+    assert!(sent_percent < 150, "{sent_percent} %");
 }

@@ -11,7 +11,7 @@ pub(crate) mod read_repair;
 pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
-use causality::{Clock, Millis, NodeId};
+use causality::{Clock, Instant, Millis, NodeId};
 use wire::shard::{OpsResponse, Remaining};
 use wire::{LogPage, Message, RequestId, ShardDot, ShardId};
 
@@ -28,6 +28,9 @@ use read_repair::{KeyRequest, ReadRepairs};
 use snapshot_sync::SnapshotSyncs;
 use verification::Verification;
 use verification::answering::on_tree_request;
+
+/// A neighbour that catches up from afar says so in every round. It is believed for this many.
+const BELIEVED_ROUNDS_COUNT: u64 = 6;
 
 /// The comparisons and repairs under way.
 #[derive(Debug, Default)]
@@ -58,6 +61,7 @@ impl Rpc {
 impl AntiEntropy {
     /// Compares clocks with every peer, and cleans up finished and timed-out work.
     pub(crate) fn begin_round(&mut self, cx: &mut Context) {
+        self.log_fetches.announce_backlogs(cx);
         self.repairs.time_out(cx);
         exchange::begin_exchange(cx);
         self.snapshot_syncs.retry_or_time_out(cx);
@@ -65,7 +69,13 @@ impl AntiEntropy {
     }
 
     /// Handles a message of the exchange, of read repair, of verification or of a snapshot sync.
-    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        from: NodeId,
+        message: Message,
+    ) {
         let Self { exchange, repairs, snapshot_syncs, verification, .. } = self;
         let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
@@ -81,6 +91,9 @@ impl AntiEntropy {
             Message::LogRequest { request, shards } => {
                 let page = log_pages::next_page(cx, &shards);
                 cx.send(from, Message::LogResponse { request, page });
+            }
+            Message::FarFetch { shards } => {
+                self.log_fetches.on_far_fetch(cx, primaries, from, &shards);
             }
             Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query } => {
                 let (keys, query) = (&keys[..], &query);
@@ -241,4 +254,8 @@ impl AntiEntropy {
         };
         Some((fetched, count))
     }
+}
+
+fn believed_until(cx: &Context) -> Instant {
+    cx.now.plus(BELIEVED_ROUNDS_COUNT * cx.config.exchange_interval_ms)
 }

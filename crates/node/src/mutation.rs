@@ -497,6 +497,12 @@ pub enum Mutation {
     PrimaryInstallsFirst,
     /// A primary reads another datacenter's log however far its followers lag.
     FollowersOutrun,
+    /// A node does not tell its neighbours that it reads a backlog from another datacenter.
+    BacklogUnannounced,
+    /// Two fetches of one backlog from another datacenter both go on.
+    RivalFetchKept,
+    /// A page from another datacenter is asked for again when it is overdue, though it is not lost.
+    SlowPageAskedAgain,
     /// A follower fetches nothing from its primary for a shard that awaits a snapshot.
     ProposalAwaitsSnapshot,
     /// A page of the log leaves out the entries below a floor that a snapshot has raised.

@@ -73,6 +73,8 @@ pub(crate) struct Network {
     bandwidths: BTreeMap<Link, u64>,
     /// When each such link will have carried all that was sent, in microseconds.
     drained_at: BTreeMap<Link, u64>,
+    /// The bytes that all such links have carried.
+    pub(crate) limited_size: u64,
     /// By sender, until when a large message is leaving.
     pub(crate) large_until: BTreeMap<usize, Millis>,
     slow_ms: BTreeMap<Link, u64>,
@@ -92,6 +94,7 @@ impl Network {
             ways: ByLink::default(),
             bandwidths: BTreeMap::new(),
             drained_at: BTreeMap::new(),
+            limited_size: 0,
             large_until: BTreeMap::new(),
             slow_ms: BTreeMap::new(),
             clogs: BTreeMap::new(),
@@ -170,6 +173,7 @@ impl Network {
             (bytes.len() as u64, self.drained_at.entry((*from, *to)).or_default());
         *drained_at = (now.0 * 1_000).max(*drained_at) + size * 1_000 / bandwidth;
         let at = Millis(*drained_at / 1_000);
+        self.limited_size += size;
         if size >= LARGE_SIZE {
             let until = self.large_until.entry(*from).or_default();
             *until = at.max(*until);

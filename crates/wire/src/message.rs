@@ -233,6 +233,11 @@ pub enum Message {
         /// How far that is.
         state: FarSync,
     },
+    /// Tells an owner nearby that the sender reads a backlog from the log of another datacenter.
+    FarFetch {
+        /// The shards that it asks for, all of one scope.
+        shards: Vec<ShardId>,
+    },
     /// Releases a snapshot.
     SnapshotClosed {
         /// The shard.

@@ -6,6 +6,10 @@
 //! Invariants: one fetch at a time runs for a scope and a peer. What is applied in a turn ends
 //! between two units of the peer's log, so the node has whole units and all their causes; if
 //! anything has to be left out, it becomes unordered.
+//!
+//! After a partition all nodes of a datacenter lack the same. One that reads a backlog from afar
+//! tells the others, and they get it from that node: from the primary if that reads too, and else
+//! from the first. This is only advice: when it is lost or late, some pages cross the WAN twice.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +17,7 @@ use causality::{Clock, Instant, Millis, NodeId};
 use replica::{Applied, SealedDetail};
 use wire::{LogPage, Message, PageEnd, Parts, RequestId, ShardDot, ShardId, ShardOps, ShardQuery};
 
+use super::believed_until;
 use super::exchange::ExchangeCounts;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -32,6 +37,10 @@ const SILENCE_MS: u64 = 20_000;
 const NEAR_BUDGET_MAX: usize = 256 << 10;
 const FAR_BUDGET_MAX: usize = 2 << 20;
 
+/// A page from afar holds up everything behind it on its link. If it takes longer than this, the
+/// budget is halved instead, down to the first page's.
+const FAR_PAGE_MS: u64 = 1_000;
+
 /// For how long a follower that has caught up a little from nearby fetches nothing from afar.
 const FED_MS: u64 = 1_000;
 
@@ -47,21 +56,37 @@ pub(crate) struct LogFetches {
     /// The earliest time at which one of those is due; it may have ended since.
     due: Option<Instant>,
     fed_until: Instant,
+    /// By scope, what a neighbour has last said that it reads from afar.
+    read_afar: BTreeMap<u16, ReadAfar>,
     /// The time of this node's oldest uncommitted proposal.
     oldest_proposed: Option<Millis>,
+}
+
+#[derive(Debug)]
+struct ReadAfar {
+    by: NodeId,
+    shards: ShardSet,
+    until: Instant,
 }
 
 #[derive(Debug)]
 struct LogFetch {
     /// The request for the next page, also when it is repeated.
     request: RequestId,
+    /// While a page from afar is overdue, a request for no shards. Its answer comes after the page,
+    /// and so tells a lost one from a slow one, which must not be sent twice.
+    probe: Option<RequestId>,
     since: Instant,
     asked_at: Instant,
     patience_ms: u64,
     budget: usize,
-    /// Whether some shards of the scope were left out, because they are being rebuilt.
+    /// Whether some shards of the scope were left out, for a snapshot or a neighbour to bring.
     is_partial: bool,
     is_urgent: bool,
+    /// Whether the peer is afar, and its last page has said that more follows.
+    is_backlog: bool,
+    /// The shards that are left to a neighbour.
+    left: ShardSet,
     pause: Option<Pause>,
     /// The shards for which a proposal or an election waits.
     needed: ShardSet,
@@ -83,7 +108,8 @@ struct Pause {
 /// Who waits for a fetch.
 #[derive(Debug)]
 enum Urgency {
-    Background,
+    /// Nobody; these shards are left to a neighbour.
+    Background(ShardSet),
     /// A call or a unit.
     Awaited,
     /// A proposal or an election, for these shards.
@@ -165,14 +191,27 @@ impl LogFetches {
         peer: NodeId,
         shard: u16,
     ) {
-        let (scope, is_near) = (cx.scope(shard).start, cx.topology.is_near(peer));
-        let mut others = self.open.range((scope, NodeId(0))..=(scope, NodeId(u32::MAX)));
-        let is_busy = others.any(|((_, other), open)| {
-            cx.topology.is_near(*other) == is_near && open.asked_at == open.since
-        });
-        if !is_busy && !self.is_left_to_primary(cx, primaries, peer, shard) {
-            self.begin(cx, peer, shard, Urgency::Background);
+        let scope = cx.scope(shard).start;
+        if self.rivals(cx, (scope, peer)).next().is_some() {
+            return;
         }
+        let left = self.left_to_neighbour(cx, primaries, (scope, peer));
+        if !left.contains(shard) {
+            self.begin(cx, peer, shard, Urgency::Background(left));
+        }
+    }
+
+    /// The fetches of a scope that are as near or far as a peer, and not overdue.
+    fn rivals(
+        &self,
+        cx: &Context,
+        (scope, peer): (u16, NodeId),
+    ) -> impl Iterator<Item = &LogFetch> {
+        let all = self.open.range((scope, NodeId(0))..=(scope, NodeId(u32::MAX)));
+        all.filter_map(move |((_, other), open)| {
+            let is_alike = cx.topology.is_near(*other) == cx.topology.is_near(peer);
+            (is_alike && open.asked_at == open.since).then_some(open)
+        })
     }
 
     /// Notes that this node's primary has passed a page on.
@@ -180,24 +219,59 @@ impl LogFetches {
         self.fed_until = now.plus(FED_MS);
     }
 
-    /// Whether a follower leaves another datacenter's log to its primary, which passes it on.
-    fn is_left_to_primary(
+    /// Notes that a neighbour reads some shards' backlog from another datacenter.
+    pub(super) fn on_far_fetch(
+        &mut self,
+        cx: &Context,
+        primaries: &Primaries,
+        by: NodeId,
+        shards: &[ShardId],
+    ) {
+        let Some(first) = shards.first().filter(|it| cx.replicas.contains(it.0)) else { return };
+        let scope = cx.scope(first.0);
+        // Of two that read, one must go on.
+        if by < cx.config.me || primaries.primary_of(cx.now, scope.start) == Some(by) {
+            let shards = shards.iter().map(|it| it.0).filter(|it| scope.contains(it)).collect();
+            self.read_afar.insert(scope.start, ReadAfar { by, shards, until: believed_until(cx) });
+        }
+    }
+
+    /// Tells the neighbours again what this node reads from afar: one page may take many rounds.
+    pub(super) fn announce_backlogs(&self, cx: &mut Context) {
+        for ((scope, _), open) in self.open.iter().filter(|(_, open)| open.is_backlog) {
+            open.announce(cx, *scope);
+        }
+    }
+
+    /// The shards for which a follower leaves a peer's log to another node in its datacenter.
+    fn left_to_neighbour(
         &self,
         cx: &Context,
         primaries: &Primaries,
-        peer: NodeId,
-        shard: u16,
-    ) -> bool {
-        cx.now < self.fed_until && !cx.topology.is_near(peer) && primaries.own_term(shard).is_none()
+        (scope, peer): (u16, NodeId),
+    ) -> ShardSet {
+        if cx.topology.is_near(peer) || primaries.own_term(scope).is_some() {
+            return ShardSet::default();
+        }
+        if cx.now < self.fed_until {
+            return cx.scope(scope).collect();
+        }
+        let read = self.read_afar.get(&scope);
+        let read = read.filter(|it| cx.now < it.until && cx.is_reachable(it.by));
+        read.map(|it| it.shards.clone()).unwrap_or_default()
     }
 
     fn begin(&mut self, cx: &mut Context, peer: NodeId, shard: u16, urgency: Urgency) {
         let key = (cx.scope(shard).start, peer);
-        let is_urgent = !matches!(urgency, Urgency::Background);
-        let needed = match urgency {
-            Urgency::Needed(shards) if !cx.is_mutated(Mutation::ProposalAwaitsSnapshot) => shards,
-            _ => ShardSet::default(),
-        };
+        let is_urgent = !matches!(urgency, Urgency::Background(_));
+        let (mut needed, mut left) = Default::default();
+        match urgency {
+            Urgency::Background(shards) => left = shards,
+            Urgency::Needed(shards) if !cx.is_mutated(Mutation::ProposalAwaitsSnapshot) => {
+                needed = shards;
+            }
+            Urgency::Needed(_) | Urgency::Awaited => {}
+        }
         if let Some(open) = self.open.get_mut(&key) {
             open.is_urgent |= is_urgent;
             open.needed.insert_all(&needed);
@@ -205,12 +279,15 @@ impl LogFetches {
         }
         let open = LogFetch {
             request: RequestId(0),
+            probe: None,
             since: cx.now,
             asked_at: cx.now,
             patience_ms: RESEND_MS.max(cx.ledger.lag.lag_ms()),
             budget: cx.config.coordination.page_size,
             is_partial: false,
             is_urgent,
+            is_backlog: false,
+            left,
             pause: None,
             needed,
             sealed: SealedDetail::Hash,
@@ -237,10 +314,17 @@ impl LogFetches {
         (peer, request): (NodeId, RequestId),
         page: LogPage,
     ) -> bool {
-        let is_its =
-            |key: &(u16, NodeId), open: &mut LogFetch| key.1 == peer && open.request == request;
+        let is_its = |key: &(u16, NodeId), open: &mut LogFetch| {
+            key.1 == peer && (open.request == request || open.probe == Some(request))
+        };
         let Some((key, mut open)) = self.open.extract_if(.., is_its).next() else { return false };
-        open.patience_ms = RESEND_MS.max(3 * cx.now.since(open.since)).min(SILENCE_MS / 4);
+        if open.probe.take() == Some(request) {
+            if open.ask(cx, key) {
+                self.open.insert(key, open);
+            }
+            return false;
+        }
+        open.adapt(cx, peer);
         let end = page.end;
         // If what was skipped is here by now, the peer has only truncated it meanwhile.
         let has = |ShardDot { shard, dot }: &ShardDot| {
@@ -256,15 +340,13 @@ impl LogFetches {
             self.ask_for_page(cx, key, open);
             return false;
         }
-        let budget_max = if cx.topology.is_near(peer) { NEAR_BUDGET_MAX } else { FAR_BUDGET_MAX };
-        open.budget = budget_max.min(2 * open.budget);
         if end == PageEnd::Unit {
             for part in &page.parts {
                 let dots = open.collected_dots.entry(part.shard.0).or_default();
                 part.ops.iter().for_each(|op| _ = dots.insert(op.dot));
             }
             open.collected.push(page);
-            self.ask_for_page(cx, key, open);
+            self.go_on(cx, primaries, key, open);
             return true;
         }
         let mut pages = std::mem::take(&mut open.collected);
@@ -277,18 +359,46 @@ impl LogFetches {
         }
         let has_moved = counts.applied + counts.duplicates > known_count;
         let is_more = end == PageEnd::Mark && !cx.is_mutated(Mutation::TruncationIgnored);
-        let is_left = !open.is_urgent && self.is_left_to_primary(cx, primaries, peer, key.0);
-        let goes_on = is_more && has_moved && !is_left;
+        if is_more && has_moved {
+            self.go_on(cx, primaries, key, open);
+        } else if self.fail_awaited(cx, key, request) {
+            open.is_backlog = false;
+            self.ask_for_page(cx, key, open);
+        }
+        is_more && is_new
+    }
+
+    /// Asks for the next page of a backlog, now or after a pause.
+    fn go_on(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        key: (u16, NodeId),
+        mut open: LogFetch,
+    ) {
+        let (scope, peer) = key;
+        if cx.topology.is_near(peer) {
+            return self.ask_for_page(cx, key, open);
+        }
+        // It began while the other was overdue.
+        let has_rival = self.rivals(cx, key).any(|other| other.is_backlog);
+        if has_rival && !open.is_urgent && !cx.is_mutated(Mutation::RivalFetchKept) {
+            return;
+        }
+        let is_first = !std::mem::replace(&mut open.is_backlog, true);
+        open.left = self.left_to_neighbour(cx, primaries, key);
+        if is_first {
+            open.announce(cx, scope);
+        }
         let has_tail = self.oldest_proposed.is_some() && !cx.is_mutated(Mutation::FollowersOutrun);
-        if goes_on && has_tail && !cx.topology.is_near(peer) {
+        if has_tail && open.collected.is_empty() {
             // A repeated answer to the last request is not taken again.
             open.request = cx.new_request();
             open.pause = Some(Pause { since: cx.time(), due: cx.now.plus(PAUSE_MS) });
             self.open.insert(key, open);
-        } else if goes_on || self.fail_awaited(cx, key, request) {
+        } else {
             self.ask_for_page(cx, key, open);
         }
-        is_more && is_new
     }
 
     /// Ends the waits for dots that a peer has named before its last page, and not sent with it.
@@ -332,7 +442,7 @@ impl LogFetches {
             open.patience_ms *= 2;
             // The answer may be among the messages that wait here, or behind large data.
             let is_late = cx.waited_ms < RESEND_MS && !cx.pauses.is_busy(cx.now);
-            cx.now < cx.due(open.since.plus(SILENCE_MS)) && (!is_late || open.ask(cx, *key))
+            cx.now < cx.due(open.since.plus(SILENCE_MS)) && (!is_late || open.ask_again(cx, *key))
         });
         if self.due.take_if(|due| *due <= cx.now).is_none() {
             return;
@@ -373,12 +483,57 @@ impl LogFetches {
 }
 
 impl LogFetch {
+    /// Whether it asks for a shard to get it in order.
+    fn takes_in_order(&self, cx: &Context, shard: u16) -> bool {
+        cx.takes_in_order(shard) && (self.is_urgent || !self.left.contains(shard))
+    }
+
+    /// Tells the other owners in this datacenter for which shards it reads a log afar.
+    fn announce(&self, cx: &mut Context, scope: u16) {
+        let shards = cx.scope(scope).filter(|shard| self.takes_in_order(cx, *shard));
+        let shards: Vec<ShardId> = shards.map(ShardId).collect();
+        if shards.is_empty() || cx.is_mutated(Mutation::BacklogUnannounced) {
+            return;
+        }
+        for owner in cx.topology.others(scope).iter().filter(|owner| owner.is_local) {
+            cx.send(owner.node, Message::FarFetch { shards: shards.clone() });
+        }
+    }
+
+    /// Fits the next page, and the wait for it, to the time that the last one has taken.
+    fn adapt(&mut self, cx: &Context, peer: NodeId) {
+        let took_ms = cx.now.since(self.since);
+        self.patience_ms = RESEND_MS.max(3 * took_ms).min(SILENCE_MS / 4);
+        self.asked_at = self.since;
+        self.budget = if cx.topology.is_near(peer) {
+            NEAR_BUDGET_MAX.min(2 * self.budget)
+        } else if took_ms > FAR_PAGE_MS {
+            cx.config.coordination.page_size.max(self.budget / 2)
+        } else {
+            FAR_BUDGET_MAX.min(2 * self.budget)
+        };
+    }
+
+    /// Goes after a page that is overdue; returns false if there is nothing to ask for any more.
+    fn ask_again(&mut self, cx: &mut Context, (scope, peer): (u16, NodeId)) -> bool {
+        if cx.topology.is_near(peer) || cx.is_mutated(Mutation::SlowPageAskedAgain) {
+            return self.ask(cx, (scope, peer));
+        }
+        self.asked_at = cx.now;
+        let request = *self.probe.get_or_insert_with(|| cx.new_request());
+        let is_asked = cx.is_reachable(peer);
+        if is_asked {
+            cx.send(peer, Message::LogRequest { request, shards: Vec::new() });
+        }
+        is_asked
+    }
+
     /// Sends a request for the next page; returns false if there is nothing to ask for.
     fn ask(&mut self, cx: &mut Context, (scope, peer): (u16, NodeId)) -> bool {
         let budget = u32::try_from(self.budget).unwrap_or(u32::MAX);
         let mut shards = Vec::new();
         for shard in cx.scope(scope) {
-            let is_ordered = cx.takes_in_order(shard);
+            let is_ordered = self.takes_in_order(cx, shard);
             let is_needed = self.needed.contains(shard) && cx.only_awaits_snapshot(shard);
             let replica = cx.replicas.get(shard).filter(|_| is_ordered || is_needed);
             self.is_partial |= replica.is_none() || !is_ordered;

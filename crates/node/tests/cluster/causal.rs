@@ -5,9 +5,10 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
-use causality::NodeId;
+use causality::{Clock, Millis, NodeId, Sealed};
 use node::{CausalOrder, Event, Mutation, Outbox, RunTime};
-use wire::{Kind, Message};
+use wire::shard::{OpsRequest, SealedPart};
+use wire::{Kind, Message, RequestId, ShardId, ShardQuery};
 
 use crate::net::{Net, call, id};
 
@@ -278,6 +279,45 @@ fn a_snapshot_sync_suspends_the_order_until_an_ordered_owner_is_equal() {
     assert_eq!(orders(&net), [CausalOrder::Cluster; 2]);
 }
 
+/// A follower may lack only that, and its primary's proposals wait until it has it.
+#[test]
+fn what_was_logged_before_a_snapshot_sync_is_still_served() {
+    let served_count = |mutation| {
+        let mut net = Net::start(&[3], 1);
+        net.mutate(mutation);
+        net.run(2_000);
+        let write = || Call { order: CallOrder::Near, write: Level::One, ..set("k", "v") };
+        // Node 3 does not learn that node 2 has the first write, and so keeps it in its log.
+        net.cut(id(2), id(3));
+        net.ask(id(1), write());
+        net.run(500);
+        net.isolate(id(3));
+        net.nodes.get_mut(&id(1)).unwrap().store_mut().limit_log();
+        net.ask(id(1), write());
+        net.run(5_000);
+        net.rejoin(id(1), id(3));
+        net.run(5_000);
+        assert_eq!(net.nodes[&id(3)].status().delivered.snapshot_syncs, 1);
+
+        net.rejoin(id(2), id(3));
+        let query = OpsRequest {
+            applied: Clock::new(),
+            sealed: SealedPart::Whole(Sealed::default()),
+            horizon: Millis(0),
+            budget: 1_000,
+        };
+        let shards = vec![ShardQuery { shard: ShardId(net.shard_of("k")), query }];
+        let message = Message::LogRequest { request: RequestId(1), shards };
+        net.event(id(3), Event::Received { from: id(2), message });
+        let Message::LogResponse { page, .. } = net.take_in_flight(Kind::LogResponse) else {
+            unreachable!("it is of that kind");
+        };
+        page.parts.iter().map(|part| part.ops.len()).sum::<usize>()
+    };
+    assert_eq!(served_count(None), 1);
+    assert_eq!(served_count(Some(Mutation::FloorHidesEntries)), 0);
+}
+
 /// Node 2 is ordered again, and its log has an effect before its cause. Nodes 4 and 5 are cut off.
 fn after_rebuild() -> Net {
     let mut net = Net::start_with(&[3, 2], 1, |config| config.coordination.page_size = 1);
@@ -324,6 +364,8 @@ fn having_equalled_an_ordered_owner_does_not_vouch_for_a_later_page() {
                 return false;
             }
             Message::RootDigest { .. } if from == id(5) => 0,
+            // That only answers whether the page is still on its way.
+            Message::LogResponse { page, .. } if page.parts.is_empty() => return true,
             Message::LogResponse { .. } => 1,
             _ => return message.kind() == Kind::Unit,
         };

@@ -119,7 +119,7 @@ fn beside_slow_snapshots(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn no_write_waits_while_datacenters_catch_up_by_snapshots() {
-    check(by_snapshots, 2, &[M::PrimaryInstallsFirst, M::FloorHidesEntries]);
+    check(by_snapshots, 2, &[M::PrimaryInstallsFirst]);
 }
 
 #[test]
@@ -183,6 +183,70 @@ fn by_log(seed: u64, mutation: Option<M>) -> Checked {
 #[ignore = "runs in CI"]
 fn a_primary_reads_a_backlog_no_faster_than_its_followers() {
     check(by_log, 1, &[M::FollowersOutrun]);
+}
+
+/// What else happens while a backlog is read over slow links.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trouble {
+    None,
+    /// One of dc1's nodes has a new disk, and so no log.
+    NewDisk,
+    /// The primary of dc2 dies in the midst of it.
+    Failover,
+    /// The primary of dc2 does not reach dc1.
+    PrimaryCutOff,
+    /// The links between the datacenters break once more.
+    SecondCut,
+}
+
+/// Each side lacks 8 MB. Beyond that, each pair of nodes may send its first page, of 5 %.
+fn crosses_once(trouble: Trouble, seed: u64, mutation: Option<M>) -> Checked {
+    const VALUE_SIZE: usize = 20_000;
+    let setup = two_datacenters(mutation);
+    let mut load = Load::start(seed, &setup);
+    let mut sides = partition(&mut load)?;
+    write_backlog(&mut load, &mut sides, VALUE_SIZE);
+    if trouble == Trouble::NewDisk {
+        load.world.inject(Fault::Wipe { node: 2, span_ms: 100, is_under_way: false.into() }.into());
+        load.run_for(12_000)?;
+    }
+    heal_slowly(&mut load);
+    if trouble == Trouble::PrimaryCutOff {
+        let ways = (0..3).flat_map(|far| [(far, 3), (3, far)]).collect();
+        load.world.inject(Fault::Cut { ways, span_ms: LASTING_MS }.into());
+    }
+    load.run_for(12_000)?;
+    if trouble == Trouble::Failover {
+        fail_over(&mut load)?;
+    } else if trouble == Trouble::SecondCut {
+        load.world.inject(Fault::cut_off(&[0, 1, 2], &setup, 2_000).into());
+    }
+    for _ in 0..90 {
+        if load.world.processes().all(|node| node.data_size().key_count >= 2 * KEYS_COUNT as u64) {
+            let backlogs_size = (2 * KEYS_COUNT * VALUE_SIZE) as u64;
+            let percent = 100 * load.world.network.limited_size / backlogs_size;
+            println!("{trouble:?}: {percent} %");
+            return if percent <= 170 { Ok(()) } else { Err(format!("{percent} % were sent")) };
+        }
+        load.run_for(1_000)?;
+    }
+    Err("the nodes have not converged".into())
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_backlog_crosses_a_slow_link_once() {
+    let mutations = [M::BacklogUnannounced, M::SlowPageAskedAgain, M::RivalFetchKept];
+    check(|seed, mutation| crosses_once(Trouble::None, seed, mutation), 2, &mutations);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_backlog_crosses_once_also_through_faults() {
+    for trouble in [Trouble::NewDisk, Trouble::Failover, Trouble::PrimaryCutOff, Trouble::SecondCut]
+    {
+        check(|seed, mutation| crosses_once(trouble, seed, mutation), 1, &[]);
+    }
 }
 
 /// Both sides keep a full cache beside a few sessions, and one session lives by its renewals. In

@@ -100,6 +100,7 @@ messages! {
     48 => HashesRequest { shard, session, number },
     49 => PageHashes { shard, session, number, hashes },
     50 => FarSync { shard, state },
+    51 => FarFetch { shards },
 }
 
 fields!(Unit { origin, targets, parts });

@@ -52,6 +52,7 @@ impl Generator {
             Kind::Gossip => Message::Gossip(self.bytes(300)),
             Kind::Heartbeat => Message::Heartbeat(self.bytes(300)),
             Kind::FarSync => Message::FarSync { shard, state: wire::shard::FarSync::Running },
+            Kind::FarFetch => Message::FarFetch { shards: vec![shard] },
             Kind::Busy => Message::Busy,
             Kind::Primaries => Message::Primaries(self.bytes(300)),
             Kind::Receipts => Message::Receipts(self.bytes(300)),

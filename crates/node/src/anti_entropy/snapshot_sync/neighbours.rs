@@ -10,10 +10,8 @@ use causality::{Instant, NodeId};
 use wire::shard::FarSync;
 use wire::{Message, ShardId};
 
+use crate::anti_entropy::believed_until;
 use crate::context::Context;
-
-/// A neighbour that copies says so in every round. It is believed for this many.
-const ROUNDS_COUNT: u64 = 6;
 
 /// The last that was heard of each shard.
 #[derive(Debug, Default)]
@@ -63,10 +61,6 @@ impl Heard {
     fn is_fresh(&self, cx: &Context) -> bool {
         cx.now < self.until && cx.is_reachable(self.from)
     }
-}
-
-fn believed_until(cx: &Context) -> Instant {
-    cx.now.plus(ROUNDS_COUNT * cx.config.exchange_interval_ms)
 }
 
 /// Tells the other owners in this datacenter of a sync, if its source is in another.
