@@ -409,7 +409,10 @@ impl Found<'_> {
                 } else if peers().any(|peer| peer.reach != Reach::Silent) {
                     (
                         format!("{here} cannot reach a primary in {there}, the home of {name}"),
-                        format!("{there} is reachable. Start its stopped nodes, or fix links."),
+                        format!(
+                            "{there} is reachable. After a partition, wait until both have caught \
+                             up. Otherwise start its stopped nodes, or fix links."
+                        ),
                     )
                 } else {
                     (
