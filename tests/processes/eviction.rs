@@ -165,10 +165,13 @@ fn a_script_above_the_limit_goes_by_its_flags_and_a_restored_key_by_its_idle_tim
 /// With them, resident memory grows for an hour: only the bad week shows that.
 #[test]
 #[cfg(target_os = "linux")]
-fn a_node_uses_no_transparent_huge_pages() {
-    let up = start::up(&["--nodes", "1"]);
-    let pid = std::fs::read_to_string(up.directory().join("n1/pid")).unwrap();
-    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim())).unwrap();
-    assert!(status.contains("THP_enabled:\t0"), "{status}");
+fn neither_a_node_nor_an_archiver_uses_transparent_huge_pages() {
+    let archive = tempfile::TempDir::new().unwrap();
+    let up = start::up(&["--nodes", "1", "--archive", archive.path().to_str().unwrap()]);
+    for file in ["n1/pid", "archiver/pid"] {
+        let pid = std::fs::read_to_string(up.directory().join(file)).unwrap();
+        let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim())).unwrap();
+        assert!(status.contains("THP_enabled:\t0"), "{status}");
+    }
     up.stop();
 }

@@ -134,10 +134,6 @@ pub fn serve(
     ready: fn(&str),
 ) -> Result<(), ServeError> {
     config.log.apply();
-    // The kernel joins pages into huge ones also where the allocator has given most of them back,
-    // so resident memory would grow to many times the data. Redis turns them off too.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let _in_node = error_span!("node", id = config.me.0).entered();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;

@@ -123,6 +123,12 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> anyhow::Result<Exit> {
+    // The kernel joins pages into huge ones also where the allocator has given most of them back,
+    // so a node or an archiver would grow to many times its data. Redis turns them off too.
+    #[cfg(target_os = "linux")]
+    if !matches!(command, Command::Sim(_)) {
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
     match command {
         Command::Up(up) => up.run(),
         Command::Serve(serve) => serve.run(),
