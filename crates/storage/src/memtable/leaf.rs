@@ -203,6 +203,10 @@ impl Leaf {
         }
         if record.fits(&held) {
             record.overwrite(&mut self.data[place]);
+        } else if record.rest.is_none() && self.len() > 1 {
+            let freed_size = record::bury(&mut self.data[place], age);
+            self.live &= !(1 << at);
+            self.add_garbage(freed_size);
         } else if self.has_room(place.len(), write) {
             self.remove(at);
             self.insert(at, age, write);
@@ -227,9 +231,15 @@ impl Leaf {
             *self = Self { epoch: self.epoch, ..Self::default() };
             return;
         }
-        self.garbage_size += u16::try_from(self.record(at).size()).expect("it is not alone");
+        let size = self.record(at).size();
         self.slots.remove(at);
         self.live = self.live & below(at) | self.live >> 1 & !below(at);
+        self.add_garbage(size);
+    }
+
+    #[inline]
+    fn add_garbage(&mut self, size: usize) {
+        self.garbage_size += u16::try_from(size).expect("a long row is alone");
         if usize::from(self.garbage_size) > (self.data.len() / 4 * 3).max(GROWTH_SIZE) {
             *self = self.part(RowSet::MAX, PREFIX_MAX);
         }

@@ -211,6 +211,22 @@ pub(super) fn splice_last(data: &mut Vec<u8>, start: usize, splice: &Splice<'_>)
     data[column_at - size_of::<u32>()..column_at].copy_from_slice(&code.to_le_bytes());
 }
 
+/// Makes a record a tombstone where it lies. Returns how many bytes at its end are left over.
+#[inline(never)]
+pub(super) fn bury(data: &mut [u8], age: Age) -> usize {
+    let held = Record::take(&mut &*data).expect("it is a record");
+    let column_len = held.column.len();
+    let column_end = data.len() - held.rest.map_or(0, <[u8]>::len);
+    let size = Record::whole(age, held.column, None).size();
+    // The length of a long value lay before the column.
+    if size < column_end {
+        data.copy_within(column_end - column_len..column_end, size - column_len);
+    }
+    data[0] &= COLUMN_BITS;
+    data[1] = (age as u8) << 6;
+    data.len() - size
+}
+
 /// Prepares the record at the start of `data` for a later epoch of its container.
 #[inline]
 pub(super) fn grow_older(data: &mut [u8], container: Epoch, flushed: Epoch) {
