@@ -1,8 +1,8 @@
 //! An open key: hashed once, with metadata that is decoded once and written once, however many of
 //! its cells a command or a replicated run of operations reads and changes.
 //!
-//! Invariant: while a key is open, its metadata row changes only through it. Whatever reads that
-//! row from the store meanwhile comes after [`Replica::save_key`].
+//! Invariant: while a key is open, its metadata row and its index by score change only through it.
+//! Whatever reads them from the store meanwhile comes after [`Replica::save_key`].
 
 use causality::Dot;
 use cells::{Body, KeyAddress};
@@ -12,6 +12,7 @@ use storage::{Row, Store};
 use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, put_group};
 use crate::index::key_metadata::KeyMetadata;
+use crate::index::scores::ScoreChanges;
 use crate::replica::Replica;
 use crate::write::long_values::{LONG_SIZE_MIN, LongValue};
 
@@ -37,6 +38,7 @@ pub(crate) struct Key {
     pub(crate) hash: u64,
     pub(crate) metadata: KeyMetadata,
     pub(crate) state: MetadataState,
+    pub(crate) scores: ScoreChanges,
     /// The row that is being written.
     pub(crate) encoded: Vec<u8>,
     /// What [`Replica::read_before`] has left in the store, until the operation is applied.
@@ -108,13 +110,16 @@ impl Replica {
         done
     }
 
-    /// Writes a key's metadata if that has changed.
+    /// Writes what has changed of a key's metadata and of its index by score.
     #[inline]
     pub(crate) fn save_key(
         &mut self,
         store: &mut dyn Store,
         key: &mut Key,
     ) -> Result<(), ReplicaError> {
+        if !key.scores.is_unused() {
+            self.save_scores(store, key).inspect_err(|error| self.stop_serving(error))?;
+        }
         if key.state != MetadataState::Changed {
             return Ok(());
         }

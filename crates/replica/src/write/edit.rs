@@ -175,7 +175,7 @@ impl Replica {
             self.add_to_sums(store, key, address, added)?;
         }
         if before.score.map(f64::to_bits) != after.score.map(f64::to_bits) {
-            self.index_score(store, &key.group, edit)?;
+            self.index_score(store, key, edit)?;
         }
         if let Some(did_exist) = did_exist {
             self.update_key_count(store, key, edit, did_exist)?;
