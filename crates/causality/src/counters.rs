@@ -202,6 +202,10 @@ impl Counters {
             last.last = counter;
             return true;
         }
+        if counter > self.highest() {
+            self.runs.push(Run { first: counter, last: counter });
+            return true;
+        }
         if self.contains_in_runs(counter) {
             return false;
         }

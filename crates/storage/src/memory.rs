@@ -38,7 +38,8 @@ pub struct MemoryStore {
 /// What a [`MemoryStore`] has been asked to do.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Effort {
-    /// The rows that were looked up, visited, written or deleted. A range deletion counts as none.
+    /// The rows that were looked up, visited, written or deleted, and the entries that were read
+    /// from the log. A range deletion counts as none.
     pub rows_count: u64,
     /// The bytes that were written to rows and to the log. Reading copies none.
     pub written_size: u64,
@@ -315,6 +316,7 @@ impl Store for MemoryStore {
 
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError> {
         record.clear();
+        self.effort.rows_count += 1;
         let held = self.shards.get(&shard).and_then(|shard| shard.log.get(&id));
         if let Some((_, held)) = held {
             record.extend_from_slice(held);

@@ -171,6 +171,19 @@ impl Draft {
         self.clear(Scope::AllBut(Box::new(spared.into_iter().collect())));
     }
 
+    /// Whether one clear would take the place of `count` removals from `total` elements. A command
+    /// that knows this beforehand needs only their dots, for [`Self::clear_versions`].
+    #[must_use]
+    pub const fn gathers(&self, count: u64, total: u64) -> bool {
+        count >= self.gathered_min && count >= total / GATHERED_PART_MIN && !self.has_clear()
+    }
+
+    /// Asks for a clear of exactly these versions. The draft must be empty.
+    pub fn clear_versions(&mut self, mut dots: Vec<Dot>) {
+        dots.sort_unstable();
+        self.clear_range(&[], &[], dots.into_iter().collect());
+    }
+
     /// Makes one clear of a draft's removals, if there are enough of them from a list, a set, a
     /// sorted set or a document. The clear names the same versions, and is one operation.
     ///
@@ -195,16 +208,12 @@ impl Draft {
         };
         let Some(removed_from) = self.changes.first().and_then(family) else { return Ok(()) };
         // Other changes would get other dots, and may contain their own.
-        if !self.changes.iter().all(is_removal)
-            || cells.count(removed_from)? / GATHERED_PART_MIN > self.changes.len() as u64
-        {
-            return Ok(());
+        let count = self.changes.len() as u64;
+        if self.changes.iter().all(is_removal) && self.gathers(count, cells.count(removed_from)?) {
+            self.next.counter -= count;
+            let dots = self.changes.drain(..).flat_map(|one| one.removed).collect();
+            self.clear_versions(dots);
         }
-        self.next.counter -= self.changes.len() as u64 - 1;
-        let mut dots: Vec<Dot> = self.changes.drain(..).flat_map(|one| one.removed).collect();
-        dots.sort_unstable();
-        let (column, covered) = (Family::Clear.column(&[]), dots.into_iter().collect());
-        self.scope = Scope::Range(Box::new(RangeClear { column, covered }));
         Ok(())
     }
 
@@ -212,6 +221,11 @@ impl Draft {
         assert!(self.is_empty(), "a clear comes first, or the dots would not fit");
         self.scope = scope;
         self.next.counter += 1;
+    }
+
+    /// Makes room for the elements of a new collection, and for its setting.
+    pub fn reserve(&mut self, count: usize) {
+        self.changes.reserve_exact(count + 1);
     }
 
     /// Adds a change; it will get the dot that [`Draft::next_dot`] returned before the call.

@@ -180,10 +180,15 @@ pub fn trim(
         draft.clear_all_but(spared);
         return Ok(());
     }
+    let mut gathered = (draft.is_empty() && draft.gathers(front + back, total)).then(Vec::new);
     for dropped in [0..front, total - back..total] {
-        visit_indices(cells, total, dropped, |position, cell| {
-            draft.remove(Family::ListItem.column(position), cell.dots());
+        visit_indices(cells, total, dropped, |position, cell| match &mut gathered {
+            Some(dots) => dots.extend(cell.live.iter().map(|version| version.dot)),
+            None => draft.remove(Family::ListItem.column(position), cell.dots()),
         })?;
+    }
+    if let Some(dots) = gathered {
+        draft.clear_versions(dots);
     }
     Ok(())
 }

@@ -30,6 +30,14 @@ pub(super) fn run(
 ) -> Evaluated {
     match operation {
         ZsetOperation::Replace { members } => return replace(cells, members, draft, said),
+        ZsetOperation::All if key::is_shown(cells, Kind::Zset)? => {
+            let range = ZsetRange::Rank { start: 0, stop: -1 };
+            return Ok(Outcome::Scored(ranges::select(
+                cells,
+                &range,
+                Window::whole(Order::Rising),
+            )?));
+        }
         ZsetOperation::All => return operand(cells, false, &OperandPart::AllUpTo(u64::MAX)),
         ZsetOperation::Operand { is_plain, part } => return operand(cells, *is_plain, part),
         _ => expect_kind(cells, Kind::Zset)?,
@@ -51,12 +59,16 @@ fn write(
             increment(cells, member, *by, *rule, draft, said)
         }
         ZsetOperation::RemoveIn { range } => {
-            let found = ranges::select(cells, range, Window::whole(Order::Rising))?;
             let kind = match range {
                 ZsetRange::Rank { .. } => ChangeKind::ZsetRemoveByRank,
                 ZsetRange::Score { .. } => ChangeKind::ZsetRemoveByScore,
                 ZsetRange::Lex { .. } => ChangeKind::ZsetRemoveByName,
             };
+            if let Some(taken) = ranges::clear(cells, range, draft)? {
+                said.push(kind);
+                return Ok(count(taken));
+            }
+            let found = ranges::select(cells, range, Window::whole(Order::Rising))?;
             remove(cells, found.iter().map(|(member, _)| member.as_slice()), kind, draft, said)
         }
         ZsetOperation::Pop { order, limit } => {
@@ -196,9 +208,11 @@ fn replace(
     said: &mut ChangeKinds,
 ) -> Evaluated {
     said.extend(replace_key(cells, members.len(), ChangeKind::ZsetAdd, draft)?);
-    let members: BTreeMap<&[u8], Score> =
-        members.iter().map(|(score, member)| (member.as_slice(), *score)).collect();
-    for (member, score) in &members {
+    // Of a member that is named twice, the last score counts.
+    let mut members = Vec::from_iter(members.iter().rev());
+    members.sort_by_key(|(_, member)| member);
+    members.dedup_by_key(|(_, member)| member);
+    for (score, member) in &members {
         zset::add(cells, member, score.get(), draft)?;
     }
     Ok(count(members.len() as u64))
@@ -217,8 +231,12 @@ fn operand(cells: &mut Reader<'_>, is_plain: bool, part: &OperandPart) -> Evalua
     let found = match part {
         OperandPart::AllUpTo(count_max) if total > *count_max => return Ok(count(total)),
         OperandPart::AllUpTo(_) if is_sorted => {
-            let range = ZsetRange::Rank { start: 0, stop: -1 };
-            ranges::select(cells, &range, Window::whole(Order::Rising))?
+            let mut found = Vec::new();
+            cells.filter_members(|member, score, _| {
+                found.extend(Score::new(score).map(|score| (member.to_vec(), score)));
+                true
+            })?;
+            found
         }
         OperandPart::AllUpTo(_) => {
             set::members(cells)?.into_iter().map(|member| (member, one)).collect()

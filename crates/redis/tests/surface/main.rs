@@ -25,5 +25,6 @@ mod scripts;
 mod shapes;
 mod texts;
 mod transcript;
+mod trimming;
 mod units;
 mod users;

@@ -7,7 +7,7 @@ use cells::types::deadline::{self, NEVER};
 use cells::types::stream::{
     Consumer, Deliveries, Entry, GroupStart, IdRange, PendingFilter, Stream, StreamId,
 };
-use cells::types::{Draft, key, list, map, string};
+use cells::types::{Draft, key, list, map, string, zset};
 use cells::{CellAddress, Family, KeyAddress, Keyspace, OwnedOp, ReadCells, ReadControl};
 use fastrand::Rng;
 use storage::{MemoryStore, ScanControl, Store};
@@ -224,6 +224,100 @@ fn consumers_hold_what_is_pending_in_their_group() {
             }
         }
     });
+}
+
+#[test]
+fn the_order_by_score_follows_many_changes_at_once() {
+    let write: Write = |cells, draft, rng| {
+        let kind = rng.u8(..3);
+        for member in rng.choose_multiple(0..16, 6) {
+            match kind {
+                0 => _ = zset::add(cells, &[member], rng.i8(-1..2).into(), draft).unwrap(),
+                1 => _ = zset::increment(cells, &[member], 1.0, draft).unwrap(),
+                _ => _ = zset::remove(cells, &[member], draft).unwrap(),
+            }
+        }
+        draft.gather_removals(cells).unwrap();
+    };
+    explore(write, check_scores);
+}
+
+fn check_scores(cells: &mut Reader<'_>) {
+    let mut indexed = Vec::new();
+    let scanned = cells.scan_scores(None, zset::Toward::Up, |key| {
+        indexed.extend(zset::split_index_key(key).map(|(score, name)| (name.to_vec(), score)));
+        ReadControl::Continue
+    });
+    assert_eq!(scanned.map(|()| indexed), zset::members(cells));
+}
+
+/// A replica that is written to, and keeps the operations for another.
+struct Side {
+    replica: Replica,
+    store: MemoryStore,
+    minted: Vec<OwnedOp>,
+}
+
+impl Side {
+    const NOW: Millis = Millis(1_000);
+
+    fn open(node: u32) -> Self {
+        let mut store = MemoryStore::new();
+        let me = Actor::new(NodeId(node), Incarnation(1));
+        let replica = Replica::open(0, me, Settings::default(), &mut store).unwrap();
+        Self { replica, store, minted: Vec::new() }
+    }
+
+    fn cells(&mut self) -> Reader<'_> {
+        self.replica.reader(&mut self.store, KEY, Self::NOW).unwrap()
+    }
+
+    fn write(&mut self, write: impl FnOnce(&mut Reader<'_>, &mut Draft)) {
+        let mut draft = Draft::new(self.replica.next_dot()).with_gathered_min(2);
+        let mut cells = self.cells();
+        write(&mut cells, &mut draft);
+        draft.gather_removals(&mut cells).unwrap();
+        let open = cells.into_key();
+        let ops = self.replica.mint_draft(&mut self.store, Self::NOW, KEY, open, draft);
+        self.minted.extend(ops.unwrap());
+    }
+
+    fn increment(&mut self, member: u8, by: f64) {
+        self.write(|cells, draft| _ = zset::increment(cells, &[member], by, draft).unwrap());
+    }
+
+    fn receive(&mut self, from: &Self) {
+        let see = |_: &OwnedOp, done: Result<_, _>| assert!(done.is_ok());
+        self.replica.apply_all(&mut self.store, Self::NOW, &from.minted, see).unwrap();
+        self.replica.settle_races(&mut self.store, Self::NOW);
+    }
+}
+
+#[test]
+fn a_member_may_return_to_its_score_within_one_run_of_operations() {
+    let [mut writer, mut follower] = [1, 2].map(Side::open);
+    let rng = &mut Rng::with_seed(1);
+    for _ in 0..500 {
+        writer.increment(rng.u8(..5), if rng.bool() { 1.0 } else { -1.0 });
+    }
+    follower.receive(&writer);
+    check_scores(&mut follower.cells());
+}
+
+#[test]
+fn a_trim_resets_only_the_increments_that_it_has_seen() {
+    let [mut scorer, mut trimmer] = [1, 2].map(Side::open);
+    for member in 0..4 {
+        scorer.increment(member, 5.0);
+    }
+    trimmer.receive(&scorer);
+    scorer.increment(2, 1.0);
+    trimmer.write(|cells, draft| {
+        assert!((0..3).all(|member| zset::remove(cells, &[member], draft).unwrap()));
+    });
+    assert_eq!(trimmer.minted.len(), 1);
+    scorer.receive(&trimmer);
+    assert_eq!(zset::members(&mut scorer.cells()), Ok(vec![(vec![2], 1.0), (vec![3], 5.0)]));
 }
 
 /// The cells of a list's elements, each with its column.

@@ -5,7 +5,7 @@
 
 use causality::{Clock, Dot, Millis};
 use cells::types::deadline::{self, Deadline, ExpiryHints};
-use cells::types::zset::Toward;
+use cells::types::zset::{Toward, visible_score};
 use cells::types::{counter, key};
 use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError};
 use storage::{Row, ScanControl, Store};
@@ -259,6 +259,29 @@ impl Reader<'_> {
         column.push(SCORE_COLUMN);
         column.extend_from_slice(index_key);
         self.rank_of(&column)
+    }
+
+    /// Visits all members of a sorted set in the order of their names. The budget is charged only
+    /// for those that `take` accepts, as if the index had led to them.
+    ///
+    /// # Errors
+    /// Reading failed, or `Malformed` cells.
+    pub fn filter_members(
+        &mut self,
+        mut take: impl FnMut(&[u8], f64, &Cell<'_>) -> bool,
+    ) -> Result<(), TypeError> {
+        let prefix = [Family::ZsetMember as u8];
+        let mut budget = self.budget;
+        self.visit_visible(&prefix, &prefix, Toward::Up, |_| 0, &mut |member, cell| {
+            if visible_score(cell)?.is_some_and(|score| take(member, score, cell))
+                && !budget.spend(cost_of_element(size_of::<f64>() + member.len()))
+            {
+                return Ok(ReadControl::Stop);
+            }
+            Ok(ReadControl::Continue)
+        })?;
+        self.budget = budget;
+        budget.check()
     }
 
     /// Runs a scan of the score index, and charges the budget for each member visited.

@@ -83,7 +83,8 @@ pub(crate) fn survivors<'c>(
 ) -> impl Iterator<Item = Dot> + 'c {
     let versions =
         if address.family().is_some_and(Family::has_counters) { &cell.live[..] } else { &[] };
-    let left = versions.iter().filter(|version| !covered.contains(version.dot));
+    let left =
+        versions.iter().filter(|it| counter::is_entry(it.payload) && !covered.contains(it.dot));
     let entries = left.filter_map(|version| Increment::of_payload(version.payload));
     entries.filter(|entry| !entry.is_first()).map(|entry| entry.birth)
 }

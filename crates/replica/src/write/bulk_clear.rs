@@ -51,6 +51,7 @@ impl Replica {
         let others_max = all_count / OTHERS_PART_MAX;
         if count < self.settings.bulk_clear_min
             || all_count - count > others_max
+            || all_count - others_max > covered.dot_count()
             || metadata.has_spent()
         {
             return Ok(false);

@@ -2,18 +2,22 @@
 
 use causality::{Actor, Clock, Counters, Dot};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace, Op, OwnedCellAddress};
+use codec::{DecodeError, Reader, put_slice};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{
-    Index, drop_keys, first_group, group_of, is_cell_column, read_expiry_column, scan_keys,
-    successor,
+    Index, drop_keys, first_group, is_cell_column, read_expiry_column, scan_keys, successor,
 };
+use crate::index::scores::SCORE_COLUMN;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::tracking::races::survivors;
 use crate::write::pending_clears::Clear;
+
+/// The rows of a page are still in the processor's cache when they are removed.
+const PAGE_SIZE: usize = if cfg!(test) { 64 } else { 64 << 10 };
 
 /// A row picked for change, with its bytes.
 type Picked = (OwnedCellAddress, Vec<u8>);
@@ -35,8 +39,13 @@ impl Replica {
             dot: op.dot,
             covered: covered.clone(),
         };
+        let count_before = self.state.element_count;
         let survivors = self.drop_covered(store, &clear, op.cell.subkey())?;
-        self.note_races_of_clear(store, (op.cell.key, covered), &survivors)?;
+        // An increment that has raced with the clear has superseded a version that it covers. If
+        // all of those were live, the survivors are only what a trim has spared.
+        if count_before.checked_sub(self.state.element_count) != Some(covered.dot_count()) {
+            self.note_races_of_clear(store, (op.cell.key, covered), &survivors)?;
+        }
         if !self.state.covers(covered) && !self.is_mutated(Mutation::ClearForgotten) {
             self.state.clears.add(clear);
         }
@@ -56,7 +65,7 @@ impl Replica {
 
     /// Drops the live versions that a clear covers. `range` is the first and the last column that
     /// can hold them, concatenated; it is empty if they can be anywhere in the key. Returns the
-    /// [`survivors`].
+    /// [`survivors`], or only some if every covered version was live.
     pub(crate) fn drop_covered(
         &mut self,
         store: &mut dyn Store,
@@ -65,29 +74,64 @@ impl Replica {
     ) -> Result<Vec<Dot>, ReplicaError> {
         let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
         let mut births = Vec::new();
-        let is_done = match clear.key.is_empty() {
-            true => self.drop_keyspace(store, clear)?,
-            false if range.is_empty() => {
-                self.clear_in_bulk(store, key, &clear.covered, &mut births)?
+        if clear.key.is_empty() {
+            if !self.drop_keyspace(store, clear)? {
+                for name in keys_of(store, self.rows, clear.keyspace)? {
+                    let key = KeyAddress { key: &name, ..key };
+                    births.extend(self.drop_each(store, key, &clear.covered, &[])?);
+                }
             }
-            false => false,
-        };
-        if is_done {
-            return Ok(births);
-        }
-        let picked = self.pick_covered(store, clear, range, &mut births)?;
-        for of_key in picked.chunk_by(|one, next| one.0.key == next.0.key) {
-            self.with_key(store, of_key[0].0.borrow().key, |this, store, open| {
-                of_key.iter().try_for_each(|(cell, bytes)| {
-                    let old = this.decode_row(bytes)?;
-                    let mut new = old.clone();
-                    // A version that is alone is the one for which its cell was picked.
-                    new.live.retain(|it| old.live.len() > 1 && !clear.covered.contains(it.dot));
-                    this.replace_cell_of(store, &mut open.key, cell.borrow(), &old, &new)
-                })
-            })?;
+        } else if !range.is_empty()
+            || !self.clear_in_bulk(store, key, &clear.covered, &mut births)?
+        {
+            births = self.drop_each(store, key, &clear.covered, range)?;
         }
         Ok(births)
+    }
+
+    /// The same for one key, cell by cell.
+    fn drop_each(
+        &mut self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+        covered: &Clock,
+        range: &[u8],
+    ) -> Result<Vec<Dot>, ReplicaError> {
+        let (first, last) = range.split_at(range.len() / 2);
+        let mut search = Search {
+            key,
+            covered,
+            last,
+            next: Some(first.to_vec()),
+            missing_count: covered.dot_count(),
+            page: Vec::new(),
+            births: Vec::new(),
+        };
+        self.with_key(store, key, |this, store, open| {
+            while let Some(from) = &search.next.take() {
+                let mut seen = Ok(ScanControl::Stop);
+                let from = Row { shard: this.rows, group: &open.key.group, column: from };
+                store.scan_group(from, &mut |column, row| {
+                    seen = search.see(column, row);
+                    seen.unwrap_or(ScanControl::Stop)
+                })?;
+                seen.map_err(|source| this.damaged("row", source))?;
+                for (address, row) in search.picked() {
+                    let old = this.decode_row(row)?;
+                    let mut new = Cell { gone: old.gone.clone(), ..Cell::default() };
+                    // A version that is alone is the one for which its cell was picked.
+                    if old.live.len() > 1 {
+                        new.live.extend(
+                            old.live.iter().filter(|it| !covered.contains(it.dot)).copied(),
+                        );
+                    }
+                    this.replace_cell_of(store, &mut open.key, address, &old, &new)?;
+                }
+                search.page.clear();
+            }
+            Ok(())
+        })?;
+        Ok(search.births)
     }
 
     /// Drops a large keyspace with one range deletion, if the clear covers every dot. Its accounts
@@ -151,50 +195,6 @@ impl Replica {
         Ok(())
     }
 
-    fn pick_covered(
-        &self,
-        store: &mut dyn Store,
-        clear: &Clear,
-        range: &[u8],
-        births: &mut Vec<Dot>,
-    ) -> Result<Vec<Picked>, ReplicaError> {
-        let mut picked = Vec::new();
-        let mut failed = Ok(());
-        let mut look = |key: KeyAddress<'_>, column: &[u8], bytes: &[u8]| {
-            let cell = CellAddress { key, column };
-            let is_clearable = cell.family().is_none_or(Family::is_clearable);
-            if !is_cell_column(column) || !is_clearable {
-                return ScanControl::Continue;
-            }
-            match decode_cell(bytes) {
-                Ok(stored) => {
-                    births.extend(survivors(cell, &stored, &clear.covered));
-                    if is_covered(&stored, &clear.covered) {
-                        picked.push((cell.into(), bytes.to_vec()));
-                    }
-                }
-                Err(source) => {
-                    failed = Err(self.damaged("row", source));
-                    return ScanControl::Stop;
-                }
-            }
-            ScanControl::Continue
-        };
-        if clear.key.is_empty() {
-            scan_keyspace(store, self.rows, clear.keyspace, &mut look)?;
-        } else {
-            let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
-            let group = group_of(key);
-            let (first, last) = range.split_at(range.len() / 2);
-            let from = Row { shard: self.rows, group: &group, column: first };
-            store.scan_group(from, &mut |column, bytes| {
-                let is_behind = !last.is_empty() && column > last;
-                if is_behind { ScanControl::Stop } else { look(key, column, bytes) }
-            })?;
-        }
-        failed.map(|()| picked)
-    }
-
     /// Removes a retired actor's unsealed dots from pending clears, which would otherwise wait for
     /// them for ever.
     pub(crate) fn trim_clears(&mut self, actor: Actor, sealed: &Counters) {
@@ -207,8 +207,69 @@ impl Replica {
     }
 }
 
-fn is_covered(cell: &Cell<'_>, covered: &Clock) -> bool {
-    cell.live.iter().any(|version| covered.contains(version.dot))
+/// A scan of one key for the cells that a clear changes. The store cannot be written during a scan,
+/// so it goes page by page.
+struct Search<'a> {
+    key: KeyAddress<'a>,
+    covered: &'a Clock,
+    /// The last column to look at; empty for that of the key.
+    last: &'a [u8],
+    /// The column at which the next page begins.
+    next: Option<Vec<u8>>,
+    /// The covered dots that have not been found.
+    missing_count: u64,
+    /// Columns and rows in turn, each after its length.
+    page: Vec<u8>,
+    /// The [`survivors`].
+    births: Vec<Dot>,
+}
+
+impl Search<'_> {
+    fn see(&mut self, column: &[u8], row: &[u8]) -> Result<ScanControl, DecodeError> {
+        let is_past = column.first() >= Some(&SCORE_COLUMN);
+        if is_past || self.missing_count == 0 || !self.last.is_empty() && column > self.last {
+            return Ok(ScanControl::Stop);
+        }
+        if self.page.len() >= PAGE_SIZE {
+            self.next = Some(column.to_vec());
+            return Ok(ScanControl::Stop);
+        }
+        let address = CellAddress { key: self.key, column };
+        if is_cell_column(column) && address.family().is_none_or(Family::is_clearable) {
+            let cell = decode_cell(row)?;
+            let count = cell.live.iter().filter(|it| self.covered.contains(it.dot)).count();
+            if count < cell.live.len() {
+                self.births.extend(survivors(address, &cell, self.covered));
+            }
+            if count > 0 {
+                self.missing_count = self.missing_count.saturating_sub(count as u64);
+                put_slice(&mut self.page, column);
+                put_slice(&mut self.page, row);
+            }
+        }
+        Ok(ScanControl::Continue)
+    }
+
+    fn picked(&self) -> impl Iterator<Item = (CellAddress<'_>, &[u8])> {
+        let mut page = Reader::new(&self.page);
+        let mut next = move || page.slice("page", usize::MAX).ok();
+        std::iter::from_fn(move || Some((CellAddress { key: self.key, column: next()? }, next()?)))
+    }
+}
+
+fn keys_of(
+    store: &mut dyn Store,
+    shard: u16,
+    keyspace: Keyspace,
+) -> Result<Vec<Vec<u8>>, ReplicaError> {
+    let mut keys: Vec<Vec<u8>> = Vec::new();
+    scan_keyspace(store, shard, keyspace, &mut |key, _, _| {
+        if keys.last().is_none_or(|last| last != key.key) {
+            keys.push(key.key.to_vec());
+        }
+        ScanControl::Continue
+    })?;
+    Ok(keys)
 }
 
 fn scan_keyspace(

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use api::{Bound, CallError, LexBound, Order, Outcome, Score, ZsetRange};
 use cells::ReadControl;
 use cells::types::zset::Toward;
-use cells::types::{TypeError, list, zset};
+use cells::types::{Draft, TypeError, list, zset};
 use replica::Reader;
 
 use super::Scored;
@@ -65,6 +65,49 @@ pub(super) fn select(
         if left == 0 { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     Ok(found)
+}
+
+/// Removes a large range with one clear, and returns its size; `None` for any other range. One pass
+/// over all members finds the versions, which is cheaper than a lookup for each.
+pub(super) fn clear(
+    cells: &mut Reader<'_>,
+    range: &ZsetRange,
+    draft: &mut Draft,
+) -> Result<Option<u64>, TypeError> {
+    let total = zset::count(cells)?;
+    if !draft.is_empty() || !draft.gathers(total, total) || !cells.has_ranks() {
+        return Ok(None);
+    }
+    let size = match range {
+        ZsetRange::Rank { start, stop } => {
+            let ranks = list::indices(total, *start, *stop);
+            ranks.end.saturating_sub(ranks.start)
+        }
+        ZsetRange::Score { .. } => count(cells, range)?,
+        // Unless all scores are equal, its members are not adjacent.
+        ZsetRange::Lex { .. } => return Ok(None),
+    };
+    if !draft.gathers(size, total) {
+        return Ok(None);
+    }
+    let first = select(cells, range, Window { order: Order::Rising, skip: 0, limit: 1 })?;
+    let last = match range {
+        ZsetRange::Rank { .. } => Window { order: Order::Rising, skip: size - 1, limit: 1 },
+        _ => Window { order: Order::Falling, skip: 0, limit: 1 },
+    };
+    let last = select(cells, range, last)?;
+    let ([(first, least)], [(last, greatest)]) = (&first[..], &last[..]) else { return Ok(None) };
+    let between = (least.get(), &first[..])..=(greatest.get(), &last[..]);
+    let mut dots = Vec::new();
+    cells.filter_members(|member, score, cell| {
+        let is_taken = between.contains(&(score, member));
+        if is_taken {
+            dots.extend(cell.live.iter().map(|version| version.dot));
+        }
+        is_taken
+    })?;
+    draft.clear_versions(dots);
+    Ok(Some(size))
 }
 
 /// Counts the members of a range.
