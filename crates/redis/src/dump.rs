@@ -121,7 +121,8 @@ pub(crate) fn to_rdb(content: WholeValue, now: Now) -> Result<Value, Refusal> {
         WholeValue::Json(text) => Value::Json(text),
         WholeValue::List(values) => Value::List(values),
         WholeValue::Set(members) => Value::Set(members),
-        WholeValue::Zset(all) => {
+        WholeValue::Zset(mut all) => {
+            all.sort_by_key(|(_, score)| *score);
             Value::Zset(all.into_iter().map(|(member, score)| (member, score.get())).collect())
         }
         WholeValue::Map(pairs, expiries) => {

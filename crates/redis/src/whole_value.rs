@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
     Batch, CallError, ChangeKind, Check, FieldAction, JsonAction, KeyType, Lifetime, ListOperation,
-    Operation, Outcome, Part, Score, SetCondition, Sparse, StringOperation, TextOperation,
-    ZsetOperation,
+    OperandPart, Operation, Outcome, Part, Score, SetCondition, Sparse, StringOperation,
+    TextOperation, ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -28,6 +28,7 @@ pub(crate) enum WholeValue {
     Set(Vec<Vec<u8>>),
     /// Fields and values, and the expiries of the fields that have one.
     Map(Vec<(Vec<u8>, Vec<u8>)>, BTreeMap<Vec<u8>, Millis>),
+    /// In any order.
     Zset(Vec<(Vec<u8>, Score)>),
     Sketch(Vec<u8>),
     Stream(StreamCopy),
@@ -95,9 +96,11 @@ impl KeyRef {
             Operation::String(StringOperation::Stored),
             Operation::SketchGet,
             Operation::List(all),
-            Operation::SetMembers,
             Operation::MapAll,
-            Operation::Zset(ZsetOperation::All),
+            Operation::Zset(ZsetOperation::Operand {
+                is_plain: false,
+                part: OperandPart::AllUpTo(u64::MAX),
+            }),
             StreamOperation::Copy.into(),
             FieldAction::AllExpiries.on(Vec::new()),
             Operation::Text(TextOperation::Get),
@@ -167,20 +170,20 @@ impl StoredValue {
             return Err(CallError::NotForBounded { what }.into());
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
-        let [string, sketch, list, set, map, zset, stream, expiries, text, json] = contents else {
+        let [string, sketch, list, map, members, stream, expiries, text, json] = contents else {
             return Err(incomplete());
         };
-        let content = match (*kind, string, sketch, list, set, map, zset) {
+        let content = match (*kind, string, sketch, list, map, members) {
             (KeyType::String, Outcome::Bitmap(value), ..) => WholeValue::Bitmap(value.clone()),
             (KeyType::String, Outcome::Value(value), ..) => WholeValue::String(value.clone()),
             (KeyType::String, _, Outcome::Value(registers), ..) => {
                 WholeValue::Sketch(registers.clone())
             }
             (KeyType::List, _, _, Outcome::Values(values), ..) => WholeValue::List(values.clone()),
-            (KeyType::Set, _, _, _, Outcome::Values(members), ..) => {
-                WholeValue::Set(members.clone())
+            (KeyType::Set, .., Outcome::Scored(scored)) => {
+                WholeValue::Set(scored.iter().map(|(member, _)| member.clone()).collect())
             }
-            (KeyType::Hash, _, _, _, _, Outcome::Pairs(pairs), _) => {
+            (KeyType::Hash, .., Outcome::Pairs(pairs), _) => {
                 let Outcome::Integers(expiries) = expiries else { return Err(incomplete()) };
                 let expiring = pairs.iter().zip(expiries).filter_map(|((field, _), at)| {
                     u64::try_from(*at).ok().map(|at| (field.clone(), Millis(at)))

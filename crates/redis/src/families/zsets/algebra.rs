@@ -103,11 +103,13 @@ impl Plan {
     }
 }
 
+fn by_name(result: Combined) -> impl Iterator<Item = (Vec<u8>, Score)> {
+    result.into_iter().filter_map(|(member, score)| Some((member, Score::new(score)?)))
+}
+
 /// Sorts a result by score and member.
 fn by_score(result: Combined) -> Vec<(Vec<u8>, Score)> {
-    let scored =
-        result.into_iter().filter_map(|(member, score)| Some((member, Score::new(score)?)));
-    let mut members = Vec::from_iter(scored);
+    let mut members = Vec::from_iter(by_name(result));
     members.sort_by_key(|(_, score)| *score);
     members
 }
@@ -142,7 +144,7 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
         Algebra::Difference => ChangeKind::ZsetDifference,
     };
     plan.how.run(request, keys, move |result, _| {
-        replace(target, name, by_score(result).into_iter().map(|(member, score)| (score, member)))
+        replace(target, name, by_name(result).map(|(member, score)| (score, member)))
     })
 }
 
