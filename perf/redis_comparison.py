@@ -302,6 +302,52 @@ def memory(plan):
     return found
 
 
+ELEMENTS = {
+    "list": lambda name: [b"RPUSH", b"source", name],
+    "set": lambda name: [b"SADD", b"source", name],
+    "hash": lambda name: [b"HSET", b"source", name, name],
+    "sorted set": lambda name: [b"ZADD", b"source", crc32(name) >> 12, name],
+}
+# Each runs on a fresh copy of the source, and leaves `key` or `new`.
+ON_LARGE_KEYS = {
+    "list": ["COPY key new", "LTRIM key 0 999", "LTRIM key 0 {half}"],
+    "set": ["COPY key new", "SUNIONSTORE new key"],
+    "hash": ["COPY key new"],
+    "sorted set": [
+        "COPY key new",
+        "RENAME key new",
+        "ZUNIONSTORE new 1 key",
+        "ZRANGESTORE new key 0 -1",
+        "ZREMRANGEBYRANK key 1000 -1",
+        "ZREMRANGEBYRANK key 0 {half}",
+        "ZREMRANGEBYRANK key 0 4999",
+    ],
+}
+
+
+def large_keys(plan):
+    """The milliseconds that one command on a large key takes, in each round."""
+    found = {}
+    count = int(report.LARGE_KEY_COUNT * plan.part)
+    for kind, lines in ON_LARGE_KEYS.items():
+        with running(plan.alone()) as rivals:
+            words = ELEMENTS[kind]
+            servers.insert(rivals.values(), count, lambda at, of=words: of(scattered(at, count)))
+            for line in [line.format(half=count // 2) for line in lines] * plan.rounds:
+                for name, server in rivals.items():
+                    rounds = found.setdefault((kind, line), {}).setdefault(name, [])
+                    rounds.append(on_copy_ms(servers.Client(server.ports[0]), line))
+    return found
+
+
+def on_copy_ms(client, line):
+    client.pipeline([["DEL", "key", "new"], ["COPY", "source", "key"]])
+    time.sleep(3 * SETTLING_SECONDS)
+    begun = time.perf_counter()
+    client.call(*line.split())
+    return (time.perf_counter() - begun) * 1000
+
+
 PARTS = {
     "three": three_nodes,
     "follower": lambda plan: three_nodes(plan, node=1),
@@ -313,6 +359,7 @@ PARTS = {
     "unpipelined": unpipelined,
     "durable": durable,
     "steady": steady,
+    "large-keys": large_keys,
     "idle": idle,
     "memory": memory,
 }

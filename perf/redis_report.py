@@ -11,6 +11,7 @@ US, VALKEY, REDIS = "Starling", "Valkey", "Redis"
 STEADY_RATE = 20_000
 IDLE_COUNTS = (3, 48)
 MEMORY_KEYS_COUNT = 1_000_000
+LARGE_KEY_COUNT = 200_000
 PERCENTILES = {0.5: "p50", 0.95: "p95", 0.99: "p99", 0.999: "p99.9", 1.0: "slowest"}
 NAMES = {
     "lrange": "LRANGE of 100",
@@ -240,6 +241,22 @@ def one_client(rounds):
     ]
 
 
+def large_keys(found):
+    rows = []
+    for (kind, line), rounds in found.items():
+        ms = {name: median(spans) for name, spans in rounds.items()}
+        cells = [*ms.values(), ms[US] / ms[VALKEY]]
+        rows.append([f"{kind}: `{line}`", *(f"{cell:.1f}" for cell in cells)])
+    return [
+        "### Large keys",
+        prose(
+            f"The milliseconds that one command takes on a key with {LARGE_KEY_COUNT:,} elements "
+            "of 16 bytes; medians of the rounds. Other clients wait meanwhile."
+        ),
+        table(["", US, VALKEY, REDIS, f"over {VALKEY}"], rows),
+    ]
+
+
 def idle(found):
     few = median(found[IDLE_COUNTS[0]])
     rows = [
@@ -281,6 +298,7 @@ SECTIONS = {
     "three-unpipelined": three_unpipelined,
     "client": one_client,
     "datacenters": two_datacenters,
+    "large-keys": large_keys,
     "idle": idle,
     "memory": memory,
 }
