@@ -49,11 +49,8 @@ for fault in record["faults"]:
         colour = "#f1f3f6" if is_partition else "#fde68a"
         panel.axvspan(begin, end, color=colour, zorder=-2 if is_partition else -1)
     place = {"xycoords": ("data", "axes fraction"), "fontsize": 8, "va": "bottom"}
-    if is_partition:
-        availability.annotate("partition begins", (begin, 1.02), rotation=40, **place)
-        availability.annotate("partition heals", (end, 1.02), rotation=40, **place)
-    else:
-        availability.annotate(fault["name"], (begin, 1.02), rotation=40, **place)
+    name = "partition begins" if is_partition else fault["name"]
+    availability.annotate(name, (begin, 1.02), rotation=40, **place)
 
 availability.set(ylabel="available, %\n(worst application)", ylim=(-5, 105))
 figure.legend(loc="outside lower center", ncols=4, fontsize=8, frameon=False)

@@ -23,6 +23,7 @@ from collections import Counter, defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
+import redis
 import servers
 from applications import Cache, Jobs, Leaderboard, Limiters, Outcome, Profiles, Sessions, connect
 
@@ -39,6 +40,8 @@ RESIDENT_MAX = 200_000_000
 SMALL_DISK = "size=1536m"
 OUTAGE_SECONDS_MAX = 20
 CONVERGENCE_SECONDS_MAX = 120
+# The longest that the server lets one command wait.
+WAIT_SECONDS_MAX = 60
 SAMPLES_COUNT = 240
 # When the datacenters are partitioned, as parts of the run.
 PARTITION = (0.15, 0.65)
@@ -59,6 +62,7 @@ class Week:
         self.faults = []
         self.small_disk = None
         self.ended = None
+        self.has_caught_up = False
         self.is_over = threading.Event()
 
     def now(self):
@@ -151,9 +155,18 @@ class Week:
                 with self.fault(name):
                     inject(self)
             self.sleep_until(PARTITION[1])
-        print(f"{self.now():6.0f} s  healing")
-        self.up.order("heal")
+        with self.fault("healed, catching up"):
+            self.up.order("heal")
+            self.has_caught_up = self.await_convergence()
+        print(f"{self.now():6.0f} s  {'' if self.has_caught_up else 'not '}caught up")
         self.sleep_until(1)
+
+    def await_convergence(self):
+        """Whether every node gets all writes so far in time."""
+        client = redis.Redis("127.0.0.1", PORT, socket_timeout=2 * WAIT_SECONDS_MAX)
+        command = ("STARLING", "AWAIT", "CONVERGED", 1000 * WAIT_SECONDS_MAX)
+        tries = range(CONVERGENCE_SECONDS_MAX // WAIT_SECONDS_MAX)
+        return any(client.execute_command(*command) == 1 for _ in tries)
 
     def longest_outage(self, name, dc):
         """The longest time without an acknowledgement, outside the time that it must be refused."""
@@ -161,7 +174,7 @@ class Week:
         times = [one.ended for one in requests if one.outcome is Outcome.ACKNOWLEDGED]
         spans = [(0, self.ended)]
         if (name, dc) == (Jobs.name, "dc2"):
-            partition = self.faults[-1]
+            partition = next(one for one in self.faults if one["name"] == "partition")
             spans = [(0, partition["from"]), (partition["until"], self.ended)]
         longest = 0
         for first, last in spans:
@@ -277,6 +290,8 @@ def run(up, archive, stack):
         thread.start()
     week.suffer()
     complaints = ["a thread has failed" for thread in threads if not thread.is_alive()]
+    if not week.has_caught_up:
+        complaints.append(f"the datacenters have not caught up in {CONVERGENCE_SECONDS_MAX} s")
     week.ended = week.now()
     week.is_over.set()
     for thread in threads:
