@@ -170,6 +170,20 @@ impl Context {
         !self.unfinished.is_empty()
     }
 
+    /// Whether a write to a shard is committed as soon as it is minted, and goes to nobody. Being
+    /// its only owner is not enough: another shard of its scope may have a follower, or had one.
+    #[inline]
+    pub(crate) fn writes_alone(&self, shard: u16) -> bool {
+        self.topology.is_sole_owner(shard) && !self.is_proposing(shard)
+    }
+
+    /// Whether what is minted in a shard is a proposal.
+    #[inline]
+    pub(crate) fn is_proposing(&self, shard: u16) -> bool {
+        self.replicas.get(shard).is_some_and(Replica::is_proposing)
+            && !self.is_mutated(Mutation::SoleOwnerSkipsCommit)
+    }
+
     /// Returns a replica's clock for others to wait for: without its proposals, and without a
     /// suspended transaction's dots.
     pub(crate) fn finished_clock(&self, shard: u16, replica: &Replica) -> Clock {

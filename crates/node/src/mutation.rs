@@ -275,6 +275,8 @@ pub enum Mutation {
     MergingWriteOvertakes,
     /// Such a write is answered before its commit is logged.
     MergingCommitUnlogged,
+    /// The only owner of a shard answers a write although that is a proposal.
+    SoleOwnerSkipsCommit,
     /// A call that changes nothing is answered although it has seen a proposal.
     UnchangedAnsweredAtOnce,
     /// An owner counts for a read of several owners while it holds undecided proposals.

@@ -76,7 +76,7 @@ fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
 fn are_followers_cramped(cx: &Context, call: &Call) -> bool {
     let is_cramped = |shard: u16| {
         let has_room = |node| !cx.cramped_followers.contains(&node) && cx.is_reachable(node);
-        cx.replicas.get(shard).is_some_and(replica::Replica::is_proposing)
+        cx.is_proposing(shard)
             && need_of(cx, shard, call.write) != Need::Nothing
             && !meet_level(Level::LocalQuorum, cx.write_sets(shard), has_room)
     };

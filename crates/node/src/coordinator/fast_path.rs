@@ -230,7 +230,7 @@ impl Coordinator {
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
     pub(super) fn is_sole_owner(&self, cx: &Context, shard: u16, level: Level) -> bool {
         !matches!(level, Level::Two | Level::Three)
-            && cx.topology.is_sole_owner(shard)
+            && cx.writes_alone(shard)
             && !self.is_in_transaction()
     }
 

@@ -27,7 +27,7 @@ use crate::ledger::tracking::track_unreplicated;
 /// What becomes of a write that runs in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
-    /// Its shard has no other owner.
+    /// See [`Context::writes_alone`].
     Alone,
     InTurn(Level),
 }
@@ -114,7 +114,7 @@ impl Coordinator {
     /// The same for a call whose reply the driver holds. Returns the unit that it must wait for.
     #[inline]
     pub(super) fn finish_in_place(&mut self, cx: &mut Context, ran: Ran) -> Option<UnitId> {
-        if !cx.topology.is_sole_owner(ran.shard)
+        if !cx.writes_alone(ran.shard)
             && let Some((shard, level)) = ran.joins_at()
         {
             return Some(self.turn.join(cx, shard, level, ran.written, None));
@@ -169,7 +169,7 @@ impl Coordinator {
 #[inline]
 fn note_unreplicated(cx: &mut Context, shard: u16, ops_count: usize) {
     cx.unstable.insert(shard);
-    track_unreplicated(cx, ops_count as u64);
+    track_unreplicated(cx, shard, ops_count);
 }
 
 /// Whether writes of some bytes to several shards go to the same nodes, in one message.

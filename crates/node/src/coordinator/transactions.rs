@@ -456,7 +456,7 @@ impl Coordinator {
         let is_plain =
             |shard| self.primaries.leads(cx.now, shard) && fallback_nodes(cx, shard).is_empty();
         self.turn.is_open
-            && !cx.topology.is_sole_owner(running.at.0)
+            && !cx.writes_alone(running.at.0)
             && !self.is_in_transaction()
             && running.is_run_as_primary
             && running.is_one_request(cx)
@@ -476,7 +476,7 @@ impl Coordinator {
         if !ended.published.is_empty() && ended.aborted.is_none() {
             cx.changes.publish(std::mem::take(&mut ended.published));
             // Even without a write, they must not overtake the messages of those in the tail.
-            if ended.is_run_as_primary && !cx.topology.is_sole_owner(ended.at.0) {
+            if ended.is_run_as_primary && !cx.writes_alone(ended.at.0) {
                 ended.rests_on.get_or_insert(ended.at.0);
             }
         }

@@ -142,9 +142,12 @@ impl Coordinator {
             others.is_empty() && !is_strict && !matches!(requester, Requester::Group(_));
         let fallback_nodes = if may_fall_back { fallback_nodes(cx, shard) } else { Vec::new() };
         cx.unstable.extend(written.iter().map(|(shard, _)| *shard));
-        if cx.topology.others(shard).is_empty() && fallback_nodes.is_empty() {
+        if cx.topology.others(shard).is_empty()
+            && fallback_nodes.is_empty()
+            && !cx.is_proposing(shard)
+        {
             // Nothing to replicate. Admission has checked that one owner can meet the level.
-            track_unreplicated(cx, written.iter().map(|(_, ops)| ops.len() as u64).sum());
+            written.iter().for_each(|(shard, ops)| track_unreplicated(cx, *shard, ops.len()));
             return self.reply(requester, outcome, is_sloppy);
         }
         let mut requirement = Requirement::across(promised_level(cx, level), cx.write_sets(shard));

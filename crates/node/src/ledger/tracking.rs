@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, NodeId};
 use cells::OwnedOp;
+use replica::Replica;
 use wire::RequestId;
 
 use super::histogram::Micros;
@@ -25,10 +26,13 @@ pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &[Own
     cx.ledger.minted((shard, first.actor), owners, minted);
 }
 
-/// Counts operations minted in a shard that has no other owner.
-pub(crate) fn track_unreplicated(cx: &mut Context, count: u64) {
+/// Counts operations minted in a shard that has no other owner, whose reply waits for nothing.
+#[inline]
+pub(crate) fn track_unreplicated(cx: &mut Context, shard: u16, count: usize) {
+    let is_ahead = cx.replicas.get(shard).is_some_and(Replica::is_ahead);
+    assert!(!is_ahead, "no write is answered before its commit");
     if !cx.is_mutated(Mutation::WritesUnwatched) {
-        cx.ledger.minted_alone(count);
+        cx.ledger.minted_alone(count as u64);
     }
 }
 

@@ -11,6 +11,7 @@ use causality::{Dot, Instant, Millis, NodeId};
 use cells::types::counter::SharedWriter;
 use codec::Coded;
 use placement::ViewHash;
+use replica::Replica;
 use smallvec::{SmallVec, smallvec};
 use wire::shard::OpsResponse;
 use wire::{Batch, Message, Parts, RequestId, ShardOps};
@@ -192,9 +193,13 @@ impl Leading {
         Position { attempt: follower.attempt, committed: self.committed, last }
     }
 
-    /// Has the replicas make proposals if another owner is there to hold them.
-    fn start_proposing(&self, cx: &mut Context) {
-        let is_proposing = !self.followers.is_empty() || !self.tail.is_empty();
+    /// Has the replicas make proposals if another owner is there to hold them, or until the last
+    /// proposal is committed.
+    fn update_proposing(&self, cx: &mut Context) {
+        let is_ahead = |shard| cx.replicas.get(shard).is_some_and(Replica::is_ahead);
+        let is_proposing = !self.followers.is_empty()
+            || !self.tail.is_empty()
+            || self.scope.shards().any(is_ahead);
         for shard in self.scope.shards() {
             if let Some(replica) = cx.replicas.get_mut(shard) {
                 replica.set_proposing(is_proposing);
@@ -298,7 +303,7 @@ impl Leading {
         self.is_open = true;
         let parts = Vec::from_iter(inherited.parts().cloned());
         commit_held(cx, self.term.node, &parts);
-        self.start_proposing(cx);
+        self.update_proposing(cx);
         primaries.open(cx, self.scope.shards());
     }
 
@@ -484,7 +489,7 @@ impl Proposals {
         lineage: Option<Lineage>,
     ) {
         let leading = Leading { is_open: true, ..Leading::new(cx, scope, term, lineage) };
-        leading.start_proposing(cx);
+        leading.update_proposing(cx);
         self.roles.insert(scope.first, Role::Primary(leading));
         self.schedule(cx, scope.first);
     }
@@ -514,6 +519,9 @@ impl Proposals {
             scope.shards().for_each(|shard| self.terms.accept(cx, shard, term, opening));
         }
         leading.commit_ready(cx, primaries);
+        if leading.is_open && leading.followers.is_empty() && cx.is_proposing(first) {
+            leading.update_proposing(cx);
+        }
         if let Some(last) = leading.tail.front()
             && !cx.store.is_flushed(last.end)
             && !self.unflushed.contains(&first)
@@ -786,7 +794,7 @@ impl Proposals {
                 leading.followers.push(same.unwrap_or(Follower::new(node, cx.now)));
             }
             if leading.is_open {
-                leading.start_proposing(cx);
+                leading.update_proposing(cx);
             }
         }
         self.due = Some(cx.now);

@@ -85,10 +85,24 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             fault_every_ms: Some(1_500),
             ..variant("linearizable", seed)
         },
+        M::SoleOwnerSkipsCommit => with_sole_owners(seed),
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
         _ => return None,
     })
+}
+
+/// Nodes join and leave while shards have one owner, so that some gain or lose their only follower.
+pub(super) fn with_sole_owners(seed: u64) -> Setup {
+    let count = 1 + u8::from(seed % 2 == 1);
+    Setup {
+        datacenters: vec![count.into()],
+        replication: count,
+        faults: vec!["members"],
+        fault_every_ms: Some(1_000),
+        levels: vec![(Level::One, Level::LocalQuorum)],
+        ..variant("members", seed)
+    }
 }
 
 fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {

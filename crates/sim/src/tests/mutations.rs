@@ -35,6 +35,7 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("small", ANY, &M::OF_CALLS);
     add("small", ANY, &[M::HintCountsAsOwner, M::RepeatedAnswerCounts, M::RemovalReadsLocalOnly]);
     add("members", ANY, &M::OF_MEMBERS);
+    add("members", ANY, &[M::SoleOwnerSkipsCommit]);
     add("clocks", ANY, &M::OF_TIME);
     add("behind", ANY, &M::OF_SNAPSHOT_SYNCS);
     add("homes", ANY, &M::OF_HOMES);

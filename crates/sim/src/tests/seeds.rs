@@ -9,6 +9,7 @@ use api::Consistency;
 use causality::{ContextKey, NodeId};
 use node::{Config, CoordinationConfig, MemberConfig};
 
+use super::aims::with_sole_owners;
 use super::{budget, profile};
 use crate::{Change, Plan, Profile, Report, Setup, Violation, replay, run_plan, shrink};
 
@@ -173,6 +174,16 @@ fn further_nodes_keep_atomicity_across_slots() {
         let drawn = profile("failover").variant(seed).shipped();
         let plan = Plan::draw(seed, Setup { faults: vec!["members"], ..drawn });
         changes.extend(pass_plan("failover", &plan).changes);
+    }
+    assert!(changes.contains(&Change::Join), "{changes:?}");
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_sole_owner_commits_its_writes_while_members_change() {
+    let mut changes = Vec::new();
+    for seed in 0..number("STARLING_SEEDS").unwrap_or(8) {
+        changes.extend(pass_plan("members", &Plan::draw(seed, with_sole_owners(seed))).changes);
     }
     assert!(changes.contains(&Change::Join), "{changes:?}");
 }

@@ -66,9 +66,7 @@ impl Coordinator {
     pub(crate) fn may_commit_in_place(&self, cx: &Context) -> bool {
         let running = &self.transactions.admitted[0];
         // Without a unit to wait for, the client's next `PUBLISH` would overtake its messages.
-        cx.topology.is_sole_owner(running.at.0)
-            && running.aborted.is_none()
-            && running.published.is_empty()
+        cx.writes_alone(running.at.0) && running.aborted.is_none() && running.published.is_empty()
             || self.may_commit_in_turn(cx)
     }
 
