@@ -214,6 +214,40 @@ fn scripts_and_commands_of_several_keys_wait_for_the_disk_until_their_first_effe
     assert_eq!([next(), next(), next()], ["5", "early", "end"]);
 }
 
+/// Values of this size are read on other threads even if the operating system has cached them.
+#[test]
+#[ignore = "runs in CI"]
+#[cfg(target_os = "linux")]
+fn threads_that_read_from_the_disk_keep_no_memory() {
+    const COUNT: usize = 200;
+    let node = start::lone("store_memory_max = '16mb'\nrequest_timeout_ms = '10s'");
+    let mut client = node.client(1);
+    let mut rng = fastrand::Rng::with_seed(1);
+    let size_of = |number: usize| 270_000 + 1_000 * number;
+    for number in 0..COUNT {
+        let mut value = vec![0; size_of(number)];
+        rng.fill(&mut value);
+        let reply = client.call(&[b"HSET", key(number).as_bytes(), b"f", &value]).unwrap();
+        assert_eq!(kit::text(&reply), "1");
+    }
+    let before = node.memory(1);
+    let read = |mut client: Client, mut rng: fastrand::Rng| {
+        for number in std::iter::repeat_with(|| rng.usize(..COUNT)).take(64) {
+            let reply = client.call(&["HSTRLEN", &key(number), "f"]).unwrap();
+            assert_eq!(kit::text(&reply), size_of(number).to_string());
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..32 {
+            let client = node.client(1);
+            let rng = rng.fork();
+            scope.spawn(move || read(client, rng));
+        }
+    });
+    let grown = node.memory(1).saturating_sub(before);
+    assert!(grown < 100 << 20, "resident memory has grown by {grown} bytes");
+}
+
 #[test]
 #[ignore = "runs in CI"]
 fn damage_that_only_compaction_reads_is_repaired_and_compacted_away() {

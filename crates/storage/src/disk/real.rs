@@ -205,8 +205,11 @@ impl Disk for RealDisk {
 
     fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask> {
         let file = Arc::clone(&self.opened(name)?.file);
+        // The allocator keeps a heap for each thread, and reclaims what another thread has freed
+        // only when the owner allocates again. A hundred readers would each hold on to megabytes.
+        let mut bytes = Vec::with_capacity(len);
         Ok(Box::new(move || {
-            let mut bytes = vec![0; len];
+            bytes.resize(len, 0);
             file.read_exact_at(&mut bytes, offset).map(|()| bytes)
         }))
     }
