@@ -5,8 +5,10 @@ up. The datacenters are partitioned for half of the run, and meanwhile dc1 has t
 Then every node, and a restore of the backup, is compared with the applications' ledgers.
 
 Fails if an acknowledged write is missing or doubled, if a refused one has taken effect, or if an
-application got no acknowledgement for OUTAGE_SECONDS_MAX. Only the job queue in dc2 may stop while
-its home is unreachable. What was measured is written to RECORD, for plot.py.
+application got no acknowledgement for OUTAGE_SECONDS_MAX. Only the job queue in dc2 may stop, from
+the partition until the datacenters have caught up, which must take less than
+CONVERGENCE_SECONDS_MAX: causal order puts its commands behind the backlog.
+What was measured is written to RECORD, for plot.py.
 """
 
 import contextlib
@@ -45,6 +47,8 @@ WAIT_SECONDS_MAX = 60
 SAMPLES_COUNT = 240
 # When the datacenters are partitioned, as parts of the run.
 PARTITION = (0.15, 0.65)
+PARTITIONED = "partition"
+CATCHING_UP = "healed, catching up"
 
 
 class Request(NamedTuple):
@@ -148,14 +152,14 @@ class Week:
 
     def suffer(self):
         self.sleep_until(PARTITION[0])
-        with self.fault("partition"):
+        with self.fault(PARTITIONED):
             self.up.order("cut", "dc1", "dc2")
             for part, name, inject in FAULTS:
                 self.sleep_until(part)
                 with self.fault(name):
                     inject(self)
             self.sleep_until(PARTITION[1])
-        with self.fault("healed, catching up"):
+        with self.fault(CATCHING_UP):
             self.up.order("heal")
             self.has_caught_up = self.await_convergence()
         print(f"{self.now():6.0f} s  {'' if self.has_caught_up else 'not '}caught up")
@@ -168,14 +172,25 @@ class Week:
         tries = range(CONVERGENCE_SECONDS_MAX // WAIT_SECONDS_MAX)
         return any(client.execute_command(*command) == 1 for _ in tries)
 
+    def find_fault(self, name):
+        return next(one for one in self.faults if one["name"] == name)
+
+    def queue_resumed_after(self):
+        """How long after the heal the job queue in dc2 got its first acknowledgement."""
+        healed_at = self.find_fault(CATCHING_UP)["from"]
+        requests = self.requests[Jobs.name, "dc2"]
+        times = (one.ended for one in requests if one.outcome is Outcome.ACKNOWLEDGED)
+        return next((at for at in times if at > healed_at), self.ended) - healed_at
+
     def longest_outage(self, name, dc):
         """The longest time without an acknowledgement, outside the time that it must be refused."""
         requests = self.requests[name, dc]
         times = [one.ended for one in requests if one.outcome is Outcome.ACKNOWLEDGED]
         spans = [(0, self.ended)]
         if (name, dc) == (Jobs.name, "dc2"):
-            partition = next(one for one in self.faults if one["name"] == "partition")
-            spans = [(0, partition["from"]), (partition["until"], self.ended)]
+            cut_at = self.find_fault(PARTITIONED)["from"]
+            caught_up_at = self.find_fault(CATCHING_UP)["until"]
+            spans = [(0, cut_at), (caught_up_at, self.ended)]
         longest = 0
         for first, last in spans:
             inside = [first, *(at for at in times if first < at < last), last]
@@ -256,6 +271,7 @@ def summarize(week, applications):
         print("|", " | ".join(cells), "|")
         if outage > OUTAGE_SECONDS_MAX:
             yield f"{name} in {dc} got no acknowledgement for {outage:.0f} s"
+    print(f"the job queue in dc2 resumed {week.queue_resumed_after():.0f} s after the heal")
     for application in applications:
         for error, count in application.errors.most_common():
             print(f"{count:7} {application.name}: {error}")
@@ -309,7 +325,9 @@ def run(up, archive, stack):
         if info["used_memory"] > 1.1 * MAXMEMORY:
             complaints.append(f"node {node} uses {info['used_memory']} bytes of {MAXMEMORY}")
         late = (one for one in week.samples if one["node"] == node and one["at"] > 0.9 * SECONDS)
-        if (resident := max(one["resident"] for one in late)) > RESIDENT_MAX:
+        resident = max(one["resident"] for one in late)
+        print(f"node {node} has at most {resident / 1e6:.0f} MB resident in the last tenth")
+        if resident > RESIDENT_MAX:
             complaints.append(f"node {node} has {resident} bytes resident")
     complaints += check_nodes(applications)
     return complaints + check_backup(archive, applications)
