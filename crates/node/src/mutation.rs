@@ -311,6 +311,8 @@ pub enum Mutation {
     TieWonBelowRival,
     /// A winner waits no longer to open its term than twice what it waits for votes.
     OpeningCutShort,
+    /// A winner does not open its term while its previous attempt to open one is still there.
+    OldOpeningBlocksNext,
     /// A primary whose term took long to open steps down before its first claim is answered.
     TenureSpentOnOpening,
     /// A write that needs both of two owners is answered before the follower has applied it.

@@ -308,11 +308,13 @@ impl Proposals {
         }
     }
 
-    /// Ends the roles that overlap a scope. Returns false, and ends none, if one is a primary's.
-    fn vacate(&mut self, scope: Scope) -> bool {
+    /// Ends the roles that overlap a scope, for a term. Returns false, and ends none, if one is a
+    /// primary's that must end by itself.
+    fn vacate(&mut self, cx: &Context, scope: Scope, term: Term) -> bool {
         let first = self.role_of(scope.first).map_or(scope.first, |role| role.scope().first);
         let mut overlapping = self.roles.range(first..scope.end);
-        if overlapping.any(|(_, role)| matches!(role, Role::Primary(_))) {
+        let stays = |role: &Role| matches!(role, Role::Primary(it) if !it.gives_way_to(cx, term));
+        if overlapping.any(|(_, role)| stays(role)) {
             return false;
         }
         self.roles.extract_if(first..scope.end, |_, _| true).for_each(drop);

@@ -311,7 +311,7 @@ impl Proposals {
             }
             _ => false,
         };
-        if is_known || !self.admits(cx, scope, term) || !self.vacate(scope) {
+        if is_known || !self.admits(cx, scope, term) || !self.vacate(cx, scope, term) {
             return;
         }
         self.terms.promise(cx, scope, term);

@@ -179,6 +179,12 @@ impl Leading {
         followers.chain(stuck).chain(self.announce_at).min()
     }
 
+    /// Whether a later term simply takes its place. One that has not opened has nothing to rewind,
+    /// and may be left over from an attempt that has timed out.
+    pub(super) fn gives_way_to(&self, cx: &Context, term: Term) -> bool {
+        !self.is_open && self.term < term && !cx.is_mutated(Mutation::OldOpeningBlocksNext)
+    }
+
     /// The time of the oldest proposal.
     pub(super) fn oldest(&self) -> Option<Millis> {
         let mut ops = self.tail.iter().flat_map(Proposal::parts).flat_map(|part| part.ops.iter());

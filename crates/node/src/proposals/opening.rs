@@ -184,7 +184,7 @@ impl Proposals {
         if term < promised {
             return primaries.outbid(cx, scope.shards(), promised.count);
         }
-        if !self.vacate(scope) {
+        if !self.vacate(cx, scope, term) {
             return;
         }
         if primaries.own_term(scope.first).is_some() {
@@ -211,7 +211,8 @@ impl Proposals {
             return refusal.send(cx, from, Parts::new());
         }
         // A repeated request must not end what has followed its first answer.
-        if term > promised && !cx.is_mutated(Mutation::OldTermHeld) && !self.vacate(scope) {
+        if term > promised && !cx.is_mutated(Mutation::OldTermHeld) && !self.vacate(cx, scope, term)
+        {
             return;
         }
         let Promise { reports, held, .. } = self.promise(cx, scope, term);

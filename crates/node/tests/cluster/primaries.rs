@@ -644,3 +644,22 @@ fn a_primary_is_elected_and_stays_although_data_takes_long() {
     assert!(elections_count(Some(Mutation::OpeningCutShort)) > 0);
     assert!(elections_count(Some(Mutation::TenureSpentOnOpening)) > 0);
 }
+
+/// Seed 1799040587444 of `narrow`. Each attempt may take twice as long as the last, so one that is
+/// never begun leaves the datacenter without a primary for many seconds.
+#[test]
+fn a_winner_whose_opening_has_timed_out_opens_its_next_term_at_once() {
+    let is_elected_soon = |lossy_ms: u64, mutation| {
+        let mut net = start(&[3], mutation);
+        net.tap = Some(Box::new(|_, _, message| message.kind() == Kind::Held));
+        net.kill(id(1));
+        net.run(lossy_ms);
+        assert!(!net.nodes.values().any(|node| node.has_lease(0)));
+        net.tap = None;
+        net.run(500);
+        net.nodes.values().any(|node| node.has_lease(0))
+    };
+    let mut spans = (3_000..15_000).step_by(1_000);
+    assert_eq!(spans.clone().find(|span| !is_elected_soon(*span, None)), None);
+    assert!(spans.any(|span| !is_elected_soon(span, Some(Mutation::OldOpeningBlocksNext))));
+}
