@@ -328,12 +328,13 @@ impl World<'_> {
                 let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
                 let chosen = host.node_mut().change_home(now, HOMED, Some(home), false);
                 let is_done = host.node().home_choice(HOMED) == chosen.clone().ok();
+                let record = host.node().roster().homes.remove(&HOMED);
                 self.event(at, Event::Woken);
-                let verdict = chosen.map_err(|error| error.to_string());
-                Some(
-                    verdict
-                        .and_then(|_| is_done.then_some(()).ok_or_else(|| "it is moving".into())),
-                )
+                Some(match chosen {
+                    Ok(_) if is_done => Ok(()),
+                    Ok(_) => Err(format!("it is moving: {record:?}")),
+                    Err(error) => Err(error.to_string()),
+                })
             }
             _ => None,
         }
