@@ -279,6 +279,9 @@ def summarize(week, applications):
 
 def run(up, archive, stack):
     """Returns all complaints."""
+    # HAProxy takes a node for healthy until its first check, and then closes its connections.
+    for node in NODES:
+        up.wait_until_ready(node)
     configuration = Path(__file__).with_name("haproxy.cfg")
     proxy = subprocess.Popen(["haproxy", "-q", "-db", "-f", configuration])
     stack.callback(proxy.terminate)
