@@ -31,7 +31,8 @@ pub enum Prefetch<'a> {
     Cell(CellAddress<'a>),
 }
 
-/// Prefetches the rows of upcoming accesses and, for writes, their hash tree leaves.
+/// Prefetches the rows of upcoming accesses, the uses of clients' keys, and the hash tree leaves of
+/// writes.
 pub fn prefetch<'a>(
     store: &dyn Store,
     replicas: &ByShard<Replica>,
@@ -41,6 +42,7 @@ pub fn prefetch<'a>(
     let mut group = Vec::with_capacity(USUAL_SIZE);
     let mut column = Vec::new();
     let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
+    let mut used: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
     let mut rows: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
     for (shard, ahead) in ahead.take(ROWS_MAX) {
         let (key, column, is_write) = match ahead {
@@ -57,10 +59,15 @@ pub fn prefetch<'a>(
         // There is none while the store is too small to gain from prefetching.
         let Some(row) = store.prefetched(row) else { return };
         rows.push(row);
-        if let Some(replica) = replica.filter(|_| is_write) {
+        let Some(replica) = replica else { continue };
+        if is_write {
             written.push((&replica.tree, hash));
         }
+        if matches!(ahead, Prefetch::Item { .. }) && replica.uses.count() > 0 {
+            used.push((&replica.uses, hash));
+        }
     }
+    used.iter().for_each(|(uses, hash)| uses.fetch(*hash));
     written.iter().for_each(|(tree, hash)| tree.fetch(*hash));
     store.fetch(&rows);
 }

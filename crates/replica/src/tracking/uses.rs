@@ -123,6 +123,12 @@ impl Uses {
         self.count_and_report(id, now, rules);
     }
 
+    /// Prefetches the entry that a use of a key will change.
+    #[inline]
+    pub(crate) fn fetch(&self, hash: u64) {
+        std::hint::black_box(self.entries.contains_key(&id_of(hash)));
+    }
+
     #[inline(never)]
     fn count_and_report(&mut self, id: u32, now: Millis, rules: UseRules) {
         let entry = self.entries.entry(id).or_insert(Entry::UNUSED);
