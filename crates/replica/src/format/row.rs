@@ -10,7 +10,7 @@
 //! What neighbouring rows have in common comes first: the store keeps that only once.
 
 use causality::format::read_dot_of;
-use causality::{Actor, Dot, HybridTime, Millis};
+use causality::{Actor, Dot, Dots, HybridTime, Millis};
 use cells::{Cell, Version};
 use codec::{Coded as _, DecodeError, Reader, put_varint};
 
@@ -18,6 +18,8 @@ use super::{ITEMS_MAX, put_dot, read_dot};
 
 /// The header of a row with one live version and no gone dots.
 const ONLY: u8 = 1 << 1;
+
+const UNORDERED: DecodeError = DecodeError::Inconsistent("order of versions");
 
 /// Writes a cell's row into `out`, which is cleared first.
 pub(crate) fn encode_cell(cell: &Cell<'_>, out: &mut Vec<u8>) {
@@ -92,12 +94,20 @@ pub(crate) fn decode_cell(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
 #[inline(never)]
 fn decode_versions(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
     let mut reader = Reader::new(bytes);
-    let mut cell = Cell::default();
     let header = reader.count("versions", ITEMS_MAX)?;
+    // A value with its expiry, or a score with its increments.
+    if header == 2 << 1 {
+        let both = [read_version(&mut reader)?, read_version(&mut reader)?];
+        if both[0].dot >= both[1].dot {
+            return Err(UNORDERED);
+        }
+        return reader.finish().map(|()| Cell { live: both.into(), gone: Dots::new() });
+    }
+    let mut cell = Cell::default();
     for _ in 0..header >> 1 {
         let version = read_version(&mut reader)?;
         if cell.live.last().is_some_and(|last| last.dot >= version.dot) {
-            return Err(DecodeError::Inconsistent("order of versions"));
+            return Err(UNORDERED);
         }
         cell.live.push(version);
     }
