@@ -14,6 +14,12 @@ const ONE: i128 = 10i128.pow(17);
 /// Any number with this many digits fits an `i128`.
 const DIGIT_COUNT_MAX: usize = 38;
 
+/// A *short* decimal has at most eight places and fifteen digits. No two of them are the same float,
+/// and one division of floats rounds it correctly, so it is converted without going through text.
+const SHORT_ZEROS: u32 = 9;
+const SHORT_ONE: f64 = 1e8;
+const SHORT_DIGITS_END: u64 = 10u64.pow(15);
+
 impl Fixed {
     /// Zero.
     pub const ZERO: Self = Self(0);
@@ -38,6 +44,11 @@ impl Fixed {
         let whole = value as i64;
         if whole.unsigned_abs() < 1 << f64::MANTISSA_DIGITS && whole as f64 == value {
             return Some(Self::from_integer(whole));
+        }
+        #[expect(clippy::cast_possible_truncation, reason = "it is compared with the float")]
+        let digits = (value * SHORT_ONE).round() as i64;
+        if digits.unsigned_abs() < SHORT_DIGITS_END && digits as f64 / SHORT_ONE == value {
+            return Some(Self(i128::from(digits) * 10i128.pow(SHORT_ZEROS)));
         }
         // Go through the shortest decimal text, so that 0.1 is exactly a tenth.
         Self::parse(format!("{value:e}").as_bytes())
@@ -99,14 +110,27 @@ impl Fixed {
     /// Converts to an integer; `None` if there is a fraction.
     #[must_use]
     pub fn to_integer(self) -> Option<i64> {
-        i64::try_from(self.0 / ONE).ok().filter(|whole| Self::from_integer(*whole) == self)
+        self.without_zeros::<17>()
+    }
+
+    /// Divides the units by a power of ten, if that leaves no remainder and fits. Such a division
+    /// is a multiplication by the modular inverse, which is much faster for 128 bits.
+    fn without_zeros<const COUNT: u32>(self) -> Option<i64> {
+        #[expect(clippy::cast_possible_truncation, reason = "the result is checked")]
+        let digits = ((self.0 >> COUNT) as i64).wrapping_mul(const { inverse(5i64.pow(COUNT)) });
+        (i128::from(digits) * const { 10i128.pow(COUNT) } == self.0).then_some(digits)
     }
 
     /// Returns the nearest float.
     #[must_use]
     pub fn to_float(self) -> f64 {
-        let parsed = || self.to_string().parse().expect("the text of a number is a number");
-        self.to_integer().map_or_else(parsed, |whole| whole as f64)
+        if let Some(whole) = self.to_integer() {
+            return whole as f64;
+        }
+        match self.without_zeros::<SHORT_ZEROS>() {
+            Some(digits) if digits.unsigned_abs() < SHORT_DIGITS_END => digits as f64 / SHORT_ONE,
+            _ => self.to_string().parse().expect("the text of a number is a number"),
+        }
     }
 
     /// Splits into what is added and what is subtracted, in units of the last place.
@@ -157,6 +181,15 @@ impl fmt::Display for Fixed {
         let point = if fraction.is_empty() { "" } else { "." };
         write!(f, "{sign}{}{point}{fraction}", units / one)
     }
+}
+
+/// The inverse of an odd number modulo 2^64. Each of Newton's steps doubles the correct bits.
+const fn inverse(odd: i64) -> i64 {
+    let mut inverse = odd;
+    while inverse.wrapping_mul(odd) != 1 {
+        inverse = inverse.wrapping_mul(2i64.wrapping_sub(inverse.wrapping_mul(odd)));
+    }
+    inverse
 }
 
 /// Rounds to the nearest multiple of `step`; ties go to the even multiple.
@@ -240,6 +273,21 @@ mod tests {
         }
         for text in ["9223372036854775808", "1e300", "1e9223372036854775807", "-1e19"] {
             check(text, "-");
+        }
+    }
+
+    #[test]
+    fn floats_convert_as_their_texts_do() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..100_000 {
+            let text = format!("{}e-{}", rng.i64(..) >> rng.u32(..64), rng.u32(..=17));
+            let fixed = Fixed::parse(text.as_bytes()).unwrap();
+            let float: f64 = text.parse().unwrap();
+            assert_eq!(fixed.to_float(), float, "{text}");
+            let whole = (fixed.0 % ONE == 0).then_some(fixed.0 / ONE);
+            assert_eq!(fixed.to_integer().map(i128::from), whole, "{text}");
+            let shortest = Fixed::parse(format!("{float:e}").as_bytes());
+            assert_eq!(Fixed::from_float(float), shortest, "{text}");
         }
     }
 
