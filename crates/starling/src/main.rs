@@ -127,7 +127,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
     // so a node or an archiver would grow to many times its data. Redis turns them off too.
     #[cfg(target_os = "linux")]
     if !matches!(command, Command::Sim(_)) {
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
+        let _ = nix::sys::prctl::set_thp_disable(true);
     }
     match command {
         Command::Up(up) => up.run(),
