@@ -192,6 +192,20 @@ fn moving_shards_lose_no_acknowledged_write() {
 }
 
 #[test]
+fn a_member_starts_at_once_while_the_node_that_it_has_joined_is_down() {
+    let mut cluster = start::cluster_with(LINES);
+    let id = join(&mut cluster, &[]);
+    wait_for(cluster.redis(2), id, "active");
+    let first = cluster.redis(1).to_string();
+    cluster.kill(1);
+    cluster.kill(id);
+    cluster.start_node_with(id, &["--join", &first]);
+    // The request to join would be repeated for a minute.
+    until("it serves", Duration::from_secs(30), || connect(cluster.redis(id)));
+    until("a write succeeds", TIMEOUT, || cluster.client(id).set("key", "value").then_some(()));
+}
+
+#[test]
 fn a_node_with_seeds_founds_nothing_and_comes_back_with_or_without_its_disk() {
     let mut cluster = start::cluster_with(LINES);
     until("a write succeeds", TIMEOUT, || cluster.client(1).set("kept", "yes").then_some(()));

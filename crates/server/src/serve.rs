@@ -165,7 +165,7 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
     }
     systemd::notify(State::Starting, "asking to join the cluster");
     let answer = match join {
-        Some(join) => joining::ask(config, identity.incarnation(), &join),
+        Some(join) => joining::ask(config, identity, &join),
         None if identity.is_new() => joining::wait_for_seeds(config, identity.incarnation()),
         // A member needs no answer, unless it has crashed before it could save its admission.
         None => {

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use wire::{ProtocolRange, Roster, VersionError};
 
 use crate::config::Config;
+use crate::disk::identity::Identity;
 use crate::tls::{self, ClientTls, ClientsTls, TlsError};
 
 /// The timeout of connecting, and of each read and write.
@@ -97,18 +98,14 @@ fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> 
 }
 
 /// Sends the join request, with retries, and returns the cluster's roster.
-pub(crate) fn ask(
-    config: &Config,
-    incarnation: Incarnation,
-    join: &Join,
-) -> Result<Roster, JoinError> {
-    let [request, proof] = request(config, incarnation, join.replaces);
+pub(crate) fn ask(config: &Config, identity: &Identity, join: &Join) -> Result<Roster, JoinError> {
+    let [request, proof] = request(config, identity.incarnation(), join.replaces);
     let args = admit(&request, &proof);
     let tls = client_tls(config)?;
     let mut reply = call(&join.address, tls.as_ref(), &args);
     let mut last_reason = None;
     for _ in 0..ATTEMPTS {
-        let Some(reason) = reason_to_wait(&reply) else { break };
+        let Some(reason) = reason_to_wait(&reply, identity) else { break };
         if last_reason.as_ref() != Some(&reason) {
             info!(event = "join_waiting", "waiting to join: {reason}");
             last_reason = Some(reason);
@@ -189,14 +186,15 @@ fn roster_in(reply: io::Result<Option<Reply>>, address: &str) -> Result<Roster, 
     roster.ok_or_else(unexpected)
 }
 
-/// Returns the reason if a failure is temporary: the cluster is busy or still starting.
-fn reason_to_wait(reply: &io::Result<Option<Reply>>) -> Option<String> {
+/// Returns the reason if a failure is temporary: the cluster is busy or still starting. A node that
+/// has run before does not wait for the other to start: that one may be down, or have left.
+fn reason_to_wait(reply: &io::Result<Option<Reply>>, identity: &Identity) -> Option<String> {
     match reply {
         Ok(Some(Reply::Error(text))) => {
             let reason = text.strip_prefix(TRY_AGAIN.as_bytes())?;
             Some(String::from_utf8_lossy(reason).trim().to_owned())
         }
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && identity.is_new() => {
             Some("no node listens there yet".to_owned())
         }
         _ => None,
