@@ -73,19 +73,18 @@ pub fn visible_score(cell: &Cell<'_>) -> Result<Option<f64>, TypeError> {
     match &cell.live[..] {
         [only] if counter::is_written(only.payload) => read_score(only.payload).map(Some),
         [only] if let Some(total) = counter::total_of(only) => Ok(Some(total.to_float())),
-        _ => score_with(cell, &Tally::of(cell)?),
+        _ => Ok(score_of(written_score(cell)?, Tally::of(cell)?.total())),
     }
 }
 
-fn score_with(cell: &Cell<'_>, tally: &Tally) -> Result<Option<f64>, TypeError> {
+fn written_score(cell: &Cell<'_>) -> Result<Option<f64>, TypeError> {
     let written = cell.live.iter().filter(|version| counter::is_written(version.payload));
     let winner = written.max_by_key(|version| version.rank());
-    let written = winner.map(|version| read_score(version.payload)).transpose()?;
-    Ok(match (written, tally.total()) {
-        (written, None) => written,
-        (None, Some(total)) => Some(total.to_float()),
-        (Some(written), Some(total)) => Some(sum(written, total)),
-    })
+    winner.map(|version| read_score(version.payload)).transpose()
+}
+
+fn score_of(written: Option<f64>, increments: Option<Fixed>) -> Option<f64> {
+    increments.map(|total| sum(written, total)).or(written)
 }
 
 /// Returns the member of a cell; `None` for cells of other types.
@@ -140,6 +139,7 @@ pub fn increment(
 #[derive(Debug)]
 pub struct Member<'a> {
     name: &'a [u8],
+    written: Option<f64>,
     tally: Tally,
     /// Its score, if it exists.
     pub score: Option<f64>,
@@ -153,7 +153,8 @@ impl<'a> Member<'a> {
     pub fn read(cells: &mut impl ReadCells, name: &'a [u8]) -> Result<Self, TypeError> {
         cells.read_in(Family::ZsetMember, name, |cell| {
             let tally = Tally::of(cell)?;
-            Ok(Self { name, score: score_with(cell, &tally)?, tally })
+            let written = written_score(cell)?;
+            Ok(Self { name, written, score: score_of(written, tally.total()), tally })
         })?
     }
 }
@@ -164,7 +165,7 @@ impl<'a> Member<'a> {
 /// As [`increment`].
 pub fn increment_found(
     cells: &mut impl ReadCells,
-    &Member { name: member, ref tally, score: shown }: &Member<'_>,
+    &Member { name: member, written, ref tally, score: shown }: &Member<'_>,
     by: f64,
     draft: &mut Draft,
 ) -> Result<f64, TypeError> {
@@ -177,10 +178,11 @@ pub fn increment_found(
     }
     let total = tally.total().unwrap_or_default();
     let amount = Fixed::from_float(by).filter(|_| by.abs() >= INCREMENT_MIN);
-    match amount.filter(|amount| total.checked_add(*amount).is_some()) {
-        Some(amount) => {
+    match amount.and_then(|amount| Some((amount, total.checked_add(amount)?))) {
+        Some((amount, total)) => {
             tally.add(Family::ZsetMember.column(member), amount, None, draft);
-            Ok(sum(before, amount))
+            // Not from `before`, which is rounded: a read must find the score that is returned.
+            Ok(sum(written, total))
         }
         None => {
             add(cells, member, before + by, draft)?;
@@ -245,7 +247,8 @@ pub fn read_score(payload: &[u8]) -> Result<f64, TypeError> {
 }
 
 /// Adds in decimal if the score is representable, so that 0.1 + 0.2 is 0.3.
-fn sum(score: f64, total: Fixed) -> f64 {
+fn sum(written: Option<f64>, total: Fixed) -> f64 {
+    let Some(score) = written else { return total.to_float() };
     if total == Fixed::ZERO {
         return score;
     }

@@ -40,6 +40,19 @@ fn scores_add_up_as_decimals_and_infinities_are_written() {
     assert_eq!(refused, Err(TypeError::NotANumber));
 }
 
+#[test]
+fn an_increment_returns_the_score_that_is_read_afterwards() {
+    let amounts = [1e9, -1e9, 1e-8, 0.1, 1e18, -1e18, 12_345_678.123_456_78, 1e300, -1e300];
+    let mut rng = fastrand::Rng::with_seed(1);
+    for _ in 0..100 {
+        let mut cluster = Cluster::new(1);
+        for _ in 0..12 {
+            let score = increment(&mut cluster, b"m", rng.choice(amounts).unwrap()).unwrap();
+            assert_eq!(cluster.query(0, |view| zset::score(view, b"m")), Some(score));
+        }
+    }
+}
+
 /// The score index relies on both lookups.
 #[test]
 fn every_cell_maps_to_its_member_and_the_member_to_its_score() {
