@@ -83,6 +83,8 @@ pub enum Mutation {
     RejoinSkipsBootstrap,
     /// That a peer has adopted a view is forgotten if its link breaks before the next round.
     AdoptionForgotten,
+    /// A node says that earlier views are over only once no change of members is under way.
+    EarlierViewsEndAtRest,
     /// A bootstrapping replica accepts a snapshot from any node.
     BootstrapFromAnyNode,
     /// A write is answered before any other owner has it.

@@ -32,11 +32,11 @@ pub(super) struct Published {
     pub(super) is_bootstrapped: bool,
     /// Whether it holds operations of past incarnations for other owners.
     keeps_retired_ops: bool,
-    /// Whether it knows that no node serves reads under an earlier view.
-    pub(super) is_stable: bool,
+    /// See [`has_outlived_earlier`].
+    pub(super) has_outlived_earlier: bool,
 }
 
-coded_struct!(Published { view, roster, is_bootstrapped, keeps_retired_ops, is_stable });
+coded_struct!(Published { view, roster, is_bootstrapped, keeps_retired_ops, has_outlived_earlier });
 
 /// The membership state to save for the next incarnation.
 pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
@@ -98,7 +98,7 @@ fn publish_view(cx: &mut Context) {
         roster: cx.membership.roster_hash,
         is_bootstrapped: cx.transfers.is_bootstrapped(),
         keeps_retired_ops: keeps_retired_ops(cx),
-        is_stable: is_stable(cx),
+        has_outlived_earlier: has_outlived_earlier(cx),
     };
     publish_value(cx, VIEW_KEY, &published.to_bytes());
 }
@@ -132,6 +132,19 @@ pub(crate) fn has_view(cx: &Context, node: NodeId) -> bool {
 pub(super) fn is_stable(cx: &Context) -> bool {
     let view = &cx.membership.roster.view;
     cx.topology.is_settled() && cx.membership.base == *view && view.is_at_rest()
+}
+
+/// Whether this node knows that no node serves reads under an earlier view. One that has begun in the
+/// middle of a change has not seen the views before it.
+///
+/// A peer that has restarted or was away cannot ask the members that have left meanwhile, and depends
+/// on this. It must not wait for the current change to end, which may need that very peer.
+fn has_outlived_earlier(cx: &Context) -> bool {
+    if cx.is_mutated(Mutation::EarlierViewsEndAtRest) {
+        return is_stable(cx);
+    }
+    let view = &cx.membership.roster.view;
+    cx.topology.is_settled() && (view.is_at_rest() || cx.membership.base != *view)
 }
 
 /// Whether every reachable member has adopted this node's view, or the wait has timed out.

@@ -314,7 +314,7 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     }
     let mine = cx.membership.view_hash;
     let knows_all = |node: &NodeId| {
-        published(cx, *node).is_some_and(|published| published.is_stable && published.view == mine)
+        published(cx, *node).is_some_and(|it| it.has_outlived_earlier && it.view == mine)
     };
     if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnreachableOwnerDropped) {
         return cx.topology.forget_earlier(view);

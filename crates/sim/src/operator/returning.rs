@@ -3,7 +3,7 @@
 
 use api::{Call, CallOrder, Level, Outcome};
 use causality::NodeId;
-use node::{Loss, Node};
+use node::{Loss, MemberChange, Node};
 use placement::MemberState;
 use storage::Crash;
 
@@ -125,6 +125,42 @@ fn a_node_that_stops_right_after_a_change_is_known_to_have_adopted_it() {
     assert!((0..4).all(|seed| writes_after_two_losses(seed, None)));
     let wrong = Some(node::Mutation::AdoptionForgotten);
     assert!(!(0..4).all(|seed| writes_after_two_losses(seed, wrong)), "it was not caught");
+}
+
+/// Whether a restarted node still waits for a member that has left and is switched off, while the
+/// next change is under way. That change may in turn wait for the node.
+fn waits_for_former_member(seed: u64, mutation: Option<node::Mutation>) -> bool {
+    let mut setup = Setup { mutation: mutation.map(Mutation::Node), replication: 1, ..setup(3) };
+    setup.coordination.spreads_primaries = true;
+    let world = &mut World::start(seed, &setup, Trace::new(None));
+    run(world, 5_000);
+    assert!(world.order(0, &MemberChange::Leave(NodeId(2))).is_some());
+    world.orders.dismissed.insert(NodeId(2));
+    let has_left = |world: &World<'_>, at| {
+        node(world, at).members().iter().any(|one| one.id == NodeId(2) && one.state.is_out())
+    };
+    let is_over = (0..20_000).any(|_| {
+        run(world, 10);
+        (0..3).all(|at| has_left(world, at))
+    });
+    assert!(is_over, "n2 has not left");
+    run(world, 60);
+    world.admit(2, 0, None, 0);
+    run(world, 200);
+    world.crash(3, Crash::Process);
+    world.crash(1, Crash::Process);
+    world.crash(0, Crash::Process);
+    world.boot(0);
+    run(world, 60_000);
+    let [restarted, other] = [0, 2].map(|at| node(world, at).unavailable_at(Level::Quorum, &[]));
+    restarted > other
+}
+
+#[test]
+fn a_restarted_node_learns_during_a_change_that_former_owners_are_gone() {
+    assert!(!(0..4).any(|seed| waits_for_former_member(seed, None)));
+    let wrong = Some(node::Mutation::EarlierViewsEndAtRest);
+    assert!((0..4).any(|seed| waits_for_former_member(seed, wrong)), "it was not caught");
 }
 
 /// The cluster has grown from one founder, whose configuration lists no peers.
