@@ -29,7 +29,7 @@ pub(crate) fn rows(text: &str) -> Vec<Row<'_>> {
     let mut rows = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let line = line.trim();
-        if line.starts_with('[') && line.ends_with(']') && !line.contains('=') {
+        if line.starts_with('[') && line.ends_with(']') {
             section = line.trim_matches(['[', ']']).trim();
         } else if let Some((key, value)) = line.split_once('=')
             && !line.starts_with('#')
@@ -86,7 +86,7 @@ three = \"3\"
 version = \"4\"
 features = []
 
-[target.'cfg(unix)'.dependencies]
+[target.'cfg(target_os = \"linux\")'.dependencies]
 five.workspace = true
 
 [build-dependencies]
