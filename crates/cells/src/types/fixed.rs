@@ -14,8 +14,8 @@ const ONE: i128 = 10i128.pow(17);
 /// Any number with this many digits fits an `i128`.
 const DIGIT_COUNT_MAX: usize = 38;
 
-/// A *short* decimal has at most eight places and fifteen digits. No two of them are the same float,
-/// and one division of floats rounds it correctly, so it is converted without going through text.
+/// A *short* decimal has at most eight places and fifteen digits. No two are the same float, and
+/// one division of floats rounds it correctly, so it is converted without going through text.
 const SHORT_ZEROS: u32 = 9;
 const SHORT_ONE: f64 = 1e8;
 const SHORT_DIGITS_END: u64 = 10u64.pow(15);

@@ -134,11 +134,11 @@ pub(super) fn is_stable(cx: &Context) -> bool {
     cx.topology.is_settled() && cx.membership.base == *view && view.is_at_rest()
 }
 
-/// Whether this node knows that no node serves reads under an earlier view. One that has begun in the
-/// middle of a change has not seen the views before it.
+/// Whether this node knows that no node serves reads under an earlier view. One that has begun in
+/// the middle of a change has not seen the views before it.
 ///
-/// A peer that has restarted or was away cannot ask the members that have left meanwhile, and depends
-/// on this. It must not wait for the current change to end, which may need that very peer.
+/// A peer that has restarted or was away cannot ask the members that have left meanwhile, and
+/// depends on this. It must not wait for the current change to end, which may need that very peer.
 fn has_outlived_earlier(cx: &Context) -> bool {
     if cx.is_mutated(Mutation::EarlierViewsEndAtRest) {
         return is_stable(cx);
