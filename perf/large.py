@@ -89,22 +89,32 @@ class Run:
         self.settle()
 
     @contextmanager
-    def probes(self, rebuilt):
-        """What tells whether a slow write has waited for a node, or for the disk that all share."""
-        others = [Client(port) for at, port in enumerate(self.cluster.ports) if at != rebuilt]
-        with largest_file(self.directory(self.primary())) as (table, pages):
+    def watching(self, when, absent=None):
+        """Records what tells whether a slow request has waited for a node, or for their disk."""
+        nodes = [Client(port) for at, port in enumerate(self.cluster.ports) if at != absent]
+        is_over = threading.Event()
+        with (
+            largest_file(self.directory(self.primary())) as (table, pages),
+            open(Path(self.cluster.folder, "probe"), "wb", 0) as log,
+            ThreadPoolExecutor() as pool,
+        ):
 
             def read():
                 offset = random.randrange(pages) * PAGE_SIZE
                 os.posix_fadvise(table, offset, PAGE_SIZE, os.POSIX_FADV_DONTNEED)
                 os.pread(table, PAGE_SIZE, offset)
 
-            with open(Path(self.cluster.folder, "probe"), "wb", 0) as log:
-                yield {
-                    "`PING` of the other nodes": lambda: [one.call("PING") for one in others],
-                    "flush of another process": lambda: (log.write(b"x"), os.fdatasync(log)),
-                    "`pread` of another process": read,
-                }
+            probes = {
+                "`PING`": lambda: [one.call("PING") for one in nodes],
+                "flush of another process": lambda: (log.write(b"x"), os.fdatasync(log)),
+                "`pread` of another process": read,
+            }
+            slowest = {name: pool.submit(slowest_ms, probes[name], is_over) for name in probes}
+            try:
+                yield
+            finally:
+                is_over.set()
+        self.figures |= {f"slowest {name}, {when}, ms": it.result() for name, it in slowest.items()}
 
     def rebuild(self):
         primary = self.primary()
@@ -117,10 +127,9 @@ class Run:
                 rounds.append(self.bench(primary, *options, "--duration", "2s")[1])
             return rounds
 
-        with self.probes(at) as probes, ThreadPoolExecutor(len(probes) + 1) as pool:
+        with self.watching("rebuilding", absent=at), ThreadPoolExecutor(1) as pool:
             self.cluster.kill(at)
             shutil.rmtree(self.directory(at))
-            slowest = {name: pool.submit(slowest_ms, probes[name], is_over) for name in probes}
             writer, began = pool.submit(write), time.monotonic()
             try:
                 self.start(at)
@@ -135,7 +144,6 @@ class Run:
         self.figures["rebuild, MB/s"] = f"{self.keys * self.value / took / 1e6:.0f}"
         self.figures["peak memory of the rebuilt node, MB"] = self.memory_mb(at, "VmHWM")
         self.figures["slowest write meanwhile, ms"] = f"{max(it[1.0] for it in rounds):.0f}"
-        self.figures |= {f"slowest {name}, ms": it.result() for name, it in slowest.items()}
         self.settle()
 
     def read(self):
@@ -152,7 +160,8 @@ class Run:
 
         # Brings them into memory.
         self.bench(at, "--no-fill", "--mix", "get", "--duration", "1s", keys=HOT_KEYS)
-        self.figures["p99 of a key in memory, idle, ms"] = f"{hot():.2f}"
+        with self.watching("idle"):
+            self.figures["p99 of a key in memory, idle, ms"] = f"{hot():.2f}"
         with ThreadPoolExecutor() as pool:
             pool.submit(keep_cold)
             try:
