@@ -53,6 +53,8 @@ pub(crate) struct Orders {
     pub(crate) accepted: Vec<Change>,
     /// The lost machine whose member is not removed yet, and whether it is to be replaced.
     lost: Option<(usize, bool)>,
+    /// The machines that have left, and were switched off.
+    switched_off: BTreeSet<usize>,
     /// Whether a node was asked to make every member an owner of everything.
     has_united: bool,
     /// Whether rows were given up because every copy of their shard was damaged.
@@ -89,6 +91,48 @@ impl World<'_> {
             }
             _ => {}
         }
+    }
+
+    /// Switches off the nodes that have left, once `starling node leave --wait` would allow that.
+    /// Every other one is forgotten, and keeps running.
+    pub(crate) fn switch_off_departed(&mut self) {
+        if !self.setup.has_changes() {
+            return;
+        }
+        for at in (1..self.machines.len()).step_by(2) {
+            if self.machines[at].node().is_some_and(|node| self.has_left(&node)) {
+                self.log(at, || "has left, and is switched off".into());
+                self.machines[at].is_lost = true;
+                self.crash(at, Crash::Process);
+                self.orders.switched_off.insert(at);
+            } else if self.orders.switched_off.contains(&at) && self.is_leave_forgotten(at) {
+                self.orders.switched_off.remove(&at);
+                self.machines[at].is_lost = false;
+                self.boot(at);
+            }
+        }
+    }
+
+    /// Whether the nodes that knew of a departure have lost their disks. They then wait for that
+    /// member, as their configuration tells them to, and it has to be switched on again.
+    fn is_leave_forgotten(&self, at: usize) -> bool {
+        let id = self.machines[at].id;
+        let knows = |node: &node::Node<SimStore>| {
+            node.members().iter().any(|member| member.id == id && member.state.is_out())
+        };
+        self.processes().next().is_some() && !self.processes().any(|node| knows(&node))
+    }
+
+    fn has_left(&self, departed: &node::Node<SimStore>) -> bool {
+        let confirms = |member: &node::Node<SimStore>| {
+            !member.own_state().is_out()
+                && member.view_hash() == departed.view_hash()
+                && member.roster().view.is_at_rest()
+                && member.is_view_acknowledged()
+        };
+        departed.own_state().is_out()
+            && departed.progress().shards_to_drop == 0
+            && self.processes().any(|member| confirms(&member))
     }
 
     fn reshard(&mut self, by: usize) {

@@ -365,6 +365,7 @@ impl<'a> World<'a> {
             Due::Backups(event) => self.run_backups(event),
             Due::Sample => self.sample(),
             Due::Survey => {
+                self.switch_off_departed();
                 self.survey();
                 self.machines.iter().for_each(|machine| machine.drop_caches(self.setup));
                 self.after(SURVEY_MS.max(self.setup.exchange_interval_ms), Due::Survey);

@@ -163,6 +163,23 @@ fn a_restarted_node_learns_during_a_change_that_former_owners_are_gone() {
     assert!((0..4).any(|seed| waits_for_former_member(seed, wrong)), "it was not caught");
 }
 
+#[test]
+fn a_node_that_has_left_is_switched_off_until_nobody_remembers_that() {
+    let mut setup = Setup { replication: 1, ..setup(2) };
+    setup.coordination.spreads_primaries = true;
+    let world = &mut World::start(1, &setup, Trace::new(None));
+    run(world, 3_000);
+    assert!(world.order(0, &MemberChange::Leave(NodeId(2))).is_some());
+    world.orders.dismissed.insert(NodeId(2));
+    run(world, 20_000);
+    assert!(!world.machines[1].is_up());
+    world.crash(0, Crash::Power);
+    world.replace_disk(0);
+    run(world, 30_000);
+    let write = Action::Write { place: Place::Register(0), number: 1 };
+    assert_eq!(ask(world, 0, &write), Some(Outcome::Done));
+}
+
 /// The cluster has grown from one founder, whose configuration lists no peers.
 #[test]
 fn a_founder_rejoins_its_cluster_after_disk_loss() {
