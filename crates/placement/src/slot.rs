@@ -55,9 +55,14 @@ fn crc16_of_tag(key: &[u8]) -> u16 {
 
 /// The CRC of a key that has no `{`, as most keys do, in one pass.
 fn crc16_without_brace(key: &[u8]) -> Option<u16> {
-    let (eights, rest) = key.as_chunks();
-    let crc = eights.iter().try_fold(0, |crc, it| (!has_brace(*it)).then(|| add_eight(crc, it)))?;
-    rest.iter().try_fold(crc, |crc, byte| (*byte != b'{').then(|| add_byte(crc, *byte)))
+    let (front, eights) = key.as_rchunks();
+    let Some(first) = key.first_chunk() else {
+        return front.iter().try_fold(0, |crc, it| (*it != b'{').then(|| add_byte(crc, *it)));
+    };
+    // Leading zeros do not change this CRC, so the odd bytes at the front take one step too.
+    let padded = (u64::from_be_bytes(*first) >> 8 >> (56 - 8 * front.len())).to_be_bytes();
+    let add = |crc, bytes: &[u8; 8]| (!has_brace(*bytes)).then(|| add_eight(crc, bytes));
+    eights.iter().try_fold(if front.is_empty() { 0 } else { add(0, &padded)? }, add)
 }
 
 fn has_brace(bytes: [u8; 8]) -> bool {
@@ -140,6 +145,15 @@ mod tests {
         for (before, after) in (0..20).flat_map(|before| [(before, 0), (before, 9)]) {
             let key = format!("{}{{foo}}{}", "z".repeat(before), "|".repeat(after));
             assert_eq!(Slot::of(key.as_bytes()).number(), 12_182, "{key}");
+        }
+    }
+
+    #[test]
+    fn keys_of_every_length_have_the_crc_of_their_bytes() {
+        let bytes = Vec::from_iter((1..=40_u8).map(|at| at.wrapping_mul(77)));
+        for key in (0..bytes.len()).map(|size| &bytes[..size]) {
+            let expected = key.iter().copied().fold(0, add_byte);
+            assert_eq!(crc16_without_brace(key), (!key.contains(&b'{')).then_some(expected));
         }
     }
 
