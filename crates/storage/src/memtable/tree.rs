@@ -25,6 +25,9 @@ pub(super) struct Tree {
     /// search and its place in its leaf, while the branches still point there.
     sought: Vec<u8>,
     found: Option<Found>,
+    /// The last two searches have ended in one leaf, as those of a queue or of a sorted run do, and
+    /// the branches still point there.
+    is_staying: bool,
 }
 
 /// What the trees of a group hold.
@@ -60,6 +63,12 @@ struct Branch {
     heads: Vec<u64>,
 }
 
+/// Whether a leaf is at an end of its tree.
+struct Ends {
+    is_first: bool,
+    is_last: bool,
+}
+
 /// The upper part of a node that was split.
 struct Sibling {
     fence: Box<[u8]>,
@@ -81,13 +90,30 @@ impl Tree {
 
     #[inline(never)]
     fn search(&mut self, column: &[u8]) -> Found {
-        let found = self.root.descend(|branch| branch.taken = branch.find(column)).find(column);
+        let nearby = if self.is_staying { self.find_in_same_leaf(column) } else { None };
+        let found = nearby.unwrap_or_else(|| {
+            self.is_staying = true;
+            let take = |branch: &mut Branch| {
+                let at = branch.find(column);
+                self.is_staying &= std::mem::replace(&mut branch.taken, at) == at;
+            };
+            self.root.descend(take).find(column)
+        });
         self.found = (column.len() <= SOUGHT_SIZE_MAX).then(|| {
             self.sought.clear();
             self.sought.extend_from_slice(column);
             found
         });
         found
+    }
+
+    /// Returns a column's place in the leaf of the last search, if it surely belongs there.
+    #[inline]
+    fn find_in_same_leaf(&mut self, column: &[u8]) -> Option<Found> {
+        let (leaf, Ends { is_first, is_last }) = self.root.taken_leaf();
+        let found = leaf.find(column);
+        let is_inside = |at| (at > 0 || is_first) && (at < leaf.len() || is_last);
+        found.err().is_none_or(is_inside).then_some(found)
     }
 
     /// Returns the leaf of a column. `pass` gets the counts of the subtrees before it.
@@ -204,6 +230,7 @@ impl Tree {
         }
         self.live_count = self.root.live_count();
         self.found = None;
+        self.is_staying = false;
         control
     }
 
@@ -217,12 +244,7 @@ impl Tree {
     /// Splits the leaf of the last search, which has no room for a column.
     #[cold]
     fn split(&mut self, column: &[u8], found: Found, totals: &mut Totals) {
-        let mut is_first = true;
-        let mut is_last = true;
-        let leaf = self.root.descend(|branch| {
-            is_first &= branch.taken == 0;
-            is_last &= branch.taken == branch.fences.len();
-        });
+        let (leaf, Ends { is_first, is_last }) = self.root.taken_leaf();
         let len = leaf.len();
         // A queue begins a new leaf at either end, so that its leaves are full and never copied.
         let (at, fence) = match found {
@@ -243,6 +265,7 @@ impl Tree {
             self.root = Node::Branch(Box::new(root));
         }
         self.found = None;
+        self.is_staying = false;
     }
 }
 
@@ -260,6 +283,17 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Returns the leaf of the last search.
+    #[inline]
+    fn taken_leaf(&mut self) -> (&mut Leaf, Ends) {
+        let mut ends = Ends { is_first: true, is_last: true };
+        let leaf = self.descend(|branch| {
+            ends.is_first &= branch.taken == 0;
+            ends.is_last &= branch.taken == branch.fences.len();
+        });
+        (leaf, ends)
     }
 
     fn live_count(&self) -> usize {
