@@ -4,6 +4,7 @@ pub(crate) mod apply;
 mod bulk_clear;
 pub(crate) mod clear;
 pub(crate) mod edit;
+mod elements;
 mod expiry_horizon;
 pub(crate) mod long_values;
 pub(crate) mod mint;

@@ -6,14 +6,15 @@ use codec::{DecodeError, Reader, put_slice};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{
     Index, drop_keys, first_group, is_cell_column, read_expiry_column, scan_keys, successor,
 };
+use crate::format::{decode_cell, only_version};
 use crate::index::scores::SCORE_COLUMN;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::tracking::races::survivors;
+use crate::write::edit::Listed;
 use crate::write::pending_clears::Clear;
 
 /// The rows of a page are still in the processor's cache when they are removed.
@@ -117,6 +118,11 @@ impl Replica {
                 })?;
                 seen.map_err(|source| this.damaged("row", source))?;
                 for (address, row) in search.picked() {
+                    if let Some(only) = &only_version(row)
+                        && this.commit_element(store, &mut open.key, address, (only, Listed::No))?
+                    {
+                        continue;
+                    }
                     let old = this.decode_row(row)?;
                     let mut new = Cell { gone: old.gone.clone(), ..Cell::default() };
                     // A version that is alone is the one for which its cell was picked.

@@ -4,12 +4,15 @@
 //! version) goes through here, so that derived data stays consistent with the rows: digest and hash
 //! tree, the key's metadata row, and the indexes.
 //!
-//! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
+//! Three fast paths bypass it: `overwrite` for a single value, `elements` for one that comes to a
+//! collection or goes from it, and range deletions for large clears.
 
 use causality::{Dots, Millis};
 use cells::types::deadline;
 use cells::types::stream::DeliveryCell;
-use cells::{Cell, CellAddress, CellHash, Family, Version, element_digest, version_digest};
+use cells::{
+    Cell, CellAddress, CellHash, Family, KeyAddress, Version, element_digest, version_digest,
+};
 use merkle::Digest;
 use smallvec::SmallVec;
 use storage::{Row, Store};
@@ -81,6 +84,16 @@ impl CellSummary {
             }
         }
         summary
+    }
+
+    /// Whether the cell is live, and in no index but that by score.
+    pub(crate) fn is_only_of_size(&self, bytes: u64) -> bool {
+        self.live
+            && self.bytes == bytes
+            && !self.gone
+            && !self.is_conflict
+            && self.traits == Traits::default()
+            && self.deadline.or(self.field_end).is_none()
     }
 }
 
@@ -174,8 +187,8 @@ impl Replica {
         } else {
             self.add_to_sums(store, key, address, added)?;
         }
-        if before.score.map(f64::to_bits) != after.score.map(f64::to_bits) {
-            self.index_score(store, key, edit)?;
+        if before.score.or(after.score).is_some() {
+            self.move_score(store, key, address, before.score, after.score)?;
         }
         if let Some(did_exist) = did_exist {
             self.update_key_count(store, key, edit, did_exist)?;
@@ -282,42 +295,76 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         self.load_key(store, key)?;
         key.state = MetadataState::Changed;
-        let Key { metadata, group, .. } = key;
-        let was_raced = metadata.raced_deadline();
+        let was_raced = key.metadata.raced_deadline();
         if before.traits != after.traits {
-            let noted = metadata.note_traits(before.traits, after.traits);
+            let noted = key.metadata.note_traits(before.traits, after.traits);
             noted.map_err(|source| self.damaged("head", source))?;
         }
         if is_counted {
-            let family = address.column.first().copied().unwrap_or_default();
-            let listed = Listed::when(after.live);
-            self.totals.note_cell(address, listed);
-            if family == Family::ListItem as u8 || family == Family::JsonValue as u8 {
-                self.ranks.follow(group, address.column, listed);
-            }
-            metadata.note(family, listed).map_err(|source| self.damaged("head", source))?;
+            self.totals.note_cell(address, Listed::when(after.live));
+            self.count_family(key, address, Listed::when(after.live))?;
         }
-        let is_raced = metadata.raced_deadline();
+        let is_raced = key.metadata.raced_deadline();
         if was_raced != is_raced {
             self.index_deadline(store, settings_of(address.key), was_raced, is_raced)?;
         }
         if address.family().is_some_and(Family::is_collection) {
-            let (count, count_min) = (metadata.summed_count(), self.settings.bulk_clear_min);
-            let listing = Listing::of(metadata);
-            match &mut metadata.sums {
-                Some(_) if count <= count_min / 2 => metadata.sums = None,
-                Some(sums) => sums.add(added),
-                None if count == count_min => {
-                    metadata.sums = Some(self.sum_elements(store, address.key, group)?);
-                }
-                None => {}
-            }
-            if listing != Listing::of(metadata) {
-                self.list_fields(store, address.key, listing, Listed::No)?;
-                self.list_fields(store, address.key, Listing::of(metadata), Listed::Yes)?;
-            }
+            self.follow_sums(store, key, address, added)?;
         }
         Ok(())
+    }
+
+    /// Counts a cell that has come or gone, in metadata that is loaded.
+    #[inline]
+    pub(crate) fn count_family(
+        &mut self,
+        key: &mut Key,
+        address: CellAddress<'_>,
+        listed: Listed,
+    ) -> Result<(), ReplicaError> {
+        key.state = MetadataState::Changed;
+        let family = address.column.first().copied().unwrap_or_default();
+        if family == Family::ListItem as u8 || family == Family::JsonValue as u8 {
+            self.ranks.follow(&key.group, address.column, listed);
+        }
+        key.metadata.note(family, listed).map_err(|source| self.damaged("head", source))
+    }
+
+    /// Updates the sums of a collection whose counts have changed. It has them only while it is
+    /// large.
+    #[inline]
+    pub(crate) fn follow_sums(
+        &mut self,
+        store: &mut dyn Store,
+        key: &mut Key,
+        address: CellAddress<'_>,
+        added: ElementSums,
+    ) -> Result<(), ReplicaError> {
+        let count = key.metadata.summed_count();
+        let count_min = self.settings.bulk_clear_min;
+        match &mut key.metadata.sums {
+            Some(sums) if count > count_min / 2 => sums.add(added),
+            None if count != count_min => {}
+            _ => return self.switch_sums(store, key, address.key),
+        }
+        Ok(())
+    }
+
+    /// Gives a collection its sums, or takes them away.
+    #[cold]
+    fn switch_sums(
+        &mut self,
+        store: &mut dyn Store,
+        Key { metadata, group, .. }: &mut Key,
+        key: KeyAddress<'_>,
+    ) -> Result<(), ReplicaError> {
+        let listing = Listing::of(metadata);
+        metadata.sums = match metadata.sums {
+            Some(_) => None,
+            None => Some(self.sum_elements(store, key, group)?),
+        };
+        self.list_fields(store, key, listing, Listed::No)?;
+        self.list_fields(store, key, Listing::of(metadata), Listed::Yes)
     }
 
     /// Updates the sums of a large key, for a cell that has neither come nor gone.

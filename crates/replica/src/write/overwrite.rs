@@ -1,13 +1,14 @@
 //! The fast path for overwriting a single value, which most writes do.
 //!
 //! It applies when a cell holds exactly one version and the operation replaces that version. Then
-//! no key is created or deleted: only the row, the digests, the size and the index by expiry are
-//! updated. This code fits in the L1 instruction cache, which the general path of
+//! no key is created or deleted: only the row, the digests, the size and the indexes by expiry and
+//! by score are updated. This code fits in the L1 instruction cache, which the general path of
 //! [`crate::write::edit`] does not.
 //!
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
 
+use causality::Millis;
 use cells::types::counter::is_floor;
 use cells::types::deadline::{self, is_setting};
 use cells::{Body, Cell, CellAddress, CellHash, Family, Insert, Op, Version};
@@ -16,6 +17,7 @@ use storage::{Row, Store};
 use crate::error::ReplicaError;
 use crate::format::encode_only;
 use crate::index::key_metadata::ElementSums;
+use crate::index::scores::score_of;
 use crate::open_key::Key;
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Listed};
@@ -35,22 +37,27 @@ impl Replica {
         let family = op.cell.family()?;
         let is_independent = match family {
             Family::Register => is_value(old) && is_value(&new),
-            Family::MapField => is_stamped_alike && is_lasting(old) && is_lasting(&new),
+            Family::MapField | Family::ZsetMember => {
+                is_stamped_alike && is_lasting(old) && is_lasting(&new)
+            }
             Family::SetMember | Family::Chunk => is_stamped_alike,
             Family::Account => true,
             _ => false,
         };
         let is_superseded = old.dot == *removed && cell.gone.is_empty();
-        let is_refused = || {
-            self.state.clears.cover(op.cell.key, op.dot)
-                || self.state.sealed.is_retired(op.dot.actor)
-                || op.cell.is_dropped(expiry, self.state.horizon)
-        };
-        if !is_independent || !is_superseded || is_refused() {
+        if !is_independent || !is_superseded || self.is_without_effect(op, expiry) {
             return None;
         }
         debug_assert!(self.matches_general_path(cell, op, new), "{op:?} over {cell:?}");
         Some(new)
+    }
+
+    /// Whether an operation, or a version of it with an expiry, may have come too late.
+    #[inline]
+    pub(crate) fn is_without_effect(&self, op: &Op<'_>, expiry: Option<Millis>) -> bool {
+        self.state.clears.cover(op.cell.key, op.dot)
+            || self.state.sealed.is_retired(op.dot.actor)
+            || op.cell.is_dropped(expiry, self.state.horizon)
     }
 
     /// Writes a [replacement](Self::replacement) and what is derived from it.
@@ -84,6 +91,10 @@ impl Replica {
                 written_until: new.time.millis(),
             };
             self.add_to_sums(store, key, address, added)?;
+            if address.family() == Some(Family::ZsetMember) {
+                let before = score_of(address, &(*old).into());
+                self.move_score(store, key, address, before, score_of(address, &(*new).into()))?;
+            }
         } else if old.expiry != new.expiry {
             self.index_deadline(store, address, old.expiry, new.expiry)?;
         }
@@ -93,9 +104,15 @@ impl Replica {
         Ok(())
     }
 
-    fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, new: Version<'a>) -> bool {
+    /// What the general path makes of a cell.
+    pub(crate) fn cell_after<'a>(&self, cell: &Cell<'a>, op: &Op<'a>) -> Cell<'a> {
         let mut after = cell.clone();
         self.effect_of(op, &mut after);
+        after
+    }
+
+    fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, new: Version<'a>) -> bool {
+        let after = self.cell_after(cell, op);
         let traits = |cell| CellSummary::of(op.cell, cell).traits;
         after == Cell::from(new) && traits(cell) == traits(&after)
     }
