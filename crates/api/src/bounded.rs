@@ -122,7 +122,7 @@ impl From<BoundedOperation> for Operation {
     }
 }
 
-impl Operation {
+impl<B> Operation<B> {
     /// Returns the operation on a bounded counter, if this is one.
     #[must_use]
     pub fn on_bounded(&self) -> Option<&BoundedOperation> {

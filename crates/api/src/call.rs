@@ -1,17 +1,17 @@
 //! A call: one operation on one key, with its consistency options.
 
-use cells::Keyspace;
+use cells::{KeyAddress, Keyspace};
 use codec::{Coded, DecodeError, Reader};
 
-use crate::{Level, Operation, SessionId, Staleness};
+use crate::{Bytes, Level, Operation, SessionId, Staleness};
 
-/// One request about one key, or about one shard.
+/// One request about one key, or about one shard. `B` holds its [`Bytes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Call {
+pub struct Call<B = Vec<u8>> {
     /// The keyspace of the key.
     pub keyspace: Keyspace,
     /// The key; empty when the operation is on a shard.
-    pub key: Vec<u8>,
+    pub key: B,
     /// The level for reading.
     pub read: Level,
     /// The level for writing.
@@ -23,7 +23,16 @@ pub struct Call {
     /// Which node executes the call.
     pub order: CallOrder,
     /// The operation to execute.
-    pub operation: Operation,
+    pub operation: Operation<B>,
+}
+
+impl<B: Bytes> Call<B> {
+    /// Returns its key with the keyspace.
+    #[must_use]
+    #[inline]
+    pub fn address(&self) -> KeyAddress<'_> {
+        KeyAddress { keyspace: self.keyspace, key: &self.key }
+    }
 }
 
 /// Which node executes a call, and so which other calls it is ordered with.

@@ -29,7 +29,7 @@ enum Reveals {
 
 type Class = (Change, Reveals);
 
-impl Operation {
+impl<B> Operation<B> {
     /// Returns whether the operation may change the key.
     #[must_use]
     #[inline]
@@ -101,7 +101,7 @@ impl StringOperation {
     }
 }
 
-impl ListOperation {
+impl<B> ListOperation<B> {
     /// Returns whether the operation may change the key.
     #[must_use]
     pub fn is_write(&self) -> bool {
@@ -109,7 +109,7 @@ impl ListOperation {
     }
 }
 
-impl ZsetOperation {
+impl<B> ZsetOperation<B> {
     /// Returns whether the operation may change the key.
     #[must_use]
     pub fn is_write(&self) -> bool {
@@ -126,7 +126,7 @@ impl JsonAction {
 }
 
 #[inline]
-fn class(operation: &Operation) -> Class {
+fn class<B>(operation: &Operation<B>) -> Class {
     use Operation as O;
     match operation {
         O::Get
@@ -233,7 +233,7 @@ fn of_string(operation: &StringOperation) -> Class {
     }
 }
 
-const fn of_list(operation: &ListOperation) -> Class {
+const fn of_list<B>(operation: &ListOperation<B>) -> Class {
     use ListOperation as O;
     match operation {
         O::Range { .. } | O::Get { .. } | O::Find { .. } => (Read, Content),
@@ -246,7 +246,7 @@ const fn of_list(operation: &ListOperation) -> Class {
     }
 }
 
-fn of_zset(operation: &ZsetOperation) -> Class {
+fn of_zset<B>(operation: &ZsetOperation<B>) -> Class {
     use ZsetOperation as O;
     let write = |rule: &ScoreRule| if *rule == ScoreRule::default() { BlindWrite } else { Write };
     match operation {

@@ -118,7 +118,7 @@ impl FromIterator<Keyspace> for Keyspaces {
     }
 }
 
-impl Call {
+impl<B> Call<B> {
     /// The keyspaces that it is known to use. A script may select others.
     #[must_use]
     pub fn keyspaces(&self) -> Keyspaces {

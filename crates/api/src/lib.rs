@@ -4,6 +4,7 @@
 //! not depend on protocols, peers or sockets.
 
 mod batch;
+mod borrowed;
 pub mod bounded;
 mod call;
 mod changes;
@@ -33,6 +34,7 @@ mod text;
 mod zset;
 
 pub use batch::{Batch, Check, IdempotencyKey, Part};
+pub use borrowed::{BorrowedCall, Bytes};
 pub use call::{Call, CallOrder};
 pub use changes::{ChangeKind, KeyChange, Listeners};
 pub use conditions::{Lifetime, SetCondition};
@@ -53,7 +55,7 @@ pub use notices::{
 };
 pub use operation::{Commands, Operation, Paged, Reads, copies_max, last_of_each};
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
-pub use point::{PointCall, PointOperation, PointResult};
+pub use point::{PointOperation, PointResult};
 pub use roles::{PortRole, RolePorts};
 pub use session::{Holders, SessionId, Staleness, Token, TokenError, UserTag};
 pub use shard::{Position, ShardOperation};

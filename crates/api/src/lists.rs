@@ -34,13 +34,13 @@ coded_enum!(ListSide { 0 => Before, 1 => Behind });
 
 /// One operation on a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ListOperation {
+pub enum ListOperation<B = Vec<u8>> {
     /// Pushes elements in order. Returns the new length as `Integer`.
     Push {
         /// The end to push to.
         end: ListEnd,
         /// The elements; the last one ends up outermost.
-        values: Vec<Vec<u8>>,
+        values: Vec<B>,
         /// The condition for pushing.
         rule: PushRule,
     },
@@ -77,7 +77,7 @@ pub enum ListOperation {
         /// The index; negative ones count from the back.
         index: i64,
         /// The value.
-        value: Vec<u8>,
+        value: B,
     },
     /// Removes elements that equal a value. Returns their number as `Integer`.
     Remove {
@@ -86,7 +86,7 @@ pub enum ListOperation {
         /// The maximum number of elements to remove.
         limit: u64,
         /// The value.
-        value: Vec<u8>,
+        value: B,
     },
     /// Inserts an element next to the first one that equals the pivot. Returns `Integer`: the new
     /// length, 0 if the list does not exist, -1 if the pivot is not found.
@@ -94,9 +94,9 @@ pub enum ListOperation {
         /// Before or after the pivot.
         side: ListSide,
         /// The value to search for.
-        pivot: Vec<u8>,
+        pivot: B,
         /// The value.
-        value: Vec<u8>,
+        value: B,
     },
     /// Removes all elements outside a range. Returns `Done`.
     Trim {
@@ -108,7 +108,7 @@ pub enum ListOperation {
     /// Returns the indices, counted from the front, of elements that equal a value as `Integers`.
     Find {
         /// The value.
-        value: Vec<u8>,
+        value: B,
         /// The end to search from.
         end: ListEnd,
         /// How many matches to skip.

@@ -2,18 +2,20 @@
 
 use causality::Millis;
 use cells::Keyspace;
+use cells::types::Item;
 use codec::coded_enum;
 
 use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
-    Batch, ChangeKind, Comparison, FieldsOperation, JsonOperation, Lifetime, ListOperation, Pick,
-    Presence, SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
+    Batch, Bytes, ChangeKind, Comparison, FieldsOperation, JsonOperation, Lifetime, ListOperation,
+    OperandPart, Pick, Presence, SetCondition, ShardOperation, StringOperation, TextOperation,
+    ZsetOperation,
 };
 
-/// An operation on a key.
+/// An operation on a key. `B` holds the [`Bytes`] of values and elements.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum Operation<B = Vec<u8>> {
     /// A command of several calls, a transaction or a script, encoded by the client protocol. The
     /// node that has its keys executes it as a unit. `Value` is the encoded reply; the call's key
     /// is any of the command's.
@@ -39,7 +41,7 @@ pub enum Operation {
     /// Writes the string. Returns `Done`, or `Nothing` if the condition fails.
     Set {
         /// The value.
-        value: Vec<u8>,
+        value: B,
         /// How the expiry changes.
         lifetime: Lifetime,
         /// The condition for writing.
@@ -81,19 +83,19 @@ pub enum Operation {
     /// Adds members. Returns the number of new ones as `Integer`.
     SetAdd {
         /// The members.
-        members: Vec<Vec<u8>>,
+        members: Vec<B>,
     },
     /// Removes members. Returns the number removed as `Integer`.
     SetRemove {
         /// The members.
-        members: Vec<Vec<u8>>,
+        members: Vec<B>,
     },
     /// Returns all members as `Values`.
     SetMembers,
     /// Returns `Integers`: 1 for each member that is in the set, else 0.
     SetContains {
         /// The members.
-        members: Vec<Vec<u8>>,
+        members: Vec<B>,
     },
     /// Returns the number of members as `Integer`.
     SetCount,
@@ -117,42 +119,42 @@ pub enum Operation {
     /// Writes fields. Returns the number of new ones as `Integer`.
     MapSet {
         /// Pairs of field and value.
-        fields: Vec<(Vec<u8>, Vec<u8>)>,
+        fields: Vec<(B, B)>,
     },
     /// Returns the value of each field as `Optionals`.
     MapGet {
         /// The fields.
-        fields: Vec<Vec<u8>>,
+        fields: Vec<B>,
     },
     /// Returns all fields and values as `Pairs`.
     MapAll,
     /// Removes fields. Returns the number removed as `Integer`.
     MapRemove {
         /// The fields.
-        fields: Vec<Vec<u8>>,
+        fields: Vec<B>,
     },
     /// Returns the number of fields as `Integer`.
     MapCount,
     /// Increments a field as an integer. Returns the new value as `Integer`.
     MapIncrement {
         /// The field.
-        field: Vec<u8>,
+        field: B,
         /// The increment; may be negative.
         by: i64,
     },
     /// Writes a field unless it exists. Returns `Integer` 1 if it was written, else 0.
     MapSetAbsent {
         /// The field.
-        field: Vec<u8>,
+        field: B,
         /// The value.
-        value: Vec<u8>,
+        value: B,
     },
     /// Increments a field as a decimal number. Returns the new value as `Value`.
     MapIncrementDecimal {
         /// The field.
-        field: Vec<u8>,
+        field: B,
         /// The increment, as the client's text.
-        by: Vec<u8>,
+        by: B,
     },
     /// Returns random fields with their values as `Pairs`.
     MapPick {
@@ -172,9 +174,9 @@ pub enum Operation {
     /// Any other string operation.
     String(StringOperation),
     /// A list operation.
-    List(ListOperation),
+    List(ListOperation<B>),
     /// A sorted set operation.
-    Zset(ZsetOperation),
+    Zset(ZsetOperation<B>),
     /// An operation on the expiry of map fields.
     Fields(Box<FieldsOperation>),
     /// A stream operation.
@@ -291,7 +293,7 @@ coded_enum!(Operation {
     210 => Name(kind),
 });
 
-impl Operation {
+impl<B> Operation<B> {
     /// Whether it may use any shard.
     #[must_use]
     pub const fn spans_all(&self) -> bool {
@@ -314,6 +316,52 @@ impl Operation {
     #[must_use]
     pub fn on_stream(&self) -> Option<&StreamOperation> {
         if let Self::Stream(operation) = self { Some(operation) } else { None }
+    }
+}
+
+impl<B: Bytes> Operation<B> {
+    /// Visits the fields or members that it looks up, in order, as long as `visit` returns true.
+    #[inline]
+    pub fn visit_items<'a>(&'a self, mut visit: impl FnMut(Item<'a>) -> bool) {
+        use ZsetOperation as Z;
+        let _ = match self {
+            Self::SetAdd { members }
+            | Self::SetRemove { members }
+            | Self::SetContains { members } => members.iter().all(|it| visit(Item::Member(it))),
+            Self::MapGet { fields } | Self::MapRemove { fields } => {
+                fields.iter().all(|it| visit(Item::Field(it)))
+            }
+            Self::MapSet { fields } => fields.iter().all(|(it, _)| visit(Item::Field(it))),
+            Self::MapIncrement { field, .. }
+            | Self::MapIncrementDecimal { field, .. }
+            | Self::MapSetAbsent { field, .. } => visit(Item::Field(field)),
+            Self::Zset(Z::Add { members, .. }) => {
+                members.iter().all(|(_, it)| visit(Item::Scored(it)))
+            }
+            Self::Zset(Z::Remove { members } | Z::Scores { members }) => {
+                members.iter().all(|it| visit(Item::Scored(it)))
+            }
+            Self::Zset(Z::Increment { member, .. } | Z::Rank { member, .. }) => {
+                visit(Item::Scored(member))
+            }
+            Self::Zset(Z::Operand { part: OperandPart::Among(members), is_plain }) => {
+                let item = if *is_plain { Item::Member } else { Item::Scored };
+                members.iter().all(|it| visit(item(it)))
+            }
+            _ => true,
+        };
+    }
+
+    /// Returns the first of those; the string stands for the beginning of a key of any type.
+    #[must_use]
+    #[inline]
+    pub fn first_item(&self) -> Item<'_> {
+        let mut first = Item::String;
+        self.visit_items(|item| {
+            first = item;
+            false
+        });
+        first
     }
 }
 

@@ -1,24 +1,10 @@
 //! Point operations: one value is read, overwritten or incremented, without options.
 //!
-//! They borrow their arguments, so a node can run them while the command is still being parsed.
+//! A replica runs them on the row itself, if the key has nothing else.
 
-use cells::KeyAddress;
 use cells::types::Item;
 
-use crate::{Consistency, Lifetime, Operation, Outcome, SessionId, SetCondition};
-
-/// A call that is a point operation.
-#[derive(Clone, Copy, Debug)]
-pub struct PointCall<'a> {
-    /// The key.
-    pub key: KeyAddress<'a>,
-    /// The operation.
-    pub operation: PointOperation<'a>,
-    /// The consistency options.
-    pub consistency: Consistency,
-    /// The calling session.
-    pub session: SessionId,
-}
+use crate::{Bytes, Lifetime, Operation, Outcome, SetCondition};
 
 /// An operation on a single value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +35,7 @@ impl<'a> PointOperation<'a> {
     /// Returns the equivalent point operation, if there is one.
     #[must_use]
     #[inline]
-    pub fn of(operation: &'a Operation) -> Option<Self> {
+    pub fn of(operation: &'a Operation<impl Bytes>) -> Option<Self> {
         Some(match operation {
             Operation::Get => Self::Read(Item::String),
             Operation::Set {
@@ -95,7 +81,7 @@ impl<'a> PointOperation<'a> {
             (Item::Field(_), PointResult::Read(found)) => {
                 Outcome::Optionals(vec![found.map(<[u8]>::to_vec)])
             }
-            (Item::Member(_), PointResult::Read(found)) => {
+            (Item::Member(_) | Item::Scored(_), PointResult::Read(found)) => {
                 Outcome::Integers(vec![i64::from(found.is_some())])
             }
             (Item::String, PointResult::Written { .. }) => Outcome::Done,

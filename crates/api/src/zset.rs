@@ -21,11 +21,11 @@ pub struct Score(f64);
 
 /// One operation on a sorted set.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ZsetOperation {
+pub enum ZsetOperation<B = Vec<u8>> {
     /// Sets scores. Returns the number of members selected by `counted` as `Integer`.
     Add {
         /// Scores and members; duplicates are applied in order.
-        members: Vec<(Score, Vec<u8>)>,
+        members: Vec<(Score, B)>,
         /// The condition for writing.
         rule: ScoreRule,
         /// Which members the result counts.
@@ -34,7 +34,7 @@ pub enum ZsetOperation {
     /// Increments a score. Returns the new one as `Scores`, with `None` if the rule fails.
     Increment {
         /// The member.
-        member: Vec<u8>,
+        member: B,
         /// The increment.
         by: Score,
         /// The condition for writing.
@@ -43,7 +43,7 @@ pub enum ZsetOperation {
     /// Removes members. Returns the number removed as `Integer`.
     Remove {
         /// The members.
-        members: Vec<Vec<u8>>,
+        members: Vec<B>,
     },
     /// Replaces the key, of any type, with a sorted set. Returns its size as `Integer`.
     Replace {
@@ -53,7 +53,7 @@ pub enum ZsetOperation {
     /// Returns the score of each member as `Scores`.
     Scores {
         /// The members.
-        members: Vec<Vec<u8>>,
+        members: Vec<B>,
     },
     /// Returns the number of members as `Integer`.
     Count,
@@ -65,7 +65,7 @@ pub enum ZsetOperation {
     /// Returns a member's rank and score as `Rank`, or `Nothing` if it is absent.
     Rank {
         /// The member.
-        member: Vec<u8>,
+        member: B,
         /// The direction in which ranks count.
         order: Order,
     },

@@ -4,7 +4,7 @@ pub(crate) mod victims;
 
 use std::collections::BTreeMap;
 
-use api::{CacheSettings, Call, EvictionPolicy, Exemptions, Operation, StringOperation};
+use api::{Bytes, CacheSettings, Call, EvictionPolicy, Exemptions, Operation, StringOperation};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 use replica::{Frequencies, Replica, UseRules};
@@ -69,7 +69,7 @@ impl Cache {
     pub(crate) fn note_call(
         &mut self,
         replica: &mut Replica,
-        call: &Call,
+        call: &Call<impl Bytes>,
         found: Option<u64>,
         now: Millis,
     ) {
@@ -135,7 +135,7 @@ impl Context {
 
     /// Whether the limit refuses a call that may add data.
     #[inline]
-    pub(crate) fn lacks_memory_for(&self, call: &Call) -> bool {
+    pub(crate) fn lacks_memory_for(&self, call: &Call<impl Bytes>) -> bool {
         self.is_out_of_memory()
             && call.keyspace != Keyspace::OWN
             && call.operation.adds_or_removes()

@@ -29,7 +29,8 @@ use std::hint::cold_path;
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{
-    Call, CallError, CallOrder, ChangeKind, Operation, Outcome, StringOperation, UseOperation,
+    Bytes, Call, CallError, CallOrder, ChangeKind, Operation, Outcome, StringOperation,
+    UseOperation,
 };
 use causality::Millis;
 use cells::types::stream::leaves_trimmed;
@@ -61,11 +62,11 @@ use streams::{StreamReplication, stream_replication};
 const GATHERED_FACTOR: u64 = 8;
 
 /// Runs a call here. Either all of its operations are minted or none.
-pub(crate) fn execute(
+pub(crate) fn execute<B: Bytes>(
     cx: &mut Context,
     primaries: &Primaries,
     (shard, kind): (u16, ReplicaKind),
-    call: &Call,
+    call: &Call<B>,
 ) -> Result<Executed, CallError> {
     let is_unit = call.operation.is_write() && !cx.is_mutated(Mutation::TimePerOperation);
     if is_unit {
@@ -82,11 +83,13 @@ pub(crate) fn execute(
             execute_on_shard(cx, shard, call.keyspace, operation)
         }
         Operation::Batch(batch) => match &batch.idempotency_key {
-            Some(name) => execute_once(cx, primaries, (shard, kind), call, batch, name),
-            None => execute_batch(cx, primaries, (shard, kind), call, batch),
+            Some(name) => execute_once(cx, primaries, (shard, kind), &B::owned(call), batch, name),
+            None => execute_batch(cx, primaries, (shard, kind), &B::owned(call), batch),
         },
-        Operation::Version | Operation::Watch => read_version(cx, primaries, shard, kind, call),
-        Operation::Use(operation) => run_use(cx, (shard, kind), call, *operation),
+        Operation::Version | Operation::Watch => {
+            read_version(cx, primaries, shard, kind, &B::owned(call))
+        }
+        Operation::Use(operation) => run_use(cx, (shard, kind), &B::owned(call), *operation),
         _ => execute_on_key(cx, primaries, shard, kind, call),
     };
     if is_unit && let Some(replica) = cx.replicas.get_mut(shard) {
@@ -160,11 +163,11 @@ enum Inputs<'a> {
 
 impl<'a> Inputs<'a> {
     #[inline]
-    fn of(
+    fn of<B: Bytes>(
         cx: &Context,
         primaries: &Primaries,
         (shard, kind): (u16, ReplicaKind),
-        call: &'a Call,
+        call: &'a Call<B>,
     ) -> Result<Self, CallError> {
         Ok(match &call.operation {
             Operation::Stream(one) => Self::Stream(
@@ -178,6 +181,7 @@ impl<'a> Inputs<'a> {
             }
             Operation::Bounded(one) => {
                 cold_path();
+                let call = &B::owned(call);
                 Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?.into())
             }
             _ => Self::None,
@@ -191,7 +195,7 @@ impl<'a> Inputs<'a> {
         self,
         is_uneven: &mut bool,
         cells: &mut Reader<'_>,
-        (Call { operation, .. }, contexts): (&Call, Contexts<'_>),
+        (Call { operation, .. }, contexts): (&Call<impl Bytes>, Contexts<'_>),
         draft: &mut Draft,
         said: &mut ChangeKinds,
     ) -> Evaluated {
@@ -217,9 +221,11 @@ fn execute_on_key(
     primaries: &Primaries,
     shard: u16,
     kind: ReplicaKind,
-    call: &Call,
+    call: &Call<impl Bytes>,
 ) -> Result<Executed, CallError> {
-    let call = &*mutated_call(cx, call);
+    if let Some(call) = mutated_call(cx, call) {
+        return execute_on_key(cx, primaries, shard, kind, &call);
+    }
     let (is_pretended, read_time) = (is_pretended(cx, &call.operation), call_time(cx));
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
@@ -257,7 +263,7 @@ fn execute_on_key(
         return Err(CallError::Busy);
     }
     cx.cache.note_call(replica, call, has_key.then(|| open.hash()), read_time);
-    is_uneven.then(|| cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone()))));
+    is_uneven.then(|| cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.to_vec()))));
     if is_pretended || draft.is_empty() && said.is_empty() {
         replica.release_key(open);
         unearned_event(cx, &call.operation).inspect(|kind| cx.changes.say(key, *kind));
@@ -265,7 +271,7 @@ fn execute_on_key(
     }
     if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
         cold_path();
-        cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
+        cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.to_vec())));
     }
     let is_rewrite = said.is_empty() && may_rewrite(cx, &call.operation);
     let mut ops = commit(cx, primaries, (shard, kind), (key, open), draft, said)?;
@@ -292,7 +298,7 @@ const fn gathered_min(replica: &Replica, bulk_clear_min: u64) -> u64 {
 fn check_limits(
     cells: &Reader<'_>,
     draft: &Draft,
-    call: &Call,
+    call: &Call<impl Bytes>,
     elements_max: usize,
 ) -> Result<(), CallError> {
     if cells.budget_left().is_none() || draft.changes().len() > elements_max {
@@ -307,7 +313,7 @@ fn check_limits(
 }
 
 /// Not in a trial: if that fails, other operations get its dots.
-const fn may_rewrite(cx: &Context, operation: &Operation) -> bool {
+const fn may_rewrite<B>(cx: &Context, operation: &Operation<B>) -> bool {
     matches!(operation, Operation::SetAdd { .. } | Operation::Zset(api::ZsetOperation::Add { .. }))
         && cx.overlay.is_none()
 }
@@ -390,7 +396,7 @@ fn remove_settings(
 
 fn run(
     cells: &mut Reader<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
     contexts: Contexts<'_>,

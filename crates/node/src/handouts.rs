@@ -10,7 +10,7 @@ mod ids;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::streams::StreamOperation;
-use api::{Call, Keyspaces, ListOperation, Operation, Outcome, ZsetOperation};
+use api::{Bytes, Call, Keyspaces, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::{Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
 use cells::types::History;
 use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
@@ -83,7 +83,7 @@ impl Handouts {
 pub(crate) fn note_handouts(
     cx: &mut Context,
     shard: u16,
-    call: &Call,
+    call: &Call<impl Bytes>,
     outcome: &Outcome,
     ops: &[OwnedOp],
 ) {
@@ -116,14 +116,14 @@ pub(crate) fn note_ids(cx: &mut Context, sum: Option<i64>, ops: &[OwnedOp]) {
 
 /// Notes a call that asks for the next job, whether or not there is one.
 #[inline]
-pub(crate) fn note_queue(cx: &mut Context, call: &Call) {
+pub(crate) fn note_queue(cx: &mut Context, call: &Call<impl Bytes>) {
     let is_group_read = matches!(call.operation.on_stream(), Some(StreamOperation::Deliver { .. }));
     if is_pop(&call.operation) || is_group_read {
         cx.handouts.queues.insert(call.keyspace);
     }
 }
 
-const fn is_pop(operation: &Operation) -> bool {
+const fn is_pop<B>(operation: &Operation<B>) -> bool {
     matches!(
         operation,
         Operation::List(ListOperation::Pop { .. })

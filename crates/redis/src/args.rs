@@ -177,13 +177,8 @@ pub(crate) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
     args.iter().map(|arg| arg.to_vec()).collect()
 }
 
-/// Copies arguments without duplicates, so that the node counts each one once.
-pub(crate) fn distinct(args: &[&[u8]]) -> Vec<Vec<u8>> {
-    distinct_slices(args).map(<[u8]>::to_vec).collect()
-}
-
-/// Drops repeated arguments and keeps the order of the others.
-pub(crate) fn distinct_slices<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+/// Drops repeated arguments, so that the node counts each once, and keeps the order of the others.
+pub(crate) fn distinct<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
     let mut sorted: SmallVec<[(&[u8], usize); 4]> = args.iter().copied().zip(0..).collect();
     sorted.sort_unstable();
     sorted.dedup_by_key(|(arg, _)| *arg);

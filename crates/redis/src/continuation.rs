@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 
-use api::{Call, CallError, CallOrder, Consistency, Operation, Outcome, SessionId};
+use api::{Bytes, Call, CallError, CallOrder, Consistency, Operation, Outcome, SessionId};
 use causality::{Instant, Millis};
 use cells::Keyspace;
 use resp::{Protocol, Writer};
@@ -294,6 +294,20 @@ impl Then {
         !matches!(self, Self::Continue(..) | Self::Later(_))
     }
 
+    /// Writes the reply of a command that has made one call, which has not failed.
+    #[inline]
+    pub(crate) fn reply(self, outcome: &Outcome, command: &Command, writer: &mut Writer<'_>) {
+        let written = match self {
+            Self::Reply(shape) => shape.write_success(outcome, writer),
+            then => then.run(std::slice::from_ref(outcome), writer).map(|next| {
+                assert!(matches!(next, Next::Answered), "it was the last round");
+            }),
+        };
+        if let Err(refusal) = written {
+            refusal.write(&command.full_name(), writer);
+        }
+    }
+
     /// Runs the continuation on a round's outcomes.
     pub(crate) fn run(
         self,
@@ -374,7 +388,11 @@ impl Caller {
 
     /// Builds a call, rejecting the empty key.
     #[inline]
-    pub(crate) fn call(&self, key: Vec<u8>, operation: Operation) -> Result<Call, Refusal> {
+    pub(crate) fn call<B: Bytes>(
+        &self,
+        key: B,
+        operation: Operation<B>,
+    ) -> Result<Call<B>, Refusal> {
         if key.is_empty() && !matches!(operation, Operation::OnShard { .. }) {
             return Err(Refusal::EmptyKey);
         }
@@ -383,7 +401,7 @@ impl Caller {
 
     /// Builds a call without checking the key.
     #[inline]
-    pub(crate) fn make(&self, key: Vec<u8>, operation: Operation) -> Call {
+    pub(crate) fn make<B>(&self, key: B, operation: Operation<B>) -> Call<B> {
         let Self { keyspace, consistency, session, .. } = *self;
         let Consistency { read, write, staleness, order, .. } = consistency;
         let order = if self.reads_near && !operation.is_write() { CallOrder::Near } else { order };

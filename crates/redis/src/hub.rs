@@ -325,7 +325,9 @@ impl ClientHub {
 
     /// Returns for how many milliseconds a script has run, if it blocks all clients.
     #[must_use]
+    #[inline]
     pub fn busy_ms(&self, now: Instant) -> Option<u64> {
+        self.busy_until.get()?;
         self.busy(now).map(|(_, started)| now.since(started))
     }
 

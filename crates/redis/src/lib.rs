@@ -78,7 +78,9 @@ pub use hub::{
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
-pub use plain::{PlainCommand, PlainRules, PlainSettings, prefetch_target};
+pub use plain::{
+    PlainCommand, PlainReply, PlainRules, PlainSettings, Prepared, Target, prefetch_target,
+};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT, write_failure};
 pub use request_class::{Ending, RequestClass};
 pub use session::Session;

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use api::{Call, Outcome};
+use api::{Bytes, Call, Outcome};
 use cells::Keyspace;
 
 use crate::client_info::ClientInfo;
@@ -37,7 +37,7 @@ pub(crate) struct Denials {
 
 impl Permissions {
     /// Checks calls against the user's permissions.
-    pub(crate) fn admit(&self, calls: &[Call]) -> Result<(), Refusal> {
+    pub(crate) fn admit(&self, calls: &[Call<impl Bytes>]) -> Result<(), Refusal> {
         let checked =
             calls.iter().try_for_each(|call| self.user.selector(self.selector).check_call(call));
         checked.map_err(|denial| self.refuse(&denial))

@@ -5,10 +5,11 @@
 //! first, and leave any of them to [`crate::begin`], which gives the same result.
 
 use std::rc::Rc;
+use std::slice::from_ref;
 
 use api::{
-    Call, CallOrder, Commands, Consistency, Level, Operation, PointCall, PointOperation,
-    PointResult, PortRole, SessionId,
+    BorrowedCall, Bytes, Call, CallOrder, Commands, Consistency, Level, Operation, Outcome,
+    PointOperation, PortRole, SessionId,
 };
 use causality::Instant;
 use cells::types::Item;
@@ -22,10 +23,11 @@ use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag, Group};
 use crate::command_timer::CommandRow;
-use crate::continuation::{OnDoubt, Pending};
+use crate::continuation::{OnDoubt, Pending, Then, finish};
 use crate::families::{handler, table};
 use crate::hub::ClientHub;
-use crate::request::Request;
+use crate::reply::ReplyShape;
+use crate::request::{KeyRequest, Plan, Request, plan};
 use crate::request_class::RequestClass;
 use crate::row::Handler;
 use crate::session::{ReplyMode, Session};
@@ -54,8 +56,96 @@ pub struct PlainCommand<'a> {
     pub row: CommandRow,
     /// Its first key.
     pub key: KeyAddress<'a>,
-    /// What it does to that key, if that needs no call.
-    pub point: Option<PointOperation<'a>>,
+    handler: &'static Handler,
+    is_on_each: bool,
+}
+
+/// The call of a plain command, and how that is answered.
+#[derive(Debug)]
+pub enum Prepared<'a> {
+    /// It borrows the command's words. An `MGET` has the call for its first key.
+    Borrowed(BorrowedCall<'a>, PlainReply),
+    /// Its handler has made exactly one call of its own.
+    Owned(Vec<Call>, Pending),
+}
+
+/// Writes the reply to a call that borrows.
+#[derive(Debug)]
+pub struct PlainReply(Then);
+
+impl PlainReply {
+    /// Returns the one item that a call reads, if the reply can be written from its row.
+    #[must_use]
+    #[inline]
+    pub fn item_of<'c>(&self, call: &'c BorrowedCall<'_>) -> Option<Item<'c>> {
+        match (&self.0, PointOperation::of(&call.operation)?) {
+            (Then::Reply(shape), PointOperation::Read(item)) if shape.is_of_item() => Some(item),
+            _ => None,
+        }
+    }
+
+    /// Writes it from what that item holds.
+    #[inline]
+    pub fn write_item(&self, found: Option<&[u8]>, writer: &mut Writer<'_>) {
+        let Then::Reply(shape) = self.0 else { unreachable!("it has an item") };
+        shape.write_item(found, writer);
+    }
+}
+
+impl Prepared<'_> {
+    /// Returns the field or member that its call looks up first.
+    #[must_use]
+    #[inline]
+    pub fn first_item(&self) -> Item<'_> {
+        match self {
+            Self::Borrowed(call, _) => call.operation.first_item(),
+            Self::Owned(..) => Item::String,
+        }
+    }
+
+    /// Whether its call may change the key.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        match self {
+            Self::Borrowed(call, _) => call.operation.is_write(),
+            Self::Owned(calls, _) => calls[0].operation.is_write(),
+        }
+    }
+
+    /// Writes the reply, and drops the call. The session's settings are those under which it was
+    /// prepared.
+    #[inline]
+    pub fn finish(
+        prepared: &mut Option<Self>,
+        client: (&Session, &ClusterView),
+        CommandRow(command): CommandRow,
+        outcome: &Outcome,
+        writer: &mut Writer<'_>,
+    ) {
+        // It is too large to be moved for nothing.
+        if let Some(Self::Borrowed(_, PlainReply(Then::Reply(shape)))) = *prepared
+            && !matches!(outcome, Outcome::Failed(_))
+        {
+            *prepared = None;
+            return Then::Reply(shape).reply(outcome, command, writer);
+        }
+        let prepared = prepared.take().expect("a command is answered once");
+        let step = finish(prepared.into_pending(client, command), from_ref(outcome), writer);
+        assert!(matches!(step, Step::Reply), "it was the last round");
+    }
+
+    fn into_pending(
+        self,
+        (session, view): (&Session, &ClusterView),
+        command: &'static Command,
+    ) -> Pending {
+        match self {
+            Self::Borrowed(_, PlainReply(then)) => {
+                Pending { then, caller: session.caller(command, view, None) }
+            }
+            Self::Owned(_, pending) => pending,
+        }
+    }
 }
 
 /// What the primary must know of a session to run its plain commands. Permissions are not among
@@ -110,48 +200,69 @@ impl PlainRules {
         Some(plain)
     }
 
-    /// Returns the request to the node, if the command is a point operation.
-    #[must_use]
-    #[inline]
-    pub fn point_call<'a>(&self, command: &PlainCommand<'a>) -> Option<PointCall<'a>> {
-        let operation = command.point?;
-        let mut consistency = self.consistency;
-        if self.reads_near && !operation.is_write() {
-            consistency.order = CallOrder::Near;
-        }
-        Some(PointCall { key: command.key, operation, consistency, session: self.session })
-    }
-
     /// Runs a command's handler. `None` unless that makes one call, which the user may make, and
     /// then replies.
-    pub fn prepare(
+    #[expect(clippy::inline_always, reason = "otherwise the call is copied twice")]
+    #[inline(always)]
+    pub fn prepare<'a>(
         &self,
         session: &mut Session,
-        CommandRow(command): CommandRow,
+        plain: &PlainCommand<'a>,
+        args: &[&'a [u8]],
+        now: Now,
+        view: &ClusterView,
+    ) -> Option<Prepared<'a>> {
+        let CommandRow(command) = plain.row;
+        let Plan { operation, then } = match plain.handler {
+            Handler::OnKey(handler) => handler(&KeyRequest { command, args, now }).ok()?,
+            _ if plain.is_on_each() => plan(Operation::Get, ReplyShape::Value).ok()?,
+            _ => return self.prepare_owned(session, plain, args, now, view),
+        };
+        // While a script is busy, the node decides whether a point operation may pass it.
+        if session.hub.busy_ms(now.instant).is_some() && PointOperation::of(&operation).is_none() {
+            return None;
+        }
+        let Consistency { read, write, staleness, order, .. } = self.consistency;
+        let order = if self.reads_near && !operation.is_write() { CallOrder::Near } else { order };
+        let KeyAddress { keyspace, key } = plain.key;
+        let session = Some(self.session);
+        let call = Call { keyspace, key, read, write, session, staleness, order, operation };
+        self.permits(command, args, &call).then_some(Prepared::Borrowed(call, PlainReply(then)))
+    }
+
+    #[inline(never)]
+    fn prepare_owned(
+        &self,
+        session: &mut Session,
+        plain: &PlainCommand<'_>,
         args: &[&[u8]],
         now: Now,
         view: &ClusterView,
-    ) -> Option<(Vec<Call>, Pending)> {
-        let Handler::Run(run) = handler(command, args.len())? else { return None };
+    ) -> Option<Prepared<'static>> {
+        let Handler::Run(run) = plain.handler else { return None };
         if session.hub.busy_ms(now.instant).is_some() {
             return None;
         }
+        let CommandRow(command) = plain.row;
         let mut unread = Vec::new();
         let writer = &mut Writer::new(&mut unread, session.protocol());
         let table = table();
         let mut request =
             Request { session, command, args, now, view, table, writer, permissions: None };
         let Ok(Step::Calls { calls, pending }) = run(&mut request) else { return None };
-        let [call] = &calls[..] else { return None };
-        if let Some(user) = &self.restricted {
-            let selector = if user.selectors.is_empty() {
-                0
-            } else {
-                user.check(command, args, self.database.0).ok()?
-            };
-            user.selector(selector).check_call(call).ok()?;
-        }
-        pending.is_last_round().then_some((calls, pending))
+        let is_one = matches!(&calls[..], [call] if self.permits(command, args, call));
+        (is_one && pending.is_last_round()).then_some(Prepared::Owned(calls, pending))
+    }
+
+    /// Whether the user may make the call of a command.
+    #[inline]
+    fn permits(&self, command: &Command, args: &[&[u8]], call: &Call<impl Bytes>) -> bool {
+        let Some(user) = &self.restricted else { return true };
+        let selector = match user.selectors.is_empty() {
+            true => Ok(0),
+            false => user.check(command, args, self.database.0),
+        };
+        selector.is_ok_and(|selector| user.selector(selector).check_call(call).is_ok())
     }
 
     /// Returns the class in which a command is measured.
@@ -173,20 +284,31 @@ impl<'a> PlainCommand<'a> {
     fn find(keyspace: Keyspace, args: &[&'a [u8]]) -> Option<Self> {
         let [name, key @ [_, ..], ..] = *args else { return None };
         let command = table().command(name)?;
-        let point = operation_of(command, args);
+        let handler = handler(command, args.len())?;
+        let is_on_key = matches!(handler, Handler::OnKey(_));
+        let is_on_each = !is_on_key && is_small_mget(command, args);
+        let row = CommandRow(command);
         let key = KeyAddress { keyspace, key };
-        (point.is_some() || is_plain(command, args)).then_some(Self {
-            row: CommandRow(command),
+        (is_on_key || is_on_each || is_plain(command, args)).then_some(Self {
+            row,
             key,
-            point,
+            handler,
+            is_on_each,
         })
     }
 
-    /// Whether its point operation is made on each argument.
+    /// Whether it reads the string of each argument.
     #[must_use]
     #[inline]
-    pub fn is_on_each(&self) -> bool {
-        self.row.0.name == "mget"
+    pub const fn is_on_each(&self) -> bool {
+        self.is_on_each
+    }
+
+    /// Whether its call copies none of its words.
+    #[must_use]
+    #[inline]
+    pub const fn borrows(&self) -> bool {
+        self.is_on_each || matches!(self.handler, Handler::OnKey(_))
     }
 
     /// Returns the shard of its first key; `None` if one node is primary of all.
@@ -195,38 +317,23 @@ impl<'a> PlainCommand<'a> {
     pub fn scope(&self, view: &ClusterView) -> Option<u16> {
         (!view.has_one_primary).then(|| shard_of(self.key.key, view.shard_count))
     }
-
-    /// Returns which item to prefetch, and whether the command writes it.
-    #[must_use]
-    #[inline]
-    pub fn target(&self) -> (KeyAddress<'a>, Item<'a>, bool) {
-        (self.key, self.point.map_or(Item::String, PointOperation::item), self.row.is_write())
-    }
-
-    /// Writes the reply to its point operation.
-    #[inline]
-    pub fn write_point(&self, done: PointResult<'_>, writer: &mut Writer<'_>) {
-        match (self.point.map(PointOperation::item), done) {
-            (Some(Item::Member(_)), PointResult::Read(found)) => {
-                writer.integer(i64::from(found.is_some()));
-            }
-            (_, PointResult::Read(found)) => writer.optional(found),
-            (Some(Item::String), PointResult::Written { .. }) => writer.ok(),
-            (_, PointResult::Written { is_new }) => writer.integer(i64::from(is_new)),
-            (_, PointResult::Sum(sum)) => writer.integer(sum),
-        }
-    }
 }
 
-/// Returns the [target](PlainCommand::target) of the first command in a client's input.
+/// A key, its item that is worth a prefetch, and whether that is written.
+pub type Target<'a> = (KeyAddress<'a>, Item<'a>, bool);
+
+/// Guesses the target of the first command in a client's input, without running its handler.
 #[must_use]
-pub fn prefetch_target(
-    keyspace: Keyspace,
-    input: &[u8],
-) -> Option<(KeyAddress<'_>, Item<'_>, bool)> {
+pub fn prefetch_target(keyspace: Keyspace, input: &[u8]) -> Option<Target<'_>> {
     let mut args = SmallVec::<[&[u8]; 8]>::new();
     resp::split_command(input, |word| args.push(word))?;
-    PlainCommand::find(keyspace, &args).map(|command| command.target())
+    let PlainCommand { row, key, .. } = PlainCommand::find(keyspace, &args)?;
+    let item = match (row.0.group, &args[..]) {
+        (Group::Hash, [_, _, field, ..]) => Item::Field(field),
+        (Group::Set, [_, _, member, ..]) => Item::Member(member),
+        _ => Item::String,
+    };
+    Some((key, item, row.is_write()))
 }
 
 fn is_plain(command: &Command, args: &[&[u8]]) -> bool {
@@ -259,27 +366,10 @@ fn is_plain(command: &Command, args: &[&[u8]]) -> bool {
         && !command.has_many_keys(args)
 }
 
-/// The table of point commands.
-#[inline]
-fn operation_of<'a>(command: &Command, args: &[&'a [u8]]) -> Option<PointOperation<'a>> {
-    use PointOperation::{Add, Read, Write};
-    Some(match (command.name, args) {
-        ("get", [_, _]) => Read(Item::String),
-        ("mget", [_, keys @ ..])
-            if keys.len() <= KEYS_COUNT_MAX && keys.iter().all(|key| !key.is_empty()) =>
-        {
-            Read(Item::String)
-        }
-        ("set", [_, _, value]) => Write(Item::String, value),
-        ("incr", [_, _]) => Add(1),
-        ("decr", [_, _]) => Add(-1),
-        ("incrby", [_, _, by]) => Add(resp::parse_integer(by)?),
-        ("hget", [_, _, field]) => Read(Item::Field(field)),
-        ("hset", [_, _, field, value]) => Write(Item::Field(field), value),
-        ("sismember", [_, _, member]) => Read(Item::Member(member)),
-        ("sadd", [_, _, member]) => Write(Item::Member(member), &[]),
-        _ => return None,
-    })
+fn is_small_mget(command: &Command, args: &[&[u8]]) -> bool {
+    command.name == "mget"
+        && args.len() <= 1 + KEYS_COUNT_MAX
+        && args.iter().all(|word| !word.is_empty())
 }
 
 impl Session {

@@ -72,6 +72,10 @@ pub(crate) enum ReplyShape {
     Score,
     /// An array of scores or nulls.
     Scores,
+    /// The members of a sorted set.
+    Scored(Shown),
+    /// A member's rank, or null.
+    Rank(Shown),
     /// A map of fields to values.
     Pairs,
     /// An array of only the fields of field-value pairs.
@@ -86,6 +90,13 @@ pub(crate) enum ReplyShape {
     },
     /// A string with its versions, their dots and timestamps, and its causal context.
     Siblings,
+}
+
+/// Whether a reply lists members alone or with their scores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shown {
+    Members,
+    WithScores,
 }
 
 /// The error for an outcome of the wrong type. It indicates a bug in the server.
@@ -124,6 +135,29 @@ impl ReplyShape {
         Ok(())
     }
 
+    /// Whether [`Self::write_item`] can write it.
+    #[inline]
+    pub(crate) const fn is_of_item(self) -> bool {
+        matches!(
+            self,
+            Self::Value
+                | Self::FirstOptional
+                | Self::FieldSize
+                | Self::Presence
+                | Self::FirstInteger
+        )
+    }
+
+    /// Writes the reply to the read of one item, straight from its row.
+    #[inline]
+    pub(crate) fn write_item(self, found: Option<&[u8]>, writer: &mut Writer<'_>) {
+        match self {
+            Self::Presence | Self::FirstInteger => writer.integer(i64::from(found.is_some())),
+            Self::FieldSize => writer.count(found.map_or(0, <[u8]>::len)),
+            _ => writer.optional(found),
+        }
+    }
+
     fn check(self, outcome: &Outcome) -> Result<(), Refusal> {
         let Outcome::Failed(error) = outcome else { return Ok(()) };
         Err(match (self, error) {
@@ -136,6 +170,21 @@ impl ReplyShape {
             }
             _ => error.clone().into(),
         })
+    }
+
+    /// Writes the reply of a command whose only call has succeeded.
+    #[inline]
+    pub(crate) fn write_success(
+        self,
+        outcome: &Outcome,
+        writer: &mut Writer<'_>,
+    ) -> Result<(), Refusal> {
+        match (self, outcome) {
+            (Self::Ok | Self::OkOrNull, Outcome::Done) => writer.ok(),
+            (Self::Integer, Outcome::Integer(value)) => writer.integer(*value),
+            _ => return self.write(std::slice::from_ref(outcome), writer),
+        }
+        Ok(())
     }
 
     /// Writes the reply of a single-call command.
@@ -186,6 +235,17 @@ impl ReplyShape {
             (Self::Scores, Outcome::Scores(scores)) => {
                 writer.array(scores.len());
                 scores.iter().for_each(|score| write_score(*score, writer));
+            }
+            (Self::Scored(shown), Outcome::Scored(members)) => {
+                write_members(members, shown, writer);
+            }
+            (Self::Rank(Shown::Members), Outcome::Nothing) => writer.null(),
+            (Self::Rank(Shown::WithScores), Outcome::Nothing) => writer.null_array(),
+            (Self::Rank(Shown::Members), Outcome::Rank(rank, _)) => writer.count(*rank),
+            (Self::Rank(Shown::WithScores), Outcome::Rank(rank, score)) => {
+                writer.array(2);
+                writer.count(*rank);
+                writer.double(score.get());
             }
             (Self::FirstOptional, Outcome::Optionals(values)) if let [value] = &values[..] => {
                 writer.optional(value.as_deref());
@@ -274,6 +334,14 @@ pub(crate) fn write_pairs<T>(
         writer.bulk(name);
         write_value(value, writer);
     }
+}
+
+/// Writes members. With scores, they are pairs in RESP3 and a flat array in RESP2.
+pub(crate) fn write_members(members: &[(Vec<u8>, Score)], shown: Shown, writer: &mut Writer<'_>) {
+    if shown == Shown::Members {
+        return writer.bulks(members.iter().map(|(member, _)| member));
+    }
+    write_pairs(members, writer, |score, writer| writer.double(score.get()));
 }
 
 fn write_score(score: Option<Score>, writer: &mut Writer<'_>) {

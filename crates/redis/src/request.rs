@@ -12,6 +12,7 @@ use crate::continuation::{Caller, Next, Operations, Then};
 use crate::hub::outage::Telling;
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
+use crate::row::OnKey;
 use crate::session::Session;
 use crate::step::Step;
 use crate::table::Table;
@@ -28,6 +29,61 @@ pub(crate) struct Request<'t, 'w> {
     pub(crate) writer: &'t mut Writer<'w>,
     /// The user's permissions; `None` if unrestricted.
     pub(crate) permissions: Option<Rc<Permissions>>,
+}
+
+/// A command on one key. Its handler sees no session, and so has no effect.
+pub(crate) struct KeyRequest<'t, 'r> {
+    pub(crate) command: &'static Command,
+    /// The name, the key, then the other arguments.
+    pub(crate) args: &'r [&'t [u8]],
+    pub(crate) now: Now,
+}
+
+impl<'t, 'r> KeyRequest<'t, 'r> {
+    /// The `N` arguments after the key that the command's arity guarantees, and any further ones.
+    #[inline]
+    pub(crate) fn split_args<const N: usize>(&self) -> ([&'t [u8]; N], &'r [&'t [u8]]) {
+        let (fixed, more) = self.args[2..].split_first_chunk().expect("the arity is checked");
+        (*fixed, more)
+    }
+
+    /// The arguments after the key, of a command that takes exactly `N`.
+    #[inline]
+    pub(crate) fn fixed_args<const N: usize>(&self) -> [&'t [u8]; N] {
+        self.args[2..].try_into().expect("the arity is checked")
+    }
+}
+
+/// One operation on a command's first key, and how its outcome becomes the reply.
+#[derive(Debug)]
+pub(crate) struct Plan<'t> {
+    pub(crate) operation: Operation<&'t [u8]>,
+    /// It starts no further round.
+    pub(crate) then: Then,
+}
+
+/// What a handler on one key returns.
+pub(crate) type Planned<'t> = Result<Plan<'t>, Refusal>;
+
+/// Replies to an operation in a common shape, or with a closure.
+#[inline]
+#[expect(clippy::unnecessary_wraps, reason = "it is the last expression of every such handler")]
+pub(crate) fn plan(operation: Operation<&[u8]>, then: impl Into<Then>) -> Planned<'_> {
+    Ok(Plan { operation, then: then.into() })
+}
+
+/// Rejects an argument that Redis parses only after finding the key. It follows an operation that
+/// fails for a wrong type and returns `Nothing` for a missing key, in which case the reply is
+/// `absent`, or null.
+pub(crate) fn refuse_if_present(refusal: Refusal, absent: Option<Refusal>) -> Then {
+    Then::write(move |outcomes, writer| match (outcomes, absent) {
+        ([Outcome::Nothing], None) => {
+            writer.null();
+            Ok(())
+        }
+        ([Outcome::Nothing], Some(absent)) => Err(absent),
+        _ => Err(refusal),
+    })
 }
 
 impl<'t> Request<'t, '_> {
@@ -50,24 +106,10 @@ impl<'t> Request<'t, '_> {
         caller.begin(calls, then.into())
     }
 
-    /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a
-    /// wrong type and return `Nothing` for a missing key, in which case the reply is `absent`, or
-    /// null.
-    pub(crate) fn refuse_if_present(
-        &self,
-        probe: Operation,
-        refusal: Refusal,
-        absent: Option<Refusal>,
-    ) -> Result<Step, Refusal> {
-        let then = Then::write(move |outcomes, writer| match (outcomes, absent) {
-            ([Outcome::Nothing], None) => {
-                writer.null();
-                Ok(())
-            }
-            ([Outcome::Nothing], Some(absent)) => Err(absent),
-            _ => Err(refusal),
-        });
-        self.call(self.first_arg(), probe, then)
+    /// Runs a handler on one key.
+    #[inline]
+    pub(crate) fn plan(&self, handler: OnKey) -> Planned<'t> {
+        handler(&KeyRequest { command: self.command, args: self.args, now: self.now })
     }
 
     /// Returns the names after a subcommand. Their number is limited to bound the reply.
@@ -93,24 +135,11 @@ impl<'t> Request<'t, '_> {
 
     /// How the client is told of an outage.
     pub(crate) fn telling(&self) -> Telling {
-        if self.view.has_one_primary { self.session.telling() } else { Telling::Plain }
+        self.session.telling_in(self.view)
     }
 
     pub(crate) fn caller(&self) -> Caller {
-        // A library may repeat a whole pipeline after `LOADING`, of which other shards ran a part.
-        Caller {
-            command: self.command,
-            protocol: self.session.protocol(),
-            is_silent: false,
-            permissions: self.permissions.clone(),
-            keyspace: self.session.keyspace(),
-            consistency: self.session.consistency(),
-            reads_near: self.session.reads_near && !self.session.is_caching(),
-            on_doubt: self.session.on_doubt,
-            telling: self.telling(),
-            session: self.session.session_id(),
-            charge: None,
-        }
+        self.session.caller(self.command, self.view, self.permissions.clone())
     }
 
     /// The arguments after the name of the command, and of the subcommand if it is one.
@@ -146,5 +175,34 @@ impl<'t> Request<'t, '_> {
     pub(crate) fn ok(&mut self) -> Result<Step, Refusal> {
         self.writer.ok();
         Ok(Step::Reply)
+    }
+}
+
+impl Session {
+    /// A library may repeat a whole pipeline after `LOADING`, of which other shards ran a part.
+    fn telling_in(&self, view: &ClusterView) -> Telling {
+        if view.has_one_primary { self.telling() } else { Telling::Plain }
+    }
+
+    /// The settings of a command that starts now.
+    pub(crate) fn caller(
+        &self,
+        command: &'static Command,
+        view: &ClusterView,
+        permissions: Option<Rc<Permissions>>,
+    ) -> Caller {
+        Caller {
+            command,
+            protocol: self.protocol(),
+            is_silent: false,
+            permissions,
+            keyspace: self.keyspace(),
+            consistency: self.consistency(),
+            reads_near: self.reads_near && !self.is_caching(),
+            on_doubt: self.on_doubt,
+            telling: self.telling_in(view),
+            session: self.session_id(),
+            charge: None,
+        }
     }
 }

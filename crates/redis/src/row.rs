@@ -4,7 +4,7 @@ use crate::atomic::scripts::ScriptCommand;
 use crate::command::{Category, Command, Flag, Group};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::request::Request;
+use crate::request::{KeyRequest, Planned, Request};
 use crate::step::Step;
 
 /// A command as its family declares it.
@@ -13,10 +13,14 @@ pub(crate) type Row = Command<Handler>;
 /// Turns a command's arguments into calls, or answers it.
 pub(crate) type Run = fn(&mut Request<'_, '_>) -> Result<Step, Refusal>;
 
+/// Turns a command's arguments into one operation on its first key, which borrows them.
+pub(crate) type OnKey = for<'t> fn(&KeyRequest<'t, '_>) -> Planned<'t>;
+
 /// What runs a command, after the arity check.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Handler {
     Run(Run),
+    OnKey(OnKey),
     /// The commands that the transaction has queued.
     Exec,
     /// The interpreter of the node that executes it.
@@ -51,6 +55,10 @@ pub(crate) const fn row(
 impl Row {
     pub(crate) const fn run(self, run: Run) -> Self {
         Self { handler: Some(Handler::Run(run)), ..self }
+    }
+
+    pub(crate) const fn on_key(self, plan: OnKey) -> Self {
+        Self { handler: Some(Handler::OnKey(plan)), ..self }
     }
 
     pub(crate) const fn exec(self) -> Self {

@@ -1,4 +1,4 @@
-//! Addresses a single value of a key: its string, a map field or a set member.
+//! Addresses a single value of a key: its string, a map field or a member.
 
 use codec::put_slice;
 
@@ -14,6 +14,8 @@ pub enum Item<'a> {
     Field(&'a [u8]),
     /// A member of the set; it has no value.
     Member(&'a [u8]),
+    /// A member of the sorted set; its score is not read as a value.
+    Scored(&'a [u8]),
 }
 
 impl Item<'_> {
@@ -24,6 +26,7 @@ impl Item<'_> {
             Self::String => Family::Register,
             Self::Field(_) => Family::MapField,
             Self::Member(_) => Family::SetMember,
+            Self::Scored(_) => Family::ZsetMember,
         }
     }
 
@@ -34,7 +37,7 @@ impl Item<'_> {
         match self {
             Self::String => {}
             Self::Field(name) => put_slice(out, name),
-            Self::Member(name) => out.extend_from_slice(name),
+            Self::Member(name) | Self::Scored(name) => out.extend_from_slice(name),
         }
     }
 
@@ -52,6 +55,7 @@ impl Item<'_> {
     pub fn value_of<'v>(self, only: &Version<'v>) -> Option<&'v [u8]> {
         match self {
             Self::Member(_) => Some(&[]),
+            Self::Scored(_) => None,
             _ => register::value_of(only),
         }
     }

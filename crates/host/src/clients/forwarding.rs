@@ -156,8 +156,7 @@ impl State {
                 return End::Other;
             }
             if rules.checks_calls()
-                && command.point.is_none()
-                && rules.prepare(&mut self.session, row, &args, now, &view).is_none()
+                && rules.prepare(&mut self.session, &command, &args, now, &view).is_none()
             {
                 return End::Other;
             }

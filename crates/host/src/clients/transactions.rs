@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use api::{Call, CallError, Exemptions, Outcome};
+use api::{BorrowedCall, Call, CallError, Exemptions, Outcome};
 use causality::Millis;
 use cells::KeyAddress;
 use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
@@ -86,6 +86,21 @@ struct NodeWorld<'a> {
 }
 
 impl NodeWorld<'_> {
+    /// Runs a call, and counts its work and its failure.
+    #[inline]
+    fn counting(
+        &mut self,
+        run: impl FnOnce(&mut Node<DurableStore>, causality::Instant) -> Outcome,
+    ) -> Outcome {
+        let before = self.node.elements_count();
+        let outcome = run(self.node, self.now);
+        self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
+        if matches!(outcome, Outcome::Failed(_)) && self.is_stopped() {
+            self.failed_count += 1;
+        }
+        outcome
+    }
+
     fn is_stopped(&self) -> bool {
         self.node.has_transaction_missed() || self.node.is_transaction_aborted()
     }
@@ -100,13 +115,11 @@ impl Drop for NodeWorld<'_> {
 
 impl World for NodeWorld<'_> {
     fn call(&mut self, call: Call) -> Outcome {
-        let before = self.node.elements_count();
-        let outcome = self.node.run_in_transaction(self.now, &call);
-        self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
-        if matches!(outcome, Outcome::Failed(_)) && self.is_stopped() {
-            self.failed_count += 1;
-        }
-        outcome
+        self.counting(|node, now| node.run_in_transaction(now, &call))
+    }
+
+    fn call_borrowed(&mut self, call: &BorrowedCall<'_>) -> Outcome {
+        self.counting(|node, now| node.run_borrowed_in_transaction(now, call))
     }
 
     fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {

@@ -1,6 +1,6 @@
 //! What a call needs before it may run: enough owners in reach for its level, and room.
 
-use api::{Call, CallError, Level, Operation, PARAMETERS_KEY};
+use api::{Bytes, Call, CallError, Level, Operation, PARAMETERS_KEY};
 use cells::Keyspace;
 use storage::StoreError;
 
@@ -24,7 +24,11 @@ pub(crate) enum Target {
 /// Refuses a call whose level cannot be met, or for which there is no room. A transaction is
 /// admitted as one call, and once more at its first write.
 #[inline]
-pub(crate) fn admit(cx: &mut Context, call: &Call, target: Target) -> Result<(), CallError> {
+pub(crate) fn admit(
+    cx: &mut Context,
+    call: &Call<impl Bytes>,
+    target: Target,
+) -> Result<(), CallError> {
     let refusal = match target {
         Target::Fallback(shard) => fallback_refusal(cx, shard, call),
         _ if !call.operation.is_write() => return Ok(()),
@@ -36,7 +40,7 @@ pub(crate) fn admit(cx: &mut Context, call: &Call, target: Target) -> Result<(),
 
 /// Returns an error unless a call's level or the quorum mode allows a fallback replica.
 #[cold]
-fn fallback_refusal(cx: &Context, shard: u16, call: &Call) -> Option<CallError> {
+fn fallback_refusal(cx: &Context, shard: u16, call: &Call<impl Bytes>) -> Option<CallError> {
     let is_write = call.operation.is_write();
     let is_at_any = is_write && call.write == Level::Any;
     let is_of_shard =
@@ -54,10 +58,21 @@ fn fallback_refusal(cx: &Context, shard: u16, call: &Call) -> Option<CallError> 
     }
 }
 
+/// Whether there is room for a write.
+#[inline]
+pub(crate) fn has_room(cx: &mut Context, call: &Call<impl Bytes>) -> bool {
+    let has_plenty = !cx.cache.is_full
+        && cx.cache.full_followers.is_empty()
+        && cx.cramped_followers.is_empty()
+        && cx.store.admit().is_ok();
+    has_plenty || lack_of_space(cx, call).is_none()
+}
+
 /// Returns an error if the store has no room for a call. Repair and removals have a reserve,
 /// and so has `CONFIG SET`: an operator needs it to get out of the shortage.
-fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
-    let is_parameters = call.keyspace == Keyspace::OWN && call.key == PARAMETERS_KEY.as_bytes();
+#[inline(never)]
+fn lack_of_space(cx: &mut Context, call: &Call<impl Bytes>) -> Option<CallError> {
+    let is_parameters = call.keyspace == Keyspace::OWN && *call.key == *PARAMETERS_KEY.as_bytes();
     if !call.operation.needs_room() || is_parameters {
         let fits = !call.operation.is_write() || cx.store.has_room_for_removals();
         return (!fits).then(|| CallError::Full { what: "disk".into() });
@@ -73,7 +88,7 @@ fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
 }
 
 /// Whether so many followers are low on disk that a proposal would hold up the deletes behind it.
-fn are_followers_cramped(cx: &Context, call: &Call) -> bool {
+fn are_followers_cramped(cx: &Context, call: &Call<impl Bytes>) -> bool {
     let is_cramped = |shard: u16| {
         let has_room = |node| !cx.cramped_followers.contains(&node) && cx.is_reachable(node);
         cx.is_proposing(shard)
@@ -133,7 +148,7 @@ pub(crate) const fn is_one(level: Level) -> bool {
 }
 
 /// Returns a call's shard; `None` if the call needs a key and has none.
-pub(crate) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
+pub(crate) fn shard_of_call(cx: &Context, call: &Call<impl Bytes>) -> Option<u16> {
     match call.operation {
         Operation::OnShard { shard, .. } => Some(shard),
         _ => (!call.key.is_empty()).then(|| cx.topology.shard_of(&call.key)),

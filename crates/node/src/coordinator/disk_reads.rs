@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, OperandPart, Operation, ShardOperation, ZsetOperation};
+use api::{Bytes, Call, Operation, ShardOperation};
 use causality::Instant;
+use cells::KeyAddress;
 use cells::types::Item;
-use cells::{CellAddress, Family, KeyAddress};
 use replica::Prefetch;
 use storage::ReadId;
 use wire::RequestId;
@@ -90,7 +90,12 @@ impl DiskReads {
 
     /// Begins to read what a call needs from disk. Returns a read after which to ask again.
     #[inline]
-    pub(super) fn begin(&self, cx: &mut Context, shard: u16, call: &Call) -> Option<ReadId> {
+    pub(super) fn begin(
+        &self,
+        cx: &mut Context,
+        shard: u16,
+        call: &Call<impl Bytes>,
+    ) -> Option<ReadId> {
         match &call.operation {
             Operation::Atomic { command, .. } => self.begin_for_command(cx, command),
             _ if !cx.has_rows_on_disk(shard) => None,
@@ -116,7 +121,7 @@ impl DiskReads {
             count += 1;
             if count <= ACCESSES_COUNT_MAX && !key.key.is_empty() {
                 let shard = cx.topology.shard_of(key.key);
-                last = last.max(read_for(cx, shard, key, &Operation::Exists));
+                last = last.max(read_for(cx, shard, key, &<Operation>::Exists));
             }
         });
         last
@@ -168,7 +173,7 @@ impl Coordinator {
 #[inline]
 pub(super) fn attempt<T>(
     cx: &mut Context,
-    (shard, call): (u16, &Call),
+    (shard, call): (u16, &Call<impl Bytes>),
     ahead_size: Option<usize>,
     execute: impl Fn(&mut Context) -> T,
 ) -> Result<T, ReadId> {
@@ -187,7 +192,7 @@ pub(super) fn attempt<T>(
 }
 
 /// Whether an operation has no effect until it has read all that it decides by.
-const fn decides_first(operation: &Operation) -> bool {
+const fn decides_first<B>(operation: &Operation<B>) -> bool {
     !matches!(
         operation,
         Operation::OnShard { operation: ShardOperation::Clear { .. }, .. }
@@ -203,48 +208,21 @@ fn read_for(
     cx: &mut Context,
     shard: u16,
     key: KeyAddress<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
 ) -> Option<ReadId> {
-    use {Operation as O, ZsetOperation as Z};
-    let (replica, store) = (cx.replicas.get_mut(shard)?, &mut cx.store);
-    let (mut last, mut count) = (None, 0);
-    let mut read = |access: Prefetch<'_>| {
+    let replica = cx.replicas.get_mut(shard)?;
+    let mut read =
+        |item| replica.read_ahead(&mut cx.store, Prefetch::Item { key, item, is_write: false });
+    let mut last = None;
+    let mut count = 0;
+    operation.visit_items(|item| {
+        last = last.max(read(item));
         count += 1;
-        if count <= ACCESSES_COUNT_MAX {
-            last = last.max(replica.read_ahead(store, access));
-        }
-    };
-    let mut item = |item| read(Prefetch::Item { key, item, is_write: false });
+        count < ACCESSES_COUNT_MAX
+    });
     match operation {
-        O::SetAdd { members } | O::SetRemove { members } | O::SetContains { members } => {
-            members.iter().for_each(|member| item(Item::Member(member)));
-        }
-        O::Zset(Z::Operand { part: OperandPart::Among(members), is_plain: true }) => {
-            members.iter().for_each(|member| item(Item::Member(member)));
-        }
-        O::MapGet { fields } | O::MapRemove { fields } => {
-            fields.iter().for_each(|field| item(Item::Field(field)));
-        }
-        O::MapSet { fields } => fields.iter().for_each(|(field, _)| item(Item::Field(field))),
-        O::MapIncrement { field, .. }
-        | O::MapIncrementDecimal { field, .. }
-        | O::MapSetAbsent { field, .. } => item(Item::Field(field)),
-        O::Zset(operation) => {
-            let mut scored = |member: &Vec<u8>| {
-                let column = &Family::ZsetMember.column(member);
-                read(Prefetch::Cell(CellAddress { key, column }));
-            };
-            match operation {
-                Z::Add { members, .. } => members.iter().for_each(|(_, member)| scored(member)),
-                Z::Remove { members } | Z::Scores { members } => members.iter().for_each(scored),
-                Z::Operand { part: OperandPart::Among(members), is_plain: false } => {
-                    members.iter().for_each(scored);
-                }
-                Z::Increment { member, .. } | Z::Rank { member, .. } => scored(member),
-                _ => scored(&Vec::new()),
-            }
-        }
-        _ => item(Item::String),
+        _ if count > 0 => last,
+        Operation::Zset(_) => read(Item::Scored(&[])),
+        _ => read(Item::String),
     }
-    last
 }

@@ -4,7 +4,7 @@
 //! Invariant: the result equals that of the ordinary call. Any doubtful case is left to the call.
 
 use api::{
-    Call, CallOrder, ChangeKind, Consistency, Level, Outcome, PointCall, PointOperation,
+    BorrowedCall, Bytes, Call, CallOrder, ChangeKind, Consistency, Level, Outcome, PointOperation,
     PointResult, SessionId,
 };
 use cells::types::Item;
@@ -17,7 +17,7 @@ use super::disk_reads::attempt;
 use super::finishing::Admission;
 use super::turn::{consistency_of, is_plain};
 use super::writes::{has_seen_proposal, shows_proposal};
-use crate::calls::admission::{Target, admit, is_one, refusal};
+use crate::calls::admission::{has_room, is_one, refusal};
 use crate::calls::call::DiskWaits;
 use crate::cluster::levels::RunAs;
 use crate::context::Context;
@@ -29,6 +29,15 @@ use crate::fallbacks::ReplicaKind;
 use crate::handouts::note_ids;
 use crate::mutation::calls::call_time;
 use crate::primaries::Primaries;
+
+/// What a call has done in place.
+struct Done {
+    outcome: Outcome,
+    /// A sole owner need not keep them.
+    ops: Vec<OwnedOp>,
+    /// How many it has minted.
+    count: usize,
+}
 
 impl Coordinator {
     /// Returns the unit that the reply to a point read must wait for, because its key may show a
@@ -45,46 +54,47 @@ impl Coordinator {
         is_awaited.then(|| self.turn.join(cx, shard, None, [], None))
     }
 
-    /// Runs a point read in place. Errors are left to the call, which meets them again and
-    /// reports them.
+    /// Reads the item that a call asks for in place. Errors are left to [`Self::run_in_place`],
+    /// which meets them again and reports them.
     #[inline]
     pub(crate) fn read_point<T>(
         &mut self,
         cx: &mut Context,
         shard: u16,
-        call: &PointCall<'_>,
+        (call, item): (&BorrowedCall<'_>, Item<'_>),
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
-        debug_assert_eq!(shard, cx.topology.shard_of(call.key.key));
-        let done = self.read_item(cx, shard, call, see)?;
-        self.sampler.sample_point(cx, shard, call);
+        debug_assert_eq!(shard, cx.topology.shard_of(call.key));
+        let done = self.read_item(cx, shard, call, (call.address(), item), see)?;
+        self.sampler.sample(cx, shard, call);
         Some(done)
     }
 
-    /// Reads the same item of several keys in place, as far as `see` accepts what it is shown.
+    /// Reads the strings of several keys in place, as far as `see` accepts what it is shown. `call`
+    /// reads the first.
     pub(crate) fn read_points(
         &mut self,
         cx: &mut Context,
-        call: &PointCall<'_>,
+        call: &BorrowedCall<'_>,
         keys: &[&[u8]],
         see: &mut dyn FnMut(Option<&[u8]>) -> bool,
     ) -> bool {
         let shards: SmallVec<[u16; 32]> =
             keys.iter().map(|key| cx.topology.shard_of(key)).collect();
-        let addresses = keys.iter().map(|key| KeyAddress { key, ..call.key });
+        let addresses = keys.iter().map(|key| KeyAddress { keyspace: call.keyspace, key });
         let mut located = shards.iter().copied().zip(addresses);
-        let item = call.operation.item();
+        let item = Item::String;
         let access = |(shard, key)| (shard, Prefetch::Item { key, item, is_write: false });
         prefetch(&cx.store, &cx.replicas, located.clone().map(access));
         let lookups = cx.cache.lookups;
         let is_done = located.all(|(shard, key)| {
-            self.read_item(cx, shard, &PointCall { key, ..*call }, &mut *see) == Some(true)
+            self.read_item(cx, shard, call, (key, item), &mut *see) == Some(true)
         });
         if !is_done {
             // They will all be read again.
             cx.cache.lookups = lookups;
         } else if let Some(&shard) = shards.first() {
-            self.sampler.sample_point(cx, shard, call);
+            self.sampler.sample(cx, shard, call);
         }
         is_done
     }
@@ -94,15 +104,15 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        &PointCall { key, operation, consistency, session }: &PointCall<'_>,
+        call: &BorrowedCall<'_>,
+        (key, item): (KeyAddress<'_>, Item<'_>),
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
-        let item = operation.item();
         let is_foreign = cx.membership.homes.foreign.contains(key.keyspace);
-        if is_foreign && consistency.order != CallOrder::Near
-            || !self.may_read_here(cx, shard, consistency)
+        if is_foreign && call.order != CallOrder::Near
+            || !self.may_read_here(cx, shard, consistency_of(call))
             || !self.turn.is_open && shows_proposal(cx, shard, key)
-            || !self.has_all(cx, shard, session)
+            || !self.has_all(cx, shard, call.session?)
             || cx.read_ahead(shard, Prefetch::Item { key, item, is_write: false }).is_some()
         {
             return None;
@@ -110,52 +120,13 @@ impl Coordinator {
         read_local(cx, shard, (key, item), see)
     }
 
-    pub(crate) fn write_point(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        &PointCall { key, operation, consistency, session }: &PointCall<'_>,
-    ) -> Option<(PointResult<'static>, Option<UnitId>)> {
-        debug_assert_eq!(shard, cx.topology.shard_of(key.key));
-        let admission = self.admit_write(cx, shard, consistency)?;
-        let access = Prefetch::Item { key, item: operation.item(), is_write: false };
-        if cx.membership.homes.foreign.contains(key.keyspace)
-            || !self.has_all(cx, shard, session)
-            || cx.store.admit().is_err()
-            || cx.cache.is_full
-            || !cx.cache.full_followers.is_empty()
-            || !cx.cramped_followers.is_empty()
-            || cx.read_ahead(shard, access).is_some()
-        {
-            return None;
-        }
-        let mut ops = Vec::new();
-        let mut count = 0;
-        let keep = &mut |op: &Op<'_>| {
-            count += 1;
-            if admission != Admission::Alone {
-                ops = vec![OwnedOp::from(op)];
-            }
-        };
-        let writer = match operation {
-            PointOperation::Add(_) => self.proposals.writer_at(cx, shard, consistency.write),
-            _ => None,
-        };
-        let result = cx.writing_as(writer, |cx| {
-            mint_point(cx, &self.primaries, (shard, key), operation, keep)
-        })?;
-        note_point(cx, operation, result, &ops);
-        let awaited = if count == 0 { self.unit_awaited_by(cx, shard, key) } else { None };
-        let joined = self.finish_key_in_place(cx, (shard, session), admission, ops, count);
-        Some((result, joined.or(awaited)))
-    }
-
     /// Runs a call of one key in place.
+    #[inline]
     pub(crate) fn run_in_place(
         &mut self,
         cx: &mut Context,
         shard: u16,
-        call: &Call,
+        call: &Call<impl Bytes>,
     ) -> Option<(Outcome, Option<UnitId>)> {
         let session = call.session.filter(|_| is_plain(cx, call))?;
         debug_assert_eq!(shard, cx.topology.shard_of(&call.key));
@@ -166,28 +137,51 @@ impl Coordinator {
         };
         if !self.has_all(cx, shard, session)
             || !self.turn.is_open && has_seen_proposal(cx, shard, call)
-            || admit(cx, call, Target::Admitted).is_err()
+            || admission.is_some() && !has_room(cx, call)
             || self.disk_reads.begin(cx, shard, call).is_some()
         {
             return None;
         }
-        let run =
-            |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
-        let ahead_size = Some(DiskWaits::default().ahead_size());
-        let writer = admission.and_then(|_| self.proposals.writer_at(cx, shard, call.write));
-        let done = cx.writing_as(writer, |cx| attempt(cx, (shard, call), ahead_size, run));
-        let (outcome, ops) =
-            done.ok()?.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()));
-        let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-        let awaited = if ops.is_empty() { self.unit_awaited_by(cx, shard, key) } else { None };
+        let Done { outcome, ops, count } = self.execute_in_place(cx, shard, call, admission)?;
+        let key = call.address();
+        let awaited = if count == 0 { self.unit_awaited_by(cx, shard, key) } else { None };
         let Some(admission) = admission else {
-            assert!(ops.is_empty(), "a read mints nothing");
+            assert!(count == 0, "a read mints nothing");
             self.sampler.sample(cx, shard, call);
             return Some((outcome, awaited));
         };
-        let count = ops.len();
         let joined = self.finish_key_in_place(cx, (shard, session), admission, ops, count);
         Some((outcome, joined.or(awaited)))
+    }
+
+    /// Returns `None` if the call has missed a row on disk.
+    #[inline]
+    fn execute_in_place(
+        &self,
+        cx: &mut Context,
+        shard: u16,
+        call: &Call<impl Bytes>,
+        admission: Option<Admission>,
+    ) -> Option<Done> {
+        let point = PointOperation::of(&call.operation).filter(|point| point.is_write());
+        let writer = match (admission, point) {
+            (None, _) | (_, Some(PointOperation::Write(..))) => None,
+            _ => self.proposals.writer_at(cx, shard, call.write),
+        };
+        cx.writing_as(writer, |cx| {
+            let at = (shard, call.address());
+            if let Some(done) =
+                point.and_then(|it| write_point(cx, &self.primaries, at, it, admission))
+            {
+                return Some(done);
+            }
+            let run =
+                |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
+            let ahead_size = Some(DiskWaits::default().ahead_size());
+            let done = attempt(cx, (shard, call), ahead_size, run).ok()?;
+            let (outcome, ops) = done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()));
+            Some(Done { outcome, count: ops.len(), ops })
+        })
     }
 
     /// Decides whether a write may run in place. Only events change who is in reach, and they seal
@@ -256,34 +250,40 @@ pub(super) fn execute_point(
     cx: &mut Context,
     primaries: &Primaries,
     shard: u16,
-    call: &Call,
+    call: &Call<impl Bytes>,
 ) -> Option<Executed> {
     let operation = PointOperation::of(&call.operation)?;
-    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-    let mut ops = Vec::new();
-    let outcome = if let PointOperation::Read(item) = operation {
+    if let PointOperation::Read(item) = operation {
         let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
-        read_local(cx, shard, (key, item), see)?
-    } else {
-        let keep = &mut |op: &Op<'_>| ops = vec![OwnedOp::from(op)];
-        let result = mint_point(cx, primaries, (shard, key), operation, keep)?;
-        note_point(cx, operation, result, &ops);
-        operation.outcome(result)
-    };
-    Some((outcome, ops))
+        return Some((read_local(cx, shard, (call.address(), item), see)?, Vec::new()));
+    }
+    let done = write_point(cx, primaries, (shard, call.address()), operation, None)?;
+    Some((done.outcome, done.ops))
 }
 
-#[inline]
-fn note_point(
+/// Like [`mint_point`], with all that a call's execution does besides.
+#[expect(clippy::inline_always, reason = "its result is taken apart at once")]
+#[inline(always)]
+fn write_point(
     cx: &mut Context,
+    primaries: &Primaries,
+    at: (u16, KeyAddress<'_>),
     operation: PointOperation<'_>,
-    result: PointResult<'_>,
-    ops: &[OwnedOp],
-) {
+    admission: Option<Admission>,
+) -> Option<Done> {
+    let mut ops = Vec::new();
+    let mut count = 0;
+    let result = mint_point(cx, primaries, at, operation, &mut |op| {
+        count += 1;
+        if admission != Some(Admission::Alone) {
+            ops = vec![OwnedOp::from(op)];
+        }
+    })?;
     if kind_of(operation, result) == ChangeKind::Other {
-        cx.rewrites.note(cx.now, ops);
+        cx.rewrites.note(cx.now, &ops);
     }
-    note_ids(cx, if let PointResult::Sum(sum) = result { Some(sum) } else { None }, ops);
+    note_ids(cx, if let PointResult::Sum(sum) = result { Some(sum) } else { None }, &ops);
+    Some(Done { outcome: operation.outcome(result), ops, count })
 }
 
 /// Reads one value of a plain key.
@@ -354,6 +354,6 @@ const fn kind_of(operation: PointOperation<'_>, result: PointResult<'_>) -> Chan
         (Item::Field(_), _) => ChangeKind::MapSet,
         (Item::Member(_), PointResult::Written { is_new: true }) => ChangeKind::SetAdd,
         // A member is written again only so that it survives a concurrent removal.
-        (Item::Member(_), _) => ChangeKind::Other,
+        (Item::Member(_) | Item::Scored(_), _) => ChangeKind::Other,
     }
 }

@@ -1,8 +1,8 @@
 //! Samples single-owner reads for background read repair.
 
-use api::{Call, Operation, PointCall, ZsetOperation};
+use api::{Bytes, Call, Operation, ZsetOperation as Z};
+use cells::Keyspace;
 use cells::types::Item;
-use cells::{Family, Keyspace};
 use codec::Coded as _;
 use replica::column_hash;
 
@@ -55,31 +55,20 @@ impl Sampler {
         is_sampled
     }
 
-    /// Like [`Self::sample`], for a point read.
-    #[inline]
-    pub(super) fn sample_point(&mut self, cx: &mut Context, shard: u16, call: &PointCall<'_>) {
-        if self.is_sampled(sampled_part(cx)) && !cx.topology.is_sole_owner(shard) {
-            let keys = vec![(call.key.keyspace, call.key.key.into())];
-            let item = Some(call.operation.item()).filter(|item| *item != Item::String);
-            let elements = item.map(hash_of).into_iter().collect();
-            cx.emit(Effect::ReadSampled(SampledRead { shard, keys, elements, partial: None }));
-        }
-    }
-
     /// Triggers read repair for a single-owner read, if it is sampled.
     #[inline]
-    pub(super) fn sample(&mut self, cx: &mut Context, shard: u16, call: &Call) {
+    pub(super) fn sample<B: Bytes>(&mut self, cx: &mut Context, shard: u16, call: &Call<B>) {
         if self.is_sampled(sampled_part(cx)) {
-            let read = read_of(cx, shard, call);
+            let read = read_of(cx, shard, &B::owned(call));
             cx.effects.extend(read.map(Effect::ReadSampled));
         }
     }
 
     /// The same inside a transaction, of whose writes no clock may tell before its end.
     #[inline]
-    pub(super) fn sample_later(&mut self, cx: &Context, shard: u16, call: &Call) {
+    pub(super) fn sample_later<B: Bytes>(&mut self, cx: &Context, shard: u16, call: &Call<B>) {
         if self.is_sampled(sampled_part(cx)) && self.deferred.len() < DEFERRED_COUNT_MAX {
-            self.deferred.extend(read_of(cx, shard, call));
+            self.deferred.extend(read_of(cx, shard, &B::owned(call)));
         }
     }
 
@@ -97,21 +86,22 @@ fn read_of(cx: &Context, shard: u16, call: &Call) -> Option<SampledRead> {
     if cx.topology.is_sole_owner(shard) || call.keyspace == Keyspace::OWN {
         return None;
     }
-    let hashes = |names: &[Vec<u8>], hash: fn(&[u8]) -> u32| {
-        let named = if names.len() <= ELEMENTS_COUNT_MAX { names } else { &[] };
-        named.iter().map(|name| hash(name)).collect()
-    };
-    let elements = match &call.operation {
-        Operation::Atomic { .. } | Operation::Commands(_) => return None,
-        Operation::MapGet { fields } => hashes(fields, |name| hash_of(Item::Field(name))),
-        Operation::SetContains { members } => hashes(members, |name| hash_of(Item::Member(name))),
-        Operation::Zset(ZsetOperation::Scores { members }) => {
-            hashes(members, |name| column_hash(&Family::ZsetMember.column(name)))
-        }
-        _ => Vec::new(),
-    };
+    if matches!(call.operation, Operation::Atomic { .. } | Operation::Commands(_)) {
+        return None;
+    }
+    let mut elements = Vec::new();
+    // A rank depends on more than its member, and an operand is read for its size too.
+    if !matches!(call.operation, Operation::Zset(Z::Rank { .. } | Z::Operand { .. })) {
+        call.operation.visit_items(|item| {
+            elements.push(hash_of(item));
+            elements.len() <= ELEMENTS_COUNT_MAX
+        });
+    }
+    if elements.len() > ELEMENTS_COUNT_MAX {
+        elements.clear();
+    }
     let keys = keys_of(call)?.into_iter().map(|key| (key.keyspace, key.key.into())).collect();
-    let is_partial = Vec::is_empty(&elements) && reads_a_part(&call.operation);
+    let is_partial = elements.is_empty() && reads_a_part(&call.operation);
     Some(SampledRead { shard, keys, elements, partial: is_partial.then(|| call.clone().into()) })
 }
 

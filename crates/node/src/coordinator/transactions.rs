@@ -14,7 +14,7 @@ mod parts;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::{
-    Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, Publication, SessionId,
+    Bytes, Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, Publication, SessionId,
 };
 use cells::{Keyspace, OwnedOp};
 use smallvec::SmallVec;
@@ -163,7 +163,12 @@ impl Admitted {
     /// Refuses a transaction's first write if that needs room and there is none. A script cannot
     /// say before what it will write, and one that only removes must run, since that is how room is
     /// made; what follows a removal uses the store's reserve.
-    fn admit_write(&mut self, cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
+    fn admit_write(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        call: &Call<impl Bytes>,
+    ) -> Result<(), CallError> {
         // A script that cannot be stored still runs, and storing it is not its first write.
         if call.keyspace == Keyspace::OWN {
             return admit(cx, call, Target::Owned(shard));
@@ -175,7 +180,7 @@ impl Admitted {
     }
 
     /// Why it must be aborted before a call.
-    fn fatal_error(&self, call: &Call) -> Option<CallError> {
+    fn fatal_error(&self, call: &Call<impl Bytes>) -> Option<CallError> {
         let is_write = call.operation.is_write();
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
         if !self.foreign.is_empty()
@@ -207,13 +212,22 @@ impl Admitted {
         Ran { shard, kind, level, written: written.into_parts(), rests_on }
     }
 
-    fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
+    fn keep(&mut self, shard: u16, call: &Call<impl Bytes>, ops: Vec<OwnedOp>) {
         self.attempt = None;
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
         }
         self.written.add(shard, ops);
     }
+}
+
+/// Prepares the first write of a transaction: all of them are stored together, at one time.
+#[inline]
+fn begin_writes(cx: &mut Context, shard: u16) {
+    if !cx.is_mutated(Mutation::UnfinishedReplayed) {
+        cx.store.begin_transaction();
+    }
+    cx.order.transaction_time = Some(cx.unit_time(cx.scope(shard)));
 }
 
 impl Coordinator {
@@ -283,7 +297,11 @@ impl Coordinator {
     }
 
     /// Runs one call of the current transaction on the local replica.
-    pub(crate) fn run_in_transaction(&mut self, cx: &mut Context, call: &Call) -> Outcome {
+    pub(crate) fn run_in_transaction<B: Bytes>(
+        &mut self,
+        cx: &mut Context,
+        call: &Call<B>,
+    ) -> Outcome {
         let running = self.transactions.admitted.front_mut().expect("a transaction is running");
         if running.has_missed() {
             return Outcome::Failed(CallError::Busy);
@@ -293,7 +311,7 @@ impl Coordinator {
         }
         // Scripts are stored outside the order of a keyspace.
         if let Some(id) = running.group.filter(|_| !call.keyspaces().is_empty()) {
-            return self.leader().try_in_transaction(cx, id, call);
+            return self.leader().try_in_transaction(cx, id, &B::owned(call));
         }
         if let Some(error) = running.fatal_error(call) {
             self.abort_running(cx, error.clone());
@@ -314,11 +332,8 @@ impl Coordinator {
         if !running.used.contains(&shard) {
             running.used.push(shard);
         }
-        if running.written.is_empty() && is_write && !cx.is_mutated(Mutation::UnfinishedReplayed) {
-            cx.store.begin_transaction();
-        }
         if running.written.is_empty() && is_write {
-            cx.order.transaction_time = Some(cx.unit_time(cx.scope(shard)));
+            begin_writes(cx, shard);
         }
         let run = |cx: &mut Context| {
             let may_be_point = !is_write && at.1 == ReplicaKind::Owned;

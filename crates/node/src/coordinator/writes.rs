@@ -3,7 +3,7 @@
 //! Invariants: a write whose level cannot be met by the reachable nodes is refused before anything
 //! is minted; an operation that was minted is on its way to every owner, or hinted for it.
 
-use api::{Call, CallError, Level, Operation, Outcome};
+use api::{Bytes, Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
 use cells::{Family, KeyAddress, OwnedOp};
 use smallvec::SmallVec;
@@ -256,7 +256,7 @@ fn execute_call(
 
 /// Whether the answer to a call may show a write that is not committed.
 #[inline]
-pub(super) fn has_seen_proposal(cx: &Context, shard: u16, call: &Call) -> bool {
+pub(super) fn has_seen_proposal(cx: &Context, shard: u16, call: &Call<impl Bytes>) -> bool {
     let key = match call.operation {
         // The empty key stands for any.
         Operation::Batch(_) | Operation::OnShard { .. } => &[][..],

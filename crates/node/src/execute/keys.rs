@@ -1,6 +1,6 @@
 //! Operations on keys of any type: existence, type, deletion and expiry.
 
-use api::{ChangeKind, Comparison, KeyType, Operation, Outcome, Presence};
+use api::{Bytes, ChangeKind, Comparison, KeyType, Operation, Outcome, Presence};
 use causality::Millis;
 use cells::ReadCells;
 use cells::types::key::Kind;
@@ -13,7 +13,7 @@ use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
@@ -36,7 +36,7 @@ pub(super) fn run(
             if !may_become(key::expiry(cells)?, *at, *presence, *comparison) {
                 return Ok(integer(false));
             }
-            run(cells, &Operation::ExpireAt { at: *at }, draft, said)
+            Ok(integer(expire(cells, *at, draft, said)?))
         }
         Operation::Persist => Ok(integer(persist(cells, draft, said)?)),
         Operation::ExpiryOf => {

@@ -1,6 +1,6 @@
 //! List operations: push, pop, find, overwrite and remove.
 
-use api::{CallError, ChangeKind, ListEnd, ListOperation, ListSide, Outcome, PushRule};
+use api::{Bytes, CallError, ChangeKind, ListEnd, ListOperation, ListSide, Outcome, PushRule};
 use cells::types::key::Kind;
 use cells::types::list::{End, Side};
 use cells::types::{Draft, list};
@@ -12,7 +12,7 @@ use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &ListOperation,
+    operation: &ListOperation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
@@ -25,7 +25,7 @@ pub(super) fn run(
     if operation.is_write() { write(cells, operation, draft, said) } else { read(cells, operation) }
 }
 
-fn read(cells: &mut Reader<'_>, operation: &ListOperation) -> Evaluated {
+fn read(cells: &mut Reader<'_>, operation: &ListOperation<impl Bytes>) -> Evaluated {
     match operation {
         ListOperation::Range { start, stop } => {
             Ok(Outcome::Values(list::range(cells, *start, *stop)?))
@@ -45,7 +45,7 @@ fn read(cells: &mut Reader<'_>, operation: &ListOperation) -> Evaluated {
 
 fn write(
     cells: &mut Reader<'_>,
-    operation: &ListOperation,
+    operation: &ListOperation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
@@ -111,8 +111,8 @@ const fn popped(end: ListEnd) -> ChangeKind {
     if matches!(end, ListEnd::Front) { ChangeKind::PopFront } else { ChangeKind::PopBack }
 }
 
-fn slices(values: &[Vec<u8>]) -> SmallVec<[&[u8]; 4]> {
-    values.iter().map(Vec::as_slice).collect()
+fn slices(values: &[impl Bytes]) -> SmallVec<[&[u8]; 4]> {
+    values.iter().map(|value| &**value).collect()
 }
 
 const fn end_of(end: ListEnd) -> End {

@@ -1,6 +1,6 @@
 //! Map operations: write, read, remove, increment and randomly pick fields.
 
-use api::{ChangeKind, Operation, Outcome, Pick, last_of_each};
+use api::{Bytes, ChangeKind, Operation, Outcome, Pick, last_of_each};
 use cells::Family;
 use cells::types::key::Kind;
 use cells::types::map;
@@ -18,7 +18,7 @@ const ORDERED_COUNT_MAX: usize = 128;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {

@@ -1,6 +1,6 @@
 //! Set operations: add, remove, look up and randomly pick members.
 
-use api::{Amount, ChangeKind, Operation, Outcome, Pick};
+use api::{Amount, Bytes, ChangeKind, Operation, Outcome, Pick};
 use cells::Family;
 use cells::types::key::Kind;
 use cells::types::{Draft, Elements, TypeError, set};
@@ -11,7 +11,7 @@ use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {

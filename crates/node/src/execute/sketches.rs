@@ -1,6 +1,6 @@
 //! `HyperLogLog` operations: add elements, read and merge registers.
 
-use api::{CallError, ChangeKind, Operation, Outcome};
+use api::{Bytes, CallError, ChangeKind, Operation, Outcome};
 use cells::Family;
 use cells::types::key::Kind;
 use cells::types::sketch::Sketch;
@@ -12,7 +12,7 @@ use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {

@@ -1,7 +1,7 @@
 //! Strings: a register, and increments of it.
 
 use api::{
-    CallError, ChangeKind, Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings,
+    Bytes, CallError, ChangeKind, Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings,
     StringOperation,
 };
 use causality::Millis;
@@ -19,7 +19,7 @@ use super::{bits, keys};
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &Operation,
+    operation: &Operation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {

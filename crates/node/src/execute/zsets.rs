@@ -5,8 +5,8 @@ mod ranges;
 use std::collections::BTreeMap;
 
 use api::{
-    CallError, ChangeKind, Comparison, Counted, OperandPart, Order, Outcome, Pick, Presence, Score,
-    ScoreRule, ZsetOperation, ZsetRange,
+    Bytes, CallError, ChangeKind, Comparison, Counted, OperandPart, Order, Outcome, Pick, Presence,
+    Score, ScoreRule, ZsetOperation, ZsetRange,
 };
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key, set, zset};
@@ -24,7 +24,7 @@ type Scored = Vec<(Vec<u8>, Score)>;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    operation: &ZsetOperation,
+    operation: &ZsetOperation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
@@ -47,7 +47,7 @@ pub(super) fn run(
 
 fn write(
     cells: &mut Reader<'_>,
-    operation: &ZsetOperation,
+    operation: &ZsetOperation<impl Bytes>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
@@ -89,7 +89,7 @@ fn write(
     }
 }
 
-fn read(cells: &mut Reader<'_>, operation: &ZsetOperation) -> Evaluated {
+fn read(cells: &mut Reader<'_>, operation: &ZsetOperation<impl Bytes>) -> Evaluated {
     match operation {
         ZsetOperation::Scores { members } => {
             let mut found = Vec::with_capacity(members.len());
@@ -112,7 +112,7 @@ fn read(cells: &mut Reader<'_>, operation: &ZsetOperation) -> Evaluated {
 
 fn add(
     cells: &mut Reader<'_>,
-    members: &[(Score, Vec<u8>)],
+    members: &[(Score, impl Bytes)],
     rule: ScoreRule,
     counted: Counted,
     draft: &mut Draft,
@@ -122,7 +122,7 @@ fn add(
     let mut scores: BTreeMap<&[u8], Score> = BTreeMap::new();
     let (mut added, mut changed) = (0, 0);
     for (index, (score, member)) in members.iter().enumerate() {
-        let old = match scores.get(member.as_slice()) {
+        let old = match scores.get(&**member) {
             Some(old) => Some(*old),
             None => zset::score(cells, member)?.and_then(Score::new),
         };

@@ -1,11 +1,10 @@
 //! The known-wrong rules that alter calls and the operations sent or received; without the feature,
 //! these functions change nothing.
 
-use std::borrow::Cow;
-
 use api::bounded::BoundedOperation;
 use api::{
-    Call, ChangeKind, Level, Lifetime, ListOperation, Operation, SetCondition, StringOperation,
+    Bytes, Call, ChangeKind, Level, Lifetime, ListOperation, Operation, SetCondition,
+    StringOperation,
 };
 use causality::Millis;
 use cells::OwnedBody;
@@ -80,14 +79,15 @@ pub(crate) fn taken_parts(cx: &Context, mut parts: wire::Parts) -> wire::Parts {
     parts
 }
 
-/// Returns the call to execute.
-pub(crate) fn mutated_call<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
+/// Returns the call to execute in place of this one.
+#[inline]
+pub(crate) fn mutated_call<B: Bytes>(cx: &Context, call: &Call<B>) -> Option<Call> {
     let condition = SetCondition::Always;
     let operation = match &call.operation {
         Operation::Set { value, lifetime: Lifetime::Until(_), condition }
             if cx.is_mutated(Mutation::ExpiryForgotten) =>
         {
-            let (value, lifetime, condition) = (value.clone(), Lifetime::Forever, *condition);
+            let (value, lifetime, condition) = (value.to_vec(), Lifetime::Forever, *condition);
             Operation::Set { value, lifetime, condition }
         }
         Operation::String(StringOperation::Resolve { value, lifetime, .. })
@@ -96,13 +96,13 @@ pub(crate) fn mutated_call<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
             let (value, lifetime) = (value.clone().unwrap_or_default(), *lifetime);
             Operation::Set { value, lifetime, condition }
         }
-        _ => return Cow::Borrowed(call),
+        _ => return None,
     };
-    Cow::Owned(Call { operation, ..call.clone() })
+    Some(Call { operation, ..B::owned(call).into_owned() })
 }
 
 /// Returns whether an operation is acknowledged without being executed.
-pub(crate) fn is_pretended(cx: &Context, operation: &Operation) -> bool {
+pub(crate) fn is_pretended(cx: &Context, operation: &Operation<impl Bytes>) -> bool {
     let is_removal = matches!(
         operation,
         Operation::Delete | Operation::SetRemove { .. } | Operation::MapRemove { .. }
@@ -112,7 +112,10 @@ pub(crate) fn is_pretended(cx: &Context, operation: &Operation) -> bool {
 
 /// Returns the event that is said for an operation that has changed nothing.
 #[inline]
-pub(crate) fn unearned_event(cx: &Context, operation: &Operation) -> Option<ChangeKind> {
+pub(crate) fn unearned_event(
+    cx: &Context,
+    operation: &Operation<impl Bytes>,
+) -> Option<ChangeKind> {
     let (mutation, kind) = match operation {
         Operation::List(ListOperation::Push { .. }) => {
             (Mutation::EventOfIdlePush, ChangeKind::PushBack)

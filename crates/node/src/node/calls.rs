@@ -1,7 +1,7 @@
 //! What a driver may do for its clients besides [`Event::Called`](crate::Event::Called): turns,
 //! the fast path, transactions and sessions.
 
-use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
+use api::{BorrowedCall, Call, Outcome, SessionId, Token, TokenError};
 use causality::{Dot, Incarnation, Instant};
 use cells::KeyAddress;
 use cells::types::Item;
@@ -71,6 +71,16 @@ impl Node<dyn Store> {
 
     /// Runs one call of the current transaction on the local replica.
     pub fn run_in_transaction(&mut self, now: Instant, call: &Call) -> Outcome {
+        self.cx.now = now;
+        self.coordinator.run_in_transaction(&mut self.cx, call)
+    }
+
+    /// The same for a call that borrows.
+    pub fn run_borrowed_in_transaction(
+        &mut self,
+        now: Instant,
+        call: &BorrowedCall<'_>,
+    ) -> Outcome {
         self.cx.now = now;
         self.coordinator.run_in_transaction(&mut self.cx, call)
     }
@@ -163,17 +173,29 @@ impl Node<dyn Store> {
         self.cx.topology.shard_of(key)
     }
 
-    /// Runs a point write in place; `None` when it must be a call. The reply must wait until the
-    /// store has written the turn, and for the [`Confirmation`](crate::Confirmation) of its unit if
-    /// it has one.
-    pub fn write_point(
+    /// Runs a call of one key in place; `None` when it must go through the inbox. The reply must
+    /// wait until the store has written the turn, and for the [`Confirmation`](crate::Confirmation)
+    /// of its unit if it has one.
+    pub fn run_in_place(
         &mut self,
         now: Instant,
         shard: u16,
-        call: &PointCall<'_>,
-    ) -> Option<(PointResult<'static>, Option<UnitId>)> {
+        call: &Call,
+    ) -> Option<(Outcome, Option<UnitId>)> {
         self.cx.now = now;
-        self.coordinator.write_point(&mut self.cx, shard, call)
+        self.coordinator.run_in_place(&mut self.cx, shard, call)
+    }
+
+    /// The same for a call that borrows. Neither is generic, so that both are compiled, and
+    /// inlined, in this crate.
+    pub fn run_borrowed_in_place(
+        &mut self,
+        now: Instant,
+        shard: u16,
+        call: &BorrowedCall<'_>,
+    ) -> Option<(Outcome, Option<UnitId>)> {
+        self.cx.now = now;
+        self.coordinator.run_in_place(&mut self.cx, shard, call)
     }
 
     /// Returns the unit that the reply to a point read of a key must wait for. The driver asks
@@ -196,40 +218,29 @@ impl Node<dyn Store> {
             .find_map(|key| self.unit_awaited_by(self.shard_of(key), KeyAddress { keyspace, key }))
     }
 
-    /// Runs a point read in place, and shows `see` the value; `None` when it must be a call.
+    /// Shows `see` the one item that a call reads, without a copy; `None` if that takes more.
     pub fn read_point<T>(
         &mut self,
         now: Instant,
         shard: u16,
-        call: &PointCall<'_>,
+        call: (&BorrowedCall<'_>, Item<'_>),
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Option<T> {
         self.cx.now = now;
         self.coordinator.read_point(&mut self.cx, shard, call, see)
     }
 
-    /// Runs a point read on each of some keys, at one moment. Returns false if one cannot run in
+    /// Reads the string of each of some keys, at one moment. Returns false if one cannot run in
     /// place, or `see` has refused its value.
     pub fn read_points(
         &mut self,
         now: Instant,
-        call: &PointCall<'_>,
+        call: &BorrowedCall<'_>,
         keys: &[&[u8]],
         see: &mut dyn FnMut(Option<&[u8]>) -> bool,
     ) -> bool {
         self.cx.now = now;
         self.coordinator.read_points(&mut self.cx, call, keys, see)
-    }
-
-    /// Like [`Self::write_point`], for any call of one key.
-    pub fn run_in_place(
-        &mut self,
-        now: Instant,
-        shard: u16,
-        call: &Call,
-    ) -> Option<(Outcome, Option<UnitId>)> {
-        self.cx.now = now;
-        self.coordinator.run_in_place(&mut self.cx, shard, call)
     }
 
     /// Makes a transaction the current one, and returns its command; `None` when it must be a call.
@@ -262,7 +273,7 @@ impl Node<dyn Store> {
         self.coordinator.may_commit_in_place(&self.cx)
     }
 
-    /// Commits it. Its reply waits like that of [`Self::write_point`].
+    /// Commits it. Its reply waits like that of [`Self::run_in_place`].
     pub fn commit_in_place(&mut self, call: &Call) -> Option<UnitId> {
         self.coordinator.commit_in_place(&mut self.cx, call)
     }

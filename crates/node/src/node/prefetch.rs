@@ -1,6 +1,6 @@
 //! Prefetching: loads the memory that the next events will read, for all of them at once.
 
-use api::{Call, CallOrder, PointOperation};
+use api::{Call, CallOrder};
 use cells::KeyAddress;
 use cells::types::Item;
 use replica::{Prefetch, prefetch};
@@ -59,7 +59,7 @@ impl Node<dyn Store> {
     /// The main item that a call accesses, with its shard.
     fn prefetch_of_call<'a>(&self, call: &'a Call) -> Option<(u16, Prefetch<'a>)> {
         let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-        let item = PointOperation::of(&call.operation).map_or(Item::String, PointOperation::item);
+        let item = call.operation.first_item();
         let access = Prefetch::Item { key, item, is_write: call.operation.is_write() };
         (!key.key.is_empty()).then(|| (self.cx.topology.shard_of(key.key), access))
     }

@@ -1,11 +1,10 @@
 //! The fast path gives the same result as a call, whatever the key holds.
 
 use api::{
-    Consistency, Level, Lifetime, Operation, Outcome, PointCall, PointOperation, PointResult,
-    SessionId, SetCondition, Siblings, StringOperation,
+    Call, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition, Siblings,
+    StringOperation,
 };
 use causality::{Millis, NodeId};
-use cells::KeyAddress;
 use cells::types::Item;
 
 use crate::net::{Net, call, id};
@@ -51,6 +50,7 @@ fn read(item: Item<'_>) -> Operation {
         Item::String => Operation::Get,
         Item::Field(field) => Operation::MapGet { fields: vec![field.to_vec()] },
         Item::Member(member) => Operation::SetContains { members: vec![member.to_vec()] },
+        Item::Scored(_) => unreachable!("no point operation reads a score"),
     }
 }
 
@@ -60,11 +60,8 @@ fn answer(item: Item<'_>, found: Option<Vec<u8>>) -> Outcome {
         Item::String => found.map_or(Outcome::Nothing, Outcome::Value),
         Item::Field(_) => Outcome::Optionals(vec![found]),
         Item::Member(_) => Outcome::Integers(vec![i64::from(found.is_some())]),
+        Item::Scored(_) => unreachable!("no point operation reads a score"),
     }
-}
-
-fn address(key: &str) -> KeyAddress<'_> {
-    KeyAddress { keyspace: call(key, Operation::Get).keyspace, key: key.as_bytes() }
 }
 
 /// Reads an item with an operation that never takes the fast path.
@@ -80,6 +77,7 @@ fn read_by_call(
         Item::String => Operation::Siblings,
         Item::Field(field) => Operation::MapGet { fields: twice(field) },
         Item::Member(member) => Operation::SetContains { members: twice(member) },
+        Item::Scored(_) => unreachable!("no point operation reads a score"),
     };
     let mut look = call(key, operation);
     (look.read, look.session) = (Level::One, Some(session));
@@ -94,15 +92,22 @@ fn read_by_call(
 /// Compares fast-path reads of a key with calls on every node. Returns the number of reads that the
 /// fast path served.
 fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
-    let consistency =
-        Consistency { read: Level::One, order: api::CallOrder::Near, ..Consistency::default() };
     let mut served = 0;
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
-        let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));
-        let call = PointCall { key: address(key), operation, consistency, session };
+        let (now, node) = (net.instant(), id(node));
+        let near = Call {
+            keyspace: call(key, Operation::Get).keyspace,
+            key: key.as_bytes(),
+            read: Level::One,
+            write: Level::One,
+            session: Some(session),
+            staleness: None,
+            order: CallOrder::Near,
+            operation: Operation::Get,
+        };
         let reader = net.nodes.get_mut(&node).unwrap();
-        let shard = reader.shard_of(call.key.key);
-        let seen = reader.read_point(now, shard, &call, |it| it.map(<[u8]>::to_vec));
+        let shard = reader.shard_of(near.key);
+        let seen = reader.read_point(now, shard, (&near, item), |it| it.map(<[u8]>::to_vec));
         let by_call = read_by_call(net, node, key, item, session);
         let Some(found) = seen else { continue };
         served += 1;
@@ -149,25 +154,6 @@ fn seen(net: &mut Net) -> Vec<String> {
     seen
 }
 
-/// Runs an operation on the fast path; `None` if it declines.
-fn run_fast_path(
-    net: &mut Net,
-    key: &str,
-    operation: &Operation,
-    session: SessionId,
-) -> Option<Outcome> {
-    let (now, operation) = (net.instant(), PointOperation::of(operation)?);
-    let call =
-        PointCall { key: address(key), operation, consistency: Consistency::default(), session };
-    let node = net.nodes.get_mut(&id(1)).unwrap();
-    let shard = node.shard_of(call.key.key);
-    if operation.is_write() {
-        node.write_point(now, shard, &call).map(|(result, _)| operation.outcome(result))
-    } else {
-        node.read_point(now, shard, &call, |found| operation.outcome(PointResult::Read(found)))
-    }
-}
-
 #[test]
 fn fast_path_writes_match_calls_on_a_single_node() {
     let mut done: std::collections::BTreeMap<&str, usize> = std::collections::BTreeMap::new();
@@ -181,18 +167,21 @@ fn fast_path_writes_match_calls_on_a_single_node() {
             asked.session = Some(session);
             let expected = calls.ask(id(1), asked.clone());
             let now = plain.instant();
-            let outcome = run_fast_path(&mut plain, key, &asked.operation, session);
-            let how = match (&outcome, &asked.operation) {
-                (None, _) => "alone",
-                (_, Operation::Set { .. }) => "set",
-                (_, Operation::Increment { .. }) => "increment",
-                (_, Operation::SetAdd { .. }) => "add",
-                _ => "field",
-            };
-            *done.entry(how).or_default() += 1;
             let node = plain.nodes.get_mut(&id(1)).unwrap();
             let shard = node.shard_of(&asked.key);
-            let outcome = outcome.or_else(|| Some(node.run_in_place(now, shard, &asked)?.0));
+            let elements_before = node.elements_count();
+            let outcome = node.run_in_place(now, shard, &asked).map(|(outcome, _)| outcome);
+            // Only the general path counts the elements that it writes.
+            let is_point = node.elements_count() == elements_before;
+            let how = match (&outcome, &asked.operation) {
+                (None | Some(Outcome::Failed(_)), _) => "general",
+                (_, Operation::Set { .. }) if is_point => "set",
+                (_, Operation::Increment { by }) if is_point && *by != 0 => "increment",
+                (Some(Outcome::Integer(1)), Operation::SetAdd { .. }) if is_point => "add",
+                (_, Operation::MapSet { .. }) if is_point => "field",
+                _ => "general",
+            };
+            *done.entry(how).or_default() += 1;
             assert_eq!(outcome, Some(expected), "seed {seed} step {step}: {asked:?}");
             let pause = rng.u64(..120);
             calls.run(pause);
@@ -245,7 +234,5 @@ fn the_fast_path_declines_writes_to_replicated_shards_between_turns() {
         lifetime: Lifetime::Forever,
         condition: SetCondition::Always,
     };
-    for operation in [set, write.operation] {
-        assert_eq!(run_fast_path(&mut net, "a", &operation, SessionId(1)), None);
-    }
+    assert_eq!(node.run_in_place(now, shard, &Call { operation: set, ..write }), None);
 }

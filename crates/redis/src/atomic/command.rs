@@ -8,9 +8,12 @@ use smallvec::SmallVec;
 use super::world::World;
 use crate::command::{Command, Flag};
 use crate::continuation::{Pending, finish};
-use crate::dispatch::run_executed;
+use crate::families::{handler, tracking};
 use crate::refusal::Refusal;
-use crate::request::Request;
+use crate::reply::unexpected_outcome;
+use crate::request::{Plan, Request};
+use crate::roles::check_enabled;
+use crate::row::Handler;
 use crate::step::Step;
 
 /// How many calls are prefetched at once.
@@ -87,9 +90,14 @@ pub(super) fn admit_effects(command: &Command, world: &mut dyn World) -> Result<
     if makes_only_calls || world.begin_side_effect() { Ok(()) } else { Err(CallError::Busy.into()) }
 }
 
-/// Runs a command's handler, after the events for the keys that it will not find.
+/// Runs a command's handler, after the events for the keys that it will not find. It was charged
+/// when it arrived from its client. Its reply will follow `earlier_size` bytes.
 #[inline]
-pub(super) fn run_handler(request: Request<'_, '_>, world: &mut dyn World) -> Step {
+pub(super) fn run_handler(
+    mut request: Request<'_, '_>,
+    earlier_size: usize,
+    world: &mut dyn World,
+) -> Step {
     let Request { session, command, args, .. } = &request;
     if session.hub.publishes_misses()
         && command.flags.contains(&Flag::Readonly)
@@ -102,7 +110,42 @@ pub(super) fn run_handler(request: Request<'_, '_>, world: &mut dyn World) -> St
             }
         }
     }
-    run_executed(request)
+    tracking::track_reads(&mut request);
+    let command = request.command;
+    let found = handler(command, request.args.len()).ok_or(Refusal::Arity);
+    let step = found.and_then(|found| {
+        check_enabled(command, request.session.role())?;
+        match found {
+            Handler::Run(run) => run(&mut request),
+            Handler::OnKey(handler) => {
+                run_plan(request.plan(*handler)?, &mut request, earlier_size, world)
+            }
+            _ => Err(unexpected_outcome()),
+        }
+    });
+    step.unwrap_or_else(|refusal| Step::refused(&refusal, command, request.writer))
+}
+
+/// A single call has no place to pause at, so it runs while it still borrows its words.
+#[inline]
+fn run_plan(
+    Plan { operation, then }: Plan<'_>,
+    request: &mut Request<'_, '_>,
+    earlier_size: usize,
+    world: &mut dyn World,
+) -> Result<Step, Refusal> {
+    let caller = request.caller();
+    let call = caller.call(request.first_arg(), operation)?;
+    if let Some(permissions) = &caller.permissions {
+        permissions.admit(std::slice::from_ref(&call))?;
+    }
+    let mut outcome = world.call_borrowed(&call);
+    bound_sparse(&mut outcome, earlier_size);
+    if matches!(outcome, Outcome::Failed(_)) {
+        return Ok(finish(Pending { then, caller }, &[outcome], request.writer));
+    }
+    then.reply(&outcome, request.command, request.writer);
+    Ok(Step::Reply)
 }
 
 /// Refuses a read that has yet to take its memory, if the reply has no room left for it.

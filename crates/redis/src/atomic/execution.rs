@@ -293,7 +293,7 @@ impl Execution {
             _ => {
                 let request =
                     Request { session, command, args, now, view, table, writer, permissions };
-                let step = run_handler(request, world);
+                let step = run_handler(request, self.reply_start, world);
                 self.paused = RunningCommand::start(step, self.reply_start, world, writer);
             }
         }

@@ -252,6 +252,7 @@ impl RunningScript {
         session.note(command, now.instant);
         let step = run_handler(
             Request { session, command, args, now, view, table: table(), writer, permissions },
+            0,
             world,
         );
         session.set_protocol(client_protocol);

@@ -1,12 +1,17 @@
 //! What an execution needs of the node that it runs on.
 
-use api::{Call, Exemptions, Outcome};
+use api::{BorrowedCall, Call, Exemptions, Outcome};
 use cells::KeyAddress;
 
 /// The services of the executing node.
 pub trait World {
     /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
+
+    /// The same for a call that borrows.
+    fn call_borrowed(&mut self, call: &BorrowedCall<'_>) -> Outcome {
+        self.call(call.clone().into_owned())
+    }
 
     /// Whether a map surely has a field, if that can be told without copying its value.
     fn has_field(&mut self, key: KeyAddress<'_>, field: &[u8]) -> bool {

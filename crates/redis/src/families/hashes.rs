@@ -5,12 +5,12 @@ use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
 use crate::args::{
-    distinct, is_keyword, owned, parse_amount, parse_amount_of_pairs, parse_float, parse_integer,
+    distinct, is_keyword, parse_amount, parse_amount_of_pairs, parse_float, parse_integer,
 };
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
-use crate::request::Request;
+use crate::request::{KeyRequest, Planned, Request, plan};
 use crate::row::{GROW_FAST, READ, READ_FAST, Row, WRITE_FAST, row};
 use crate::step::Step;
 
@@ -26,49 +26,49 @@ pub(crate) const COMMANDS: &[Row] = &[
     row("hset", -4, "2.0.0", "Set the string value of a hash field")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
-        .run(|request| write_fields(request, ReplyShape::Integer)),
+        .on_key(|request| write_fields(request, ReplyShape::Integer)),
     row("hget", 3, "2.0.0", "Get the value of a hash field")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(|request| get_fields(request, ReplyShape::FirstOptional)),
+        .on_key(|request| get_fields(request, ReplyShape::FirstOptional)),
     row("hmget", -3, "2.0.0", "Get the values of all the given hash fields")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(|request| get_fields(request, ReplyShape::Optionals)),
+        .on_key(|request| get_fields(request, ReplyShape::Optionals)),
     reading_all("hgetall", "2.0.0", "Get all the fields and values in a hash")
-        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Pairs)),
+        .on_key(|_| plan(Operation::MapAll, ReplyShape::Pairs)),
     row("hdel", -3, "2.0.0", "Delete one or more hash fields")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
-        .run(hdel),
+        .on_key(hdel),
     row("hlen", 2, "2.0.0", "Get the number of fields in a hash")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(|request| request.call(request.first_arg(), Operation::MapCount, ReplyShape::Integer)),
+        .on_key(|_| plan(Operation::MapCount, ReplyShape::Integer)),
     row("hexists", 3, "2.0.0", "Determine if a hash field exists")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(|request| get_fields(request, ReplyShape::Presence)),
+        .on_key(|request| get_fields(request, ReplyShape::Presence)),
     reading_all("hkeys", "2.0.0", "Get all the fields in a hash")
-        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Names)),
+        .on_key(|_| plan(Operation::MapAll, ReplyShape::Names)),
     reading_all("hvals", "2.0.0", "Get all the values in a hash")
-        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Values)),
+        .on_key(|_| plan(Operation::MapAll, ReplyShape::Values)),
     row("hincrby", 4, "2.0.0", "Increment the integer value of a hash field by the given number")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(hincrby),
+        .on_key(hincrby),
     row("hsetnx", 4, "2.0.0", "Set the value of a hash field, only if the field does not exist")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(hsetnx),
+        .on_key(hsetnx),
     row("hmset", -4, "2.0.0", "Set multiple hash fields to multiple values")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
-        .run(|request| write_fields(request, ReplyShape::OkCounted)),
+        .on_key(|request| write_fields(request, ReplyShape::OkCounted)),
     row("hstrlen", 3, "3.2.0", "Get the length of the value of a hash field")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(|request| get_fields(request, ReplyShape::FieldSize)),
+        .on_key(|request| get_fields(request, ReplyShape::FieldSize)),
     row(
         "hincrbyfloat",
         4,
@@ -77,7 +77,7 @@ pub(crate) const COMMANDS: &[Row] = &[
     )
     .flags(GROW_FAST)
     .key(&["RW", "access", "update"])
-    .run(hincrbyfloat),
+    .on_key(hincrbyfloat),
     row("hrandfield", -2, "6.2.0", "Get one or multiple random fields from a hash")
         .flags(READ)
         .key(&["RO", "access"])
@@ -87,43 +87,43 @@ pub(crate) const COMMANDS: &[Row] = &[
         .run(|request| scan(request, Paged::Map)),
 ];
 
-fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let ([key], args) = request.split_args();
+fn write_fields<'t>(request: &KeyRequest<'t, '_>, shape: ReplyShape) -> Planned<'t> {
+    let args = &request.args[2..];
     let (fields, []) = args.as_chunks() else { return Err(Refusal::Arity) };
-    let fields = fields.iter().map(|[field, value]| (field.to_vec(), value.to_vec())).collect();
-    request.call(key, Operation::MapSet { fields }, shape)
+    let fields = fields.iter().map(|[field, value]| (*field, *value)).collect();
+    plan(Operation::MapSet { fields }, shape)
 }
 
-fn get_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let ([key], fields) = request.split_args();
-    request.call(key, Operation::MapGet { fields: owned(fields) }, shape)
+fn get_fields<'t>(request: &KeyRequest<'t, '_>, shape: ReplyShape) -> Planned<'t> {
+    let fields = &request.args[2..];
+    plan(Operation::MapGet { fields: fields.to_vec() }, shape)
 }
 
-fn hdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], fields) = request.split_args();
-    request.call(key, Operation::MapRemove { fields: distinct(fields) }, ReplyShape::Integer)
+fn hdel<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let fields = &request.args[2..];
+    plan(Operation::MapRemove { fields: distinct(fields).collect() }, ReplyShape::Integer)
 }
 
-fn hincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, field, by] = request.fixed_args();
-    let operation = Operation::MapIncrement { field: field.to_vec(), by: parse_integer(by)? };
-    request.call(key, operation, ReplyShape::FieldInteger)
+fn hincrby<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [field, by] = request.fixed_args();
+    let operation = Operation::MapIncrement { field, by: parse_integer(by)? };
+    plan(operation, ReplyShape::FieldInteger)
 }
 
-fn hsetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, field, value] = request.fixed_args();
-    let operation = Operation::MapSetAbsent { field: field.to_vec(), value: value.to_vec() };
-    request.call(key, operation, ReplyShape::Integer)
+fn hsetnx<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [field, value] = request.fixed_args();
+    let operation = Operation::MapSetAbsent { field, value };
+    plan(operation, ReplyShape::Integer)
 }
 
-fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, field, by] = request.fixed_args();
+fn hincrbyfloat<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [field, by] = request.fixed_args();
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
     if value.is_infinite() {
         return Err(Refusal::text("ERR value is NaN or Infinity"));
     }
-    let operation = Operation::MapIncrementDecimal { field: field.to_vec(), by: by.to_vec() };
-    request.call(key, operation, ReplyShape::FieldValue)
+    let operation = Operation::MapIncrementDecimal { field, by };
+    plan(operation, ReplyShape::FieldValue)
 }
 
 fn hrandfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -2,13 +2,13 @@
 
 use api::{Operation, UseOperation};
 
-use crate::args::{Conditions, distinct_slices, parse_integer};
+use crate::args::{Conditions, distinct, parse_integer};
 use crate::continuation::on_each;
 use crate::expiry::TimeFormat;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
-use crate::request::Request;
+use crate::request::{KeyRequest, Planned, Request, plan};
 use crate::row::{READ_FAST, Row, WRITE, WRITE_FAST, row};
 use crate::step::Step;
 
@@ -51,37 +51,37 @@ pub(crate) const COMMANDS: &[Row] = &[
     row("type", 2, "1.0.0", "Determine the type stored at key")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(|request| request.call(request.first_arg(), Operation::Type, ReplyShape::Word)),
+        .on_key(|_| plan(Operation::Type, ReplyShape::Word)),
     expiring("expire", "1.0.0", "Set a key's time to live in seconds")
-        .run(|request| expire_at(request, TimeFormat::SECONDS)),
+        .on_key(|request| expire_at(request, TimeFormat::SECONDS)),
     expiring("pexpire", "2.6.0", "Set a key's time to live in milliseconds")
-        .run(|request| expire_at(request, TimeFormat::MILLIS)),
+        .on_key(|request| expire_at(request, TimeFormat::MILLIS)),
     expiring("expireat", "1.2.0", "Set the expiration for a key as a UNIX timestamp")
-        .run(|request| expire_at(request, TimeFormat::UNIX_SECONDS)),
+        .on_key(|request| expire_at(request, TimeFormat::UNIX_SECONDS)),
     expiring(
         "pexpireat",
         "2.6.0",
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
     )
-    .run(|request| expire_at(request, TimeFormat::UNIX_MILLIS)),
+    .on_key(|request| expire_at(request, TimeFormat::UNIX_MILLIS)),
     reading("ttl", "1.0.0", "Get the time to live for a key in seconds")
         .tips(&["nondeterministic_output"])
-        .run(|request| read_expiry(request, TimeFormat::SECONDS)),
+        .on_key(|request| read_expiry(request, TimeFormat::SECONDS)),
     reading("pttl", "2.6.0", "Get the time to live for a key in milliseconds")
         .tips(&["nondeterministic_output"])
-        .run(|request| read_expiry(request, TimeFormat::MILLIS)),
+        .on_key(|request| read_expiry(request, TimeFormat::MILLIS)),
     reading("expiretime", "7.0.0", "Get the expiration Unix timestamp for a key")
-        .run(|request| read_expiry(request, TimeFormat::UNIX_SECONDS)),
+        .on_key(|request| read_expiry(request, TimeFormat::UNIX_SECONDS)),
     reading("pexpiretime", "7.0.0", "Get the expiration Unix timestamp for a key in milliseconds")
-        .run(|request| read_expiry(request, TimeFormat::UNIX_MILLIS)),
+        .on_key(|request| read_expiry(request, TimeFormat::UNIX_MILLIS)),
     row("persist", 2, "2.2.0", "Remove the expiration from a key")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
-        .run(|request| request.call(request.first_arg(), Operation::Persist, ReplyShape::Integer)),
+        .on_key(|_| plan(Operation::Persist, ReplyShape::Integer)),
 ];
 
 fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = distinct_slices(request.args_after_name());
+    let keys = distinct(request.args_after_name());
     request.run_round(keys.map(|key| (key.to_vec(), Operation::Delete)).collect(), ReplyShape::Sum)
 }
 
@@ -95,15 +95,15 @@ fn touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.run_round(on_each(request.args_after_name(), &operation), ReplyShape::Sum)
 }
 
-fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    let ([key, amount], args) = request.split_args();
+fn expire_at<'t>(request: &KeyRequest<'t, '_>, form: TimeFormat) -> Planned<'t> {
+    let ([amount], args) = request.split_args();
     let conditions = parse_conditions(args)?;
     let (presence, comparison) = (conditions.presence(), conditions.comparison());
     let at = form.to_expiry(parse_integer(amount)?, request.now)?;
     if args.is_empty() {
-        return request.call(key, Operation::ExpireAt { at }, ReplyShape::Integer);
+        return plan(Operation::ExpireAt { at }, ReplyShape::Integer);
     }
-    request.call(key, Operation::ExpireIf { at, presence, comparison }, ReplyShape::Integer)
+    plan(Operation::ExpireIf { at, presence, comparison }, ReplyShape::Integer)
 }
 
 /// Parses the `NX`, `XX`, `GT` and `LT` options.
@@ -124,7 +124,7 @@ fn parse_conditions(args: &[&[u8]]) -> Result<Conditions, Refusal> {
     Ok(conditions)
 }
 
-fn read_expiry(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
+fn read_expiry<'t>(request: &KeyRequest<'t, '_>, form: TimeFormat) -> Planned<'t> {
     let shape = ReplyShape::Expiry { form, now: request.now };
-    request.call(request.first_arg(), Operation::ExpiryOf, shape)
+    plan(Operation::ExpiryOf, shape)
 }

@@ -4,144 +4,140 @@ pub(crate) mod moves;
 
 use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
 
-use crate::args::{
-    is_keyword, keyword, owned, parse_count, parse_integer, parse_limit, parse_symmetric,
-};
+use crate::args::{is_keyword, keyword, parse_count, parse_integer, parse_limit, parse_symmetric};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
-use crate::request::Request;
+use crate::request::{KeyRequest, Planned, plan, refuse_if_present};
 use crate::row::{GROW, GROW_FAST, READ, READ_FAST, Row, WRITE, WRITE_FAST, row};
-use crate::step::Step;
 
 pub(crate) const COMMANDS: &[Row] = &[
     row("lpush", -3, "1.0.0", "Prepend one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(|request| push(request, ListEnd::Front, PushRule::Always)),
+        .on_key(|request| push(request, ListEnd::Front, PushRule::Always)),
     row("rpush", -3, "1.0.0", "Append one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(|request| push(request, ListEnd::Back, PushRule::Always)),
+        .on_key(|request| push(request, ListEnd::Back, PushRule::Always)),
     row("lpushx", -3, "2.2.0", "Prepend an element to a list, only if the list exists")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(|request| push(request, ListEnd::Front, PushRule::IfPresent)),
+        .on_key(|request| push(request, ListEnd::Front, PushRule::IfPresent)),
     row("rpushx", -3, "2.2.0", "Append an element to a list, only if the list exists")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(|request| push(request, ListEnd::Back, PushRule::IfPresent)),
+        .on_key(|request| push(request, ListEnd::Back, PushRule::IfPresent)),
     row("lpop", -2, "1.0.0", "Remove and get the first elements in a list")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(|request| pop(request, ListEnd::Front)),
+        .on_key(|request| pop(request, ListEnd::Front)),
     row("rpop", -2, "1.0.0", "Remove and get the last elements in a list")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(|request| pop(request, ListEnd::Back)),
-    row("llen", 2, "1.0.0", "Get the length of a list").flags(READ_FAST).key(&["RO"]).run(llen),
+        .on_key(|request| pop(request, ListEnd::Back)),
+    row("llen", 2, "1.0.0", "Get the length of a list").flags(READ_FAST).key(&["RO"]).on_key(llen),
     row("lrange", 4, "1.0.0", "Get a range of elements from a list")
         .flags(READ)
         .key(&["RO", "access"])
-        .run(lrange),
+        .on_key(lrange),
     row("lindex", 3, "1.0.0", "Get an element from a list by its index")
         .flags(READ)
         .key(&["RO", "access"])
-        .run(lindex),
+        .on_key(lindex),
     row("lset", 4, "1.0.0", "Set the value of an element in a list by its index")
         .flags(GROW)
         .key(&["RW", "update"])
-        .run(lset),
+        .on_key(lset),
     row("lrem", 4, "1.0.0", "Remove elements from a list")
         .flags(WRITE)
         .key(&["RW", "delete"])
-        .run(lrem),
+        .on_key(lrem),
     row("linsert", 5, "2.2.0", "Insert an element before or after another element in a list")
         .flags(GROW)
         .key(&["RW", "insert"])
-        .run(linsert),
+        .on_key(linsert),
     row("ltrim", 4, "1.0.0", "Trim a list to the specified range")
         .flags(WRITE)
         .key(&["RW", "delete"])
-        .run(ltrim),
+        .on_key(ltrim),
     row("lpos", -3, "6.0.6", "Return the index of matching elements on a list")
         .flags(READ)
         .key(&["RO", "access"])
-        .run(lpos),
+        .on_key(lpos),
 ];
 
-fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
-    let ([key], values) = request.split_args();
-    let operation = ListOperation::Push { end, values: owned(values), rule };
-    request.call(key, Operation::List(operation), ReplyShape::Integer)
+fn push<'t>(request: &KeyRequest<'t, '_>, end: ListEnd, rule: PushRule) -> Planned<'t> {
+    let values = &request.args[2..];
+    let operation = ListOperation::Push { end, values: values.to_vec(), rule };
+    plan(Operation::List(operation), ReplyShape::Integer)
 }
 
-fn pop(request: &Request<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {
-    let (key, limit, shape) = match request.args {
-        [_, key] => (key, 1, ReplyShape::First),
-        [_, key, limit] => (key, parse_count(limit)?, ReplyShape::ListOrNull),
+fn pop<'t>(request: &KeyRequest<'t, '_>, end: ListEnd) -> Planned<'t> {
+    let (limit, shape) = match request.args {
+        [_, _] => (1, ReplyShape::First),
+        [_, _, limit] => (parse_count(limit)?, ReplyShape::ListOrNull),
         _ => return Err(Refusal::Arity),
     };
-    request.call(key, Operation::List(ListOperation::Pop { end, limit }), shape)
+    plan(Operation::List(ListOperation::Pop { end, limit }), shape)
 }
 
-fn llen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::List(ListOperation::Count), ReplyShape::Integer)
+fn llen<'t>(_: &KeyRequest<'t, '_>) -> Planned<'t> {
+    plan(Operation::List(ListOperation::Count), ReplyShape::Integer)
 }
 
-fn lrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, start, stop] = request.fixed_args();
+fn lrange<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    request.call(key, Operation::List(ListOperation::Range { start, stop }), ReplyShape::List)
+    plan(Operation::List(ListOperation::Range { start, stop }), ReplyShape::List)
 }
 
 /// Probes whether a list exists.
-const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
+const FIRST: Operation<&[u8]> = Operation::List(ListOperation::Get { index: 0 });
 
-fn lindex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, index] = request.fixed_args();
+fn lindex<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [index] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
-        return request.refuse_if_present(FIRST, Refusal::NotAnInteger, None);
+        return plan(FIRST, refuse_if_present(Refusal::NotAnInteger, None));
     };
-    request.call(key, Operation::List(ListOperation::Get { index }), ReplyShape::Value)
+    plan(Operation::List(ListOperation::Get { index }), ReplyShape::Value)
 }
 
-fn lset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, index, value] = request.fixed_args();
+fn lset<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [index, value] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
         let absent = Some(Refusal::text("ERR no such key"));
-        return request.refuse_if_present(FIRST, Refusal::NotAnInteger, absent);
+        return plan(FIRST, refuse_if_present(Refusal::NotAnInteger, absent));
     };
-    let operation = ListOperation::Set { index, value: value.to_vec() };
-    request.call(key, Operation::List(operation), ReplyShape::Ok)
+    let operation = ListOperation::Set { index, value };
+    plan(Operation::List(operation), ReplyShape::Ok)
 }
 
-fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, count, value] = request.fixed_args();
+fn lrem<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [count, value] = request.fixed_args();
     let count = parse_integer(count)?;
     let end = if count < 0 { ListEnd::Back } else { ListEnd::Front };
     let limit = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    let operation = ListOperation::Remove { end, limit, value: value.to_vec() };
-    request.call(key, Operation::List(operation), ReplyShape::Integer)
+    let operation = ListOperation::Remove { end, limit, value };
+    plan(Operation::List(operation), ReplyShape::Integer)
 }
 
-fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, word, pivot, value] = request.fixed_args();
+fn linsert<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [word, pivot, value] = request.fixed_args();
     let sides = [("before", ListSide::Before), ("after", ListSide::Behind)];
     let side = keyword(word, &sides).ok_or(Refusal::Syntax)?;
-    let (pivot, value) = (pivot.to_vec(), value.to_vec());
     let operation = ListOperation::Insert { side, pivot, value };
-    request.call(key, Operation::List(operation), ReplyShape::Integer)
+    plan(Operation::List(operation), ReplyShape::Integer)
 }
 
-fn ltrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, start, stop] = request.fixed_args();
+fn ltrim<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    request.call(key, Operation::List(ListOperation::Trim { start, stop }), ReplyShape::Ok)
+    plan(Operation::List(ListOperation::Trim { start, stop }), ReplyShape::Ok)
 }
 
-fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key, value], args) = request.split_args();
+fn lpos<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let ([value], args) = request.split_args();
     let (options, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };
@@ -159,9 +155,9 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let end = if rank < 0 { ListEnd::Back } else { ListEnd::Front };
     let (skip, limit) = (rank.unsigned_abs() - 1, count.unwrap_or(1));
-    let operation = ListOperation::Find { value: value.to_vec(), end, skip, limit, looked_at_max };
+    let operation = ListOperation::Find { value, end, skip, limit, looked_at_max };
     if count.is_some() {
-        return request.call(key, Operation::List(operation), ReplyShape::Integers);
+        return plan(Operation::List(operation), ReplyShape::Integers);
     }
     let then = Then::write(|outcomes, writer| {
         let [Outcome::Integers(found)] = outcomes else { return Err(unexpected_outcome()) };
@@ -171,7 +167,7 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call(key, Operation::List(operation), then)
+    plan(Operation::List(operation), then)
 }
 
 fn parse_rank(text: &[u8]) -> Result<i64, Refusal> {

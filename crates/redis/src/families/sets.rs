@@ -4,12 +4,12 @@ use api::{Amount, Operation, Outcome, Paged, Pick};
 use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
-use crate::args::{distinct, owned, parse_amount, parse_count};
+use crate::args::{distinct, parse_amount, parse_count};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
-use crate::request::Request;
+use crate::request::{KeyRequest, Planned, Request, plan};
 use crate::row::{GROW_FAST, READ, READ_FAST, Row, WRITE_FAST, row};
 use crate::step::Step;
 
@@ -17,20 +17,20 @@ pub(crate) const COMMANDS: &[Row] = &[
     row("sadd", -3, "1.0.0", "Add one or more members to a set")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(sadd),
+        .on_key(sadd),
     row("srem", -3, "1.0.0", "Remove one or more members from a set")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
-        .run(srem),
+        .on_key(srem),
     row("smembers", 2, "1.0.0", "Get all the members in a set")
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output_order"])
-        .run(|request| request.call(request.first_arg(), Operation::SetMembers, ReplyShape::Set)),
+        .on_key(|_| plan(Operation::SetMembers, ReplyShape::Set)),
     row("sismember", 3, "1.0.0", "Determine if a given value is a member of a set")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(|request| contains(request, ReplyShape::FirstInteger)),
+        .on_key(|request| contains(request, ReplyShape::FirstInteger)),
     row(
         "smismember",
         -3,
@@ -39,11 +39,11 @@ pub(crate) const COMMANDS: &[Row] = &[
     )
     .flags(READ_FAST)
     .key(&["RO", "access"])
-    .run(|request| contains(request, ReplyShape::Integers)),
+    .on_key(|request| contains(request, ReplyShape::Integers)),
     row("scard", 2, "1.0.0", "Get the number of members in a set")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(|request| request.call(request.first_arg(), Operation::SetCount, ReplyShape::Integer)),
+        .on_key(|_| plan(Operation::SetCount, ReplyShape::Integer)),
     row("spop", -2, "1.0.0", "Remove and return one or multiple random members from a set")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
@@ -63,19 +63,19 @@ pub(crate) const COMMANDS: &[Row] = &[
         .run(|request| scan(request, Paged::Set)),
 ];
 
-fn sadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], members) = request.split_args();
-    request.call(key, Operation::SetAdd { members: distinct(members) }, ReplyShape::Integer)
+fn sadd<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let members = &request.args[2..];
+    plan(Operation::SetAdd { members: distinct(members).collect() }, ReplyShape::Integer)
 }
 
-fn srem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], members) = request.split_args();
-    request.call(key, Operation::SetRemove { members: distinct(members) }, ReplyShape::Integer)
+fn srem<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let members = &request.args[2..];
+    plan(Operation::SetRemove { members: distinct(members).collect() }, ReplyShape::Integer)
 }
 
-fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let ([key], members) = request.split_args();
-    request.call(key, Operation::SetContains { members: owned(members) }, shape)
+fn contains<'t>(request: &KeyRequest<'t, '_>, shape: ReplyShape) -> Planned<'t> {
+    let members = &request.args[2..];
+    plan(Operation::SetContains { members: members.to_vec() }, shape)
 }
 
 fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -7,7 +7,7 @@ use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
-use crate::request::Request;
+use crate::request::{Request, refuse_if_present};
 use crate::row::{GROW, GROW_FAST, READ, Row, WRITE_FAST, row};
 use crate::step::Step;
 
@@ -87,7 +87,10 @@ fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
             match form.parse_lifetime(amount, request.now) {
                 Ok(lifetime) => lifetime,
-                Err(refusal) => return request.refuse_if_present(Operation::Get, refusal, None),
+                Err(refusal) => {
+                    let then = refuse_if_present(refusal, None);
+                    return request.call(request.first_arg(), Operation::Get, then);
+                }
             }
         }
         _ => return Err(Refusal::Syntax),

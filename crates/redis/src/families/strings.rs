@@ -6,12 +6,13 @@ use resp::Writer;
 use crate::args::{
     Conditions, Pair, integer_in, is_keyword, keyword, next_arg, pairs, parse_integer,
 };
+use crate::clock::Now;
 use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, check_failures};
-use crate::request::Request;
+use crate::request::{KeyRequest, Planned, Request, plan};
 use crate::row::{GROW, GROW_FAST, READ_FAST, Row, WRITE_FAST, row};
 use crate::step::Step;
 
@@ -19,39 +20,39 @@ pub(crate) const COMMANDS: &[Row] = &[
     row("get", 2, "1.0.0", "Get the value of a key")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(get),
+        .on_key(get),
     row("set", -3, "1.0.0", "Set the string value of a key")
         .flags(GROW)
         .key(&["RW", "access", "update", "variable_flags"])
-        .run(set),
+        .on_key(set),
     row("setnx", 3, "1.0.0", "Set the value of a key, only if the key does not exist")
         .flags(GROW_FAST)
         .key(&["OW", "insert"])
-        .run(setnx),
+        .on_key(setnx),
     row("setex", 4, "2.0.0", "Set the value and expiration of a key")
         .flags(GROW)
         .key(&["OW", "update"])
-        .run(|request| set_expiring(request, TimeFormat::SECONDS)),
+        .on_key(|request| set_expiring(request, TimeFormat::SECONDS)),
     row("psetex", 4, "2.6.0", "Set the value and expiration in milliseconds of a key")
         .flags(GROW)
         .key(&["OW", "update"])
-        .run(|request| set_expiring(request, TimeFormat::MILLIS)),
+        .on_key(|request| set_expiring(request, TimeFormat::MILLIS)),
     row("incr", 2, "1.0.0", "Increment the integer value of a key by one")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(incr),
+        .on_key(incr),
     row("decr", 2, "1.0.0", "Decrement the integer value of a key by one")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(decr),
+        .on_key(decr),
     row("incrby", 3, "1.0.0", "Increment the integer value of a key by the given amount")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(incrby),
+        .on_key(incrby),
     row("decrby", 3, "1.0.0", "Decrement the integer value of a key by the given number")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(decrby),
+        .on_key(decrby),
     row("mget", -2, "1.0.0", "Get the values of all the given keys")
         .flags(READ_FAST)
         .keys(Keys::rest(1, &["RO", "access"]))
@@ -81,20 +82,20 @@ pub(crate) const COMMANDS: &[Row] = &[
     row("strlen", 2, "2.2.0", "Get the length of the value stored in a key")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(strlen),
+        .on_key(strlen),
 ];
 
-fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Get, ReplyShape::Value)
+fn get<'t>(_: &KeyRequest<'t, '_>) -> Planned<'t> {
+    plan(Operation::Get, ReplyShape::Value)
 }
 
-fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key, value], args) = request.split_args();
+fn set<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let ([value], args) = request.split_args();
     let options = SetOptions::parse(args)?;
-    let (value, lifetime, condition) =
-        (value.to_vec(), options.lifetime(request)?, options.condition());
+    let lifetime = options.lifetime(request.now)?;
+    let condition = options.condition();
     if let Some(expected) = options.expected.map(<[u8]>::to_vec) {
-        let then = Some((value, lifetime));
+        let then = Some((value.to_vec(), lifetime));
         let operation = StringOperation::IfEqual { expected: expected.clone(), then };
         let returns_old = options.returns_old;
         let then = Then::write(move |outcomes, writer| {
@@ -106,14 +107,14 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             }
             Ok(())
         });
-        return request.call(key, Operation::String(operation), then);
+        return plan(Operation::String(operation), then);
     }
     if options.returns_old {
-        let exchange = StringOperation::Exchange { value, lifetime, condition };
-        return request.call(key, Operation::String(exchange), ReplyShape::FirstOptional);
+        let exchange = StringOperation::Exchange { value: value.to_vec(), lifetime, condition };
+        return plan(Operation::String(exchange), ReplyShape::FirstOptional);
     }
     let operation = Operation::Set { value, lifetime, condition };
-    request.call(key, operation, ReplyShape::OkOrNull)
+    plan(operation, ReplyShape::OkOrNull)
 }
 
 /// The options of `SET`, as typed.
@@ -162,51 +163,47 @@ impl<'a> SetOptions<'a> {
         }
     }
 
-    fn lifetime(&self, request: &Request<'_, '_>) -> Result<Lifetime, Refusal> {
+    fn lifetime(&self, now: Now) -> Result<Lifetime, Refusal> {
         match self.expiry {
-            Some((form, amount)) => form.parse_lifetime(amount, request.now),
+            Some((form, amount)) => form.parse_lifetime(amount, now),
             None if self.keeps_expiry => Ok(Lifetime::Keep),
             None => Ok(Lifetime::Forever),
         }
     }
 }
 
-fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, value] = request.fixed_args();
-    let operation = Operation::Set {
-        value: value.to_vec(),
-        lifetime: Lifetime::Forever,
-        condition: SetCondition::IfAbsent,
-    };
-    request.call(key, operation, ReplyShape::DoneOrNot)
-}
-
-fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    let [key, amount, value] = request.fixed_args();
-    let lifetime = form.parse_lifetime(amount, request.now)?;
+fn setnx<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [value] = request.fixed_args();
     let operation =
-        Operation::Set { value: value.to_vec(), lifetime, condition: SetCondition::Always };
-    request.call(key, operation, ReplyShape::Ok)
+        Operation::Set { value, lifetime: Lifetime::Forever, condition: SetCondition::IfAbsent };
+    plan(operation, ReplyShape::DoneOrNot)
 }
 
-fn incr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Increment { by: 1 }, ReplyShape::Integer)
+fn set_expiring<'t>(request: &KeyRequest<'t, '_>, form: TimeFormat) -> Planned<'t> {
+    let [amount, value] = request.fixed_args();
+    let lifetime = form.parse_lifetime(amount, request.now)?;
+    let operation = Operation::Set { value, lifetime, condition: SetCondition::Always };
+    plan(operation, ReplyShape::Ok)
 }
 
-fn decr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Increment { by: -1 }, ReplyShape::Integer)
+fn incr<'t>(_: &KeyRequest<'t, '_>) -> Planned<'t> {
+    plan(Operation::Increment { by: 1 }, ReplyShape::Integer)
 }
 
-fn incrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, by] = request.fixed_args();
-    request.call(key, Operation::Increment { by: parse_integer(by)? }, ReplyShape::Integer)
+fn decr<'t>(_: &KeyRequest<'t, '_>) -> Planned<'t> {
+    plan(Operation::Increment { by: -1 }, ReplyShape::Integer)
 }
 
-fn decrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, by] = request.fixed_args();
+fn incrby<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [by] = request.fixed_args();
+    plan(Operation::Increment { by: parse_integer(by)? }, ReplyShape::Integer)
+}
+
+fn decrby<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
+    let [by] = request.fixed_args();
     let by =
         parse_integer(by)?.checked_neg().ok_or(Refusal::text("ERR decrement would overflow"))?;
-    request.call(key, Operation::Increment { by }, ReplyShape::Integer)
+    plan(Operation::Increment { by }, ReplyShape::Integer)
 }
 
 fn mget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -233,7 +230,7 @@ fn msetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if options.expected.is_some() || options.returns_old {
         return Err(Refusal::Syntax);
     }
-    set_all(request, &pairs(written)?, options.lifetime(request)?, options.condition())
+    set_all(request, &pairs(written)?, options.lifetime(request.now)?, options.condition())
 }
 
 /// Writes all keys if a condition holds for each, and answers 1 or 0.
@@ -329,10 +326,6 @@ fn write_deleted(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Re
     Ok(())
 }
 
-fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(
-        request.first_arg(),
-        Operation::String(StringOperation::Length),
-        ReplyShape::Integer,
-    )
+fn strlen<'t>(_: &KeyRequest<'t, '_>) -> Planned<'t> {
+    plan(Operation::String(StringOperation::Length), ReplyShape::Integer)
 }

@@ -1,6 +1,6 @@
 //! Permission checks. Commands, keys, channels and databases, in this order.
 
-use api::{Call, Operation, ShardOperation};
+use api::{Bytes, Call, Operation, ShardOperation};
 use cells::Keyspace;
 
 use super::user::{Databases, Selector, User};
@@ -72,11 +72,11 @@ impl User {
     /// Whether the user may learn a key's name: one of its patterns for that keyspace matches it.
     #[must_use]
     pub fn may_name(&self, keyspace: Keyspace, key: &[u8]) -> bool {
-        self.select(|it| it.check_operation(keyspace, key, &Operation::Exists)).is_ok()
+        self.select(|it| it.check_operation(keyspace, key, &<Operation>::Exists)).is_ok()
     }
 
     pub(crate) fn may_read(&self, keyspace: Keyspace, key: &[u8]) -> bool {
-        self.select(|it| it.check_operation(keyspace, key, &Operation::Get)).is_ok()
+        self.select(|it| it.check_operation(keyspace, key, &<Operation>::Get)).is_ok()
     }
 }
 
@@ -182,7 +182,7 @@ impl Selector {
     ///
     /// # Errors
     /// A key or database is denied.
-    pub fn check_call(&self, call: &Call) -> Result<(), Denial> {
+    pub fn check_call(&self, call: &Call<impl Bytes>) -> Result<(), Denial> {
         self.check_operation(call.keyspace, &call.key, &call.operation)
     }
 
@@ -190,7 +190,7 @@ impl Selector {
         &self,
         keyspace: Keyspace,
         key: &[u8],
-        operation: &Operation,
+        operation: &Operation<impl Bytes>,
     ) -> Result<(), Denial> {
         match operation {
             Operation::OnShard { operation: ShardOperation::Clear { keyspaces }, .. } => {
@@ -211,7 +211,7 @@ impl Selector {
             }
             // The internal writes of a stream read need only read permission.
             Operation::Stream(operation) if operation.awaited_clock().is_some() => {
-                self.check_operation(keyspace, key, &Operation::Get)
+                self.check_operation(keyspace, key, &<Operation>::Get)
             }
             _ => {
                 self.check_keyspace(keyspace)?;

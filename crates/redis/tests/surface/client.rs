@@ -1,14 +1,10 @@
 //! One connection in a test: a session, a clock that the test moves, and a view of three nodes.
 
-use api::{
-    Call, Consistency, Lifetime, Operation, Outcome, PointCall, PointOperation, PointResult,
-    SetCondition,
-};
+use api::{Call, Outcome};
 use causality::{Millis, NodeId};
-use cells::types::Item;
 use redis::{
-    ClientId, ClusterNode, ClusterView, Liveness, Now, PlainCommand, Query, Session, SlotRange,
-    Step,
+    ClientId, ClusterNode, ClusterView, Liveness, Now, PlainCommand, Prepared, Query, Session,
+    SlotRange, Step,
 };
 use resp::{Limits, Parsed, Parser, Writer};
 
@@ -54,12 +50,12 @@ impl Client {
         let mut out = Vec::new();
         let protocol = self.session.protocol();
         let mut writer = Writer::new(&mut out, protocol);
-        let point = self.point_command(&args).map(|(_, call)| call_of(call));
+        let in_place = self.prepare(&args);
         let step =
             redis::begin(&mut self.session, &args, Now::at(self.now), &self.view, &mut writer);
-        if let Some(call) = point {
-            let Step::Calls { calls, .. } = &step else { panic!("{line} is no point command") };
-            assert_eq!(*calls, [call], "{line}");
+        if let Some((_, Prepared::Borrowed(call, _))) = in_place {
+            let Step::Calls { calls, .. } = &step else { panic!("{line} makes no call") };
+            assert_eq!(*calls, [call.into_owned()], "{line}");
         }
         match step {
             Step::Reply => Begun::Replied(out),
@@ -97,43 +93,12 @@ impl Client {
         }
     }
 
-    fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<(PlainCommand<'a>, PointCall<'a>)> {
+    /// Prepares a command as for running in place, if its call borrows.
+    fn prepare<'a>(&mut self, args: &[&'a [u8]]) -> Option<(PlainCommand<'a>, Prepared<'a>)> {
         let rules = self.session.plain_rules()?;
-        let command = rules.find(args).filter(|command| !command.is_on_each())?;
-        Some((command, rules.point_call(&command)?))
-    }
-
-    /// Answers a command by a point read, if possible.
-    fn point_read(&self, line: &str, node: &mut Lone) -> Option<Vec<u8>> {
-        let args = words(line);
-        let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-        let (point, call) = self.point_command(&args)?;
-        if call.operation.is_write() {
-            return None;
-        }
-        node.read_point(&call, |result| self.tell(&point, result))
-    }
-
-    /// Answers a point write from the outcome of its equivalent call.
-    fn answer_change(&self, line: &str, outcome: &Outcome) -> Option<Vec<u8>> {
-        let args = words(line);
-        let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-        let (point, call) = self.point_command(&args)?;
-        let done = match (call.operation, outcome) {
-            (PointOperation::Write(..), Outcome::Done) => PointResult::Written { is_new: true },
-            (PointOperation::Write(..), Outcome::Integer(count)) => {
-                PointResult::Written { is_new: *count > 0 }
-            }
-            (PointOperation::Add(_), Outcome::Integer(sum)) => PointResult::Sum(*sum),
-            _ => return None,
-        };
-        Some(self.tell(&point, done))
-    }
-
-    fn tell(&self, point: &PlainCommand<'_>, done: PointResult<'_>) -> Vec<u8> {
-        let mut out = Vec::new();
-        point.write_point(done, &mut Writer::new(&mut out, self.session.protocol()));
-        out
+        let command = rules.find(args).filter(|it| it.borrows() && !it.is_on_each())?;
+        let now = Now::at(self.now);
+        Some((command, rules.prepare(&mut self.session, &command, args, now, &self.view)?))
     }
 
     /// Runs a command on a node, in as many rounds as it takes.
@@ -143,9 +108,21 @@ impl Client {
 
     /// Does the same, and returns the bytes as they are.
     pub(crate) fn reply_to(&mut self, line: &str, node: &mut Lone) -> Vec<u8> {
-        let read_at_once = self.point_read(line, node);
+        let args = words(line);
+        let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
+        let in_place = self.prepare(&args);
+        let protocol = self.session.protocol();
+        let mut from_row = Vec::new();
+        if let Some((_, Prepared::Borrowed(call, reply))) = &in_place
+            && let Some(item) = reply.item_of(call)
+        {
+            let writer = &mut Writer::new(&mut from_row, protocol);
+            node.read_point((call, item), |found| reply.write_item(found, writer));
+        }
         let begun = self.begin(line);
-        self.complete(line, begun, read_at_once, node)
+        let reply = self.complete(line, begun, in_place, node);
+        assert!(from_row.is_empty() || from_row == reply, "{line}: {}", escape(&reply));
+        reply
     }
 
     /// Runs a command that has no fast path, with arguments that do not fit on a line.
@@ -159,7 +136,7 @@ impl Client {
         &self,
         line: &str,
         begun: Begun,
-        read_at_once: Option<Vec<u8>>,
+        in_place: Option<(PlainCommand<'_>, Prepared<'_>)>,
         node: &mut Lone,
     ) -> Vec<u8> {
         let (mut calls, mut pending) = match begun {
@@ -174,11 +151,20 @@ impl Client {
             match redis::finish(pending, &outcomes, &mut writer) {
                 Step::Calls { calls: more, pending: next } => (calls, pending) = (more, next),
                 Step::Reply => {
-                    let reply = out;
-                    let changed = || self.answer_change(line, outcomes.first()?);
-                    let told = read_at_once.or_else(changed);
-                    assert!(told.is_none_or(|told| told == reply), "{line}: {}", escape(&reply));
-                    return reply;
+                    if let Some((command, prepared)) = in_place {
+                        let mut told = Vec::new();
+                        let writer = &mut Writer::new(&mut told, self.session.protocol());
+                        let client = (&self.session, &self.view);
+                        Prepared::finish(
+                            &mut Some(prepared),
+                            client,
+                            command.row,
+                            &outcomes[0],
+                            writer,
+                        );
+                        assert_eq!(escape(&told), escape(&out), "{line}");
+                    }
+                    return out;
                 }
                 Step::Wait(blocked) => {
                     let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
@@ -188,40 +174,6 @@ impl Client {
                 other => panic!("{line} ended with {other:?}"),
             }
         }
-    }
-}
-
-/// The call that a point command stands for.
-fn call_of(point: PointCall<'_>) -> Call {
-    let Consistency { read, write, staleness, order, .. } = point.consistency;
-    let name = |name: &[u8]| vec![name.to_vec()];
-    let operation = match point.operation {
-        PointOperation::Read(Item::String) => Operation::Get,
-        PointOperation::Read(Item::Field(field)) => Operation::MapGet { fields: name(field) },
-        PointOperation::Read(Item::Member(member)) => {
-            Operation::SetContains { members: name(member) }
-        }
-        PointOperation::Write(Item::String, value) => {
-            let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
-            Operation::Set { value: value.to_vec(), lifetime, condition }
-        }
-        PointOperation::Write(Item::Field(field), value) => {
-            Operation::MapSet { fields: vec![(field.to_vec(), value.to_vec())] }
-        }
-        PointOperation::Write(Item::Member(member), _) => {
-            Operation::SetAdd { members: name(member) }
-        }
-        PointOperation::Add(by) => Operation::Increment { by },
-    };
-    Call {
-        keyspace: point.key.keyspace,
-        key: point.key.key.to_vec(),
-        read,
-        write,
-        session: Some(point.session),
-        staleness,
-        order,
-        operation,
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::rc::Rc;
 
-use api::{Call, CallError, Operation, Outcome, PointCall, PointResult};
+use api::{BorrowedCall, Call, CallError, Operation, Outcome};
 use causality::{ContextKey, Instant, Millis, NodeId};
 use cells::Keyspace;
+use cells::types::Item;
 use node::{Clocks, Config, Event, MemberConfig, Node, Outbox, RequestId};
 use redis::{ClientHub, Execution, Guard, World};
 use storage::MemoryStore;
@@ -99,14 +100,14 @@ impl Lone {
         self.node.handle(self.now, Event::Woken, &mut Outbox::default());
     }
 
-    /// Reads what a point command needs.
-    pub(crate) fn read_point<T>(
+    /// Shows `see` the item that a call reads, if a point operation can find it.
+    pub(crate) fn read_point(
         &mut self,
-        call: &PointCall<'_>,
-        answer: impl FnOnce(PointResult<'_>) -> T,
-    ) -> Option<T> {
-        let shard = self.node.shard_of(call.key.key);
-        self.node.read_point(self.now, shard, call, |found| answer(PointResult::Read(found)))
+        (call, item): (&BorrowedCall<'_>, Item<'_>),
+        see: impl FnOnce(Option<&[u8]>),
+    ) {
+        let shard = self.node.shard_of(call.key);
+        self.node.read_point(self.now, shard, (call, item), see);
     }
 
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {

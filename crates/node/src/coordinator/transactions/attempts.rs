@@ -3,7 +3,7 @@
 //!
 //! Invariant: one that was given up has written nothing, and stays in flight for its pipeline.
 
-use api::{Call, CallError, Operation};
+use api::{Bytes, Call, CallError, Operation};
 use cells::Keyspace;
 use storage::ReadId;
 
@@ -32,7 +32,7 @@ impl Admitted {
     pub(super) fn attempt<T>(
         &mut self,
         cx: &mut Context,
-        (shard, call): (u16, &Call),
+        (shard, call): (u16, &Call<impl Bytes>),
         execute: impl Fn(&mut Context) -> Result<T, CallError>,
     ) -> Result<T, CallError> {
         // The driver remembers what it has read of the stored scripts.

@@ -4,7 +4,6 @@
 use api::{ChangeKind, Score};
 
 use super::ranges::replace;
-use super::{Shown, write_members};
 use crate::args::{KeysAndRest, counted_keys, keyword, lowercase, next_arg, parse_float};
 use crate::command::Flag;
 use crate::continuation::Next;
@@ -12,6 +11,7 @@ use crate::families::combining::{Aggregate, Algebra, Combination, Combined};
 use crate::families::set_algebra::count;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
+use crate::reply::{Shown, write_members};
 use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;

@@ -3,14 +3,13 @@
 use api::{Amount, Operation, Order, Outcome, Pick, ZsetOperation};
 use resp::Writer;
 
-use super::{Shown, write_scored};
 use crate::args::{is_keyword, parse_amount, parse_amount_of_pairs, parse_count};
 use crate::continuation::Then;
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, unexpected_outcome};
-use crate::request::Request;
+use crate::reply::{ReplyShape, Shown, unexpected_outcome};
+use crate::request::{KeyRequest, Planned, Request, plan};
 use crate::row::{READ, Row, WRITE, WRITE_FAST, row};
 use crate::step::Step;
 
@@ -18,7 +17,7 @@ pub(crate) const COMMANDS: &[Row] = &[
     row("zpopmin", -2, "5.0.0", "Remove and return members with the lowest scores in a sorted set")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(|request| pop(request, Order::Rising)),
+        .on_key(|request| pop(request, Order::Rising)),
     row(
         "zpopmax",
         -2,
@@ -27,7 +26,7 @@ pub(crate) const COMMANDS: &[Row] = &[
     )
     .flags(WRITE_FAST)
     .key(&["RW", "access", "delete"])
-    .run(|request| pop(request, Order::Falling)),
+    .on_key(|request| pop(request, Order::Falling)),
     row("zmpop", -4, "7.0.0", "Remove and return members with scores in a sorted set")
         .flags(WRITE)
         .keys(Keys::counted(1, &["RW", "access", "delete"]))
@@ -39,13 +38,13 @@ pub(crate) const COMMANDS: &[Row] = &[
         .run(zrandmember),
 ];
 
-fn pop(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
-    let (key, limit, then) = match request.args {
-        [_, key] => (key, 1, Then::write(write_one)),
-        [_, key, limit] => (key, parse_count(limit)?, write_scored(Shown::WithScores)),
+fn pop<'t>(request: &KeyRequest<'t, '_>, order: Order) -> Planned<'t> {
+    let (limit, then) = match request.args {
+        [_, _] => (1, Then::write(write_one)),
+        [_, _, limit] => (parse_count(limit)?, ReplyShape::Scored(Shown::WithScores).into()),
         _ => return Err(Refusal::Syntax),
     };
-    request.call(key, Operation::Zset(ZsetOperation::Pop { order, limit }), then)
+    plan(Operation::Zset(ZsetOperation::Pop { order, limit }), then)
 }
 
 /// Writes one member and its score as a flat array, in both protocols.
@@ -61,13 +60,13 @@ fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusa
 
 fn zrandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
-    let (key, amount, then) = match request.args {
-        [_, key] => (key, Amount::Distinct(1), ReplyShape::First.into()),
-        [_, key, amount] => (key, parse_amount(amount)?, write_scored(Shown::Members)),
+    let (key, amount, shape) = match request.args {
+        [_, key] => (key, Amount::Distinct(1), ReplyShape::First),
+        [_, key, amount] => (key, parse_amount(amount)?, ReplyShape::Scored(Shown::Members)),
         [_, key, amount, word] if is_keyword(word, "withscores") => {
-            (key, parse_amount_of_pairs(amount)?, write_scored(Shown::WithScores))
+            (key, parse_amount_of_pairs(amount)?, ReplyShape::Scored(Shown::WithScores))
         }
         _ => return Err(Refusal::Syntax),
     };
-    request.call(key, Operation::Zset(ZsetOperation::Pick { pick: Pick { amount, seed } }), then)
+    request.call(key, Operation::Zset(ZsetOperation::Pick { pick: Pick { amount, seed } }), shape)
 }

@@ -4,14 +4,13 @@ use api::{
     Bound, ChangeKind, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange,
 };
 
-use super::{Shown, write_scored};
 use crate::args::{is_keyword, next_args, parse_float_leniently, parse_integer};
 use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, unexpected_outcome};
-use crate::request::Request;
+use crate::reply::{ReplyShape, Shown, unexpected_outcome};
+use crate::request::{KeyRequest, Planned, Request, plan};
 use crate::row::{GROW, READ, READ_FAST, Row, WRITE, row};
 use crate::step::Step;
 use crate::whole_value::KeyRef;
@@ -33,63 +32,63 @@ const fn removing(name: &'static str, since: &'static str, summary: &'static str
 
 pub(crate) const COMMANDS: &[Row] = &[
     answering("zrange", "1.2.0", "Return a range of members in a sorted set")
-        .run(|request| answer(request, OPEN)),
+        .on_key(|request| answer(request, OPEN)),
     answering(
         "zrevrange",
         "1.2.0",
         "Return a range of members in a sorted set, by index, with scores ordered from high to low",
     )
-    .run(|request| answer(request, fixed(By::Rank, Order::Falling))),
+    .on_key(|request| answer(request, fixed(By::Rank, Order::Falling))),
     answering("zrangebyscore", "1.0.5", "Return a range of members in a sorted set, by score")
-        .run(|request| answer(request, fixed(By::Score, Order::Rising))),
+        .on_key(|request| answer(request, fixed(By::Score, Order::Rising))),
     answering(
         "zrevrangebyscore",
         "2.2.0",
         "Return a range of members in a sorted set, by score, with scores ordered from high to low",
     )
-    .run(|request| answer(request, fixed(By::Score, Order::Falling))),
+    .on_key(|request| answer(request, fixed(By::Score, Order::Falling))),
     answering(
         "zrangebylex",
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range",
     )
-    .run(|request| answer(request, fixed(By::Lex, Order::Rising))),
+    .on_key(|request| answer(request, fixed(By::Lex, Order::Rising))),
     answering(
         "zrevrangebylex",
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range, from higher to lower",
     )
-    .run(|request| answer(request, fixed(By::Lex, Order::Falling))),
+    .on_key(|request| answer(request, fixed(By::Lex, Order::Falling))),
     counting(
         "zcount",
         "2.0.0",
         "Count the members in a sorted set with scores within the given values",
     )
-    .run(|request| count(request, By::Score)),
+    .on_key(|request| count(request, By::Score)),
     counting(
         "zlexcount",
         "2.8.9",
         "Count the members in a sorted set between a given lexicographical range",
     )
-    .run(|request| count(request, By::Lex)),
+    .on_key(|request| count(request, By::Lex)),
     removing(
         "zremrangebyrank",
         "2.0.0",
         "Remove all members in a sorted set within the given indexes",
     )
-    .run(|request| remove(request, By::Rank)),
+    .on_key(|request| remove(request, By::Rank)),
     removing(
         "zremrangebyscore",
         "1.2.0",
         "Remove all members in a sorted set within the given scores",
     )
-    .run(|request| remove(request, By::Score)),
+    .on_key(|request| remove(request, By::Score)),
     removing(
         "zremrangebylex",
         "2.8.9",
         "Remove all members in a sorted set between the given lexicographical range",
     )
-    .run(|request| remove(request, By::Lex)),
+    .on_key(|request| remove(request, By::Lex)),
     row("zrangestore", -5, "6.2.0", "Store a range of members from sorted set into another key")
         .flags(GROW)
         .key(&["OW", "update"])
@@ -157,7 +156,7 @@ impl Options {
     }
 
     /// Parses the bounds, which are given in reply order.
-    fn range(self, first: &[u8], last: &[u8]) -> Result<ZsetOperation, Refusal> {
+    fn range<B>(self, first: &[u8], last: &[u8]) -> Result<ZsetOperation<B>, Refusal> {
         let order = self.order.unwrap_or(Order::Rising);
         let by = self.by.unwrap_or(By::Rank);
         let (least, greatest) = match order {
@@ -212,10 +211,10 @@ const fn fixed(by: By, order: Order) -> Options {
     Options { by: Some(by), order: Some(order), ..OPEN }
 }
 
-fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
-    let ([key, first, last], args) = request.split_args();
+fn answer<'t>(request: &KeyRequest<'t, '_>, open: Options) -> Planned<'t> {
+    let ([first, last], args) = request.split_args();
     let options = open.parse(args, request.command)?;
-    request.call(key, Operation::Zset(options.range(first, last)?), write_scored(options.shown))
+    plan(Operation::Zset(options.range(first, last)?), ReplyShape::Scored(options.shown))
 }
 
 fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -243,14 +242,14 @@ pub(crate) fn replace(
     target.store(Operation::Zset(replace), name)
 }
 
-fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [key, least, greatest] = request.fixed_args();
+fn count<'t>(request: &KeyRequest<'t, '_>, by: By) -> Planned<'t> {
+    let [least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
-    request.call(key, Operation::Zset(ZsetOperation::CountIn { range }), ReplyShape::Integer)
+    plan(Operation::Zset(ZsetOperation::CountIn { range }), ReplyShape::Integer)
 }
 
-fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [key, least, greatest] = request.fixed_args();
+fn remove<'t>(request: &KeyRequest<'t, '_>, by: By) -> Planned<'t> {
+    let [least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
-    request.call(key, Operation::Zset(ZsetOperation::RemoveIn { range }), ReplyShape::Integer)
+    plan(Operation::Zset(ZsetOperation::RemoveIn { range }), ReplyShape::Integer)
 }
