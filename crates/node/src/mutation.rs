@@ -429,6 +429,8 @@ pub enum Mutation {
     HomeChangedAtOnce,
     /// A new home does not fetch what the others wrote.
     HomeNotCaughtUp,
+    /// A new home insists on reading from every owner that responds.
+    HomeAwaitsAllOwners,
     /// An absent member is left out of a change of home by any owner, although it may be primary.
     FencedByAnyOwner,
     /// Owners that have stopped for a change of home vote for a member that has not.

@@ -66,7 +66,10 @@ enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Read {
     Due(Instant),
-    Begun(RequestId),
+    /// Due, after a read of all owners has failed. One that responds may still never answer: cut
+    /// off from its primary, it withholds every shard in which it holds a proposal.
+    DueAtQuorum(Instant),
+    Begun(RequestId, Level),
 }
 
 impl Moves {
@@ -78,10 +81,12 @@ impl Moves {
     pub(crate) fn end_read(&mut self, now: Instant, read: (u16, RequestId), is_complete: bool) {
         for Move { stage, .. } in self.open.values_mut() {
             if let Stage::Reading(left) = stage
-                && left.get(&read.0) == Some(&Read::Begun(read.1))
+                && let Some(&Read::Begun(id, level)) = left.get(&read.0)
+                && id == read.1
             {
+                let again = if level == Level::All { Read::DueAtQuorum } else { Read::Due };
                 left.remove(&read.0);
-                left.extend((!is_complete).then(|| (read.0, Read::Due(now.plus(READ_AGAIN_MS)))));
+                left.extend((!is_complete).then(|| (read.0, again(now.plus(READ_AGAIN_MS)))));
             }
         }
     }
@@ -206,11 +211,17 @@ impl Moves {
                     && (!is_forced || record.steps.contains_key(&node))
             };
             let is_met = |level: &&Level| Requirement::new(**level, &owners).can_be_met(answers);
-            if matches!(*read, Read::Due(due) if due <= cx.now)
-                && let Some(level) = levels.iter().find(is_met)
+            let (due, may_ask_all) = match *read {
+                Read::Due(due) => (due, true),
+                Read::DueAtQuorum(due) => (due, cx.is_mutated(Mutation::HomeAwaitsAllOwners)),
+                Read::Begun(..) => continue,
+            };
+            let mut levels = levels.iter().filter(|level| may_ask_all || **level != Level::All);
+            if due <= cx.now
+                && let Some(level) = levels.find(is_met)
             {
                 let id = cx.new_request();
-                *read = Read::Begun(id);
+                *read = Read::Begun(id, *level);
                 cx.then(Next::FetchShard { id, shard: *shard, level: *level });
             }
         }

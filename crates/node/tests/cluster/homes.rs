@@ -427,6 +427,25 @@ fn a_move_does_not_wait_for_a_node_that_hangs() {
     }
 }
 
+/// The old primary still reaches the new home, but cannot learn what has become of its last write.
+#[test]
+fn a_move_does_not_wait_for_an_owner_that_holds_a_proposal() {
+    let has_moved = |mutation| {
+        let mut net = start(&[3, 1], 1, false);
+        net.mutate(mutation);
+        assert_eq!(increment(&mut net, id(4)), Outcome::Integer(1));
+        let old = primary_beside(&net, 1);
+        net.ask_later(old, ordered("k", Operation::Increment { by: 10 }));
+        net.isolate_within_datacenter(old);
+        net.run(5_000);
+        begin_move(&mut net, 4, 4).unwrap();
+        net.run(8_000);
+        increment(&mut net, id(4)) == Outcome::Integer(2)
+    };
+    assert!(has_moved(None));
+    assert!(!has_moved(Some(Mutation::HomeAwaitsAllOwners)));
+}
+
 #[test]
 fn a_move_that_cannot_fence_the_absent_is_refused() {
     let mut net = start(&[3, 3], 1, false);
