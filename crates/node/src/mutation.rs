@@ -431,6 +431,8 @@ pub enum Mutation {
     HomeNotCaughtUp,
     /// A new home insists on reading from every owner that responds.
     HomeAwaitsAllOwners,
+    /// A member says that it has stopped for a change of home while a proposal is undecided.
+    StoppedWithProposal,
     /// An absent member is left out of a change of home by any owner, although it may be primary.
     FencedByAnyOwner,
     /// Owners that have stopped for a change of home vote for a member that has not.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::Level;
-use causality::{Instant, NodeId};
+use causality::{Dot, Instant, NodeId};
 use cells::Keyspace;
 use wire::{HomeChoice, HomeRecord, MoveStep, RequestId};
 
@@ -57,8 +57,8 @@ struct Move {
 enum Stage {
     /// Transactions that were admitted before may still write.
     Begun,
-    /// Calls up to this request may still be acknowledged.
-    Draining(RequestId),
+    /// Calls up to this request may still be acknowledged, and proposals up to these committed.
+    Draining(RequestId, Vec<(u16, Dot)>),
     /// The shards that have not been fetched yet.
     Reading(BTreeMap<u16, Read>),
 }
@@ -168,14 +168,20 @@ impl Moves {
             awaited(&cx.membership.roster, record, cx.config.me).collect();
         let have_all_stopped = left.values().all(|step| *step == MoveStep::Stopped);
         match (left.get(&cx.config.me), stage) {
-            (Some(MoveStep::Asked), Stage::Draining(last)) => {
-                if activity.calls.oldest().is_none_or(|oldest| last < oldest) {
+            (Some(MoveStep::Asked), Stage::Draining(last, mut proposals)) => {
+                // A write whose client has got an error still takes effect if the next primary has
+                // it. A forced change does not wait for a datacenter that may never have one.
+                proposals.retain(|(shard, dot)| is_undecided(cx, *shard, *dot));
+                let is_decided = proposals.is_empty()
+                    || record.choice.is_forced
+                    || cx.is_mutated(Mutation::StoppedWithProposal);
+                if is_decided && activity.calls.oldest().is_none_or(|oldest| last < oldest) {
                     take_step(cx, keyspace, MoveStep::Stopped);
                 }
-                Stage::Draining(last)
+                Stage::Draining(last, proposals)
             }
             (Some(MoveStep::Asked), _) if !(activity.may_write)(keyspace) => {
-                Stage::Draining(cx.new_request())
+                Stage::Draining(cx.new_request(), last_proposals(cx))
             }
             (Some(MoveStep::Stopped), Stage::Reading(mut left)) => {
                 Self::catch_up(cx, record, &mut left);
@@ -226,4 +232,20 @@ impl Moves {
             }
         }
     }
+}
+
+/// The last undecided proposal of each shard and actor, whether it is applied here or only held.
+fn last_proposals(cx: &Context) -> Vec<(u16, Dot)> {
+    let mut lasts = Vec::new();
+    for (shard, replica) in cx.replicas.iter().filter(|(_, replica)| replica.has_undecided()) {
+        for clock in [replica.clock(), &replica.held()] {
+            let dots = clock.iter().map(|(actor, all)| Dot::new(actor, all.highest()));
+            lasts.extend(dots.filter(|dot| is_undecided(cx, shard, *dot)).map(|dot| (shard, dot)));
+        }
+    }
+    lasts
+}
+
+fn is_undecided(cx: &Context, shard: u16, dot: Dot) -> bool {
+    cx.replicas.get(shard).is_some_and(|replica| replica.is_proposed(dot) || replica.is_held(dot))
 }

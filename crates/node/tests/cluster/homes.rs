@@ -446,6 +446,28 @@ fn a_move_does_not_wait_for_an_owner_that_holds_a_proposal() {
     assert!(!has_moved(Some(Mutation::HomeAwaitsAllOwners)));
 }
 
+/// The old home has no primary. Its next one may commit the last write of the previous one.
+#[test]
+fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
+    let has_moved_early = |mutation| {
+        let mut net = start(&[3, 1], 1, false);
+        net.mutate(mutation);
+        let old = primary_beside(&net, 1);
+        net.ask_later(old, ordered("k", Operation::Increment { by: 10 }));
+        (1..=3).for_each(|node| net.isolate_within_datacenter(id(node)));
+        net.run(5_000);
+        begin_move(&mut net, 4, 4).unwrap();
+        net.run(8_000);
+        let early = increment(&mut net, id(4));
+        net.heal();
+        net.run(8_000);
+        assert!(matches!(increment(&mut net, id(4)), Outcome::Integer(_)));
+        matches!(early, Outcome::Integer(_))
+    };
+    assert!(!has_moved_early(None));
+    assert!(has_moved_early(Some(Mutation::StoppedWithProposal)));
+}
+
 #[test]
 fn a_move_that_cannot_fence_the_absent_is_refused() {
     let mut net = start(&[3, 3], 1, false);
