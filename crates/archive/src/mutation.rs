@@ -12,6 +12,8 @@ pub enum Mutation {
     TimeNotClamped,
     /// An entry is taken although it is only a proposal.
     ProposalTaken,
+    /// While a primary has an uncommitted write, all that it logs gets the date of that write.
+    ProposalHoldsDatesBack,
     /// A base is taken to continue the log, whatever it holds.
     GapIgnored,
     /// What an unordered node has logged is taken to be whole.
@@ -37,11 +39,12 @@ pub enum Mutation {
 #[cfg(feature = "mutation")]
 impl Mutation {
     /// All of them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::EnteredAnywhere,
         Self::CutByOperationTime,
         Self::TimeNotClamped,
         Self::ProposalTaken,
+        Self::ProposalHoldsDatesBack,
         Self::GapIgnored,
         Self::DisorderIgnored,
         Self::FollowerTrusted,

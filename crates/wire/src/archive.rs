@@ -150,6 +150,9 @@ pub struct Head {
     pub bookmark: u64,
     /// Cluster time.
     pub time: Millis,
+    /// The clocks have all that a primary has written before this time. Its oldest uncommitted
+    /// write keeps it back.
+    pub complete_before: Millis,
     /// How far the calendar is ahead of it.
     pub calendar_ahead_ms: i64,
     /// The node may hold half a transaction, or an effect without its cause.
@@ -170,6 +173,7 @@ coded_struct!(Head {
     position,
     bookmark,
     time,
+    complete_before,
     calendar_ahead_ms,
     is_unordered,
     is_one_scope,

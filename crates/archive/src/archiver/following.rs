@@ -27,7 +27,10 @@ impl Archiver {
         }
         let (cluster, now) = (head.cluster.clone(), self.now);
         let source = self.sources.get_mut(&node).expect("it has answered");
-        let seen = source.complete(head, &self.options.datacenter);
+        let mut seen = source.complete(head, &self.options.datacenter);
+        if self.writer.archive.is_mutated(Mutation::ProposalHoldsDatesBack) {
+            seen.time = seen.time.at(seen.complete_before);
+        }
         (source.seen, source.is_failed) = (Some(seen.clone()), false);
         self.note_bookmarks(node, &seen);
         let chosen = self.shards_for(node, &seen);
@@ -173,7 +176,7 @@ impl Archiver {
         if pass.role == Role::Best {
             self.judge(head, shards);
             self.record_sums(node, head, shards);
-            let time = head.time.at(head.time.date.minus(1));
+            let time = head.time.at(head.complete_before.minus(1));
             self.writer.push(Record::Through { time, shards: shards.clone() });
         }
         if let Some(pin) = pass.pin {
@@ -203,7 +206,7 @@ impl Archiver {
         self.doubt(&followers, (from, Doubt::Partial), "no primary responds");
         self.doubt(&ahead, (from, Doubt::Ahead), "the primary lacks writes that the archive has");
         if !equal.is_empty() {
-            let from = self.floor(shards).max(head.time.date);
+            let from = self.floor(shards).max(head.complete_before);
             self.writer.push(Record::Settled { from, shards: equal });
             let is_over = self.writer.catalog.shards.iter().all(|shard| shard.doubt.is_none());
             self.notices.extend(is_over.then_some(Notice::Whole));
@@ -228,7 +231,7 @@ impl Archiver {
             }
         }
         if !sums.is_empty() {
-            let time = head.time.dated(self.floor(shards).max(head.time.date));
+            let time = head.time.dated(self.floor(shards).max(head.complete_before));
             self.writer.push(Record::Sums { time, sums });
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Clock, Instant, NodeId, Sealed};
+use causality::{Actor, Clock, Instant, Millis, NodeId, Sealed};
 use wire::archive::{Head, Report, Request, Sum};
 
 use super::bases::{Copy, Pinning};
@@ -60,6 +60,8 @@ pub(super) struct Seen {
     pub(super) position: u64,
     pub(super) bookmark: u64,
     pub(super) time: Time,
+    /// The date of [`Head::complete_before`]. Writes from other datacenters may be later.
+    pub(super) complete_before: Millis,
     /// The members in the archiver's datacenter.
     pub(super) near: BTreeSet<NodeId>,
     pub(super) is_unordered: bool,
@@ -133,7 +135,7 @@ impl Source {
 
     /// Completes a head with the retired actors that it has left out.
     pub(super) fn complete(&mut self, head: Head, datacenter: &str) -> Seen {
-        let date = head.date();
+        let time = Time { date: head.date(), cluster: head.time };
         if let Some(sealed) = head.sealed {
             self.sealed = (head.sealed_hash, sealed);
         }
@@ -158,7 +160,8 @@ impl Source {
             actor: head.actor,
             position: head.position,
             bookmark: head.bookmark,
-            time: Time { date, cluster: head.time },
+            time,
+            complete_before: time.date_of(head.complete_before),
             near: near.map(|(node, _)| *node).collect(),
             is_unordered: head.is_unordered,
             is_one_scope,

@@ -141,13 +141,13 @@ impl Node<dyn Store> {
             (shard, ShardHead { clock, is_primary, sum: replica.sum().filter(|_| is_whole) })
         };
         let sealed = serving().map(|(shard, replica)| (shard, replica.sealed().clone())).collect();
-        // The archiver takes a head for all writes up to its time, and the tail is not among them.
-        let time =
-            self.coordinator.proposals.oldest_proposed().map_or(cx.time(), |it| it.min(cx.time()));
-        let mark = LogMark { position, time: time.0, is_unordered };
+        let mark = LogMark { position, time: cx.time().0, is_unordered };
         let mut head = self.head_at(mark, serving().map(shard_head).collect(), sealed);
         let undecided = cx.replicas.values().filter_map(|it| it.first_undecided_at(&cx.store));
         head.bookmark = undecided.fold(position, u64::min);
+        if let Some(oldest) = self.coordinator.proposals.oldest_proposed() {
+            head.complete_before = oldest.min(head.time);
+        }
         head.sealed.take_if(|_| head.sealed_hash == known_hash);
         Response::Head(Box::new(head))
     }
@@ -194,6 +194,7 @@ impl Node<dyn Store> {
             position: mark.position,
             bookmark: mark.position,
             time: Millis(mark.time),
+            complete_before: Millis(mark.time),
             calendar_ahead_ms: self.calendar_ahead_ms(),
             is_unordered: mark.is_unordered,
             is_one_scope: cx.topology.is_one_scope(),

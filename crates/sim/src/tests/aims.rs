@@ -109,6 +109,14 @@ fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
     let deposed = Setup { shards: 4, ..variant("deposed", seed) };
     Some(match mutation {
         A::ProposalTaken => Setup { faults: vec!["split"], ask_every_ms: 10, ..deposed },
+        // A primary loses its followers, and still gets the writes of another datacenter.
+        A::ProposalHoldsDatesBack => Setup {
+            datacenters: vec![2, 1],
+            faults: vec!["crash"],
+            ask_every_ms: 10,
+            skew_ms: 0,
+            ..deposed
+        },
         // Followers lag, so the archiver gets writes long after they were acknowledged.
         A::LatenessUnsaid | A::FollowerTrusted => {
             Setup { noise: Noise { lost_permille: 150, ..Noise::default() }, ..deposed }

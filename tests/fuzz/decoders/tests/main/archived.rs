@@ -64,6 +64,7 @@ fn answer(honest: &mut Honest, cluster: &Cluster, now: Instant, request: &Reques
                 position: now.0 + 1,
                 bookmark: now.0 + 1,
                 time: NOW.plus(now.0),
+                complete_before: NOW.plus(now.0),
                 calendar_ahead_ms: 0,
                 is_unordered: false,
                 is_one_scope: true,
