@@ -87,6 +87,8 @@ pub enum Mutation {
     EarlierViewsEndAtRest,
     /// A bootstrapping replica accepts a snapshot from any node.
     BootstrapFromAnyNode,
+    /// A bootstrapping replica accepts no snapshot from an owner that is only gaining the shard.
+    NewOwnerIsNoSource,
     /// A write is answered before any other owner has it.
     WriteAnsweredEarly,
     /// A read is answered without asking any other owner.

@@ -587,9 +587,13 @@ impl SnapshotSync {
 }
 
 /// Whether a peer may be the source. A bootstrapping replica must copy from an owner: a removed
-/// node may not know which actors have been retired since.
+/// node may not know which actors have been retired since. A new owner will do: it may have the
+/// last copy, and the bootstrap may be waiting for a term that cannot open without that.
 fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
+    let is_new_owner = cx.topology.final_owners(shard).contains(&source)
+        && !cx.is_mutated(Mutation::NewOwnerIsNoSource);
     !cx.transfers.is_bootstrapping(shard)
         || sources(cx, shard).contains(&source)
+        || is_new_owner
         || cx.is_mutated(Mutation::BootstrapFromAnyNode)
 }

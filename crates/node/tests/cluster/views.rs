@@ -116,3 +116,37 @@ pub fn bootstrap_ignores_removed_members(
         false => Ok(()),
     }
 }
+
+/// A new owner has copied a shard. Before the change is complete, all earlier owners lose it.
+pub fn a_new_owner_gives_the_last_copy(
+    seed: u64,
+    mutation: Option<Mutation>,
+) -> Result<(), String> {
+    let mut net = Net::start_with(&[4], seed, |config| config.coordination.ops_given_max = 0);
+    net.mutate(mutation);
+    let owners = net.owners("k");
+    let newest = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    let [leaving, one, other] = owners.try_into().unwrap();
+    let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
+    for _ in 0..100 {
+        net.ask(one, call("k", Operation::Set { value: b"v".to_vec(), lifetime, condition }));
+    }
+    let shard = net.shard_of("k");
+    let has_it = |net: &Net, node: NodeId| {
+        let mut summaries = net.nodes[&node].shard_summaries().into_iter();
+        summaries.any(|(it, summary)| it == shard && summary.element_count > 0)
+    };
+    let now = net.instant();
+    net.nodes.get_mut(&one).unwrap().change_members(now, &MemberChange::Leave(leaving)).unwrap();
+    while !has_it(&net, newest) {
+        net.run(1);
+    }
+    net.kill(leaving);
+    net.empty(one);
+    net.empty(other);
+    net.run(10_000);
+    match has_it(&net, one) && has_it(&net, other) {
+        true => Ok(()),
+        false => Err("the emptied owners do not copy what the new one has".into()),
+    }
+}
