@@ -89,6 +89,8 @@ pub enum Mutation {
     BootstrapFromAnyNode,
     /// A bootstrapping replica accepts no snapshot from an owner that is only gaining the shard.
     NewOwnerIsNoSource,
+    /// A page whose hashes are compared is timed over both of its round trips.
+    BothTripsTimed,
     /// A write is answered before any other owner has it.
     WriteAnsweredEarly,
     /// A read is answered without asking any other owner.

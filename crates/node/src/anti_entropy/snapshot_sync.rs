@@ -102,6 +102,7 @@ enum Step {
 
 #[derive(Debug)]
 struct AskedPage {
+    /// When its rows were asked for; until then, when its hashes were.
     at: Instant,
     /// How many pages of all shards were in flight then.
     ahead_count: usize,
@@ -314,7 +315,8 @@ impl SnapshotSyncs {
         hashes: &[u8],
     ) {
         let Some(sync) = self.open.get_mut(&shard.0) else { return };
-        let (Step::Copying { next, in_flight }, Some(known)) = (&sync.step, &mut sync.known) else {
+        let (Step::Copying { next, in_flight }, Some(known)) = (&mut sync.step, &mut sync.known)
+        else {
             return;
         };
         let is_awaited = (sync.source, sync.session) == (from, Some(session))
@@ -327,6 +329,11 @@ impl SnapshotSyncs {
             match replica.find_known(&mut cx.store, session, hashes, size) {
                 Ok(found) => _ = vacant.insert(found),
                 Err(error) => return self.abort(cx, shard.0, Some(error)),
+            }
+            // The window would take the round trip of the hashes for time in a queue, and close.
+            let asked = (*next..).zip(in_flight).find(|(it, _)| *it == number);
+            if let Some((_, asked)) = asked.filter(|_| !cx.is_mutated(Mutation::BothTripsTimed)) {
+                asked.at = cx.now;
             }
         }
         let omitted = known[&number].omitted.clone();

@@ -1,7 +1,7 @@
 //! The exchange under load and when idle: duplicates, cost per round, and time to repair.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
-use node::ExchangeCounts;
+use node::{ExchangeCounts, Mutation};
 
 use crate::net::{Net, call, id};
 
@@ -187,5 +187,40 @@ fn a_quorum_waits_for_a_required_owner_to_finish_its_snapshot_sync() {
         net.heal();
         net.run(4_000);
         assert!(net.is_converged(), "seed {seed}");
+    }
+}
+
+/// On a long link without a queue, a node copies some shards whole and then compares the others.
+pub fn comparing_pages_leaves_the_window_open(
+    seed: u64,
+    mutation: Option<Mutation>,
+) -> Result<(), String> {
+    let mut net = Net::start_without_elections(&[3], seed, |config| {
+        config.shard_count = 64;
+        config.coordination.spreads_primaries = false;
+        config.coordination.ops_given_max = 0;
+    });
+    net.mutate(mutation);
+    let write = |net: &mut Net, first_shard: u16, rounds_count: u64| {
+        for round in 0..rounds_count {
+            for key in (0..400).map(|number| format!("k{number}")) {
+                if net.shard_of(&key) >= first_shard {
+                    net.ask_later(id(1), call(&key, set(round)));
+                }
+            }
+            net.run(100);
+        }
+        net.run(1_000);
+    };
+    write(&mut net, 8, 1);
+    net.isolate(id(3));
+    write(&mut net, 0, 20);
+    net.data_delay_ms = 100;
+    net.heal();
+    // Eight shards at a time take three round trips each: about five seconds for sixty.
+    net.run(5_500);
+    match net.nodes[&id(3)].status().delivered.snapshot_syncs {
+        60.. => Ok(()),
+        count => Err(format!("only {count} shards are copied")),
     }
 }

@@ -439,7 +439,8 @@ impl Net {
 
     /// The shard of a key.
     pub fn shard_of(&self, key: &str) -> u16 {
-        placement::ShardCount::new(16).unwrap().shard_of_key(key.as_bytes()).0
+        let count = self.configs[&id(1)].shard_count;
+        placement::ShardCount::new(count.into()).unwrap().shard_of_key(key.as_bytes()).0
     }
 
     /// How many messages with operations were sent to a node.

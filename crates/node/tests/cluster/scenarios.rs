@@ -10,7 +10,7 @@ use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, v
 type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
 
 /// Mutations that random runs rarely expose, each with a scenario that does.
-pub const SCENARIOS: [(Mutation, Scenario); 28] = [
+pub const SCENARIOS: [(Mutation, Scenario); 29] = [
     (Mutation::OneFallbackForAll, a_fallback_counts_for_one_owner),
     (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
     (Mutation::LostWriteRetried, a_forwarded_write_runs_once),
@@ -39,6 +39,7 @@ pub const SCENARIOS: [(Mutation, Scenario); 28] = [
     (Mutation::UnreachableOwnerDropped, views::partitioned_old_owners_still_count),
     (Mutation::BootstrapFromAnyNode, views::bootstrap_ignores_removed_members),
     (Mutation::NewOwnerIsNoSource, views::a_new_owner_gives_the_last_copy),
+    (Mutation::BothTripsTimed, crate::exchange::comparing_pages_leaves_the_window_open),
 ];
 
 fn at(level: Level, operation: Operation) -> api::Call {

@@ -3,9 +3,8 @@
 //! Pages share the links and the source's turns with writes and their replies. So the window grows
 //! only while pages do not queue, as in TCP Vegas: it fills the link, and adds little delay.
 //!
-//! Not every delay is a queue. Links have jitter, sources differ in distance, and a page whose
-//! hashes are compared takes two round trips. All that shows as pages that are quicker than the one
-//! before by more than a shorter queue explains.
+//! Not every delay is a queue. Links have jitter, and sources differ in distance. Both show as
+//! pages that are quicker than the one before by more than a shorter queue explains.
 
 /// The least and the most pages in flight, for all shards together.
 const SIZE_MIN: usize = 2;
@@ -106,9 +105,9 @@ mod tests {
     #[test]
     fn delays_that_are_no_queue_leave_it_open() {
         let jitter: fn(&mut fastrand::Rng) -> u64 = |rng| rng.u64(1..150) + rng.u64(1..150);
-        let some_compared: fn(&mut fastrand::Rng) -> u64 =
+        let some_near: fn(&mut fastrand::Rng) -> u64 =
             |rng| if rng.u8(..4) == 0 { 80 } else { 160 };
-        for (seed, draw) in (0..20).zip([jitter, some_compared].into_iter().cycle()) {
+        for (seed, draw) in (0..20).zip([jitter, some_near].into_iter().cycle()) {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut window = Window::default();
             for _ in 0..100 {
