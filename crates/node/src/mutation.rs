@@ -89,6 +89,8 @@ pub enum Mutation {
     BootstrapFromAnyNode,
     /// A bootstrapping replica accepts no snapshot from an owner that is only gaining the shard.
     NewOwnerIsNoSource,
+    /// A read with a staleness bound waits for every owner that responds, again and again.
+    BoundAwaitsAllOwners,
     /// A page whose hashes are compared is timed over both of its round trips.
     BothTripsTimed,
     /// A write is answered before any other owner has it.

@@ -45,6 +45,8 @@ pub(crate) struct Peer {
     pub(crate) standing: wire::Standing,
     /// When those last changed, in cluster time.
     pub(crate) ranked_at: Millis,
+    /// When it last failed to answer a read with a staleness bound, in cluster time.
+    pub(crate) withheld_at: Millis,
     /// Since when it has seemed to be down.
     pub(crate) absent_since: Option<Instant>,
     /// By shard, the time up to which all its operations have been applied here.

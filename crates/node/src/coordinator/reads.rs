@@ -296,7 +296,11 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
     let Some(Staleness(bound)) = call.staleness else { return call.read };
     let is_stale = |until: Millis| cx.time().minus(until.0).0 > bound;
     let level_in = |shard| {
-        let answers = |node| cx.is_responsive(node) && cx.is_witness(node, shard, Level::All);
+        let answers = |node| {
+            cx.is_responsive(node)
+                && cx.is_witness(node, shard, Level::All)
+                && !withholds(cx, node, shard)
+        };
         if !is_stale(cx.complete_until(cx.now, shard)) {
             None
         } else if !call.write.needs_a_majority()
@@ -315,6 +319,27 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
         Some(Level::All) => Level::All,
         Some(level) => level_for_both(cx, shard, level, call.read),
         None => call.read,
+    }
+}
+
+/// Whether an owner has let a read time out, and has not been caught up with since. A former
+/// primary that is cut off from its successor does so for as long as the cut lasts: it responds,
+/// but cannot decide its last proposal.
+fn withholds(cx: &Context, node: NodeId, shard: u16) -> bool {
+    cx.peers.get(&node).is_some_and(|peer| cx.complete_from(node, shard) < peer.withheld_at)
+        && !cx.is_mutated(Mutation::BoundAwaitsAllOwners)
+}
+
+/// Notes the owners for which a read with a staleness bound has waited in vain.
+pub(super) fn note_withheld(cx: &mut Context, late: &PendingCall) {
+    let Phase::Reading { call: Call { staleness: Some(_), .. }, plan, .. } = &late.phase else {
+        return;
+    };
+    let time = cx.time();
+    for node in plan.asked.iter().filter(|node| !late.requirement.is_answered_by(**node)) {
+        if let Some(peer) = cx.peers.get_mut(node) {
+            peer.withheld_at = time;
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use wire::RequestId;
 
 use super::Coordinator;
 use super::finishing::Ran;
+use super::reads::note_withheld;
 use super::routing::RELEASE_WORK_MAX;
 use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase};
 use crate::calls::envelope::LONG_SIZE_MIN;
@@ -91,6 +92,7 @@ impl Coordinator {
             late.into_incoming().into_iter().for_each(|incoming| self.park(cx, incoming));
             return;
         }
+        note_withheld(cx, &late);
         let error = late.refusal(|node| {
             late.requirement.is_answered_by(node)
                 && cx.is_witness(node, late.shard, late.requirement.level())

@@ -1,7 +1,8 @@
 //! Bounded staleness: a read includes every write of a majority older than the bound, or fails.
 
-use api::{Call, CallError, Level, Operation, Outcome, Staleness};
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome, Staleness};
 use causality::Millis;
+use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -146,4 +147,36 @@ fn a_bound_never_lowers_the_level_of_a_read() {
     let staleness = Some(Staleness(1));
     let read = Call { read: Level::Three, staleness, ..call("n", Operation::Get) };
     assert!(matches!(net.ask(id(1), read), Outcome::Failed(_)));
+}
+
+/// A former primary reaches the reader, but cannot learn what has become of its last write.
+#[test]
+fn an_owner_that_holds_a_proposal_fails_only_the_first_read() {
+    let second_read = |mutation| {
+        let mut net = Net::start(&[3, 1], 1);
+        net.mutate(mutation);
+        net.run(5_000);
+        let ordered =
+            |by| Call { order: CallOrder::Primary, ..call("n", Operation::Increment { by }) };
+        assert_eq!(net.ask(id(1), ordered(1)), Outcome::Integer(1));
+        let shard = net.shard_of("n");
+        let old = (1..=3).map(id).find(|node| net.nodes[node].has_lease(shard)).unwrap();
+        net.ask_later(old, ordered(10));
+        net.isolate_within_datacenter(old);
+        net.run(20_000);
+        assert_eq!(read(&mut net, 4, 50), Outcome::Failed(CallError::TooStale { bound_ms: 50 }));
+        let second = number(&read(&mut net, 4, 50));
+
+        // Once it has been caught up with, a write that it alone has is read again.
+        net.heal();
+        net.run(30_000);
+        net.drop_replication(1.0);
+        let alone = Call { write: Level::One, ..call("n", Operation::Increment { by: 100 }) };
+        let Outcome::Integer(sum) = net.ask(old, alone) else { panic!("it is an owner") };
+        net.run(60);
+        assert_eq!(number(&read(&mut net, 4, 50)), usize::try_from(sum).ok());
+        second
+    };
+    assert_eq!(second_read(None), Some(1));
+    assert_eq!(second_read(Some(Mutation::BoundAwaitsAllOwners)), None);
 }
