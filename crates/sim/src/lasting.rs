@@ -340,6 +340,12 @@ impl World<'_> {
         }
     }
 
+    /// How many elections the running processes of some machines have won.
+    pub(crate) fn won_count(&self, machines: impl Iterator<Item = usize>) -> u64 {
+        let nodes = machines.filter_map(|at| self.machines[at].node());
+        nodes.map(|node| node.primary_counts().won).sum()
+    }
+
     /// Checks that no primary changes any more. Lost claims may cause an election at any time, and
     /// where primaries are spread, shards go back to a node long after its return.
     fn check_primaries_stay(
@@ -351,14 +357,10 @@ impl World<'_> {
         if self.setup.noise.lost_permille > 0 || !self.setup.has_one_primary() {
             return Ok(());
         }
-        let won_count = |world: &Self| -> u64 {
-            let nodes = machines.iter().filter_map(|at| world.machines[*at].node());
-            nodes.map(|node| node.primary_counts().won).sum()
-        };
         self.work_for(rng, SETTLED_MS)?;
-        let before = won_count(self);
+        let before = self.won_count(machines.iter().copied());
         self.work_for(rng, WATCHED_MS)?;
-        if won_count(self) == before {
+        if self.won_count(machines.iter().copied()) == before {
             Ok(())
         } else {
             Err(self.violation(CHECKER, format!("primaries still change after {cause}")))

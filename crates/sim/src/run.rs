@@ -164,6 +164,7 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;
     let mut left = None;
+    let mut elections_count = 0;
     while world.now.0 - start.0 < timeout_ms {
         world.run_for(250);
         world.verdict()?;
@@ -176,12 +177,18 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
         if left.is_none() {
             return Ok(world.now.0 - start.0);
         }
-        if world.now.0 - start.0 >= timeout_ms / 2 {
+        if world.now.0 - start.0 < timeout_ms / 2 {
+            elections_count = world.won_count(0..world.machines.len());
+        } else {
             // A far owner is compared with once in a rotation of pairs, which may take half a
             // minute; a lost digest costs another.
             // A lost or overtaken page costs a snapshot sync two seconds, and pages are tiny here.
             let is_copying = world.processes().any(|node| node.progress().is_under_way());
-            if is_copying || check::is_only_unordered(world) {
+            // A link that stalls for longer than a lease causes elections for ever. In a
+            // linearizable keyspace each of them is followed by a write.
+            let is_writing = world.setup.is_linearizable
+                && world.won_count(0..world.machines.len()) > elections_count;
+            if is_copying || is_writing || check::is_only_unordered(world) {
                 world.network.end_stalls();
             }
             world.accept_damaged_shards();
