@@ -110,7 +110,7 @@ fn read_version(
     kind: ReplicaKind,
     call: &Call,
 ) -> Result<Executed, CallError> {
-    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    let key = call.address();
     cx.rewrites.note_watch(cx.now);
     let version = match (version(cx, shard, kind, key)?, cx.replicas.get_mut(shard)) {
         (version, Some(replica)) if call.operation == Operation::Watch => {
@@ -130,7 +130,7 @@ fn run_use(
     call: &Call,
     operation: UseOperation,
 ) -> Result<Executed, CallError> {
-    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    let key = call.address();
     let now = cx.time();
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
@@ -227,7 +227,7 @@ fn execute_on_key(
         return execute_on_key(cx, primaries, shard, kind, &call);
     }
     let (is_pretended, read_time) = (is_pretended(cx, &call.operation), call_time(cx));
-    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    let key = call.address();
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let contexts = Contexts { config: &cx.config, shard, key };
     let history = cx.history_of(call.keyspace, kind);

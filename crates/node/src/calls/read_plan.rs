@@ -180,6 +180,6 @@ pub(crate) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
                 named.map(|(keyspace, key)| KeyAddress { keyspace, key }).collect();
             (keys.len() <= KEYS_MAX).then(|| keys.into_iter().collect())
         }
-        _ => Some(smallvec![KeyAddress { keyspace: call.keyspace, key: &call.key }]),
+        _ => Some(smallvec![call.address()]),
     }
 }

@@ -108,7 +108,7 @@ impl DiskReads {
                 parts.max().flatten()
             }
             operation => {
-                let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+                let key = call.address();
                 read_for(cx, shard, key, operation)
             }
         }

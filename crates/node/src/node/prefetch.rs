@@ -58,7 +58,7 @@ impl Node<dyn Store> {
 
     /// The main item that a call accesses, with its shard.
     fn prefetch_of_call<'a>(&self, call: &'a Call) -> Option<(u16, Prefetch<'a>)> {
-        let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+        let key = call.address();
         let item = call.operation.first_item();
         let access = Prefetch::Item { key, item, is_write: call.operation.is_write() };
         (!key.key.is_empty()).then(|| (self.cx.topology.shard_of(key.key), access))
