@@ -121,6 +121,11 @@ impl Clock {
         })
     }
 
+    /// Iterates over the highest dot of each actor.
+    pub fn lasts(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.iter().map(|(actor, counters)| Dot::new(actor, counters.highest()))
+    }
+
     /// Counts the actors.
     #[must_use]
     pub fn actor_count(&self) -> usize {

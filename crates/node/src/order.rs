@@ -170,9 +170,7 @@ impl Context {
         (order.news, order.with_news) = (vec![SmallVec::new(); count.into()], Vec::new());
         order.was_one_scope = is_one_scope;
         for (shard, replica) in self.replicas.iter() {
-            for (actor, counters) in replica.clock().iter() {
-                order.note(shard, Dot::new(actor, counters.highest()));
-            }
+            replica.clock().lasts().for_each(|dot| order.note(shard, dot));
         }
     }
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Dot, Instant, NodeId};
+use causality::{Instant, NodeId};
 use codec::{Coded, coded_enum};
 use wire::{Message, RequestId};
 
@@ -301,7 +301,7 @@ impl Forwarder<'_> {
         }
         // Like any answer of a home, it waits until this datacenter has the write.
         for (shard, clock) in &answer.written {
-            let lasts = clock.iter().map(|(actor, all)| (*shard, Dot::new(actor, all.highest())));
+            let lasts = clock.lasts().map(|dot| (*shard, dot));
             answer.causes.extend(lasts);
         }
         forwarded.attempts.push((heir, cx.steady_time()));

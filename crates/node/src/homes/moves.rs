@@ -239,8 +239,8 @@ fn last_proposals(cx: &Context) -> Vec<(u16, Dot)> {
     let mut lasts = Vec::new();
     for (shard, replica) in cx.replicas.iter().filter(|(_, replica)| replica.has_undecided()) {
         for clock in [replica.clock(), &replica.held()] {
-            let dots = clock.iter().map(|(actor, all)| Dot::new(actor, all.highest()));
-            lasts.extend(dots.filter(|dot| is_undecided(cx, shard, *dot)).map(|dot| (shard, dot)));
+            let undecided = clock.lasts().filter(|dot| is_undecided(cx, shard, *dot));
+            lasts.extend(undecided.map(|dot| (shard, dot)));
         }
     }
     lasts

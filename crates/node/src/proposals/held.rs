@@ -71,7 +71,7 @@ impl Proposals {
         let mut lasts = Vec::new();
         for ShardId(shard) in shards {
             let held = cx.replicas.get(*shard).map(replica::Replica::held).unwrap_or_default();
-            lasts.extend(held.iter().map(|(actor, all)| (*shard, Dot::new(actor, all.highest()))));
+            lasts.extend(held.lasts().map(|dot| (*shard, dot)));
         }
         if self.waiters.0.len() < WAITERS_COUNT_MAX {
             self.waiters.0.push(Waiting { waiter, lasts, deadline: cx.deadline() });

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use api::Level;
-use causality::{Dot, Instant, Millis, NodeId};
+use causality::{Instant, Millis, NodeId};
 use cells::types::counter::SharedWriter;
 use codec::Coded;
 use placement::ViewHash;
@@ -887,9 +887,7 @@ fn shows_proposal(cx: &Context, message: &Message) -> Option<u16> {
         OpsResponse::Groups { groups, .. } => {
             groups.iter().flat_map(|group| &group.members).any(|it| replica.is_proposed(it.dot))
         }
-        OpsResponse::Dots { dots, .. } => {
-            dots.iter().any(|(actor, all)| replica.is_proposed(Dot::new(actor, all.highest())))
-        }
+        OpsResponse::Dots { dots, .. } => dots.lasts().any(|dot| replica.is_proposed(dot)),
         OpsResponse::SealedNeeded | OpsResponse::SnapshotNeeded => false,
     };
     shows.then_some(shard.0)

@@ -150,7 +150,7 @@ impl Causal {
             (!lacking.is_empty()).then(|| format!("{} of shard {shard}", describe::clock(&lacking)))
         };
         for (shard, clock) in clocks {
-            for last in clock.iter().map(|(actor, counters)| Dot::new(actor, counters.highest())) {
+            for last in clock.lasts() {
                 self.check((*shard, last), is_one_scope, &lacking)
                     .map_err(|lack| format!("has {last} of shard {shard} without {lack}"))?;
             }
