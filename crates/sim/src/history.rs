@@ -56,6 +56,8 @@ pub(crate) struct History {
     now: Millis,
     /// Records before this index are on every owner, unless they are on none.
     settled: usize,
+    /// The owners that were lost then.
+    settled_without: Vec<usize>,
 }
 
 impl Record {
@@ -203,17 +205,19 @@ impl History {
         self.settled = 0;
     }
 
-    /// Records that all owners are equal and have the first `count` records on disk.
-    pub(crate) fn settle(&mut self, count: usize, setup: &Setup) {
-        let first = self.settled.min(count);
+    /// Records that all owners are equal and have the first `count` records on disk, except the
+    /// `lost` ones, which have not been replaced yet.
+    pub(crate) fn settle(&mut self, count: usize, lost: &[usize], setup: &Setup) {
+        let first = if self.settled_without == lost { self.settled.min(count) } else { 0 };
         for record in &mut self.records[first..count] {
             if record.is_promised() {
                 record.settled.push((self.now, record.copies()));
                 record.copies = setup.owner_count();
-                record.lost_by.clear();
+                lost.clone_into(&mut record.lost_by);
             }
         }
         self.settled = count;
+        lost.clone_into(&mut self.settled_without);
     }
 
     pub(crate) fn record(&self, id: RecordId) -> &Record {

@@ -257,6 +257,12 @@ impl World<'_> {
         }
     }
 
+    /// The lost machines that some node still counts as members.
+    pub(crate) fn lost_members(&self) -> Vec<usize> {
+        let lost = self.processes().filter_map(|process| self.lost_member(&process));
+        Vec::from_iter(BTreeSet::from_iter(lost.map(|id| self.index(id))))
+    }
+
     /// A member that is not removed in a node's view, although its machine is lost.
     fn lost_member(&self, process: &node::Node<SimStore>) -> Option<NodeId> {
         // An admitted node may not have started yet.

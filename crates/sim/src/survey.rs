@@ -59,7 +59,8 @@ impl World<'_> {
             FlushPolicy::Os => false,
         };
         if is_flushed {
-            self.history.settle(known, self.setup);
+            let lost = if self.setup.has_churn { Vec::new() } else { self.lost_members() };
+            self.history.settle(known, &lost, self.setup);
             self.equal_since = None;
             self.observe(Observed::Settled);
         }

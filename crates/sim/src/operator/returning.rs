@@ -8,6 +8,7 @@ use placement::MemberState;
 use storage::Crash;
 
 use crate::actions::{self, Action, Place};
+use crate::history::Record;
 use crate::machine::SimStore;
 use crate::mutation::Mutation;
 use crate::setup::Setup;
@@ -209,4 +210,26 @@ fn a_founder_rejoins_its_cluster_after_disk_loss() {
     assert_eq!(node(world, 0).view_hash(), node(world, 1).view_hash());
     let now = world.machines[0].clock.monotonic(world.now);
     assert_eq!(node(world, 0).check_ready(now, 10_000).map(|_| ()), Ok(()));
+}
+
+/// The checkers must not take a write for safe from two more losses, and must again afterwards.
+#[test]
+#[ignore = "runs in CI"]
+fn a_lost_member_counts_as_no_copy_until_it_is_replaced() {
+    let setup = setup(3);
+    let world = &mut World::start(1, &setup, Trace::new(None));
+    let copies_when_equal = |world: &mut World<'_>| {
+        run(world, 60_000);
+        let writes = world.history.records().iter().filter(|record| !record.action.is_read());
+        writes.map(Record::copies).max()
+    };
+    run(world, 5_000);
+    let rng = &mut fastrand::Rng::with_seed(1);
+    (0..setup.clients).for_each(|client| world.ask(client, rng));
+    assert_eq!(copies_when_equal(world), Some(3));
+    world.lose(2);
+    assert_eq!(copies_when_equal(world), Some(2));
+    world.admit(0, 0, Some(NodeId(3)), 0);
+    assert_eq!(world.machines.len(), 4, "the replacement was refused");
+    assert_eq!(copies_when_equal(world), Some(3));
 }
