@@ -91,6 +91,10 @@ pub enum Mutation {
     NewOwnerIsNoSource,
     /// A read with a staleness bound waits for every owner that responds, again and again.
     BoundAwaitsAllOwners,
+    /// A primary takes a unit whose cause it has only proposed.
+    ProposalTakenForCause,
+    /// A primary with proposals takes pages of a log after its lease has ended.
+    PageTakenWithoutLease,
     /// A page whose hashes are compared is timed over both of its round trips.
     BothTripsTimed,
     /// A write is answered before any other owner has it.

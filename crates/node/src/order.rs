@@ -208,7 +208,10 @@ impl Context {
     #[inline]
     pub(crate) fn find_cause(&self, ShardDot { shard, dot }: ShardDot) -> Cause {
         let Some(replica) = self.replicas.get(shard.0) else { return Cause::Unreachable };
-        if replica.is_applied(dot) || replica.sealed().is_retired(dot.actor) {
+        if replica.is_proposed(dot) && !self.is_mutated(Mutation::ProposalTakenForCause) {
+            // A successor has committed it. This node will still rewind it when it steps down.
+            Cause::Awaited
+        } else if replica.is_applied(dot) || replica.sealed().is_retired(dot.actor) {
             Cause::Here
         } else if self.takes_in_order(shard.0)
             && replica.may_be_fetched(dot)

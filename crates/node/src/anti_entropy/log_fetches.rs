@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Instant, Millis, NodeId};
-use replica::{Applied, SealedDetail};
+use replica::{Applied, Replica, SealedDetail};
 use wire::{LogPage, Message, PageEnd, Parts, RequestId, ShardDot, ShardId, ShardOps, ShardQuery};
 
 use super::believed_until;
@@ -318,6 +318,11 @@ impl LogFetches {
             key.1 == peer && (open.request == request || open.probe == Some(request))
         };
         let Some((key, mut open)) = self.open.extract_if(.., is_its).next() else { return false };
+        if may_be_deposed(cx, primaries, key.0) {
+            // It is asked for again, like a lost one.
+            self.open.insert(key, open);
+            return false;
+        }
         if open.probe.take() == Some(request) {
             if open.ask(cx, key) {
                 self.open.insert(key, open);
@@ -612,6 +617,15 @@ fn apply_pages(
         cx.effects.insert(0, Effect::PassOn(parts));
     }
     true
+}
+
+/// Whether this node has proposals in its rows, and no lease. A successor may have committed them
+/// then, and a page would bring their effects without them. Those would outlast the rewind.
+fn may_be_deposed(cx: &Context, primaries: &Primaries, scope: u16) -> bool {
+    let is_exposed = |shard| {
+        !primaries.leads(cx.now, shard) && cx.replicas.get(shard).is_some_and(Replica::is_ahead)
+    };
+    cx.scope(scope).any(is_exposed) && !cx.is_mutated(Mutation::PageTakenWithoutLease)
 }
 
 /// Applies the operations of a page on one shard; returns whether that left none out.

@@ -463,3 +463,50 @@ fn a_node_that_starts_without_one_of_its_shards_is_unordered_until_it_has_that_a
     net.run(10_000);
     assert!(net.is_converged() && !net.nodes[&id(3)].is_unordered());
 }
+
+/// A successor commits a primary's last proposal, and an effect of it reaches that primary just
+/// before it steps down and rewinds.
+#[test]
+fn a_deposed_primary_takes_no_effect_of_its_own_proposal() {
+    let has_effect_alone = |mutation| {
+        let mut net = Net::start(&[3], 1);
+        net.mutate(mutation);
+        net.run(3_000);
+        let shard = net.shard_of("cause");
+        let old = (1..=3).map(id).find(|node| net.nodes[node].has_lease(shard)).unwrap();
+        let others = Vec::from_iter((1..=3).map(id).filter(|node| *node != old));
+        net.tap = Some(Box::new(move |from, to, message| {
+            let is_step = matches!(message.kind(), Kind::Proposal | Kind::Held);
+            let is_of_election = matches!(message.kind(), Kind::Primaries | Kind::Heartbeat);
+            to == old && (is_step || is_of_election) || from == old && is_of_election
+        }));
+        net.ask_later(old, set("cause", "1"));
+        net.run(20);
+        others.iter().for_each(|node| net.event(*node, Event::Gone(old)));
+        while !net.nodes[&others[0]].has_lease(shard) && !net.nodes[&others[1]].has_lease(shard) {
+            net.run(1);
+        }
+        net.run(30);
+        assert!(has(&mut net, others[0], "cause"));
+        let effect = Call { order: CallOrder::Near, write: Level::One, ..set("effect", "1") };
+        net.ask_later(others[0], effect);
+        let has_tail = |net: &Net| net.nodes[&old].ordered_proposals().next().is_some();
+        net.run(100);
+        assert!(has_tail(&net), "it has stepped down too early for this test");
+        net.isolate(old);
+        net.run(2_000);
+        let read = |net: &mut Net, key| {
+            net.nodes.get_mut(&old).unwrap().read_locally(&call(key, Operation::Get))
+        };
+        assert_eq!(read(&mut net, "cause"), Outcome::Nothing, "it is rewound");
+        let is_alone = read(&mut net, "effect") != Outcome::Nothing;
+        net.tap = None;
+        net.heal();
+        net.run(5_000);
+        assert!(net.is_converged());
+        is_alone
+    };
+    assert!(!has_effect_alone(None));
+    assert!(has_effect_alone(Some(Mutation::ProposalTakenForCause)));
+    assert!(has_effect_alone(Some(Mutation::PageTakenWithoutLease)));
+}
