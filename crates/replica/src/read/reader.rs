@@ -498,7 +498,7 @@ impl ReadCells for Reader<'_> {
     }
 
     fn may_arrive(&self, dot: Dot) -> bool {
-        self.replica.may_arrive(dot)
+        self.replica.may_be_fetched(dot)
     }
 
     fn now(&self) -> Millis {

@@ -5,7 +5,9 @@
 use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Sealed,
 };
-use cells::{Change, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
+use cells::{
+    Change, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp, ReadCells as _,
+};
 use replica::{Applied, Ballot, Replica, ReplicaError, SealedDetail, Settings};
 use storage::{EntryId, MemoryStore, Row, Store};
 use wire::shard::{Group, Member, OpsResponse, Reinstate, Sealing, StateVersion};
@@ -166,6 +168,21 @@ fn a_frozen_replica_follows_a_log_and_then_takes_no_union_that_lacks_what_it_got
     step(&mut side, Sealing::Freeze { actor: retired, ballot: 2 });
     assert_eq!(step(&mut side, allow(2, 2)), Some(Sealing::Complete { actor: retired, ballot: 2 }));
     assert!(matches!(fetch(&mut side, 3), Err(ReplicaError::Frozen { .. })));
+}
+
+/// A text would take such a character for deleted, and a document would sweep what belongs to it.
+#[test]
+fn data_types_expect_what_a_frozen_replica_can_still_fetch() {
+    let (mut side, actor) = (Side::new(), actor(2));
+    let mut expected_after = |step| {
+        side.replica.handle_sealing(&mut side.store, &step).unwrap();
+        let key = KeyAddress { keyspace: Keyspace(1), key: b"k" };
+        let reader = side.replica.reader(&mut side.store, key, NOW).unwrap();
+        [1, 2].map(|counter| reader.may_arrive(Dot::new(actor, counter)))
+    };
+    assert_eq!(expected_after(Sealing::Freeze { actor, ballot: 1 }), [true, true]);
+    let counters = Counters::up_to(1);
+    assert_eq!(expected_after(Sealing::Allow { actor, ballot: 1, counters }), [true, false]);
 }
 
 /// A dot outside the sealed set would stay in the rows without being in any clock.
