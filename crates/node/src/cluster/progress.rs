@@ -110,11 +110,13 @@ impl fmt::Display for Progress {
 
 pub(crate) fn progress(cx: &Context) -> Progress {
     let transfers = &cx.transfers;
+    // A node that has left is deleted once it has nothing to drop. It may have stood in for owners.
+    let fallback_count = if cx.own_state().is_out() { cx.fallbacks.len() } else { 0 };
     let mut progress = Progress {
         shards_total: transfers.fetched.shards.len() as u64,
         bytes_done: transfers.fetched.bytes,
         passed_ms: cx.now.since(transfers.fetched.since),
-        shards_to_drop: transfers.leaving.len() as u64,
+        shards_to_drop: (transfers.leaving.len() + fallback_count) as u64,
         ..Progress::default()
     };
     let mut unknown_count = 0;

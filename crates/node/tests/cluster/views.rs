@@ -1,7 +1,7 @@
 //! Some nodes are partitioned before they learn of a membership change. A read from the old owners
 //! must see the writes that the new owners acknowledged.
 
-use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
+use api::{Call, CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
 use node::{Loss, MemberChange, Mutation};
 
@@ -149,4 +149,30 @@ pub fn a_new_owner_gives_the_last_copy(
         true => Ok(()),
         false => Err("the emptied owners do not copy what the new one has".into()),
     }
+}
+
+/// `starling node leave --wait` ends when there is no shard to drop.
+#[test]
+fn a_node_has_not_left_while_it_holds_writes_for_their_owners() {
+    let mut net = Net::start(&[4], 1);
+    let owners = net.owners("k");
+    let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    net.isolate(other);
+    let write = Call { write: Level::Any, ..call("k", Operation::Increment { by: 1 }) };
+    assert_eq!(net.ask(other, write), Outcome::Integer(1));
+    net.tap = Some(Box::new(|_, _, message| message.ops().next().is_some()));
+    net.heal();
+    net.run(5_000);
+    let now = net.instant();
+    net.nodes.get_mut(&other).unwrap().change_members(now, &MemberChange::Leave(other)).unwrap();
+    net.run(30_000);
+    assert!(net.nodes[&other].own_state().is_out());
+    // Its own shards go once a checkpoint says so.
+    net.nodes.get_mut(&other).unwrap().note_checkpoint();
+    net.run(2_000);
+    assert_eq!(net.nodes[&other].progress().shards_to_drop, 1);
+    net.tap = None;
+    net.run(60_000);
+    assert_eq!(net.nodes[&other].progress().shards_to_drop, 0);
+    assert_eq!(net.ask(owners[0], call("k", Operation::Get)), Outcome::Value(b"1".to_vec()));
 }
