@@ -3,6 +3,7 @@
 //! So counters, clears, streams and expiry need no rule of their own here.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use causality::Millis;
 use replica::{Condition, Page, Replica, ReplicaError, Restoring, SnapshotState};
@@ -111,13 +112,32 @@ impl Player {
             base_logs.push(base.log);
         }
         self.store.checkpoint()?;
-        let first = base_logs.iter().copied().min().unwrap_or(end);
-        let last = base_logs.iter().copied().max().unwrap_or(end);
-        // What the log has lost after the goal is not needed.
-        let hole = catalog.losses.holes.iter().find(|hole| last < hole.first);
-        let end = hole.filter(|hole| until <= hole.through).map_or(end, |it| it.first.min(end));
+        let mut first = base_logs.iter().copied().min();
+        while let Some(from) = first {
+            // What the log has lost after the goal is not needed.
+            let hole = catalog.losses.holes.iter().find(|hole| from < hole.first);
+            let end = hole.filter(|it| until <= it.through).map_or(end, |it| it.first.min(end));
+            self.play_objects(catalog, from..end, until, progress)?;
+            // Where the clock has gone back, a base of an earlier date may lie beyond that loss.
+            first = base_logs.iter().copied().filter(|log| from < *log && end <= *log).min();
+            if first.is_some() {
+                let playing = self.shards.values_mut().filter(|it| it.stage == Stage::Playing);
+                playing.for_each(|shard| shard.stage = Stage::Ended);
+            }
+        }
+        Ok(())
+    }
+
+    /// Plays objects of the log, until all shards have ended.
+    fn play_objects(
+        &mut self,
+        catalog: &Catalog,
+        numbers: Range<u64>,
+        until: Millis,
+        progress: &mut dyn FnMut(&Played),
+    ) -> Result<(), Error> {
         let archive = self.archive.clone();
-        for (number, object) in (first..end).zip(archive.logs(first..end)) {
+        for (number, object) in numbers.clone().zip(archive.logs(numbers)) {
             if catalog.losses.skipped.iter().any(|(from, to)| (*from..*to).contains(&number)) {
                 return Err(Error::Missing(log_name(number)));
             }

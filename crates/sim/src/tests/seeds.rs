@@ -188,6 +188,13 @@ fn a_sole_owner_commits_its_writes_while_members_change() {
     assert!(changes.contains(&Change::Join), "{changes:?}");
 }
 
+/// The clock goes back in two shards of four, after an object of the log has been lost.
+#[test]
+#[ignore = "runs in CI"]
+fn a_restore_steps_over_a_loss_between_the_bases_of_its_shards() {
+    pass("backups", 1_799_080_386_051);
+}
+
 #[test]
 fn three_seeds_of_four_run_the_configuration_that_ships() {
     let member = MemberConfig { id: NodeId(1), datacenter: "d".into(), rack: "r".into() };
