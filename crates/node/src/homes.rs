@@ -317,7 +317,7 @@ pub(crate) fn route_to_first(cx: &Context, shard: u16, first: &str, local: Route
 /// Why a call has found no primary.
 pub(crate) fn routing_error(cx: &Context, call: &Call) -> CallError {
     match cx.place_of(call) {
-        _ if !cx.is_founded() => CallError::NotFounded,
+        _ if cx.awaits_founding() => CallError::NotFounded,
         Place::Anywhere | Place::Here => CallError::NoPrimary,
         Place::Afar(..) | Place::Moving => CallError::HomeAway,
         Place::First(name) if name == cx.config.datacenter => CallError::NoPrimary,

@@ -89,7 +89,7 @@ pub enum Mutation {
     BootstrapFromAnyNode,
     /// A bootstrapping replica accepts no snapshot from an owner that is only gaining the shard.
     NewOwnerIsNoSource,
-    /// A read with a staleness bound waits for every owner that responds, again and again.
+    /// A read with a staleness bound waits for every owner that responds, until it fails.
     BoundAwaitsAllOwners,
     /// A primary takes a unit whose cause it has only proposed.
     ProposalTakenForCause,
@@ -449,6 +449,8 @@ pub enum Mutation {
     LatecomerElected,
     /// Empty founders begin to serve when all have met.
     FoundedUnasked,
+    /// Empty members begin to serve because one of them has kept the roster.
+    RosterTakenForData,
     /// A datacenter that has lost a majority of its disks spends what its account still shows.
     AccountKeptAfterLoss,
     /// A founder has forgotten if the roster tells of its first rank before it does so itself.

@@ -237,9 +237,11 @@ impl World<'_> {
         }
     }
 
-    /// Founds the cluster again if no node remembers it: all disks are lost, or were never written.
+    /// Founds the cluster again if no node has data: all disks are lost, or were never written.
     pub(crate) fn found_if_forgotten(&mut self) {
-        if self.processes().any(|node| node.is_founded()) {
+        let is_remembered = self.processes().any(|node| node.is_founded());
+        let is_all_lost = self.processes().any(|node| node.is_founded() && node.awaits_founding());
+        if is_remembered && !is_all_lost {
             return;
         }
         for machine in &self.machines {

@@ -163,7 +163,8 @@ impl Shared {
             Some(Wait::Founder(NodeId(id))) => Some(format!("node {id}, which does not answer")),
             _ => None,
         };
-        let (is_founded, is_complete) = (node.is_founded(), node.are_all_whole());
+        let is_founded = !node.awaits_founding();
+        let is_complete = node.are_all_whole();
         json!({ "is_founded": is_founded, "is_complete": is_complete, "waits_for": waits_for })
     }
 

@@ -35,7 +35,7 @@ impl Shared {
             me: status.id.0,
             datacenter: status.datacenter.clone(),
             is_starting: node.is_starting(),
-            is_unfounded: !node.is_founded(),
+            is_unfounded: node.awaits_founding(),
             lost_quorums: self.recent_losses(&members),
             log_size: usage.log_bytes.saturating_sub(usage.history_bytes),
             peers: self.peer_facts(&members, &reports, &unlinked),

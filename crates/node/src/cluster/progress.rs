@@ -148,7 +148,7 @@ fn waits_for(cx: &Context) -> Option<Wait> {
     if !cx.store.has_room_for_copies() {
         return Some(Wait::Disk);
     }
-    if !cx.is_founded() {
+    if cx.awaits_founding() {
         let absent = cx.other_members().find(|node| !cx.is_reachable(*node));
         return absent.map(Wait::Founder).or((!cx.membership.may_found).then_some(Wait::Init));
     }

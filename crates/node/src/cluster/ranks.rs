@@ -12,7 +12,8 @@
 //! ```
 //!
 //! Empty founders cannot tell a new cluster from one whose disks are all lost. So the first rank is
-//! earned only when an operator has said that the cluster is new.
+//! earned only when an operator has said that the cluster is new. The same holds when no member has a
+//! rank left: the roster that one of them has kept is no data.
 //!
 //! Invariants: no time-out raises a rank. A rank is saved, and announced on a link before the
 //! answers to which it applies. Who has forgotten is passed on before the next acknowledgement or
@@ -122,6 +123,25 @@ impl Context {
         self.membership.roster.past.is_founded
     }
 
+    /// Whether no replica can earn a rank until an operator says that the cluster begins empty.
+    pub(crate) fn awaits_founding(&self) -> bool {
+        !self.is_founded() || self.keep_a_rank().all(|keeps| keeps == Some(false))
+    }
+
+    /// For each member, whether it has a rank in any shard; `None` if it has not said.
+    fn keep_a_rank(&self) -> impl Iterator<Item = Option<bool>> {
+        let has_any = |shards: &[u16], ranks| {
+            shards.iter().any(|shard| rank_in(ranks, *shard) != Rank::None)
+        };
+        let own = has_any(self.topology.own_shards(), &self.ranks.own);
+        let others = self.other_members().map(move |node| {
+            // It lists the ranks that it lacks under its own view.
+            let peer = self.peers.get(&node).filter(|peer| peer.view == Some(self.view_hash()))?;
+            Some(has_any(&self.topology.shards_of(node), &peer.standing.ranks))
+        });
+        std::iter::once(Some(own)).chain(others)
+    }
+
     /// Whether this node and all peers in reach count for every level, as far as it knows.
     pub(crate) fn are_all_whole(&self) -> bool {
         let is_whole = |peer: &Peer| {
@@ -198,10 +218,8 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
         is_witness(*node, Rank::Local)
             && bootstrap.reports.get(node).is_none_or(|report| report.clock.is_some())
     };
-    let may_begin_empty =
-        cx.is_founded() || cx.membership.may_found || cx.is_mutated(Mutation::FoundedUnasked);
     let has_source = sets.iter().flatten().any(is_source)
-        || may_begin_empty && sets.iter().flatten().all(has_answered)
+        || sets.iter().flatten().all(has_answered) && may_begin_empty(cx)
         || cx.is_mutated(Mutation::NoSourceNeeded);
     if !has_source || !covers_both(Rank::Local) {
         Rank::None
@@ -210,6 +228,17 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
     } else {
         Rank::Local
     }
+}
+
+/// Whether a shard of which no owner has a copy may begin empty.
+fn may_begin_empty(cx: &Context) -> bool {
+    let has_survivor = || {
+        cx.keep_a_rank().any(|keeps| keeps == Some(true))
+            || cx.is_mutated(Mutation::RosterTakenForData)
+    };
+    cx.membership.may_found
+        || cx.is_mutated(Mutation::FoundedUnasked)
+        || cx.is_founded() && has_survivor()
 }
 
 /// Whether a write that a majority of this datacenter has acknowledged may be on no disk any more.

@@ -64,7 +64,7 @@ impl Node<dyn Store> {
     /// Says that the cluster is new. It is founded once all founders have met, unless this process
     /// ends before. The driver must wake the node.
     pub fn found(&mut self, now: Instant) {
-        if !self.cx.is_founded() && !std::mem::replace(&mut self.cx.membership.may_found, true) {
+        if self.cx.awaits_founding() && !std::mem::replace(&mut self.cx.membership.may_found, true) {
             self.cx.next_round = now;
         }
     }
@@ -73,6 +73,12 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn is_founded(&self) -> bool {
         self.cx.is_founded()
+    }
+
+    /// Whether the cluster serves only after [`Self::found`]: it is new, or no member has data left.
+    #[must_use]
+    pub fn awaits_founding(&self) -> bool {
+        self.cx.awaits_founding()
     }
 
     /// Whether this node and all peers in reach count for every level, as far as it knows.

@@ -70,7 +70,7 @@ impl Node<dyn Store> {
         if self.cx.own_state().is_out() {
             return Err(NotReady::Removed);
         }
-        if !self.cx.is_founded() {
+        if self.cx.awaits_founding() {
             return Err(NotReady::NotFounded);
         }
         let owned = self.cx.topology.own_shards();

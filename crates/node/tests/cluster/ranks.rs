@@ -274,6 +274,31 @@ fn founders_that_have_all_lost_their_disks_serve_no_empty_database() {
     });
 }
 
+/// Node 3 has learned of the cluster's past, but has earned no rank, when the last disks are lost.
+/// A node that has only begun to join is in the same state.
+#[test]
+fn a_survivor_without_data_lets_nobody_serve_an_empty_database() {
+    check(Mutation::RosterTakenForData, |mutation| {
+        let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
+        init(&mut net, 1);
+        net.run(3_000);
+        net.isolate(id(2));
+        net.empty(id(3));
+        net.run(3_000);
+        assert!(net.nodes[&id(3)].is_founded() && !net.nodes[&id(3)].awaits_founding());
+        net.isolate(id(1));
+        (1..=2).for_each(|node| net.empty(id(node)));
+        net.mutate(mutation);
+        net.heal();
+        net.run(LONG_MS);
+        let is_said = net.nodes.values().all(|node| node.progress().waits_for == Some(Wait::Init));
+        let has_waited = is_said && !is_served(&mut net);
+        init(&mut net, 2);
+        net.run(2_000);
+        has_waited && is_served(&mut net) && net.nodes[&id(2)].lost_quorums().count() == 1
+    });
+}
+
 #[test]
 fn a_cluster_is_founded_only_when_all_founders_have_met() {
     let mut net = Net::found(&[3, 3], 1, |config| config.gossip.awaits_init = true);
