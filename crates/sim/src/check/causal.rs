@@ -126,8 +126,7 @@ impl Causal {
         for (shard, clock) in changed(&checked, &now) {
             let new =
                 checked.get(&shard).map_or_else(|| Clock::clone(clock), |it| clock.difference(it));
-            for (actor, counters) in new.iter() {
-                let last = Dot::new(actor, counters.highest());
+            for last in new.lasts() {
                 let lacking = |of, dots: &Clock| self.lacking(&node, &now, of, dots);
                 self.check((shard, last), node.orders_all_shards(), &lacking).map_err(|lack| {
                     format!("n{} has {last} of shard {shard} without {lack}", at + 1)
