@@ -473,7 +473,7 @@ fn a_deposed_primary_takes_no_effect_of_its_own_proposal() {
         net.mutate(mutation);
         net.run(3_000);
         let shard = net.shard_of("cause");
-        let old = (1..=3).map(id).find(|node| net.nodes[node].has_lease(shard)).unwrap();
+        let old = net.primary_beside(id(1), "cause");
         let others = Vec::from_iter((1..=3).map(id).filter(|node| *node != old));
         net.tap = Some(Box::new(move |from, to, message| {
             let is_step = matches!(message.kind(), Kind::Proposal | Kind::Held);

@@ -379,10 +379,6 @@ fn begin_move(net: &mut Net, by: u32, to: u32) -> Result<(), HomeError> {
     Ok(())
 }
 
-fn primary_beside(net: &Net, node: u32) -> NodeId {
-    net.nodes[&id(node)].primary_of(net.instant(), net.shard_of("k")).unwrap()
-}
-
 fn increment(net: &mut Net, at: NodeId) -> Outcome {
     net.ask(at, ordered("k", Operation::Increment { by: 1 }))
 }
@@ -391,7 +387,7 @@ fn increment(net: &mut Net, at: NodeId) -> Outcome {
 fn a_home_moves_while_a_node_of_each_datacenter_is_away() {
     let mut net = start(&[3, 3], 1, false);
     assert_eq!(increment(&mut net, id(5)), Outcome::Integer(1));
-    let away = [primary_beside(&net, 1), primary_beside(&net, 4)];
+    let away = [net.primary_beside(id(1), "k"), net.primary_beside(id(4), "k")];
     away.into_iter().for_each(|node| net.isolate(node));
     let by = (1..=3).find(|node| !away.contains(&id(*node))).unwrap();
     begin_move(&mut net, by, 4).unwrap();
@@ -434,7 +430,7 @@ fn a_move_does_not_wait_for_an_owner_that_holds_a_proposal() {
         let mut net = start(&[3, 1], 1, false);
         net.mutate(mutation);
         assert_eq!(increment(&mut net, id(4)), Outcome::Integer(1));
-        let old = primary_beside(&net, 1);
+        let old = net.primary_beside(id(1), "k");
         net.ask_later(old, ordered("k", Operation::Increment { by: 10 }));
         net.isolate_within_datacenter(old);
         net.run(5_000);
@@ -452,7 +448,7 @@ fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
     let has_moved_early = |mutation| {
         let mut net = start(&[3, 1], 1, false);
         net.mutate(mutation);
-        let old = primary_beside(&net, 1);
+        let old = net.primary_beside(id(1), "k");
         net.ask_later(old, ordered("k", Operation::Increment { by: 10 }));
         (1..=3).for_each(|node| net.isolate_within_datacenter(id(node)));
         net.run(5_000);
@@ -501,7 +497,7 @@ fn a_primary_is_not_left_out_of_a_move_while_it_has_its_lease() {
     let scene = |mutation| {
         let mut net = start(&[3, 1], 1, false);
         net.mutate(mutation);
-        let old = primary_beside(&net, 1);
+        let old = net.primary_beside(id(1), "k");
         let follower = (1..=3).find(|node| id(*node) != old).unwrap();
         keep_ignorant(&mut net, old);
         net.cut(old, id(follower));
@@ -538,7 +534,7 @@ fn a_home_stays_in_reach_when_only_the_link_between_the_primaries_fails() {
     let is_reached = |mutation| {
         let mut net = start(&[3, 3], 1, false);
         net.mutate(mutation);
-        net.cut(primary_beside(&net, 1), primary_beside(&net, 4));
+        net.cut(net.primary_beside(id(1), "k"), net.primary_beside(id(4), "k"));
         net.run(5_000);
         increment(&mut net, id(5)) == Outcome::Integer(1)
     };

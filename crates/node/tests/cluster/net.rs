@@ -437,6 +437,11 @@ impl Net {
         self.restart(node);
     }
 
+    /// The primary of a key in a node's datacenter, as that node knows.
+    pub fn primary_beside(&self, node: NodeId, key: &str) -> NodeId {
+        self.nodes[&node].primary_of(self.instant(), self.shard_of(key)).unwrap()
+    }
+
     /// The shard of a key.
     pub fn shard_of(&self, key: &str) -> u16 {
         let count = self.configs[&id(1)].shard_count;
