@@ -315,7 +315,7 @@ impl Calls {
             self.behind.insert((pending.shard, request));
         }
         pending.hedge_at().inspect(|due| self.hedges.insert(*due, request));
-        self.deadlines.insert(pending.reply_to.deadline, request);
+        self.deadlines.insert(pending.timeout_at(), request);
         self.size += pending.size;
         self.pending.insert(request, pending);
     }
@@ -323,7 +323,7 @@ impl Calls {
     pub(crate) fn remove(&mut self, request: RequestId) -> Option<Box<PendingCall>> {
         let pending = self.pending.remove(request)?;
         pending.hedge_at().inspect(|due| self.hedges.remove(*due, request));
-        self.deadlines.remove(pending.reply_to.deadline, request);
+        self.deadlines.remove(pending.timeout_at(), request);
         self.size -= pending.size;
         if pending.is_behind() {
             self.behind.remove(&(pending.shard, request));

@@ -256,6 +256,19 @@ impl PendingCall {
         }
     }
 
+    /// See [`ReadPlan::settle_at`].
+    pub(crate) fn settle_at(&self) -> Option<Instant> {
+        match &self.phase {
+            Phase::Reading { plan, .. } => plan.settle_at,
+            Phase::Replicating(_) => None,
+        }
+    }
+
+    /// When it stops waiting for its present level.
+    pub(crate) fn timeout_at(&self) -> Instant {
+        self.settle_at().unwrap_or(self.reply_to.deadline)
+    }
+
     /// Whether it waits for the replica to cover a clock, with operations from any source.
     pub(crate) const fn is_behind(&self) -> bool {
         matches!(self.phase, Phase::Reading { until: Some(_), .. })
@@ -274,6 +287,8 @@ pub(crate) struct ReadPlan {
     pub(crate) hedge_at: Option<Instant>,
     /// Whether that was postponed because the hedge budget was spent.
     pub(crate) is_postponed: bool,
+    /// When a read of all owners for a staleness bound makes do with a majority of each datacenter.
+    pub(crate) settle_at: Option<Instant>,
     /// The local hash around the keys when the owners were asked.
     pub(crate) local_hash: u128,
     /// The owners whose response was empty when compared with that hash.

@@ -95,6 +95,11 @@ impl Requirement {
         }
     }
 
+    /// Asks for less. The answers so far still count.
+    pub(crate) const fn lower_to(&mut self, level: Level) {
+        self.level = level;
+    }
+
     /// Discards an owner's answer.
     pub(crate) fn unanswered(&mut self, node: NodeId) {
         self.answered.retain(|answered| *answered != node);

@@ -19,6 +19,10 @@ impl Peer {
     pub(crate) fn note_caught_up(&mut self, shard: u16, moment: Millis) {
         raise(&mut self.caught_up_until, shard, moment);
     }
+
+    pub(crate) fn note_withheld(&mut self, shard: u16, moment: Millis) {
+        raise(&mut self.withheld_at, shard, moment);
+    }
 }
 
 /// What is known of a peer.
@@ -45,8 +49,8 @@ pub(crate) struct Peer {
     pub(crate) standing: wire::Standing,
     /// When those last changed, in cluster time.
     pub(crate) ranked_at: Millis,
-    /// When it last failed to answer a read with a staleness bound, in cluster time.
-    pub(crate) withheld_at: Millis,
+    /// By shard, when a read with a staleness bound last went on without it, in cluster time.
+    pub(crate) withheld_at: Vec<Millis>,
     /// Since when it has seemed to be down.
     pub(crate) absent_since: Option<Instant>,
     /// By shard, the time up to which all its operations have been applied here.

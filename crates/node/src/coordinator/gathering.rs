@@ -13,7 +13,7 @@ use wire::RequestId;
 
 use super::Coordinator;
 use super::pipelines::{Access, Held};
-use super::reads::read_phase_level;
+use super::reads::{may_settle, read_phase_level};
 use super::routing::has_one_order;
 use crate::calls::WaitingFor;
 use crate::calls::admission::is_one;
@@ -165,7 +165,10 @@ impl Coordinator {
     ) -> (TransactionId, usize) {
         let (id, reads_left) = (self.transactions.new_id(), reads.len());
         for one in reads {
-            self.read_and_run(cx, read_for(id, incoming, read, one), read, RunAs::Owner);
+            // If only the call's bound asks for all owners, so does the bound of each read.
+            let is_raised = read == Level::All && may_settle(cx, one.0, &incoming.call);
+            let least = if is_raised { Level::EachQuorum } else { read };
+            self.read_and_run(cx, read_for(id, incoming, least, one), read, RunAs::Owner);
         }
         (id, reads_left)
     }

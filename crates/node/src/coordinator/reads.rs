@@ -161,6 +161,10 @@ impl Coordinator {
                 plan.asked.append(&mut plan.reserve);
                 (plan.first_count, plan.hedge_at) = (plan.asked.len(), None);
             }
+            if level == Level::All && may_settle(cx, shard, call) {
+                let settle_at = cx.now.plus(cx.config.request_timeout_ms - last_resort_ms(cx));
+                plan.settle_at = Some(settle_at).filter(|at| *at < waiting.reply_to.deadline);
+            }
             plan.local_hash = leaf_hash(cx, shard, call);
             // Equal versions say nothing about one that arrives before the call runs.
             plan.is_exact = matches!(waiting.reply_to.requester, Requester::Gathering(_))
@@ -177,6 +181,27 @@ impl Coordinator {
         for owner in self.calls.asked(request) {
             self.calls.request_read(cx, Fetch::new(owner, shard, request));
         }
+    }
+
+    /// Lets a read with a staleness bound go on with a majority of each datacenter. The owners that
+    /// have not answered it count as silent from now on.
+    pub(super) fn settle_for_majorities(
+        &mut self,
+        cx: &mut Context,
+        request: wire::RequestId,
+        mut waiting: Box<PendingCall>,
+    ) {
+        let Phase::Reading { plan, .. } = &mut waiting.phase else { unreachable!("it is a read") };
+        plan.settle_at = None;
+        let time = cx.time();
+        for node in plan.asked.iter().filter(|node| !waiting.requirement.is_answered_by(**node)) {
+            if let Some(peer) = cx.peers.get_mut(node) {
+                peer.note_withheld(waiting.shard, time);
+            }
+        }
+        waiting.requirement.lower_to(Level::EachQuorum);
+        self.calls.insert(request, waiting);
+        self.finish_if_ready(cx, request);
     }
 
     /// If the keys have changed locally, re-reads from the owners that had reported equal versions.
@@ -200,8 +225,8 @@ impl Coordinator {
         let reserve: Nodes = others.filter(is_left).collect();
         let hedge_at = (!reserve.is_empty()).then(|| cx.now.plus(last_resort_ms(cx)));
         let (asked, asked_at) = (equal.clone(), cx.steady_time());
-        **plan =
-            ReadPlan { asked, asked_at, reserve, hedge_at, is_exact: true, ..ReadPlan::default() };
+        let again = ReadPlan { settle_at: plan.settle_at, is_exact: true, ..ReadPlan::default() };
+        **plan = ReadPlan { asked, asked_at, reserve, hedge_at, ..again };
         equal.iter().for_each(|node| waiting.requirement.unanswered(*node));
         let request = cx.new_request();
         self.calls.insert(request, waiting);
@@ -322,25 +347,23 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
     }
 }
 
-/// Whether an owner has let a read time out, and has not been caught up with since. A former
-/// primary that is cut off from its successor does so for as long as the cut lasts: it responds,
-/// but cannot decide its last proposal.
+/// Whether an owner has left a read of a shard unanswered, and has not been caught up with since. A
+/// former primary that is cut off from its successor does so for as long as the cut lasts: it
+/// responds, but cannot decide its last proposal.
 fn withholds(cx: &Context, node: NodeId, shard: u16) -> bool {
-    cx.peers.get(&node).is_some_and(|peer| cx.complete_from(node, shard) < peer.withheld_at)
-        && !cx.is_mutated(Mutation::BoundAwaitsAllOwners)
+    let withheld_at = cx.peers.get(&node).and_then(|peer| peer.withheld_at.get(usize::from(shard)));
+    withheld_at.is_some_and(|at| cx.complete_from(node, shard) < *at)
 }
 
-/// Notes the owners for which a read with a staleness bound has waited in vain.
-pub(super) fn note_withheld(cx: &mut Context, late: &PendingCall) {
-    let Phase::Reading { call: Call { staleness: Some(_), .. }, plan, .. } = &late.phase else {
-        return;
-    };
-    let time = cx.time();
-    for node in plan.asked.iter().filter(|node| !late.requirement.is_answered_by(**node)) {
-        if let Some(peer) = cx.peers.get_mut(node) {
-            peer.withheld_at = time;
-        }
-    }
+/// Whether a call has a staleness bound, and a majority of each datacenter would do for its levels.
+pub(super) fn may_settle(cx: &Context, shard: u16, call: &Call) -> bool {
+    let is_implied =
+        |level| level_for_both(cx, shard, Level::EachQuorum, level) == Level::EachQuorum;
+    call.staleness.is_some()
+        && call.write.needs_a_majority()
+        && is_implied(call.read)
+        && (!call.operation.is_write() || is_implied(call.write))
+        && !cx.is_mutated(Mutation::BoundAwaitsAllOwners)
 }
 
 /// Whether a primary meets a call's levels without reading other owners.

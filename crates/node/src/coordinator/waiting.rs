@@ -6,7 +6,6 @@ use wire::RequestId;
 
 use super::Coordinator;
 use super::finishing::Ran;
-use super::reads::note_withheld;
 use super::routing::RELEASE_WORK_MAX;
 use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase};
 use crate::calls::envelope::LONG_SIZE_MIN;
@@ -57,6 +56,9 @@ impl Coordinator {
                 Late::Queued(queued) => self.give_up_queued(cx, id, *queued),
                 // A write may have been done.
                 Late::Forwarded(forwarded) => self.forwarder().give_up(cx, &forwarded),
+                Late::Pending(pending) if pending.settle_at().is_some() => {
+                    self.settle_for_majorities(cx, id, pending);
+                }
                 Late::Pending(pending) => self.time_out_pending(cx, pending),
             }
         }
@@ -92,7 +94,6 @@ impl Coordinator {
             late.into_incoming().into_iter().for_each(|incoming| self.park(cx, incoming));
             return;
         }
-        note_withheld(cx, &late);
         let error = late.refusal(|node| {
             late.requirement.is_answered_by(node)
                 && cx.is_witness(node, late.shard, late.requirement.level())

@@ -151,21 +151,22 @@ fn a_bound_never_lowers_the_level_of_a_read() {
 
 /// A former primary reaches the reader, but cannot learn what has become of its last write.
 #[test]
-fn an_owner_that_holds_a_proposal_fails_only_the_first_read() {
-    let second_read = |mutation| {
+fn an_owner_that_holds_a_proposal_delays_only_the_first_read() {
+    let first_read = |mutation| {
         let mut net = Net::start(&[3, 1], 1);
         net.mutate(mutation);
         net.run(5_000);
         let ordered =
             |by| Call { order: CallOrder::Primary, ..call("n", Operation::Increment { by }) };
         assert_eq!(net.ask(id(1), ordered(1)), Outcome::Integer(1));
-        let shard = net.shard_of("n");
-        let old = (1..=3).map(id).find(|node| net.nodes[node].has_lease(shard)).unwrap();
+        let old = net.primary_beside(id(1), "n");
         net.ask_later(old, ordered(10));
         net.isolate_within_datacenter(old);
         net.run(20_000);
-        assert_eq!(read(&mut net, 4, 50), Outcome::Failed(CallError::TooStale { bound_ms: 50 }));
-        let second = number(&read(&mut net, 4, 50));
+        let first = number(&read(&mut net, 4, 50))?;
+        let asked = net.now;
+        assert_eq!(number(&read(&mut net, 4, 50)), Some(first));
+        assert!(net.now < asked.plus(500), "it is not waited for again");
 
         // Once it has been caught up with, a write that it alone has is read again.
         net.heal();
@@ -175,8 +176,24 @@ fn an_owner_that_holds_a_proposal_fails_only_the_first_read() {
         let Outcome::Integer(sum) = net.ask(old, alone) else { panic!("it is an owner") };
         net.run(60);
         assert_eq!(number(&read(&mut net, 4, 50)), usize::try_from(sum).ok());
-        second
+        Some(first)
     };
-    assert_eq!(second_read(None), Some(1));
-    assert_eq!(second_read(Some(Mutation::BoundAwaitsAllOwners)), None);
+    assert_eq!(first_read(None), Some(1));
+    assert_eq!(first_read(Some(Mutation::BoundAwaitsAllOwners)), None);
+}
+
+#[test]
+fn a_read_outlasts_an_owner_that_hangs_unless_its_levels_need_that_owner() {
+    let ask = |read, write| {
+        let mut net = Net::start(&[3], 1);
+        net.run(5_000);
+        assert!(add(&mut net, 1));
+        net.freeze(id(2));
+        net.run(10);
+        let staleness = Some(Staleness(0));
+        number(&net.ask(id(3), Call { read, write, staleness, ..call("n", Operation::Get) }))
+    };
+    assert_eq!(ask(Level::One, Level::LocalQuorum), Some(1));
+    assert_eq!(ask(Level::Three, Level::LocalQuorum), None);
+    assert_eq!(ask(Level::One, Level::One), None);
 }
