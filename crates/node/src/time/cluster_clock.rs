@@ -347,9 +347,13 @@ impl ClusterClock {
         if trust == Trust::Agreed {
             self.doubted_until = None;
         }
-        let away_ms = (target - self.time).abs();
-        if away_ms > BOUND_MS || was_own && away_ms > self.slack_ms {
+        if (target - self.time).abs() > BOUND_MS {
             return self.step(target);
+        }
+        // The rest of the way may be an error of the readings, and this clock the better one.
+        let proven_ms = self.proven_distance_ms(target);
+        if was_own && proven_ms != 0 {
+            return self.step(self.time + proven_ms);
         }
         self.slew(target, span_ms, PEERS_PERCENT);
         None
@@ -398,10 +402,14 @@ impl ClusterClock {
 
     fn slew(&mut self, target: i64, span_ms: i64, percent: i64) {
         let most = (span_ms * percent / 100).max(1);
-        let away_ms = target - self.time;
-        let beyond_ms = away_ms.signum() * (away_ms.abs() - self.slack_ms).max(0);
         self.slewed_at = self.time(self.compared);
-        self.time += beyond_ms.clamp(-most, most);
+        self.time += self.proven_distance_ms(target).clamp(-most, most);
+    }
+
+    /// The part of the way to a measured time that the errors of the readings cannot explain.
+    fn proven_distance_ms(&self, target: i64) -> i64 {
+        let away_ms = target - self.time;
+        away_ms.signum() * (away_ms.abs() - self.slack_ms).max(0)
     }
 }
 

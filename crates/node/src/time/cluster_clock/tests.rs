@@ -280,3 +280,17 @@ fn a_monotonic_clock_jump_makes_time_uncertain() {
     cluster.check(0, 50);
     assert_eq!(cluster.are_certain(), [true; 3]);
 }
+
+/// The request takes no time, and the answer 400 ms. The peer is really 10 ms behind.
+#[test]
+fn a_starting_node_does_not_adopt_the_error_of_a_slow_link() {
+    let clocks = Clocks::at(Millis(START));
+    let mut clock = ClusterClock::new(&clocks, None, ROUND_MS);
+    let seen = clock.time - 210;
+    let trust = Trust::Agreed;
+    clock.read(NodeId(2), Reading { at: clocks.now, error_ms: 200, time: seen, wall: seen, trust });
+    let others = [NodeId(2), NodeId(3)];
+    clock.agree(clocks.now, &others, &others);
+    assert!(clock.is_certain());
+    assert_eq!(clock.time(clocks.now), Millis(START - 10));
+}
