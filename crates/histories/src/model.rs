@@ -13,6 +13,9 @@ pub(crate) const ANY: &str = "?";
 /// Stands for each element that was pushed with an unknown end and never seen; it equals no other.
 pub(crate) const UNSEEN: &str = "(never seen)";
 
+/// The time and the sequence number of a stream's entry.
+pub(crate) type StreamId = (u64, u64);
+
 /// A condition on a key, or a change. A result is `None` if no reply tells it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step<'a> {
@@ -33,7 +36,7 @@ pub(crate) enum Step<'a> {
     /// Pushes an element, which gives a length.
     Push(&'a str, Option<i64>),
     /// Appends an entry, which gets an id.
-    Append(&'a str, Option<(u64, u64)>),
+    Append(&'a str, Option<StreamId>),
     /// Adds an entry anywhere.
     Insert(&'a str),
     /// Takes this element from the head.
@@ -52,7 +55,7 @@ pub(crate) struct Key<'a> {
     elements: Vec<&'a str>,
     /// Elements that came late, and may be anywhere in the queue; sorted.
     strays: Vec<&'a str>,
-    last_id: (u64, u64),
+    last_id: StreamId,
 }
 
 impl<'a> Step<'a> {

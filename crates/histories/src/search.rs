@@ -1,7 +1,7 @@
 //! The search for an order of one group's calls: Wing and Gong's (1993), which tries every call
 //! that may be next and backtracks, with Lowe's (2017) memory of the positions that it has been in.
 //!
-//! Open calls would double the positions each, so it departs from theirs in four ways:
+//! Open calls would double the positions each, so it departs from theirs in five ways:
 //!
 //! - A call that changes nothing is taken as soon as it fits, without trying others first.
 //! - An open write is tried only when an answered call needs it. One that merges can always wait
@@ -9,6 +9,8 @@
 //! - Of open writes that are alike, only the earliest is tried. Pushes are alike if no call has
 //!   seen their elements.
 //! - An open write that the next call overwrites unseen is left out: it may as well be lost.
+//! - An open `XADD` whose entry was delivered has the id that it was delivered with, which leaves
+//!   it one place in the order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -284,11 +286,24 @@ fn open_writes<'a>(
 ) -> Vec<OpenWrite<'a>> {
     let all_steps = answered.iter().chain(open).flat_map(|operation| &operation.steps);
     let seen: BTreeSet<&str> = all_steps.flat_map(|(_, step)| step.seen()).copied().collect();
+    let ids = BTreeMap::from_iter(answered.iter().filter_map(Operation::delivered));
+    let is_only_append = |key, value| {
+        let steps = answered.iter().chain(open).flat_map(|operation| &operation.steps);
+        let is_same = |(of, step): &&(_, Step<'a>)| {
+            *of == key && matches!(step, Step::Append(it, _) | Step::Insert(it) if *it == value)
+        };
+        steps.filter(is_same).count() == 1
+    };
     let mut writes: Vec<OpenWrite<'a>> = Vec::new();
     for operation in open {
         let merges = open_calls == OpenCalls::Merge || operation.may_merge();
         let mut steps = operation.steps.clone();
-        for (_, step) in &mut steps {
+        for (key, step) in &mut steps {
+            if let Step::Append(value, id @ None) = step
+                && is_only_append(*key, *value)
+            {
+                *id = ids.get(&(*key, *value)).copied();
+            }
             if let Step::Push(element, _) = step
                 && *element != ANY
                 && !seen.contains(element)

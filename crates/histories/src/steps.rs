@@ -9,7 +9,7 @@ use resp::Reply;
 
 use crate::history::Call;
 use crate::jobs::{BALANCE_MIN, RELEASE, SWAP, TRANSFER};
-use crate::model::{ANY, Step};
+use crate::model::{ANY, Step, StreamId};
 
 /// The only errors after which a write may have taken effect, by how they begin.
 const DOUBTS: [&str; 2] = ["INDOUBT ", "IOERR "];
@@ -84,9 +84,21 @@ impl<'a> Operation<'a> {
         self.steps.iter().any(|(_, step)| step.is_write())
     }
 
+    /// The stream, the value and the id of the entry that a group has delivered to it.
+    pub(crate) fn delivered(&self) -> Option<((&'a str, &'a str), StreamId)> {
+        let [(key, Step::Pop(value))] = self.steps[..] else { return None };
+        let [.., id, _, _] = texts(self.call.replies.last()?)[..] else { return None };
+        Some(((key, value), stream_id(id)?))
+    }
+
     fn if_it_matters(self) -> Option<Self> {
         (self.is_write() || self.ended.is_some() && !self.steps.is_empty()).then_some(self)
     }
+}
+
+fn stream_id(text: &str) -> Option<StreamId> {
+    let (time, count) = text.split_once('-')?;
+    time.parse().ok().zip(count.parse().ok())
 }
 
 /// The steps of one command. `earliest` turns a lifetime into the earliest time of expiry.
@@ -140,9 +152,7 @@ fn steps_of<'a>(
             number.map(|length| (key, Step::IsWithin(length, length))).into_iter().collect()
         }
         ["XADD", key, "*", _, value] => {
-            let id = element.and_then(|id| id.split_once('-'));
-            let id = id.and_then(|(time, count)| time.parse().ok().zip(count.parse().ok()));
-            vec![(key, Step::Append(value, id))]
+            vec![(key, Step::Append(value, element.and_then(stream_id)))]
         }
         ["LPOP" | "BLPOP" | "LMOVE" | "BLMOVE", key, ..]
         | ["XREADGROUP", "GROUP", _, _, "COUNT", "1", "STREAMS", key, ">"] => match *words {

@@ -150,6 +150,19 @@ no order has 0.0040..0.0050 n1 | INCR n -> 3
     assert_eq!(history(text).judge(OpenCalls::Merge).failure(), Some(expected));
 }
 
+/// The entries are counted long before they are delivered, in another order than they were sent.
+#[test]
+fn open_appends_are_ordered_by_the_ids_that_they_are_delivered_with() {
+    let appends = (0..12).map(|at| format!("0 - XADD s * n {at} -> ?"));
+    let count = ["1 2 XLEN s -> :12".to_owned(), "3 4 XADD s * n last -> 99-0".to_owned()];
+    let deliveries = (0..12).map(|at| {
+        let (time, value) = (10 + 2 * at, 11 - at);
+        format!("{time} {time} XREADGROUP GROUP g c COUNT 1 STREAMS s > -> *s {time}-0 n {value}")
+    });
+    let text = Vec::from_iter(appends.chain(count).chain(deliveries)).join("\n");
+    assert_eq!(history(&text).judge(OpenCalls::RunWhole).failure(), None);
+}
+
 #[test]
 fn giving_up_is_not_a_pass() {
     let pushes: Vec<String> = (0..40).map(|at| format!("0 - RPUSH q {at} -> ?")).collect();
