@@ -136,8 +136,8 @@ pub enum CallError {
     NoPrimary,
     /// This node knows of no member that has ever had data. Nothing was written.
     #[error(
-        "this node is waiting for the other initial members and, if the cluster is new, for \
-         `starling init`"
+        "this node is waiting for the other initial members and, if the cluster is new or has \
+         lost its data, for `starling init`"
     )]
     NotFounded,
     /// A script or transaction was killed while its primary lost that role. Nothing was written.

@@ -449,8 +449,10 @@ pub enum Mutation {
     LatecomerElected,
     /// Empty founders begin to serve when all have met.
     FoundedUnasked,
-    /// Empty members begin to serve because one of them has kept the roster.
-    RosterTakenForData,
+    /// A shard that all its owners have lost begins empty by itself.
+    LostShardBeginsEmpty,
+    /// An owner that was empty is not asked again when it comes back with its old disk.
+    EmptyReportKept,
     /// A datacenter that has lost a majority of its disks spends what its account still shows.
     AccountKeptAfterLoss,
     /// A founder has forgotten if the roster tells of its first rank before it does so itself.

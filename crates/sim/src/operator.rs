@@ -237,16 +237,16 @@ impl World<'_> {
         }
     }
 
-    /// Founds the cluster again if no node has data: all disks are lost, or were never written.
+    /// Founds the cluster again if no node remembers it: all disks are lost, or were never written.
+    /// Otherwise gives up the shards that all their owners have lost.
     pub(crate) fn found_if_forgotten(&mut self) {
         let is_remembered = self.processes().any(|node| node.is_founded());
-        let is_all_lost = self.processes().any(|node| node.is_founded() && node.awaits_founding());
-        if is_remembered && !is_all_lost {
-            return;
-        }
         for machine in &self.machines {
             if let Some(process) = machine.awake(self.now) {
-                process.host.node_mut().found(machine.clock.monotonic(self.now));
+                let mut node = process.host.node_mut();
+                if !is_remembered || node.lost_shards_count() > 0 {
+                    node.found(machine.clock.monotonic(self.now));
+                }
             }
         }
     }

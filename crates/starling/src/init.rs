@@ -19,7 +19,8 @@ const PENDING: &str = ". The request stays in effect until the node that receive
 ///
 /// Run this once. Nodes that start from a member list do not serve clients until then, so that they
 /// never mistake lost disks for a new cluster. The command waits until the node responds and all
-/// initial members have connected. It does not change a cluster that is already initialized.
+/// initial members have connected. It does not change a cluster that is already initialized,
+/// except that shards whose replicas have all lost their data then begin empty.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  starling init --node 127.0.0.1:7001")]
 pub(crate) struct Init {

@@ -106,7 +106,7 @@ impl Shared {
             return Ok(json!(self.list()));
         }
         if verb.eq_ignore_ascii_case("init") && rest.is_empty() {
-            return Ok(self.init());
+            return Ok(self.init().await);
         }
         let is_plan = verb.eq_ignore_ascii_case("plan");
         let change = self.change(from, if is_plan { rest } else { &args }).await?;
@@ -155,7 +155,25 @@ impl Shared {
         names.into_iter().map(warning).collect()
     }
 
-    fn init(&self) -> Value {
+    /// Lets the shards of this node that all owners have lost begin empty. Returns whether there
+    /// were any.
+    pub(crate) fn give_up_lost_shards(&self) -> bool {
+        let mut node = self.node.borrow_mut();
+        let has_any = node.lost_shards_count() > 0;
+        if has_any {
+            node.found(self.platform.now());
+            self.inbox.push(Event::Woken);
+        }
+        has_any
+    }
+
+    async fn init(&self) -> Value {
+        let mut was_waiting = self.node.borrow().awaits_founding();
+        // Only the owners of a shard know that it is lost.
+        if !self.node.borrow().are_all_whole() {
+            let answers = self.ask_peers(&PeerQuery::GiveUpLostShards, REPORT_TIMEOUT).await;
+            was_waiting |= answers.values().any(|has_any| *has_any == true);
+        }
         let mut node = self.node.borrow_mut();
         node.found(self.platform.now());
         self.inbox.push(Event::Woken);
@@ -163,7 +181,7 @@ impl Shared {
             Some(Wait::Founder(NodeId(id))) => Some(format!("node {id}, which does not answer")),
             _ => None,
         };
-        let is_founded = !node.awaits_founding();
+        let is_founded = !was_waiting;
         let is_complete = node.are_all_whole();
         json!({ "is_founded": is_founded, "is_complete": is_complete, "waits_for": waits_for })
     }

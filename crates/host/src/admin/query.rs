@@ -43,6 +43,7 @@ pub(crate) enum PeerQuery {
     // Orders.
     Clients { order: Vec<u8>, time: u64 },
     Promote,
+    GiveUpLostShards,
     EndScript { is_function: bool },
 }
 

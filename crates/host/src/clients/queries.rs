@@ -192,6 +192,7 @@ impl Clients {
             PeerQuery::Clients { order, time } => {
                 self.run_for_peer(&order, time).unwrap_or_default()
             }
+            PeerQuery::GiveUpLostShards => json!(shared.give_up_lost_shards()),
             PeerQuery::Promote => json!(shared.take_over()),
             PeerQuery::EndScript { is_function } => match self.end_script(is_function) {
                 Some(Ok(())) => Value::Bool(true),

@@ -34,9 +34,9 @@ macro_rules! kinds {
 
 kinds! {
     NOT_FOUNDED "not-founded" Critical 2
-        "No key can be read or written."
+        "No key of the empty shards can be read or written."
         "Start all initial members. If the cluster is new, run `starling init`. If it has served \
-         before, all disks are lost or not mounted: find them, or restore a backup.";
+         before, the disks are lost or not mounted: find them, or restore a backup.";
     KEYS_UNAVAILABLE "keys-unavailable" Critical 0
         "Those commands fail. Others, or a lower consistency level, may still work."
         "Start the nodes that are down, or fix the network.";

@@ -40,6 +40,7 @@ pub(super) struct Facts {
     pub(super) datacenter: String,
     pub(super) is_starting: bool,
     pub(super) is_unfounded: bool,
+    pub(super) lost_shards_count: usize,
     pub(super) peers: Vec<Peer>,
     /// The bytes of the log that are kept until all owners have them.
     pub(super) log_size: u64,
@@ -132,6 +133,10 @@ pub(super) fn of(facts: &Facts) -> Vec<Symptom> {
         found.add(kinds::NOT_FOUNDED, String::new(), vec![facts.me], what);
         found.members();
         return found.1;
+    }
+    if facts.lost_shards_count > 0 {
+        let what = "All replicas of some shards have lost their data".into();
+        found.add(kinds::NOT_FOUNDED, String::new(), vec![facts.me], what);
     }
     found.keys();
     found.members();

@@ -148,7 +148,10 @@ fn waits_for(cx: &Context) -> Option<Wait> {
     if !cx.store.has_room_for_copies() {
         return Some(Wait::Disk);
     }
-    if cx.awaits_founding() {
+    if cx.lost_shards().next().is_some() {
+        return Some(Wait::Init);
+    }
+    if !cx.is_founded() {
         let absent = cx.other_members().find(|node| !cx.is_reachable(*node));
         return absent.map(Wait::Founder).or((!cx.membership.may_found).then_some(Wait::Init));
     }

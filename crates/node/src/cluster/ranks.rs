@@ -12,8 +12,8 @@
 //! ```
 //!
 //! Empty founders cannot tell a new cluster from one whose disks are all lost. So the first rank is
-//! earned only when an operator has said that the cluster is new. The same holds when no member has a
-//! rank left: the roster that one of them has kept is no data.
+//! earned only when an operator has said that the cluster is new. A shard whose owners have all
+//! lost it is *lost*: their volumes may only be unmounted, so it waits for an operator too.
 //!
 //! Invariants: no time-out raises a rank. A rank is saved, and announced on a link before the
 //! answers to which it applies. Who has forgotten is passed on before the next acknowledgement or
@@ -123,23 +123,39 @@ impl Context {
         self.membership.roster.past.is_founded
     }
 
-    /// Whether no replica can earn a rank until an operator says that the cluster begins empty.
+    /// Whether some replicas here earn a rank only when an operator lets them begin empty.
     pub(crate) fn awaits_founding(&self) -> bool {
-        !self.is_founded() || self.keep_a_rank().all(|keeps| keeps == Some(false))
+        !self.is_founded() || self.lost_shards().next().is_some()
     }
 
-    /// For each member, whether it has a rank in any shard; `None` if it has not said.
-    fn keep_a_rank(&self) -> impl Iterator<Item = Option<bool>> {
-        let has_any = |shards: &[u16], ranks| {
-            shards.iter().any(|shard| rank_in(ranks, *shard) != Rank::None)
+    /// The shards of this node whose owners have all said that they have lost them.
+    pub(crate) fn lost_shards(&self) -> impl Iterator<Item = u16> {
+        let is_lost = |(shard, bootstrap): &(&u16, &Bootstrap)| {
+            find_source(self, **shard, bootstrap) == Source::Nowhere
+                && !may_begin_empty(self, **shard, bootstrap)
         };
-        let own = has_any(self.topology.own_shards(), &self.ranks.own);
-        let others = self.other_members().map(move |node| {
+        let waiting = self.transfers.bootstrapping.iter().filter(|_| self.is_founded());
+        waiting.filter(is_lost).map(|(shard, _)| *shard)
+    }
+
+    /// Lets the lost shards begin empty.
+    pub(crate) fn give_up_lost_shards(&mut self) {
+        for shard in Vec::from_iter(self.lost_shards()) {
+            self.transfers.bootstrapping.entry(shard).and_modify(|it| it.is_given_up = true);
+        }
+    }
+
+    /// Whether every member has said that it has no rank in any shard.
+    pub(crate) fn have_all_forgotten(&self) -> bool {
+        let lacks_all =
+            |shards: &[u16], ranks| shards.iter().all(|shard| rank_in(ranks, *shard) == Rank::None);
+        let has_said_so = |node: NodeId| {
             // It lists the ranks that it lacks under its own view.
-            let peer = self.peers.get(&node).filter(|peer| peer.view == Some(self.view_hash()))?;
-            Some(has_any(&self.topology.shards_of(node), &peer.standing.ranks))
-        });
-        std::iter::once(Some(own)).chain(others)
+            let peer = self.peers.get(&node).filter(|peer| peer.view == Some(self.view_hash()));
+            peer.is_some_and(|peer| lacks_all(&self.topology.shards_of(node), &peer.standing.ranks))
+        };
+        lacks_all(self.topology.own_shards(), &self.ranks.own)
+            && self.other_members().all(has_said_so)
     }
 
     /// Whether this node and all peers in reach count for every level, as far as it knows.
@@ -186,14 +202,8 @@ impl Context {
 pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
     let me = cx.config.me;
     let sets = cx.topology.earlier_sets(shard);
-    let is_witness = |node: NodeId, rank: Rank| match bootstrap.reports.get(&node) {
-        Some(_) if cx.is_mutated(Mutation::ForgetfulSourceCounts) => true,
-        Some(report) if cx.is_mutated(Mutation::LocalSourceIsWhole) => report.rank >= Rank::Local,
-        Some(report) => report.rank >= rank,
-        None => node == me && (cx.ranks.of(shard) >= rank || cx.is_mutated(Mutation::OwnWitness)),
-    };
-    let has_answered =
-        |node: &NodeId| *node == me || !cx.is_member(*node) || bootstrap.reports.contains_key(node);
+    let is_witness = |node, rank| has_reported(cx, (shard, bootstrap), node, rank);
+    let has_answered = |node: &NodeId| has_answered(cx, bootstrap, *node);
     let covers = |owners: &[NodeId], rank: Rank| {
         let others_count = owners.iter().filter(|node| !is_witness(**node, rank)).count();
         2 * others_count <= owners.len() || owners.iter().all(has_answered)
@@ -213,14 +223,12 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
         let is_heir = |node| !base.contains(node) && is_complete(node) && is_witness(*node, rank);
         covers(&present, rank) && (covers(&base, rank) || present.iter().any(is_heir))
     };
-    // A former owner that has dropped its replica has nothing to give.
-    let is_source = |node: &NodeId| {
-        is_witness(*node, Rank::Local)
-            && bootstrap.reports.get(node).is_none_or(|report| report.clock.is_some())
+    let has_source = match find_source(cx, shard, bootstrap) {
+        _ if cx.is_mutated(Mutation::NoSourceNeeded) => true,
+        Source::Found => true,
+        Source::Unknown => false,
+        Source::Nowhere => may_begin_empty(cx, shard, bootstrap),
     };
-    let has_source = sets.iter().flatten().any(is_source)
-        || sets.iter().flatten().all(has_answered) && may_begin_empty(cx)
-        || cx.is_mutated(Mutation::NoSourceNeeded);
     if !has_source || !covers_both(Rank::Local) {
         Rank::None
     } else if covers_both(Rank::Whole) {
@@ -230,15 +238,65 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
     }
 }
 
-/// Whether a shard of which no owner has a copy may begin empty.
-fn may_begin_empty(cx: &Context) -> bool {
-    let has_survivor = || {
-        cx.keep_a_rank().any(|keeps| keeps == Some(true))
-            || cx.is_mutated(Mutation::RosterTakenForData)
+/// Whether an owner, or this node, has a rank of at least so much.
+fn has_reported(
+    cx: &Context,
+    (shard, bootstrap): (u16, &Bootstrap),
+    node: NodeId,
+    rank: Rank,
+) -> bool {
+    match bootstrap.reports.get(&node) {
+        Some(_) if cx.is_mutated(Mutation::ForgetfulSourceCounts) => true,
+        Some(report) if cx.is_mutated(Mutation::LocalSourceIsWhole) => report.rank >= Rank::Local,
+        Some(report) => report.rank >= rank,
+        None => {
+            node == cx.config.me
+                && (cx.ranks.of(shard) >= rank || cx.is_mutated(Mutation::OwnWitness))
+        }
+    }
+}
+
+fn has_answered(cx: &Context, bootstrap: &Bootstrap, node: NodeId) -> bool {
+    node == cx.config.me || !cx.is_member(node) || bootstrap.reports.contains_key(&node)
+}
+
+/// Whether any owner has a replica with a rank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Found,
+    /// Not among those that have answered.
+    Unknown,
+    Nowhere,
+}
+
+fn find_source(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Source {
+    // A former owner that has dropped its replica has nothing to give.
+    let is_source = |node: &NodeId| {
+        has_reported(cx, (shard, bootstrap), *node, Rank::Local)
+            && bootstrap.reports.get(node).is_none_or(|report| report.clock.is_some())
     };
-    cx.membership.may_found
-        || cx.is_mutated(Mutation::FoundedUnasked)
-        || cx.is_founded() && has_survivor()
+    let sets = cx.topology.earlier_sets(shard);
+    if sets.iter().flatten().any(is_source) {
+        Source::Found
+    } else if sets.iter().flatten().all(|node| has_answered(cx, bootstrap, *node)) {
+        Source::Nowhere
+    } else {
+        Source::Unknown
+    }
+}
+
+/// Whether a replica may make do with what the owners have, although none of them has a rank.
+fn may_begin_empty(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
+    if cx.membership.may_found || cx.is_mutated(Mutation::FoundedUnasked) {
+        return true;
+    }
+    // An old copy has no rank, but it is not empty: the others then fetch from it.
+    let is_old_copy = bootstrap.is_refill || cx.config.is_old_copy;
+    let has_served = || {
+        cx.topology.owners(shard).iter().any(|owner| cx.has_forgotten(owner.node, shard))
+            && !cx.is_mutated(Mutation::LostShardBeginsEmpty)
+    };
+    cx.is_founded() && (is_old_copy || bootstrap.is_given_up || !has_served())
 }
 
 /// Whether a write that a majority of this datacenter has acknowledged may be on no disk any more.

@@ -88,6 +88,13 @@ impl Transfers {
         self.leaving.values_mut().for_each(|reports| drop(reports.remove(&node)));
     }
 
+    /// Forgets that an unreachable node has nothing: it may come back with its old disk.
+    pub(crate) fn doubt_emptiness(&mut self, node: NodeId) {
+        for bootstrap in self.bootstrapping.values_mut() {
+            bootstrap.reports.retain(|from, it| *from != node || it.rank > Rank::None);
+        }
+    }
+
     /// Forgets what a node has reported before it lost data.
     pub(super) fn forget_reports_before(&mut self, node: NodeId, incarnation: Incarnation) {
         for bootstrap in self.bootstrapping.values_mut().chain(self.catching_up.values_mut()) {
@@ -159,6 +166,8 @@ pub(super) struct Bootstrap {
     pub(super) lack: Lack,
     /// The replica is only behind, and goes on in causal order.
     pub(super) is_refill: bool,
+    /// All owners have lost the shard, and an operator has said that it begins empty.
+    pub(super) is_given_up: bool,
     /// By actor, the last operation that was missing when one that supersedes it was applied, and
     /// when.
     pub(super) dependencies: BTreeMap<Actor, (Dot, Instant)>,

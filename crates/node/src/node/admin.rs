@@ -61,24 +61,37 @@ impl Node<dyn Store> {
         self.cx.has_unfinished_writes()
     }
 
-    /// Says that the cluster is new. It is founded once all founders have met, unless this process
-    /// ends before. The driver must wake the node.
+    /// Says that the cluster is new, or that the lost shards of this node begin empty. A cluster is
+    /// founded once all founders have met, unless this process ends before. The driver must wake
+    /// the node.
     pub fn found(&mut self, now: Instant) {
-        if self.cx.awaits_founding() && !std::mem::replace(&mut self.cx.membership.may_found, true) {
-            self.cx.next_round = now;
+        if !self.cx.awaits_founding() {
+            return;
         }
+        if self.cx.is_founded() {
+            self.cx.give_up_lost_shards();
+        } else if std::mem::replace(&mut self.cx.membership.may_found, true) {
+            return;
+        }
+        self.cx.next_round = now;
     }
 
-    /// Whether the cluster has ever served, as far as this node knows.
+    /// Whether the cluster has served, and some member may still have data.
     #[must_use]
     pub fn is_founded(&self) -> bool {
-        self.cx.is_founded()
+        self.cx.is_founded() && !self.cx.have_all_forgotten()
     }
 
-    /// Whether the cluster serves only after [`Self::found`]: it is new, or no member has data left.
+    /// Whether some shards of this node serve only after [`Self::found`].
     #[must_use]
     pub fn awaits_founding(&self) -> bool {
         self.cx.awaits_founding()
+    }
+
+    /// Counts the shards of this node that all their owners have lost.
+    #[must_use]
+    pub fn lost_shards_count(&self) -> usize {
+        self.cx.lost_shards().count()
     }
 
     /// Whether this node and all peers in reach count for every level, as far as it knows.

@@ -24,6 +24,12 @@ pub enum NotReady {
          `starling init`"
     )]
     NotFounded,
+    /// All owners of so many of its shards have lost them.
+    #[error(
+        "all replicas of {0} shard(s) have lost their data: bring a disk back, or run \
+         `starling init` to go on without the data"
+    )]
+    Lost(usize),
     /// It is still joining.
     #[error("the node is joining the cluster and has not fetched its shards yet")]
     Joining,
@@ -70,8 +76,11 @@ impl Node<dyn Store> {
         if self.cx.own_state().is_out() {
             return Err(NotReady::Removed);
         }
-        if self.cx.awaits_founding() {
+        if !self.cx.is_founded() {
             return Err(NotReady::NotFounded);
+        }
+        if let count @ 1.. = self.lost_shards_count() {
+            return Err(NotReady::Lost(count));
         }
         let owned = self.cx.topology.own_shards();
         let left = owned.iter().filter(|shard| self.cx.transfers.lacks(**shard)).count();

@@ -95,6 +95,9 @@ pub const fn id(number: u32) -> NodeId {
     NodeId(number)
 }
 
+/// A disk, and the incarnation that has written it.
+pub type Backup = (MemoryStore, Incarnation);
+
 /// Builds a call. Keys that start with an underscore go to the system keyspace.
 pub fn call(key: &str, operation: Operation) -> Call {
     Call {
@@ -401,7 +404,7 @@ impl Net {
     }
 
     /// Takes a backup of a node's disk.
-    pub fn backup(&mut self, node: NodeId) -> (MemoryStore, Incarnation) {
+    pub fn backup(&mut self, node: NodeId) -> Backup {
         let held = self.nodes.get_mut(&node).unwrap();
         held.save_states().unwrap();
         (held.store_mut().clone(), self.configs[&node].incarnation)
@@ -409,7 +412,7 @@ impl Net {
 
     /// Restarts a node from a backup. The incarnation is restored too, so the node cannot detect
     /// the restore locally.
-    pub fn restore(&mut self, node: NodeId, (store, incarnation): (MemoryStore, Incarnation)) {
+    pub fn restore(&mut self, node: NodeId, (store, incarnation): Backup) {
         self.configs.get_mut(&node).unwrap().incarnation = incarnation;
         *self.nodes.get_mut(&node).unwrap().store_mut() = store;
         let held = self.nodes.remove(&node).unwrap();

@@ -5,10 +5,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
+use causality::NodeId;
 use node::{Event, Mutation, Notice, Wait};
 use wire::{ControlMessage, Message, Standing};
 
-use crate::net::{Net, call, id};
+use crate::net::{Backup, Net, call, id};
 
 /// Twice as long as any time-out that could stand in for evidence.
 const LONG_MS: u64 = 60_000;
@@ -278,7 +279,7 @@ fn founders_that_have_all_lost_their_disks_serve_no_empty_database() {
 /// A node that has only begun to join is in the same state.
 #[test]
 fn a_survivor_without_data_lets_nobody_serve_an_empty_database() {
-    check(Mutation::RosterTakenForData, |mutation| {
+    check(Mutation::LostShardBeginsEmpty, |mutation| {
         let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
         init(&mut net, 1);
         net.run(3_000);
@@ -292,10 +293,76 @@ fn a_survivor_without_data_lets_nobody_serve_an_empty_database() {
         net.heal();
         net.run(LONG_MS);
         let is_said = net.nodes.values().all(|node| node.progress().waits_for == Some(Wait::Init));
-        let has_waited = is_said && !is_served(&mut net);
+        let has_waited = is_said && !is_served(&mut net) && !net.nodes[&id(3)].is_founded();
         init(&mut net, 2);
         net.run(2_000);
         has_waited && is_served(&mut net) && net.nodes[&id(2)].lost_quorums().count() == 1
+    });
+}
+
+/// Four nodes, of which the three owners of `k` have lost their disks.
+fn lose_a_shard(mutation: Option<Mutation>) -> (Net, Vec<NodeId>, Vec<Backup>) {
+    let mut net = Net::found(&[4], 1, |config| config.gossip.awaits_init = true);
+    init(&mut net, 1);
+    net.run(3_000);
+    assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
+    net.run(3_000);
+    net.mutate(mutation);
+    let owners = net.owners("k");
+    let backups = owners.iter().map(|node| net.backup(*node)).collect();
+    owners.iter().for_each(|node| net.isolate(*node));
+    owners.iter().for_each(|node| net.empty(*node));
+    net.heal();
+    net.run(10_000);
+    (net, owners, backups)
+}
+
+#[test]
+fn a_shard_that_all_owners_have_lost_waits_for_an_operator() {
+    check(Mutation::LostShardBeginsEmpty, |mutation| {
+        let (mut net, owners, _) = lose_a_shard(mutation);
+        let has_waited =
+            (1..=4).all(|at| matches!(get(&mut net, at, Level::One), Outcome::Failed(_)));
+        assert!(net.nodes.values().all(|node| node.is_founded()), "the other shards have data");
+        init(&mut net, owners[0].0);
+        net.run(3_000);
+        has_waited && get(&mut net, 1, Level::All) == Outcome::Nothing
+    });
+}
+
+#[test]
+fn a_lost_shard_comes_back_with_the_disk_of_one_owner() {
+    let (mut net, owners, mut backups) = lose_a_shard(None);
+    net.restore(owners[0], backups.remove(0));
+    net.run(10_000);
+    assert_eq!(get(&mut net, owners[1].0, Level::One), Outcome::Value("v".into()));
+    assert!(net.nodes.values().all(|node| !node.awaits_founding()));
+}
+
+/// Node 1 says that it is empty, and comes back with its disk. Then the others are told that the
+/// cluster is new.
+#[test]
+fn an_owner_that_was_empty_is_asked_again() {
+    check(Mutation::EmptyReportKept, |mutation| {
+        let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
+        init(&mut net, 1);
+        net.run(3_000);
+        assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
+        let backup = net.backup(id(1));
+        (1..=3).for_each(|node| net.isolate(id(node)));
+        (1..=3).for_each(|node| net.empty(id(node)));
+        net.mutate(mutation);
+        net.heal();
+        net.run(3_000);
+        net.isolate(id(1));
+        net.restore(id(1), backup);
+        net.run(100);
+        init(&mut net, 2);
+        net.run(3_000);
+        let has_waited = !is_served(&mut net);
+        net.heal();
+        net.run(10_000);
+        has_waited && get(&mut net, 2, Level::One) == Outcome::Value("v".into())
     });
 }
 

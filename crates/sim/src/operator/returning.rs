@@ -177,6 +177,10 @@ fn a_node_that_has_left_is_switched_off_until_nobody_remembers_that() {
     world.crash(0, Crash::Power);
     world.replace_disk(0);
     run(world, 30_000);
+    // Only n2 can have told it that the cluster had data.
+    assert!(node(world, 0).lost_shards_count() > 0);
+    world.found_if_forgotten();
+    run(world, 3_000);
     let write = Action::Write { place: Place::Register(0), number: 1 };
     assert_eq!(ask(world, 0, &write), Some(Outcome::Done));
 }
