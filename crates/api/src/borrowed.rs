@@ -118,7 +118,8 @@ fn of_list(operation: ListOperation<&[u8]>) -> ListOperation {
 fn of_zset(operation: ZsetOperation<&[u8]>) -> ZsetOperation {
     use ZsetOperation as O;
     convert!(operation => O {
-        Replace { members }, Count, CountIn { range }, Range { range, order, skip, limit },
+        Replace { members, scores }, Count, CountIn { range },
+        Range { range, order, skip, limit },
         Ranges { ranges }, RemoveIn { range }, Pop { order, limit }, Pick { pick }, All,
         Operand { is_plain, part },;
         O::Add { members, rule, counted } => {

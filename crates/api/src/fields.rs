@@ -1,5 +1,7 @@
 //! Operations on the expiry of individual map fields.
 
+use std::collections::BTreeMap;
+
 use causality::Millis;
 use codec::{coded_enum, coded_struct};
 
@@ -37,9 +39,9 @@ pub enum FieldAction {
     Set { values: Vec<Vec<u8>>, lifetime: Lifetime, condition: SetCondition },
     /// Returns all fields' expiries as `Integers`, in `MapAll` order; empty if no field has one.
     AllExpiries,
-    /// Replaces the key, of any type, with a map of distinct fields that have these values and
-    /// expiries. Returns `Done`.
-    Replace { values: Vec<(Vec<u8>, Option<Millis>)> },
+    /// Replaces the key, of any type, with a map: `pairs` has distinct fields and their values in
+    /// turn. The operation names no fields besides. Returns `Done`.
+    Replace { pairs: crate::Slices, expiries: BTreeMap<Vec<u8>, Millis> },
 }
 coded_enum!(FieldAction {
     0 => Expire { at, presence, comparison },
@@ -48,7 +50,7 @@ coded_enum!(FieldAction {
     3 => Touch(lifetime),
     4 => Set { values, lifetime, condition },
     5 => AllExpiries,
-    6 => Replace { values },
+    6 => Replace { pairs, expiries },
 });
 
 impl FieldAction {

@@ -37,6 +37,7 @@ pub use batch::{Batch, Check, IdempotencyKey, Part};
 pub use borrowed::{BorrowedCall, Bytes};
 pub use call::{Call, CallOrder};
 pub use changes::{ChangeKind, KeyChange, Listeners};
+pub use codec::Slices;
 pub use conditions::{Lifetime, SetCondition};
 pub use conflicts::{Conflict, ConflictPage, ConflictPosition};
 pub use error::CallError;

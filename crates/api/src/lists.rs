@@ -121,7 +121,7 @@ pub enum ListOperation<B = Vec<u8>> {
     /// Replaces the key, of any type, with a list. Returns the length as `Integer`.
     Replace {
         /// The elements; an empty list deletes the key.
-        values: Vec<Vec<u8>>,
+        values: crate::Slices,
     },
 }
 coded_enum!(ListOperation {

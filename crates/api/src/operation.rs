@@ -102,7 +102,7 @@ pub enum Operation<B = Vec<u8>> {
     /// Replaces the key, of any type, with a set. Returns the number of members as `Integer`.
     SetReplace {
         /// The members; an empty set deletes the key.
-        members: Vec<Vec<u8>>,
+        members: crate::Slices,
     },
     /// Returns random members as `Values`.
     SetPick {

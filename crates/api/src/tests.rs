@@ -63,7 +63,11 @@ fn operations() -> Vec<Operation> {
         Operation::SetCount,
         Operation::MapSet { fields: vec![(bytes("f"), bytes("v")), (bytes(""), bytes(""))] },
         Operation::MapGet { fields: members.clone() },
-        FieldAction::Replace { values: vec![(bytes("v"), Some(Millis(3)))] }.on(vec![bytes("f")]),
+        FieldAction::Replace {
+            pairs: Slices::from_iter(["f", "v"]),
+            expiries: [(bytes("f"), Millis(3))].into(),
+        }
+        .on(Vec::new()),
         Operation::MapAll,
         Operation::MapRemove { fields: members },
         Operation::MapCount,
@@ -82,7 +86,7 @@ fn operations() -> Vec<Operation> {
         on_shard(ShardOperation::Keys { from: Position::default(), count_max: 10 }),
         on_shard(ShardOperation::Count),
         on_shard(ShardOperation::Clear { keyspaces: vec![Keyspace(1), Keyspace(300)] }),
-        Operation::SetReplace { members: Vec::new() },
+        Operation::SetReplace { members: Slices::new() },
         Operation::SetPick { pick: Pick { amount: Amount::Distinct(3), seed: u64::MAX } },
         Operation::SetPop { limit: 2, seed: 9 },
     ]
@@ -256,7 +260,10 @@ fn zsets() -> Vec<ZsetOperation> {
         ZsetOperation::Add { members: vec![], rule: less, counted: Counted::Changed },
         ZsetOperation::Increment { member: member.clone(), by: score(2.0), rule: greater },
         ZsetOperation::Remove { members: names.clone() },
-        ZsetOperation::Replace { members },
+        ZsetOperation::Replace {
+            members: members.iter().map(|(_, member)| member).collect(),
+            scores: members.iter().map(|(score, _)| *score).collect(),
+        },
         ZsetOperation::Scores { members: names },
         ZsetOperation::Count,
         ZsetOperation::CountIn { range: by_score.clone() },
@@ -357,6 +364,6 @@ fn lists() -> Vec<ListOperation> {
         ListOperation::Insert { side: ListSide::Behind, pivot: value.clone(), value },
         ListOperation::Trim { start: 1, stop: 2 },
         find,
-        ListOperation::Replace { values },
+        ListOperation::Replace { values: values.into_iter().collect() },
     ]
 }

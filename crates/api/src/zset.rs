@@ -47,8 +47,10 @@ pub enum ZsetOperation<B = Vec<u8>> {
     },
     /// Replaces the key, of any type, with a sorted set. Returns its size as `Integer`.
     Replace {
-        /// Scores and distinct members; an empty set deletes the key.
-        members: Vec<(Score, Vec<u8>)>,
+        /// The members; an empty set deletes the key.
+        members: crate::Slices,
+        /// The score of each.
+        scores: Vec<Score>,
     },
     /// Returns the score of each member as `Scores`.
     Scores {
@@ -117,7 +119,7 @@ coded_enum!(ZsetOperation {
     0 => Add { members, rule, counted },
     1 => Increment { member, by, rule },
     2 => Remove { members },
-    3 => Replace { members },
+    3 => Replace { members, scores },
     4 => Scores { members },
     5 => Count,
     6 => CountIn { range },

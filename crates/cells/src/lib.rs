@@ -13,6 +13,7 @@ mod concat;
 mod digest;
 mod families;
 mod op;
+mod op_list;
 pub mod types;
 
 pub use address::{CellAddress, Family, KeyAddress, Keyspace};
@@ -22,4 +23,5 @@ pub use change::{Change, ReadCells, ReadControl};
 pub use digest::{CellHash, content_digest, element_digest, version_digest};
 pub use families::Families;
 pub use op::{Body, Insert, Op, OwnedBody, OwnedCellAddress, OwnedOp};
+pub use op_list::{OpIter, OpList, OpRun};
 pub use types::{Draft, TypeError};

@@ -50,6 +50,15 @@ pub struct Insert<'a> {
     pub expiry: Option<Millis>,
 }
 
+impl<'a> Op<'a> {
+    /// Returns the inserted value; empty if there is none.
+    #[must_use]
+    #[inline]
+    pub const fn payload(&self) -> &'a [u8] {
+        if let Body::Insert(insert) = &self.body { insert.payload } else { &[] }
+    }
+}
+
 impl Body<'_> {
     /// Returns the expiry that an inserting operation carries.
     #[must_use]
@@ -128,18 +137,14 @@ impl OwnedOp {
 
     /// Returns about how many bytes of memory it takes.
     #[must_use]
+    #[inline]
     pub fn size(&self) -> usize {
         let address_size = self.cell.key.len() + self.cell.column.len();
-        size_of::<Self>() + address_size + self.totals.len() + self.payload_size()
-    }
-
-    /// Returns the size of the inserted value.
-    #[must_use]
-    pub fn payload_size(&self) -> usize {
-        match &self.body {
+        let payload_size = match &self.body {
             OwnedBody::Insert { payload, .. } => payload.len(),
             OwnedBody::Remove | OwnedBody::Clear(_) | OwnedBody::Dead { .. } => 0,
-        }
+        };
+        size_of::<Self>() + address_size + self.totals.len() + payload_size
     }
 }
 

@@ -35,7 +35,7 @@ pub mod text;
 pub mod zset;
 
 pub use answer::{ANSWER_SIZE_MAX, AnswerSize};
-pub use draft::{Draft, History, RangeClear};
+pub use draft::{Draft, History, Packed, RangeClear};
 pub use elements::Elements;
 pub use error::TypeError;
 pub use fixed::Fixed;

@@ -5,8 +5,10 @@
 //! Integers of fixed width are little-endian, except where a format needs bytewise order.
 
 mod coded;
+mod slices;
 
 pub use coded::Coded;
+pub use slices::{Slices, SlicesIter};
 use thiserror::Error;
 
 /// A decoding error.

@@ -35,7 +35,7 @@ use api::{
 use causality::Millis;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, OwnedOp, TypeError};
+use cells::{KeyAddress, OpList, TypeError};
 use replica::{OpenKey, Reader, Replica};
 use storage::ByShard;
 
@@ -120,7 +120,7 @@ fn read_version(
         }
         (version, _) => version,
     };
-    Ok((Outcome::Integer(version), Vec::new()))
+    Ok((Outcome::Integer(version), OpList::new()))
 }
 
 #[inline(never)]
@@ -151,7 +151,7 @@ fn run_use(
             Outcome::Integer(1)
         }
     };
-    Ok((outcome, Vec::new()))
+    Ok((outcome, OpList::new()))
 }
 
 /// What an operation needs to know of the cluster, besides the cells of its key.
@@ -248,7 +248,7 @@ fn execute_on_key(
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = inputs.run(&mut is_uneven, &mut reader, (call, contexts), &mut draft, &mut said);
-    let written = draft.changes().len();
+    let written = draft.change_count();
     let ended = if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft) };
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
@@ -267,7 +267,7 @@ fn execute_on_key(
     if is_pretended || draft.is_empty() && said.is_empty() {
         replica.release_key(open);
         unearned_event(cx, &call.operation).inspect(|kind| cx.changes.say(key, *kind));
-        return Ok((outcome, Vec::new()));
+        return Ok((outcome, OpList::new()));
     }
     if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
         cold_path();
@@ -278,7 +278,7 @@ fn execute_on_key(
     is_rewrite.then(|| cx.rewrites.note(cx.now, &ops));
     if may_be_emptied {
         // If that fails, the reaper finds them.
-        ops.extend(remove_settings(cx, (shard, kind), key, read_time).into_iter().flatten());
+        ops.append(remove_settings(cx, (shard, kind), key, read_time).unwrap_or_default());
     }
     note_handouts(cx, shard, call, &outcome, &ops);
     let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
@@ -301,11 +301,12 @@ fn check_limits(
     call: &Call<impl Bytes>,
     elements_max: usize,
 ) -> Result<(), CallError> {
-    if cells.budget_left().is_none() || draft.changes().len() > elements_max {
+    let count = draft.change_count();
+    if cells.budget_left().is_none() || count > elements_max {
         cold_path();
         return Err(CallError::TooManyElements);
     }
-    if draft.changes().len() > api::copies_max(call.key.len()) {
+    if count > api::copies_max(call.key.len()) {
         cold_path();
         return Err(CallError::TooLarge { what: "key times elements".into() });
     }
@@ -324,7 +325,7 @@ fn next_context(
     cx: &Context,
     shard: u16,
     key: KeyAddress<'_>,
-    ops: &[OwnedOp],
+    ops: &OpList,
     outcome: Outcome,
 ) -> Outcome {
     let contexts = Contexts { config: &cx.config, shard, key };
@@ -361,7 +362,7 @@ fn commit(
     (key, open): (KeyAddress<'_>, OpenKey),
     draft: Draft,
     mut said: ChangeKinds,
-) -> Result<Vec<OwnedOp>, CallError> {
+) -> Result<OpList, CallError> {
     let is_heard = cx.changes.listeners.is_any() && kind == ReplicaKind::Owned;
     // A write without an event, such as an acknowledgement in a stream, still ages what is cached.
     if is_heard && said.is_empty() && is_visible(&draft) {
@@ -384,7 +385,7 @@ fn remove_settings(
     (shard, kind): (u16, ReplicaKind),
     key: KeyAddress<'_>,
     now: Millis,
-) -> Option<Vec<OwnedOp>> {
+) -> Option<OpList> {
     let time = cx.time();
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind).ok()?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);

@@ -96,7 +96,8 @@ impl Fallbacks {
                 replica.replay(store, now, entry).map_err(damaged)?;
             }
             for op in logged_ops(replica, store).map_err(damaged)? {
-                let (to, op_ref) = (owners(shard), OpRef::of(&op, shard, ReplicaKind::Fallback));
+                let (to, op_ref) =
+                    (owners(shard), OpRef::of(&op.borrow(), shard, ReplicaKind::Fallback));
                 hints.extend(to.iter().map(|owner| (*owner, op_ref)));
                 fallbacks.owe(op_ref, to, None);
             }
@@ -321,8 +322,9 @@ pub(crate) struct OpRef {
 }
 
 impl OpRef {
-    pub(crate) fn of(op: &OwnedOp, shard: u16, kind: ReplicaKind) -> Self {
-        let size = op.payload_size() + op.cell.key.len() + op.cell.column.len();
+    #[inline]
+    pub(crate) fn of(op: &cells::Op<'_>, shard: u16, kind: ReplicaKind) -> Self {
+        let size = op.payload().len() + op.cell.key.key.len() + op.cell.column.len();
         let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(HINT_SIZE);
         Self { shard, dot: op.dot, kind, size }
     }

@@ -13,7 +13,7 @@ use api::streams::StreamOperation;
 use api::{Bytes, Call, Keyspaces, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::{Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
 use cells::types::History;
-use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
+use cells::{Body, Family, KeyAddress, Keyspace, Op, OpList, OwnedBody, OwnedOp};
 use hashbrown::HashSet;
 
 use crate::cluster::notice::{ClusterNotice, Handout};
@@ -51,25 +51,25 @@ struct Twice {
 impl Handouts {
     /// Looks at an operation of another node that has just been applied.
     #[inline]
-    pub(crate) fn note_applied(&mut self, topology: &Topology, shard: u16, op: &OwnedOp) {
+    pub(crate) fn note_applied(&mut self, topology: &Topology, shard: u16, op: &Op<'_>) {
         if !self.ids.is_empty() && !topology.is_near(op.dot.actor.node()) {
             self.ids.note_remote(op);
         }
-        if self.popped.is_empty() || op.body != OwnedBody::Remove {
+        if self.popped.is_empty() || op.body != Body::Remove {
             return;
         }
         let minter = op.dot.actor.node();
         if op.removed.iter().any(|dot| self.popped.remove(&(shard, *dot)))
             && !topology.is_near(minter)
         {
-            self.note_twice(Handout::Element, &op.cell, minter, 1);
+            self.note_twice(Handout::Element, op.cell.key, minter, 1);
         }
     }
 
-    fn note_twice(&mut self, what: Handout, cell: &OwnedCellAddress, other: NodeId, count: u64) {
-        let twice = self.twice.entry(cell.keyspace).or_default();
+    fn note_twice(&mut self, what: Handout, key: KeyAddress<'_>, other: NodeId, count: u64) {
+        let twice = self.twice.entry(key.keyspace).or_default();
         twice.count += count;
-        twice.unsaid = Some((what, cell.key.iter().copied().take(KEY_SIZE_MAX).collect(), other));
+        twice.unsaid = Some((what, key.key.iter().copied().take(KEY_SIZE_MAX).collect(), other));
     }
 
     /// How many elements and ids of a keyspace were seen to be taken twice.
@@ -85,7 +85,7 @@ pub(crate) fn note_handouts(
     shard: u16,
     call: &Call<impl Bytes>,
     outcome: &Outcome,
-    ops: &[OwnedOp],
+    ops: &OpList,
 ) {
     if cx.topology.history() != History::Remote {
         return;
@@ -104,12 +104,12 @@ pub(crate) fn note_handouts(
 
 /// Notes a write, and the sum that it has returned if it is an increment.
 #[inline]
-pub(crate) fn note_ids(cx: &mut Context, sum: Option<i64>, ops: &[OwnedOp]) {
+pub(crate) fn note_ids(cx: &mut Context, sum: Option<i64>, ops: &OpList) {
     if cx.topology.history() != History::Remote {
         return;
     }
-    match sum.and_then(|sum| Some((ops.iter().find(|op| ids::is_increment(op))?, sum))) {
-        Some((increment, sum)) => cx.handouts.ids.note_sum(increment, sum.unsigned_abs()),
+    match sum.and_then(|sum| Some((ops.iter().find(ids::is_increment)?, sum))) {
+        Some((increment, sum)) => cx.handouts.ids.note_sum(&increment, sum.unsigned_abs()),
         None => cx.handouts.ids.note_write(&cx.topology, ops),
     }
 }
@@ -133,7 +133,7 @@ const fn is_pop<B>(operation: &Operation<B>) -> bool {
 }
 
 #[inline(never)]
-fn note_popped(cx: &mut Context, shard: u16, ops: &[OwnedOp]) {
+fn note_popped(cx: &mut Context, shard: u16, ops: &OpList) {
     let (time, homed) = (cx.time(), cx.membership.homes.homed);
     let is_element = |op: &&OwnedOp| {
         op.body == OwnedBody::Remove
@@ -141,7 +141,7 @@ fn note_popped(cx: &mut Context, shard: u16, ops: &[OwnedOp]) {
             && Family::of_column(&op.cell.column) != Some(Family::KeyExpiry)
     };
     let Handouts { popped, by_time, .. } = &mut cx.handouts;
-    let dots = ops.iter().filter(is_element).filter_map(|op| op.removed.first());
+    let dots = ops.heads().filter(is_element).filter_map(|op| op.removed.first());
     for dot in dots.take(COUNT_MAX - by_time.len()) {
         popped.insert((shard, *dot));
         by_time.push_back((time, shard, *dot));
@@ -151,7 +151,7 @@ fn note_popped(cx: &mut Context, shard: u16, ops: &[OwnedOp]) {
 /// Forgets the pops that every owner has, and tells the operator of those that were made twice.
 pub(crate) fn review_handouts(cx: &mut Context) {
     for Collision { cell, other, count } in cx.handouts.ids.take_collisions() {
-        cx.handouts.note_twice(Handout::Id, &cell, other, count);
+        cx.handouts.note_twice(Handout::Id, cell.borrow().key, other, count);
     }
     if !cx.handouts.by_time.is_empty() || cx.handouts.ids.has_keys() {
         let until = cx.replicas.shards().map(|shard| cx.complete_until(cx.now, shard)).min();

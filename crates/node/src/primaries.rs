@@ -283,8 +283,8 @@ impl Primaries {
     pub(crate) fn note_committed(&mut self, parts: &[ShardOps]) {
         self.note_replicated();
         for ShardOps { shard, ops, .. } in parts {
-            if let Some((state, last)) = self.state_mut(shard.0).zip(ops.last()) {
-                state.committed = Some(last.dot);
+            if let Some((state, last)) = self.state_mut(shard.0).zip(ops.last_dot()) {
+                state.committed = Some(last);
             }
         }
     }

@@ -48,7 +48,9 @@ impl Replication {
         let ShardOps { shard, request, .. } = parts[0];
         let mut op_refs = OpRefs::with_capacity(parts.iter().map(|part| part.ops.len()).sum());
         for part in &parts {
-            op_refs.extend(part.ops.iter().map(|op| OpRef::of(op, part.shard.0, kind)));
+            for op in part.ops.iter() {
+                op_refs.push(OpRef::of(&op, part.shard.0, kind));
+            }
         }
         let mut sent = Reachable::new();
         for owner in cx.topology.others(shard.0).iter() {

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use causality::{Actor, Instant};
-use cells::{CellHash, KeyAddress, OwnedOp, element_digest};
+use cells::{CellHash, KeyAddress, Op, OpList, element_digest};
 use xxhash_rust::xxh3::xxh3_64;
 
 const COUNT_MAX: usize = 4_096;
@@ -84,8 +84,8 @@ impl Watcher {
 
 /// What an operation adds to the sum of its key.
 #[cold]
-fn added_by(op: &OwnedOp) -> u128 {
-    let hash = CellHash::new(op.cell.borrow());
+fn added_by(op: &Op<'_>) -> u128 {
+    let hash = CellHash::new(op.cell);
     let removed = op.removed.iter().map(|dot| element_digest(hash, *dot, 0));
     removed.fold(element_digest(hash, op.dot, 0), u128::wrapping_sub)
 }
@@ -97,9 +97,9 @@ impl Rewrites {
 
     /// Notes the operations of a call that has changed nothing that a client can see.
     #[inline]
-    pub(crate) fn note(&mut self, now: Instant, ops: &[OwnedOp]) {
+    pub(crate) fn note(&mut self, now: Instant, ops: &OpList) {
         let Some(first) = ops.first().filter(|_| now < self.noted_until) else { return };
-        let added = ops.iter().map(added_by).fold(0, u128::wrapping_add);
+        let added = ops.iter().map(|op| added_by(&op)).fold(0, u128::wrapping_add);
         self.recent.truncate(COUNT_MAX - 1);
         let key_hash = first.cell.borrow().key.hash();
         let insertions_count = ops.len() as u64;

@@ -119,16 +119,19 @@ pub(crate) fn to_rdb(content: WholeValue, now: Now) -> Result<Value, Refusal> {
             Value::String(hyperloglog::string(sketch.registers()))
         }
         WholeValue::Json(text) => Value::Json(text),
-        WholeValue::List(values) => Value::List(values),
-        WholeValue::Set(members) => Value::Set(members),
-        WholeValue::Zset(mut all) => {
+        WholeValue::List(values) => Value::List(values.iter().map(<[u8]>::to_vec).collect()),
+        WholeValue::Set(members) => Value::Set(members.iter().map(<[u8]>::to_vec).collect()),
+        WholeValue::Zset(members, scores) => {
+            let mut all = Vec::from_iter(members.iter().zip(scores));
             all.sort_by_key(|(_, score)| *score);
-            Value::Zset(all.into_iter().map(|(member, score)| (member, score.get())).collect())
+            Value::Zset(
+                all.into_iter().map(|(member, score)| (member.into(), score.get())).collect(),
+            )
         }
         WholeValue::Map(pairs, expiries) => {
-            let fields = pairs.into_iter().map(|(name, value)| {
-                let expiry = expiries.get(&name).map(|at| date_of(*at, now));
-                Field { name, value, expiry }
+            let fields = pairs.pairs().map(|(name, value)| {
+                let expiry = expiries.get(name).map(|at| date_of(*at, now));
+                Field { name: name.into(), value: value.into(), expiry }
             });
             Value::Hash(fields.collect())
         }
@@ -197,19 +200,22 @@ fn from_rdb(value: Value, now: Now) -> Option<WholeValue> {
             None => WholeValue::String(bytes),
         },
         Value::Json(text) => WholeValue::Json(text),
-        Value::List(values) => WholeValue::List(values),
-        Value::Set(members) if are_distinct(members.iter()) => WholeValue::Set(members),
+        Value::List(values) => WholeValue::List(values.into_iter().collect()),
+        Value::Set(members) if are_distinct(members.iter()) => {
+            WholeValue::Set(members.into_iter().collect())
+        }
         Value::Zset(all) if are_distinct(all.iter().map(|(member, _)| member)) => {
             let scored = all.into_iter().map(|(member, score)| Some((member, Score::new(score)?)));
-            WholeValue::Zset(scored.collect::<Option<_>>()?)
+            let (members, scores) = scored.collect::<Option<_>>()?;
+            WholeValue::Zset(members, scores)
         }
         Value::Hash(fields) if are_distinct(fields.iter().map(|field| &field.name)) => {
-            let (mut pairs, mut expiries) = (Vec::with_capacity(fields.len()), BTreeMap::new());
+            let (mut pairs, mut expiries) = (api::Slices::new(), BTreeMap::new());
             for Field { name, value, expiry } in fields {
                 if let Some(date) = expiry {
                     expiries.insert(name.clone(), time_of(date, now)?);
                 }
-                pairs.push((name, value));
+                pairs.extend([name, value]);
             }
             WholeValue::Map(pairs, expiries)
         }
@@ -264,11 +270,11 @@ mod tests {
             WholeValue::String(long(16_384)),
             WholeValue::Json(b"[{}]".into()),
             WholeValue::Text("na\u{ef}ve \u{1f426}".to_owned()),
-            WholeValue::List(vec![long(1); 2_500]),
+            WholeValue::List(std::iter::repeat_n(long(1), 2_500).collect()),
             WholeValue::Set((0_u8..100).map(|byte| vec![byte]).collect()),
-            WholeValue::Map(vec![(long(1), long(2)), (Vec::new(), long(70))], BTreeMap::new()),
-            WholeValue::Map(vec![(long(1), long(2))], BTreeMap::from([(long(1), Millis(9))])),
-            WholeValue::Zset(vec![(long(1), score(-1.5)), (long(2), score(f64::INFINITY))]),
+            WholeValue::map(&[(long(1), long(2)), (Vec::new(), long(70))], BTreeMap::new()),
+            WholeValue::map(&[(long(1), long(2))], BTreeMap::from([(long(1), Millis(9))])),
+            WholeValue::zset(&[(long(1), score(-1.5)), (long(2), score(f64::INFINITY))]),
             WholeValue::Sketch(sketch.encode()),
         ]
     }

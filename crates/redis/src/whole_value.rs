@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
     Batch, CallError, ChangeKind, Check, FieldAction, JsonAction, KeyType, Lifetime, ListOperation,
-    OperandPart, Operation, Outcome, Part, Score, SetCondition, Sparse, StringOperation,
+    OperandPart, Operation, Outcome, Part, Score, SetCondition, Slices, Sparse, StringOperation,
     TextOperation, ZsetOperation,
 };
 use causality::Millis;
@@ -24,16 +24,27 @@ use crate::request::Request;
 pub(crate) enum WholeValue {
     String(Vec<u8>),
     Bitmap(Sparse),
-    List(Vec<Vec<u8>>),
-    Set(Vec<Vec<u8>>),
-    /// Fields and values, and the expiries of the fields that have one.
-    Map(Vec<(Vec<u8>, Vec<u8>)>, BTreeMap<Vec<u8>, Millis>),
-    /// In any order.
-    Zset(Vec<(Vec<u8>, Score)>),
+    List(Slices),
+    Set(Slices),
+    /// Fields and values in turn, and the expiries of the fields that have one.
+    Map(Slices, BTreeMap<Vec<u8>, Millis>),
+    /// Members in any order, and their scores.
+    Zset(Slices, Vec<Score>),
     Sketch(Vec<u8>),
     Stream(StreamCopy),
     Text(String),
     Json(Vec<u8>),
+}
+
+impl WholeValue {
+    pub(crate) fn map(pairs: &[(Vec<u8>, Vec<u8>)], expiries: BTreeMap<Vec<u8>, Millis>) -> Self {
+        Self::Map(pairs.iter().flat_map(|(field, value)| [field, value]).collect(), expiries)
+    }
+
+    pub(crate) fn zset(scored: &[(Vec<u8>, Score)]) -> Self {
+        let (members, scores) = scored.iter().map(|(member, score)| (member, *score)).unzip();
+        Self::Zset(members, scores)
+    }
 }
 
 /// A key's value, expiry and version, read atomically.
@@ -121,17 +132,11 @@ impl KeyRef {
             }
             WholeValue::List(values) => vec![Operation::List(ListOperation::Replace { values })],
             WholeValue::Set(members) => vec![Operation::SetReplace { members }],
-            WholeValue::Map(fields, expiries) => {
-                let split = fields.into_iter().map(|(field, value)| {
-                    let expiry = expiries.get(&field).copied();
-                    (field, (value, expiry))
-                });
-                let (fields, values) = split.unzip();
-                vec![FieldAction::Replace { values }.on(fields)]
+            WholeValue::Map(pairs, expiries) => {
+                vec![FieldAction::Replace { pairs, expiries }.on(Vec::new())]
             }
-            WholeValue::Zset(scored) => {
-                let members = scored.into_iter().map(|(member, score)| (score, member)).collect();
-                vec![Operation::Zset(ZsetOperation::Replace { members })]
+            WholeValue::Zset(members, scores) => {
+                vec![Operation::Zset(ZsetOperation::Replace { members, scores })]
             }
             WholeValue::Stream(copy) => vec![StreamOperation::Replace(copy).into()],
             WholeValue::Text(text) => vec![Operation::Text(TextOperation::Replace { text })],
@@ -179,18 +184,20 @@ impl StoredValue {
             (KeyType::String, _, Outcome::Value(registers), ..) => {
                 WholeValue::Sketch(registers.clone())
             }
-            (KeyType::List, _, _, Outcome::Values(values), ..) => WholeValue::List(values.clone()),
+            (KeyType::List, _, _, Outcome::Values(values), ..) => {
+                WholeValue::List(values.iter().collect())
+            }
             (KeyType::Set, .., Outcome::Scored(scored)) => {
-                WholeValue::Set(scored.iter().map(|(member, _)| member.clone()).collect())
+                WholeValue::Set(scored.iter().map(|(member, _)| member).collect())
             }
             (KeyType::Hash, .., Outcome::Pairs(pairs), _) => {
                 let Outcome::Integers(expiries) = expiries else { return Err(incomplete()) };
                 let expiring = pairs.iter().zip(expiries).filter_map(|((field, _), at)| {
                     u64::try_from(*at).ok().map(|at| (field.clone(), Millis(at)))
                 });
-                WholeValue::Map(pairs.clone(), expiring.collect())
+                WholeValue::map(pairs, expiring.collect())
             }
-            (KeyType::Zset, .., Outcome::Scored(scored)) => WholeValue::Zset(scored.clone()),
+            (KeyType::Zset, .., Outcome::Scored(scored)) => WholeValue::zset(scored),
             (KeyType::Stream, ..)
                 if let Outcome::Stream(found) = stream
                     && let StreamOutcome::Copy(copy) = &**found =>

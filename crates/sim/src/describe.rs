@@ -1,7 +1,7 @@
 //! Formats events and messages for the trace.
 
 use causality::{Actor, Clock, Counters};
-use cells::OwnedOp;
+use cells::OpList;
 use node::Event;
 use wire::shard::OpsResponse;
 use wire::{LogPage, Message, ShardOps};
@@ -79,8 +79,8 @@ fn parts(parts: &[ShardOps]) -> String {
     parts.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
-fn dots(ops: &[OwnedOp]) -> String {
-    let dots: Vec<String> = ops.iter().map(|op| op.dot.to_string()).collect();
+fn dots(ops: &OpList) -> String {
+    let dots: Vec<String> = ops.dots().map(|dot| dot.to_string()).collect();
     dots.join(" ")
 }
 

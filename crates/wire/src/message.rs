@@ -448,10 +448,14 @@ impl Message {
     }
 
     /// The operations that a write, a hint or a page of a log carries, each with its shard.
-    pub fn ops(&self) -> impl Iterator<Item = (ShardId, &cells::OwnedOp)> {
+    pub fn ops(&self) -> impl Iterator<Item = (ShardId, cells::Op<'_>)> {
+        self.op_lists().flat_map(|(shard, ops)| ops.iter().map(move |op| (shard, op)))
+    }
+
+    /// The same, as they are listed.
+    pub fn op_lists(&self) -> impl Iterator<Item = (ShardId, &Ops)> {
         let hinted =
             if let Self::Hints { shard, ops, .. } = self { Some((*shard, ops)) } else { None };
-        let all = hinted.into_iter().chain(self.parts().iter().map(|part| (part.shard, &part.ops)));
-        all.flat_map(|(shard, ops)| ops.iter().map(move |op| (shard, op)))
+        hinted.into_iter().chain(self.parts().iter().map(|part| (part.shard, &part.ops)))
     }
 }

@@ -3,29 +3,34 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use cells::OwnedOp;
-use smallvec::SmallVec;
+use cells::{OpList, OpRun, OwnedOp};
 
-/// A list of operations, nearly always one; cheap to clone.
+/// A list of operations that is cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ops(Arc<SmallVec<[OwnedOp; 1]>>);
+pub struct Ops(Arc<OpList>);
 
 impl Deref for Ops {
-    type Target = [OwnedOp];
+    type Target = OpList;
 
     fn deref(&self) -> &Self::Target {
         &self.0
     }
 }
 
-impl From<Vec<OwnedOp>> for Ops {
-    fn from(ops: Vec<OwnedOp>) -> Self {
-        Self(Arc::new(ops.into()))
+impl From<OpList> for Ops {
+    fn from(ops: OpList) -> Self {
+        Self(Arc::new(ops))
     }
 }
 
-impl FromIterator<OwnedOp> for Ops {
-    fn from_iter<I: IntoIterator<Item = OwnedOp>>(ops: I) -> Self {
-        Self(Arc::new(ops.into_iter().collect()))
+impl From<Vec<OwnedOp>> for Ops {
+    fn from(ops: Vec<OwnedOp>) -> Self {
+        Self::from_iter(ops)
+    }
+}
+
+impl<T: Into<OpRun>> FromIterator<T> for Ops {
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        OpList::from_iter(items).into()
     }
 }

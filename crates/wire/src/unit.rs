@@ -117,6 +117,6 @@ impl ShardOps {
     /// About how many bytes it holds.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.ops.iter().map(cells::OwnedOp::size).sum::<usize>() + size_of_val(&self.after[..])
+        self.ops.size() + size_of_val(&self.after[..])
     }
 }

@@ -5,8 +5,10 @@
 //! there, the clear first, and mints nothing else in between.
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
+use codec::Slices;
 
 use super::counter::SharedWriter;
+use super::key::part_of;
 use crate::{Change, Family, ReadCells, ReadControl, TypeError};
 
 /// A clear reads all of its key, so it takes the place of no fewer removals than this part of it.
@@ -14,6 +16,9 @@ const GATHERED_PART_MIN: u64 = 16;
 
 /// Room for so many changes is made with the first.
 const CHANGES_COUNT_USUAL: usize = 8;
+
+/// The bytes that are packed together, and freed together once they are minted.
+const PACKED_SIZE_MAX: usize = 64 << 10;
 
 /// Changes of one key that are minted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,10 +30,22 @@ pub struct Draft {
     shared_writer: Option<SharedWriter>,
     gathered_min: u64,
     changes: Vec<Change>,
+    /// Set if it writes a collection anew.
+    packed: Option<Vec<Packed>>,
     /// The deadline that the key keeps, although it is deleted and written anew.
     kept_deadline: Option<Millis>,
     /// The changes begin by deleting the key.
     is_deleted: bool,
+}
+
+/// Elements that follow one of a draft's changes. That is an element of the same family, and they
+/// get its expiry. They supersede nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Packed {
+    /// The index of that change.
+    pub after: usize,
+    /// Their columns and payloads in turn.
+    pub cells: Slices,
 }
 
 /// Whether another node may have changed or removed the visible data.
@@ -73,6 +90,7 @@ impl Draft {
             shared_writer: None,
             gathered_min: u64::MAX,
             changes: Vec::new(),
+            packed: None,
             kept_deadline: None,
             is_deleted: false,
         }
@@ -223,18 +241,70 @@ impl Draft {
         self.next.counter += 1;
     }
 
-    /// Makes room for the elements of a new collection, and for its setting.
-    pub fn reserve(&mut self, count: usize) {
-        self.changes.reserve_exact(count + 1);
+    /// Says that a new collection takes the place of the deleted key. Its elements are [`Packed`].
+    pub fn begin_collection(&mut self) {
+        assert!(self.is_deleted, "the old elements are gone");
+        self.packed = Some(Vec::new());
     }
 
     /// Adds a change; it will get the dot that [`Draft::next_dot`] returned before the call.
     pub fn push(&mut self, change: Change) {
+        self.next.counter += 1;
+        if self.packed.is_some() {
+            return self.push_packing(change);
+        }
         if self.changes.capacity() == 0 {
             self.changes = Vec::with_capacity(CHANGES_COUNT_USUAL);
         }
         self.changes.push(change);
-        self.next.counter += 1;
+    }
+
+    #[cold]
+    fn push_packing(&mut self, change: Change) {
+        if !self.pack(&change) {
+            self.changes.push(change);
+        }
+    }
+
+    /// Packs a change if it is like the one before; returns whether it did.
+    fn pack(&mut self, change: &Change) -> bool {
+        let (Some(packed), Some(head)) = (&mut self.packed, self.changes.last()) else {
+            return false;
+        };
+        let (Some((payload, expiry)), Some((_, head_expiry))) = (&change.insert, &head.insert)
+        else {
+            return false;
+        };
+        let family = part_of(change).filter(|family| family.is_collection());
+        let is_alike = family.is_some() && family == part_of(head) && expiry == head_expiry;
+        if !is_alike || !change.removed.is_empty() {
+            return false;
+        }
+        let after = self.changes.len() - 1;
+        if packed.last().is_none_or(|last| last.after != after) {
+            packed.push(Packed { after, cells: Slices::new() });
+        }
+        let last = packed.last_mut().filter(|last| last.cells.size() < PACKED_SIZE_MAX);
+        last.map(|last| last.cells.extend([&change.column, payload])).is_some()
+    }
+
+    /// Returns the versions that a write to a cell supersedes. The elements of a new collection
+    /// need not name any if the key is cleared, or had no cells.
+    #[inline]
+    pub(crate) fn superseded(
+        &self,
+        cells: &mut impl ReadCells,
+        column: &[u8],
+    ) -> Result<Dots, TypeError> {
+        if self.packed.is_some() && (self.has_clear() || self.is_first_an_insert()) {
+            return Ok(Dots::new());
+        }
+        cells.live_dots(column)
+    }
+
+    /// Whether the key had no cells to remove.
+    fn is_first_an_insert(&self) -> bool {
+        self.changes.first().is_some_and(|first| first.insert.is_some())
     }
 
     /// Adds a change that inserts a version.
@@ -282,7 +352,7 @@ impl Draft {
         payload: Vec<u8>,
         expiry: Option<Millis>,
     ) -> Result<bool, TypeError> {
-        let removed = cells.live_dots(&column)?;
+        let removed = self.superseded(cells, &column)?;
         let is_new = removed.is_empty();
         self.insert(column, removed, payload, expiry);
         Ok(is_new)
@@ -351,7 +421,16 @@ impl Draft {
         }
     }
 
-    /// Returns the changes so far.
+    /// Counts the changes so far.
+    #[must_use]
+    #[inline]
+    pub fn change_count(&self) -> usize {
+        let Some(packed) = &self.packed else { return self.changes.len() };
+        std::hint::cold_path();
+        self.changes.len() + packed.iter().map(|it| it.cells.len() / 2).sum::<usize>()
+    }
+
+    /// Returns the changes so far, except those that are [`Packed`].
     #[must_use]
     pub fn changes(&self) -> &[Change] {
         &self.changes
@@ -361,9 +440,17 @@ impl Draft {
         &mut self.changes
     }
 
-    /// Hands the changes over to be minted.
+    /// Hands over the changes that are packed.
+    #[inline]
+    pub const fn take_packed(&mut self) -> Option<Vec<Packed>> {
+        self.packed.take()
+    }
+
+    /// Hands the other changes over to be minted.
     #[must_use]
+    #[inline]
     pub fn into_changes(self) -> Vec<Change> {
+        assert!(self.packed.is_none(), "the packed ones have been taken");
         self.changes
     }
 

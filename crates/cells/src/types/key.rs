@@ -343,7 +343,7 @@ fn is_written_after(
 }
 
 /// The family of the element or increment that a change writes.
-fn part_of(change: &Change) -> Option<Family> {
+pub(super) fn part_of(change: &Change) -> Option<Family> {
     let (payload, _) = change.insert.as_ref()?;
     Family::of_column(&change.column).filter(|family| deadline::is_part(*family, payload))
 }

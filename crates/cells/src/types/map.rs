@@ -73,7 +73,7 @@ fn write(
     column.push(Family::MapField as u8);
     put_slice(&mut column, field);
     delete_expired(cells, &column[1..], draft)?;
-    let removed = cells.live_dots(&column)?;
+    let removed = draft.superseded(cells, &column)?;
     let is_new = removed.is_empty();
     let mut payload = register::write_payload(value);
     deadline::stamp_field(&mut payload, expiry);

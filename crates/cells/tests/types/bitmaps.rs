@@ -82,6 +82,7 @@ fn a_bit_costs_a_chunk_at_most() {
     let mut cluster = Cluster::new(1);
     write(&mut cluster, 0, 125_000_000, &[1], &[1]);
     (0..CHUNK_SIZE).for_each(|at| write(&mut cluster, 0, at, &[1], &[1]));
-    let sizes: Vec<usize> = cluster.minted.iter().map(|one| one.op.payload_size()).collect();
+    let sizes: Vec<usize> =
+        cluster.minted.iter().map(|one| one.op.borrow().payload().len()).collect();
     assert_eq!((sizes.len(), sizes[0], sizes[CHUNK_SIZE]), (CHUNK_SIZE + 1, 8, CHUNK_SIZE + 7));
 }

@@ -79,7 +79,8 @@ fn an_append_costs_the_same_on_average_whatever_the_length() {
     for size in [PATCHED_SIZE_MIN, 1 << 20] {
         let mut cluster = start(size);
         (0..COUNT).for_each(|_| _ = append(&mut cluster, 0, "abc"));
-        let written: usize = cluster.minted[1..].iter().map(|it| it.op.payload_size()).sum();
+        let written: usize =
+            cluster.minted[1..].iter().map(|it| it.op.borrow().payload().len()).sum();
         assert!(written / COUNT < 2_100, "{written} B for {size}");
         assert!(cluster.replicas[0].cells.len() < size / 1_000);
     }

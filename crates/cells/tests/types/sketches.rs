@@ -93,7 +93,7 @@ fn additions_to_cells_equal_those_to_registers_and_write_few_bytes() {
         changes_count += usize::from(is_changed.unwrap());
     }
     assert!(cluster.query(0, |view| sketch::get(view)) == Some(model));
-    let written: usize = cluster.minted.iter().map(|it| it.op.payload_size()).sum();
+    let written: usize = cluster.minted.iter().map(|it| it.op.borrow().payload().len()).sum();
     assert!(written / changes_count < 300, "{written} B for {changes_count}");
 }
 

@@ -150,10 +150,10 @@ impl Leader<'_> {
         let (outcome, ops) = done.unwrap_or_else(|error| {
             // The store may have failed between two operations.
             batch.forget_trial();
-            (Outcome::Failed(error), Vec::new())
+            (Outcome::Failed(error), cells::OpList::new())
         });
         let running = batch.running();
-        running.size += ops.iter().map(OwnedOp::size).sum::<usize>();
+        running.size += ops.size();
         if running.size > CALL_SIZE_MAX {
             let what = "what one command writes to a linearizable keyspace".into();
             running.refusal = Some(CallError::TooLarge { what });

@@ -242,7 +242,8 @@ impl Leader<'_> {
             replica.apply(&mut cx.store, time, &op.borrow()).map_err(|_| Setback::Failed)?;
         }
         group.end += ops.len() as u64;
-        let request = self.send_at_quorum(cx, group, (Outcome::Done, ops.clone()));
+        let request =
+            self.send_at_quorum(cx, group, (Outcome::Done, ops.iter().cloned().collect()));
         group.unconfirmed.push_back((Some(request), ops));
         cx.emit(Effect::Applied { shard });
         Ok(())

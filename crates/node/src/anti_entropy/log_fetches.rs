@@ -348,7 +348,7 @@ impl LogFetches {
         if end == PageEnd::Unit {
             for part in &page.parts {
                 let dots = open.collected_dots.entry(part.shard.0).or_default();
-                part.ops.iter().for_each(|op| _ = dots.insert(op.dot));
+                part.ops.dots().for_each(|dot| _ = dots.insert(dot));
             }
             open.collected.push(page);
             self.go_on(cx, primaries, key, open);
@@ -638,12 +638,12 @@ fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) ->
             is_whole = false;
             continue;
         }
-        match replica.apply_log_entry(&mut cx.store, time, op) {
+        match replica.apply_log_entry(&mut cx.store, time, &op) {
             Ok(Applied::Now) => {
                 counts.applied += 1;
                 cx.counts.delivered.by_exchange += 1;
                 cx.order.note(shard, op.dot);
-                cx.handouts.note_applied(&cx.topology, shard, op);
+                cx.handouts.note_applied(&cx.topology, shard, &op);
             }
             Ok(Applied::Before) => counts.duplicates += 1,
             Err(_) => is_whole = false,

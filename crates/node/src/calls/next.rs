@@ -3,7 +3,7 @@
 
 use api::{Call, Level, Outcome, SessionId};
 use causality::NodeId;
-use cells::OwnedOp;
+use cells::OpList;
 use wire::RequestId;
 
 use super::call::{IncomingCall, Touch};
@@ -30,7 +30,7 @@ pub(crate) enum Next {
     /// Fetch a whole shard for a new home.
     FetchShard { id: RequestId, shard: u16, level: Level },
     /// Send operations to the other owners, and answer at a level.
-    Replicate { reply_to: ReplyTo, shard: u16, level: Level, written: (Outcome, Vec<OwnedOp>) },
+    Replicate { reply_to: ReplyTo, shard: u16, level: Level, written: (Outcome, OpList) },
     /// Hand a transaction to the driver. Its reply goes to a group, and from there to the caller.
     RunTransaction { reply_to: ReplyTo, shard: u16, call: Call, caller: Requester },
     /// A session has used a shard.

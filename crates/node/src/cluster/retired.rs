@@ -51,5 +51,5 @@ fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
     for owner in cx.topology.other_owners(shard) {
         note_covered(cx, owner, shard, &over);
     }
-    track(cx, shard, UNAWAITED, &minted);
+    track(cx, shard, UNAWAITED, &minted.into_iter().collect());
 }

@@ -8,7 +8,7 @@ use api::{
     PointResult, SessionId,
 };
 use cells::types::Item;
-use cells::{KeyAddress, Op, OwnedOp};
+use cells::{KeyAddress, Op, OpList};
 use replica::{Prefetch, prefetch};
 use smallvec::SmallVec;
 
@@ -34,7 +34,7 @@ use crate::primaries::Primaries;
 struct Done {
     outcome: Outcome,
     /// A sole owner need not keep them.
-    ops: Vec<OwnedOp>,
+    ops: OpList,
     /// How many it has minted.
     count: usize,
 }
@@ -179,7 +179,8 @@ impl Coordinator {
                 |cx: &mut Context| execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
             let ahead_size = Some(DiskWaits::default().ahead_size());
             let done = attempt(cx, (shard, call), ahead_size, run).ok()?;
-            let (outcome, ops) = done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()));
+            let (outcome, ops) =
+                done.unwrap_or_else(|error| (Outcome::Failed(error), OpList::new()));
             Some(Done { outcome, count: ops.len(), ops })
         })
     }
@@ -255,7 +256,7 @@ pub(super) fn execute_point(
     let operation = PointOperation::of(&call.operation)?;
     if let PointOperation::Read(item) = operation {
         let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
-        return Some((read_local(cx, shard, (call.address(), item), see)?, Vec::new()));
+        return Some((read_local(cx, shard, (call.address(), item), see)?, OpList::new()));
     }
     let done = write_point(cx, primaries, (shard, call.address()), operation, None)?;
     Some((done.outcome, done.ops))
@@ -271,12 +272,13 @@ fn write_point(
     operation: PointOperation<'_>,
     admission: Option<Admission>,
 ) -> Option<Done> {
-    let mut ops = Vec::new();
+    let is_kept = admission != Some(Admission::Alone);
+    let mut ops = if is_kept { OpList::with_capacity(1) } else { OpList::new() };
     let mut count = 0;
     let result = mint_point(cx, primaries, at, operation, &mut |op| {
         count += 1;
-        if admission != Some(Admission::Alone) {
-            ops = vec![OwnedOp::from(op)];
+        if is_kept {
+            ops.push(op.into());
         }
     })?;
     if kind_of(operation, result) == ChangeKind::Other {

@@ -11,7 +11,7 @@
 //! Invariant: what it has said of keys and channels leaves with its reply, and no sooner.
 
 use api::{Level, Outcome, SessionId};
-use cells::OwnedOp;
+use cells::OpList;
 use smallvec::smallvec;
 
 use super::Coordinator;
@@ -47,7 +47,7 @@ pub(super) struct Ran {
 impl Ran {
     /// A call on one shard that has seen no proposal.
     #[inline]
-    pub(super) fn on(shard: u16, kind: ReplicaKind, level: Level, ops: Vec<OwnedOp>) -> Self {
+    pub(super) fn on(shard: u16, kind: ReplicaKind, level: Level, ops: OpList) -> Self {
         let written = if ops.is_empty() { Written::new() } else { smallvec![(shard, ops)] };
         Self { shard, kind, level, written, rests_on: None }
     }
@@ -80,7 +80,7 @@ impl Coordinator {
                 None => self.reply(requester, outcome, is_sloppy),
             };
         }
-        let size = || written.iter().flat_map(|(_, ops)| ops).map(OwnedOp::size).sum();
+        let size = || written.iter().map(|(_, ops)| ops.size()).sum();
         if written.len() == 1 || may_span_shards(cx, shard, kind, size()) {
             return self.replicate(cx, reply_to, ran, outcome);
         }
@@ -132,7 +132,7 @@ impl Coordinator {
         cx: &mut Context,
         (shard, session): (u16, SessionId),
         admission: Admission,
-        ops: Vec<OwnedOp>,
+        ops: OpList,
         count: usize,
     ) -> Option<UnitId> {
         if count > 0 {

@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 use api::{
     Bytes, Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, Publication, SessionId,
 };
-use cells::{Keyspace, OwnedOp};
+use causality::Dot;
+use cells::{Keyspace, OpList};
 use smallvec::SmallVec;
 
 use super::Coordinator;
@@ -212,13 +213,17 @@ impl Admitted {
         Ran { shard, kind, level, written: written.into_parts(), rests_on }
     }
 
-    fn keep(&mut self, shard: u16, call: &Call<impl Bytes>, ops: Vec<OwnedOp>) {
+    fn keep(&mut self, shard: u16, call: &Call<impl Bytes>, ops: OpList) {
         self.attempt = None;
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
         }
         self.written.add(shard, ops);
     }
+}
+
+fn first_dot(ops: &OpList) -> Dot {
+    ops.first().expect("no part is empty").dot
 }
 
 /// Prepares the first write of a transaction: all of them are stored together, at one time.
@@ -395,7 +400,7 @@ impl Coordinator {
         cx.changes.take_said();
         let mut firsts = BTreeMap::new();
         for (shard, ops) in std::mem::take(&mut running.written).into_parts() {
-            firsts.entry(shard).or_insert(ops[0].dot);
+            firsts.entry(shard).or_insert(first_dot(&ops));
         }
         if let (shard, ReplicaKind::Fallback) = running.at {
             let time = cx.time();
@@ -449,7 +454,7 @@ impl Coordinator {
         for (shard, ops) in
             self.transactions.admitted.iter().take(1).flat_map(|one| one.written.iter())
         {
-            cx.unfinished.entry(*shard).or_insert(ops[0].dot);
+            cx.unfinished.entry(*shard).or_insert(first_dot(ops));
         }
     }
 

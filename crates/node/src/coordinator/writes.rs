@@ -5,7 +5,7 @@
 
 use api::{Bytes, Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
-use cells::{Family, KeyAddress, OwnedOp};
+use cells::{Family, KeyAddress, OpList};
 use smallvec::SmallVec;
 use storage::ReadId;
 use wire::{After, Batch, Message, Ops, Parts, ShardId, ShardOps};
@@ -32,7 +32,7 @@ use crate::primaries::{Primaries, has_one_primary};
 use crate::proposals::may_leave_unlogged;
 
 /// The operations of one unit, by shard in ascending order. No shard is without one.
-pub(super) type Written = SmallVec<[(u16, Vec<OwnedOp>); 1]>;
+pub(super) type Written = SmallVec<[(u16, OpList); 1]>;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner; returns false if it waits to run again. With an
@@ -176,8 +176,8 @@ impl Coordinator {
             let absent = owners.iter().filter(|node| !cx.is_reachable(**node));
             absent.for_each(|node| waiting.requirement.answered(*node));
         }
-        let last = written.last().and_then(|(_, ops)| ops.last());
-        let last = last.expect("owners acknowledge operations").dot;
+        let last = written.last().and_then(|(_, ops)| ops.last_dot());
+        let last = last.expect("owners acknowledge operations");
         // A unit is applied whole, so its first part names all causes, and one dot stands for it.
         let mut after = match kind {
             ReplicaKind::Owned => cx.take_causes(waiting.shard, last),
@@ -192,7 +192,7 @@ impl Coordinator {
                 track(cx, shard, request, &ops);
             }
             waiting.size +=
-                ops.iter().map(|op| OpRef::of(op, shard, kind).size as usize).sum::<usize>();
+                ops.iter().map(|op| OpRef::of(&op, shard, kind).size as usize).sum::<usize>();
             let batch = Batch { shard: ShardId(shard), request };
             parts.push(ShardOps::new(batch, std::mem::take(&mut after), ops.into()));
         }
@@ -221,7 +221,7 @@ impl Coordinator {
     ) -> bool {
         let is_own = |ShardId(shard), ops: &Ops| {
             let actor = cx.replicas.get(shard).map(replica::Replica::actor);
-            self.primaries.leads(now, shard) && ops.iter().all(|op| Some(op.dot.actor) == actor)
+            self.primaries.leads(now, shard) && ops.heads().all(|op| Some(op.dot.actor) == actor)
         };
         match message {
             // What a relay passes on must not be overtaken by its own writes, which may rest on it.
@@ -250,7 +250,7 @@ fn execute_call(
     }
     attempt(cx, (shard, call), ahead_size, |cx| {
         let done = execute(cx, primaries, (shard, ReplicaKind::Owned), call);
-        done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
+        done.unwrap_or_else(|error| (Outcome::Failed(error), OpList::new()))
     })
 }
 
@@ -277,6 +277,6 @@ pub(super) fn are_shards_united(cx: &Context) -> bool {
 }
 
 /// Whether operations change an account of a bounded counter.
-pub(super) fn writes_account(ops: &[OwnedOp]) -> bool {
-    ops.iter().any(|op| op.cell.column.first() == Some(&(Family::Account as u8)))
+pub(super) fn writes_account(ops: &OpList) -> bool {
+    ops.heads().any(|op| op.cell.column.first() == Some(&(Family::Account as u8)))
 }

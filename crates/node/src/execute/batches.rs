@@ -8,7 +8,7 @@ use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError
 use cells::types::counter::{self, Tally};
 use cells::types::key;
 use cells::{
-    Cell, CellAddress, CellHash, Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl,
+    Cell, CellAddress, CellHash, Family, KeyAddress, OpList, ReadCells as _, ReadControl,
     TypeError, Version, version_digest,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -39,9 +39,9 @@ pub(super) fn execute_batch(
     batch: &Batch,
 ) -> Result<Executed, CallError> {
     if !is_unchanged(cx, primaries, (shard, kind), batch)? {
-        return Ok((Outcome::Nothing, Vec::new()));
+        return Ok((Outcome::Nothing, OpList::new()));
     }
-    let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
+    let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), OpList::new());
     let (mut size, mut written) = (0, 0);
     let elements_max = cx.config.coordination.command_elements_max.saturating_mul(LIMITS_FACTOR);
     let elements_before = cx.counts.elements;
@@ -54,7 +54,7 @@ pub(super) fn execute_batch(
             Operation::Name(name) => {
                 let key = KeyAddress { keyspace: part.keyspace, key: &part.key };
                 cx.changes.rename(said_before, key, *name);
-                Ok((Outcome::Done, Vec::new()))
+                Ok((Outcome::Done, OpList::new()))
             }
             Operation::Batch(_) | Operation::OnShard { .. } => Err(CallError::EmptyKey),
             _ if part.key.is_empty() => Err(CallError::EmptyKey),
@@ -83,8 +83,8 @@ pub(super) fn execute_batch(
                 let is_dropped =
                     size > ANSWER_SIZE_MAX && outcome.size() > api::SHORT_ANSWER_SIZE_MAX;
                 size += outcome.size();
-                written += minted.iter().map(OwnedOp::payload_size).sum::<usize>();
-                append(&mut ops, minted);
+                written += minted.iter().map(|op| op.payload().len()).sum::<usize>();
+                ops.append(minted);
                 if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
             }
             Err(error) => {
@@ -97,15 +97,6 @@ pub(super) fn execute_batch(
     }
     cx.cache.exemptions = exemptions;
     Ok((Outcome::Batch(outcomes), ops))
-}
-
-/// A copy's operations are many, and mostly the only ones: they are not moved again.
-fn append(ops: &mut Vec<OwnedOp>, minted: Vec<OwnedOp>) {
-    if ops.is_empty() {
-        *ops = minted;
-    } else {
-        ops.extend(minted);
-    }
 }
 
 /// Whether every key that a batch checks has the version that it expects.

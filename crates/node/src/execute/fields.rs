@@ -23,8 +23,8 @@ pub(super) fn run(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
-    if let FieldAction::Replace { values } = action {
-        return replace(cells, fields, values, draft, said);
+    if let FieldAction::Replace { pairs, expiries } = action {
+        return replace(cells, pairs, expiries, draft, said);
     }
     expect_kind(cells, Kind::Map)?;
     let now = cells.now();
@@ -113,16 +113,16 @@ fn set(
 
 fn replace(
     cells: &mut Reader<'_>,
-    fields: &[Vec<u8>],
-    values: &[(Vec<u8>, Option<Millis>)],
+    pairs: &api::Slices,
+    expiries: &BTreeMap<Vec<u8>, Millis>,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
     let now = cells.now();
-    let live = fields.iter().zip(values).filter(|(_, (_, at))| at.is_none_or(|at| at > now));
+    let live = pairs.pairs().filter(|(field, _)| expiries.get(*field).is_none_or(|at| *at > now));
     said.extend(replace_key(cells, live.clone().count(), ChangeKind::MapSet, draft)?);
-    for (field, (value, expiry)) in live {
-        map::set_until(cells, field, value, *expiry, draft)?;
+    for (field, value) in live {
+        map::set_until(cells, field, value, expiries.get(field).copied(), draft)?;
     }
     Ok(Outcome::Done)
 }

@@ -18,7 +18,7 @@ pub(super) fn run(
 ) -> Evaluated {
     if let ListOperation::Replace { values } = operation {
         said.extend(replace_key(cells, values.len(), ChangeKind::PushBack, draft)?);
-        list::push(cells, End::Back, &slices(values), draft)?;
+        list::push(cells, End::Back, &Vec::from_iter(values), draft)?;
         return Ok(count(values.len() as u64));
     }
     expect_kind(cells, Kind::List)?;

@@ -49,7 +49,7 @@ pub(super) fn execute_once(
         Outcome::Value(receipt) => {
             let kept = receipt.strip_prefix(&hash).ok_or(CallError::IdempotencyKeyReused)?;
             let outcome = Outcome::from_bytes(kept);
-            (outcome.map_err(|error| CallError::Storage(error.to_string()))?, Vec::new())
+            (outcome.map_err(|error| CallError::Storage(error.to_string()))?, cells::OpList::new())
         }
         _ if is_full(cx, at.0, &stem) => return Err(CallError::TooManyReceipts),
         _ => execute_batch(cx, primaries, at, call, batch)?,
@@ -66,7 +66,7 @@ pub(super) fn execute_once(
         lifetime: Lifetime::Until(cx.time().plus(LIFETIME_MS)),
         condition: SetCondition::Always,
     };
-    ops.extend(execute(cx, primaries, at, &on_receipt(write))?.1);
+    ops.append(execute(cx, primaries, at, &on_receipt(write))?.1);
     Ok((outcome, ops))
 }
 

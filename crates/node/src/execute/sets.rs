@@ -61,12 +61,14 @@ pub(super) fn run(
 /// Replaces the key's value, of any type, with a set.
 fn replace(
     cells: &mut Reader<'_>,
-    members: &[Vec<u8>],
+    members: &api::Slices,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
     said.extend(replace_key(cells, members.len(), ChangeKind::SetAdd, draft)?);
-    let members = each_once(members);
+    let mut members = Vec::from_iter(members);
+    members.sort_unstable();
+    members.dedup();
     for member in &members {
         set::add(cells, member, draft)?;
     }

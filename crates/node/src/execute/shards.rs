@@ -4,7 +4,7 @@
 
 use api::{CallError, ChangeKind, KeyType, Outcome, Position, ShardOperation};
 use causality::Millis;
-use cells::{KeyAddress, Keyspace, OwnedOp};
+use cells::{KeyAddress, Keyspace, OpList, OwnedOp};
 use replica::{Replica, ReplicaError};
 use storage::Store;
 
@@ -58,10 +58,10 @@ pub(super) fn execute_on_shard(
                 }
                 ops.extend(cleared);
             }
-            return Ok((Outcome::Done, ops));
+            return Ok((Outcome::Done, OpList::from_iter(ops)));
         }
     };
-    Ok((outcome, Vec::new()))
+    Ok((outcome, OpList::new()))
 }
 
 /// Clears a keyspace, unless it is empty.

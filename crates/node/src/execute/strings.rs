@@ -8,7 +8,7 @@ use causality::Millis;
 use cells::types::counter;
 use cells::types::key::Kind;
 use cells::types::{Draft, bitmap, key, string};
-use cells::{Family, OwnedBody, OwnedOp, ReadCells};
+use cells::{Family, OpList, OwnedBody, ReadCells};
 use replica::Reader;
 
 use super::bytes::{answer, expect_string, get, with_bytes};
@@ -102,12 +102,12 @@ pub(super) fn resolve(
 /// Returns the context for a client's next write after a `Resolve`. It names only the new version:
 /// the client has not seen the remaining siblings.
 #[cold]
-pub(super) fn next_context(minted: &[OwnedOp], contexts: Contexts<'_>) -> Option<Outcome> {
-    let is_value = |op: &&OwnedOp| {
+pub(super) fn next_context(minted: &OpList, contexts: Contexts<'_>) -> Option<Outcome> {
+    let is_value = |op: &&cells::OwnedOp| {
         *op.cell.column == [Family::Register as u8]
             && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_written(payload))
     };
-    let dots = vec![minted.iter().find(is_value)?.dot];
+    let dots = vec![minted.heads().find(is_value)?.dot];
     Some(Outcome::Value(contexts.seal(&string::Seen { dots, ..Default::default() }).0))
 }
 

@@ -29,7 +29,9 @@ pub(super) fn run(
     said: &mut ChangeKinds,
 ) -> Evaluated {
     match operation {
-        ZsetOperation::Replace { members } => return replace(cells, members, draft, said),
+        ZsetOperation::Replace { members, scores } => {
+            return replace(cells, members, scores, draft, said);
+        }
         ZsetOperation::All if key::is_shown(cells, Kind::Zset)? => {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
             return Ok(Outcome::Scored(ranges::select(
@@ -203,15 +205,17 @@ fn remove<'m>(
 /// Replaces the key's value, of any type, with a sorted set.
 fn replace(
     cells: &mut Reader<'_>,
-    members: &[(Score, Vec<u8>)],
+    members: &api::Slices,
+    scores: &[Score],
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
     said.extend(replace_key(cells, members.len(), ChangeKind::ZsetAdd, draft)?);
     // Of a member that is named twice, the last score counts.
-    let mut members = Vec::from_iter(members.iter().rev());
-    members.sort_by_key(|(_, member)| member);
-    members.dedup_by_key(|(_, member)| member);
+    let mut members = Vec::from_iter(scores.iter().zip(members));
+    members.reverse();
+    members.sort_by_key(|(_, member)| *member);
+    members.dedup_by_key(|(_, member)| *member);
     for (score, member) in &members {
         zset::add(cells, member, score.get(), draft)?;
     }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use causality::{HybridTime, Millis, NodeId};
 use cells::types::counter;
-use cells::{Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
+use cells::{Body, CellAddress, Insert, Keyspace, Op, OpList, OwnedCellAddress};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -62,9 +62,9 @@ enum Name {
 }
 
 impl Name {
-    fn hash(self, op: &OwnedOp) -> u64 {
+    fn hash(self, op: &Op<'_>) -> u64 {
         match self {
-            Self::Key => op.cell.borrow().key.hash(),
+            Self::Key => op.cell.key.hash(),
             Self::Field => hash_of_cell(op),
         }
     }
@@ -89,9 +89,9 @@ struct Counter {
 }
 
 impl Counter {
-    fn note_collision(&mut self, cell: &OwnedCellAddress, other: NodeId) {
+    fn note_collision(&mut self, cell: CellAddress<'_>, other: NodeId) {
         let count = self.collision.as_ref().map_or(0, |it| it.count) + 1;
-        self.collision = Some(Collision { cell: cell.clone(), other, count }.into());
+        self.collision = Some(Collision { cell: cell.into(), other, count }.into());
     }
 
     const fn gives_ids(&self) -> bool {
@@ -126,7 +126,7 @@ impl Ids {
     }
 
     /// Notes the sum that an increment here has returned.
-    pub(super) fn note_sum(&mut self, increment: &OwnedOp, value: u64) {
+    pub(super) fn note_sum(&mut self, increment: &Op<'_>, value: u64) {
         if self.counters.len() >= COUNTERS_COUNT_MAX {
             // Rate limiters come and go.
             self.counters.retain(|_, it| it.keys_count > 0 || it.sums_count >= FEW_COUNT);
@@ -134,7 +134,7 @@ impl Ids {
                 self.counters.clear();
             }
         }
-        let (hash, keyspace) = (hash_of_cell(increment), increment.cell.keyspace);
+        let (hash, keyspace) = (hash_of_cell(increment), increment.cell.key.keyspace);
         let counter = self.counters.entry(hash).or_default();
         counter.last_sum = value;
         counter.sums_count += 1;
@@ -146,26 +146,32 @@ impl Ids {
     }
 
     /// Looks at the operations of any other write here.
-    pub(super) fn note_write(&mut self, topology: &Topology, ops: &[OwnedOp]) {
+    pub(super) fn note_write(&mut self, topology: &Topology, ops: &OpList) {
         if self.is_empty() {
             return;
         }
-        self.note_name(topology, Name::Key, ops);
-        for field in ops.iter().filter(|op| is_field(op)) {
-            self.note_name(topology, Name::Field, std::slice::from_ref(field));
+        self.note_name(topology, Name::Key, &ops.iter());
+        for field in ops.iter().filter(is_field) {
+            self.note_name(topology, Name::Field, &std::iter::once(field));
         }
     }
 
-    fn note_name(&mut self, topology: &Topology, name: Name, ops: &[OwnedOp]) {
-        let is_insert = |op: &&OwnedOp| matches!(op.body, OwnedBody::Insert { .. });
-        let Some(first) = ops.iter().find(is_insert) else { return };
-        let overwritten = ops.iter().find_map(|op| Some(op.removed.first()?.actor.node()));
+    fn note_name<'a>(
+        &mut self,
+        topology: &Topology,
+        name: Name,
+        ops: &(impl Iterator<Item = Op<'a>> + Clone),
+    ) {
+        let Some(first) = &ops.clone().find(|op| matches!(op.body, Body::Insert(_))) else {
+            return;
+        };
+        let overwritten = ops.clone().find_map(|op| Some(op.removed.first()?.actor.node()));
         if overwritten.is_some_and(|node| topology.is_near(node)) {
             return;
         }
         let text: &[u8] = match name {
-            Name::Key => &first.cell.key,
-            Name::Field => &first.cell.column,
+            Name::Key => first.cell.key.key,
+            Name::Field => first.cell.column,
         };
         let words = text.split(|byte| !byte.is_ascii_digit());
         let numbers = words.filter_map(|word| str::from_utf8(word).ok()?.parse().ok());
@@ -191,10 +197,11 @@ impl Ids {
             if let Some(other) = overwritten {
                 // A cache overwrites all the time, so one match says little.
                 if counter.keys_count >= OVERWRITING_COUNT_MIN {
-                    counter.note_collision(&first.cell, other);
+                    counter.note_collision(first.cell, other);
                 }
             } else if self.created.len() < KEYS_COUNT_MAX {
-                let contents = ops.iter().filter_map(hash_of_content).take(CELLS_COUNT).collect();
+                let contents = ops.clone().filter_map(|op| hash_of_content(&op));
+                let contents = contents.take(CELLS_COUNT).collect();
                 let created = Created { counter: sum.counter, time: first.time, contents };
                 self.created.insert(name.hash(first), created);
             }
@@ -202,7 +209,7 @@ impl Ids {
     }
 
     /// Looks at an operation of another datacenter.
-    pub(super) fn note_remote(&mut self, op: &OwnedOp) {
+    pub(super) fn note_remote(&mut self, op: &Op<'_>) {
         if is_increment(op) {
             self.counters.entry(hash_of_cell(op)).and_modify(|it| it.is_shared = true);
             return;
@@ -213,7 +220,7 @@ impl Ids {
         }
     }
 
-    fn compare(&mut self, name: Name, op: &OwnedOp) {
+    fn compare(&mut self, name: Name, op: &Op<'_>) {
         let key = name.hash(op);
         // One that knew of the key would have a later time. So the later of two creators notices.
         if let Some(created) = self.created.get(&key)
@@ -221,7 +228,7 @@ impl Ids {
             && hash_of_content(op).is_some_and(|content| !created.contents.contains(&content))
             && let Some(counter) = self.counters.get_mut(&created.counter)
         {
-            counter.note_collision(&op.cell, op.dot.actor.node());
+            counter.note_collision(op.cell, op.dot.actor.node());
             self.created.remove(&key);
         }
     }
@@ -242,34 +249,34 @@ impl Ids {
     }
 }
 
-pub(super) fn is_increment(op: &OwnedOp) -> bool {
-    op.cell.borrow().family().is_some_and(cells::Family::has_counters)
-        && matches!(&op.body, OwnedBody::Insert { payload, .. } if counter::is_entry(payload))
+pub(super) fn is_increment(op: &Op<'_>) -> bool {
+    op.cell.family().is_some_and(cells::Family::has_counters)
+        && matches!(&op.body, Body::Insert(insert) if counter::is_entry(insert.payload))
 }
 
 /// Whether a write is unlike a cache's: it does not expire, and the key's number follows a word, as
 /// in `job:1`. In `:1:home` and `cache:v1:home` it is a version.
-fn is_record(insert: &OwnedOp) -> bool {
-    let prefix = insert.cell.key.split(u8::is_ascii_digit).next().unwrap_or_default();
-    matches!(insert.body, OwnedBody::Insert { expiry: None, .. })
+fn is_record(insert: &Op<'_>) -> bool {
+    let prefix = insert.cell.key.key.split(u8::is_ascii_digit).next().unwrap_or_default();
+    matches!(insert.body, Body::Insert(Insert { expiry: None, .. }))
         && prefix.iter().any(u8::is_ascii_alphabetic)
         && !matches!(prefix, [.., b'v' | b'V'])
 }
 
-fn is_field(op: &OwnedOp) -> bool {
-    op.cell.borrow().family() == Some(cells::Family::MapField)
+fn is_field(op: &Op<'_>) -> bool {
+    op.cell.family() == Some(cells::Family::MapField)
 }
 
 const fn slot_of(sum: u64) -> usize {
     sum.to_le_bytes()[0] as usize
 }
 
-fn hash_of_cell(op: &OwnedOp) -> u64 {
-    xxh3_64_with_seed(&op.cell.column, op.cell.borrow().key.hash())
+fn hash_of_cell(op: &Op<'_>) -> u64 {
+    xxh3_64_with_seed(op.cell.column, op.cell.key.hash())
 }
 
-fn hash_of_content(op: &OwnedOp) -> Option<u64> {
-    let OwnedBody::Insert { payload, .. } = &op.body else { return None };
-    let is_data = op.cell.borrow().family() != Some(cells::Family::KeyExpiry);
-    is_data.then(|| xxh3_64_with_seed(payload, xxh3_64(&op.cell.column)))
+fn hash_of_content(op: &Op<'_>) -> Option<u64> {
+    let Body::Insert(Insert { payload, .. }) = &op.body else { return None };
+    let is_data = op.cell.family() != Some(cells::Family::KeyExpiry);
+    is_data.then(|| xxh3_64_with_seed(payload, xxh3_64(op.cell.column)))
 }

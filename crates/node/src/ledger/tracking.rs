@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, NodeId};
-use cells::OwnedOp;
+use cells::OpList;
 use replica::Replica;
 use wire::RequestId;
 
@@ -14,14 +14,14 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 
 /// Tracks a request's operations, whose dots are consecutive.
-pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &[OwnedOp]) {
-    let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return };
+pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &OpList) {
+    let (Some(first), Some(last)) = (ops.first(), ops.last_dot()) else { return };
     if cx.is_mutated(Mutation::WritesUnwatched) {
         return;
     }
     let owners = cx.topology.others(shard);
     let owners = owners.iter().map(|owner| owner.node);
-    let (first, last, at) = (first.dot, last.dot.counter, cx.steady_time());
+    let (first, last, at) = (first.dot, last.counter, cx.steady_time());
     let minted = Minted { request, last, count: last + 1 - first.counter, at, is_resumed: false };
     cx.ledger.minted((shard, first.actor), owners, minted);
 }

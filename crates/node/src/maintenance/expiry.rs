@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use api::ChangeKind;
 use causality::{Instant, Millis, SKEW_BOUND_MS};
 use cells::types::key::{ReapLimits, Reaped, reap};
-use cells::{CellAddress, Draft, Keyspace, OwnedOp};
+use cells::{CellAddress, Draft, Keyspace, OpList};
 use smallvec::SmallVec;
 
 use super::leftovers::broadcast;
@@ -256,13 +256,14 @@ fn reap_keyspace(
     let Ok((found, next)) = found else { return };
     *position = next;
     *left -= found.len();
-    let (mut ops, mut size) = (Vec::with_capacity(found.len()), 0);
+    let (mut ops, mut size) = (OpList::with_capacity(found.len()), 0);
     for expiration in &found {
-        let known_count = ops.len();
+        let known_count = ops.runs().len();
         reap_cell(cx, shard, expiration.cell.borrow(), limits, &mut ops);
+        let minted = &ops.runs()[known_count..];
         let is_unconfirmed = limits.written_after.is_none() && expiration.at > heard.everyone;
-        cx.counts.leftovers.unconfirmed += u64::from(is_unconfirmed && ops.len() > known_count);
-        size += ops[known_count..].iter().map(OwnedOp::size).sum::<usize>();
+        cx.counts.leftovers.unconfirmed += u64::from(is_unconfirmed && !minted.is_empty());
+        size += minted.iter().map(cells::OpRun::size).sum::<usize>();
         if size >= BATCH_SIZE {
             broadcast(cx, shard, std::mem::take(&mut ops));
             size = 0;
@@ -279,7 +280,7 @@ fn reap_cell(
     shard: u16,
     CellAddress { key, column }: CellAddress<'_>,
     limits: ReapLimits,
-    ops: &mut Vec<OwnedOp>,
+    ops: &mut OpList,
 ) {
     let time = cx.time();
     let Some(replica) = cx.replicas.get_mut(shard) else {
@@ -296,7 +297,7 @@ fn reap_cell(
     cx.counts.leftovers.removed += minted.len() as u64;
     cx.counts.leftovers.late_renewals +=
         u64::from(reaped == Reaped::LateRenewal && !minted.is_empty());
-    ops.extend(minted);
+    ops.append(minted);
     if let Reaped::Key(deadline) = reaped {
         cx.counts.leftovers.expired += 1;
         // No index has told of its expiry.

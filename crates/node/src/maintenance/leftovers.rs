@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use causality::Instant;
-use cells::{Draft, KeyAddress, OwnedOp};
+use cells::{Draft, KeyAddress, OpList};
 use replica::{LargestKeys, Leftover};
 use wire::ShardId;
 
@@ -209,12 +209,12 @@ pub(super) fn mint_unawaited(
 }
 
 /// Sends what this node has minted in the background to the other owners.
-pub(super) fn broadcast(cx: &mut Context, shard: u16, ops: Vec<OwnedOp>) {
+pub(super) fn broadcast(cx: &mut Context, shard: u16, ops: OpList) {
     cx.unstable.insert(shard);
     let request = cx.new_request();
     track(cx, shard, request, &ops);
-    let Some(last) = ops.last() else { return };
-    let after = cx.take_causes(shard, last.dot);
+    let Some(last) = ops.last_dot() else { return };
+    let after = cx.take_causes(shard, last);
     let batch = wire::Batch { shard: ShardId(shard), request };
     let part = wire::ShardOps::new(batch, after, ops.into());
     cx.emit(Effect::Replicate(crate::effect::Write::background([part].into())));

@@ -29,6 +29,6 @@ fn settle(cx: &mut Context, shard: u16) {
         if minted.is_empty() {
             return;
         }
-        broadcast(cx, shard, minted);
+        broadcast(cx, shard, minted.into_iter().collect());
     }
 }

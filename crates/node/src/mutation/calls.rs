@@ -47,7 +47,8 @@ pub(crate) fn sent_ops(cx: &Context, ops: &Ops) -> Ops {
     if !cx.is_mutated(Mutation::RemovalNotSent) {
         return ops.clone();
     }
-    let inserts = ops.iter().filter(|op| matches!(op.body, OwnedBody::Insert { .. }));
+    let inserts =
+        ops.runs().iter().filter(|run| matches!(run.head().body, OwnedBody::Insert { .. }));
     inserts.cloned().collect()
 }
 
@@ -72,7 +73,7 @@ pub(crate) fn taken_groups(
 pub(crate) fn taken_parts(cx: &Context, mut parts: wire::Parts) -> wire::Parts {
     if cx.is_mutated(Mutation::FetchedRemovalDropped) {
         for part in &mut parts {
-            let kept = part.ops.iter().filter(|op| !matches!(op.body, OwnedBody::Remove));
+            let kept = part.ops.runs().iter().filter(|run| run.head().body != OwnedBody::Remove);
             part.ops = kept.cloned().collect();
         }
     }

@@ -110,7 +110,7 @@ fn read_ahead(cx: &mut Context, message: &Message) -> Option<ReadId> {
             cells.take(ROWS_COUNT_MAX).filter_map(&mut read).max()
         }
         _ => {
-            let cells = message.ops().map(|(shard, op)| (shard, Prefetch::Cell(op.cell.borrow())));
+            let cells = message.ops().map(|(shard, op)| (shard, Prefetch::Cell(op.cell)));
             cells.take(ROWS_COUNT_MAX).filter_map(&mut read).max()
         }
     }

@@ -144,6 +144,6 @@ fn may_change_view(message: &Message) -> bool {
 pub(super) fn size_of_message(message: &Message) -> usize {
     match message {
         Message::OpsResponse { .. } | Message::Page { .. } => RESPONSE_SIZE,
-        _ => MESSAGE_SIZE + message.ops().map(|(_, op)| op.size()).sum::<usize>(),
+        _ => MESSAGE_SIZE + message.op_lists().map(|(_, ops)| ops.size()).sum::<usize>(),
     }
 }

@@ -81,8 +81,8 @@ impl Node<dyn Store> {
             Event::Received { message: Message::Unit(unit), .. } => unit.parts.first(),
             _ => None,
         };
-        let (shard, ops) = first.map_or((0, &[][..]), |part| (part.shard.0, &part.ops[..]));
-        let written = ops.iter().map(move |op| (shard, Prefetch::Cell(op.cell.borrow())));
+        let (shard, runs) = first.map_or((0, &[][..]), |part| (part.shard.0, part.ops.runs()));
+        let written = runs.iter().map(move |run| (shard, Prefetch::Cell(run.head().cell.borrow())));
         called.into_iter().chain(written)
     }
 }

@@ -100,7 +100,7 @@ impl Following {
 
     /// The time of the oldest proposal that is held.
     pub(super) fn oldest(&self) -> Option<Millis> {
-        let mut ops = self.tail.iter().flatten().flat_map(|part| part.ops.iter());
+        let mut ops = self.tail.iter().flatten().flat_map(|part| part.ops.heads());
         ops.next().map(|op| op.time.millis())
     }
 

@@ -4,7 +4,7 @@
 //! owners only after the proposals that it held when it was asked have been decided.
 
 use causality::{Clock, Dot, Instant, NodeId};
-use cells::OwnedOp;
+use cells::OpList;
 use wire::{After, Batch, Parts, ShardId, ShardOps};
 
 use super::steps::Cut;
@@ -84,7 +84,7 @@ pub(super) fn read_held(cx: &mut Context, shard: u16, dots: &Clock) -> Option<Pa
     let replica = cx.replicas.get(shard)?;
     let batch = Batch { shard: ShardId(shard), request: UNAWAITED };
     let mut parts = Parts::new();
-    let mut ops: Vec<OwnedOp> = Vec::new();
+    let mut ops = OpList::new();
     let mut size = 0;
     for dot in dots.dots().filter(|dot| !replica.is_applied(*dot)) {
         let Ok(Some(op)) = replica.log_entry(&mut cx.store, dot) else {
@@ -92,7 +92,7 @@ pub(super) fn read_held(cx: &mut Context, shard: u16, dots: &Clock) -> Option<Pa
             return None;
         };
         size += op.size();
-        ops.push(op);
+        ops.push_copy(&op.borrow());
         if size >= PART_SIZE {
             parts.push(ShardOps::new(batch, After::new(), std::mem::take(&mut ops).into()));
             size = 0;
@@ -155,8 +155,8 @@ fn commit_applied(cx: &mut Context, shard: u16) {
 pub(super) fn commit_held(cx: &mut Context, primary: NodeId, parts: &[ShardOps]) {
     apply_committed(cx, primary, parts);
     for ShardOps { shard: ShardId(shard), ops, .. } in parts {
-        for run in ops.chunk_by(|one, next| one.dot.actor == next.dot.actor) {
-            let last = run[run.len() - 1].dot;
+        for run in ops.runs().chunk_by(|one, next| one.head().dot.actor == next.head().dot.actor) {
+            let last = run[run.len() - 1].last_dot();
             if let Some(replica) = cx.replicas.get_mut(*shard) {
                 replica.commit(&mut cx.store, last);
             }
@@ -178,7 +178,7 @@ pub(super) fn replace_held<'a>(
     let keeps_all = cx.is_mutated(Mutation::DroppedProposalsKept);
     let Some(replica) = cx.replicas.get_mut(shard) else { return false };
     let mut parts = parts.filter(|part| part.shard.0 == shard);
-    let kept: Clock = parts.clone().flat_map(|part| part.ops.iter().map(|op| op.dot)).collect();
+    let kept: Clock = parts.clone().flat_map(|part| part.ops.dots()).collect();
     if !keeps_all {
         replica.drop_held_except(&mut cx.store, &kept);
     }

@@ -187,7 +187,7 @@ impl Leading {
 
     /// The time of the oldest proposal.
     pub(super) fn oldest(&self) -> Option<Millis> {
-        let mut ops = self.tail.iter().flat_map(Proposal::parts).flat_map(|part| part.ops.iter());
+        let mut ops = self.tail.iter().flat_map(Proposal::parts).flat_map(|part| part.ops.heads());
         ops.next().map(|op| op.time.millis())
     }
 
@@ -317,8 +317,8 @@ impl Leading {
     #[inline]
     fn commit(&mut self, cx: &mut Context, proposal: Proposal, number: Option<u64>) {
         for ShardOps { shard, ops, .. } in proposal.parts() {
-            if let Some((replica, last)) = cx.replicas.get_mut(shard.0).zip(ops.last()) {
-                replica.commit(&mut cx.store, last.dot);
+            if let Some((replica, last)) = cx.replicas.get_mut(shard.0).zip(ops.last_dot()) {
+                replica.commit(&mut cx.store, last);
             }
         }
         let is_merging = !proposal.is_ordered() && !cx.is_mutated(Mutation::MergingCommitUnlogged);
@@ -627,8 +627,8 @@ impl Proposals {
     #[inline]
     pub(crate) fn submit(&mut self, cx: &mut Context, write: Write) -> Option<Write> {
         let is_undecided = |part: &ShardOps| {
-            let last = part.ops.last().zip(cx.replicas.get(part.shard.0));
-            last.is_some_and(|(op, replica)| replica.is_proposed(op.dot) || replica.is_held(op.dot))
+            let last = part.ops.last_dot().zip(cx.replicas.get(part.shard.0));
+            last.is_some_and(|(dot, replica)| replica.is_proposed(dot) || replica.is_held(dot))
         };
         if !write.parts.iter().any(is_undecided) {
             return Some(write);

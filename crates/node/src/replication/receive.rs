@@ -1,7 +1,7 @@
 //! Receives the hints of fallback nodes, as an owner or as a fallback node.
 
 use causality::NodeId;
-use cells::OwnedOp;
+use cells::OpList;
 use wire::{After, Batch, Ops, Outcome, ShardOps};
 
 use super::Replication;
@@ -40,11 +40,11 @@ impl Replication {
         cx: &mut Context,
         shard: u16,
         target: NodeId,
-        ops: &[OwnedOp],
+        ops: &OpList,
     ) -> Outcome {
         let time = cx.time();
         let is_owner = |node: NodeId| cx.topology.is_reader(shard, node);
-        let is_retired = ops.iter().any(|op| cx.is_over(op.dot.actor));
+        let is_retired = ops.heads().any(|op| cx.is_over(op.dot.actor));
         if !is_owner(target) || is_owner(cx.config.me) || is_retired {
             return Outcome::Refused;
         }
@@ -56,10 +56,10 @@ impl Replication {
             let Ok(replica) = cx.fallbacks.fallback(&mut cx.store, shard) else {
                 return Outcome::Busy;
             };
-            if replica.apply(&mut cx.store, time, &op.borrow()).is_err() {
+            if replica.apply(&mut cx.store, time, &op).is_err() {
                 return Outcome::Busy;
             }
-            let op_ref = OpRef::of(op, shard, ReplicaKind::Fallback);
+            let op_ref = OpRef::of(&op, shard, ReplicaKind::Fallback);
             let minter = (op.dot.actor.node(), op.dot.actor.incarnation());
             cx.fallbacks.owe(op_ref, vec![target], is_owner(minter.0).then_some(minter));
             self.hints.hint(cx, target, op_ref);

@@ -199,6 +199,5 @@ pub(super) fn send_directly(cx: &mut Context, owner: NodeId, parts: Parts) {
 }
 
 fn is_in_pieces(parts: &Parts) -> bool {
-    let ops = parts.iter().flat_map(|part| part.ops.iter());
-    parts.len() > 1 && ops.map(cells::OwnedOp::size).sum::<usize>() > MESSAGE_SIZE_MAX
+    parts.len() > 1 && parts.iter().map(|part| part.ops.size()).sum::<usize>() > MESSAGE_SIZE_MAX
 }

@@ -54,7 +54,7 @@ impl WaitingUnits {
         let mut clocks: BTreeMap<u16, Clock> = BTreeMap::new();
         for part in self.queues.values().flatten().flat_map(|one| &one.unit.parts) {
             let clock = clocks.entry(part.shard.0).or_default();
-            part.ops.iter().for_each(|op| _ = clock.insert(op.dot));
+            part.ops.dots().for_each(|dot| _ = clock.insert(dot));
         }
         clocks.into_iter()
     }
@@ -162,7 +162,7 @@ pub(crate) fn note_dependencies(cx: &mut Context, part: &ShardOps) {
     if cx.transfers.lacks(shard)
         && let Some(replica) = cx.replicas.get(shard)
     {
-        let removed = part.ops.iter().flat_map(|op| &op.removed);
+        let removed = part.ops.heads().flat_map(|op| &op.removed);
         let missing = removed.filter(|dot| replica.may_arrive(**dot));
         missing.for_each(|dot| cx.transfers.depend_on(cx.now, shard, *dot));
     }
@@ -200,14 +200,14 @@ pub(crate) fn awaited_cause(
 /// Whether a cause is the last operation of one of some parts.
 #[inline]
 pub(super) fn is_within(parts: &[ShardOps], cause: ShardDot) -> bool {
-    let is_last = |part: &ShardOps| part.ops.last().is_some_and(|op| op.dot == cause.dot);
+    let is_last = |part: &ShardOps| part.ops.last_dot() == Some(cause.dot);
     parts.iter().rev().any(|part| part.shard == cause.shard && is_last(part))
 }
 
 fn is_applied(cx: &Context, parts: &[ShardOps]) -> bool {
     parts.iter().rev().all(|ShardOps { shard, ops, .. }| {
         let replica = cx.replicas.get(shard.0).filter(|_| !ops.is_empty());
-        replica.is_some_and(|replica| ops.iter().rev().all(|op| replica.is_applied(op.dot)))
+        replica.is_some_and(|replica| ops.dots().rev().all(|dot| replica.is_applied(dot)))
     })
 }
 

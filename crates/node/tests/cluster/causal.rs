@@ -86,7 +86,7 @@ fn a_long_transaction_that_only_reads_sees_no_half_of_another() {
 }
 
 fn writes(message: &Message, key: &str) -> bool {
-    message.ops().any(|(_, op)| *op.cell.key == *key.as_bytes())
+    message.ops().any(|(_, op)| op.cell.key.key == key.as_bytes())
 }
 
 fn has(net: &mut Net, at: NodeId, key: &str) -> bool {

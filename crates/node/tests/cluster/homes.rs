@@ -92,7 +92,7 @@ fn a_new_home_answers_only_when_it_has_the_writes_of_the_old_one() {
         let mut net = start(&[1, 1], 1, false);
         net.mutate(mutation);
         net.tap =
-            Some(Box::new(|_, _, message| message.ops().any(|(_, op)| *op.cell.key == *b"k")));
+            Some(Box::new(|_, _, message| message.ops().any(|(_, op)| op.cell.key.key == b"k")));
         net.ask(id(1), set("k", "job", Lifetime::Forever));
         let datacenter = net.datacenter_of(id(2));
         let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
@@ -354,7 +354,7 @@ fn a_new_leader_writes_its_promise_before_it_reads() {
             hide_other_leaders(message);
             let is_delayed = from == id(2) && message.ops().next().is_some();
             kept.borrow_mut().extend(is_delayed.then(|| message.clone()));
-            is_delayed || message.ops().any(|(_, op)| *op.cell.key == *b"k")
+            is_delayed || message.ops().any(|(_, op)| op.cell.key.key == b"k")
         }));
         net.cut(id(1), id(2));
         net.run(300);

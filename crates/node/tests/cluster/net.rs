@@ -625,7 +625,7 @@ impl Net {
     fn record_dots(&mut self, message: &Message) {
         for (shard, op) in message.ops().filter(|_| is_batch(message)) {
             let name = (shard, op.dot);
-            if self.ops_by_dot.entry(name).or_insert_with(|| op.clone()) != op {
+            if self.ops_by_dot.entry(name).or_insert_with(|| (&op).into()).borrow() != op {
                 self.reused_dots.insert(name);
             }
         }

@@ -36,7 +36,7 @@ fn change(rng: &mut fastrand::Rng, key: &str, now: Millis) -> Operation {
         5 => Operation::SetRemove { members: names(rng, b"member") },
         6 => Operation::MapRemove { fields: names(rng, b"field") },
         7 => Operation::MapIncrement { field: b"field".to_vec(), by: 1 },
-        8 => Operation::SetReplace { members: names(rng, b"member") },
+        8 => Operation::SetReplace { members: names(rng, b"member").into_iter().collect() },
         9 => Operation::Increment { by: rng.i64(-2..3) },
         10 => Operation::SetAdd { members: names(rng, b"member") },
         11 => Operation::MapSet { fields: vec![(names(rng, b"field").remove(0), value)] },

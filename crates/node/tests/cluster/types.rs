@@ -213,9 +213,7 @@ fn sketches_merge_without_losing_additions() {
 
 #[test]
 fn replacing_a_set_keeps_concurrent_adds() {
-    let replace = |members: &[&str]| Operation::SetReplace {
-        members: members.iter().map(|member| (*member).into()).collect(),
-    };
+    let replace = |members: &[&str]| Operation::SetReplace { members: members.iter().collect() };
     let add = |member: &str| Operation::SetAdd { members: vec![member.into()] };
     let mut net = partitioned(8, &[("s", replace(&["old", "older"]))]);
     ask(&mut net, LEFT, "s", replace(&["new"]));

@@ -231,13 +231,11 @@ impl Large {
         let (content, last) = match page {
             Outcome::Value(bytes) => (WholeValue::String(bytes.clone()), None),
             Outcome::Values(all) if self.kind == KeyType::List => {
-                (WholeValue::List(all.clone()), None)
+                (WholeValue::List(all.iter().collect()), None)
             }
-            Outcome::Values(all) => (WholeValue::Set(all.clone()), all.last()),
-            Outcome::Scored(all) => (WholeValue::Zset(all.clone()), all.last().map(|it| &it.0)),
-            Outcome::Pairs(all) => {
-                (WholeValue::Map(all.clone(), [].into()), all.last().map(|it| &it.0))
-            }
+            Outcome::Values(all) => (WholeValue::Set(all.iter().collect()), all.last()),
+            Outcome::Scored(all) => (WholeValue::zset(all), all.last().map(|it| &it.0)),
+            Outcome::Pairs(all) => (WholeValue::map(all, [].into()), all.last().map(|it| &it.0)),
             Outcome::Stream(found) if let StreamOutcome::Entries(all) = &**found => {
                 let entries = dump::stream_entries(all.clone(), self.pass.after_id)?;
                 self.pass.after_id = all.last().ok_or(CHANGED)?.id;

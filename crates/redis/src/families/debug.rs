@@ -3,6 +3,8 @@
 //! Reload subcommands reply `OK` and do nothing, because a reload would not change the data.
 //! Subcommands that change Redis's storage or replication are refused.
 
+use std::collections::BTreeSet;
+
 use api::CallError;
 use causality::Millis;
 use resp::{Aggregate, Writer};
@@ -86,8 +88,11 @@ fn digests(request: &Request<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
 
 fn digest(mut content: WholeValue) -> Result<String, Refusal> {
     match &mut content {
-        WholeValue::Set(members) => members.sort_unstable(),
-        WholeValue::Map(pairs, _) => pairs.sort_unstable(),
+        WholeValue::Set(members) => *members = BTreeSet::from_iter(&*members).into_iter().collect(),
+        WholeValue::Map(pairs, _) => {
+            *pairs =
+                BTreeSet::from_iter(pairs.pairs()).into_iter().flat_map(<[_; 2]>::from).collect();
+        }
         _ => {}
     }
     let bytes = dump::encode(content, Now::at(Millis(0)))?;

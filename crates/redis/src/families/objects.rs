@@ -158,7 +158,7 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
         | WholeValue::Sketch(_)
         | WholeValue::Json(_) => "raw",
         WholeValue::List(values) => {
-            let size = values.iter().map(Vec::len).sum::<usize>();
+            let size = values.iter().map(<[u8]>::len).sum::<usize>();
             let is_small = fits_listpack(hub, integer(values.len()), integer(size));
             if is_small { "listpack" } else { "quicklist" }
         }
@@ -178,15 +178,15 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
         }
         WholeValue::Map(pairs, expiries) => {
             let size_max = number("hash-max-listpack-value");
-            let is_small = pairs.len() <= number("hash-max-listpack-entries")
-                && pairs.iter().all(|(field, value)| field.len().max(value.len()) <= size_max);
+            let is_small = pairs.len() / 2 <= number("hash-max-listpack-entries")
+                && pairs.iter().all(|text| text.len() <= size_max);
             let packed = if expiries.is_empty() { "listpack" } else { "listpackex" };
             if is_small { packed } else { "hashtable" }
         }
-        WholeValue::Zset(scored) => {
+        WholeValue::Zset(members, _) => {
             let size_max = number("zset-max-listpack-value");
-            let is_small = scored.len() <= number("zset-max-listpack-entries")
-                && scored.iter().all(|(member, _)| member.len() <= size_max);
+            let is_small = members.len() <= number("zset-max-listpack-entries")
+                && members.iter().all(|member| member.len() <= size_max);
             if is_small { "listpack" } else { "skiplist" }
         }
     }

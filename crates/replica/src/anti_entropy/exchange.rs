@@ -209,7 +209,7 @@ impl Replica {
                 Err(ReplicaError::Sealed { .. }) => continue,
                 other => other?,
             }
-            if self.has_evidence(store, &group.cell, member.dot, &member.body)? {
+            if self.has_evidence(store, group.cell.borrow(), member.dot, &member.body.borrow())? {
                 let op = OwnedOp {
                     dot: member.dot,
                     time: member.time,
@@ -232,18 +232,18 @@ impl Replica {
     pub(super) fn has_evidence(
         &mut self,
         store: &mut dyn Store,
-        cell: &OwnedCellAddress,
+        cell: CellAddress<'_>,
         dot: Dot,
-        body: &OwnedBody,
+        body: &cells::Body<'_>,
     ) -> Result<bool, ReplicaError> {
-        let OwnedBody::Dead { expiry } = *body else { return Ok(true) };
+        let cells::Body::Dead { expiry } = *body else { return Ok(true) };
         if self.is_mutated(Mutation::DeadNeedsNoEvidence) {
             return Ok(true);
         }
-        if cell.borrow().is_dropped(expiry, self.state.horizon) {
+        if cell.is_dropped(expiry, self.state.horizon) {
             return Ok(true);
         }
-        self.is_superseded(store, cell.borrow(), dot)
+        self.is_superseded(store, cell, dot)
     }
 
     /// Returns whether an applied operation removed a version that has not arrived yet.

@@ -5,7 +5,7 @@
 //! its cause.
 
 use causality::{Actor, Clock, Dot, Millis};
-use cells::OwnedOp;
+use cells::{Op, OwnedOp};
 use storage::Store;
 use wire::shard::{OpsRequest, OpsResponse};
 
@@ -94,19 +94,19 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         now: Millis,
-        op: &OwnedOp,
+        op: &Op<'_>,
     ) -> Result<Applied, ReplicaError> {
         if self.state.is_applied(op.dot) {
             return Ok(Applied::Before);
         }
         self.check_serving()?;
-        self.check_form(&op.borrow())?;
+        self.check_form(op)?;
         if !self.may_be_fetched(op.dot) {
             self.check_actor(op.dot)?;
         }
-        if !self.has_evidence(store, &op.cell, op.dot, &op.body)? {
+        if !self.has_evidence(store, op.cell, op.dot, &op.body)? {
             return Err(ReplicaError::NoEvidence { dots: vec![op.dot] });
         }
-        self.apply_new(store, now, &op.borrow()).map(|()| Applied::Now)
+        self.apply_new(store, now, op).map(|()| Applied::Now)
     }
 }

@@ -287,8 +287,10 @@ impl Side {
     }
 
     fn receive(&mut self, from: &Self) {
-        let see = |_: &OwnedOp, done: Result<_, _>| assert!(done.is_ok());
-        self.replica.apply_all(&mut self.store, Self::NOW, &from.minted, see).unwrap();
+        let see = |_: &cells::Op<'_>, done: Result<_, _>| assert!(done.is_ok());
+        self.replica
+            .apply_all(&mut self.store, Self::NOW, &from.minted.iter().cloned().collect(), see)
+            .unwrap();
         self.replica.settle_races(&mut self.store, Self::NOW);
     }
 }

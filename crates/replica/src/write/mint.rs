@@ -7,9 +7,10 @@ use std::borrow::Cow;
 
 use causality::{Dot, Dots, HybridTime, Millis};
 use cells::types::counter::Observed;
-use cells::types::{Draft, RangeClear};
+use cells::types::{Draft, Packed, RangeClear};
 use cells::{
-    Body, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress, OwnedOp,
+    Body, CellAddress, Change, Family, Insert, KeyAddress, Op, OpList, OwnedBody, OwnedCellAddress,
+    OwnedOp,
 };
 use storage::Store;
 
@@ -57,11 +58,11 @@ impl Replica {
         key: KeyAddress<'_>,
         change: Change,
     ) -> Result<OwnedOp, ReplicaError> {
-        let mut ops = Vec::with_capacity(1);
+        let mut minted = None;
         self.with_key(store, key, |this, store, open| {
-            this.mint_change(store, now, (key, open), change, &mut ops)
+            this.mint_change(store, now, (key, open), change, |op| minted = Some(op))
         })?;
-        Ok(ops.remove(0))
+        Ok(minted.expect("it was minted"))
     }
 
     /// Mints what was drafted for an open key: the clear first, if it asks for one, then every
@@ -75,30 +76,98 @@ impl Replica {
         now: Millis,
         key: KeyAddress<'_>,
         mut open: OpenKey,
-        draft: Draft,
-    ) -> Result<Vec<OwnedOp>, ReplicaError> {
+        mut draft: Draft,
+    ) -> Result<OpList, ReplicaError> {
         let count = draft.changes().len() + usize::from(draft.has_clear());
-        if count > 1 {
-            self.check_draft(key, &draft)?;
+        let packed = draft.take_packed();
+        if count > 1 || packed.is_some() {
+            self.check_draft(key, &draft, packed.as_deref().unwrap_or_default())?;
         }
-        let mut ops = Vec::with_capacity(count);
+        let mut ops = OpList::with_capacity(count);
         if let Some(clear) = draft.first_clear(|| self.whole_clock()) {
             self.release_key(open);
             ops.push(self.mint_range_clear(store, now, key, clear)?);
             open = self.open_key(key);
         }
-        let mut changes = draft.into_changes().into_iter();
-        let done = changes.try_for_each(|change| {
-            self.mint_change(store, now, (key, &mut open.0), change, &mut ops)
-        });
+        let changes = draft.into_changes();
+        let at = (key, &mut *open.0);
+        let done = match packed {
+            None => self.mint_changes(store, now, at, changes.into_iter(), &mut ops),
+            Some(packed) => self.mint_collection(store, now, at, (changes, packed), &mut ops),
+        };
         self.close_key(store, open)?;
         done.map(|()| ops)
     }
 
     /// Checks all sizes at once: a failure halfway would leave the earlier changes written.
     #[inline(never)]
-    fn check_draft(&self, key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaError> {
+    fn check_draft(
+        &self,
+        key: KeyAddress<'_>,
+        draft: &Draft,
+        packed: &[Packed],
+    ) -> Result<(), ReplicaError> {
+        let mut packed = packed.iter().flat_map(|packed| packed.cells.pairs());
+        packed.try_for_each(|(column, payload)| self.check_sizes(key, column, payload))?;
         draft.changes().iter().try_for_each(|change| self.check_size(key, change))
+    }
+
+    #[inline]
+    fn mint_changes(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        (key, open): (KeyAddress<'_>, &mut Buffers),
+        mut changes: impl Iterator<Item = Change>,
+        ops: &mut OpList,
+    ) -> Result<(), ReplicaError> {
+        changes.try_for_each(|change| {
+            self.mint_change(store, now, (key, open), change, |op| ops.push(op))
+        })
+    }
+
+    /// Mints changes, each with the elements that are packed behind it.
+    #[inline(never)]
+    fn mint_collection(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        (key, open): (KeyAddress<'_>, &mut Buffers),
+        (changes, packed): (Vec<Change>, Vec<Packed>),
+        ops: &mut OpList,
+    ) -> Result<(), ReplicaError> {
+        let mut changes = changes.into_iter();
+        let mut minted_count = 0;
+        for Packed { after, cells } in packed {
+            let before = changes.by_ref().take(after + 1 - minted_count);
+            self.mint_changes(store, now, (key, open), before, ops)?;
+            minted_count = after + 1;
+            let expiry = ops.heads().next_back().and_then(|head| head.body.borrow().expiry());
+            for (column, payload) in cells.pairs() {
+                let cell = CellAddress { key, column };
+                let body = Body::Insert(Insert { payload, expiry });
+                let Minted { dot, time, totals } =
+                    self.read_and_mint(store, now, open, cell, (&[], body.clone()))?;
+                ops.push_copy(&Op { dot, time, cell, removed: &[], totals: &totals, body });
+            }
+        }
+        self.mint_changes(store, now, (key, open), changes, ops)
+    }
+
+    #[expect(clippy::inline_always, reason = "its arguments are large, and only passed on")]
+    #[inline(always)]
+    fn read_and_mint(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        open: &mut Buffers,
+        cell: CellAddress<'_>,
+        (removed, body): (&[Dot], Body<'_>),
+    ) -> Result<Minted, ReplicaError> {
+        self.check_serving()?;
+        self.read_before(store, open, cell.column, (removed, &body))?;
+        let new = Unminted { cell, removed, body, before: &open.before };
+        self.mint_over(store, now, &mut open.key, new).inspect_err(|_| open.key.long = None)
     }
 
     #[inline]
@@ -108,26 +177,23 @@ impl Replica {
         now: Millis,
         (key, open): (KeyAddress<'_>, &mut Buffers),
         change: Change,
-        ops: &mut Vec<OwnedOp>,
+        keep: impl FnOnce(OwnedOp),
     ) -> Result<(), ReplicaError> {
-        self.check_serving()?;
         let Change { column, removed, insert } = change;
         let cell = CellAddress { key, column: &column };
         let body = match &insert {
             Some((payload, expiry)) => Body::Insert(Insert { payload, expiry: *expiry }),
             None => Body::Remove,
         };
-        self.read_before(store, open, &column, (&removed, &body))?;
-        let new = Unminted { cell, removed: &removed, body, before: &open.before };
-        let minted = self.mint_over(store, now, &mut open.key, new);
-        let Minted { dot, time, totals } = minted.inspect_err(|_| open.key.long = None)?;
+        let Minted { dot, time, totals } =
+            self.read_and_mint(store, now, open, cell, (&removed, body))?;
         let body = match insert {
             Some((payload, expiry)) => OwnedBody::Insert { payload: payload.into(), expiry },
             None => OwnedBody::Remove,
         };
         let (keyspace, key) = (key.keyspace, key.key.into());
         let cell = OwnedCellAddress { keyspace, key, column: column.into() };
-        ops.push(OwnedOp { dot, time, cell, removed, totals, body });
+        keep(OwnedOp { dot, time, cell, removed, totals, body });
         Ok(())
     }
 

@@ -8,7 +8,7 @@
 //! all earlier ones of its actor are committed.
 
 use causality::{Actor, Clock, Counters, Dot};
-use cells::{KeyAddress, Op, OwnedOp};
+use cells::{KeyAddress, Op, OpList};
 use storage::{EntryRange, Proposal, Store, Undecided};
 
 use crate::error::ReplicaError;
@@ -95,14 +95,13 @@ impl Replica {
     /// # Errors
     /// The replica does not serve, an operation is malformed, or the store failed. Those before it
     /// are held.
-    pub fn hold(&mut self, store: &mut dyn Store, ops: &[OwnedOp]) -> Result<(), ReplicaError> {
+    pub fn hold(&mut self, store: &mut dyn Store, ops: &OpList) -> Result<(), ReplicaError> {
         self.check_serving()?;
         for op in ops {
             let id = entry_id(op.dot);
             if self.state.is_applied(op.dot) || self.proposals.undecided.find(id).is_some() {
                 continue;
             }
-            let op = op.borrow();
             self.check_form(&op)?;
             encode_record(&op, &mut self.scratch.record);
             store.propose(self.shard, id, &self.scratch.record, Proposal::Held)?;
@@ -315,11 +314,13 @@ mod tests {
         let mut ops = Vec::new();
         for by in [5, 2] {
             primary
-                .add(&mut its_store, now, key, (by, None), &mut |op| ops.push(OwnedOp::from(op)))
+                .add(&mut its_store, now, key, (by, None), &mut |op| {
+                    ops.push(cells::OwnedOp::from(op));
+                })
                 .unwrap();
         }
         follower.apply(&mut store, now, &ops[0].borrow()).unwrap();
-        follower.hold(&mut store, &ops[1..]).unwrap();
+        follower.hold(&mut store, &ops[1..].iter().cloned().collect()).unwrap();
         let column = ops[0].cell.column.to_vec();
         let delete = Change { column, removed: [ops[0].dot][..].into(), insert: None };
         follower.mint(&mut store, now, key, delete).unwrap();

@@ -156,7 +156,7 @@ fn a_frozen_replica_follows_a_log_and_then_takes_no_union_that_lacks_what_it_got
     let step = |side: &mut Side, step| side.replica.handle_sealing(&mut side.store, &step).unwrap();
     let fetch = |side: &mut Side, counter| {
         let op = write(Dot::new(retired, counter), b"a");
-        side.replica.apply_log_entry(&mut side.store, NOW, &op)
+        side.replica.apply_log_entry(&mut side.store, NOW, &op.borrow())
     };
     let allow =
         |ballot, last| Sealing::Allow { actor: retired, ballot, counters: Counters::up_to(last) };

@@ -95,7 +95,7 @@ impl Causal {
         }
         let ends = parts
             .iter()
-            .filter_map(|part| Some((part.shard.0, part.ops.first()?.dot, part.ops.last()?.dot)));
+            .filter_map(|part| Some((part.shard.0, part.ops.first()?.dot, part.ops.last_dot()?)));
         let ends: Rc<[_]> = ends.collect();
         let is_own = |dot: &Dot| dot.actor.node() == world.machines[at].id;
         let is_one_scope = world.machines[at].node().is_some_and(|node| node.orders_all_shards());

@@ -87,15 +87,16 @@ impl LateWrites {
     fn note_proposed(&mut self, world: &World<'_>, at: usize) {
         let Some(node) = world.machines[at].node() else { return };
         for (term, parts) in node.ordered_proposals() {
-            let firsts = parts.iter().map(|part| (part.shard.0, part.ops[0].dot));
-            self.proposed.entry((parts[0].shard.0, parts[0].ops[0].dot)).or_insert_with(|| Write {
+            let first_of = |part: &wire::ShardOps| (part.shard.0, part.ops.runs()[0].head().dot);
+            let firsts = parts.iter().map(first_of);
+            self.proposed.entry(first_of(&parts[0])).or_insert_with(|| Write {
                 datacenter: world.machines[at].datacenter,
                 sent: since_start(world.now),
                 term,
                 dots: firsts.collect(),
                 keys: parts
                     .iter()
-                    .flat_map(|it| it.ops.iter().map(|op| op.cell.key.clone()))
+                    .flat_map(|it| it.ops.heads().map(|op| op.cell.key.clone()))
                     .collect(),
             });
         }

@@ -48,7 +48,8 @@ impl UniqueDots {
     /// Checks the operations in a message, which its sender and its receiver now hold.
     pub(super) fn arrived(&mut self, holders: [usize; 2], message: &Message) -> Result<(), String> {
         for (shard, op) in message.ops() {
-            let header = (op.time, op.cell.clone(), op.removed.to_vec());
+            let op = cells::OwnedOp::from(&op);
+            let header = (op.time, op.cell, op.removed.to_vec());
             self.check(shard, op.dot, header, &op.body, holders)?;
         }
         if let Message::OpsResponse { shard, response, .. } = message

@@ -16,11 +16,12 @@
 use std::borrow::Cow;
 
 use causality::{Clock, Dot, Dots, Millis};
-use cells::{Body, CellAddress, Family, Insert, Op, OwnedBody, OwnedCellAddress, OwnedOp};
+use cells::{Body, CellAddress, Family, Insert, Op, OpList, OwnedBody, OwnedCellAddress, OwnedOp};
 use codec::DecodeError;
 
 use super::writer::Stamp;
 use super::{BodyReader, BodyWriter, Layout};
+use crate::ops::Ops;
 use crate::shard::{Group, Member};
 
 const REMOVE: u8 = 0;
@@ -35,6 +36,38 @@ const REMOVED_COUNTED: u8 = 3;
 
 /// A head byte and at least one byte of timestamp.
 const MEMBER_SIZE_MIN: usize = 2;
+
+/// A [`Member`] whose bytes are still those of the message.
+struct ReadMember<'a> {
+    stamp: Stamp,
+    removed: Dots,
+    totals: &'a [u8],
+    body: Body<'a>,
+}
+
+impl ReadMember<'_> {
+    /// Adds it to a list, as an operation on a cell.
+    fn add_to(self, ops: &mut OpList, cell: CellAddress<'_>) {
+        let Self { stamp: Stamp { dot, time }, removed, totals, body } = self;
+        let op = Op { dot, time, cell, removed: &removed, totals, body };
+        if !ops.pack(&op) {
+            let body = owned(op.body);
+            ops.push(OwnedOp {
+                dot,
+                time,
+                cell: cell.into(),
+                removed,
+                totals: totals.into(),
+                body,
+            });
+        }
+    }
+
+    fn into_owned(self) -> Member {
+        let Self { stamp: Stamp { dot, time }, removed, totals, body } = self;
+        Member { dot, time, removed, totals: totals.into(), body: owned(body) }
+    }
+}
 
 impl BodyWriter<'_> {
     fn member(&mut self, &Op { dot, time, cell, removed, totals, ref body }: &Op<'_>) {
@@ -70,16 +103,16 @@ impl BodyWriter<'_> {
 }
 
 impl<'a> BodyReader<'a, '_> {
-    fn member(&mut self, cell: CellAddress<'_>) -> Result<Member, DecodeError> {
+    fn member(&mut self, cell: CellAddress<'_>) -> Result<ReadMember<'a>, DecodeError> {
         let head = self.bytes.byte()?;
-        let Stamp { dot, time } = self.stamp(head)?;
+        let stamp = self.stamp(head)?;
         let (count, has_totals) = self.removed_count(head >> REMOVED_SHIFT & REMOVED_COUNTED)?;
         let mut removed = Dots::new();
         removed.reserve(self.checked_count(count, Dot::SIZE_MIN)?);
         for _ in 0..count {
             removed.push(self.dot()?);
         }
-        if removed.contains(&dot) {
+        if removed.contains(&stamp.dot) {
             return Err(DecodeError::Inconsistent("operation that supersedes itself"));
         }
         let totals = if has_totals { self.slice("totals")? } else { &[] };
@@ -91,7 +124,7 @@ impl<'a> BodyReader<'a, '_> {
         if !is_fitting(cell, &body) {
             return Err(DecodeError::Inconsistent("clear"));
         }
-        Ok(Member { dot, time, removed, totals: totals.into(), body: owned(body) })
+        Ok(ReadMember { stamp, removed, totals, body })
     }
 
     /// Returns the count of removed dots, and whether totals follow them.
@@ -118,19 +151,26 @@ impl<'a> BodyReader<'a, '_> {
     }
 }
 
-impl Layout for OwnedOp {
-    const SIZE_MIN: usize = OwnedCellAddress::SIZE_MIN + MEMBER_SIZE_MIN;
-
+/// A count, then the operations.
+impl Layout for Ops {
     fn write(&self, writer: &mut BodyWriter<'_>) {
-        let op = self.borrow();
-        writer.cell(0, op.cell);
-        writer.member(&op);
+        writer.varint(self.len() as u64);
+        for op in self.iter() {
+            writer.cell(0, op.cell);
+            writer.member(&op);
+        }
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let cell = reader.unmarked_cell()?;
-        let Member { dot, time, removed, totals, body } = reader.member(cell)?;
-        Ok(Self { dot, time, cell: cell.into(), removed, totals, body })
+        let count = reader.bytes.count("count", usize::MAX)?;
+        let count = reader.checked_count(count, OwnedCellAddress::SIZE_MIN + MEMBER_SIZE_MIN)?;
+        let mut ops = OpList::with_capacity(count);
+        for _ in 0..count {
+            let cell = reader.unmarked_cell()?;
+            reader.member(cell)?.add_to(&mut ops, cell);
+        }
+        ops.release_room();
+        Ok(ops.into())
     }
 }
 
@@ -153,7 +193,7 @@ impl Layout for Group {
         let mut members: Vec<Member> =
             Vec::with_capacity(reader.checked_count(count, MEMBER_SIZE_MIN)?);
         for _ in 0..count {
-            members.push(reader.member(cell)?);
+            members.push(reader.member(cell)?.into_owned());
         }
         if members.is_empty() || !members.is_sorted_by(|one, next| one.dot < next.dot) {
             return Err(DecodeError::Inconsistent("group"));

@@ -1,14 +1,12 @@
 //! Values that need no context: numbers, times, names, lists and options.
 
 use causality::{HybridTime, Incarnation, Millis, NodeId};
-use cells::OwnedOp;
 use codec::DecodeError;
 use smallvec::SmallVec;
 
 use super::{BodyReader, BodyWriter, Layout};
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::message::{Hello, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
-use crate::ops::Ops;
 use crate::shard::{Repair, SnapshotId};
 use crate::unit::PageEnd;
 use crate::version::{ProtocolRange, ProtocolVersion};
@@ -108,20 +106,6 @@ impl<T: Layout> Layout for SmallVec<[T; 1]> {
         match reader.bytes.count("count", usize::MAX)? {
             1 => T::read(reader).map(|only| Self::from_buf([only])),
             count => reader.items(count).map(Self::from_vec),
-        }
-    }
-}
-
-/// A count, then the operations.
-impl Layout for Ops {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.list(self);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        match reader.bytes.count("count", usize::MAX)? {
-            1 => Layout::read(reader).map(|op: OwnedOp| std::iter::once(op).collect()),
-            count => reader.items(count).map(|ops: Vec<OwnedOp>| ops.into()),
         }
     }
 }

@@ -38,10 +38,10 @@ fn take(
 ) -> Result<(), ReplicaError> {
     match message {
         Message::Unit(_) => {
-            message.ops().for_each(|(_, op)| _ = replica.apply(store, NOW, &op.borrow()));
+            message.ops().for_each(|(_, op)| _ = replica.apply(store, NOW, &op));
         }
         Message::LogResponse { .. } => {
-            message.ops().for_each(|(_, op)| _ = replica.apply_log_entry(store, NOW, op));
+            message.ops().for_each(|(_, op)| _ = replica.apply_log_entry(store, NOW, &op));
         }
         Message::OpsRequest { query, .. } => {
             replica.serve_dots(store, &query, None)?;

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use cells::OwnedOp;
+use cells::{OpList, OpRun};
 
 use crate::coordinator::writes::Written;
 use crate::effect::MESSAGE_SIZE_MAX;
@@ -19,22 +19,22 @@ pub(super) struct Parts {
 
 impl Parts {
     /// Adds the operations of one call. They stay together if they fit into a message.
-    pub(super) fn add(&mut self, shard: u16, ops: Vec<OwnedOp>) {
-        let size: usize = ops.iter().map(OwnedOp::size).sum();
-        if size > MESSAGE_SIZE_MAX && ops.len() > 1 {
+    pub(super) fn add(&mut self, shard: u16, ops: OpList) {
+        let size = ops.size();
+        if size > MESSAGE_SIZE_MAX && ops.runs().len() > 1 {
             return self.add_in_pieces(shard, ops);
         }
         self.push(shard, ops, size);
     }
 
     #[cold]
-    fn add_in_pieces(&mut self, shard: u16, ops: Vec<OwnedOp>) {
-        let mut rest = ops.into_iter();
+    fn add_in_pieces(&mut self, shard: u16, ops: OpList) {
+        let mut rest = ops.into_runs().into_iter();
         while rest.len() > 0 {
             let room = MESSAGE_SIZE_MAX - self.size % MESSAGE_SIZE_MAX;
             let mut size = 0;
-            let fills = |op: &OwnedOp| {
-                size += op.size();
+            let fills = |run: &OpRun| {
+                size += run.size();
                 size >= room
             };
             let count = rest.as_slice().iter().position(fills).map_or(rest.len(), |last| last + 1);
@@ -42,10 +42,10 @@ impl Parts {
         }
     }
 
-    fn push(&mut self, shard: u16, mut ops: Vec<OwnedOp>, size: usize) {
+    fn push(&mut self, shard: u16, ops: OpList, size: usize) {
         let start = self.message_start;
         match self.parts[start..].binary_search_by_key(&shard, |(shard, _)| *shard) {
-            Ok(index) => self.parts[start + index].1.append(&mut ops),
+            Ok(index) => self.parts[start + index].1.append(ops),
             Err(index) => self.parts.insert(start + index, (shard, ops)),
         }
         if self.size % MESSAGE_SIZE_MAX + size >= MESSAGE_SIZE_MAX {
@@ -65,7 +65,7 @@ impl Parts {
 }
 
 impl Deref for Parts {
-    type Target = [(u16, Vec<OwnedOp>)];
+    type Target = [(u16, OpList)];
 
     fn deref(&self) -> &Self::Target {
         &self.parts

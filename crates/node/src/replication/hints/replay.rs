@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
-use cells::OwnedOp;
+use cells::OpList;
 use wire::{After, Batch, Message, Outcome, ShardDot, ShardId, ShardOps};
 
 use super::{Flight, Hint, Hints, PAUSE_MS};
@@ -114,7 +114,7 @@ impl Hints {
 
     fn replay_to(&mut self, cx: &mut Context, owner: NodeId) {
         let (mut count, mut size) = (0, 0);
-        let mut by_shard: BTreeMap<u16, Vec<OwnedOp>> = BTreeMap::new();
+        let mut by_shard: BTreeMap<u16, OpList> = BTreeMap::new();
         let mut named: BTreeMap<u16, After> = BTreeMap::new();
         while size < BATCH_SIZE_MAX
             && count < BATCH_COUNT_MAX
@@ -174,12 +174,7 @@ impl Hints {
     }
 
     /// Applies the hints for this node itself, stored while it could not serve the shard.
-    fn replay_here(
-        &mut self,
-        cx: &mut Context,
-        by_shard: BTreeMap<u16, Vec<OwnedOp>>,
-        count: usize,
-    ) {
+    fn replay_here(&mut self, cx: &mut Context, by_shard: BTreeMap<u16, OpList>, count: usize) {
         let (me, mut failed) = (cx.config.me, BTreeSet::new());
         for (shard, ops) in by_shard {
             if apply_hints(cx, shard, &ops) == Outcome::Applied {

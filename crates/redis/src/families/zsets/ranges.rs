@@ -226,7 +226,7 @@ fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         Ok(replace(
             target,
             ChangeKind::ZsetRangeStore,
-            members.iter().map(|(member, score)| (*score, member.clone())),
+            members.iter().map(|(member, score)| (*score, member)),
         ))
     });
     request.call(source, Operation::Zset(options.range(first, last)?), then)
@@ -236,9 +236,10 @@ fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 pub(crate) fn replace(
     target: KeyRef,
     name: ChangeKind,
-    members: impl IntoIterator<Item = (Score, Vec<u8>)>,
+    members: impl IntoIterator<Item = (Score, impl AsRef<[u8]>)>,
 ) -> Next {
-    let replace = ZsetOperation::Replace { members: members.into_iter().collect() };
+    let (scores, members) = members.into_iter().unzip();
+    let replace = ZsetOperation::Replace { members, scores };
     target.store(Operation::Zset(replace), name)
 }
 
