@@ -97,6 +97,8 @@ pub enum Mutation {
     PageTakenWithoutLease,
     /// A page whose hashes are compared is timed over both of its round trips.
     BothTripsTimed,
+    /// A snapshot sync begins with one page in flight, however many the snapshot has.
+    SnapshotSizeIgnored,
     /// A write is answered before any other owner has it.
     WriteAnsweredEarly,
     /// A read is answered without asking any other owner.

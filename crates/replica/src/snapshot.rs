@@ -32,6 +32,14 @@ use crate::replica::Replica;
 use join::Joining;
 use receiver::Copying;
 
+/// What a row takes besides the key, the column and the values of its cell.
+const ROW_SIZE: u64 = 40;
+
+/// About how many bytes the rows of a replica take.
+const fn rows_size(version_count: u64, data_bytes: u64) -> u64 {
+    version_count.saturating_mul(ROW_SIZE).saturating_add(data_bytes)
+}
+
 /// A snapshot's description of itself.
 #[derive(Debug)]
 pub struct SnapshotState(Saved);
@@ -96,6 +104,13 @@ impl SnapshotState {
     #[must_use]
     pub const fn version_count(&self) -> u64 {
         self.0.state.element_count
+    }
+
+    /// About how many bytes its pages have in all.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        let data_bytes = self.0.sums.as_ref().map_or(0, |sums| sums.totals.bytes());
+        rows_size(self.version_count(), data_bytes)
     }
 
     /// What its rows add up to.

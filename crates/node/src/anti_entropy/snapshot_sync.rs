@@ -82,6 +82,8 @@ struct SnapshotSync {
     silent_since: Instant,
     asked_at: Instant,
     step: Step,
+    /// How many pages the snapshot has, by an estimate from its size.
+    pages_expected: u64,
     /// What this replica has of the pages in flight; `None` if it takes them whole.
     known: Option<BTreeMap<u64, KnownRows>>,
     /// The snapshot's clock, until it may be installed.
@@ -109,11 +111,15 @@ struct AskedPage {
 }
 
 impl SnapshotSync {
-    /// How many pages are in flight, if it could ask for another. It begins with one, since most
-    /// shards have no more.
+    /// How many pages are in flight, if it could ask for another. Requests beyond the last page
+    /// waste the window, so past the estimate their number only doubles with each round trip.
     fn room(&self, cx: &Context) -> Option<(usize, Instant)> {
         let Step::Copying { next, in_flight } = &self.step else { return None };
-        let may_ask = in_flight.len() as u64 <= *next && cx.is_reachable(self.source);
+        let pages_expected =
+            if cx.is_mutated(Mutation::SnapshotSizeIgnored) { 0 } else { self.pages_expected };
+        let number = *next + in_flight.len() as u64;
+        let is_likely = number < pages_expected || number <= 2 * *next;
+        let may_ask = is_likely && cx.is_reachable(self.source);
         may_ask.then_some((in_flight.len(), self.asked_at))
     }
 
@@ -185,6 +191,7 @@ impl SnapshotSyncs {
                 silent_since: now,
                 asked_at: now,
                 step,
+                pages_expected: 0,
                 known: None,
                 brought: None,
                 held_since: None,
@@ -295,6 +302,7 @@ impl SnapshotSyncs {
         let Some(state) = SnapshotState::decode(state) else { return self.abort(cx, shard, None) };
         let own_count = cx.replicas.get(shard).map_or(0, |it| it.summary().element_count);
         sync.known = (own_count > state.version_count() / COMPARED_PART_MIN).then(BTreeMap::new);
+        sync.pages_expected = state.size().div_ceil(cx.config.coordination.page_size as u64);
         sync.brought = Some(state.applied().clone());
         detect_rollback(cx, from, shard, state.applied());
         learn_sealed(cx, from, shard, state.sealed());

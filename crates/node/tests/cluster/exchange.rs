@@ -190,6 +190,37 @@ fn a_quorum_waits_for_a_required_owner_to_finish_its_snapshot_sync() {
     }
 }
 
+/// On a long link, a node without data copies shards of several pages each.
+pub fn a_small_snapshot_is_asked_for_at_once(
+    seed: u64,
+    mutation: Option<Mutation>,
+) -> Result<(), String> {
+    let mut net = Net::start_without_elections(&[3], seed, |config| {
+        config.shard_count = 64;
+        config.coordination.spreads_primaries = false;
+        config.coordination.ops_given_max = 0;
+        config.coordination.page_size = 96;
+    });
+    net.mutate(mutation);
+    net.keeps_order = true;
+    net.isolate(id(3));
+    for round in 0..5 {
+        for key in (0..600).map(|number| format!("k{number}")) {
+            net.ask_later(id(1), call(&key, set(round)));
+        }
+        net.run(100);
+    }
+    net.run(1_000);
+    net.data_delay_ms = 100;
+    net.heal();
+    // Eight shards at a time take two round trips each, and not twice as many.
+    net.run(5_000);
+    match net.nodes[&id(3)].status().delivered.snapshot_syncs {
+        60.. => Ok(()),
+        count => Err(format!("only {count} shards are copied")),
+    }
+}
+
 /// On a long link without a queue, a node copies some shards whole and then compares the others.
 pub fn comparing_pages_leaves_the_window_open(
     seed: u64,

@@ -58,7 +58,7 @@ pub struct Net {
     walls_ahead_ms: BTreeMap<NodeId, u64>,
     /// The fraction of messages that are duplicated.
     repeats: f64,
-    /// Whether writes and votes keep their order on a link, as on a connection.
+    /// Whether writes, votes and pages keep their order on a link, as on a connection.
     pub keeps_order: bool,
     /// When the latest message that keeps its order arrives, on each link.
     last_forward: BTreeMap<(NodeId, NodeId), Millis>,
@@ -734,7 +734,8 @@ impl Net {
         let mut arrives = self.now.plus(delay + if is_fetched { self.fetch_delay_ms } else { 0 });
         let is_in_order = matches!(message, Message::Forward { .. } | Message::Proposal { .. });
         let is_vote = message.is_heartbeat();
-        if is_in_order || self.keeps_order && (is_batch(&message) || is_vote) {
+        let is_page = matches!(message, Message::Page { .. } | Message::PageRequest { .. });
+        if is_in_order || self.keeps_order && (is_batch(&message) || is_vote || is_page) {
             // Pipelines and proposals rely on link order; other messages may be reordered.
             let last = self.last_forward.entry((from, to)).or_default();
             arrives = arrives.max(*last);

@@ -10,7 +10,7 @@ use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, v
 type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
 
 /// Mutations that random runs rarely expose, each with a scenario that does.
-pub const SCENARIOS: [(Mutation, Scenario); 29] = [
+pub const SCENARIOS: [(Mutation, Scenario); 30] = [
     (Mutation::OneFallbackForAll, a_fallback_counts_for_one_owner),
     (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
     (Mutation::LostWriteRetried, a_forwarded_write_runs_once),
@@ -40,6 +40,7 @@ pub const SCENARIOS: [(Mutation, Scenario); 29] = [
     (Mutation::BootstrapFromAnyNode, views::bootstrap_ignores_removed_members),
     (Mutation::NewOwnerIsNoSource, views::a_new_owner_gives_the_last_copy),
     (Mutation::BothTripsTimed, crate::exchange::comparing_pages_leaves_the_window_open),
+    (Mutation::SnapshotSizeIgnored, crate::exchange::a_small_snapshot_is_asked_for_at_once),
 ];
 
 fn at(level: Level, operation: Operation) -> api::Call {

@@ -8,6 +8,7 @@ use cells::CellAddress;
 use codec::Reader;
 use storage::{Row, Store};
 
+use super::rows_size;
 use super::source::Page;
 use super::{SnapshotState, SnapshotSync, Stage};
 use crate::error::ReplicaError;
@@ -19,9 +20,6 @@ use crate::repair::scrub::{Digests, Scrubbed};
 use crate::replica::Replica;
 use crate::state::DurableState;
 
-/// What a row takes besides the key, the column and the values of its cell.
-const ROW_SIZE: u64 = 40;
-
 /// A copy under way.
 #[derive(Debug)]
 pub(super) struct Copying {
@@ -32,9 +30,8 @@ pub(super) struct Copying {
 impl Copying {
     /// Makes room for the rows of a replica that has only its state and totals.
     pub(super) fn begin(staged: &Replica, store: &mut dyn Store) -> Self {
-        let size = staged.state.element_count.saturating_mul(ROW_SIZE);
         store.drop_rows(staged.rows);
-        store.begin_load(staged.rows, size.saturating_add(staged.data_bytes()));
+        store.begin_load(staged.rows, rows_size(staged.state.element_count, staged.data_bytes()));
         Self { reader: PageReader::default(), digests: staged.empty_digests() }
     }
 
