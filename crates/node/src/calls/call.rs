@@ -140,7 +140,9 @@ pub(crate) enum Phase {
     /// The read phase: missing operations are fetched from other owners, then the call runs.
     Reading {
         call: Call,
-        /// A clock that the replica must also cover, for the call's session.
+        /// What its session needs of any node that runs it.
+        needs: Needs,
+        /// A clock that this replica does not cover yet, and must.
         until: Option<Clock>,
         /// What the owners are asked for.
         scope: Scope,
@@ -240,8 +242,7 @@ impl PendingCall {
     pub(crate) fn into_incoming(self) -> Result<IncomingCall, Requester> {
         let ReplyTo { requester, deadline, .. } = self.reply_to;
         match self.phase {
-            Phase::Reading { call, until, .. } => {
-                let needs = until.map_or(Needs::Nothing, Needs::Clock);
+            Phase::Reading { call, needs, .. } => {
                 Ok(IncomingCall::new(requester, self.shard, call, needs, deadline))
             }
             Phase::Replicating(_) => Err(requester),

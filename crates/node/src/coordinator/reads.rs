@@ -110,14 +110,14 @@ impl Coordinator {
             }
             ran == Ok(true)
         } else {
-            let call = incoming.call;
+            let IncomingCall { call, needs, .. } = incoming;
             // A transaction may read more than the key that it is routed by.
             let is_atomic = matches!(call.operation, Operation::Atomic { .. });
             let scope = scope_of(cx, &call, is_atomic || has_forgotten || until.is_some());
             let level = asked_level(cx, level);
             let requirement = Requirement::new(level, &cx.topology.owners(shard));
             let size = call.key.len();
-            let phase = Phase::Reading { call, until, scope, plan: Box::default() };
+            let phase = Phase::Reading { call, needs, until, scope, plan: Box::default() };
             let mut waiting = PendingCall::new(reply_to, shard, requirement, phase);
             waiting.size = size;
             self.begin_read(cx, waiting);
