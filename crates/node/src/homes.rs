@@ -315,9 +315,9 @@ pub(crate) fn route_to_first(cx: &Context, shard: u16, first: &str, local: Route
 }
 
 /// Why a call has found no primary.
-pub(crate) fn routing_error(cx: &Context, call: &Call) -> CallError {
+pub(crate) fn routing_error(cx: &Context, shard: u16, call: &Call) -> CallError {
     match cx.place_of(call) {
-        _ if cx.awaits_founding() => CallError::NotFounded,
+        _ if !cx.was_founded() || cx.is_lost(shard) => CallError::NotFounded,
         Place::Anywhere | Place::Here => CallError::NoPrimary,
         Place::Afar(..) | Place::Moving => CallError::HomeAway,
         Place::First(name) if name == cx.config.datacenter => CallError::NoPrimary,

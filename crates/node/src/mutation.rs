@@ -451,6 +451,8 @@ pub enum Mutation {
     LatecomerElected,
     /// Empty founders begin to serve when all have met.
     FoundedUnasked,
+    /// The process that has founded a cluster may begin any shard empty later.
+    FoundedAgain,
     /// A shard that all its owners have lost begins empty by itself.
     LostShardBeginsEmpty,
     /// An owner that was empty is not asked again when it comes back with its old disk.

@@ -151,7 +151,7 @@ fn waits_for(cx: &Context) -> Option<Wait> {
     if cx.lost_shards().next().is_some() {
         return Some(Wait::Init);
     }
-    if !cx.is_founded() {
+    if !cx.was_founded() {
         let absent = cx.other_members().find(|node| !cx.is_reachable(*node));
         return absent.map(Wait::Founder).or((!cx.membership.may_found).then_some(Wait::Init));
     }

@@ -119,23 +119,26 @@ impl Context {
     }
 
     /// Whether any member is known to have had a rank.
-    pub(crate) fn is_founded(&self) -> bool {
+    pub(crate) fn was_founded(&self) -> bool {
         self.membership.roster.past.is_founded
     }
 
     /// Whether some replicas here earn a rank only when an operator lets them begin empty.
     pub(crate) fn awaits_founding(&self) -> bool {
-        !self.is_founded() || self.lost_shards().next().is_some()
+        !self.was_founded() || self.lost_shards().next().is_some()
     }
 
-    /// The shards of this node whose owners have all said that they have lost them.
+    /// Whether a shard of this node is lost: all its owners have said so.
+    pub(crate) fn is_lost(&self, shard: u16) -> bool {
+        self.transfers.bootstrapping.get(&shard).is_some_and(|bootstrap| {
+            self.was_founded()
+                && find_source(self, shard, bootstrap) == Source::Nowhere
+                && !may_begin_empty(self, shard, bootstrap)
+        })
+    }
+
     pub(crate) fn lost_shards(&self) -> impl Iterator<Item = u16> {
-        let is_lost = |(shard, bootstrap): &(&u16, &Bootstrap)| {
-            find_source(self, **shard, bootstrap) == Source::Nowhere
-                && !may_begin_empty(self, **shard, bootstrap)
-        };
-        let waiting = self.transfers.bootstrapping.iter().filter(|_| self.is_founded());
-        waiting.filter(is_lost).map(|(shard, _)| *shard)
+        self.transfers.bootstrapping.keys().copied().filter(|shard| self.is_lost(*shard))
     }
 
     /// Lets the lost shards begin empty.
@@ -287,7 +290,11 @@ fn find_source(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Source {
 
 /// Whether a replica may make do with what the owners have, although none of them has a rank.
 fn may_begin_empty(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
-    if cx.membership.may_found || cx.is_mutated(Mutation::FoundedUnasked) {
+    // The leave to found is used up with a node's first ranks, however long its process lives.
+    let is_founding = cx.membership.may_found
+        && (!cx.membership.roster.past.ranked.contains_key(&cx.config.me)
+            || cx.is_mutated(Mutation::FoundedAgain));
+    if is_founding || cx.is_mutated(Mutation::FoundedUnasked) {
         return true;
     }
     // An old copy has no rank, but it is not empty: the others then fetch from it.
@@ -296,7 +303,7 @@ fn may_begin_empty(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
         cx.topology.owners(shard).iter().any(|owner| cx.has_forgotten(owner.node, shard))
             && !cx.is_mutated(Mutation::LostShardBeginsEmpty)
     };
-    cx.is_founded() && (is_old_copy || bootstrap.is_given_up || !has_served())
+    cx.was_founded() && (is_old_copy || bootstrap.is_given_up || !has_served())
 }
 
 /// Whether a write that a majority of this datacenter has acknowledged may be on no disk any more.

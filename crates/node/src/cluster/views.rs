@@ -117,7 +117,7 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
         if was_lost {
             rejoin(cx, &merged);
         }
-        let was_founded = cx.is_founded();
+        let was_founded = cx.was_founded();
         adopt_roster(cx, merged);
         if was_lost {
             let owned = cx.topology.shards_of(cx.config.me);

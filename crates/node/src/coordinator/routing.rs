@@ -217,7 +217,9 @@ impl Coordinator {
             Route::Home(node) => {
                 self.forward_to(cx, node, incoming, Role::Home(sequence));
             }
-            Route::Nowhere => self.fail(incoming.requester, routing_error(cx, &incoming.call)),
+            Route::Nowhere => {
+                self.fail(incoming.requester, routing_error(cx, incoming.shard, &incoming.call))
+            }
         }
         false
     }
@@ -456,7 +458,9 @@ impl Coordinator {
                 passed_to = Some(route);
                 self.forward_to(cx, node, incoming, Role::Home(sequence.map(own_id)));
             }
-            Route::Nowhere => return self.fail(requester, routing_error(cx, &incoming.call)),
+            Route::Nowhere => {
+                return self.fail(requester, routing_error(cx, incoming.shard, &incoming.call));
+            }
             Route::Later => self.park(cx, incoming),
 
             // The sender has newer information on the primary, or will soon.

@@ -32,7 +32,7 @@ impl Coordinator {
             return self.fail(requester, CallError::Busy);
         }
         if !may_run_here(cx, call) || matches!(cx.place_of(call), Place::Agreed(..)) {
-            return self.fail(requester, routing_error(cx, call));
+            return self.fail(requester, routing_error(cx, shard, call));
         }
         // A blind write is accepted: it becomes a sibling of what its session has seen.
         if depends_on_data(cx, &call.operation) && !fallback_has(cx, shard, &incoming.needs) {

@@ -72,7 +72,9 @@ impl Coordinator {
                 incoming.deadline = cx.deadline();
                 return self.calls.queue_as(id, incoming, reason);
             }
-            WaitingFor::Primary => incoming.timeout_error(routing_error(cx, &incoming.call)),
+            WaitingFor::Primary => {
+                incoming.timeout_error(routing_error(cx, incoming.shard, &incoming.call))
+            }
             WaitingFor::Batch => CallError::NoMajority,
             WaitingFor::Window(_) | WaitingFor::Disk(_) => CallError::Busy,
             WaitingFor::Causes { from, role } => {

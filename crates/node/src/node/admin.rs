@@ -68,7 +68,7 @@ impl Node<dyn Store> {
         if !self.cx.awaits_founding() {
             return;
         }
-        if self.cx.is_founded() {
+        if self.cx.was_founded() {
             self.cx.give_up_lost_shards();
         } else if std::mem::replace(&mut self.cx.membership.may_found, true) {
             return;
@@ -79,7 +79,7 @@ impl Node<dyn Store> {
     /// Whether the cluster has served, and some member may still have data.
     #[must_use]
     pub fn is_founded(&self) -> bool {
-        self.cx.is_founded() && !self.cx.have_all_forgotten()
+        self.cx.was_founded() && !self.cx.have_all_forgotten()
     }
 
     /// Whether some shards of this node serve only after [`Self::found`].

@@ -76,7 +76,7 @@ impl Node<dyn Store> {
         if self.cx.own_state().is_out() {
             return Err(NotReady::Removed);
         }
-        if !self.cx.is_founded() {
+        if !self.cx.was_founded() {
             return Err(NotReady::NotFounded);
         }
         if let count @ 1.. = self.lost_shards_count() {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
-use node::{Event, Mutation, Notice, Wait};
+use node::{Event, Loss, MemberChange, Mutation, Notice, Wait};
 use wire::{ControlMessage, Message, Standing};
 
 use crate::net::{Backup, Net, call, id};
@@ -256,12 +256,23 @@ fn init(net: &mut Net, at: u32) {
     net.nodes.get_mut(&id(at)).unwrap().found(now);
 }
 
+/// A cluster that was told that it is new, at a node that does not own `k` if there is one.
+fn founded(nodes_count: u32) -> Net {
+    let mut net = Net::found(&[nodes_count], 1, |config| config.gossip.awaits_init = true);
+    let told = bystander(&net).map_or(1, |node| node.0);
+    init(&mut net, told);
+    net.run(3_000);
+    net
+}
+
+fn bystander(net: &Net) -> Option<NodeId> {
+    net.nodes.keys().copied().find(|node| !net.owners("k").contains(node))
+}
+
 #[test]
 fn founders_that_have_all_lost_their_disks_serve_no_empty_database() {
     check(Mutation::FoundedUnasked, |mutation| {
-        let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
-        init(&mut net, 1);
-        net.run(3_000);
+        let mut net = founded(3);
         assert_eq!(net.ask(id(3), set(Level::All)), Outcome::Done);
         net.mutate(mutation);
         (1..=3).for_each(|node| net.isolate(id(node)));
@@ -280,9 +291,7 @@ fn founders_that_have_all_lost_their_disks_serve_no_empty_database() {
 #[test]
 fn a_survivor_without_data_lets_nobody_serve_an_empty_database() {
     check(Mutation::LostShardBeginsEmpty, |mutation| {
-        let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
-        init(&mut net, 1);
-        net.run(3_000);
+        let mut net = founded(3);
         net.isolate(id(2));
         net.empty(id(3));
         net.run(3_000);
@@ -302,9 +311,7 @@ fn a_survivor_without_data_lets_nobody_serve_an_empty_database() {
 
 /// Four nodes, of which the three owners of `k` have lost their disks.
 fn lose_a_shard(mutation: Option<Mutation>) -> (Net, Vec<NodeId>, Vec<Backup>) {
-    let mut net = Net::found(&[4], 1, |config| config.gossip.awaits_init = true);
-    init(&mut net, 1);
-    net.run(3_000);
+    let mut net = founded(4);
     assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
     net.run(3_000);
     net.mutate(mutation);
@@ -331,6 +338,22 @@ fn a_shard_that_all_owners_have_lost_waits_for_an_operator() {
 }
 
 #[test]
+fn a_lost_shard_does_not_begin_empty_at_the_process_that_founded_the_cluster() {
+    check(Mutation::FoundedAgain, |mutation| {
+        let (mut net, owners, _) = lose_a_shard(mutation);
+        let founder = bystander(&net).unwrap();
+        net.isolate(owners[0]);
+        net.run(10_000);
+        let now = net.instant();
+        let removal = MemberChange::Remove(owners[0], Loss::Accepted);
+        net.nodes.get_mut(&founder).unwrap().change_members(now, &removal).unwrap();
+        net.run(20_000);
+        net.nodes[&founder].awaits_founding()
+            && matches!(get(&mut net, founder.0, Level::One), Outcome::Failed(_))
+    });
+}
+
+#[test]
 fn a_lost_shard_comes_back_with_the_disk_of_one_owner() {
     let (mut net, owners, mut backups) = lose_a_shard(None);
     net.restore(owners[0], backups.remove(0));
@@ -344,9 +367,7 @@ fn a_lost_shard_comes_back_with_the_disk_of_one_owner() {
 #[test]
 fn an_owner_that_was_empty_is_asked_again() {
     check(Mutation::EmptyReportKept, |mutation| {
-        let mut net = Net::found(&[3], 1, |config| config.gossip.awaits_init = true);
-        init(&mut net, 1);
-        net.run(3_000);
+        let mut net = founded(3);
         assert_eq!(net.ask(id(1), set(Level::All)), Outcome::Done);
         let backup = net.backup(id(1));
         (1..=3).for_each(|node| net.isolate(id(node)));
