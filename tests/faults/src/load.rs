@@ -1,5 +1,6 @@
 //! Rate-limited writers, each of which fails over to the next node on an error.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +27,7 @@ pub(crate) struct Load {
 /// Runs the writers until `during` returns.
 pub(crate) fn run<T>(
     nodes: &[SocketAddr],
+    has_lossy_links: bool,
     rate: u64,
     seed: u64,
     during: impl FnOnce() -> T,
@@ -36,7 +38,8 @@ pub(crate) fn run<T>(
     std::thread::scope(|scope| {
         let start = |writer| {
             let is_over = &is_over;
-            scope.spawn(move || Writer::new(writer, nodes, seed).run(pace, is_over))
+            scope
+                .spawn(move || Writer::new(writer, nodes, has_lossy_links, seed).run(pace, is_over))
         };
         let writers: Vec<_> = (0..WRITERS_COUNT).map(start).collect();
         // The writers must stop after a panic too, or the scope never ends.
@@ -56,6 +59,7 @@ pub(crate) fn run<T>(
 struct Writer<'a> {
     promises: Promises,
     nodes: &'a [SocketAddr],
+    has_lossy_links: bool,
     at: usize,
     client: Option<Client>,
     rng: fastrand::Rng,
@@ -65,11 +69,12 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    fn new(writer: usize, nodes: &'a [SocketAddr], seed: u64) -> Self {
+    fn new(writer: usize, nodes: &'a [SocketAddr], has_lossy_links: bool, seed: u64) -> Self {
         let rng = fastrand::Rng::with_seed(seed.wrapping_mul(1_000) + writer as u64);
         Self {
             promises: Promises::new(writer),
             nodes,
+            has_lossy_links,
             at: writer,
             client: None,
             rng,
@@ -86,7 +91,7 @@ impl<'a> Writer<'a> {
             due = due.max(now() - pace);
             sleep(due.saturating_duration_since(now()));
             let started = now();
-            let action = self.promises.decide(&mut self.rng);
+            let action = self.promises.decide(&mut self.rng, started);
             let command = self.promises.command(&action);
             let result = self.attempt(&command);
             self.promises.ended(&action, result);
@@ -110,10 +115,15 @@ impl<'a> Writer<'a> {
                 self.client = Some(client);
                 AttemptResult::Acknowledged
             }
-            _ => {
+            failed => {
+                // A node still works on a write that its client stops waiting for. And one that it
+                // has given up may be at another node, which learns of that late on a lossy link.
+                let is_under_way = matches!(&failed, Some((Err(error), _))
+                    if self.has_lossy_links || error.kind() == ErrorKind::WouldBlock);
+                drop(failed);
                 self.at += 1;
                 sleep(PAUSE);
-                AttemptResult::InDoubt
+                if is_under_way { AttemptResult::UnderWay(now()) } else { AttemptResult::InDoubt }
             }
         }
     }

@@ -5,6 +5,10 @@
 //! each must lie between its acknowledged and its attempted increments.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// The longest time that a node works on a write: its request timeout, and the grace after that.
+const UNDER_WAY_MAX: Duration = Duration::from_millis(2_500);
 
 /// How an attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +16,8 @@ pub(crate) enum AttemptResult {
     Acknowledged,
     /// No reply or an error reply: the write may or may not have been applied.
     InDoubt,
+    /// The same, and at this time it may still be under way, so that a later write can overtake it.
+    UnderWay(Instant),
 }
 
 /// What a writer does next.
@@ -45,6 +51,8 @@ pub(crate) struct Promises {
     pub(crate) deleted: BTreeSet<usize>,
     /// A key that was written and whose deletion has not been acknowledged.
     created: Option<usize>,
+    /// The strings with a write that may be under way, and until when. They are not written.
+    resting: BTreeMap<usize, Instant>,
     next: u64,
     pub(crate) acknowledged_count: u64,
     pub(crate) in_doubt_count: u64,
@@ -59,11 +67,15 @@ impl Promises {
         Self { writer, ..Self::default() }
     }
 
-    pub(crate) fn decide(&mut self, rng: &mut fastrand::Rng) -> Action {
+    pub(crate) fn decide(&mut self, rng: &mut fastrand::Rng, now: Instant) -> Action {
         self.next += 1;
         match rng.u32(..100) {
             0..50 => {
+                self.resting.retain(|_, until| now < *until);
                 let key = rng.usize(..STRINGS_COUNT);
+                if self.resting.contains_key(&key) {
+                    return Action::Count { key: key % COUNTERS_COUNT };
+                }
                 let held = self.strings.entry(key).or_default();
                 held.attempted += 1;
                 Action::Write { key, number: held.attempted }
@@ -81,13 +93,17 @@ impl Promises {
         let is_acknowledged = result == AttemptResult::Acknowledged;
         match result {
             AttemptResult::Acknowledged => self.acknowledged_count += 1,
-            AttemptResult::InDoubt => self.in_doubt_count += 1,
+            AttemptResult::InDoubt | AttemptResult::UnderWay(_) => self.in_doubt_count += 1,
         }
         match action {
             Action::Write { key, number } if is_acknowledged => {
                 self.strings.entry(*key).or_default().acknowledged = *number;
             }
-            Action::Write { .. } => {}
+            Action::Write { key, .. } => {
+                if let AttemptResult::UnderWay(at) = result {
+                    self.resting.insert(*key, at + UNDER_WAY_MAX);
+                }
+            }
             Action::Add { key, member } => {
                 self.members.entry(*key).or_default().insert(*member, result);
             }

@@ -122,12 +122,14 @@ pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<O
     }
     cluster.start_all();
     let addresses = cluster.addresses();
-    let (load, played) = load::run(&addresses, settings.rate, settings.seed, || {
-        let rng = fastrand::Rng::with_seed(settings.seed);
-        let span = Duration::from_secs(settings.seconds);
-        Stage { cluster: &mut cluster, surroundings: &surroundings, settings, rng, span }
-            .play(scenario)
-    });
+    let has_lossy_links = scenario.shape.world == World::Hosts;
+    let (load, played) =
+        load::run(&addresses, has_lossy_links, settings.rate, settings.seed, || {
+            let rng = fastrand::Rng::with_seed(settings.seed);
+            let span = Duration::from_secs(settings.seconds);
+            Stage { cluster: &mut cluster, surroundings: &surroundings, settings, rng, span }
+                .play(scenario)
+        });
     played?;
     let findings = verify::check(&cluster.addresses(), &load.promises)?;
     let sum = |path: &str| {
