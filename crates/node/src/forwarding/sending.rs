@@ -15,6 +15,7 @@ use super::Forwarder;
 use crate::calls::call::{Forwarded, IncomingCall};
 use crate::calls::envelope::{ForwardedAnswer, Role, had_no_effect, note_taken};
 use crate::calls::next::Next;
+use crate::calls::read_plan::last_resort_ms;
 use crate::context::Context;
 use crate::event::Requester;
 use crate::mutation::Mutation;
@@ -52,8 +53,8 @@ impl Forwarder<'_> {
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
             && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
-        let p99_ms = self.forwards.latencies.p99_ms(to).filter(|_| is_hedged);
-        let hedge_at = p99_ms.map(|p99_ms| cx.now.plus(p99_ms));
+        let usual_ms = || self.forwards.latencies.p99_ms(to).unwrap_or(u64::MAX);
+        let hedge_at = is_hedged.then(|| cx.now.plus(usual_ms().min(last_resort_ms(cx))));
         self.forwards.budget.asked();
         let user = self.forwards.user_of(incoming.requester);
         let forwarded = Forwarded { incoming, role, attempts, hedge_at, tried, size };
@@ -71,9 +72,12 @@ impl Forwarder<'_> {
             assert!(!forwarded.role.is_ordered(), "only its primary can answer an ordered call");
             let next =
                 self.forwards.next_owner(cx, self.calls, &forwarded.incoming, &forwarded.tried);
-            if let Some(to) = next.filter(|_| cx.now < forwarded.incoming.deadline)
-                && self.forwards.budget.take()
-            {
+            let next = next.filter(|_| cx.now < forwarded.incoming.deadline);
+            let waited_ms = cx.steady_time().since(forwarded.attempts[0].1) / 1_000;
+            let left_ms = last_resort_ms(cx).saturating_sub(waited_ms);
+            if next.is_some() && left_ms > 0 && !self.forwards.budget.take() {
+                forwarded.hedge_at = Some(cx.now.plus(left_ms));
+            } else if let Some(to) = next {
                 let role = (forwarded.role, &Vec::new());
                 let bytes = self.forwards.envelope(cx, &forwarded.incoming, role);
                 forwarded.tried.push(to);

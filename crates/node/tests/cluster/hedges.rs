@@ -46,6 +46,22 @@ fn a_read_does_not_wait_for_a_frozen_owner() {
     }
 }
 
+/// A quiet node has no latency samples, and a burst of reads exhausts the budget for hedges.
+#[test]
+fn no_read_fails_for_one_frozen_owner() {
+    for is_warm in [false, true] {
+        let (mut net, other, owners) = warm(1, None);
+        if !is_warm {
+            net.run(25_000);
+        }
+        net.freeze(owners[0]);
+        (0..90).for_each(|_| _ = net.ask_later(other, at_one(Operation::Get)));
+        net.run(200);
+        let outcomes = Vec::from_iter(net.take_replies().into_iter().map(|it| it.1));
+        assert_eq!(outcomes, vec![Outcome::Nothing; 90], "warm: {is_warm}");
+    }
+}
+
 #[test]
 fn few_writes_wait_for_a_frozen_owner() {
     for seed in 0..6 {
