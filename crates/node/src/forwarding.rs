@@ -17,11 +17,12 @@ use wire::{Causes, Message};
 
 use crate::calls::Calls;
 use crate::calls::call::{Forwarded, IncomingCall};
-use crate::calls::envelope::{self, ForwardedAnswer, Role, had_no_effect};
+use crate::calls::envelope::{self, ForwardedAnswer, ForwardedCall, Role, had_no_effect};
 use crate::calls::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::Requester;
 use crate::homes::{Homing, causes_of};
+use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 use crate::primaries::route::Route;
 use crate::shard_set::ShardSet;
@@ -74,6 +75,10 @@ pub(crate) struct PeerCall {
     pub(crate) user: UserTag,
     /// The peer takes this node for the primary, or for a way to it.
     pub(crate) is_ordered: bool,
+    /// The term in which it takes this node for the primary.
+    pub(crate) term: Option<u64>,
+    /// The link on which it came has broken.
+    pub(crate) is_orphan: bool,
     /// The shard whose clock the answer must include, for the session at the forwarding node.
     pub(crate) seen_of: Option<u16>,
     /// The primary's clock of that shard, if this node was only a proxy.
@@ -84,6 +89,30 @@ pub(crate) struct PeerCall {
     pub(crate) read: Vec<(u16, Clock)>,
     /// Its shard, if this node runs it as the home of its keyspace.
     pub(crate) at_home: Option<u16>,
+}
+
+impl PeerCall {
+    pub(crate) fn new(
+        from: NodeId,
+        request: wire::RequestId,
+        user: UserTag,
+        forwarded: &ForwardedCall,
+        shard: Option<u16>,
+    ) -> Self {
+        Self {
+            from,
+            request,
+            user,
+            is_ordered: forwarded.role.is_ordered(),
+            term: forwarded.term,
+            is_orphan: false,
+            seen_of: shard.filter(|_| forwarded.wants_seen),
+            seen: None,
+            written: Vec::new(),
+            read: Vec::new(),
+            at_home: shard.filter(|_| matches!(forwarded.role, Role::Home(_))),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -148,12 +177,23 @@ impl Forwards {
         self.peer_calls.get(&requester).is_some_and(|call| call.is_ordered)
     }
 
+    /// Whether a peer may have given up its call for a primary, and told its client so. It must not
+    /// begin to run then, here or elsewhere: it would undo what that client has written since.
+    pub(crate) fn is_abandoned(&self, cx: &Context, requester: Requester, term: u64) -> bool {
+        self.peer_calls.get(&requester).filter(|call| call.is_ordered).is_some_and(|call| {
+            let is_outdated = call.term.is_some_and(|sent_in| sent_in < term);
+            is_outdated && !cx.is_mutated(Mutation::CallOutlivesTerm)
+                || call.is_orphan && !cx.is_mutated(Mutation::CallOutlivesLink)
+        })
+    }
+
     /// Encodes a call for another node.
     pub(crate) fn envelope(
         &self,
         cx: &Context,
         incoming: &IncomingCall,
         role: (Role, &Causes),
+        term: Option<u64>,
     ) -> Box<[u8]> {
         let has_session = incoming.call.session.is_some()
             || self
@@ -163,6 +203,7 @@ impl Forwards {
         envelope::encode_call(
             &incoming.call,
             role,
+            term,
             &incoming.needs,
             has_session,
             incoming.deadline.since(cx.now),

@@ -262,7 +262,13 @@ pub enum Mutation {
     /// A node forwards calls to a primary without asking for its claims.
     PrimaryUnwatched,
     /// The link on which a write is stuck stays when the write is given up.
-    SilentLinkKept,
+    StuckLinkKept,
+    /// It stays if the peer is heard, although that answers no call.
+    HeardLinkKept,
+    /// A call that was forwarded to the primary of one term may run in a later one.
+    CallOutlivesTerm,
+    /// A forwarded call that waits for a primary may run after its link has broken.
+    CallOutlivesLink,
     /// A deposed primary keeps its proposals, as if they were committed.
     NothingRewound,
     /// A follower applies a proposal when it arrives.

@@ -342,10 +342,10 @@ fn restart(seed: u64, mutation: Option<M>) -> Checked {
 
 /// A write is stuck on its way to the primary until long after its client has given it up, and has
 /// written the key again at another node.
-fn stuck_write(seed: u64, mutation: Option<M>) -> Checked {
+fn stuck_write(seed: u64, mutation: Option<M>, links: &[(usize, usize)]) -> Checked {
     let setup = setup(3, mutation);
     let mut load = Load::start(seed, &setup);
-    for (from, to) in [(0, 2), (2, 0), (1, 2), (2, 1)] {
+    for &(from, to) in links {
         load.world.inject(Fault::Clog { from, to, span_ms: 5_000 }.into());
     }
     // Later the write goes to a proxy.
@@ -564,7 +564,14 @@ fn a_follower_that_starts_does_not_hold_up_transactions() {
 
 #[test]
 fn a_write_that_was_given_up_does_not_run_when_its_link_heals() {
-    check(stuck_write, 4, &[M::SilentLinkKept]);
+    let isolated = |seed, mutation| stuck_write(seed, mutation, &[(0, 2), (2, 0), (1, 2), (2, 1)]);
+    check(isolated, 4, &[M::StuckLinkKept]);
+}
+
+/// On a lossy link one direction may wait for its retransmission while the other flows.
+#[test]
+fn a_write_that_was_given_up_does_not_run_although_its_primary_is_heard() {
+    check(|seed, mutation| stuck_write(seed, mutation, &[(2, 0)]), 2, &[M::HeardLinkKept]);
 }
 
 #[test]

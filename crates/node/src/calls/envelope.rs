@@ -52,6 +52,8 @@ impl Role {
 pub(crate) struct ForwardedCall {
     pub(crate) call: Call,
     pub(crate) role: Role,
+    /// The count of the term in which the sender takes the receiver for the primary, if it does.
+    pub(crate) term: Option<u64>,
     pub(crate) needs: Needs,
     /// Whether the answer must include the owner's clock.
     pub(crate) wants_seen: bool,
@@ -62,7 +64,16 @@ pub(crate) struct ForwardedCall {
     /// The keyspaces in which the sender's deletes win. The receiver may not have heard of that.
     pub(crate) winning_deletes: Keyspaces,
 }
-coded_struct!(ForwardedCall { timeout_ms, role, causes, needs, wants_seen, winning_deletes, call });
+coded_struct!(ForwardedCall {
+    timeout_ms,
+    role,
+    term,
+    causes,
+    needs,
+    wants_seen,
+    winning_deletes,
+    call
+});
 
 /// An answer as it comes from another node.
 #[derive(Debug, PartialEq, Eq)]
@@ -92,6 +103,7 @@ pub(crate) fn encode_answer(answer: &ForwardedAnswer) -> Vec<u8> {
 pub(crate) fn encode_call(
     call: &Call,
     (role, causes): (Role, &Causes),
+    term: Option<u64>,
     needs: &Needs,
     wants_seen: bool,
     timeout_ms: u64,
@@ -100,6 +112,7 @@ pub(crate) fn encode_call(
     let mut out = Vec::with_capacity(SIZE_USUAL);
     timeout_ms.put(&mut out);
     role.put(&mut out);
+    term.put(&mut out);
     causes.put(&mut out);
     needs.put(&mut out);
     (wants_seen || *needs != Needs::Nothing).put(&mut out);
@@ -192,6 +205,7 @@ mod tests {
                 let asked = decode_call(&encode_call(
                     &call,
                     (role, &causes),
+                    Some(5),
                     &needs,
                     session.is_some(),
                     700,
@@ -199,6 +213,7 @@ mod tests {
                 ))
                 .unwrap();
                 assert_eq!((asked.role, &asked.causes), (role, &causes));
+                assert_eq!(asked.term, Some(5));
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.timeout_ms, 700);
                 assert_eq!(asked.winning_deletes, Keyspaces::ALL);

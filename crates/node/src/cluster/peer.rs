@@ -36,6 +36,10 @@ pub(crate) struct Peer {
     /// The first round without a link.
     pub(crate) unlinked_since: Option<Instant>,
     pub(crate) last_heard: Instant,
+    /// When it last answered a forwarded call.
+    pub(crate) answered_at: Instant,
+    /// The latest call that it has answered. All earlier ones have left the link.
+    pub(crate) answered_request: u64,
     pub(crate) watch: Option<Watch>,
     /// When it last said that it is busy.
     pub(crate) busy_at: Option<Instant>,

@@ -233,7 +233,10 @@ impl Coordinator {
 
     /// Returns `None` if the bundle is refused after all. Each of its calls checks its own lease.
     pub(crate) fn begin_bundle(&mut self, cx: &Context, bundle: &Bundle) -> Option<Answer> {
-        if !self.turn.is_open || bundle.shard.is_none() && !are_shards_united(cx) {
+        if !self.turn.is_open
+            || bundle.shard.is_none() && !are_shards_united(cx)
+            || self.is_abandoned(cx, bundle.reply_to.requester, routing_shard(bundle.shard))
+        {
             self.fail(bundle.reply_to.requester, CallError::NoPrimary);
             return None;
         }

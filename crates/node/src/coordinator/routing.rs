@@ -144,6 +144,10 @@ impl Coordinator {
 
     /// Returns where a call on a shard runs.
     pub(super) fn route(&self, cx: &Context, incoming: &IncomingCall) -> Route {
+        if self.is_abandoned(cx, incoming.requester, incoming.shard) {
+            // A peer's call for a primary never takes this route: it is sent back.
+            return Route::Near;
+        }
         let local = self.primaries.route_to_primary(cx, incoming.shard, &incoming.call);
         let route = match cx.place_of(&incoming.call) {
             Place::Anywhere | Place::Here => local,
@@ -160,6 +164,12 @@ impl Coordinator {
             }
             route => route,
         }
+    }
+
+    #[inline]
+    pub(super) fn is_abandoned(&self, cx: &Context, requester: Requester, shard: u16) -> bool {
+        matches!(requester, Requester::Peer(_))
+            && self.forwards.is_abandoned(cx, requester, self.primaries.term_of(shard))
     }
 
     /// Whether a write must wait until a majority takes this primary's proposals. If none is in
@@ -331,26 +341,13 @@ impl Coordinator {
         user: UserTag,
         bytes: &[u8],
     ) {
-        let Ok(forwarded) = envelope::decode_call(bytes) else { return };
-        let ForwardedCall { mut call, role, needs, wants_seen, timeout_ms, causes, .. } = forwarded;
+        let Ok(mut forwarded) = envelope::decode_call(bytes) else { return };
         cx.hear_winning_deletes(forwarded.winning_deletes);
-        order_at_home(cx, &mut call);
-        let shard = shard_of_call(cx, &call);
-        let seen_of = shard.filter(|_| wants_seen);
-        let (written, read) = (Vec::new(), Vec::new());
-        let at_home = shard.filter(|_| matches!(role, Role::Home(_)));
-        let is_ordered = role.is_ordered();
-        let peer_call = PeerCall {
-            from,
-            request,
-            user,
-            is_ordered,
-            seen_of,
-            seen: None,
-            written,
-            read,
-            at_home,
-        };
+        order_at_home(cx, &mut forwarded.call);
+        let shard = shard_of_call(cx, &forwarded.call);
+        let peer_call = PeerCall::new(from, request, user, &forwarded, shard);
+        let PeerCall { is_ordered, at_home, .. } = peer_call;
+        let ForwardedCall { call, role, needs, timeout_ms, causes, .. } = forwarded;
         let requester = self.forwards.accept(peer_call);
         let Some(timeout_ms) = cx.time_left(timeout_ms) else {
             // After a stall the age of a call is a guess. A peer that still waits sends it again.

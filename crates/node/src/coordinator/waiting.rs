@@ -55,7 +55,7 @@ impl Coordinator {
             match late {
                 Late::Queued(queued) => self.give_up_queued(cx, id, *queued),
                 // A write may have been done.
-                Late::Forwarded(forwarded) => self.forwarder().give_up(cx, &forwarded),
+                Late::Forwarded(forwarded) => self.forwarder().give_up(cx, id, &forwarded),
                 Late::Pending(pending) if pending.settle_at().is_some() => {
                     self.settle_for_majorities(cx, id, pending);
                 }

@@ -124,7 +124,7 @@ impl Forwarder<'_> {
             && operation.is_write()
             && !matches!(cx.place_of(&forwarded.incoming.call), Place::Agreed(..));
         if !has_receipt || matches!(requester, Requester::Mover(_)) {
-            return self.give_up(cx, &forwarded);
+            return self.give_up(cx, request, &forwarded);
         }
         let lost_at = cx.heard_at(former);
         let deadline = lost_at
@@ -140,7 +140,7 @@ impl Forwarder<'_> {
             without: Nodes::new(),
         };
         if is_afar && doubt.witnesses(cx).is_empty() {
-            return self.give_up(cx, &forwarded);
+            return self.give_up(cx, request, &forwarded);
         }
         if is_afar {
             self.forwards.keep_peer_waiting(cx, requester);
@@ -286,7 +286,7 @@ impl Forwarder<'_> {
             Forwarded { incoming, role, attempts: Vec::new(), hedge_at: None, tried, size };
         let Some((Receipt { basis: Basis { written, .. }, outcome }, heir)) = receipt.zip(heir)
         else {
-            return self.give_up(cx, &forwarded);
+            return self.give_up(cx, request, &forwarded);
         };
         let mut answer = ForwardedAnswer {
             outcome,

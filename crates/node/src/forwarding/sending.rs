@@ -2,8 +2,8 @@
 //!
 //! A call is retried at another owner if it is a read, or if the first owner is known to have done
 //! nothing. A read that exceeds its owner's 99th percentile is hedged to a second owner, for a few
-//! percent of calls at most; the first answer counts. Invariant: a write runs on at most one owner,
-//! and not at all if it is dequeued after its timeout.
+//! percent of calls at most, and any other read as a last resort; the first answer counts.
+//! Invariant: a write runs on at most one owner, and not at all once it is known to be given up.
 
 use api::{CallError, CallOrder, Outcome};
 use causality::NodeId;
@@ -19,7 +19,7 @@ use crate::calls::read_plan::last_resort_ms;
 use crate::context::Context;
 use crate::event::Requester;
 use crate::mutation::Mutation;
-use crate::timing::SILENT_MS;
+use crate::timing::{DOUBT_MS, SILENT_MS};
 
 /// Tells whether a call's session has sent a write after it.
 type IsBeforeWrite<'a> = &'a dyn Fn(Requester) -> bool;
@@ -48,7 +48,8 @@ impl Forwarder<'_> {
             Role::Home(_) => self.homing.causes_for(cx, to, incoming.shard),
             _ => Vec::new(),
         };
-        let bytes = self.forwards.envelope(cx, &incoming, (role, &causes));
+        let term = matches!(role, Role::Primary(_)).then(|| self.primaries.term_of(incoming.shard));
+        let bytes = self.forwards.envelope(cx, &incoming, (role, &causes), term);
         let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
@@ -79,7 +80,7 @@ impl Forwarder<'_> {
                 forwarded.hedge_at = Some(cx.now.plus(left_ms));
             } else if let Some(to) = next {
                 let role = (forwarded.role, &Vec::new());
-                let bytes = self.forwards.envelope(cx, &forwarded.incoming, role);
+                let bytes = self.forwards.envelope(cx, &forwarded.incoming, role, None);
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
@@ -132,6 +133,10 @@ impl Forwarder<'_> {
         request: wire::RequestId,
         bytes: &[u8],
     ) {
+        if let Some(peer) = cx.peers.get_mut(&from) {
+            peer.answered_at = cx.now;
+            peer.answered_request = peer.answered_request.max(request.0);
+        }
         let is_of_home = |forwarded: &Forwarded| matches!(forwarded.role, Role::Home(_));
         match ForwardedAnswer::from_bytes(bytes) {
             Ok(answer) if self.calls.forwarded().get(request).is_some_and(is_of_home) => {
@@ -192,23 +197,26 @@ impl Forwarder<'_> {
         }
     }
 
-    /// Ends a call whose result is unknown. A write may be stuck on the link to a silent peer, and
-    /// would run when that heals, on top of what its client has done since. So that link is reset.
-    pub(crate) fn give_up(&mut self, cx: &mut Context, forwarded: &Forwarded) {
-        let is_silent =
-            |to: &&NodeId| cx.is_reachable(**to) && !cx.is_heard_within(**to, SILENT_MS);
-        if let Some(to) = forwarded.tried.last().filter(is_silent)
+    /// Ends a call whose result is unknown. A write may be stuck on its link, and would run when
+    /// that heals, on top of what its client has done since. So that link is reset.
+    pub(crate) fn give_up(
+        &mut self,
+        cx: &mut Context,
+        request: wire::RequestId,
+        forwarded: &Forwarded,
+    ) {
+        if let Some(to) = forwarded.tried.last().filter(|to| may_be_stuck(cx, **to, request))
             && (cx.topology.is_near(*to) || matches!(forwarded.role, Role::Home(_)))
             && forwarded.incoming.call.operation.is_write()
             && !cx.out.resets.contains(to)
-            && !cx.is_mutated(Mutation::SilentLinkKept)
+            && !cx.is_mutated(Mutation::StuckLinkKept)
         {
             cx.out.resets.push(*to);
         }
         self.calls.fail(forwarded.incoming.requester, CallError::Unanswered);
     }
 
-    /// Handles a lost link to an owner. Reads are retried; writes are in doubt.
+    /// Handles a lost link. Reads are retried; writes are in doubt, in both directions.
     pub(crate) fn lose_forwards(
         &mut self,
         cx: &mut Context,
@@ -218,6 +226,9 @@ impl Forwarder<'_> {
         let lost = self.calls.sent_to(owner).collect();
         self.lose(cx, owner, lost, is_before_write);
         self.forwards.windows.close(owner);
+        for call in self.forwards.peer_calls.values_mut().filter(|call| call.from == owner) {
+            call.is_orphan = true;
+        }
     }
 
     /// Handles calls that were forwarded to a replaced primary, which may never answer.
@@ -287,4 +298,15 @@ impl Forwarder<'_> {
             }
         }
     }
+}
+
+/// Whether a call that is given up may still be on the link to a peer.
+fn may_be_stuck(cx: &Context, to: NodeId, request: wire::RequestId) -> bool {
+    let Some(peer) = cx.peers.get(&to).filter(|_| cx.is_reachable(to)) else { return false };
+    // A peer is still heard while only the way to it waits for a retransmission. One that is merely
+    // overloaded goes on answering earlier calls, and a reset would add to its load.
+    let has_arrived = request.0 <= peer.answered_request;
+    let is_answering = cx.now < peer.answered_at.plus(DOUBT_MS);
+    let is_one_way = !has_arrived && !is_answering && !cx.is_mutated(Mutation::HeardLinkKept);
+    is_one_way || !cx.is_heard_within(to, SILENT_MS)
 }

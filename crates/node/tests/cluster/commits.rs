@@ -599,6 +599,51 @@ fn a_deposed_primary_does_not_answer_a_forwarded_read_by_itself() {
     assert_eq!([None, Some(Mutation::ParkedRunUnordered)].map(unordered_count), [0, 1]);
 }
 
+/// Lets a write of node 2 reach the primary just after its lease has run out, so that it waits.
+fn park_a_forwarded_write(net: &mut Net) {
+    net.ask_later(id(2), add("a", 1));
+    let message = net.take_in_flight(wire::Kind::Forward);
+    silence(net);
+    while net.nodes[&id(1)].has_lease(0) {
+        net.run(1);
+    }
+    net.event(id(1), Event::Received { from: id(2), message });
+}
+
+/// Waits until the only open call has been given up.
+fn await_doubt(net: &mut Net) {
+    let is_answered = |_: &u32| {
+        net.run(1);
+        net.take_replies().iter().any(|it| it.1 == Outcome::Failed(CallError::Unanswered))
+    };
+    assert!((0..1_000).find(is_answered).is_some());
+}
+
+#[test]
+fn a_deposed_primary_does_not_pass_on_a_write_that_was_given_up() {
+    let value = |mutation| {
+        let mut net = start(&[3], mutation);
+        park_a_forwarded_write(&mut net);
+        await_doubt(&mut net);
+        heal(&mut net, &["a"]).remove(0)
+    };
+    assert_eq!([None, Some(Mutation::CallOutlivesTerm)].map(value), ["100", "101"]);
+}
+
+#[test]
+fn a_waiting_write_does_not_run_once_its_link_has_broken() {
+    let value = |mutation| {
+        let mut net = start(&[3], mutation);
+        park_a_forwarded_write(&mut net);
+        net.kill(id(2));
+        net.stop_dropping();
+        net.run(1_000);
+        net.ask(id(1), ordered("a", Operation::Get))
+    };
+    let expected = ["100", "101"].map(|text| Outcome::Value(text.into()));
+    assert_eq!([None, Some(Mutation::CallOutlivesLink)].map(value), expected);
+}
+
 #[test]
 fn status_says_what_calls_wait_for() {
     let reasons_at = |net: &Net, at| {
