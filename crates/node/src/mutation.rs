@@ -313,6 +313,8 @@ pub enum Mutation {
     MergingWriteShared,
     /// A bootstrap waits for the proposals of its sources, although no term may ever decide them.
     BootstrapAwaitsPrimary,
+    /// A follower reports to an emptied replica while it holds the proposals of a lost primary.
+    TailOfLostPrimaryUnreported,
     /// A damaged replica is not emptied while the sound owner has undecided proposals.
     RebuildAwaitsProposals,
     /// Held proposals are applied as far as a rebuilt peer has them, and causal order is claimed.

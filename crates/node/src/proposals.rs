@@ -227,14 +227,24 @@ impl Proposals {
     }
 
     /// The latest term of whose predecessors a replica has applied all that takes effect. `None`
-    /// while it holds what its term may have inherited.
-    pub(crate) fn decided_term(&self, cx: &Context, shard: u16) -> Option<(u64, NodeId)> {
+    /// while it holds what its term may have inherited, or what no primary vouches for.
+    pub(crate) fn decided_term(
+        &self,
+        cx: &Context,
+        primaries: &Primaries,
+        shard: u16,
+        asker: NodeId,
+    ) -> Option<(u64, NodeId)> {
         let Some(replica) = cx.replicas.get(shard) else { return Some(Default::default()) };
+        let Term { count, node } = self.terms.latest(shard);
+        // What a follower holds may be committed already. The asker gets that from the primary,
+        // unless that is gone, or is the asker itself and has lost its disk.
+        let is_led = node != asker && primaries.still_follows(cx, shard, node)
+            || cx.is_mutated(Mutation::TailOfLostPrimaryUnreported);
         let is_open = match self.role_of(shard) {
-            Some(Role::Follower(following)) => following.has_applied_any(),
+            Some(Role::Follower(following)) => following.has_applied_any() && is_led,
             _ => replica.is_ahead(),
         };
-        let Term { count, node } = self.terms.latest(shard);
         (is_open || !replica.has_undecided()).then_some((count, node))
     }
 

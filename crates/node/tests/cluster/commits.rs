@@ -251,6 +251,30 @@ fn nor_through_an_owner_that_was_emptied_and_has_accepted_no_term_since() {
     assert_eq!(balances(Some(Mutation::TermNotBootstrapped)), WRONG);
 }
 
+/// Seed 1799102517087 of `small`. The primary has committed a write with node 3 alone, which never
+/// learns that. It comes back empty, and node 3 takes no part in the next election.
+#[test]
+fn a_committed_write_survives_the_loss_of_its_primarys_disk() {
+    let value = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.drop_between(id(1), id(2));
+        net.tap = Some(Box::new(|from, _, it| {
+            from == id(1) && matches!(it, Message::Proposal { .. }) && it.ops().next().is_none()
+        }));
+        assert_eq!(net.ask(id(1), add("a", 1)), Outcome::Integer(101));
+        net.isolate(id(1));
+        net.empty(id(1));
+        net.tap =
+            Some(Box::new(|from, _, it| from == id(3) && matches!(it, Message::Proposal { .. })));
+        net.stop_dropping();
+        net.heal();
+        net.run(6_000);
+        net.tap = None;
+        heal(&mut net, &["a"]).remove(0)
+    };
+    assert_eq!([None, Some(Mutation::TailOfLostPrimaryUnreported)].map(value), ["101", "100"]);
+}
+
 /// Of the owners that elect, only node 2 has heard of the transfer, and it has lost the debit.
 #[test]
 fn a_follower_that_has_lost_a_shard_passes_on_no_half_of_a_transaction() {
