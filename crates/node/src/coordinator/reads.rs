@@ -162,8 +162,10 @@ impl Coordinator {
                 (plan.first_count, plan.hedge_at) = (plan.asked.len(), None);
             }
             if level == Level::All && may_settle(cx, shard, call) {
-                let settle_at = cx.now.plus(cx.config.request_timeout_ms - last_resort_ms(cx));
-                plan.settle_at = Some(settle_at).filter(|at| *at < waiting.reply_to.deadline);
+                // A forwarded read may have spent some of its time at the owner that hangs.
+                let left_ms = waiting.reply_to.deadline.min(cx.deadline()).since(cx.now);
+                let wait_ms = left_ms.checked_sub(last_resort_ms(cx)).filter(|ms| *ms > 0);
+                plan.settle_at = wait_ms.map(|ms| cx.now.plus(ms));
             }
             plan.local_hash = leaf_hash(cx, shard, call);
             // Equal versions say nothing about one that arrives before the call runs.

@@ -183,6 +183,26 @@ fn an_owner_that_holds_a_proposal_delays_only_the_first_read() {
 }
 
 #[test]
+fn a_read_that_was_forwarded_to_an_owner_that_hangs_outlasts_it_too() {
+    let mut net = Net::start(&[5], 1);
+    net.run(5_000);
+    assert!(add(&mut net, 1));
+    let owners = net.owners("n");
+    let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    net.freeze(owners[1]);
+    net.run(10);
+    let (read, write, staleness) = (Level::One, Level::LocalQuorum, Some(Staleness(0)));
+    let before = net.forwards_sent_to(owners[1]);
+    for _ in 0..6 {
+        net.ask_later(other, Call { read, write, staleness, ..call("n", Operation::Get) });
+    }
+    net.run(1_000);
+    assert!(net.forwards_sent_to(owners[1]) > before);
+    let numbers = Vec::from_iter(net.take_replies().iter().map(|reply| number(&reply.1)));
+    assert_eq!(numbers, [Some(1); 6]);
+}
+
+#[test]
 fn a_read_outlasts_an_owner_that_hangs_unless_its_levels_need_that_owner() {
     let ask = |read, write| {
         let mut net = Net::start(&[3], 1);
