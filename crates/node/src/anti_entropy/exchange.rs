@@ -26,6 +26,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, fetch_shard};
 use crate::ledger::tracking::{note_covered, note_held_by};
+use crate::mutation::Mutation;
 use fetches::{Moment, OpenFetches, Wanted};
 use offers::Offers;
 use unlinked::probe_unlinked;
@@ -117,9 +118,10 @@ impl Exchange {
         let moment = cx.ledger.lag.moment(cx.time());
         detect_rollback(cx, from, shard.0, &query.applied);
         note_covered(cx, from, shard.0, &query.applied);
-        // A node that hands a shard off never fetches it, so it learns the sealed actors here.
+        // Sealed actors are also learnt here. A node that hands a shard off never fetches it, and
+        // one that is copying a snapshot may have no difference left to fetch afterwards.
         if let SealedPart::Whole(sealed) = &query.sealed
-            && cx.transfers.is_leaving(shard.0)
+            && (cx.transfers.is_leaving(shard.0) || !cx.is_mutated(Mutation::SealsOnlyFetched))
         {
             learn_sealed(cx, from, shard.0, sealed);
         }

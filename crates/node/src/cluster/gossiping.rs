@@ -3,7 +3,7 @@
 //! Invariants: gossip runs inside [`Node::handle`](crate::Node::handle), with its deadlines among
 //! the node's; liveness is an estimate that decides routing, never membership.
 
-use causality::{Instant, NodeId};
+use causality::{Clock, Instant, NodeId};
 use codec::{Coded, Reader, coded_struct};
 use gossip::{Generation, Identity, Output};
 use placement::ViewHash;
@@ -157,9 +157,16 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
     cx.other_members().all(|node| has_view(cx, node) || (age >= grace && !cx.seems_alive(node)))
 }
 
-/// Whether this node holds operations of past incarnations for other owners.
+/// Whether this node holds operations of past incarnations for other owners, or has yet to seal
+/// the fallback actors of its own.
 pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
+    let has_past_actor = |clock: &Clock| clock.iter().any(|(actor, _)| cx.is_past_fallback(actor));
     cx.fallbacks.minters().any(|actor| cx.is_over(actor))
+        || cx
+            .fallbacks
+            .shards()
+            .filter_map(|it| cx.fallbacks.replica(it))
+            .any(|it| has_past_actor(it.clock()))
 }
 
 /// Sends a control message, through another member if there is no direct link.

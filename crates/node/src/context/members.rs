@@ -8,7 +8,7 @@ use crate::cluster::levels::Owners;
 use crate::cluster::liveness::Liveness;
 use crate::cluster::membership::LOAD_KEY;
 use crate::cluster::roster;
-use crate::fallbacks::actor::is_fallback_actor;
+use crate::fallbacks::actor::{is_fallback_actor, node_incarnation};
 use crate::fallbacks::late::is_late_actor;
 use crate::mutation::Mutation;
 
@@ -120,6 +120,11 @@ impl Context {
             return self.config.incarnation;
         }
         roster::incarnation_of(&self.membership.roster, node)
+    }
+
+    /// Whether an actor has minted for fallback replicas in an earlier incarnation of its node.
+    pub(crate) fn is_past_fallback(&self, actor: Actor) -> bool {
+        is_fallback_actor(actor) && node_incarnation(actor) < self.incarnation_of(actor.node())
     }
 
     /// Whether an actor provably mints no more dots.

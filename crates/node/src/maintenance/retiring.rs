@@ -5,7 +5,8 @@
 //! so a substitute leader would not help. A few shards are looked at with each round.
 //!
 //! An actor provably mints no more if its node was removed, which is permanent, or has announced a
-//! later incarnation. A fallback replica's actors are sealed when that replica is closed.
+//! later incarnation. A fallback replica's actors are sealed when that replica is closed; they are
+//! retired here only if a restored disk has undone that, or has lost the replica.
 //!
 //! Fallback nodes may still hold an actor's operations. If it were retired before they are
 //! delivered, the receiver would give them new dots, which a removal made meanwhile would not name.
@@ -87,7 +88,8 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
             || cx.topology.other_owners(shard).iter().all(is_reported)
             || cx.is_mutated(Mutation::RefusalForgotten)
     };
-    let mut over = replica.clock().iter().filter(|(actor, _)| cx.is_over(*actor));
+    let is_over = |actor| cx.is_over(actor) || cx.is_past_fallback(actor);
+    let mut over = replica.clock().iter().filter(|(actor, _)| is_over(*actor));
     over.find(is_everywhere).map(|(actor, _)| actor)
 }
 

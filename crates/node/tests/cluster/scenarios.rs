@@ -2,6 +2,7 @@
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{Mutation, QuorumMode};
+use wire::Kind;
 
 use crate::net::{Net, call};
 use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, views};
@@ -235,6 +236,63 @@ fn fallback_writes_survive_repeated_restores_of_one_backup() {
         net.restore(other, (store.clone(), causality::Incarnation(incarnation)));
         write_without_owners(&mut net, sum);
     }
+}
+
+#[test]
+fn a_fallback_actor_whose_seal_is_forgotten_is_retired_after_its_nodes_next_start() {
+    let mut net = Net::start(&[6], 1);
+    let owners = net.owners("k");
+    let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    net.run(10_000);
+    net.isolate(other);
+    net.ask(other, at(Level::Any, add()));
+    net.tap = Some(Box::new(|_, _, it| it.kind() == Kind::Sealing));
+    net.heal();
+    net.run(10_000);
+    let backups = Vec::from_iter(owners.iter().map(|owner| net.backup(*owner)));
+    net.tap = None;
+    net.run(30_000);
+    assert_eq!(net.fallback_actors(), []);
+
+    owners.iter().for_each(|owner| net.isolate(*owner));
+    owners.iter().zip(backups).for_each(|(owner, backup)| net.restore(*owner, backup));
+    net.heal();
+    net.run(30_000);
+    assert_ne!(net.fallback_actors(), []);
+    net.restart_as(other, net.incarnation_of(other) + 1);
+    net.run(30_000);
+    assert_eq!(net.fallback_actors(), []);
+    assert_eq!(net.ask(other, at(Level::All, Operation::Get)), Outcome::Value(b"1".into()));
+}
+
+/// Seed 1799102517043 of `wilder`: clocks that differ only in what is sealed have equal hashes.
+#[test]
+fn an_owner_learns_of_seals_from_a_peer_that_fetches() {
+    let is_learnt = |mutation| {
+        let mut net = Net::start(&[3], 1);
+        net.mutate(mutation);
+        let [first, restored] = [1, 3].map(crate::net::id);
+        let tracks_first = |net: &Net| {
+            let shard = usize::from(net.shard_of("k"));
+            net.nodes[&restored].open_clocks()[shard].1.iter().any(|it| it.0.node() == first)
+        };
+        net.ask(first, at(Level::All, add()));
+        net.run(5_000);
+        let backup = net.backup(restored);
+        net.restart_as(first, net.incarnation_of(first) + 1);
+        net.run(30_000);
+        assert!(!tracks_first(&net));
+        net.tap = Some(Box::new(move |from, _, it| {
+            from == restored && matches!(it.kind(), Kind::OpsRequest | Kind::LogRequest)
+        }));
+        net.restore(restored, backup);
+        net.run(5_000);
+        net.drop_replication(1.0);
+        net.ask(restored, at(Level::One, add()));
+        net.run(10_000);
+        !tracks_first(&net)
+    };
+    assert_eq!([None, Some(Mutation::SealsOnlyFetched)].map(is_learnt), [true, false]);
 }
 
 /// Regression: with a limit of `usize::MAX` the read budget saturated, the difference was counted
