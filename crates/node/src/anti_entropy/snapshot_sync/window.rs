@@ -49,10 +49,11 @@ impl Window {
         let place = 1 + ahead_count.min(self.last_ahead_count) as u64;
         let least_ms = self.last_ms * place / (1 + self.last_ahead_count as u64);
         self.jitter_ms = self.jitter_ms.max(least_ms.saturating_sub(took_ms));
-        self.quickest_ms = self.quickest_ms.min(took_ms);
+        // A lucky page is no measure: all usual ones would seem queued when jitter has decayed.
+        self.quickest_ms = self.quickest_ms.min(took_ms + self.jitter_ms);
         self.last_ms = took_ms;
         self.last_ahead_count = ahead_count;
-        let is_queued = took_ms - self.quickest_ms > QUEUED_MS_MAX.max(2 * self.jitter_ms);
+        let is_queued = took_ms > self.quickest_ms + QUEUED_MS_MAX.max(2 * self.jitter_ms);
         self.slow_count = if is_queued && self.size == SIZE_MIN { self.slow_count + 1 } else { 0 };
         if self.slow_count == SLOW_COUNT_MAX {
             // The quickest page came from a nearer source, or before a disk became slow.
@@ -114,6 +115,17 @@ mod tests {
                 window.answered(draw(&mut rng), window.size() - 1);
             }
             assert!(window.size() >= SIZE_MAX / 2, "seed {seed}: {window:?}");
+        }
+    }
+
+    /// Seed 1799104280012 of `ordeal`.
+    #[test]
+    fn a_few_lucky_pages_do_not_close_it() {
+        let mut window = Window::default();
+        for took_ms in [230; 10].into_iter().chain([90; 3]).chain([230; 80]) {
+            let size = window.size();
+            window.answered(took_ms, size - 1);
+            assert!(window.size() >= size, "{window:?}");
         }
     }
 
