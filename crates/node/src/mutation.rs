@@ -315,6 +315,8 @@ pub enum Mutation {
     BootstrapAwaitsPrimary,
     /// A follower reports to an emptied replica while it holds the proposals of a lost primary.
     TailOfLostPrimaryUnreported,
+    /// An idle primary never asks a follower again that has left a shard out.
+    LackingUnasked,
     /// An owner learns which actors are sealed only from the answers to its own fetches.
     SealsOnlyFetched,
     /// A damaged replica is not emptied while the sound owner has undecided proposals.

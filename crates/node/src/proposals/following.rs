@@ -26,7 +26,7 @@ use crate::shard_set::ShardSet;
 const QUEUE_SIZE_MAX: usize = 64 << 20;
 
 /// How often a follower tries again to count for a shard that it has had to leave out.
-const LACKING_MS: u64 = 500;
+pub(super) const LACKING_MS: u64 = 500;
 
 /// The proposals of one term, as far as they have come here.
 #[derive(Debug)]

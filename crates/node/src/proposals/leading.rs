@@ -16,6 +16,7 @@ use smallvec::{SmallVec, smallvec};
 use wire::shard::OpsResponse;
 use wire::{Batch, Message, Parts, RequestId, ShardOps};
 
+use super::following::LACKING_MS;
 use super::held::commit_held;
 use super::lineage::{Assurance, Lineage};
 use super::steps::{Cut, Held, Position, Progress, Step};
@@ -117,7 +118,15 @@ impl Follower {
     /// When it is sent an `Accept`, or asked how far it is.
     fn next_deadline(&self, cx: &Context, last: u64) -> Option<Instant> {
         let due = match &self.state {
-            State::Accepted(progress) if progress.applied >= last => return None,
+            State::Accepted(progress) if progress.applied >= last => {
+                let is_owned = |shard| cx.topology.is_owner(shard, self.node);
+                if !progress.lacking.iter().any(is_owned) || cx.is_mutated(Mutation::LackingUnasked)
+                {
+                    return None;
+                }
+                // It asks for another `Accept` by itself, but that message may be lost.
+                self.heard_at.plus(2 * LACKING_MS)
+            }
             State::Lost => self.accept_at.map_or(Instant(0), |at| at.plus(PROBE_MS)),
             State::CatchingUp | State::Accepted(_) => self.heard_at.plus(PROBE_MS),
         };

@@ -296,6 +296,37 @@ fn a_follower_that_has_lost_a_shard_passes_on_no_half_of_a_transaction() {
     assert_eq!([None, Some(Mutation::PartialTailInherited)].map(sum), [100, 200]);
 }
 
+/// Seed 1799105366021 of `narrow`. The follower's old disk holds a proposal of a shard that it must
+/// fetch first. Meanwhile its requests for another `Accept` are lost, and nobody writes any more.
+#[test]
+fn a_follower_that_has_left_a_shard_out_gets_its_proposals_decided() {
+    let has_undecided = |mutation| {
+        let mut net = start(&[3], mutation);
+        net.ask_later(id(1), add("a", 1));
+        while !net.nodes[&id(3)].has_undecided() {
+            net.run(1);
+        }
+        let backup = net.backup(id(3));
+        net.run(100);
+        // No clock proves the proposal once its actor is retired.
+        [1, 3].into_iter().for_each(|node| net.restart_as(id(node), 5));
+        net.run(30_000);
+        net.ask(id(1), add("a", 1));
+        net.run(100);
+        net.stalled_fetch = Some((id(3), net.shard_of("a")));
+        net.starve(id(3), true);
+        net.restore(id(3), backup);
+        net.run(2_000);
+        net.tap = Some(Box::new(|from, _, it| from == id(3) && matches!(it, Message::Held(_))));
+        net.run(1_000);
+        (net.tap, net.stalled_fetch) = (None, None);
+        net.starve(id(3), false);
+        net.run(30_000);
+        net.nodes[&id(3)].has_undecided()
+    };
+    assert_eq!([None, Some(Mutation::LackingUnasked)].map(has_undecided), [false, true]);
+}
+
 /// Commits a write with node 3 alone, which is not told of that before the primary falls silent.
 fn commit_and_fall_silent(net: &mut Net) {
     net.drop_between(id(1), id(2));
