@@ -3,7 +3,7 @@
 //! Invariants: gossip runs inside [`Node::handle`](crate::Node::handle), with its deadlines among
 //! the node's; liveness is an estimate that decides routing, never membership.
 
-use causality::{Clock, Instant, NodeId};
+use causality::{Instant, NodeId};
 use codec::{Coded, Reader, coded_struct};
 use gossip::{Generation, Identity, Output};
 use placement::ViewHash;
@@ -160,13 +160,10 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
 /// Whether this node holds operations of past incarnations for other owners, or has yet to seal
 /// the fallback actors of its own.
 pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
-    let has_past_actor = |clock: &Clock| clock.iter().any(|(actor, _)| cx.is_past_fallback(actor));
+    let replicas = cx.fallbacks.shards().filter_map(|shard| cx.fallbacks.replica(shard));
+    let mut actors = replicas.flat_map(|replica| replica.clock().iter().map(|(actor, _)| actor));
     cx.fallbacks.minters().any(|actor| cx.is_over(actor))
-        || cx
-            .fallbacks
-            .shards()
-            .filter_map(|it| cx.fallbacks.replica(it))
-            .any(|it| has_past_actor(it.clock()))
+        || actors.any(|actor| cx.is_past_fallback(actor))
 }
 
 /// Sends a control message, through another member if there is no direct link.

@@ -290,7 +290,7 @@ fn find_source(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Source {
 
 /// Whether a replica may make do with what the owners have, although none of them has a rank.
 fn may_begin_empty(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
-    // The leave to found is used up with a node's first ranks, however long its process lives.
+    // The permission to found ends with a node's first ranks, however long its process lives.
     let is_founding = cx.membership.may_found
         && (!cx.membership.roster.past.ranked.contains_key(&cx.config.me)
             || cx.is_mutated(Mutation::FoundedAgain));

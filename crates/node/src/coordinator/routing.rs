@@ -228,7 +228,7 @@ impl Coordinator {
                 self.forward_to(cx, node, incoming, Role::Home(sequence));
             }
             Route::Nowhere => {
-                self.fail(incoming.requester, routing_error(cx, incoming.shard, &incoming.call))
+                self.fail(incoming.requester, routing_error(cx, incoming.shard, &incoming.call));
             }
         }
         false
