@@ -13,11 +13,13 @@ use std::collections::BTreeMap;
 
 use api::{Outcome, UserTag};
 use causality::{Clock, Instant, NodeId};
-use wire::{Causes, Message};
+use wire::Message;
 
 use crate::calls::Calls;
 use crate::calls::call::{Forwarded, IncomingCall};
-use crate::calls::envelope::{self, ForwardedAnswer, ForwardedCall, Role, had_no_effect};
+use crate::calls::envelope::{
+    self, Addressing, ForwardedAnswer, ForwardedCall, Role, had_no_effect,
+};
 use crate::calls::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::Requester;
@@ -192,8 +194,7 @@ impl Forwards {
         &self,
         cx: &Context,
         incoming: &IncomingCall,
-        role: (Role, &Causes),
-        term: Option<u64>,
+        addressing: Addressing<'_>,
     ) -> Box<[u8]> {
         let has_session = incoming.call.session.is_some()
             || self
@@ -202,8 +203,7 @@ impl Forwards {
                 .is_some_and(|peer_call| peer_call.seen_of.is_some());
         envelope::encode_call(
             &incoming.call,
-            role,
-            term,
+            addressing,
             &incoming.needs,
             has_session,
             incoming.deadline.since(cx.now),

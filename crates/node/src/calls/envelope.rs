@@ -99,11 +99,18 @@ pub(crate) fn encode_answer(answer: &ForwardedAnswer) -> Vec<u8> {
     out
 }
 
+/// The fields of a [`ForwardedCall`] that depend on which node it is sent to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Addressing<'a> {
+    pub(crate) role: Role,
+    pub(crate) term: Option<u64>,
+    pub(crate) causes: &'a Causes,
+}
+
 /// Encodes a [`ForwardedCall`] without copying the call first.
 pub(crate) fn encode_call(
     call: &Call,
-    (role, causes): (Role, &Causes),
-    term: Option<u64>,
+    Addressing { role, term, causes }: Addressing<'_>,
     needs: &Needs,
     wants_seen: bool,
     timeout_ms: u64,
@@ -204,8 +211,7 @@ mod tests {
                 call.session = session;
                 let asked = decode_call(&encode_call(
                     &call,
-                    (role, &causes),
-                    Some(5),
+                    Addressing { role, term: Some(5), causes: &causes },
                     &needs,
                     session.is_some(),
                     700,

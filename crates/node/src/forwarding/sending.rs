@@ -13,7 +13,7 @@ use wire::Message;
 
 use super::Forwarder;
 use crate::calls::call::{Forwarded, IncomingCall};
-use crate::calls::envelope::{ForwardedAnswer, Role, had_no_effect, note_taken};
+use crate::calls::envelope::{Addressing, ForwardedAnswer, Role, had_no_effect, note_taken};
 use crate::calls::next::Next;
 use crate::calls::read_plan::last_resort_ms;
 use crate::context::Context;
@@ -49,7 +49,8 @@ impl Forwarder<'_> {
             _ => Vec::new(),
         };
         let term = matches!(role, Role::Primary(_)).then(|| self.primaries.term_of(incoming.shard));
-        let bytes = self.forwards.envelope(cx, &incoming, (role, &causes), term);
+        let addressing = Addressing { role, term, causes: &causes };
+        let bytes = self.forwards.envelope(cx, &incoming, addressing);
         let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
@@ -79,8 +80,9 @@ impl Forwarder<'_> {
             if next.is_some() && left_ms > 0 && !self.forwards.budget.take() {
                 forwarded.hedge_at = Some(cx.now.plus(left_ms));
             } else if let Some(to) = next {
-                let role = (forwarded.role, &Vec::new());
-                let bytes = self.forwards.envelope(cx, &forwarded.incoming, role, None);
+                let addressing =
+                    Addressing { role: forwarded.role, term: None, causes: &Vec::new() };
+                let bytes = self.forwards.envelope(cx, &forwarded.incoming, addressing);
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
