@@ -8,6 +8,7 @@
 //! written, in any order. The store never overwrites bytes, except preallocated zeros at the end of
 //! a file: files are appended to, replaced by renaming, freed from the front, removed.
 
+mod freeing;
 mod real;
 mod reserve;
 mod simulated;

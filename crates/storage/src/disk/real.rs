@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
+use super::freeing::SharedFile;
 use super::{Disk, LockOutcome, ReadTask, SyncTask};
 
 const LOCK_NAME: &str = "lock";
@@ -39,7 +40,7 @@ const WRITEBACK_BYTES: u64 = 1 << 20;
 /// An open file, and the bytes written since its last writeback or sync.
 #[derive(Debug)]
 struct Opened {
-    file: Arc<File>,
+    file: Arc<SharedFile>,
     dirty_bytes: u64,
     /// It stays open until it is synced, or an error of its writeback could go unseen.
     is_written: bool,
@@ -74,9 +75,11 @@ impl RealDisk {
 
     fn keep_open(&mut self, name: &str, file: File) {
         if self.files.len() >= OPEN_COUNT_MAX {
-            self.files.retain(|_, opened| opened.is_written);
+            // A file has one handle for all its readers, so that it is not freed under one.
+            self.files.retain(|_, opened| opened.is_written || Arc::strong_count(&opened.file) > 1);
         }
-        let opened = Opened { file: Arc::new(file), dirty_bytes: 0, is_written: false };
+        let file = Arc::new(SharedFile::new(file));
+        let opened = Opened { file, dirty_bytes: 0, is_written: false };
         self.files.insert(name.to_owned(), opened);
     }
 
@@ -168,7 +171,7 @@ impl Disk for RealDisk {
     }
 
     fn allocate(&mut self, name: &str, len: u64) -> io::Result<()> {
-        let file = &self.created(name)?.file;
+        let file: &File = &self.created(name)?.file;
         let flags = rustix::fs::FallocateFlags::empty();
         if let Err(error) = rustix::fs::fallocate(file, flags, 0, len) {
             file.set_len(0)?;
@@ -199,7 +202,7 @@ impl Disk for RealDisk {
     fn will_read(&mut self, name: &str, offset: u64, len: usize) {
         if let Ok(opened) = self.opened(name) {
             let (len, advice) = (std::num::NonZero::new(len as u64), rustix::fs::Advice::WillNeed);
-            let _ = rustix::fs::fadvise(&opened.file, offset, len, advice);
+            let _ = rustix::fs::fadvise(&**opened.file, offset, len, advice);
         }
     }
 
@@ -276,14 +279,14 @@ impl Disk for RealDisk {
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
         self.flushed.take_if(|(last, _)| last == name);
-        // The space is freed on the last close, which the background thread does.
+        // While it is open, removing its name frees nothing.
         let file = match self.files.remove(name) {
             Some(opened) => opened.file,
-            None => Arc::new(self.reopen(name)?),
+            None => Arc::new(SharedFile::new(self.reopen(name)?)),
         };
         fs::remove_file(self.directory.join(name))?;
         if let Some(helper) = &self.helper {
-            let _ = helper.send(Box::new(move || drop(file)));
+            file.note_removed(self.directory.clone(), helper.clone());
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use super::freeing::STEP_BYTES;
 use super::{Crash, Disk, LockOutcome, RealDisk, SimDisk, SyncFault, read_exact_at, replace_file};
 
 fn check_contract(disk: &mut impl Disk, other: &mut impl Disk) {
@@ -57,6 +58,33 @@ fn real_and_simulated_disks_meet_the_contract() {
     check_contract(&mut first, &mut second);
     drop(first);
     assert_eq!(second.lock().unwrap(), LockOutcome::Held, "dropping releases the lock");
+}
+
+#[test]
+fn a_large_file_is_freed_in_steps_once_nothing_needs_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (helper, tasks) = std::sync::mpsc::channel();
+    let mut disk = RealDisk::open(directory.path()).unwrap().with_background_thread(helper);
+    let len = 3 * STEP_BYTES + 1;
+    let [read, linked] = ["read", "linked"].map(|name| {
+        disk.append(name, b"").unwrap();
+        disk.write_at(name, len - 1, b"x").unwrap();
+        std::fs::File::open(directory.path().join(name)).unwrap()
+    });
+    let run_watching = |file: &std::fs::File| {
+        let lens = tasks.try_iter().map(|task| (task(), file.metadata().unwrap().len()).1);
+        Vec::from_iter(lens)
+    };
+
+    let reading = disk.read_task("read", len - 1, 1).unwrap();
+    disk.remove("read").unwrap();
+    assert_eq!(run_watching(&read), []);
+    assert_eq!(reading().unwrap(), b"x");
+    assert_eq!(run_watching(&read), [2 * STEP_BYTES + 1, STEP_BYTES + 1, 1, 1]);
+
+    std::fs::hard_link(directory.path().join("linked"), directory.path().join("kept")).unwrap();
+    disk.remove("linked").unwrap();
+    assert_eq!(run_watching(&linked), [len]);
 }
 
 #[test]
