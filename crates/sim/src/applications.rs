@@ -148,7 +148,9 @@ impl World<'_> {
             let call = &mut self.order.history.calls[promises.recorded[&client]];
             (call.ended, call.replies) = (Some(since_start(self.now)), replies.to_vec());
         }
-        self.applications.promises.was_unordered = self.was_unordered_since(begun);
+        // A read that runs where it is parsed is no event, so the node may have gone unobserved.
+        let is_unordered = self.machines[at].node().is_some_and(|node| node.is_unordered());
+        self.applications.promises.was_unordered = is_unordered || self.was_unordered_since(begun);
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
         self.applications.promises.was_primaryless = self.may_be_unordered(begun)
             || !self.order.history.losses.is_empty()
