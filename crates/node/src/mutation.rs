@@ -295,6 +295,8 @@ pub enum Mutation {
     MergingWriteOvertakes,
     /// Such a write is answered before its commit is logged.
     MergingCommitUnlogged,
+    /// A primary logs a commit only with its next write, however long that takes.
+    IdleCommitUnlogged,
     /// The only owner of a shard answers a write although that is a proposal.
     SoleOwnerSkipsCommit,
     /// A call that changes nothing is answered although it has seen a proposal.

@@ -378,6 +378,12 @@ impl Machine {
         })
     }
 
+    /// Whether a crash would make the node hold back writes that it shows now.
+    pub(crate) fn has_unlogged_commits(&self) -> bool {
+        let process = self.process.as_ref();
+        process.is_some_and(|it| it.host.node_mut().store_mut().has_unlogged_commits())
+    }
+
     pub(crate) fn owes_checkpoint(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.host.owes_checkpoint())
     }

@@ -46,7 +46,9 @@ impl World<'_> {
     /// Records when all owners are equal, undamaged and flushed.
     pub(crate) fn survey(&mut self) {
         let is_paused = self.machines.iter().all(|machine| machine.paused > 0);
-        if is_paused || !check::is_settled(self) || !self.machines.iter().all(Machine::is_flushed) {
+        let is_on_disk =
+            |machine: &Machine| machine.is_flushed() && !machine.has_unlogged_commits();
+        if is_paused || !check::is_settled(self) || !self.machines.iter().all(is_on_disk) {
             return;
         }
         let count = self.history.records().len();

@@ -386,6 +386,22 @@ fn merging_write_behind_a_proposal(seed: u64, mutation: Option<M>) -> Checked {
     }
 }
 
+/// All nodes lose power some time after the last write, and only the primary comes back.
+fn power_loss_while_idle(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = few_shards(3, mutation);
+    let mut load = Load::start(seed, &setup);
+    let mut writer = load.connect(0).connection;
+    ask(&mut load, &mut writer, "SET key 1");
+    load.run_for(300)?;
+    let before = ask(&mut load, &mut writer, "GET key");
+    load.crash(&[1, 2], Crash::PowerLosesAll, 60_000);
+    load.crash(&[0], Crash::PowerLosesAll, 100);
+    load.world.run_for(4_000);
+    let mut reader = load.connect(0).connection;
+    let after = ask(&mut load, &mut reader, "GET key");
+    if after == before { Ok(()) } else { Err(format!("{before} was read, and then {after}")) }
+}
+
 /// A value that takes five seconds to reach each owner, through the primary or a follower.
 fn large_value(seed: u64, mutation: Option<M>) -> Checked {
     let setup = few_shards(3, mutation);
@@ -578,6 +594,12 @@ fn a_write_that_was_given_up_does_not_run_although_its_primary_is_heard() {
 #[ignore = "runs in CI"]
 fn an_answered_write_at_one_survives_the_crash_of_its_primary() {
     check(merging_write_behind_a_proposal, 1, &[M::MergingCommitUnlogged]);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn an_idle_primary_shows_its_last_write_after_a_crash() {
+    check(power_loss_while_idle, 2, &[M::IdleCommitUnlogged]);
 }
 
 #[test]

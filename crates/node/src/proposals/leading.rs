@@ -39,6 +39,9 @@ const SIZE_MAX: usize = 32 << 20;
 /// How long the news of a commit waits for a proposal to travel with.
 const ANNOUNCE_MS: u64 = 1;
 
+/// How long the record of a commit waits for a write to be flushed with.
+const RECORD_MS: u64 = 100;
+
 /// After how long a follower that owes an answer is asked for it, and the least time between two
 /// `Accept`s to one follower.
 const PROBE_MS: u64 = 200;
@@ -61,6 +64,8 @@ pub(super) struct Leading {
     committed: u64,
     announced: u64,
     announce_at: Option<Instant>,
+    /// When the last commit is logged, unless a later write has done that.
+    record_at: Option<Instant>,
     /// When a proposal was last committed, or the tail began.
     progress_at: Instant,
     followers: Vec<Follower>,
@@ -174,6 +179,7 @@ impl Leading {
             committed: 0,
             announced: 0,
             announce_at: None,
+            record_at: None,
             progress_at: cx.now,
             followers: followers.collect(),
             view: cx.view_hash(),
@@ -185,7 +191,7 @@ impl Leading {
     pub(super) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
         let stuck = (!self.tail.is_empty()).then(|| cx.due(self.progress_at.plus(STUCK_MS)));
         let followers = self.followers.iter().filter_map(|it| it.next_deadline(cx, self.last()));
-        followers.chain(stuck).chain(self.announce_at).min()
+        followers.chain(stuck).chain(self.announce_at).chain(self.record_at).min()
     }
 
     /// Whether a later term simply takes its place. One that has not opened has nothing to rewind,
@@ -311,6 +317,16 @@ impl Leading {
             }
             let announce_at = if is_awaited { cx.now } else { cx.now.plus(ANNOUNCE_MS) };
             self.announce_at = Some(self.announce_at.map_or(announce_at, |at| at.min(announce_at)));
+            self.record_at = Some(cx.now.plus(RECORD_MS));
+        }
+    }
+
+    /// Logs the last commits of an idle primary. Otherwise a crash at any later time would make
+    /// them proposals again, which this node does not show until a majority is back.
+    fn record_commits(&mut self, cx: &mut Context) {
+        self.record_at = cx.has_unfinished_writes().then(|| cx.now.plus(RECORD_MS));
+        if self.record_at.is_none() && !cx.is_mutated(Mutation::IdleCommitUnlogged) {
+            cx.store.log_commits();
         }
     }
 
@@ -545,6 +561,9 @@ impl Proposals {
         }
         if leading.announce_at.is_some_and(|at| at <= cx.now) {
             leading.announce(cx);
+        }
+        if leading.record_at.is_some_and(|at| at <= cx.now) {
+            leading.record_commits(cx);
         }
         leading.contact_followers(cx);
         if !leading.tail.is_empty() && cx.due(leading.progress_at.plus(STUCK_MS)) <= cx.now {

@@ -37,9 +37,13 @@ impl Log {
         }
     }
 
+    pub(crate) const fn has_unlogged_commits(&self) -> bool {
+        !self.unlogged_commits.is_empty()
+    }
+
     /// Appends the record of the commits that have none yet.
     pub(crate) fn log_commits(&mut self) {
-        if !self.unlogged_commits.is_empty() {
+        if self.has_unlogged_commits() {
             let mut commits = std::mem::take(&mut self.unlogged_commits);
             self.push(0, Body::Commits(&commits));
             commits.clear();
