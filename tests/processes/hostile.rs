@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kit::{Client, Cluster, TIMEOUT, now, sleep, text, until};
 use resp::Reply;
+use rustix::process::Signal;
 
 use crate::start;
 use crate::web::{ask, exchange, get, metric};
@@ -313,11 +314,15 @@ fn check_backlog(cluster: &Cluster, node: usize, command: &str) {
     assert!(bystander.set("large", &"v".repeat(2 * MB)));
     let mut greedy: Vec<Client> = (0..COUNT).map(|_| cluster.client(node)).collect();
     greedy.iter_mut().for_each(|one| _ = one.call(&["AUTH", "greedy", "x"]).unwrap());
+    // The backlog lasts a tenth of a second. It could be gone before this thread runs again.
+    cluster.signal(node, Signal::STOP);
     for client in &mut greedy {
         client.send(&[command, "large"]).unwrap();
         client.send(&["INCR", "done"]).unwrap();
     }
-    let done = text(&bystander.call(&["INCRBY", "done", "0"]).unwrap());
+    bystander.send(&["INCRBY", "done", "0"]).unwrap();
+    cluster.signal(node, Signal::CONT);
+    let done = text(&bystander.receive().unwrap());
     assert!(done.parse::<usize>().unwrap() < COUNT / 2, "it waited for {done} of {command}");
 }
 

@@ -17,7 +17,6 @@ use super::in_place::BATCH_COUNT;
 use super::input::Input;
 use super::starting::{Incoming, Started};
 use super::state::{State, Unparsed};
-use crate::turns::slice::FEW_COUNT;
 
 /// Commands that run outside of turns are queued instead once this much was done since the last.
 const BETWEEN_TURNS_WORK: u64 = 4 * Work::PHASE;
@@ -29,7 +28,7 @@ impl Clients {
     }
 
     /// Runs the commands of queued clients for one slice. The remaining clients come first in the
-    /// next turn, but those of a user whose commands are slow go behind the others.
+    /// next turn, but those of the user who ran last go behind the others.
     pub(crate) fn take_commands(&self, out: &mut Outbox) {
         self.hub.begin_turn();
         std::mem::swap(out, &mut self.outbox.borrow_mut());
@@ -48,16 +47,13 @@ impl Clients {
         std::mem::swap(out, &mut self.outbox.borrow_mut());
         self.between_turns.set(self.work().share(BETWEEN_TURNS_WORK));
         let mut later = queue.split_off(taken_count);
-        let were_slow = taken_count < FEW_COUNT && !later.is_empty();
-        let slow_user = queue.last().filter(|_| were_slow).map(|client| client.account.user());
+        let last_user = queue.last().map(|client| client.account.user_tag());
         self.deliver();
         queue.iter().for_each(|client| client.flush());
         if !later.is_empty() {
             let mut queue = self.queue.borrow_mut();
             later.append(&mut queue);
-            if let Some(user) = slow_user {
-                later.sort_by_cached_key(|client| client.account.user() == user);
-            }
+            later.sort_by_key(|client| Some(client.account.user_tag()) == last_user);
             *queue = later;
             self.shared.inbox.arrived.notify();
         }

@@ -11,9 +11,6 @@ const UNITS_PER_MICRO: u64 = 100;
 /// See [`Slice::for_backlog`].
 const BACKLOG_MICROS: u64 = 4_000;
 
-/// Where fewer events or clients than this fill a slice, their source lets the others go first.
-pub(crate) const FEW_COUNT: usize = 16;
-
 /// A share of work. The clock only guards against what cannot be counted: a slow disk, or a machine
 /// that is busy with something else.
 #[derive(Clone, Copy, Debug)]
