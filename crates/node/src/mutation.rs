@@ -325,6 +325,8 @@ pub enum Mutation {
     RebuildAwaitsProposals,
     /// Held proposals are applied as far as a rebuilt peer has them, and causal order is claimed.
     UnevenClocksTrusted,
+    /// A node follows the primary of a single shard, and claims causal order across all.
+    TermNarrowerThanScope,
     /// A follower that is behind in some shards holds proposals in others, and claims causal order.
     HeldWithoutCauses,
     /// A write that began without a majority runs without the primary, although one is back.

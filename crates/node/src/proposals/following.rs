@@ -315,6 +315,12 @@ impl Proposals {
             return;
         }
         self.terms.promise(cx, scope, term);
+        if scope.shards().len() < cx.scope(scope.first).len()
+            && !cx.is_mutated(Mutation::TermNarrowerThanScope)
+        {
+            // The cluster has been sharded, and this node has not heard of it yet.
+            cx.note_unordered();
+        }
         accept.clocks.retain(|(shard, _)| scope.shards().contains(shard));
         commit_within(cx, accept.cut, accept.clocks.iter().map(|(shard, clock)| (*shard, clock)));
         let committed = position.committed;

@@ -65,7 +65,7 @@ coded_enum!(Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     Consistent,
-    /// Their node is being rebuilt, or has a damaged shard.
+    /// Their node is being rebuilt, has a damaged shard, or follows each shard by itself.
     Uneven,
 }
 coded_enum!(Cut { 0 => Consistent, 1 => Uneven });
@@ -75,7 +75,9 @@ impl Cut {
     pub(super) fn here(cx: &Context, scope: Scope) -> Self {
         let is_damaged = scope.shards().any(|shard| cx.is_damaged(shard));
         let is_uneven = scope.shards().len() > 1
-            && (is_damaged || cx.order.unordered_at().is_some())
+            && (is_damaged
+                || cx.order.unordered_at().is_some()
+                || scope != Scope::of(cx, scope.first))
             && !cx.is_mutated(Mutation::UnevenClocksTrusted);
         if is_uneven { Self::Uneven } else { Self::Consistent }
     }

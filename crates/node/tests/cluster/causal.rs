@@ -450,6 +450,36 @@ fn a_unit_of_more_than_its_receivers_scope_is_unordered() {
     assert_eq!(orders, [CausalOrder::Suspended, CausalOrder::Shard]);
 }
 
+/// Seed 1799119998485 of `ordered`: it was down while the cluster was sharded.
+#[test]
+fn so_is_a_term_of_less_than_its_followers_scope() {
+    let mut sharded =
+        Net::start_with(&[3], 1, |config| config.coordination.spreads_primaries = true);
+    sharded.run(5_000);
+    let seen = Rc::new(RefCell::new(None));
+    let kept = Rc::clone(&seen);
+    sharded.tap = Some(Box::new(move |from, to, message| {
+        let is_accept = matches!(message, Message::Proposal { step, .. } if step[0] == 3);
+        if is_accept && from == id(2) && to == id(3) {
+            kept.replace(Some(message.clone()));
+        }
+        false
+    }));
+    sharded.kill(id(1));
+    sharded.run(5_000);
+    let accept = seen.take().expect("node 2 has taken over some shard");
+
+    let order = |mutation| {
+        let mut net = Net::start(&[3], 1);
+        net.mutate(mutation);
+        net.run(5_000);
+        net.event(id(3), Event::Received { from: id(2), message: accept.clone() });
+        net.nodes[&id(3)].causal_order()
+    };
+    let orders = [None, Some(Mutation::TermNarrowerThanScope)].map(order);
+    assert_eq!(orders, [CausalOrder::Suspended, CausalOrder::Cluster]);
+}
+
 #[test]
 fn a_node_that_starts_without_one_of_its_shards_is_unordered_until_it_has_that_again() {
     let mut net = Net::start(&[3], 1);
