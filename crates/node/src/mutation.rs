@@ -387,6 +387,8 @@ pub enum Mutation {
     PipelineUnordered,
     /// A primary runs the rest of a sequence although it has delayed or refused one of its calls.
     SequenceContinued,
+    /// A call that had changed nothing is sent again, although those behind it have run.
+    OvertakenCallRetried,
     /// A primary runs the rest of a sequence while one of its calls reads other owners.
     SequenceNotHeld,
     /// A stale owner answers a read before it has repaired itself.

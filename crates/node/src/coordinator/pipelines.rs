@@ -8,6 +8,9 @@
 //! Calls for the same primary do not wait for each other: they travel in order, as one *sequence*.
 //! If the primary cannot run one of them at once, it holds the rest back in the same way. If it
 //! cannot run one at all, it refuses the rest, and the sender retries those in order.
+//!
+//! A call that has run and changed nothing is refused too, if the proposals that it has seen stay
+//! undecided. The calls behind it have run by then, so it is *overtaken*, and is not retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,10 +32,18 @@ use crate::event::Requester;
 pub(crate) struct Pipelines {
     /// Neither hash map is ever iterated.
     open: HashMap<Sender, Pipeline>,
-    in_flight: HashMap<Requester, (Position, Option<u16>)>,
+    in_flight: HashMap<Requester, InFlight>,
     /// Sessions whose first held call may be free to start.
     ready: BTreeSet<Sender>,
     last_number: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct InFlight {
+    position: Position,
+    /// That of its [`Access`].
+    shard: Option<u16>,
+    is_write: bool,
 }
 
 /// Whose calls are kept in order.
@@ -64,6 +75,8 @@ pub(super) struct Held {
     pub(super) id: RequestId,
     /// Its keys are being read ahead, or that has been tried.
     pub(super) is_read_ahead: bool,
+    /// A later call may have run, and one of the two is a write.
+    pub(super) is_overtaken: bool,
 }
 
 /// Calls that are in flight together.
@@ -75,6 +88,25 @@ struct Group {
     id: u64,
     /// The position number of its last write; 0 if it has none.
     last_write: u64,
+    /// The same for its last call, and its last write, that may have run.
+    last_run: u64,
+    last_written: u64,
+    /// Its calls that are held for a retry.
+    refused: Vec<InFlight>,
+}
+
+impl Group {
+    const fn new(access: Access, id: u64, last_write: u64) -> Self {
+        Self { access, count: 1, id, last_write, last_run: 0, last_written: 0, refused: Vec::new() }
+    }
+
+    /// The position numbers of its refused calls that would take effect out of order.
+    fn overtaken(&self) -> impl Iterator<Item = u64> {
+        self.refused.iter().filter_map(|InFlight { position, is_write, .. }| {
+            let last = if *is_write { self.last_run } else { self.last_written };
+            (position.number < last).then_some(position.number)
+        })
+    }
 }
 
 /// A call's position in the order of its session.
@@ -154,7 +186,7 @@ impl Pipelines {
         incoming: IncomingCall,
     ) {
         let id = calls.queue(cx, incoming, WaitingFor::EarlierCall);
-        self.insert(Held { position, id, is_read_ahead: false });
+        self.insert(Held { position, id, is_read_ahead: false, is_overtaken: false });
     }
 
     fn insert(&mut self, held: Held) {
@@ -172,7 +204,8 @@ impl Pipelines {
         is_write: bool,
     ) -> u64 {
         let last_write = if is_write { position.number } else { 0 };
-        let before = self.in_flight.insert(requester, (position, access.shard));
+        let call = InFlight { position, shard: access.shard, is_write };
+        let before = self.in_flight.insert(requester, call);
         assert!(before.is_none(), "a call is in flight once");
         let pipeline = self.open.entry(position.sender).or_default();
         assert!(!pipeline.holds_up(position, access), "no call overtakes an earlier one");
@@ -183,26 +216,45 @@ impl Pipelines {
             return group.id;
         }
         self.last_number += 1;
-        pipeline.groups.push(Group { access, count: 1, id: self.last_number, last_write });
+        pipeline.groups.push(Group::new(access, self.last_number, last_write));
         self.last_number
+    }
+
+    /// Records that a call has run, so that those behind it may start before it is answered.
+    pub(super) fn end_run(&mut self, cx: &Context, requester: Requester) {
+        self.end(requester, cx.deadline(), true);
     }
 
     /// Records that a call is no longer in flight; extends the held calls' timeout to `deadline`.
     /// Returns its sender if it was in flight.
-    pub(super) fn end(&mut self, requester: Requester, deadline: Instant) -> Option<Sender> {
-        let (Position { sender, .. }, shard) = self.in_flight.remove(&requester)?;
+    fn end(
+        &mut self,
+        requester: Requester,
+        deadline: Instant,
+        may_have_run: bool,
+    ) -> Option<Sender> {
+        let InFlight { position, shard, is_write } = self.in_flight.remove(&requester)?;
+        let Position { sender, number } = position;
         let pipeline = self.open.get_mut(&sender).expect("it has a call in flight");
         // A peer's call must not run after the peer has stopped waiting for it.
         if let Sender::Session(_) = sender {
             pipeline.deadline = pipeline.deadline.max(deadline);
         }
         // Two groups on one shard would conflict, so the shard names the call's group.
-        let count = pipeline.groups.iter().filter(|group| group.access.shard == shard).count();
-        assert_eq!(count, 1, "a call in flight is in one group");
-        pipeline.groups.retain(|group| {
-            group.count -= usize::from(group.access.shard == shard);
-            group.count > 0
-        });
+        let mut groups = pipeline.groups.iter_mut().filter(|group| group.access.shard == shard);
+        let group = groups.next().expect("a call in flight is in a group");
+        assert!(groups.next().is_none(), "a call in flight is in one group");
+        group.count -= 1;
+        if may_have_run {
+            group.last_run = group.last_run.max(number);
+            group.last_written = group.last_written.max(if is_write { number } else { 0 });
+        }
+        if group.count == 0 {
+            for number in group.overtaken() {
+                pipeline.held.entry(number).and_modify(|held| held.is_overtaken = true);
+            }
+            pipeline.groups.retain(|group| group.count > 0);
+        }
         if !pipeline.held.is_empty() {
             self.ready.insert(sender);
         } else if pipeline.groups.is_empty() {
@@ -222,16 +274,19 @@ impl Pipelines {
         if self.in_flight.is_empty() {
             return None;
         }
-        if *outcome == Outcome::Failed(CallError::Unanswered) {
-            self.cancel_after(requester);
+        if *outcome == Outcome::Failed(CallError::Unanswered)
+            && let Some(call) = self.in_flight.get(&requester)
+        {
+            self.cancel_after(call.position);
         }
-        self.end(requester, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() })
+        let deadline = if is_unavailable(outcome) { Instant(0) } else { cx.deadline() };
+        let has_failed = matches!(outcome, Outcome::Failed(error) if !error.is_in_doubt());
+        self.end(requester, deadline, !has_failed)
     }
 
     /// Keeps the calls behind one from running: they must not take effect if it has not.
-    fn cancel_after(&mut self, requester: Requester) {
-        let Some((position, _)) = self.in_flight.get(&requester) else { return };
-        let pipeline = self.open.get_mut(&position.sender).expect("it has a call in flight");
+    pub(super) fn cancel_after(&mut self, position: Position) {
+        let pipeline = self.open.get_mut(&position.sender).expect("the call is just ending");
         let first = if pipeline.cancelled.is_empty() { u64::MAX } else { pipeline.cancelled.start };
         pipeline.cancelled = first.min(position.number)..self.last_number + 1;
     }
@@ -244,7 +299,7 @@ impl Pipelines {
 
     /// Whether a write was sent after this call of a sequence. A retry could then see that write.
     pub(super) fn is_before_write(&self, requester: Requester) -> bool {
-        self.in_flight.get(&requester).is_some_and(|(position, shard)| {
+        self.in_flight.get(&requester).is_some_and(|InFlight { position, shard, .. }| {
             let mut groups = self.open[&position.sender].groups.iter();
             groups.any(|group| group.access.shard == *shard && group.last_write > position.number)
         })
@@ -253,16 +308,17 @@ impl Pipelines {
     /// Holds a sequence's call for a retry, because it had no effect, and closes the sequence.
     pub(super) fn retry(&mut self, cx: &mut Context, calls: &mut Calls, incoming: IncomingCall) {
         let requester = incoming.requester;
-        let (position, scope) = self.in_flight[&requester];
+        let call @ InFlight { position, shard, .. } = self.in_flight[&requester];
         let pipeline = self.open.get_mut(&position.sender).expect("it has a call in flight");
         pipeline.needs_backoff = true;
-        for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
+        for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == shard) {
             // It is exclusive already if another call of the sequence was refused before.
             assert_ne!(group.access.mode, Mode::Read, "only a sequence is retried in order");
             group.access.mode = Mode::Exclusive;
+            group.refused.push(call);
         }
         self.hold(cx, calls, position, incoming);
-        self.end(requester, Instant(0));
+        self.end(requester, Instant(0), false);
     }
 
     /// Takes the first held call of a ready session. The caller starts it, or puts it back.

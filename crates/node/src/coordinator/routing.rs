@@ -93,6 +93,11 @@ impl Coordinator {
                 self.fail(incoming.requester, CallError::AfterUnanswered);
                 continue;
             }
+            if held.is_overtaken && !cx.is_mutated(Mutation::OvertakenCallRetried) {
+                self.pipelines.cancel_after(position);
+                self.fail(incoming.requester, CallError::Unanswered);
+                continue;
+            }
             let route = if needs_backoff { Route::Later } else { self.route(cx, incoming) };
             let access = match (position.sender, route) {
                 (Sender::Peer(..), _) => Access::ALONE,

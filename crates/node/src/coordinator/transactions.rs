@@ -515,7 +515,7 @@ impl Coordinator {
             self.transactions.run_time = RunTime::Short;
             self.primaries.schedule_now();
         }
-        self.pipelines.end(requester, cx.deadline());
+        self.pipelines.end_run(cx, requester);
         let running = self.take_running(cx, command.session);
         assert_eq!(running.id, command.id, "the driver runs them all, in the order of admission");
         running.group.inspect(|id| self.groups.keep_said(cx, *id));

@@ -1,9 +1,11 @@
 //! Forwarded writes whose primary dies before it answers.
 
-use api::{Call, CallError, CallOrder, Level, Operation, Outcome, SessionId};
+use api::{
+    Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
+};
 use causality::NodeId;
 use node::{Event, Mutation};
-use wire::Message;
+use wire::{Kind, Message};
 
 use crate::net::{Net, call, id};
 
@@ -70,6 +72,33 @@ fn a_write_that_nobody_has_is_unknown_and_the_rest_of_its_pipeline_does_not_run(
     net.ask_later(id(3), increment());
     assert_eq!(fail_over(&mut net), [UNKNOWN, Outcome::Failed(CallError::AfterUnanswered)]);
     assert_eq!(net.ask(id(3), increment()), Outcome::Integer(2));
+}
+
+/// The primary hears of no follower that holds its writes, and steps down. It refuses a call that
+/// has seen one of them. The next primary has them all, also the delete behind that call.
+#[test]
+fn a_call_that_has_changed_nothing_is_not_retried_behind_a_later_write() {
+    let outcome = |first: &Operation, mutation| {
+        let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 5_000);
+        net.mutate(mutation);
+        net.run(3_000);
+        net.tap = Some(Box::new(|_, to, it| to == id(1) && it.kind() != Kind::Forward));
+        net.ask_later(id(1), crate::commits::add("a", 1));
+        let [first, _] = [first.clone(), Operation::Delete]
+            .map(|it| net.ask_later(id(3), Call { read: Level::One, ..ordered(it) }));
+        net.run(2_000);
+        net.kill(id(1));
+        net.run(3_000);
+        let reply = net.take_replies().into_iter().find(|(request, ..)| *request == first);
+        reply.expect("it is answered").1
+    };
+    let condition = SetCondition::IfAbsent;
+    let set = Operation::Set { value: "new".into(), lifetime: Lifetime::Forever, condition };
+    for first in [Operation::Get, set] {
+        assert_eq!(outcome(&first, None), UNKNOWN);
+        let retried = outcome(&first, Some(Mutation::OvertakenCallRetried));
+        assert!(!matches!(retried, Outcome::Failed(_)), "{retried:?}");
+    }
 }
 
 #[test]
