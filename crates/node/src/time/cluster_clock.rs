@@ -7,7 +7,7 @@
 //! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
 //!   majority of the members must show about the same time; the node first reads all members'
 //!   clocks, or waits briefly. After [`DOUBT_MS`] a majority of its datacenter is enough, if no
-//!   member in reach disagrees.
+//!   member in reach disagrees. Between two agreed times with as many nodes, wall clocks decide.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
 //!   steps: when an operator sets the clocks, measured durations are off by at most
 //!   [`CALENDAR_PERCENT`]. Time never goes back by such a step: it stands still instead.
@@ -332,9 +332,16 @@ impl ClusterClock {
             Trust::Doubted | Trust::Agreed => group.len() * 2 > heard.len(),
         };
         self.is_undisputed = is_enough;
+        if !is_enough && best != Trust::Own {
+            // Parts of the cluster have agreed on different times, and neither outvotes the other.
+            // Slewing could take them days, so the time nearest to most wall clocks wins.
+            let calendar = median(&self.agreeing_walls(known, majority)?);
+            let nearest = heard.into_iter().min_by_key(|time| (time.abs_diff(calendar), *time))?;
+            return ((nearest - self.time).abs() > BOUND_MS).then(|| self.step(nearest)).flatten();
+        }
         if !is_enough {
             // Without a majority, all nodes at least use the same time: the median.
-            let is_shared = best == Trust::Own && all.len() == member_count;
+            let is_shared = all.len() == member_count;
             return is_shared.then(|| self.step(median(&sorted(&heard)))).flatten();
         }
         let target = median(&group);
@@ -368,14 +375,12 @@ impl ClusterClock {
         known: &[Reading],
         majority: usize,
     ) -> Option<i64> {
-        let walls: Vec<i64> = known.iter().map(|reading| reading.wall).chain([self.wall]).collect();
-        let group = largest_group(&walls);
-        if group.len() < majority {
-            let has_enough = walls.len() >= majority;
+        let Some(group) = self.agreeing_walls(known, majority) else {
+            let has_enough = known.len() + 1 >= majority;
             self.agreement =
                 if has_enough { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
             return None;
-        }
+        };
         (self.calendar, self.calendar_error_ms) = (median(&group), self.slack_ms);
         let ahead_ms = self.wall - self.calendar;
         let is_right = ahead_ms.abs() <= BOUND_MS;
@@ -391,6 +396,12 @@ impl ClusterClock {
         }
         self.slew(self.calendar, span_ms, CALENDAR_PERCENT);
         None
+    }
+
+    /// The wall clocks that agree, sorted, if they are a majority.
+    fn agreeing_walls(&self, known: &[Reading], majority: usize) -> Option<Vec<i64>> {
+        let walls: Vec<i64> = known.iter().map(|reading| reading.wall).chain([self.wall]).collect();
+        Some(largest_group(&walls)).filter(|group| group.len() >= majority)
     }
 
     fn step(&mut self, target: i64) -> Option<i64> {

@@ -266,6 +266,23 @@ fn a_node_started_alone_with_a_wrong_clock_adopts_the_majority_time() {
     assert_eq!(cluster.are_certain(), [true; 3]);
 }
 
+/// Seed 1799121691198 of `wilder`. Half of the nodes have agreed on a wrong date by themselves.
+#[test]
+fn wall_clocks_decide_between_two_agreed_times() {
+    for (count, wrong_ms) in [(2, -HOUR_MS), (2, HOUR_MS), (6, -HOUR_MS), (6, HOUR_MS)] {
+        let mut cluster = Cluster::new(8, &vec![0; count]);
+        cluster.rounds(5);
+        let now = cluster.now;
+        for node in &mut cluster.nodes[count / 2..] {
+            let kept = SavedTime { ahead_ms: node.clock.time + wrong_ms, is_certain: true };
+            node.start(now, Some(kept), None);
+        }
+        cluster.rounds(3);
+        cluster.check(0, 50);
+        assert_eq!(cluster.are_certain(), vec![true; count]);
+    }
+}
+
 #[test]
 fn a_monotonic_clock_jump_makes_time_uncertain() {
     let mut cluster = Cluster::new(7, &[0; 3]);
