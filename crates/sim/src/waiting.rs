@@ -569,6 +569,7 @@ fn the_next_in_rank_is_elected_in_its_turn_and_at_the_first_attempt() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_operator_moves_the_primary_and_no_command_fails() {
     check(moves, 2, &[]);
 }
