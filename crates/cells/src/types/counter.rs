@@ -7,7 +7,7 @@
 //!
 //! A *reset* (a removal, an overwrite or a clear) removes entries like any other version. Only if
 //! an increment was concurrent with it does the entry survive, and with its whole totals. It then
-//! gets a *floor*: a version that says how much of it was reset. See [`races`].
+//! gets a *floor*: a version that says how much of it was reset. See the module `races`.
 //!
 //! The value is the sum, over all entries, of what exceeds their floors. Totals only grow, so the
 //! versions of one birth are merged by maximum, and a copy under a new dot changes nothing.
