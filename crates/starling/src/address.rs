@@ -85,7 +85,7 @@ impl Url {
     /// Parses a URL; `None` if the text has no scheme. No error repeats the password.
     pub(crate) fn parse(text: &str) -> anyhow::Result<Option<Self>> {
         let Some((scheme, rest)) = text.split_once("://") else { return Ok(None) };
-        let is_encrypted = match scheme {
+        let is_encrypted = match &*scheme.to_ascii_lowercase() {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
             _ => bail!("a URL begins with redis:// or rediss://, not with {scheme}://"),
@@ -135,7 +135,7 @@ impl NodeAddress {
         // To ignore a database would read or write another than the user has named.
         ensure!(
             matches!(&*url.rest, "" | "/" | "/0"),
-            "--node: the URL cannot have a database number or options after the port"
+            "--node: the URL cannot have options, or a database other than 0"
         );
         Ok(Endpoint { access: Arc::new(self.access(&url)?), address: url.address })
     }
@@ -171,6 +171,12 @@ impl NodeAddress {
         ensure!(
             url.user.is_empty() || password.is_some(),
             "--node: the URL has no password; write USER:PASSWORD@HOST, or {}",
+            Advice::default().for_password
+        );
+        // Without a password no AUTH is sent, and the command would run as the default user.
+        ensure!(
+            self.user.is_none() || password.is_some(),
+            "--user needs a password: {}",
             Advice::default().for_password
         );
         let user = match &*url.user {
@@ -210,6 +216,8 @@ impl fmt::Display for Endpoint {
 /// Reads an address that a user has typed. A mistyped URL can put its password anywhere in it, so
 /// the error does not repeat it.
 fn typed_address(text: &str, default_port: u16) -> anyhow::Result<String> {
+    // The resolver would take a number for an IPv4 address.
+    ensure!(text.parse::<u16>().is_err(), "a port needs a host, as in localhost:{text}");
     let has_port = text.rsplit(']').next().is_some_and(|end| end.contains(':'));
     let address = if has_port { text.into() } else { format!("{text}:{default_port}") };
     let address = normalize(&address).ok().filter(|address| !address.contains('@'));
@@ -236,16 +244,19 @@ fn normalize(address: &str) -> anyhow::Result<String> {
 mod tests {
     use super::*;
 
-    fn endpoint(node: &str) -> anyhow::Result<Endpoint> {
-        let flags = NodeAddress {
+    fn flags(node: &str) -> NodeAddress {
+        NodeAddress {
             node: node.into(),
             tls_ca: None,
             tls_certificate: None,
             tls_key: None,
             user: None,
             password_file: None,
-        };
-        flags.endpoint()
+        }
+    }
+
+    fn endpoint(node: &str) -> anyhow::Result<Endpoint> {
+        flags(node).endpoint()
     }
 
     #[test]
@@ -255,6 +266,7 @@ mod tests {
             ("[::1]", "[::1]:7001", None),
             ("db:7", "db:7", None),
             ("redis://db", "db:6379", None),
+            ("REDIS://db", "db:6379", None),
             ("redis://:p%40ss@db:7/0", "db:7", Some(("default", "p@ss"))),
             ("redis://me:secret@[::1]:7/", "[::1]:7", Some(("me", "secret"))),
         ] {
@@ -269,6 +281,7 @@ mod tests {
     fn an_error_names_the_flag_and_not_the_password() {
         for node in [
             "",
+            "7002",
             "db:x",
             "http://:secret@db",
             "redis://:secret@db/2",
@@ -280,6 +293,13 @@ mod tests {
             let error = format!("{:#}", endpoint(node).unwrap_err());
             assert!(error.starts_with("--node: ") && !error.contains("secret"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_user_without_a_password_is_refused() {
+        let flags = NodeAddress { user: Some("reader".into()), ..flags("db") };
+        let error = flags.endpoint().unwrap_err().to_string();
+        assert!(error.starts_with("--user needs a password: pass --password-file"), "{error}");
     }
 
     #[test]
