@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use causality::{Incarnation, NodeId};
-use kit::{Client, Cluster};
+use kit::{Client, Cluster, Up};
 use serde_json::{Value, json};
 use server::config::Settings;
 use tempfile::TempDir;
@@ -19,6 +19,7 @@ use wire::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::backups::binary;
 use crate::start::{self, starling};
 use crate::tools::say;
 
@@ -112,6 +113,9 @@ fn the_archive_of_every_release_is_restored() {
         backup(&["restore", "--config", node.file(1, "toml").to_str().unwrap()]);
         node.start_until_ready(1);
         check_contents(&mut node.client(1), &release);
+        // `up` has no flag for the number of shards: it takes the archive's.
+        let flags = ["--restore", archive.to_str().unwrap(), "--key-file", key.to_str().unwrap()];
+        check_contents(&mut Up::start(binary(), &flags).client(1), &release);
     }
 }
 

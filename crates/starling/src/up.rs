@@ -164,6 +164,10 @@ impl Up {
         let open = |url| Source::open(location(url), self.to.unwrap_or(Moment::Latest), false);
         let source = self.restore.clone().map(open).transpose()?;
         let layout = Layout {
+            shard_count: match &source {
+                Some(source) => Some(source.shard_count()),
+                None => earlier.as_ref().and_then(|earlier| earlier.shard_count),
+            },
             name: match &source {
                 Some(source) => format!("{NAME}@{}", dates::show(source.date)),
                 None => earlier.map_or_else(|| NAME.into(), |earlier| earlier.name),

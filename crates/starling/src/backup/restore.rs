@@ -79,6 +79,10 @@ impl Source {
         Ok(Self { location, archive, catalog, date, is_forced })
     }
 
+    pub(crate) fn shard_count(&self) -> u16 {
+        self.archive.shard_count()
+    }
+
     /// Writes the data directory of a node, and returns what there is to say of it.
     pub(crate) fn restore_node(&self, path: &Path) -> anyhow::Result<String> {
         let (settings, cluster, date) =

@@ -61,6 +61,8 @@ pub(super) struct Layout {
     pub(super) latency_ms: u64,
     /// Whether everything is encrypted.
     pub(super) is_tls: bool,
+    /// The archive's, in a restored cluster; others have the default.
+    pub(super) shard_count: Option<u16>,
 }
 
 impl Layout {
@@ -89,6 +91,7 @@ impl Layout {
             port: u16::try_from(number("port")?)?,
             latency_ms: number("dc_latency_ms")?,
             is_tls: value["tls"] == true,
+            shard_count: value["shard_count"].as_u64().map(u16::try_from).transpose()?,
         }))
     }
 
@@ -111,6 +114,7 @@ impl Layout {
         let description = json!({
             "name": self.name, "nodes": self.nodes_count, "dcs": self.datacenters_count,
             "port": self.port, "dc_latency_ms": self.latency_ms, "tls": self.is_tls,
+            "shard_count": self.shard_count,
         });
         write_file(&self.root.join("cluster.json"), &description.to_string())
     }
@@ -279,6 +283,9 @@ impl Layout {
             self.sentinel(node),
             self.cluster(node),
         );
+        if let Some(count) = self.shard_count {
+            config += &format!("shard_count = {count}\n");
+        }
         if self.is_tls {
             let certificate = |name: &str| text(&self.certificates().join(name));
             config += &format!(
@@ -328,6 +335,7 @@ mod tests {
             port: 7001,
             latency_ms: 80,
             is_tls: false,
+            shard_count: Some(4),
         }
     }
 
