@@ -40,8 +40,8 @@ pub(crate) struct Keyspace {
     /// `shard` runs it, atomically only within each shard
     #[arg(long, value_name = "KIND", requires = "name")]
     atomicity: Option<String>,
-    /// What deleting a string removes: the versions that it has `observed`, or with `win` also
-    /// concurrent overwrites of them, as a logout requires
+    /// With `observed`, a concurrent write to a string survives its deletion; with `win`, the
+    /// deletion also removes concurrent overwrites, as a logout requires
     #[arg(long, value_name = "KIND", requires = "name")]
     deletes: Option<String>,
     /// The datacenter that runs all of the keyspace's commands, in a single order; or `none`
