@@ -119,13 +119,19 @@ impl Archive {
                 let Cluster { id, shard_count, .. } = *cluster;
                 let label = Label { id: xxh3_64(&random()), cluster: id, shard_count, probe: None };
                 Self { bucket, label, key: key.map(Arc::from), random, mutation: None }.begin()?;
-                let begun = open()?;
-                begun.mend_labels()?;
-                begun
+                open()?
             }
             opened => opened?,
         };
-        archive.is_of(cluster).then_some(archive).ok_or(Error::Foreign)
+        if !archive.is_of(cluster) {
+            return Err(Error::Foreign);
+        }
+        // No data goes into an archive before its label has a copy. The attempt that wrote the
+        // label may have been an earlier one, which failed just after.
+        if archive.latest()?.is_none() {
+            archive.mend_labels()?;
+        }
+        Ok(archive)
     }
 
     /// Switches a wrong rule on.

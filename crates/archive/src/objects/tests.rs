@@ -65,6 +65,15 @@ fn a_log_whose_label_is_lost_gets_no_new_one() {
 }
 
 #[test]
+fn an_interrupted_creation_is_completed_by_the_next() {
+    let (bucket, _) = create(None);
+    bucket.objects().remove(LABELS[1]).unwrap();
+    let cluster = Cluster { id: 7, shard_count: 4, ..Cluster::default() };
+    let archive = Archive::open_or_create(&(bucket as _), None, &random(), &cluster).unwrap();
+    archive.check_label(LABELS[1]).unwrap();
+}
+
+#[test]
 fn a_write_that_is_repeated_is_told_from_that_of_another_archiver() {
     let (_, archive) = create(None);
     assert_eq!(archive.create("log/1", b"mine").unwrap(), Creation::Created);

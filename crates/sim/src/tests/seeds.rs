@@ -195,6 +195,13 @@ fn a_restore_steps_over_a_loss_between_the_bases_of_its_shards() {
     pass("backups", 1_799_080_386_051);
 }
 
+/// The bucket fails between an archive's label and its copy, and the run ends soon after.
+#[test]
+#[ignore = "runs in CI"]
+fn an_archive_has_both_labels_before_it_has_data() {
+    pass("backups", 1_799_136_109_404);
+}
+
 #[test]
 fn three_seeds_of_four_run_the_configuration_that_ships() {
     let member = MemberConfig { id: NodeId(1), datacenter: "d".into(), rack: "r".into() };
