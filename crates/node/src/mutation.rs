@@ -329,6 +329,8 @@ pub enum Mutation {
     TermNarrowerThanScope,
     /// A follower that is behind in some shards holds proposals in others, and claims causal order.
     HeldWithoutCauses,
+    /// A follower holds the proposals of a removed primary whose actor it has frozen or sealed.
+    HeldAfterFreeze,
     /// A write that began without a majority runs without the primary, although one is back.
     StandInAfterReading,
     /// A reply releases the earlier events of all shards, also of those that commit apart.

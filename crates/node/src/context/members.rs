@@ -127,6 +127,14 @@ impl Context {
         is_fallback_actor(actor) && node_incarnation(actor) < self.incarnation_of(actor.node())
     }
 
+    /// Whether an actor is the one under which a node's present incarnation mints.
+    pub(crate) fn is_present_actor_of(&self, node: NodeId, actor: Actor) -> bool {
+        actor.node() == node
+            && !is_fallback_actor(actor)
+            && !is_late_actor(actor)
+            && actor.incarnation() >= self.incarnation_of(node)
+    }
+
     /// Whether an actor provably mints no more dots.
     pub(crate) fn is_over(&self, actor: Actor) -> bool {
         let (node, incarnation) = (actor.node(), actor.incarnation());

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use causality::{Clock, Instant, Millis, NodeId};
+use cells::{OpList, OpRun};
 use wire::{Message, Parts, Rank, ShardDot, ShardOps};
 
 use super::held::{commit_held, commit_within, replace_held};
@@ -199,9 +200,11 @@ impl Following {
         {
             cx.note_unordered();
         }
+        let primary = self.term.node;
         let lacking = &mut self.progress.lacking;
         parts.retain(|ShardOps { shard, ops, .. }| {
-            let replica = cx.replicas.get_mut(shard.0).filter(|_| !lacking.contains(shard.0));
+            let may_hold = !lacking.contains(shard.0) && !is_too_late(cx, primary, shard.0, ops);
+            let replica = cx.replicas.get_mut(shard.0).filter(|_| may_hold);
             let is_held = replica.is_some_and(|replica| replica.hold(&mut cx.store, ops).is_ok());
             if !is_held {
                 lacking.insert(shard.0);
@@ -405,6 +408,19 @@ fn split_tail(position: Position, lengths: &[u32], parts: Parts) -> Option<Vec<P
 /// before it counts for anything else.
 fn is_gaining(cx: &Context, shard: u16) -> bool {
     cx.transfers.lacks(shard) && !cx.topology.is_reader(shard, cx.config.me)
+}
+
+/// Whether a primary's own writes arrive after this node has begun to retire its actor, as the
+/// last ones of a removed node may. They could never be applied here, so they must not be
+/// committed on this node's word. In the other order, the freeze waits for what is held.
+#[inline]
+fn is_too_late(cx: &Context, primary: NodeId, shard: u16, ops: &OpList) -> bool {
+    let Some(replica) = cx.replicas.get(shard) else { return false };
+    let Some(dot) = ops.runs().last().map(OpRun::last_dot) else { return false };
+    !replica.is_applied(dot)
+        && (replica.is_frozen(dot) || replica.sealed().is_retired(dot.actor))
+        && cx.is_present_actor_of(primary, dot.actor)
+        && !cx.is_mutated(Mutation::HeldAfterFreeze)
 }
 
 fn answer(cx: &mut Context, scope: Scope, term: Term, attempt: u64, progress: Option<Progress>) {
