@@ -116,7 +116,7 @@ fn at_each_call(
         let other = archive.clone();
         let hook: Hook = Box::new(move |count| if count == at { between(&other) } else { Ok(()) });
         let hooked = Arc::new(Hooked(Arc::clone(&bucket), Mutex::new((0, hook))));
-        main(&open(&(Arc::clone(&hooked) as _)));
+        main(&Archive::open(Arc::clone(&hooked) as _, None, Arc::new(|| [1_u8; 16])).unwrap());
         check(&bucket, &archive);
         if hooked.1.lock().unwrap().0 < at {
             return assert!(at > 40, "{at} calls");
