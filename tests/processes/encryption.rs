@@ -109,11 +109,8 @@ fn foreign_certificates_and_secrets_are_rejected_with_a_reason() {
 fn an_expired_certificate_prevents_startup() {
     let certificates = Certificates::new();
     certificates.expire();
-    let data = TempDir::new().unwrap();
-    let config = data.path().join("starling.toml");
-    let text = format!("node_id = 1\ndata_directory = {:?}\n", data.path().join("d"));
-    fs::write(&config, text + &certificates.settings()).unwrap();
-    let output = starling().args(["serve", "--config"]).arg(&config).output().unwrap();
+    let node = start::configured_alone(&certificates.settings());
+    let output = starling().args(["serve", "--config"]).arg(node.file(1, "toml")).output().unwrap();
     check_refused(&output, "node.pem: this certificate has expired");
 }
 
