@@ -3,6 +3,7 @@
 use std::net::TcpStream;
 
 use kit::{Cluster, TIMEOUT, text, until};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::start::{self, starling};
@@ -117,6 +118,30 @@ fn a_low_disk_is_known_at_every_node() {
     let lists = [1, 3].map(|id| check(&cluster, id, "critical", &["disk-low"]));
     assert_eq!(lists[0]["problems"][0]["since_ms"], lists[1]["problems"][0]["since_ms"]);
     assert_eq!(lists[0]["problems"][0]["subject"], "node 3");
+}
+
+/// A rolling restart goes on as soon as the list is empty.
+#[test]
+fn a_node_that_returns_during_a_request_for_the_list_is_asked_too() {
+    let mut cluster = start::cluster();
+    cluster.kill(3);
+    check(&cluster, 1, "warning", &["node-down", "copies-missing"]);
+    cluster.edit(3, "node_id", "disk_free_min = 1152921504606846976\nnode_id");
+    let wait_for_node_3 = |cluster: &Cluster, field: &str, state: &str| {
+        until(&format!("node 3 is {state}"), TIMEOUT, || {
+            (cluster.status(1)?["peers"][1][field] == state).then_some(())
+        });
+    };
+    wait_for_node_3(&cluster, "liveness", "down");
+    // The request waits for node 2, until node 3 is back.
+    cluster.signal(2, Signal::STOP);
+    let address = cluster.http(1);
+    let request = std::thread::spawn(move || get(address, "/v1/problems").json());
+    cluster.start_node(3);
+    wait_for_node_3(&cluster, "link", "up");
+    cluster.signal(2, Signal::CONT);
+    let list = request.join().unwrap();
+    assert_ne!(list["health"], "healthy", "{list}");
 }
 
 #[test]

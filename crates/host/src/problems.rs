@@ -154,13 +154,31 @@ impl Shared {
         let is_fresh = freshness == Freshness::Now;
         let query = PeerQuery::Problems { word: self.word(), is_fresh };
         let answers = match freshness {
-            Freshness::Now => self.poll_peers(&self.all_peers(), &query, OPERATOR_TIMEOUT).await,
+            Freshness::Now => self.poll_all_peers(&query).await,
             Freshness::LastSecond => {
                 self.poll_peers(&self.peers_due(), &query, REPORT_TIMEOUT).await
             }
         };
         answers.values().flat_map(Word::deserialize).for_each(|word| self.hear(word));
         self.observe();
+    }
+
+    /// Queries every peer. One whose link has come up meanwhile has not seen the query, and is
+    /// asked again, briefly: otherwise it would count as healthy without having answered.
+    async fn poll_all_peers(&self, query: &PeerQuery) -> BTreeMap<NodeId, Value> {
+        let mut silent = self.all_peers();
+        let mut answers = self.poll_peers(&silent, query, OPERATOR_TIMEOUT).await;
+        silent.retain(|peer| !answers.contains_key(peer));
+        while !silent.is_empty() {
+            let unlinked = self.unlinked_members(&self.active_members(), &self.peer_reports());
+            let is_linked = |peer: &mut NodeId| unlinked.binary_search(peer).is_err();
+            let linked = Vec::from_iter(silent.extract_if(.., is_linked));
+            if linked.is_empty() {
+                break;
+            }
+            answers.extend(self.poll_peers(&linked, query, REPORT_TIMEOUT).await);
+        }
+        answers
     }
 
     /// Those whose turn it is, and as many again of which only an answer tells whether they live.
