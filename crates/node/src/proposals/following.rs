@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 
 use causality::{Clock, Instant, Millis, NodeId};
-use cells::{OpList, OpRun};
 use wire::{Message, Parts, Rank, ShardDot, ShardOps};
 
 use super::held::{commit_held, commit_within, replace_held};
@@ -19,7 +18,7 @@ use crate::fetch::Backlog;
 use crate::mutation::Mutation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
 use crate::primaries::{Primaries, Term};
-use crate::replication::apply::has_room_for;
+use crate::replication::apply::{has_room_for, is_retired};
 use crate::replication::waiting::{awaited_cause, note_dependencies};
 use crate::shard_set::ShardSet;
 
@@ -202,12 +201,13 @@ impl Following {
         }
         let primary = self.term.node;
         let lacking = &mut self.progress.lacking;
-        parts.retain(|ShardOps { shard, ops, .. }| {
-            let may_hold = !lacking.contains(shard.0) && !is_too_late(cx, primary, shard.0, ops);
-            let replica = cx.replicas.get_mut(shard.0).filter(|_| may_hold);
-            let is_held = replica.is_some_and(|replica| replica.hold(&mut cx.store, ops).is_ok());
+        parts.retain(|part| {
+            let shard = part.shard.0;
+            let may_hold = !lacking.contains(shard) && !is_too_late(cx, primary, part);
+            let replica = cx.replicas.get_mut(shard).filter(|_| may_hold);
+            let is_held = replica.is_some_and(|it| it.hold(&mut cx.store, &part.ops).is_ok());
             if !is_held {
-                lacking.insert(shard.0);
+                lacking.insert(shard);
             }
             is_held
         });
@@ -413,13 +413,13 @@ fn is_gaining(cx: &Context, shard: u16) -> bool {
 /// Whether a primary's own writes arrive after this node has begun to retire its actor, as the
 /// last ones of a removed node may. They could never be applied here, so they must not be
 /// committed on this node's word. In the other order, the freeze waits for what is held.
+///
+/// An inherited tail is held all the same. Whoever held it first has not frozen its actor, so the
+/// round is still open, and a frozen replica applies what it holds until the round closes.
 #[inline]
-fn is_too_late(cx: &Context, primary: NodeId, shard: u16, ops: &OpList) -> bool {
-    let Some(replica) = cx.replicas.get(shard) else { return false };
-    let Some(dot) = ops.runs().last().map(OpRun::last_dot) else { return false };
-    !replica.is_applied(dot)
-        && (replica.is_frozen(dot) || replica.sealed().is_retired(dot.actor))
-        && cx.is_present_actor_of(primary, dot.actor)
+fn is_too_late(cx: &Context, primary: NodeId, part: &ShardOps) -> bool {
+    is_retired(cx, part)
+        && part.ops.last_dot().is_some_and(|dot| cx.is_present_actor_of(primary, dot.actor))
         && !cx.is_mutated(Mutation::HeldAfterFreeze)
 }
 

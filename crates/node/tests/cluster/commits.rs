@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use node::{Event, Mutation, Notice, Outbox, RunTime};
-use wire::Message;
-use wire::shard::OpsResponse;
+use wire::shard::{OpsResponse, Sealing};
+use wire::{Message, RequestId, ShardId};
 
 use crate::net::{Net, call, id};
 
@@ -344,6 +344,20 @@ fn the_next_primary_begins_with_a_write_that_one_follower_only_holds() {
     };
     assert_eq!(read(None), Outcome::Value(b"1".into()));
     assert_eq!(read(Some(Mutation::TailNotInherited)), Outcome::Nothing);
+}
+
+#[test]
+fn and_does_so_although_it_has_frozen_the_actor_of_that_write() {
+    let mut net = start(&[3], None);
+    commit_and_fall_silent(&mut net);
+    let shard = net.shard_of("b");
+    let actor = net.config_mut(id(1)).actor();
+    let sealing = Sealing::Freeze { actor, ballot: 1 };
+    let freeze = Message::Sealing { shard: ShardId(shard), request: RequestId(0), sealing };
+    receive(&mut net, id(2), freeze);
+    net.run(2_500);
+    assert_eq!(net.nodes[&id(2)].primary_of(net.instant(), shard), Some(id(2)));
+    assert_eq!(net.ask(id(2), add("b", 1)), Outcome::Integer(2));
 }
 
 #[test]
