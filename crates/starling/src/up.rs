@@ -163,15 +163,16 @@ impl Up {
         ensure!(is_new, "{} holds a cluster: a restore needs another --data", root.display());
         let open = |url| Source::open(location(url), self.to.unwrap_or(Moment::Latest), false);
         let source = self.restore.clone().map(open).transpose()?;
+        let (name, shard_count) = match (&source, earlier) {
+            (Some(source), _) => {
+                (format!("{NAME}@{}", dates::show(source.date)), Some(source.shard_count()))
+            }
+            (None, Some(earlier)) => (earlier.name, earlier.shard_count),
+            (None, None) => (NAME.into(), None),
+        };
         let layout = Layout {
-            shard_count: match &source {
-                Some(source) => Some(source.shard_count()),
-                None => earlier.as_ref().and_then(|earlier| earlier.shard_count),
-            },
-            name: match &source {
-                Some(source) => format!("{NAME}@{}", dates::show(source.date)),
-                None => earlier.map_or_else(|| NAME.into(), |earlier| earlier.name),
-            },
+            shard_count,
+            name,
             root,
             nodes_count: self.nodes,
             datacenters_count: self.dcs,
