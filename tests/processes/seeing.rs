@@ -131,9 +131,14 @@ fn members_homes_and_backups_are_shown_over_http() {
 }
 
 #[test]
-fn the_port_for_http_is_recognised() {
+fn a_port_of_another_protocol_is_recognised() {
     let cluster = start::cluster();
-    let output = starling().args(["status", "--node", &cluster.http(1).to_string()]).output();
-    let told = String::from_utf8(output.unwrap().stderr).unwrap();
-    assert!(told.contains("speaks HTTP: use the node's Redis port"), "{told}");
+    for (port, advice) in [
+        (cluster.http(1), "speaks HTTP: use the node's Redis port"),
+        (cluster.addresses_of(1).peers, "sent no Redis reply: check the port"),
+    ] {
+        let output = starling().args(["status", "--node", &port.to_string()]).output();
+        let told = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(told.contains(advice), "{told}");
+    }
 }
