@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use server::tls::{self, ClientTls, Stream};
+use server::tls::{self, ClientTls, Stream, TlsError};
 
 /// The certificate authorities of the system, which a rediss:// URL trusts by default.
 pub(crate) const SYSTEM_CA: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -149,7 +149,7 @@ impl NodeAddress {
     fn access(&self, url: &Url) -> anyhow::Result<Access> {
         let own = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
         let tls = match &self.tls_ca {
-            Some(ca) => Some(ClientTls::new(ca, own)?),
+            Some(ca) => Some(client_tls(ca, own, Advice::default().ca_flag)?),
             None if url.is_encrypted => {
                 let system = ClientTls::new(Path::new(SYSTEM_CA), own);
                 Some(
@@ -186,6 +186,24 @@ impl NodeAddress {
         let credentials = password.map(|password| Credentials { user: user.into(), password });
         Ok(Access { tls, credentials, advice: Advice::default() })
     }
+}
+
+/// Reads a client's TLS files. An error names the flag, where a node's would name the setting.
+pub(crate) fn client_tls(
+    ca: &Path,
+    own: Option<(&Path, &Path)>,
+    ca_flag: &'static str,
+) -> Result<ClientTls, TlsError> {
+    ClientTls::new(ca, own).map_err(|mut error| {
+        if let TlsError::File { key, .. } = &mut error {
+            *key = match *key {
+                "tls_certificate" => "--tls-certificate",
+                "tls_key" => "--tls-key",
+                _ => ca_flag,
+            };
+        }
+        error
+    })
 }
 
 /// Reads a password from a file, without the end of its line.
@@ -300,6 +318,13 @@ mod tests {
         let flags = NodeAddress { user: Some("reader".into()), ..flags("db") };
         let error = flags.endpoint().unwrap_err().to_string();
         assert!(error.starts_with("--user needs a password: pass --password-file"), "{error}");
+    }
+
+    #[test]
+    fn a_missing_tls_file_is_named_by_its_flag() {
+        let flags = NodeAddress { tls_ca: Some("/nowhere/ca.pem".into()), ..flags("db") };
+        let error = flags.endpoint().unwrap_err().to_string();
+        assert!(error.starts_with("`--tls-ca` is /nowhere/ca.pem: "), "{error}");
     }
 
     #[test]

@@ -9,11 +9,10 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use rdb::{Dialect, FileWriter, Key, Payload};
 use resp::Reply;
-use server::tls::ClientTls;
 
 use super::link::{Link, Sync};
 use super::target::Batch;
-use crate::address::{Access, Advice, Credentials, Endpoint, Url};
+use crate::address::{Access, Advice, Credentials, Endpoint, Url, client_tls};
 use crate::client::Client;
 use crate::meter::Meter;
 use crate::{clock, output};
@@ -41,7 +40,6 @@ impl Source {
         let Some(Url { address, is_encrypted, user, password, .. }) = Url::parse(url)? else {
             return Ok(None);
         };
-        let tls = is_encrypted.then(|| ClientTls::new(tls_ca, None)).transpose()?;
         let password = password.or_else(|| std::env::var("STARLING_SOURCE_PASSWORD").ok());
         ensure!(
             user.is_empty() || password.is_some(),
@@ -53,6 +51,7 @@ impl Source {
             ca_flag: "--source-tls-ca",
             for_password: "put :PASSWORD@ into the URL or set STARLING_SOURCE_PASSWORD",
         };
+        let tls = is_encrypted.then(|| client_tls(tls_ca, None, advice.ca_flag)).transpose()?;
         let endpoint = Endpoint { address, access: Arc::new(Access { tls, credentials, advice }) };
         let tls_ca = std::path::absolute(tls_ca)?;
         Ok(Some(Self { url: url.into(), tls_ca, endpoint, others: Mutex::default() }))
