@@ -1,6 +1,8 @@
 //! What an operator is told, and can still do, when nodes are lost.
 
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
+use std::process::Stdio;
 
 use kit::{TIMEOUT, Up, until};
 
@@ -72,6 +74,25 @@ fn the_last_node_of_a_datacenter_takes_its_writes_and_homes_along() {
     for line in ["STARLING KEYSPACE db1 HOME dc1", "SELECT 1", "SET k v"] {
         assert_eq!(ask(&mut client, line), "OK");
     }
+    up.stop();
+}
+
+#[test]
+fn a_removal_says_that_it_waits_for_a_node_that_is_running_and_cut_off() {
+    let up = start::up(&["--nodes", "4"]);
+    up.order(&["partition", "4"]);
+    wait_until_down(up.redis(1), 1);
+    let mut remove = up.starling();
+    remove.args(["node", "remove", "4", "--yes", "--force", "--wait", "--node"]);
+    remove.arg(up.redis(1).to_string()).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut remove = remove.spawn().unwrap();
+    let mut lines = BufReader::new(remove.stderr.take().unwrap()).lines();
+    let note = std::thread::spawn(move || lines.next());
+    until("it explains the delay", 4 * TIMEOUT, || note.is_finished().then_some(()));
+    let note = note.join().unwrap().unwrap().unwrap();
+    assert!(note.starts_with("node 4 is removed, but is still running"), "{note}");
+    up.order(&["kill", "4"]);
+    assert!(until("the removal ends", TIMEOUT, || remove.try_wait().unwrap()).success());
     up.stop();
 }
 

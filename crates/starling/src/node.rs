@@ -25,6 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// For how long `--wait` repeats a change that is refused for now.
 const RETRY_TIME: Duration = Duration::from_secs(10);
+/// How long a removed node may take to learn of its removal before `--wait` explains the delay.
+const LEARNING_TIME: Duration = Duration::from_secs(3);
 
 /// List or change the members of a cluster, or its settings
 ///
@@ -97,7 +99,7 @@ struct Remove {
     /// Remove it at once; data held only by this node is lost
     #[arg(long)]
     force: bool,
-    /// Wait until other nodes have its shards
+    /// Wait until other nodes have its shards and, if it is still running, it knows of its removal
     #[arg(long, requires = "yes")]
     wait: bool,
     #[command(flatten)]
@@ -205,6 +207,7 @@ impl ChangeOptions {
             return Ok(exit);
         }
         let node = self.address.endpoint()?;
+        let mut explain_at = Some(now() + LEARNING_TIME);
         loop {
             let seen = members_at(&node)?;
             let gone = seen.membership.members.iter().find(|member| member.node == id);
@@ -212,6 +215,7 @@ impl ChangeOptions {
             // An unreachable node has nothing to hand off. A reachable one must first learn of its
             // removal, because peers may rely on it until then.
             let own = address.and_then(|address| members_at(&address).ok());
+            let is_unaware = own.as_ref().is_some_and(|own| own.view != seen.view);
             let is_done = own.is_none_or(|own| {
                 own.progress.shards_to_drop == 0 && own.view == seen.view && seen.view_acknowledged
             });
@@ -221,6 +225,14 @@ impl ChangeOptions {
                     output::line(format!("node {id} has left: it can be stopped and deleted"))?;
                 }
                 return Ok(Exit::Done);
+            }
+            if !(is_removed && is_unaware) {
+                explain_at = explain_at.map(|_| now() + LEARNING_TIME);
+            } else if explain_at.take_if(|due| *due <= now()).is_some() {
+                output::note(&format!(
+                    "node {id} is removed, but is still running and does not know that: \
+                     reconnect it to the cluster, or stop it"
+                ));
             }
             sleep(POLL_INTERVAL);
         }
