@@ -206,6 +206,8 @@ fn required_client_certificates_are_enforced() {
     let access = ["--tls-ca", &ca, "--tls-certificate", &alice[0], "--tls-key", &alice[1]];
     assert!(run(&["set", "k", "v"], node.redis(1), &access).status.success());
     check_refused(&run(&["get", "k"], node.redis(1), &access[..2]), "requires a certificate");
+    let only_key = [&access[..2], &access[4..]].concat();
+    check_refused(&run(&["get", "k"], node.redis(1), &only_key), "--tls-certificate");
 }
 
 #[test]

@@ -33,6 +33,7 @@ pub(crate) struct NodeAddress {
     tls_certificate: Option<PathBuf>,
     /// The key of the certificate
     #[arg(long, value_name = "FILE", env = "STARLING_TLS_KEY", help_heading = "Access")]
+    #[arg(requires = "tls_certificate")]
     tls_key: Option<PathBuf>,
     /// The user; the password is in STARLING_PASSWORD or in a file
     #[arg(long, value_name = "NAME", env = "STARLING_USER", help_heading = "Access")]
