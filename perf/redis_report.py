@@ -89,8 +89,9 @@ def heading(about):
             "minutes in all."
         ),
         prose(
-            "Starling is built as a release is, with profile-guided optimization, but with the "
-            "system's C library. Its profile comes from these same commands, which favours it."
+            "Starling is the static binary of a release, with profile-guided optimization. Its "
+            "profile comes from these same commands, which favours it. The quick build of "
+            "`cargo build --release` takes more CPU time."
             if about["is_optimized"]
             else "This build of Starling has no profile-guided optimization, as a release has."
         ),
