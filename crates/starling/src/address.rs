@@ -151,12 +151,10 @@ impl NodeAddress {
         let own = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
         let tls = match &self.tls_ca {
             Some(ca) => Some(client_tls(ca, own, Advice::default().ca_flag)?),
+            // A client certificate requires --tls-ca, so there is none here.
             None if url.is_encrypted => {
-                let system = ClientTls::new(Path::new(SYSTEM_CA), own);
-                Some(
-                    system
-                        .context("rediss:// needs a certificate authority: pass --tls-ca FILE")?,
-                )
+                let advice = "rediss:// needs a certificate authority: pass --tls-ca FILE";
+                Some(client_tls(Path::new(SYSTEM_CA), None, "--tls-ca").context(advice)?)
             }
             None => None,
         };

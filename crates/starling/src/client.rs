@@ -87,8 +87,8 @@ impl Client {
             if self.replies.pending().first() == Some(&HTTP_STATUS) {
                 bail!("{} speaks HTTP: use the node's Redis port", self.address);
             }
-            let is_malformed = || format!("{} sent no Redis reply: check the port", self.address);
-            if let Some(reply) = self.replies.take().with_context(is_malformed)? {
+            let wrong_port = || format!("{} sent no Redis reply: check the port", self.address);
+            if let Some(reply) = self.replies.take().with_context(wrong_port)? {
                 return Ok(reply);
             }
             let size =

@@ -216,9 +216,8 @@ impl ChangeOptions {
             // removal, because peers may rely on it until then.
             let own = address.and_then(|address| members_at(&address).ok());
             let is_unaware = own.as_ref().is_some_and(|own| own.view != seen.view);
-            let is_done = own.is_none_or(|own| {
-                own.progress.shards_to_drop == 0 && own.view == seen.view && seen.view_acknowledged
-            });
+            let is_done = !is_unaware
+                && own.is_none_or(|own| own.progress.shards_to_drop == 0 && seen.view_acknowledged);
             let is_removed = gone.is_some_and(|member| member.state == "removed");
             if seen.membership.at_rest && is_removed && is_done {
                 if !self.json {
