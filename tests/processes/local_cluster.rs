@@ -7,6 +7,7 @@ use kit::{Client, TIMEOUT, Up, seconds, sleep, text, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::backups::binary;
 use crate::start::{self, starling};
 use crate::web::get;
 
@@ -140,6 +141,21 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
     let output = up.ask(&["kill", "9"]);
     assert!(!output.status.success());
     assert!(String::from_utf8_lossy(&output.stderr).contains("there is no node `9`"));
+    up.stop();
+}
+
+#[test]
+fn a_node_is_started_again_after_the_binary_was_rebuilt() {
+    // Links, since a file that was just copied may still be open for writing in a forked child.
+    let place = TempDir::new_in(binary().parent().unwrap()).unwrap();
+    let link = place.path().join("starling");
+    fs::hard_link(binary(), &link).unwrap();
+    let up = Up::start(&link, &[]);
+    fs::remove_file(&link).unwrap();
+    fs::hard_link(binary(), &link).unwrap();
+    up.order(&["kill", "2"]);
+    up.order(&["start", "2"]);
+    assert!(up.client(2).set("k", "by two"));
     up.stop();
 }
 

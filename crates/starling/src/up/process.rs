@@ -2,8 +2,10 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::io;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -12,6 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, create_directory};
 use crate::backup::location::Location;
+
+/// Looked up once: after a rebuild has replaced the file, Linux appends "(deleted)" to its path.
+static PROGRAM: LazyLock<io::Result<PathBuf>> = LazyLock::new(std::env::current_exe);
 
 #[derive(Debug)]
 pub(super) struct Process {
@@ -75,7 +80,8 @@ impl Process {
         ensure!(self.child.is_none(), "node {} is already running", self.node);
         create_directory(&self.directory)?;
         let log = File::options().create(true).append(true).open(self.directory.join("log"))?;
-        let child = Command::new(std::env::current_exe()?)
+        let program = PROGRAM.as_ref().context("cannot find the path of this program")?;
+        let child = Command::new(program)
             .args(&self.arguments)
             .args(["--parent", &std::process::id().to_string()])
             .stdin(Stdio::null())
