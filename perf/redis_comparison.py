@@ -373,7 +373,7 @@ def about(plan, seconds):
     commit = subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
     return {
         "commit": commit,
-        "is_optimized": (ROOT / "target/optimized") in Path(STARLING).resolve().parents,
+        "is_optimized": Path(STARLING).resolve().match("target/optimized/*-musl/dist/starling"),
         "peers": [f"{name} {servers.version(binary)}" for name, binary in plan.peers.items()],
         "processor": f"{os.cpu_count()} x {next(names, platform.machine())}",
         "kernel": platform.release(),
