@@ -106,7 +106,7 @@ impl Host {
         platform.spawn(Box::pin(async move {
             let Shared { metadata, platform, .. } = &*shared;
             let records = zip(metadata.keep_reloading(&**platform), shared.announce_records());
-            zip(records, zip(shared.learn_users(), shared.keep_users())).await;
+            zip(records, zip(shared.learn_metadata(), shared.keep_users())).await;
         }));
         Turns::new(&self.shared, &self.clients).run().await
     }

@@ -11,7 +11,8 @@
 //!
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
-//! later wins. Invariant: a node that cannot reload keeps its last known records.
+//! later wins. Invariant: a node that cannot reload keeps its last known records, and one that
+//! lacks any of them serves no client. It would acknowledge writes at the wrong level.
 //!
 //! Without a majority, levels can still be changed: one owner stores the change, and the nodes in
 //! reach amend their copies. They never reload at a lower level, since an owner that has fallen
@@ -33,14 +34,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::KeyspaceConsistency;
+use futures_lite::future::zip;
+use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::platform::Platform;
 use crate::signal::Signal;
 use crate::turns::caller::Caller;
-use accounts::Accounts;
+use accounts::{Accounts, Knowledge};
 use keyspaces::Keyspaces;
-use local_copy::{LocalCopy, World};
+use local_copy::{LocalCopy, Pairs, World};
 use parameters::Parameters;
 use record::Record;
 
@@ -49,6 +52,14 @@ use record::Record;
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_FAILED: Duration = Duration::from_millis(500);
 const INTERVAL_FIRST: Duration = Duration::from_millis(200);
+
+/// What a node has of all records, for a peer that starts.
+#[derive(Default, Deserialize, Serialize)]
+pub(crate) struct Copies {
+    users: Pairs,
+    keyspaces: Pairs,
+    parameters: Pairs,
+}
 
 /// All records, and their change notifications.
 pub(crate) struct Metadata {
@@ -67,7 +78,13 @@ impl Metadata {
     /// Loads the local copies; [`Self::keep_reloading`] reloads them from the cluster.
     pub(crate) fn new(config: &Config, caller: &Rc<Caller>, world: World<'_>) -> Self {
         let changed_here = Rc::new(Signal::default());
-        let record = |name| Record::new(name, world, Rc::clone(caller), Rc::clone(&changed_here));
+        let record = |name| {
+            let record = Record::new(name, world, Rc::clone(caller), Rc::clone(&changed_here));
+            if config.node.is_old_copy {
+                record.copy.discard();
+            }
+            record
+        };
         Self {
             accounts: Accounts::new(
                 config,
@@ -94,16 +111,49 @@ impl Metadata {
     /// Reloads the records periodically and when notified, for ever.
     pub(crate) async fn keep_reloading(&self, platform: &(dyn Platform + 'static)) {
         loop {
-            let users = self.accounts.reload().await;
-            let all = users.and(self.parameters.reload().await).and(self.keyspaces.reload().await);
-            let interval = match all {
+            let interval = match self.reload().await {
                 Ok(()) => INTERVAL,
                 Err(_) if self.is_loaded() => INTERVAL_FAILED,
                 Err(_) => INTERVAL_FIRST,
             };
-            self.is_loaded.update(|was| was || all.is_ok());
             platform.timeout(interval, self.changed_elsewhere.notified()).await;
         }
+    }
+
+    /// Reloads all records at once. The first success lets the clients in.
+    pub(crate) async fn reload(&self) -> Result<(), String> {
+        let settings = zip(self.keyspaces.reload(), self.parameters.reload());
+        let (users, (keyspaces, parameters)) = zip(self.accounts.reload(), settings).await;
+        users.and(keyspaces).and(parameters)?;
+        self.is_loaded.set(true);
+        self.accounts.set_knowledge(Knowledge::Known);
+        Ok(())
+    }
+
+    /// Takes the records that this node lacks from their nearest replicas, which may be behind.
+    pub(crate) async fn take_nearest(&self) {
+        let users = async {
+            if !self.accounts.has_copy() {
+                self.accounts.merge_nearest().await;
+            }
+        };
+        zip(users, zip(self.keyspaces.take_nearest(), self.parameters.take_nearest())).await;
+    }
+
+    /// `None` unless this node has all records.
+    pub(crate) fn copies(&self) -> Option<Copies> {
+        Some(Copies {
+            users: self.accounts.copy()?,
+            keyspaces: self.keyspaces.copy()?,
+            parameters: self.parameters.copy()?,
+        })
+    }
+
+    /// Takes what this node lacks from copies that may be older than its own.
+    pub(crate) fn take(&self, Copies { users, keyspaces, parameters }: Copies) {
+        self.accounts.merge_copy(users);
+        self.keyspaces.take(keyspaces);
+        self.parameters.take(parameters);
     }
 
     /// Triggers a reload, because another node has changed a record.

@@ -42,6 +42,8 @@ pub enum Mutation {
     InvalidatedAfterAllReplies,
     /// A node without a copy of the users takes the configured password.
     UnknownUsersAssumed,
+    /// A starting node serves as soon as it has the users, whatever it has of the settings.
+    SettingsNotAwaited,
     /// Of concurrent changes of a user the later wins, also over a revocation.
     LastChangeOfUserWins,
     /// A change of a user is stored although another has come between its read and its write.

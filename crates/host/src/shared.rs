@@ -79,8 +79,8 @@ impl Shared {
         now_of(&self.node.borrow(), self.platform.now())
     }
 
-    /// Whether clients must wait, because the users are about to be known, or have just changed.
-    pub(crate) fn awaits_users(&self) -> bool {
+    /// Whether clients must wait: the records are about to be known, or users have just changed.
+    pub(crate) fn awaits_metadata(&self) -> bool {
         let accounts = &self.metadata.accounts;
         // The cluster that an emptied node has just found may have users.
         if accounts.knowledge() == Knowledge::Assumed && self.node.borrow().is_founded() {
@@ -92,7 +92,7 @@ impl Shared {
     /// Whether commands must wait. They need the users, and cluster time, which a starting node
     /// does not know yet. And a checkpoint that is owed waits for the last write to be committed.
     pub(crate) fn holds_clients(&self) -> bool {
-        self.awaits_users() || self.node.borrow().is_starting() || self.owes_checkpoint.get()
+        self.awaits_metadata() || self.node.borrow().is_starting() || self.owes_checkpoint.get()
     }
 
     /// Waits until the node has finished starting, and returns whether it had to wait.

@@ -26,7 +26,7 @@ pub use user::{Selector, User};
 pub const DEFAULT_USER: &str = "default";
 /// Why a node with [`Users::unknown`] refuses everybody.
 pub const USERS_UNKNOWN: &str =
-    "this node accepts no logins until it has received the cluster's users from its peers";
+    "this node accepts no logins until its peers have sent it the cluster's users and settings";
 /// Longest name of a user, in bytes.
 const NAME_SIZE_MAX: usize = 256;
 

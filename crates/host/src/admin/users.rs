@@ -1,4 +1,5 @@
-//! Users across nodes: learning them at a start, changing them, and forgetting deleted ones.
+//! Users across nodes: learning them and the other records at a start, changing them, and
+//! forgetting deleted ones.
 //!
 //! A change is a compare-and-set at the datacenter's primary, and is then told to every node in
 //! reach. A revocation that the primary cannot take applies anyway, and is stored when it can be.
@@ -16,6 +17,7 @@ use tracing::warn;
 
 use super::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
 use super::query::{PeerQuery, Question};
+use crate::metadata::Copies;
 use crate::metadata::accounts::{Accounts, Draft, Knowledge, Tombstones};
 use crate::metadata::local_copy::Pairs;
 use crate::metadata::user_changes::Rules;
@@ -39,7 +41,7 @@ const SWEEP_ROUNDS: u32 = 60;
 
 #[derive(Deserialize, Serialize)]
 struct Copy {
-    versions: Option<Pairs>,
+    records: Option<Copies>,
     is_founded: bool,
 }
 
@@ -97,7 +99,7 @@ impl Shared {
         match question {
             Question::Copy => {
                 json!(Copy {
-                    versions: accounts.copy(),
+                    records: self.metadata.copies(),
                     is_founded: self.node.borrow().is_founded()
                 })
             }
@@ -109,8 +111,8 @@ impl Shared {
         }
     }
 
-    /// Learns who the users are, and lets the clients go on, or refuses them.
-    pub(crate) async fn learn_users(&self) {
+    /// Learns the users and the settings, and lets the clients go on, or refuses them.
+    pub(crate) async fn learn_metadata(&self) {
         let accounts = &self.metadata.accounts;
         let mut deadline = self.platform.steady() + PATIENCE;
         while accounts.knowledge() != Knowledge::Known {
@@ -125,11 +127,11 @@ impl Shared {
             if is_starting || accounts.knowledge() == Knowledge::Known {
                 continue;
             }
-            let learned = self.ask_for_users().await;
+            let learned = self.ask_for_metadata().await;
             let may_come = self.node.borrow().is_founded() && self.platform.steady() < deadline;
             match (accounts.knowledge(), learned) {
                 (Knowledge::Known, _) | (Knowledge::Unknown, Knowledge::Unknown) => {}
-                (_, Knowledge::Unknown) if self.awaits_users() && may_come => {}
+                (_, Knowledge::Unknown) if self.awaits_metadata() && may_come => {}
                 // A founder that stops answering has not founded anything.
                 (Knowledge::Assumed, Knowledge::Unknown) => {}
                 (_, Knowledge::Unknown) => {
@@ -170,9 +172,9 @@ impl Shared {
         Ok(accounts)
     }
 
-    async fn ask_for_users(&self) -> Knowledge {
+    async fn ask_for_metadata(&self) -> Knowledge {
         let accounts = &self.metadata.accounts;
-        let has_copy = |answer: &Value| answer["versions"].is_array();
+        let has_copy = |answer: &Value| answer["records"].is_object();
         let is_enough = |answers: &BTreeMap<_, _>| answers.values().any(has_copy);
         let query = PeerQuery::Users { question: Question::Copy };
         let mut is_founded = self.node.borrow().is_founded();
@@ -187,13 +189,16 @@ impl Shared {
         for copy in answers.values().filter_map(|answer| Copy::deserialize(answer).ok()) {
             new_count += usize::from(!copy.is_founded);
             is_founded |= copy.is_founded;
-            copy.versions.into_iter().for_each(|versions| accounts.merge_copy(versions));
+            copy.records.into_iter().for_each(|copies| self.metadata.take(copies));
         }
-        // A reload that began while the cluster was being founded may wait out its timeout.
-        if is_founded && !accounts.has_copy() {
-            self.platform.timeout(REPORT_TIMEOUT, accounts.merge_nearest()).await;
+        // Copies may be out of date, so they only decide if the store does not answer. The periodic
+        // reload may be pausing, or may have begun before the cluster was founded.
+        if is_founded {
+            let loaded = zip(self.metadata.reload(), self.metadata.take_nearest());
+            self.platform.timeout(REPORT_TIMEOUT, loaded).await;
         }
-        if accounts.has_copy() || self.platform.is_mutated(Mutation::UnknownUsersAssumed) {
+        let has_copies = self.metadata.copies().is_some();
+        if has_copies || self.platform.is_mutated(Mutation::UnknownUsersAssumed) {
             return Knowledge::Known;
         }
         // An emptied founder looks like a new one, and its configured password may have been
@@ -227,7 +232,7 @@ impl Shared {
     /// `last` guards against a file that cannot be emptied.
     async fn reset_if_requested(&self, last: &mut String) {
         let request = self.directory.read(RESET_FILE).unwrap_or_default();
-        if request.is_empty() || request == *last || self.awaits_users() {
+        if request.is_empty() || request == *last || self.awaits_metadata() {
             return;
         }
         last.clone_from(&request);
@@ -238,13 +243,13 @@ impl Shared {
             return;
         }
         // A revocation that this node has missed would also take the new password away.
-        let _ = accounts.reload().await;
+        let _ = self.metadata.reload().await;
         let me = self.config.node.me;
         self.log_reset(me);
         let drafts = [accounts.replace(DEFAULT_USER, Some(&admin), self.now().time)];
         let reset = self.revoke(&drafts, Some(me.0)).await;
-        // This user is all that a node without a copy needs to know.
-        accounts.merge_copy(Pairs::new());
+        // The operator must get in, even if the node has no copy of anything else.
+        self.metadata.take(Copies::default());
         accounts.set_knowledge(Knowledge::Known);
         let emptied = || self.directory.write(RESET_FILE, "").map_err(|error| error.to_string());
         if let Err(error) = reset.and_then(|()| emptied()) {

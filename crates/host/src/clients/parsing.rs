@@ -71,7 +71,7 @@ impl Clients {
         // Only in a turn can the rest of a long pipeline write in place.
         if self.work().has_used(self.between_turns.get())
             || client.state.borrow().may_resume()
-            || self.shared.awaits_users()
+            || self.shared.awaits_metadata()
         {
             return self.queue(client);
         }

@@ -107,7 +107,7 @@ impl Http {
         client: &HttpClient<'_>,
     ) -> Result<String, Problem> {
         let accounts = &self.shared.metadata.accounts;
-        accounts.until(|| !self.shared.awaits_users()).await;
+        accounts.until(|| !self.shared.awaits_metadata()).await;
         if accounts.guard().admits_nobody() {
             return Err(Problem::not_ready(USERS_UNKNOWN));
         }

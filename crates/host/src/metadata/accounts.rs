@@ -30,7 +30,7 @@ use crate::signal::Waiters;
 /// The limit of all users' names and rules. Every node reads them every few seconds.
 const USERS_SIZE_MAX: usize = 4 << 20;
 
-/// How far a node knows the users.
+/// How far a node knows the users. They count as known only together with the other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Knowledge {
     /// It is finding out, and its clients wait.
@@ -80,9 +80,6 @@ pub(crate) struct Accounts {
 
 impl Accounts {
     pub(super) fn new(config: &Config, record: Record, held: LocalCopy) -> Self {
-        if config.node.is_old_copy {
-            record.copy.discard();
-        }
         let hasher = Hasher::new(config, &record.platform);
         let configured = config.password.as_ref().map_or_else(User::unrestricted, |password| {
             User::with_password(hasher.hash_now(DEFAULT_USER, password.bytes()))
@@ -199,7 +196,9 @@ impl Accounts {
         };
         let missed = self.adopted.borrow().iter().filter(is_missed).map(Version::pair).collect();
         self.hold(missed);
-        self.set_knowledge(Knowledge::Known);
+        if self.record.platform.is_mutated(Mutation::SettingsNotAwaited) {
+            self.set_knowledge(Knowledge::Known);
+        }
         Ok(())
     }
 

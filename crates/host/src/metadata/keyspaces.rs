@@ -33,6 +33,22 @@ impl Keyspaces {
         Ok(())
     }
 
+    pub(super) fn copy(&self) -> Option<Pairs> {
+        self.record.copy.get()
+    }
+
+    pub(super) fn take(&self, pairs: Pairs) {
+        if self.record.take(pairs) {
+            self.apply_record();
+        }
+    }
+
+    pub(super) async fn take_nearest(&self) {
+        if let Some(pairs) = self.record.read_if_missing().await {
+            self.take(pairs);
+        }
+    }
+
     /// Changes a keyspace's default consistency in the whole cluster. Returns the fields that peers
     /// must be told: they reload only later, and not at all without a majority.
     pub(crate) async fn change(
@@ -54,10 +70,12 @@ impl Keyspaces {
         Ok(fields)
     }
 
-    /// Sets fields in the local copy, ahead of the next reload.
+    /// Sets fields in the local copy, ahead of the next reload. Without a copy it does nothing: the
+    /// fields would pass for the whole record.
     pub(crate) fn amend(&self, fields: &[(String, String)]) {
+        let Some(known) = self.copy() else { return };
         let all: BTreeMap<String, String> =
-            self.record.copy.pairs().into_iter().chain(fields.iter().cloned()).collect();
+            known.into_iter().chain(fields.iter().cloned()).collect();
         if self.record.amend(all.into_iter().collect()) {
             self.apply_record();
         }

@@ -44,7 +44,6 @@ impl LocalCopy {
         }
         Self {
             name,
-
             directory: Rc::clone(directory),
             pairs: RefCell::new(pairs),
             is_saved: Cell::new(true),
@@ -79,8 +78,12 @@ impl LocalCopy {
         self.is_saved.get()
     }
 
+    pub(super) fn get(&self) -> Option<Pairs> {
+        self.pairs.borrow().clone()
+    }
+
     pub(super) fn pairs(&self) -> Pairs {
-        self.pairs.borrow().clone().unwrap_or_default()
+        self.get().unwrap_or_default()
     }
 
     fn save(&self, text: &str) {

@@ -53,6 +53,22 @@ impl Parameters {
         Ok(())
     }
 
+    pub(super) fn copy(&self) -> Option<Pairs> {
+        self.record.copy.get()
+    }
+
+    pub(super) fn take(&self, pairs: Pairs) {
+        if self.record.take(pairs) {
+            self.apply(&self.pairs());
+        }
+    }
+
+    pub(super) async fn take_nearest(&self) {
+        if let Some(pairs) = self.record.read_if_missing().await {
+            self.take(pairs);
+        }
+    }
+
     /// Sets parameters here, and stores those that hold for the cluster. Returns the latter.
     pub(crate) async fn set(&self, pairs: &[(String, String)]) -> Result<Pairs, String> {
         let shared: Pairs =

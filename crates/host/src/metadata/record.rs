@@ -82,6 +82,16 @@ impl Record {
         self.read(Level::One, CallOrder::Near).await
     }
 
+    /// Reads the map at one replica if there is no copy of it, for [`Self::take`].
+    pub(super) async fn read_if_missing(&self) -> Option<Pairs> {
+        if self.copy.exists() { None } else { self.read_nearest().await.ok() }
+    }
+
+    /// Takes pairs of unknown age if there is no copy, and returns whether it has.
+    pub(super) fn take(&self, pairs: Pairs) -> bool {
+        !self.copy.exists() && self.copy.keep(pairs)
+    }
+
     /// Reads the map at the primary, for [`Self::write_if_unchanged`].
     pub(super) async fn read_for_change(&self) -> Result<(Revision, Pairs), CallError> {
         // A change between the two reads only makes the write fail.

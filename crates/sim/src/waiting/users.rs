@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use host::{Host, Mutation as H};
 use storage::Crash;
 
-use super::{Checked, Load, ask, check, few_shards};
+use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::{FREE_BYTES_MIN, Fault};
 use crate::mutation::Mutation;
@@ -275,6 +275,8 @@ fn a_revoked_password_stays_revoked_under_faults() {
 fn forgetful_and_alone(seed: u64, mutation: Option<H>) -> Checked {
     let setup = setup(seed, mutation);
     let load = &mut start(seed, &setup)?;
+    change_settings(load)?;
+    load.run_for(500)?;
     load.world.inject(Fault::cut_off(&[1], &setup, 1_000_000).into());
     wipe(load, 1);
     load.run_for(8_000)?;
@@ -288,12 +290,57 @@ fn forgetful_and_alone(seed: u64, mutation: Option<H>) -> Checked {
     load.world.heal(1, 0);
     load.run_for(2_000)?;
     expect(load, early, &format!("AUTH {CONFIGURED}"), "WRONGPASS")?;
-    expect(load, early, &format!("AUTH {ADMIN}"), "OK")
+    expect(load, early, &format!("AUTH {ADMIN}"), "OK")?;
+    expect_settings(load, early)
 }
 
 #[test]
 fn a_node_that_cannot_know_the_users_lets_nobody_in() {
     check(forgetful_and_alone, 2, &[H::UnknownUsersAssumed]);
+}
+
+fn change_settings(load: &mut Load<'_>) -> Checked {
+    order(load, 0, "CONFIG SET maxmemory-policy allkeys-lfu", "OK")?;
+    order(load, 0, "STARLING KEYSPACE db1 WRITE each_quorum", "OK")
+}
+
+/// Asks in the same turn as the login, so that the node has no time to find out in between.
+fn expect_settings(load: &mut Load<'_>, client: &mut Connection) -> Checked {
+    let login = format!("AUTH {ADMIN}");
+    let lines = [&login, "CONFIG GET maxmemory-policy", "STARLING KEYSPACE db1"];
+    let replies = ask_all(load, client, &lines.map(str::to_owned));
+    let has_both = replies[1].contains("allkeys-lfu") && replies[2].contains("each_quorum");
+    if has_both { Ok(()) } else { Err(format!("n{} answers {replies:?}", client.at + 1)) }
+}
+
+/// A node starts with an empty disk, with an old copy, or with settings that have been changed
+/// while it was down. A client is waiting for it.
+fn first_client(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut start(seed, &setup)?;
+    load.run_for(500)?;
+    let backup = load.world.machines[1].backup().into();
+    let kind = seed / 3 % 3;
+    if kind == 0 {
+        load.crash(&[1], Crash::Process, 1_000_000);
+        load.run_for(3_000)?;
+    }
+    change_settings(load)?;
+    match kind {
+        0 => load.world.end_faults(),
+        1 => wipe(load, 1),
+        _ => Fault::Restore { node: 1, span_ms: 0, backup }.end(&mut load.world),
+    }
+    let client = (0..1_000).find_map(|_| {
+        load.world.run_for(1);
+        load.world.connect_to(1, Host::accept_redis)
+    });
+    expect_settings(load, &mut client.ok_or("n2 does not start")?)
+}
+
+#[test]
+fn a_node_has_the_settings_of_the_cluster_before_its_first_client() {
+    check(first_client, 9, &[H::SettingsNotAwaited]);
 }
 
 /// Each side of a cut changes a user, and the side that only adds does so last.
