@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::until;
 
@@ -21,8 +21,14 @@ impl Process {
         self.0.try_wait().unwrap().is_some()
     }
 
+    /// After `STOP`, waits until all threads have stopped.
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
+        let pid = Pid::from_child(&self.0);
+        kill_process(pid, signal).unwrap();
+        if signal == Signal::STOP {
+            let until = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(pid), until).unwrap();
+        }
     }
 
     /// A size from the status of the process, such as `VmRSS:`, in bytes.

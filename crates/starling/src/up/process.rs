@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, create_directory};
@@ -103,8 +104,12 @@ impl Process {
         Ok(())
     }
 
+    /// Returns once all threads have stopped. On a busy machine, they run on for a while.
     pub(super) fn pause(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
+        let pid = Pid::from_child(self.child()?);
+        let until = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        retry_on_intr(|| waitid(WaitId::Pid(pid), until))?;
         self.is_paused = true;
         Ok(())
     }
