@@ -38,6 +38,11 @@ const LATE_MS_MAX: u64 = 500;
 /// no socket is read during them, and those after a stall have much to catch up on.
 const DRAINING_MS: u64 = 100;
 
+/// The same holds until this many turns have ended, however long they take to come: on a busy
+/// machine the thread may spend all of that time waiting for a processor. Sockets are polled
+/// between turns, and a connection that has yet to be accepted needs several polls.
+const DRAINING_TURNS: u8 = 6;
+
 /// The last stall of the process.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
@@ -45,6 +50,8 @@ pub(crate) struct Stall {
     due: Cell<Option<Instant>>,
     /// The start and end of the last stall.
     last: Cell<Option<(Instant, Instant)>>,
+    /// What is left of [`DRAINING_TURNS`].
+    turns_left: Cell<u8>,
 }
 
 impl Stall {
@@ -57,7 +64,7 @@ impl Stall {
     /// Records that the thread has woken, and detects a stall.
     pub(crate) fn sleep_ended(&self, now: Instant) {
         if let Some(due) = self.due.take().filter(|due| now.since(*due) > LATE_MS_MAX) {
-            self.last.set(Some((due, now)));
+            self.record(due, now);
         }
     }
 
@@ -67,17 +74,24 @@ impl Stall {
         self.due.set(Some(now));
         let took_ms = now.since(began);
         if u128::from(took_ms.saturating_sub(LATE_MS_MAX)) > busy_time.as_millis() {
-            self.last.set(Some((began, now)));
+            self.record(began, now);
         } else {
             self.last.set(self.last.get().map(|(since, end)| (since, end.plus(took_ms))));
+            self.turns_left.update(|left| left.saturating_sub(1));
         }
     }
 
     /// Returns the start of the stall, if the process has just stalled.
     pub(crate) fn since(&self, now: Instant) -> Option<Instant> {
         let present = self.due.get().filter(|due| now.since(*due) > LATE_MS_MAX);
-        let last = self.last.get().filter(|(_, end)| now.since(*end) <= DRAINING_MS);
+        let is_draining = |end| self.turns_left.get() > 0 || now.since(end) <= DRAINING_MS;
+        let last = self.last.get().filter(|(_, end)| is_draining(*end));
         present.or(last.map(|(since, _)| since))
+    }
+
+    fn record(&self, since: Instant, end: Instant) {
+        self.last.set(Some((since, end)));
+        self.turns_left.set(DRAINING_TURNS);
     }
 }
 
@@ -149,6 +163,20 @@ impl Watch {
 mod tests {
     use super::*;
 
+    fn run_draining_turns(stall: &Stall, now: Instant) {
+        (0..DRAINING_TURNS).for_each(|_| stall.turn_ended(now, now, Duration::ZERO));
+    }
+
+    #[test]
+    fn a_stall_outlasts_a_wait_for_a_processor() {
+        let stall = Stall::default();
+        stall.turn_ended(Instant(0), Instant(3_000), Duration::ZERO);
+        let later = Instant(3_000 + 3 * DRAINING_MS);
+        assert_eq!(stall.since(later), Some(Instant(0)), "no socket was polled yet");
+        run_draining_turns(&stall, later);
+        assert_eq!(stall.since(later), None);
+    }
+
     #[test]
     fn a_turn_that_hangs_is_a_stall_and_one_that_works_is_not() {
         let stall = Stall::default();
@@ -157,6 +185,7 @@ mod tests {
         stall.turn_ended(Instant(5_000), Instant(9_000), Duration::from_secs(1));
         assert_eq!(stall.since(Instant(9_000)), Some(Instant(5_000)));
         stall.turn_ended(Instant(9_000), Instant(9_400), Duration::ZERO);
+        run_draining_turns(&stall, Instant(9_400));
         assert_eq!(stall.since(Instant(9_400)), Some(Instant(5_000)), "nothing was read yet");
         assert_eq!(stall.since(Instant(9_401 + DRAINING_MS)), None);
     }
@@ -182,6 +211,7 @@ mod tests {
         let late = now.plus(5_000);
         assert_eq!(stall.since(late), Some(now), "the thread has not resumed");
         stall.sleep_ended(late);
+        run_draining_turns(&stall, late);
         assert_eq!(stall.since(late), Some(now), "what is read first has waited too");
         assert_eq!(stall.since(late.plus(DRAINING_MS + 1)), None);
     }
