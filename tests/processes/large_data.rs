@@ -112,13 +112,17 @@ fn calls_that_wait_for_the_disk_keep_their_order() {
 ///
 /// A start reads the rows of its log's entries, and the cache keeps the last of them. So the last
 /// entries are of other rows, twice as many as the cache holds. Afterwards large shards are read
-/// through the cache, to verify them, so the other rows are read once more when that is over.
+/// through the cache, to verify them, so the other rows are read once more when that is over. Each
+/// round of anti-entropy would bring some keys back, as it scans for leftovers, so none is run.
 fn restart_cold(cluster: &mut Cluster) {
     let mut client = cluster.client(1);
     let large = "x".repeat(300 << 10);
     let fillers = Vec::from_iter((0..40).map(|number| format!("filler{number}")));
     fillers.iter().for_each(|key| set(&mut client, key, &large));
     cluster.stop_all();
+    for id in 1..=3 {
+        cluster.edit(id, "exchange_interval_ms = 100", "exchange_interval_ms = '10m'");
+    }
     cluster.start_all();
     until("all shards are read", TIMEOUT, || {
         let is_read =
