@@ -126,7 +126,7 @@ fn on_a_low_disk_settings_can_be_changed_and_a_refused_transaction_shows_what_ra
 #[test]
 #[expect(clippy::disallowed_methods, reason = "clients run side by side")]
 fn slow_readers_get_all_replies() {
-    let cluster = start::cluster();
+    let cluster = start::patient_cluster();
     assert!(cluster.client(1).set("large", &"v".repeat(LARGE_SIZE)));
     for _ in 0..3 {
         let clients: Vec<Client> = (0..8).map(|_| cluster.client(1)).collect();
@@ -144,9 +144,8 @@ fn read_late(mut client: Client) {
     (0..COUNT).for_each(|_| client.send(&["GET", "large"]).unwrap());
     sleep(Duration::from_millis(300));
     for number in 0..COUNT {
-        let reply = client.receive();
-        let size = reply.as_ref().ok().and_then(Reply::as_bytes).map(<[u8]>::len);
-        assert_eq!(size, Some(LARGE_SIZE), "reply {number}");
+        let text = kit::text(&client.receive().unwrap());
+        assert!(text.len() == LARGE_SIZE, "reply {number}: {text:.100}");
     }
 }
 
