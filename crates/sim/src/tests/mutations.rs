@@ -27,6 +27,20 @@ fn mutant(mutation: Mutation, profile_name: &'static str, says: &'static str) ->
     Mutant::new(format!("{mutation:?} in {world}"), mutation, run).failing_with(says).or_assertion()
 }
 
+/// The last proposal of a primary that leaves reaches its heir after that has sealed its actor. Few
+/// plans allow for that, so the faults and commands are fixed, and the seed varies only the timing.
+fn proposal_after_the_seal() -> Mutant {
+    const PLAN: u64 = 1_799_140_448_479;
+    let mutation = Mutation::Node(M::HeldAfterFreeze);
+    let run = |seed, enabled| {
+        let mut plan = Plan::draw(PLAN, profile("truncated").setup(PLAN));
+        plan.seed = seed;
+        plan.setup.mutation = enabled;
+        run_plan(&plan).map(drop).map_err(|violation| violation.to_string())
+    };
+    Mutant::new(format!("{mutation:?} in its own plan"), mutation, run).failing_with("late write")
+}
+
 fn mutants_of_the_node() -> Vec<Mutant> {
     let mut all = Vec::new();
     let mut add = |profile_name, says, mutations: &[M]| {
@@ -64,6 +78,7 @@ fn mutants_of_the_node() -> Vec<Mutant> {
 #[ignore = "runs in CI"]
 fn recorded_seeds_catch_their_mutations() {
     let mut all = mutants_of_the_node();
+    all.push(proposal_after_the_seal());
     all.extend(Mutation::OF_DRIVERS.map(|it| mutant(it, "small", ANY)));
     all.extend(Mutation::OF_CONNECTIONS.map(|it| mutant(it, "connections", ANY)));
     all.extend(Mutation::OF_UNITS.map(|it| mutant(it, "failover", ANY)));

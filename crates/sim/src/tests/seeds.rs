@@ -195,18 +195,6 @@ fn a_restore_steps_over_a_loss_between_the_bases_of_its_shards() {
     pass("backups", 1_799_080_386_051);
 }
 
-/// The last proposal of a primary that leaves reaches its heir after that has sealed its actor.
-#[test]
-#[ignore = "runs in CI"]
-fn a_removed_primary_commits_nothing_beyond_its_seal() {
-    let seed = 1_799_140_448_479;
-    let mut plan = Plan::draw(seed, profile("truncated").setup(seed));
-    pass_plan("truncated", &plan);
-    plan.setup.mutation = Some(crate::Mutation::Node(node::Mutation::HeldAfterFreeze));
-    let violation = run_plan(&plan).map(drop).unwrap_err().to_string();
-    assert!(violation.contains("late write"), "{violation}");
-}
-
 /// The bucket fails between an archive's label and its copy, and the run ends soon after.
 #[test]
 #[ignore = "runs in CI"]
