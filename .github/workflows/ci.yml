@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The number of commits chooses the fault scenarios, and the upgrade begins at a tag.
+          # The number of commits chooses the fault scenarios, and the upgrade begins at a release's commit.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

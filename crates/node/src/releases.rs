@@ -7,7 +7,7 @@ use codec::Coded;
 use wire::{ControlMessage, Decoder, FrameLimit, Kind, Message, Scan, scan};
 
 /// Each direction of each link in turn. A direction begins with its handshake.
-const LINKS: [&[u8]; 1] = [include_bytes!("../../../tests/compatibility/releases/0.2.0-dev/links")];
+const LINKS: [&[u8]; 1] = [include_bytes!("../../../tests/compatibility/releases/0.2.0/links")];
 
 fn messages(mut frames: &[u8]) -> Vec<Message> {
     let mut decoder = Decoder::new();

@@ -25,8 +25,7 @@ use crate::links::{encoded, encoder, frame};
 
 const GOLDEN: &str = include_str!("golden.txt");
 const OF_0_1: &str = include_str!("../../../../tests/compatibility/releases/0.1.0/messages.txt");
-const OF_0_2: &str =
-    include_str!("../../../../tests/compatibility/releases/0.2.0-dev/messages.txt");
+const OF_0_2: &str = include_str!("../../../../tests/compatibility/releases/0.2.0/messages.txt");
 const NOW: Millis = Millis(1_760_000_000_000);
 const LATER: Millis = Millis(1_760_000_060_000);
 const SHARD: ShardId = ShardId(513);
