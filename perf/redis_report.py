@@ -90,8 +90,7 @@ def heading(about):
         ),
         prose(
             "Starling is the static binary of a release, with profile-guided optimization. Its "
-            "profile comes from these same commands, which favours it. The quick build of "
-            "`cargo build --release` takes more CPU time."
+            "profile comes from these same commands, which favours it."
             if about["is_optimized"]
             else "This build of Starling has no profile-guided optimization, as a release has."
         ),
