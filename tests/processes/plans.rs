@@ -1,6 +1,6 @@
 //! What an operator is told, and can still do, when nodes are lost.
 
-use std::io::{BufRead as _, BufReader};
+use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::process::Stdio;
 
@@ -82,14 +82,14 @@ fn a_removal_says_that_it_waits_for_a_node_that_is_running_and_cut_off() {
     let up = start::up(&["--nodes", "4"]);
     up.order(&["partition", "4"]);
     wait_until_down(up.redis(1), 1);
+    let notes = up.directory().join("notes");
     let mut remove = up.starling();
     remove.args(["node", "remove", "4", "--yes", "--force", "--wait", "--node"]);
-    remove.arg(up.redis(1).to_string()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut remove = remove.spawn().unwrap();
-    let mut lines = BufReader::new(remove.stderr.take().unwrap()).lines();
-    let note = std::thread::spawn(move || lines.next());
-    until("it explains the delay", 4 * TIMEOUT, || note.is_finished().then_some(()));
-    let note = note.join().unwrap().unwrap().unwrap();
+    remove.arg(up.redis(1).to_string()).stdout(Stdio::null());
+    let mut remove = remove.stderr(File::create(&notes).unwrap()).spawn().unwrap();
+    let note = until("it explains the delay", 4 * TIMEOUT, || {
+        fs::read_to_string(&notes).ok().filter(|text| text.ends_with('\n'))
+    });
     assert!(note.starts_with("node 4 is removed, but is still running"), "{note}");
     up.order(&["kill", "4"]);
     assert!(until("the removal ends", TIMEOUT, || remove.try_wait().unwrap()).success());

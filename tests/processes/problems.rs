@@ -136,11 +136,13 @@ fn a_node_that_returns_during_a_request_for_the_list_is_asked_too() {
     // The request waits for node 2, until node 3 is back.
     cluster.signal(2, Signal::STOP);
     let address = cluster.http(1);
-    let request = std::thread::spawn(move || get(address, "/v1/problems").json());
-    cluster.start_node(3);
-    wait_for_node_3(&cluster, "link", "up");
-    cluster.signal(2, Signal::CONT);
-    let list = request.join().unwrap();
+    let list = std::thread::scope(|scope| {
+        let request = scope.spawn(|| get(address, "/v1/problems").json());
+        cluster.start_node(3);
+        wait_for_node_3(&cluster, "link", "up");
+        cluster.signal(2, Signal::CONT);
+        request.join().unwrap()
+    });
     assert_ne!(list["health"], "healthy", "{list}");
 }
 
