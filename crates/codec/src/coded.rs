@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorted::{VecMap, VecSet};
+
 use crate::{DecodeError, Reader, put_slice, put_varint};
 
 /// A type with a fixed encoding that takes at least one byte.
@@ -220,6 +222,31 @@ impl<K: Coded + Ord, V: Coded> Coded for BTreeMap<K, V> {
 }
 
 impl<T: Coded + Ord> Coded for BTreeSet<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        self.iter().for_each(|item| item.put(out));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Vec::<T>::read(reader)?.into_iter().collect())
+    }
+}
+
+impl<K: Coded + Ord, V: Coded> Coded for VecMap<K, V> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        for (key, value) in self {
+            key.put(out);
+            value.put(out);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Vec::<(K, V)>::read(reader)?.into_iter().collect())
+    }
+}
+
+impl<T: Coded + Ord> Coded for VecSet<T> {
     fn put(&self, out: &mut Vec<u8>) {
         put_varint(out, self.len() as u64);
         self.iter().for_each(|item| item.put(out));

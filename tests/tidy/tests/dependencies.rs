@@ -17,10 +17,11 @@ enum May {
 use May::{All, AllBut, Use};
 
 /// Leaf crates that any crate may use.
-const LEAF_CRATES: &[&str] = &["codec"];
+const LEAF_CRATES: &[&str] = &["sorted", "codec"];
 
 /// Every crate, bottom up. Dev-dependencies are exempt.
 const TABLE: &[(&str, May)] = &[
+    ("sorted", Use(&[])),
     ("codec", Use(&[])),
     // Pure data.
     ("causality", Use(&[])),

@@ -29,6 +29,7 @@ const PURE_CRATES: &[&str] = &[
     "redis",
     "replica",
     "resp",
+    "sorted",
     "storage",
     "wire",
 ];
