@@ -1,11 +1,11 @@
 //! Session guarantees: read-your-writes, monotonic reads and bounded staleness.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
 use cells::{KeyAddress, Keyspace};
 use codec::coded_struct;
+use sorted::VecSet;
 use thiserror::Error;
 
 use crate::hexadecimal;
@@ -68,4 +68,4 @@ pub enum TokenError {
 }
 
 /// For each shard of a token, the datacenters that have its writes; `None` if a node cannot tell.
-pub type Holders = Vec<Option<BTreeSet<String>>>;
+pub type Holders = Vec<Option<VecSet<String>>>;

@@ -18,10 +18,10 @@ mod pass;
 mod source;
 mod writer;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use causality::{Instant, Millis, NodeId};
+use sorted::VecMap;
 use wire::archive::{Cluster, Report, Request, Response};
 
 use crate::catalog::Catalog;
@@ -96,7 +96,7 @@ pub enum Notice {
 pub struct Archiver {
     options: Options,
     writer: Writer,
-    sources: BTreeMap<NodeId, Source>,
+    sources: VecMap<NodeId, Source>,
     shards: Vec<ShardState>,
     notices: Vec<Notice>,
     now: Instant,
@@ -130,14 +130,14 @@ impl Archiver {
             shards: catalog.shards.iter().map(|_| ShardState::default()).collect(),
             writer: Writer::new(archive, catalog),
             options,
-            sources: BTreeMap::new(),
+            sources: VecMap::new(),
             notices: Vec::new(),
             now: Instant(0),
         };
         archiver.meet(&known);
         archiver.meet(cluster);
         for base in bases.iter().filter(|base| base.state == BaseState::Copying) {
-            archiver.end_base(base.id, BaseState::Abandoned, BTreeMap::new());
+            archiver.end_base(base.id, BaseState::Abandoned, VecMap::new());
         }
         let losses = archiver.catalog().losses.clone();
         if !losses.is_empty() {

@@ -4,10 +4,9 @@
 pub(crate) mod losses;
 pub(crate) mod spans;
 
-use std::collections::BTreeMap;
-
 use causality::{Clock, Millis, NodeId};
 use codec::{DecodeError, coded_struct};
+use sorted::VecMap;
 use wire::archive::{Cluster, Head, Logged};
 
 use crate::error::Error;
@@ -36,7 +35,7 @@ pub struct Catalog {
     pub(crate) doubts: Vec<(Millis, Millis)>,
     /// By node and shard, a position before which the node's log has nothing that the archive
     /// lacks. A wrong one costs a base, and never makes the archive wrong.
-    pub(crate) bookmarks: BTreeMap<NodeId, BTreeMap<u16, u64>>,
+    pub(crate) bookmarks: VecMap<NodeId, VecMap<u16, u64>>,
 }
 coded_struct!(Catalog { next, cluster, bases, losses, shards, doubts, bookmarks });
 
@@ -270,7 +269,7 @@ impl Catalog {
         Ok(())
     }
 
-    fn add_base(&mut self, base: &Base, clocks: &BTreeMap<u16, Clock>) -> Result<(), DecodeError> {
+    fn add_base(&mut self, base: &Base, clocks: &VecMap<u16, Clock>) -> Result<(), DecodeError> {
         if base.id != self.next_base() || base.log != self.next {
             return Err(DecodeError::Unknown("base"));
         }

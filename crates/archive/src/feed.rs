@@ -18,6 +18,7 @@ use causality::{Millis, NodeId};
 use cells::types::deadline::NEVER;
 use cells::{CellAddress, KeyAddress, Keyspace};
 use replica::describe_record;
+use sorted::VecSet;
 use storage::{DurableStore, ScanControl};
 use wire::archive::Logged;
 
@@ -176,7 +177,7 @@ impl Feed {
                 let keys = self
                     .touched_by(entries)
                     .ok_or_else(|| Error::damaged(name, "an entry is malformed"))?;
-                let shards: BTreeSet<u16> = keys.keys().map(|(shard, ..)| *shard).collect();
+                let shards: VecSet<u16> = keys.keys().map(|(shard, ..)| *shard).collect();
                 (*time, shards.into_iter().collect(), keys)
             }
             Record::Through { time, shards } => (*time, shards.clone(), Keys::new()),

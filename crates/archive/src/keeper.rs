@@ -10,6 +10,8 @@ mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorted::VecSet;
+
 use crate::catalog::Catalog;
 use crate::catalog::losses::Losses;
 use crate::error::Error;
@@ -75,7 +77,7 @@ impl Keeper {
         let mended = self.archive.mend_labels()?;
         let mut stock = Stock::list(&self.archive)?;
         let mut changes = self.archive.list_series(Series::Changes)?;
-        let listed: BTreeSet<&String> =
+        let listed: VecSet<&String> =
             stock.all().chain(changes.all()).map(|object| &object.name).collect();
         self.damaged.retain(|name| listed.contains(name));
         self.failures.retain(|name, _| listed.contains(name));

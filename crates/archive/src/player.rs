@@ -2,11 +2,11 @@
 //!
 //! So counters, clears, streams and expiry need no rule of their own here.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use causality::Millis;
 use replica::{Condition, Page, Replica, ReplicaError, Restoring, SnapshotState};
+use sorted::VecMap;
 use storage::{DurableStore, Entry, EntryId};
 use wire::archive::{Logged, Sum};
 
@@ -50,7 +50,7 @@ pub struct Played {
 pub struct Player {
     archive: Archive,
     store: DurableStore,
-    shards: BTreeMap<u16, Shard>,
+    shards: VecMap<u16, Shard>,
     played: Played,
     fallbacks: Vec<Error>,
     /// Whether a digest that differs ends the replay.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use causality::{Clock, Millis};
 use codec::{coded_enum, coded_struct};
+use sorted::VecMap;
 use wire::archive::{Cluster, Sum};
 
 use crate::catalog::Catalog;
@@ -30,11 +31,11 @@ pub struct Base {
     /// When the checkpoint began.
     pub time: Time,
     /// Its shards. One that the log does not lead up to has the last date that the log has of it.
-    pub shards: BTreeMap<u16, Option<Millis>>,
+    pub shards: VecMap<u16, Option<Millis>>,
     /// How far the copy has got.
     pub state: BaseState,
     /// Once it is complete, how many objects each shard has that has more than one.
-    pub(crate) part_counts: BTreeMap<u16, u32>,
+    pub(crate) part_counts: VecMap<u16, u32>,
 }
 coded_struct!(Base { id, log, time, shards, state, part_counts });
 
@@ -68,11 +69,11 @@ pub(crate) enum Record {
     /// No later unit of these shards has this date, or an earlier one.
     Through { time: Time, shards: Vec<u16> },
     /// What a replica with the archive's clock has summed.
-    Sums { time: Time, sums: BTreeMap<u16, Sum> },
+    Sums { time: Time, sums: VecMap<u16, Sum> },
     /// A base has the state of this point in the log. Shards that it breaks with get new clocks.
-    Base { base: Base, clocks: BTreeMap<u16, Clock> },
+    Base { base: Base, clocks: VecMap<u16, Clock> },
     /// The copy of a base has ended.
-    Copied { id: u64, state: BaseState, part_counts: BTreeMap<u16, u32> },
+    Copied { id: u64, state: BaseState, part_counts: VecMap<u16, u32> },
     /// The shards are doubtful from a date on.
     Doubt { from: Millis, doubt: Doubt, shards: Vec<u16> },
     /// They no longer are, from a date on.
@@ -164,7 +165,7 @@ impl Base {
     pub(crate) fn begin(
         catalog: &Catalog,
         time: Time,
-        shards: BTreeMap<u16, Option<Millis>>,
+        shards: VecMap<u16, Option<Millis>>,
     ) -> Self {
         Self {
             id: catalog.next_base(),
@@ -172,7 +173,7 @@ impl Base {
             time,
             shards,
             state: BaseState::Copying,
-            part_counts: BTreeMap::new(),
+            part_counts: VecMap::new(),
         }
     }
 

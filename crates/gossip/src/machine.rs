@@ -8,9 +8,8 @@ mod receive;
 mod reconcile;
 mod roster;
 
-use std::collections::BTreeSet;
-
 use causality::NodeId;
+use sorted::VecSet;
 
 use reconcile::pick;
 
@@ -34,7 +33,7 @@ pub struct Gossip {
     timers: Timers,
     store: Store,
     peers: Peers,
-    removed: BTreeSet<NodeId>,
+    removed: VecSet<NodeId>,
     rumors: Rumors,
     health: Health,
     probe: Option<Probe>,
@@ -61,7 +60,7 @@ impl Gossip {
             timers: Timers::default(),
             store: Store::new(me, &config),
             peers: Peers::default(),
-            removed: BTreeSet::new(),
+            removed: VecSet::new(),
             rumors: Rumors::default(),
             health: Health::default(),
             probe: None,

@@ -11,6 +11,7 @@ mod record;
 use std::collections::BTreeMap;
 
 use causality::NodeId;
+use sorted::VecMap;
 use thiserror::Error;
 
 use crate::config::Config;
@@ -51,7 +52,7 @@ pub enum WriteError {
 pub(crate) struct Store {
     me: Identity,
     bounds: Bounds,
-    records: BTreeMap<NodeId, Record>,
+    records: VecMap<NodeId, Record>,
     /// Change numbers to nodes: the last entry changed last.
     recency: BTreeMap<u64, NodeId>,
     change_count: u64,
@@ -68,7 +69,7 @@ impl Store {
         let mut store = Self {
             me,
             bounds,
-            records: BTreeMap::new(),
+            records: VecMap::new(),
             recency: BTreeMap::new(),
             change_count: 0,
             hash: 0,

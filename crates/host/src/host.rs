@@ -1,7 +1,6 @@
 //! A node with its clients: what a driver opens, feeds and stops.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
 use node::{Node, Reply};
 use redis::{ClientHub, Guard, MemoryBudget, Secret};
+use sorted::VecSet;
 use storage::DurableStore;
 
 use crate::admin::backups::state::Backups;
@@ -58,8 +58,7 @@ impl Host {
     ) -> Self {
         config.node.shard_count = node.settings().now.shard_count;
         node.set_key_lister(redis::list_keys);
-        let view =
-            view::of(&config, (platform.process().0, platform.now()), &node, &BTreeSet::new());
+        let view = view::of(&config, (platform.process().0, platform.now()), &node, &VecSet::new());
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
         let metadata = Metadata::new(&config, &caller, (&platform, &directory));

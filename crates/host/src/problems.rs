@@ -13,7 +13,6 @@ pub(crate) mod state;
 pub(crate) mod symptoms;
 mod trends;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,6 +23,7 @@ use node::Liveness;
 use redis::ClusterHealth;
 use serde::Deserialize as _;
 use serde_json::Value;
+use sorted::{CompactSort as _, VecMap};
 use tracing::{error, info, warn};
 
 use crate::admin::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
@@ -100,10 +100,10 @@ impl Shared {
         peers: &[NodeId],
         query: &PeerQuery,
         limit: Duration,
-    ) -> BTreeMap<NodeId, Value> {
+    ) -> VecMap<NodeId, Value> {
         let answers = self.ask_some(peers, query, limit, |_| false).await;
         let mut unanswered = self.problems.unanswered.borrow_mut();
-        unanswered.extend(peers);
+        unanswered.extend(peers.iter().copied());
         unanswered.retain(|peer| !answers.contains_key(peer));
         answers
     }
@@ -165,7 +165,7 @@ impl Shared {
 
     /// Queries every peer. One whose link has come up meanwhile has not seen the query, and is
     /// asked again, briefly: otherwise it would count as healthy without having answered.
-    async fn poll_all_peers(&self, query: &PeerQuery) -> BTreeMap<NodeId, Value> {
+    async fn poll_all_peers(&self, query: &PeerQuery) -> VecMap<NodeId, Value> {
         let mut silent = self.all_peers();
         let mut answers = self.poll_peers(&silent, query, OPERATOR_TIMEOUT).await;
         silent.retain(|peer| !answers.contains_key(peer));
@@ -192,7 +192,7 @@ impl Shared {
         };
         let count = due.len();
         due.extend(node.other_members().filter(is_doubted).take(count));
-        due.sort_unstable();
+        due.compact_sort();
         due.dedup();
         due
     }

@@ -4,7 +4,7 @@
 //! each family and level, for ten seconds, and a few hundred keys for each second.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use api::Level;
 use causality::{Instant, NodeId};
@@ -15,6 +15,7 @@ use http::float;
 use node::Histogram;
 use redis::{Ending, RequestClass};
 use serde::{Deserialize, Serialize};
+use sorted::{CompactSort as _, VecMap};
 
 /// How many seconds count as recent.
 const RECENT_COUNT: usize = 10;
@@ -82,16 +83,16 @@ struct Sample {
 
 #[derive(Debug, Default)]
 struct Past {
-    totals: BTreeMap<Names, Tally>,
+    totals: VecMap<Names, Tally>,
     seconds: VecDeque<Second>,
     ticked: Option<Instant>,
-    told: BTreeMap<NodeId, (Instant, Rate)>,
+    told: VecMap<NodeId, (Instant, Rate)>,
 }
 
 #[derive(Debug)]
 struct Second {
     span_ms: u64,
-    tallies: BTreeMap<Names, Tally>,
+    tallies: VecMap<Names, Tally>,
     samples: Vec<Sample>,
 }
 
@@ -170,7 +171,7 @@ impl Requests {
     /// Ends a second.
     pub(crate) fn tick(&self, now: Instant) {
         let (mut past, mut sampler) = (self.past.borrow_mut(), self.sampler.borrow_mut());
-        let mut tallies = BTreeMap::new();
+        let mut tallies = VecMap::new();
         self.gather_quick();
         add_current(&mut tallies, &self.current.take());
         tallies.iter().for_each(|(names, tally)| past.totals.entry(*names).or_default().add(tally));
@@ -192,7 +193,7 @@ impl Requests {
     }
 
     /// All requests since the start.
-    pub(crate) fn totals(&self) -> BTreeMap<Names, Tally> {
+    pub(crate) fn totals(&self) -> VecMap<Names, Tally> {
         let mut totals = self.past.borrow().totals.clone();
         self.gather_quick();
         add_current(&mut totals, &self.current.borrow());
@@ -230,7 +231,7 @@ impl Requests {
 
     /// The recent requests of each class.
     pub(crate) fn recent(&self) -> Vec<(Names, Rate)> {
-        let (past, mut all) = (self.past.borrow(), BTreeMap::<Names, Tally>::new());
+        let (past, mut all) = (self.past.borrow(), VecMap::<Names, Tally>::new());
         for (names, tally) in past.seconds.iter().flat_map(|second| &second.tallies) {
             all.entry(*names).or_default().add(tally);
         }
@@ -239,7 +240,7 @@ impl Requests {
 
     /// The keys with the most recent commands, each with its commands per second.
     pub(crate) fn hottest(&self, count_max: usize) -> Vec<(Keyspace, Vec<u8>, f64)> {
-        let (past, mut all) = (self.past.borrow(), BTreeMap::<_, (u64, u64)>::new());
+        let (past, mut all) = (self.past.borrow(), VecMap::<_, (u64, u64)>::new());
         let samples = past.seconds.iter().flat_map(|second| &second.samples);
         for Sample { keyspace, key, weight } in samples.filter(|it| it.keyspace != Keyspace::OWN) {
             let (sum, count) = all.entry((*keyspace, key)).or_default();
@@ -248,7 +249,7 @@ impl Requests {
         // Among many cold keys some are drawn once or twice by chance.
         let all = all.into_iter().filter(|(_, (_, count))| *count > 2);
         let mut all: Vec<_> = all.collect();
-        all.sort_by_key(|(_, (sum, _))| std::cmp::Reverse(*sum));
+        all.compact_sort_by_key(|(_, (sum, _))| std::cmp::Reverse(*sum));
         let hot = all.into_iter().take(count_max);
         hot.map(|((keyspace, key), (sum, _))| (keyspace, key.clone(), per_s(sum, past.span_ms())))
             .collect()
@@ -296,7 +297,7 @@ impl Rate {
     }
 }
 
-fn add_current(all: &mut BTreeMap<Names, Tally>, current: &[(RequestClass, Tally)]) {
+fn add_current(all: &mut VecMap<Names, Tally>, current: &[(RequestClass, Tally)]) {
     for (class, tally) in current.iter().filter(|(_, tally)| tally.micros.count() > 0) {
         let names = (class.family(), class.level().map_or(NO_LEVEL, Level::name));
         all.entry(names).or_default().add(tally);

@@ -7,7 +7,6 @@
 pub(crate) mod partitions;
 pub(crate) mod state;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use causality::NodeId;
 use http::documents::events::{Event, EventKind};
 use node::MemberStatus;
 use placement::Setting;
+use sorted::VecMap;
 
 use crate::admin::query::PeerQuery;
 use crate::shared::Shared;
@@ -71,17 +71,17 @@ impl Shared {
         self.record_changes(EventKind::Settings, self.all_settings());
     }
 
-    fn record_changes(&self, kind: EventKind, now: BTreeMap<String, String>) {
+    fn record_changes(&self, kind: EventKind, now: VecMap<String, String>) {
         let changes = self.timeline.borrow_mut().changes(kind, now);
         changes.into_iter().for_each(|what| self.record(kind, what));
     }
 
     /// The settings that hold for the whole cluster.
-    fn all_settings(&self) -> BTreeMap<String, String> {
+    fn all_settings(&self) -> VecMap<String, String> {
         let node = self.node.borrow();
         let of_cluster = Setting::ALL.map(|it| (it.name().to_owned(), node.settings().now.get(it)));
         let named = of_cluster.into_iter().chain(self.metadata.parameters.pairs());
-        let mut all = BTreeMap::from_iter(named.map(|(name, value)| (format!("`{name}`"), value)));
+        let mut all = VecMap::from_iter(named.map(|(name, value)| (format!("`{name}`"), value)));
         let statuses = node.keyspace_statuses();
         for (keyspace, name) in keyspaces() {
             let status = statuses.iter().find(|it| it.keyspace == keyspace);

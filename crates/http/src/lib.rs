@@ -26,11 +26,10 @@ mod route;
 mod routes;
 pub mod text;
 
-use std::collections::BTreeSet;
-
 use api::{Call, KeyspaceConsistency, Outcome, Token};
 use causality::{Millis, NodeId};
 use cells::Keyspace;
+use sorted::VecSet;
 
 pub use compression::compress;
 pub use credentials::{authorization, credentials};
@@ -132,7 +131,7 @@ pub enum Query {
     /// Begin a repair of some shards, or of all.
     BeginRepair {
         /// The shards; `None` means all.
-        shards: Option<BTreeSet<u16>>,
+        shards: Option<VecSet<u16>>,
     },
     /// The recent repairs.
     Repairs,

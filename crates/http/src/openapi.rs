@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
+use sorted::CompactSort as _;
 
 use crate::parameter::{Location, Parameter};
 use crate::problem::ProblemKind;
@@ -98,7 +99,7 @@ fn responses(route: &Route) -> Value {
     let mut statuses: Vec<u16> = route.problems.iter().map(|kind| kind.status).collect();
     // Any request may be malformed, or come from a page of another site.
     statuses.extend([400, 401, 403]);
-    statuses.sort_unstable();
+    statuses.compact_sort();
     statuses.dedup();
     for status in statuses {
         let of_status = |kind: &&&ProblemKind| kind.status == status;

@@ -10,6 +10,7 @@ use std::rc::{Rc, Weak};
 use lua_ffi::Thread;
 use mlua::{BString, Function, Lua, LuaOptions, StdLib, Table, Value};
 use resp::{Protocol, Writer};
+use sorted::CompactSort as _;
 
 use crate::budget::{Budget, MEMORY_MAX};
 use crate::compiler::Compiler;
@@ -205,7 +206,7 @@ impl Runtime {
     fn register(&self, code: Vec<u8>) -> Fallible<Library> {
         let loaded = self.load(&code, Some(REGISTERING_WORK_MAX))?;
         let mut functions: Vec<_> = self.shared.registered.take().into_values().collect();
-        functions.sort_by(|one, other| one.name.cmp(&other.name));
+        functions.compact_sort_by(|one, other| one.name.cmp(&other.name));
         Ok(match loaded.and_then(|_| Ok(read_library(&code)?.0)) {
             Ok(_) if functions.is_empty() => Err("No functions registered".into()),
             named => named.map(|name| Library { name, code, functions }),

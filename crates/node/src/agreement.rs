@@ -26,6 +26,7 @@ use cells::types::string;
 use cells::{KeyAddress, Keyspace, OwnedOp};
 use codec::Coded;
 use replica::describe_record;
+use sorted::VecMap;
 use wire::{HomeChoice, RequestId};
 
 use crate::calls::call::{IncomingCall, Needs};
@@ -49,7 +50,7 @@ type GroupId = (Keyspace, u16);
 /// The groups that this node leads, or is about to.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    open: BTreeMap<GroupId, Box<Group>>,
+    open: VecMap<GroupId, Box<Group>>,
     /// The group of each request that has not been answered.
     requests: BTreeMap<u64, GroupId>,
     due: Option<Instant>,

@@ -2,12 +2,11 @@
 
 pub(crate) mod victims;
 
-use std::collections::BTreeMap;
-
 use api::{Bytes, CacheSettings, Call, EvictionPolicy, Exemptions, Operation, StringOperation};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 use replica::{Frequencies, Replica, UseRules};
+use sorted::VecMap;
 
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -29,7 +28,7 @@ pub(crate) struct Cache {
     /// At the end of the last turn the data was above the limit, with no prospect of room.
     pub(crate) is_full: bool,
     /// Until when each follower counts as full. Those have shards that this node lacks.
-    pub(crate) full_followers: BTreeMap<NodeId, Instant>,
+    pub(crate) full_followers: VecMap<NodeId, Instant>,
 }
 
 /// The reads of clients' keys.

@@ -3,6 +3,7 @@
 
 use causality::{Actor, ContextKey, Incarnation, NodeId, Tag};
 use placement::{ClusterSettings, PrimaryMode, QuorumMode, Setting};
+use sorted::CompactSort as _;
 
 /// One node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +40,7 @@ pub enum Origin {
     /// It founds the cluster with the other configured members.
     Founder,
     /// A cluster has admitted it, and sent this roster.
-    Admitted(wire::Roster),
+    Admitted(Box<wire::Roster>),
     /// It is a member already, and does not start without its saved membership state.
     Member,
 }
@@ -227,7 +228,7 @@ impl Config {
     ) -> ClusterSettings {
         let Self { shard_count, replication, coordination, .. } = *self;
         let mut datacenters: Vec<&str> = datacenters.collect();
-        datacenters.sort_unstable();
+        datacenters.compact_sort();
         let has_spares =
             datacenters.chunk_by(PartialEq::eq).any(|one| one.len() > replication.into());
         let is_sharded = coordination.spreads_primaries

@@ -6,12 +6,11 @@ pub(crate) mod pauses;
 pub(crate) mod shard_state;
 pub(crate) mod winning_deletes;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
 use cells::types::counter::SharedWriter;
 use placement::QuorumMode;
 use replica::Replica;
+use sorted::{VecMap, VecSet};
 use storage::{ByShard, Store};
 use wire::{Fitness, Message};
 
@@ -60,7 +59,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) next_request: u64,
     pub(crate) membership: Membership,
     pub(crate) topology: Topology,
-    pub(crate) peers: BTreeMap<NodeId, Peer>,
+    pub(crate) peers: VecMap<NodeId, Peer>,
     /// The peer that counts as a contact for this round only.
     pub(crate) visited: Option<NodeId>,
     pub(crate) replicas: ByShard<Replica>,
@@ -69,7 +68,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) ranks: Ranks,
     pub(crate) settling: Settling,
     /// The shards with the owners from whose rows they differ, although their clocks are equal.
-    pub(crate) diverged: BTreeSet<(u16, NodeId)>,
+    pub(crate) diverged: VecSet<(u16, NodeId)>,
     /// This node's, as of the last round.
     pub(crate) fitness: Fitness,
     pub(crate) winning_deletes: winning_deletes::WinningDeletes,
@@ -77,16 +76,16 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,
     /// By shard, the first dot of a suspended transaction: a crash would take it back.
-    pub(crate) unfinished: BTreeMap<u16, Dot>,
+    pub(crate) unfinished: VecMap<u16, Dot>,
     pub(crate) order: Order,
     pub(crate) changes: Changes,
     pub(crate) handouts: Handouts,
     pub(crate) rewrites: Rewrites,
     pub(crate) ledger: Ledger,
     /// By shard, the time of its oldest undecided proposal, as of the last comparison of clocks.
-    pub(crate) undecided_since: BTreeMap<u16, Millis>,
+    pub(crate) undecided_since: VecMap<u16, Millis>,
     /// The followers that have said that their disks are too low for clients' writes.
-    pub(crate) cramped_followers: BTreeSet<NodeId>,
+    pub(crate) cramped_followers: VecSet<NodeId>,
     /// While a write runs that will need a majority: whose entries its increments continue.
     pub(crate) shared_writer: Option<SharedWriter>,
     /// While a call runs on a trial: the rows that it has changed, and the earliest time.

@@ -12,12 +12,13 @@
 pub(crate) mod actor;
 pub(crate) mod late;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use causality::{Actor, Clock, Dot, Incarnation, Instant, Millis, NodeId};
 use cells::OwnedOp;
 use replica::{Replica, ReplicaError, Settings};
+use sorted::{VecMap, VecSet};
 use storage::{Entry, Store};
 
 use crate::config::Config;
@@ -38,7 +39,7 @@ struct Fallback {
     replica: Replica,
     owed: BTreeMap<Dot, Owed>,
     /// Actors of this fallback replica and of earlier incarnations of it that are sealed.
-    sealed: BTreeSet<Actor>,
+    sealed: VecSet<Actor>,
 }
 
 /// An owner, and its incarnation.
@@ -56,10 +57,10 @@ struct Owed {
 /// The fallback replicas of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Fallbacks {
-    open: BTreeMap<u16, Fallback>,
+    open: VecMap<u16, Fallback>,
     actor: Actor,
     /// The shards in which `actor` is sealed or being sealed.
-    spent: BTreeSet<u16>,
+    spent: VecSet<u16>,
     /// The earliest time at which `actor` may be sealed.
     seal_from: Instant,
     seal_delay_ms: u64,
@@ -177,7 +178,7 @@ impl Fallbacks {
         if !self.open.contains_key(&shard) {
             let at = self.shard_count + shard;
             let replica = Replica::open(at, self.actor, Settings::default(), store)?;
-            let fallback = Fallback { replica, owed: BTreeMap::new(), sealed: BTreeSet::new() };
+            let fallback = Fallback { replica, owed: BTreeMap::new(), sealed: VecSet::new() };
             self.open.insert(shard, fallback);
         }
         let fallback = self.open.get_mut(&shard).expect("it was opened just now");

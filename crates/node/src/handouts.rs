@@ -7,7 +7,7 @@
 
 mod ids;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use api::streams::StreamOperation;
 use api::{Bytes, Call, Keyspaces, ListOperation, Operation, Outcome, ZsetOperation};
@@ -15,6 +15,7 @@ use causality::{Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
 use cells::types::History;
 use cells::{Body, Family, KeyAddress, Keyspace, Op, OpList, OwnedBody, OwnedOp};
 use hashbrown::HashSet;
+use sorted::VecMap;
 
 use crate::cluster::notice::{ClusterNotice, Handout};
 use crate::cluster::topology::Topology;
@@ -35,7 +36,7 @@ pub(crate) struct Handouts {
     popped: HashSet<(u16, Dot)>,
     by_time: VecDeque<(Millis, u16, Dot)>,
     ids: Ids,
-    twice: BTreeMap<Keyspace, Twice>,
+    twice: VecMap<Keyspace, Twice>,
     /// Where clients have asked for the next job since the start, with however many datacenters.
     pub(crate) queues: Keyspaces,
 }

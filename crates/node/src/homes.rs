@@ -15,10 +15,11 @@
 pub(crate) mod arrivals;
 pub(crate) mod moves;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::{Away, Call, CallError, CallOrder, Home};
 use causality::{Dot, Instant, NodeId};
+use sorted::{VecMap, VecSet};
 use wire::{Causes, ControlMessage, HomeProbe};
 
 use crate::cluster::fitness::LASTING_MS;
@@ -36,13 +37,13 @@ const SLOW_MS: u64 = 1_500;
 #[derive(Debug, Default)]
 pub(crate) struct Homing {
     /// By datacenter and shard.
-    presence: BTreeMap<String, Vec<Presence>>,
+    presence: VecMap<String, Vec<Presence>>,
     probed_at: Instant,
     /// Whether a transaction was suspended then.
     was_held: bool,
-    peers: BTreeMap<NodeId, Confirmed>,
+    peers: VecMap<NodeId, Confirmed>,
     /// The datacenters that are less fit than another, each with since when.
-    less_fit: BTreeMap<String, Instant>,
+    less_fit: VecMap<String, Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -237,11 +238,11 @@ impl Homing {
             true => cx.datacenter_names().into_iter().map(str::to_owned).collect(),
             false => vec![home.datacenter.clone()],
         };
-        let mut homes: BTreeSet<String> = homes.flat_map(names).collect();
+        let mut homes: VecSet<String> = homes.flat_map(names).collect();
         homes.remove(&cx.config.datacenter);
         self.presence.retain(|home, _| homes.contains(home));
         let unasked = Presence { primary: None, wants_other: false, since: cx.now };
-        let mut asked = BTreeMap::new();
+        let mut asked = VecMap::new();
         for home in homes {
             let all = self.presence.entry(home.clone()).or_default();
             all.resize(cx.topology.shard_count().into(), unasked);

@@ -20,9 +20,8 @@ pub(crate) mod report;
 pub(crate) mod sample;
 pub(crate) mod tracking;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Actor, Clock, HybridTime, Millis, NodeId};
+use sorted::{VecMap, VecSet};
 
 use histogram::{Histogram, Micros};
 use incarnations::Incarnations;
@@ -49,7 +48,7 @@ struct PeerStats {
 pub(crate) struct Ledger {
     /// The open writes, by shard and minting actor.
     open: Incarnations,
-    peers: BTreeMap<NodeId, PeerStats>,
+    peers: VecMap<NodeId, PeerStats>,
     watched: usize,
     open_count: u64,
     minted: u64,
@@ -201,7 +200,7 @@ impl Ledger {
     }
 
     /// The shards with open writes.
-    pub(crate) fn open_shards(&self) -> BTreeSet<u16> {
+    pub(crate) fn open_shards(&self) -> VecSet<u16> {
         self.open_actors().into_iter().map(|(shard, _)| shard).collect()
     }
 

@@ -8,11 +8,11 @@
 //! found equal as of a later time: with every owner, or across a whole scope with one that is
 //! ordered. Its log stays out of order up to there. Replicas converge either way.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use causality::{Dot, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
 use smallvec::SmallVec;
+use sorted::VecMap;
 use wire::{After, ShardDot, ShardId};
 
 use crate::context::Context;
@@ -45,7 +45,7 @@ pub(crate) struct Order {
     /// What that was when the order last resumed in this process.
     formerly_unordered_at: Option<Millis>,
     /// By shard, as of when its scope has last equalled that of an ordered owner.
-    matched_at: BTreeMap<u16, Millis>,
+    matched_at: VecMap<u16, Millis>,
 }
 
 /// How far a node shows whole transactions, and causes before their effects.

@@ -36,11 +36,12 @@ mod rivals;
 pub(crate) mod route;
 mod tenure;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use api::Level;
 use causality::{Clock, Dot, Instant, NodeId};
 use codec::Coded;
+use sorted::{VecMap, VecSet};
 use wire::{Message, RequestId, ShardOps};
 
 use crate::cluster::levels::{Nodes, Owner, meet_level};
@@ -126,7 +127,7 @@ enum Role {
 }
 
 /// By follower, the shards in which it has caught up with its primary.
-pub(crate) type InSync = BTreeMap<NodeId, ShardSet>;
+pub(crate) type InSync = VecMap<NodeId, ShardSet>;
 
 /// The primaries of the datacenter's shards, as this node knows them.
 #[derive(Debug, Default)]
@@ -138,7 +139,7 @@ pub(crate) struct Primaries {
     /// The time from which any vote that this node cast before its start is known or harmless.
     sure_from: Instant,
     /// The peers that have reported their terms since this node started.
-    reported_by: BTreeSet<NodeId>,
+    reported_by: VecSet<NodeId>,
     /// The highest term number seen.
     highest: u64,
     /// How often an election has timed out before its votes or its catching up, since the last win.
@@ -150,13 +151,13 @@ pub(crate) struct Primaries {
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
     /// By node, when the latest claim that it has confirmed was made.
-    confirmed: BTreeMap<NodeId, Instant>,
+    confirmed: VecMap<NodeId, Instant>,
     /// By node, the shards that it owns but cannot serve, such as damaged ones.
-    unserved: BTreeMap<NodeId, ShardSet>,
+    unserved: VecMap<NodeId, ShardSet>,
     /// By node, when it last reported such shards, or did not keep up.
-    degraded_at: BTreeMap<NodeId, Instant>,
+    degraded_at: VecMap<NodeId, Instant>,
     /// By node, when its link last broke.
-    unlinked: BTreeMap<NodeId, Instant>,
+    unlinked: VecMap<NodeId, Instant>,
     /// As of the last tick.
     in_sync: InSync,
     /// The earliest time at which this node steps down unless claims are confirmed.

@@ -17,9 +17,8 @@
 //! A process that dies before its check ends leaves the evidence as it was: it has told no peer of
 //! its incarnation, and the driver has not saved that as [checked](crate::Config).
 
-use std::collections::BTreeSet;
-
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
+use sorted::VecSet;
 use wire::{ControlMessage, Message, MintedIn, Rank, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
@@ -49,7 +48,7 @@ pub(crate) struct Startup {
     next_ask: Instant,
     asks_left: u8,
     /// The peers that have answered.
-    heard: BTreeSet<NodeId>,
+    heard: VecSet<NodeId>,
     /// One that had not at the last look. While it is silent, the others need not be looked at.
     awaited: Option<NodeId>,
     /// The latest incarnation of this node that a peer has reported.
@@ -67,7 +66,7 @@ impl Startup {
         Self {
             next_ask: now.plus(ASK_EVERY_MS),
             asks_left: ASKS_COUNT,
-            heard: BTreeSet::new(),
+            heard: VecSet::new(),
             awaited: None,
             last_incarnation: Incarnation(0),
             evidence: None,
@@ -113,7 +112,7 @@ impl Startup {
         reported: &[(ShardId, Clock)],
     ) {
         let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
-        let incarnations: BTreeSet<Incarnation> = incarnations.chain([incarnation]).collect();
+        let incarnations: VecSet<Incarnation> = incarnations.chain([incarnation]).collect();
         let last_incarnation = incarnations.last().copied().unwrap_or_default();
         let is_skipped = incarnations.iter().any(|one| cx.membership.skipped.contains(one));
         let forgotten = if last_incarnation > cx.config.incarnation || is_skipped {

@@ -8,9 +8,8 @@
 //!
 //! Left to others: which owners are alive, and which may serve what during a transition.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::NodeId;
+use sorted::{VecMap, VecSet};
 use thiserror::Error;
 
 use crate::matching::{self, Candidate, Ranked};
@@ -58,7 +57,7 @@ impl Placement {
         if version != PlacementVersion::V1 {
             return Err(PlacementError::UnknownVersion(version));
         }
-        let mut by_datacenter: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
+        let mut by_datacenter: VecMap<&str, Vec<&Member>> = VecMap::new();
         for member in view.members() {
             if copies > 0 && member.weight.0 > 0 && member.state.owns_now() {
                 by_datacenter.entry(&member.datacenter).or_default().push(member);
@@ -119,9 +118,9 @@ impl Placement {
 
     /// Returns how many shards each member owns.
     #[must_use]
-    pub fn loads(&self) -> BTreeMap<NodeId, u32> {
+    pub fn loads(&self) -> VecMap<NodeId, u32> {
         let candidates = self.datacenters.iter().flat_map(|one| &one.candidates);
-        let mut loads: BTreeMap<NodeId, u32> = candidates.map(|one| (one.id, 0)).collect();
+        let mut loads: VecMap<NodeId, u32> = candidates.map(|one| (one.id, 0)).collect();
         for owner in self.datacenters.iter().flat_map(|one| &one.owners) {
             *loads.entry(*owner).or_default() += 1;
         }
@@ -150,8 +149,8 @@ impl Placement {
 impl Datacenter {
     /// Computes the owners; `members` is ascending by id and not empty.
     fn compute(name: &str, members: &[&Member], wanted: u8, shards: ShardCount) -> Self {
-        let racks: BTreeSet<&str> = members.iter().map(|member| member.rack.as_str()).collect();
-        let racks: BTreeMap<&str, usize> = racks.into_iter().zip(0..).collect();
+        let racks: VecSet<&str> = members.iter().map(|member| member.rack.as_str()).collect();
+        let racks: VecMap<&str, usize> = racks.into_iter().zip(0..).collect();
         let candidates: Vec<Candidate> = members
             .iter()
             .map(|member| Candidate {

@@ -1,8 +1,7 @@
 //! A plan: what would move between two placements, to be shown before it is done.
 
-use std::collections::BTreeMap;
-
 use causality::NodeId;
+use sorted::VecMap;
 
 use crate::{Placement, ShardId};
 
@@ -34,7 +33,7 @@ pub struct Tally {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     moves: Vec<Move>,
-    tallies: BTreeMap<NodeId, Tally>,
+    tallies: VecMap<NodeId, Tally>,
 }
 
 impl Plan {
@@ -83,7 +82,7 @@ impl Plan {
 
     /// Returns what changes for each member of either placement.
     #[must_use]
-    pub const fn tallies(&self) -> &BTreeMap<NodeId, Tally> {
+    pub const fn tallies(&self) -> &VecMap<NodeId, Tally> {
         &self.tallies
     }
 

@@ -7,11 +7,11 @@
 //! Left to others: liveness (failure detection never changes a view), and when a view may be acted
 //! upon.
 
-use std::collections::{BTreeMap, btree_map::Entry};
 use std::fmt;
 
 use causality::NodeId;
 use codec::{Coded, DecodeError, Reader, coded_fixed};
+use sorted::{Entry, VecMap};
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -77,7 +77,7 @@ pub enum ViewError {
 /// The members, the cluster's settings, and which function places shards on the members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    members: BTreeMap<NodeId, Member>,
+    members: VecMap<NodeId, Member>,
     placement_version: PlacementVersion,
     epoch: Epoch,
     settings: SettingsRecord,
@@ -253,8 +253,8 @@ impl View {
                 place.insert(member);
                 Change::Changed
             }
-            Entry::Occupied(mut place) if member.takes_precedence_over(place.get()) => {
-                place.insert(member);
+            Entry::Occupied(place) if member.takes_precedence_over(place.get()) => {
+                *place.into_mut() = member;
                 Change::Changed
             }
             Entry::Occupied(_) => Change::Nothing,

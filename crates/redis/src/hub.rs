@@ -30,6 +30,7 @@ use std::rc::Rc;
 pub(crate) use api::{BlockedKey, BusyScript, ChannelKind as Kind, Publication, Wakes};
 use api::{KeyHash, KeyspaceConsistency, Listeners, ReadyKey};
 use causality::{Instant, Millis, NodeId};
+use sorted::VecMap;
 
 use crate::atomic::scripts::Scripts;
 use crate::client_info::{ClientId, ClientInfo};
@@ -114,7 +115,7 @@ pub struct ClientHub {
     /// Whether reads that need a primary are refused. Checked for every command.
     refuses_stale_reads: Cell<bool>,
     /// The keyspaces that have a home.
-    pub(crate) homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
+    pub(crate) homes: RefCell<VecMap<cells::Keyspace, api::Home>>,
     /// The primary of all keys in this datacenter, and whether that is this node.
     primary: RefCell<Option<(crate::cluster_view::ClusterNode, bool)>>,
     /// The wrong rule that a test has enabled.
@@ -126,7 +127,7 @@ pub struct ClientHub {
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
     sentinel_channels: RefCell<Channels>,
-    peer_subscribers: RefCell<BTreeMap<NodeId, channels::PeerSubscribers>>,
+    peer_subscribers: RefCell<VecMap<NodeId, channels::PeerSubscribers>>,
     delivery: RefCell<delivery::Delivery>,
     pub(crate) waiters: RefCell<Waiters>,
     pub(crate) tracking: RefCell<tracking::Tracking>,
@@ -156,7 +157,7 @@ impl ClientHub {
     }
 
     /// Sets the keyspaces that have a home, or are linearizable.
-    pub fn set_homes(&self, homes: BTreeMap<cells::Keyspace, api::Home>) {
+    pub fn set_homes(&self, homes: VecMap<cells::Keyspace, api::Home>) {
         let linearizable = homes.iter().filter(|(_, home)| home.is_linearizable);
         self.default_consistency.linearizable.set(linearizable.map(|(it, _)| *it).collect());
         self.homes.replace(homes);

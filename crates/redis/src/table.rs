@@ -1,6 +1,7 @@
 //! The command table: lookup by name, and the errors for unknown and unsupported commands.
 
 use api::PortRole;
+use sorted::CompactSort as _;
 
 use crate::command::Command;
 use crate::refusal::Refusal;
@@ -25,7 +26,7 @@ pub(crate) struct Table {
 
 impl Table {
     pub(crate) fn new(mut commands: Vec<Command>) -> Self {
-        commands.sort_unstable_by_key(|command| command.name);
+        commands.compact_sort_by_key(|command| command.name);
         let (commands, mut buckets) = (&*commands.leak(), vec![Vec::new(); BUCKETS_COUNT]);
         commands.iter().for_each(|one| buckets[bucket_of(one.name.as_bytes())].push(one));
         Self { commands, buckets }

@@ -19,10 +19,9 @@
 
 pub(crate) mod remint;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Actor, Counters, Dot, NodeId, Sealed};
 use cells::OwnedCellAddress;
+use sorted::{VecMap, VecSet};
 use storage::{ScanControl, Store};
 use wire::shard::Sealing;
 
@@ -48,7 +47,7 @@ pub struct Freeze {
 }
 
 /// The freezes, by actor.
-pub(crate) type Freezes = BTreeMap<Actor, Freeze>;
+pub(crate) type Freezes = VecMap<Actor, Freeze>;
 
 impl Freeze {
     pub(crate) fn allows(&self, counter: u64) -> bool {
@@ -61,19 +60,19 @@ impl Freeze {
 pub struct SealingRound {
     actor: Actor,
     ballot: Ballot,
-    replicas: BTreeSet<NodeId>,
-    frozen: BTreeMap<NodeId, Counters>,
-    complete: BTreeSet<NodeId>,
+    replicas: VecSet<NodeId>,
+    frozen: VecMap<NodeId, Counters>,
+    complete: VecSet<NodeId>,
 }
 
 impl SealingRound {
     /// Starts an attempt over ALL current replicas of the shard (old owners, new owners, joiners).
     #[must_use]
-    pub fn start(actor: Actor, ballot: Ballot, replicas: BTreeSet<NodeId>) -> (Self, Sealing) {
+    pub fn start(actor: Actor, ballot: Ballot, replicas: VecSet<NodeId>) -> (Self, Sealing) {
         assert!(!replicas.is_empty(), "a shard has replicas");
         let first = Sealing::Freeze { actor, ballot: ballot.0 };
         let round =
-            Self { actor, ballot, replicas, frozen: BTreeMap::new(), complete: BTreeSet::new() };
+            Self { actor, ballot, replicas, frozen: VecMap::new(), complete: VecSet::new() };
         (round, first)
     }
 
@@ -85,7 +84,7 @@ impl SealingRound {
 
     /// Returns the replicas that must agree.
     #[must_use]
-    pub const fn replicas(&self) -> &BTreeSet<NodeId> {
+    pub const fn replicas(&self) -> &VecSet<NodeId> {
         &self.replicas
     }
 

@@ -4,9 +4,8 @@
 //! Entries of retired actors move from `applied` to `sealed`, so the clock that is compared and
 //! sent lists only actors that may still mint.
 
-use std::collections::BTreeMap;
-
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis, Sealed};
+use sorted::VecMap;
 use wire::archive::Sum;
 
 use crate::replica::Settings;
@@ -19,10 +18,10 @@ pub(crate) struct DurableState {
     pub(crate) applied: Clock,
     pub(crate) sealed: Sealed,
     /// The log holds every applied dot above its actor's truncation point.
-    pub(crate) floors: BTreeMap<Actor, u64>,
+    pub(crate) floors: VecMap<Actor, u64>,
     /// The counter up to which all owners are known to have an actor's operations, where that is
     /// not its truncation point.
-    pub(crate) unconfirmed: BTreeMap<Actor, u64>,
+    pub(crate) unconfirmed: VecMap<Actor, u64>,
     /// Versions expired by this time have been dropped. Clock and horizon determine the rows.
     pub(crate) horizon: Millis,
     pub(crate) last_time: HybridTime,

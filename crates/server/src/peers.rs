@@ -16,7 +16,7 @@ mod link;
 mod send_queue;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -29,6 +29,7 @@ use host::platform::{LinkState, Links};
 use host::{EvictableConnections, Inbox};
 use node::{Event, MemberStatus};
 use socket2::{SockRef, TcpKeepalive};
+use sorted::VecMap;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
@@ -69,7 +70,7 @@ pub(crate) struct Peers {
     far_delay: Duration,
     datacenter: String,
     queue_size_max: usize,
-    known: RefCell<BTreeMap<NodeId, Peer>>,
+    known: RefCell<VecMap<NodeId, Peer>>,
     heartbeats: Arc<Heartbeats>,
     /// Whether this node itself was removed.
     is_removed: Cell<bool>,

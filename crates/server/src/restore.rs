@@ -2,7 +2,6 @@
 //!
 //! Invariant: the identity file is written last, so no node starts on an unfinished restore.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -10,6 +9,7 @@ use causality::Incarnation;
 use cells::Keyspace;
 use node::{OpenError, Origin};
 use replica::Replica;
+use sorted::VecMap;
 use storage::DurableStore;
 use wire::HomeChoice;
 
@@ -70,7 +70,7 @@ impl RestoredDirectory {
     pub fn finish(
         mut self,
         (replicas, mut store): (Vec<Replica>, DurableStore),
-        homes: &BTreeMap<Keyspace, HomeChoice>,
+        homes: &VecMap<Keyspace, HomeChoice>,
     ) -> Result<Vec<Keyspace>, ServeError> {
         let mut incarnation = self.node.incarnation;
         for mut replica in replicas {

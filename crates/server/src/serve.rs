@@ -170,11 +170,11 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
         // A member needs no answer, unless it has crashed before it could save its admission.
         None => {
             let answer = joining::ask_seeds(config, identity.incarnation(), drop);
-            return Ok(answer.map_or(Origin::Member, Origin::Admitted));
+            return Ok(answer.map(Box::new).map_or(Origin::Member, Origin::Admitted));
         }
     };
     match answer {
-        Ok(roster) => Ok(Origin::Admitted(roster)),
+        Ok(roster) => Ok(Origin::Admitted(Box::new(roster))),
         Err(error) if identity.is_new() => Err(error),
         Err(error) => {
             info!(event = "rejoin_failed", "rejoining failed: {error}");

@@ -471,7 +471,7 @@ impl Machine {
             gossip: GossipConfig {
                 interval_ms: setup.gossip_interval_ms,
                 contacts: [self.id].into_iter().chain(others).map(contact).collect(),
-                origin: self.roster.clone().map_or(Origin::Founder, Origin::Admitted),
+                origin: self.roster.clone().map(Box::new).map_or(Origin::Founder, Origin::Admitted),
                 awaits_init: founders().count() > 1,
                 ..GossipConfig::default()
             },

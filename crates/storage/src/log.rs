@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use codec::put_varint;
+use sorted::VecMap;
 
 use crate::by_shard::ByShard;
 use crate::disk::{Disk, read_exact_at};
@@ -87,7 +88,7 @@ pub(crate) struct Log {
     unlogged_commits: Vec<u8>,
     /// In the order of their records.
     voids: Vec<Void>,
-    notes: BTreeMap<u16, Vec<u8>>,
+    notes: VecMap<u16, Vec<u8>>,
     /// The disk had no room for a part of a transaction, which stays in the buffer.
     is_full: bool,
     is_failed: bool,

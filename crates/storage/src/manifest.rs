@@ -1,10 +1,10 @@
 //! The manifest: the tables, the state of each shard, and the log position that they cover.
 //! Replacing it commits a checkpoint or a compaction.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codec::{Coded, DecodeError, Reader, coded_struct, put_slice, put_varint};
+use sorted::VecMap;
 
 use crate::checksummed::{self, Found, seal};
 use crate::disk::{Disk, replace_file};
@@ -30,10 +30,10 @@ pub(crate) struct Manifest {
     /// Newest first.
     pub(crate) tables: Vec<TableInfo>,
     /// The starts of the tables that have lost their first rows, by number.
-    pub(crate) starts: BTreeMap<u64, Start>,
+    pub(crate) starts: VecMap<u64, Start>,
     /// What was dropped since the tables were written.
     pub(crate) range_tombstones: RangeTombstones,
-    pub(crate) states: BTreeMap<u16, Arc<[u8]>>,
+    pub(crate) states: VecMap<u16, Arc<[u8]>>,
 }
 
 coded_struct!(TableInfo { number, age, level, rows, meta_offset, meta_len });

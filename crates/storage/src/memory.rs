@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use sorted::VecMap;
+
 use crate::proposals::{EntryRange, Proposal, Undecided};
 use crate::splice::Splice;
 use crate::store::{
@@ -16,8 +18,8 @@ type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 /// Rows and log of one worker, in ordered maps.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
-    shards: BTreeMap<u16, Shard>,
-    pins: BTreeMap<Pin, Arc<BTreeMap<u16, Shard>>>,
+    shards: VecMap<u16, Shard>,
+    pins: BTreeMap<Pin, Arc<VecMap<u16, Shard>>>,
     last_pin: u64,
     do_reads_fail: bool,
     has_ranks: bool,
@@ -28,9 +30,9 @@ pub struct MemoryStore {
     is_unordered: bool,
     are_flushes_stalled: bool,
     last_unordered_mark: Option<u64>,
-    notes: BTreeMap<u16, Vec<u8>>,
+    notes: VecMap<u16, Vec<u8>>,
     /// By shard, what a rewind returns to; `None` unless the store is rewindable.
-    checkpoints: Option<BTreeMap<u16, Checkpoint>>,
+    checkpoints: Option<VecMap<u16, Checkpoint>>,
     unreplayed: Vec<Entry>,
     effort: Effort,
 }
@@ -49,7 +51,7 @@ pub struct Effort {
 #[derive(Clone, Debug, Default)]
 struct Checkpoint {
     /// The rows of all shards: one may keep its own in another.
-    rows: BTreeMap<u16, BTreeMap<Vec<u8>, Columns>>,
+    rows: VecMap<u16, BTreeMap<Vec<u8>, Columns>>,
     state: Option<Vec<u8>>,
     entries: Vec<Entry>,
 }
@@ -73,7 +75,7 @@ impl MemoryStore {
     /// Creates an empty store that can [rewind](Store::rewind), at the price of copies of its rows.
     #[must_use]
     pub fn rewindable() -> Self {
-        Self { checkpoints: Some(BTreeMap::new()), ..Self::default() }
+        Self { checkpoints: Some(VecMap::new()), ..Self::default() }
     }
 
     fn checkpoint_of(&mut self, shard: u16) -> Option<&mut Checkpoint> {
@@ -135,7 +137,7 @@ impl MemoryStore {
     }
 }
 
-fn columns_of<'a>(shards: &'a BTreeMap<u16, Shard>, row: Row<'_>) -> Option<&'a Columns> {
+fn columns_of<'a>(shards: &'a VecMap<u16, Shard>, row: Row<'_>) -> Option<&'a Columns> {
     shards.get(&row.shard)?.groups.get(row.group)
 }
 

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
+use sorted::VecMap;
 
 /// Decoded counts above this are damage that a checksum missed.
 const COUNT_MAX: usize = 1 << 24;
@@ -18,14 +19,14 @@ const COUNT_MAX: usize = 1 << 24;
 /// The range tombstones of shards, and of ranges of groups within shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RangeTombstones {
-    pub(crate) shards: BTreeMap<u16, u64>,
+    pub(crate) shards: VecMap<u16, u64>,
     pub(crate) ranges: Ranges,
 }
 
 /// Disjoint ranges of groups: (shard, first group) -> (end, minimum age).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranges {
-    shards: BTreeMap<u16, ByStart>,
+    shards: VecMap<u16, ByStart>,
     bytes: usize,
 }
 

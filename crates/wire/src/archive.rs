@@ -3,11 +3,10 @@
 //! A node offers two things: its log in the order written, and pinned checkpoints. It does not know
 //! what an archiver has.
 
-use std::collections::BTreeMap;
-
 use causality::{Actor, Clock, Dot, Millis, NodeId, Sealed};
 use cells::Keyspace;
 use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct, put_slice, put_varint};
+use sorted::VecMap;
 
 use crate::control::HomeChoice;
 
@@ -162,11 +161,11 @@ pub struct Head {
     /// The node's view of its cluster.
     pub cluster: Cluster,
     /// The replicas that serve.
-    pub shards: BTreeMap<u16, ShardHead>,
+    pub shards: VecMap<u16, ShardHead>,
     /// The hash of `sealed`.
     pub sealed_hash: u64,
     /// Their retired actors; `None` if the request had this hash.
-    pub sealed: Option<BTreeMap<u16, Sealed>>,
+    pub sealed: Option<VecMap<u16, Sealed>>,
 }
 coded_struct!(Head {
     actor,
@@ -223,9 +222,9 @@ pub struct Cluster {
     /// How many shards it has.
     pub shard_count: u16,
     /// The datacenter of each member, and its address for clients.
-    pub members: BTreeMap<NodeId, (String, String)>,
+    pub members: VecMap<NodeId, (String, String)>,
     /// The homes of its keyspaces.
-    pub homes: BTreeMap<Keyspace, HomeChoice>,
+    pub homes: VecMap<Keyspace, HomeChoice>,
 }
 coded_struct!(Cluster { id, shard_count, members, homes });
 

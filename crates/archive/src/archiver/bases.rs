@@ -4,9 +4,10 @@
 //! ahead of the checkpoint by anything that the node has logged, and a base can have exactly the
 //! state of a point in the archive's log.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 use wire::archive::{Request, Response};
 
 use super::choice::Role;
@@ -43,7 +44,7 @@ pub(super) struct Copy {
     shards: VecDeque<u16>,
     next_page: u64,
     next_part: u32,
-    part_counts: BTreeMap<u16, u32>,
+    part_counts: VecMap<u16, u32>,
     part: BasePart,
     /// A part that waits for the bucket, with its name.
     sealed: Option<(String, Vec<u8>)>,
@@ -141,7 +142,7 @@ impl Archiver {
             last.is_some_and(|base| catalog.losses.cuts_off(base))
         };
         let why = if shards.iter().any(is_cut_off) { "objects were lost" } else { "it is due" };
-        self.begin_copy((node, pin), base, BTreeMap::new(), why);
+        self.begin_copy((node, pin), base, VecMap::new(), why);
     }
 
     /// Ends a pin that is of no use, and pauses before the next.
@@ -204,11 +205,11 @@ impl Archiver {
     pub(super) fn abandon_copy(&mut self, node: NodeId) {
         if let Some(copy) = self.sources.get_mut(&node).and_then(|source| source.copy.take()) {
             self.end_pin(node, Some(copy.pin));
-            self.end_base(copy.id, BaseState::Abandoned, BTreeMap::new());
+            self.end_base(copy.id, BaseState::Abandoned, VecMap::new());
         }
     }
 
-    pub(super) fn end_base(&mut self, id: u64, state: BaseState, part_counts: BTreeMap<u16, u32>) {
+    pub(super) fn end_base(&mut self, id: u64, state: BaseState, part_counts: VecMap<u16, u32>) {
         self.notices.push(Notice::BaseEnded(id, state));
         self.writer.push(Record::Copied { id, state, part_counts });
     }
@@ -243,7 +244,7 @@ impl Archiver {
         &mut self,
         (node, pin): (NodeId, u64),
         base: Base,
-        clocks: BTreeMap<u16, causality::Clock>,
+        clocks: VecMap<u16, causality::Clock>,
         why: &'static str,
     ) {
         self.notices.push(Notice::BaseBegun(base.id, base.shards.len(), why));
@@ -254,7 +255,7 @@ impl Archiver {
             shards: base.shards.keys().copied().collect(),
             next_page: 0,
             next_part: 0,
-            part_counts: BTreeMap::new(),
+            part_counts: VecMap::new(),
             part: BasePart::default(),
             sealed: None,
             size: 0,

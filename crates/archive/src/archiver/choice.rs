@@ -5,9 +5,9 @@
 //! the primary again, and only then is a base taken.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use causality::{Clock, Instant, NodeId};
+use sorted::VecSet;
 use wire::archive::Sum;
 
 use super::source::{Seen, Task};
@@ -19,7 +19,7 @@ pub(super) struct ShardState {
     /// Since when no primary is known in this datacenter.
     leaderless_since: Option<Instant>,
     /// When the best owner's log was found incomplete, and the others that were tried since.
-    pub(super) detour: Option<(Instant, BTreeSet<NodeId>)>,
+    pub(super) detour: Option<(Instant, VecSet<NodeId>)>,
     /// Why only a base leads on.
     pub(super) broken: Option<&'static str>,
     /// Operations of the archive that the primary has lacked since some time.
@@ -41,7 +41,7 @@ impl Archiver {
     /// Returns the shards for which a node is to be read now, if any, and as what.
     pub(super) fn shards_for(&mut self, node: NodeId, seen: &Seen) -> Option<(Role, Vec<u16>)> {
         let tasks = self.sources.values().filter_map(|source| source.task.as_ref());
-        let busy: BTreeSet<u16> = tasks.flat_map(Task::shards).copied().collect();
+        let busy: VecSet<u16> = tasks.flat_map(Task::shards).copied().collect();
         if seen.is_one_scope && !busy.is_empty() {
             return None;
         }

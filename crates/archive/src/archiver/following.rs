@@ -1,8 +1,7 @@
 //! Following a node: what a head begins, and what a pass over its log adds to the archive.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Clock, Millis, NodeId};
+use sorted::{VecMap, VecSet};
 use wire::archive::{Cluster, Head, Response};
 
 use super::choice::Role;
@@ -158,7 +157,7 @@ impl Archiver {
                     (state.detour, state.broken) =
                         (None, Some("no node has the log since the last one"));
                 }
-                (None, _) => state.detour = Some((self.now, BTreeSet::new())),
+                (None, _) => state.detour = Some((self.now, VecSet::new())),
             }
         }
     }
@@ -220,7 +219,7 @@ impl Archiver {
             return;
         }
         *summed_at = Some(self.now);
-        let mut sums = BTreeMap::new();
+        let mut sums = VecMap::new();
         for shard in shards.iter().copied() {
             let SeenShard { clock, sum, .. } = &head.shards[&shard];
             let known = &mut self.shards[usize::from(shard)].sum;

@@ -4,11 +4,12 @@
 //! been found. Then nothing before a unit is missing either, so the archive with it is the union of
 //! what it was and of what the node held at that mark.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Clock, Millis};
 use codec::DecodeError;
 use replica::describe_record;
+use sorted::VecMap;
 use wire::archive::{Logged, Request};
 
 use super::choice::Role;
@@ -29,7 +30,7 @@ pub(super) struct Pass {
     /// The head is that of this pinned checkpoint.
     pub(super) pin: Option<u64>,
     /// By shard, the operations that the archive lacked, and those of them that were found.
-    wanted: BTreeMap<u16, (Clock, Clock)>,
+    wanted: VecMap<u16, (Clock, Clock)>,
     start: u64,
     next: u64,
     stage: Stage,
@@ -82,7 +83,7 @@ impl Pass {
             let lacking = head.shards[shard].clock.difference(catalog.clock(*shard));
             (!lacking.is_empty()).then(|| (*shard, (lacking, Clock::new())))
         };
-        let wanted: BTreeMap<_, _> = shards.iter().filter_map(lacking).collect();
+        let wanted: VecMap<_, _> = shards.iter().filter_map(lacking).collect();
         let bookmarks = catalog.bookmarks.get(&head.actor.node());
         let bookmark = |shard| bookmarks.and_then(|all| all.get(shard)).copied();
         // A bookmark beyond the head is of a disk that has been replaced.

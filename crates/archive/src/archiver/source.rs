@@ -1,8 +1,7 @@
 //! One node as the archiver knows it: its last head, and what it is being asked.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Actor, Clock, Instant, Millis, NodeId, Sealed};
+use sorted::{VecMap, VecSet};
 use wire::archive::{Head, Report, Request, Sum};
 
 use super::bases::{Copy, Pinning};
@@ -18,9 +17,9 @@ pub(super) struct Source {
     /// Its last head, unless it has failed since.
     pub(super) seen: Option<Seen>,
     /// The retired actors of its last head, and their hash.
-    sealed: (u64, BTreeMap<u16, Sealed>),
+    sealed: (u64, VecMap<u16, Sealed>),
     /// By shard, an earlier head that becomes a bookmark once the archive covers its clock.
-    pub(super) candidates: BTreeMap<u16, (Instant, u64, Clock)>,
+    pub(super) candidates: VecMap<u16, (Instant, u64, Clock)>,
     pub(super) asked: Option<Asked>,
     pub(super) task: Option<Task>,
     pub(super) copy: Option<Copy>,
@@ -63,10 +62,10 @@ pub(super) struct Seen {
     /// The date of [`Head::complete_before`]. Writes from other datacenters may be later.
     pub(super) complete_before: Millis,
     /// The members in the archiver's datacenter.
-    pub(super) near: BTreeSet<NodeId>,
+    pub(super) near: VecSet<NodeId>,
     pub(super) is_unordered: bool,
     pub(super) is_one_scope: bool,
-    pub(super) shards: BTreeMap<u16, SeenShard>,
+    pub(super) shards: VecMap<u16, SeenShard>,
 }
 
 #[derive(Clone, Debug)]
@@ -143,7 +142,7 @@ impl Source {
         // Where transactions span shards, a node is followed for all of them or for none.
         let has_all = (0..count).all(|shard| head.shards.contains_key(&shard));
         let leads_all = head.shards.values().all(|shard| shard.is_primary);
-        let mut shards = BTreeMap::new();
+        let mut shards = VecMap::new();
         for (shard, mut told) in head.shards {
             let sealed = self.sealed.1.get(&shard).cloned().unwrap_or_default();
             sealed.add_to(&mut told.clock);

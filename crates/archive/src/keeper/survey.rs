@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use causality::Millis;
+use sorted::VecSet;
 
 use crate::catalog::Catalog;
 use crate::catalog::losses::{Hole, Losses};
@@ -66,7 +67,7 @@ impl Stock {
             base.is_complete().then_some((base.log, &object.name))
         });
         let log = self.log.all().map(|object| (object.numbers.start, &object.name));
-        let all: BTreeSet<(u64, &String)> = bases.chain(log).collect();
+        let all: VecSet<(u64, &String)> = bases.chain(log).collect();
         all.into_iter().map(|(_, name)| name.clone()).collect()
     }
 
@@ -78,7 +79,7 @@ impl Stock {
         damaged: &BTreeSet<String>,
     ) -> Result<Losses, Error> {
         let mut losses = Losses { skipped: catalog.losses.skipped.clone(), ..Losses::default() };
-        let listed: BTreeSet<&String> = self.bases.iter().map(|object| &object.name).collect();
+        let listed: VecSet<&String> = self.bases.iter().map(|object| &object.name).collect();
         for base in catalog.bases.iter().filter(|base| base.is_complete()) {
             let lacking = base.names().find(|name| !listed.contains(name));
             losses.bases.extend(lacking.map(|name| (base.id, name)));

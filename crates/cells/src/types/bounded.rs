@@ -15,10 +15,9 @@
 
 mod account;
 
-use std::collections::BTreeMap;
-
 use causality::{Actor, Dot, Dots, Millis};
 use codec::{Coded, coded_struct};
+use sorted::VecMap;
 
 use super::{Draft, TypeError};
 use crate::{Family, ReadCells, ReadControl};
@@ -47,7 +46,7 @@ pub struct Generation {
     /// Which one it is.
     pub id: GenerationId,
     /// The accounts, by datacenter.
-    pub accounts: BTreeMap<String, Account>,
+    pub accounts: VecMap<String, Account>,
 }
 
 /// A bounded counter as one replica knows it.
@@ -143,7 +142,7 @@ impl Bounded {
     pub fn read(cells: &mut impl ReadCells) -> Result<Self, TypeError> {
         let mut generations = Vec::new();
         for id in generation_ids(cells)? {
-            let mut accounts = BTreeMap::new();
+            let mut accounts = VecMap::new();
             cells.scan_prefix(&id.account_column(""), |name, cell| {
                 let name = str::from_utf8(name).map_err(|_| TypeError::Malformed(Family::Account));
                 accounts.insert(name?.to_owned(), Account::of(cell)?);
@@ -199,7 +198,7 @@ impl Bounded {
         if !self.exists() {
             let column = birth_column(Family::Generation, new.birth);
             draft.insert(column, Dots::new(), Vec::new(), new.expiry);
-            self.generations.push(Generation { id: new, accounts: BTreeMap::new() });
+            self.generations.push(Generation { id: new, accounts: VecMap::new() });
         }
         let Some(generation) = self.generations.last_mut().filter(|_| amount > 0) else {
             return Ok(());

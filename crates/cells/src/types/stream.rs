@@ -30,11 +30,10 @@ mod tracing;
 mod trimming;
 mod watermark;
 
-use std::collections::BTreeMap;
-
 use causality::NodeId;
 use codec::{Coded, coded_enum, coded_struct};
 use smallvec::SmallVec;
+use sorted::VecMap;
 use thiserror::Error;
 
 use super::{Draft, TypeError};
@@ -62,7 +61,7 @@ const FENCES: [u8; 2] = [Family::StreamMark as u8, 1];
 const WATERMARKS: [u8; 2] = [Family::StreamMark as u8, 2];
 
 /// An id in each partition.
-type Offsets = BTreeMap<NodeId, StreamId>;
+type Offsets = VecMap<NodeId, StreamId>;
 
 /// Why a command on a stream was refused, in Redis's words. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

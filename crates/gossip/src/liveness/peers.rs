@@ -16,9 +16,8 @@
 //!
 //! Invariant: `reachable`, `unknown` and `down` split the table by status, each in order of id.
 
-use std::collections::BTreeMap;
-
 use causality::NodeId;
+use sorted::VecMap;
 
 use super::Liveness;
 use super::suspicion::Suspicion;
@@ -57,7 +56,7 @@ pub(crate) struct Peer {
 
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    table: BTreeMap<NodeId, Peer>,
+    table: VecMap<NodeId, Peer>,
     /// Alive or suspect.
     reachable: Vec<NodeId>,
     unknown: Vec<NodeId>,

@@ -3,9 +3,10 @@
 //! The table of relays is bounded: what does not fit is not relayed, and the origin counts that
 //! as a relay which did not answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use causality::NodeId;
+use sorted::VecSet;
 
 use crate::ids::{Identity, ProbeId};
 
@@ -18,7 +19,7 @@ pub(crate) struct Probe {
     pub(crate) id: ProbeId,
     pub(crate) target: Identity,
     /// Relays that were asked to probe and have not reported the target unreachable.
-    pub(crate) relays_silent: BTreeSet<NodeId>,
+    pub(crate) relays_silent: VecSet<NodeId>,
 }
 
 /// A probe on behalf of another node.

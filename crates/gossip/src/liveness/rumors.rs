@@ -3,9 +3,10 @@
 //!
 //! Invariant: `order` and `queued` hold the same subjects; so the queue is bounded by the peers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use causality::NodeId;
+use sorted::VecMap;
 
 use crate::message::{Claim, Rumor};
 
@@ -14,7 +15,7 @@ const TRANSMITS_PER_DOUBLING: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Rumors {
-    queued: BTreeMap<NodeId, (Rank, Rumor)>,
+    queued: VecMap<NodeId, (Rank, Rumor)>,
     order: BTreeSet<(Rank, NodeId)>,
 }
 

@@ -3,9 +3,8 @@
 //! Lifeguard, section IV-B: `max - (max - min) * log(c + 1) / log(k + 1)` after c of k expected
 //! confirmations. The logarithms are in fixed point, so that every machine computes the same.
 
-use std::collections::BTreeSet;
-
 use causality::NodeId;
+use sorted::VecSet;
 
 use crate::config::Config;
 use crate::ids::Millis;
@@ -22,7 +21,7 @@ const _: () = assert!(CONFIRMATION_COUNT < ACCUSER_COUNT_MAX, "a rumour names al
 #[derive(Clone, Debug)]
 pub(crate) struct Suspicion {
     /// Nodes whose probes failed: never more than can shorten the suspicion.
-    accusers: BTreeSet<NodeId>,
+    accusers: VecSet<NodeId>,
     started: Millis,
     times: SuspicionTimes,
 }
@@ -37,7 +36,7 @@ pub(crate) struct SuspicionTimes {
 
 impl Suspicion {
     pub(crate) fn new(now: Millis, accusers: &[NodeId], times: SuspicionTimes) -> Self {
-        let mut suspicion = Self { accusers: BTreeSet::new(), started: now, times };
+        let mut suspicion = Self { accusers: VecSet::new(), started: now, times };
         suspicion.confirm(accusers);
         suspicion
     }

@@ -4,9 +4,8 @@
 //! fails too, it is suspected and notified, and has time to refute. Otherwise rumours and timers
 //! mark it down on all nodes, until it announces a later incarnation.
 
-use std::collections::BTreeSet;
-
 use causality::NodeId;
+use sorted::VecSet;
 
 use super::Gossip;
 use super::reconcile::pick;
@@ -27,7 +26,7 @@ impl Gossip {
         self.timers.set(Timer::Probe, self.now.plus(period));
         let Some(target) = self.peers.next_target(&mut self.rng) else { return };
         let id = self.new_probe_id();
-        self.probe = Some(Probe { id, target, relays_silent: BTreeSet::new() });
+        self.probe = Some(Probe { id, target, relays_silent: VecSet::new() });
         let timeout = self.health.stretch(self.config.probe_timeout);
         self.timers.set(Timer::ProbeRelays, self.now.plus(timeout));
         self.send(target.node, Body::Ping { probe: id }, out);

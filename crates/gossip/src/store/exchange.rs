@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use causality::NodeId;
+use sorted::VecSet;
 
 use super::Store;
 use super::record::Record;
@@ -67,7 +68,7 @@ impl Store {
         bytes_max: usize,
     ) -> (Vec<Delta>, Vec<Digest>) {
         let mut candidates = self.candidates(&page.digests);
-        let listed: BTreeSet<NodeId> = page.digests.iter().map(|d| d.identity.node).collect();
+        let listed: VecSet<NodeId> = page.digests.iter().map(|d| d.identity.node).collect();
         let unlisted =
             self.records.iter().filter(|(node, _)| page.covers(**node) && !listed.contains(node));
         let base = Version(0);

@@ -6,6 +6,7 @@ use codec::Coded;
 use http::documents::backups::{Backups, NodeBackup};
 use node::Event;
 use serde::Deserialize as _;
+use sorted::CompactSort as _;
 use tracing::warn;
 use wire::archive::{Report, Request};
 
@@ -91,7 +92,7 @@ impl Shared {
         let answers = self.ask_peers(&PeerQuery::Backup, REPORT_TIMEOUT).await;
         let told = answers.values().filter_map(|answer| NodeBackup::deserialize(answer).ok());
         let mut nodes: Vec<NodeBackup> = told.chain([self.backup_here()]).collect();
-        nodes.sort_by_key(|one| one.node);
+        nodes.compact_sort_by_key(|one| one.node);
         Backups { nodes }
     }
 

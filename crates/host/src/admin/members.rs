@@ -12,7 +12,6 @@
 //! Answers are JSON. Nothing is decided here: the node checks, forecasts and refuses.
 
 use core::net::IpAddr;
-use std::collections::BTreeMap;
 
 use api::{hexadecimal, keyspace_name};
 use causality::{ContextKey, Incarnation, NodeId};
@@ -25,6 +24,7 @@ use placement::PrimaryMode;
 use redis::ClientHub;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use sorted::{CompactSort as _, VecMap};
 use tracing::warn;
 use wire::{ProtocolRange, ProtocolVersion};
 
@@ -61,7 +61,7 @@ struct Request {
     replaces: Option<u32>,
     /// The cluster's settings that its configuration states.
     #[serde(default)]
-    settings: BTreeMap<String, String>,
+    settings: VecMap<String, String>,
 }
 
 impl Request {
@@ -142,7 +142,7 @@ impl Shared {
         for answer in self.ask_peers(&PeerQuery::Queues, REPORT_TIMEOUT).await.values() {
             names.extend(Vec::<String>::deserialize(answer).unwrap_or_default());
         }
-        names.sort_unstable();
+        names.compact_sort();
         names.dedup();
         let here = &self.config.own().datacenter;
         let warning = |name| {

@@ -5,7 +5,7 @@
 //! while no client watches. Invariants: requests have a timeout; those in flight are bounded.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use http::documents::cluster::{Cluster, Member, Report};
 use node::{MemberStatus, Micros};
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
+use sorted::{CompactSort as _, VecMap, VecSet};
 use wire::{Message, RequestId};
 
 use super::query::PeerQuery;
@@ -42,12 +43,12 @@ const AT_ONCE_MAX: usize = 16;
 /// The queries in flight, and the latest report of each peer.
 #[derive(Default)]
 pub(crate) struct PeerQueries {
-    open: RefCell<BTreeMap<RequestId, OpenQuery>>,
+    open: RefCell<VecMap<RequestId, OpenQuery>>,
     last_request: Cell<u64>,
     /// The second whose peers have their turn.
     turn: Cell<usize>,
-    last_reports: RefCell<BTreeMap<NodeId, LastReport>>,
-    trips: RefCell<BTreeMap<NodeId, VecDeque<Duration>>>,
+    last_reports: RefCell<VecMap<NodeId, LastReport>>,
+    trips: RefCell<VecMap<NodeId, VecDeque<Duration>>>,
     watchers_count: Cell<usize>,
     watched: Signal,
     /// How often reports were gathered for the watchers, which wait for the next time.
@@ -58,8 +59,8 @@ pub(crate) struct PeerQueries {
 /// A request in flight.
 struct OpenQuery {
     asked: Micros,
-    missing: BTreeSet<NodeId>,
-    answers: BTreeMap<NodeId, Value>,
+    missing: VecSet<NodeId>,
+    answers: VecMap<NodeId, Value>,
     changed: Rc<Signal>,
 }
 
@@ -185,7 +186,7 @@ impl Shared {
         &self,
         query: &PeerQuery,
         limit: Duration,
-    ) -> BTreeMap<NodeId, Value> {
+    ) -> VecMap<NodeId, Value> {
         self.ask_peers_until(query, limit, |_| false).await
     }
 
@@ -194,8 +195,8 @@ impl Shared {
         &self,
         query: &PeerQuery,
         limit: Duration,
-        is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
-    ) -> BTreeMap<NodeId, Value> {
+        is_enough: impl Fn(&VecMap<NodeId, Value>) -> bool,
+    ) -> VecMap<NodeId, Value> {
         // A node that has left, or is not admitted yet, may have a link and clients.
         let known = Vec::from_iter(self.node.borrow().known_peers());
         self.ask_some(&known, query, limit, is_enough).await
@@ -217,8 +218,8 @@ impl Shared {
         peers: &[NodeId],
         query: &PeerQuery,
         limit: Duration,
-        is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
-    ) -> BTreeMap<NodeId, Value> {
+        is_enough: impl Fn(&VecMap<NodeId, Value>) -> bool,
+    ) -> VecMap<NodeId, Value> {
         let is_linked =
             |id: &NodeId| self.peers.state(*id).is_up && self.node.borrow().is_linked_to(*id);
         let (linked, others): (Vec<NodeId>, Vec<NodeId>) =
@@ -226,10 +227,10 @@ impl Shared {
         // Live nodes without a direct link are queried through a linked peer.
         let others = others.into_iter().filter(|id| self.node.borrow().seems_alive(*id));
         let relays = self.all_peers().into_iter().filter(is_linked).cycle();
-        let by: BTreeMap<NodeId, NodeId> = others.zip(relays).collect();
-        let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
+        let by: VecMap<NodeId, NodeId> = others.zip(relays).collect();
+        let missing: VecSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
         if missing.is_empty() || self.peer_queries.open.borrow().len() >= OPEN_COUNT_MAX {
-            return BTreeMap::new();
+            return VecMap::new();
         }
         let request = RequestId(self.peer_queries.last_request.get() + 1);
         self.peer_queries.last_request.set(request.0);
@@ -246,7 +247,7 @@ impl Shared {
         let changed = Rc::new(Signal::default());
         let asked = self.platform.steady();
         let open =
-            OpenQuery { asked, missing, answers: BTreeMap::new(), changed: Rc::clone(&changed) };
+            OpenQuery { asked, missing, answers: VecMap::new(), changed: Rc::clone(&changed) };
         self.peer_queries.open.borrow_mut().insert(request, open);
         self.peers.send(messages);
         let is_waiting = || {
@@ -325,7 +326,7 @@ impl Shared {
         };
         let members = self.active_members();
         let nodes = members.iter().map(node).collect();
-        let mut sizes: BTreeMap<&str, u8> = BTreeMap::new();
+        let mut sizes: VecMap<&str, u8> = VecMap::new();
         for member in &members {
             let size = sizes.entry(&member.datacenter).or_default();
             *size = size.saturating_add(1);
@@ -359,7 +360,7 @@ impl PeerQueries {
     fn trips(&self) -> Value {
         let row = |(peer, trips): (&NodeId, &VecDeque<Duration>)| {
             let mut sorted: Vec<Duration> = trips.iter().copied().collect();
-            sorted.sort_unstable();
+            sorted.compact_sort();
             let at = |percent: usize| {
                 let trip = sorted.get((sorted.len() * percent / 100).min(sorted.len() - 1));
                 trip.map(|trip| trip.as_secs_f64() * 1000.0)

@@ -1,11 +1,10 @@
 //! Predicts the latency and staleness of each consistency level from the cluster's measurements.
 
-use std::collections::BTreeMap;
-
 use http::documents::node::{Measured, PredictedLevels, Prediction};
 use node::pbs::{Datacenter, Peer, Quorum, Scenario, predict};
 use node::{Histogram, MemberStatus};
 use serde::{Deserialize, Serialize};
+use sorted::{CompactSort as _, VecMap};
 
 use super::peer_queries::REPORT_TIMEOUT;
 use super::query::PeerQuery;
@@ -32,7 +31,7 @@ pub(crate) struct Measurements {
     answered: Buckets,
     everywhere: Buckets,
     /// Round trips, by the datacenter of the other end.
-    trips: BTreeMap<String, Buckets>,
+    trips: VecMap<String, Buckets>,
     reads_compared: u64,
     reads_stale: u64,
     reads_unknown: u64,
@@ -99,9 +98,9 @@ fn sites<'a>(
     copies: u8,
 ) -> Vec<Site<'a>> {
     let mut names: Vec<&str> = members.iter().map(|member| member.datacenter.as_str()).collect();
-    names.sort_unstable();
+    names.compact_sort();
     names.dedup();
-    names.sort_by_key(|name| *name != writer);
+    names.compact_sort_by_key(|name| *name != writer);
     let site = |name: &'a str| {
         let members = members.iter().filter(|member| member.datacenter == name);
         let writers = all.iter().filter(|one| one.datacenter == writer);

@@ -1,11 +1,10 @@
 //! The cluster's settings as operators see and change them, and what sharding would refuse.
 
-use std::collections::BTreeMap;
-
 use http::documents::members::{Refused, RefusedCommand, Settings};
 use placement::{ClusterSettings, Setting};
 use redis::{ClientHub, Crossing};
 use serde::Deserialize as _;
+use sorted::{CompactSort as _, VecMap};
 
 use super::peer_queries::REPORT_TIMEOUT;
 use super::query::PeerQuery;
@@ -31,7 +30,7 @@ impl Shared {
     }
 
     /// Refuses a node whose configuration states other values than the cluster has.
-    pub(super) fn check_stated(&self, stated: &BTreeMap<String, String>) -> Result<(), String> {
+    pub(super) fn check_stated(&self, stated: &VecMap<String, String>) -> Result<(), String> {
         let record = *self.node.borrow().settings();
         for (name, value) in stated {
             let own = self.settings_with(&[name, value])?;
@@ -56,7 +55,7 @@ impl Shared {
     pub(super) async fn crossings(&self, hub: &ClientHub) -> Refused {
         let answers = self.ask_peers(&PeerQuery::Crossings, REPORT_TIMEOUT).await.into_iter();
         let answers = answers.filter_map(|(id, answer)| Some((id, Vec::deserialize(answer).ok()?)));
-        let mut answers = BTreeMap::from_iter(answers);
+        let mut answers = VecMap::from_iter(answers);
         answers.insert(self.config.node.me, self.crossings_here(hub));
         let unheard = self.all_peers().into_iter().filter(|id| !answers.contains_key(id));
         let nodes_unheard = unheard.map(|id| id.0).collect();
@@ -67,7 +66,9 @@ impl Shared {
                 None => commands.push(one),
             }
         }
-        commands.sort_by(|one, next| (next.count, &one.command).cmp(&(one.count, &next.command)));
+        commands.compact_sort_by(|one, next| {
+            (next.count, &one.command).cmp(&(one.count, &next.command))
+        });
         Refused { commands, nodes_unheard }
     }
 }

@@ -1,12 +1,11 @@
 //! Which datacenters have the writes of a session token.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::{Holders, Token, TokenError};
 use causality::NodeId;
 use http::documents::operators::SessionSync;
 use serde::Deserialize as _;
 use serde_json::Value;
+use sorted::{VecMap, VecSet};
 
 use super::peer_queries::REPORT_TIMEOUT;
 use super::query::PeerQuery;
@@ -23,7 +22,7 @@ impl Shared {
             let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, is_enough).await;
             holders = completed(holders, &answers);
         }
-        let all = BTreeSet::from_iter(self.active_members().into_iter().map(|it| it.datacenter));
+        let all = VecSet::from_iter(self.active_members().into_iter().map(|it| it.datacenter));
         let has_all = |name: &String| {
             holders.iter().all(|it| it.as_ref().is_some_and(|it| it.contains(name)))
         };
@@ -36,7 +35,7 @@ impl Shared {
     }
 }
 
-fn completed(mut holders: Holders, answers: &BTreeMap<NodeId, Value>) -> Holders {
+fn completed(mut holders: Holders, answers: &VecMap<NodeId, Value>) -> Holders {
     for theirs in answers.values().filter_map(|answer| Holders::deserialize(answer).ok()) {
         for (known, told) in holders.iter_mut().zip(theirs) {
             *known = known.take().or(told);

@@ -3,7 +3,6 @@
 //! Each owner is queried twice: first for its live versions, then for which of all owners' versions
 //! it has applied. A version that is applied but not live was superseded there.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::hexadecimal;
@@ -14,6 +13,7 @@ use http::documents::cluster::{AtOwner, LiveVersion, Owner, Trace, TracedVersion
 use http::text;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use sorted::VecMap;
 
 use super::query::PeerQuery;
 use crate::shared::Shared;
@@ -83,8 +83,8 @@ pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Op
 }
 
 /// The versions that are live at any owner, by cell and dot. Malformed ones are left out.
-fn all_versions(replies: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Value> {
-    let mut all = BTreeMap::new();
+fn all_versions(replies: &VecMap<NodeId, Value>) -> VecMap<(String, String), Value> {
+    let mut all = VecMap::new();
     for version in replies.values().filter_map(|answer| answer["versions"].as_array()).flatten() {
         let dot = version["dot"].as_str().filter(|dot| parse_dot(dot).is_some());
         if let (Some(place), Some(dot)) = (version["place"].as_str(), dot) {

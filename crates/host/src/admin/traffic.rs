@@ -1,7 +1,5 @@
 //! What the clients of all nodes are doing, and what a node's memory and disk are used for.
 
-use std::collections::BTreeMap;
-
 use api::{KeyType, keyspace_name};
 use causality::NodeId;
 use cells::Family;
@@ -11,6 +9,7 @@ use http::documents::operators::{
 use redis::{ClientFilter, ClientOrder};
 use replica::KeySize;
 use serde::{Deserialize, Serialize};
+use sorted::{CompactSort as _, VecMap};
 
 use super::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
 use super::query::PeerQuery;
@@ -107,7 +106,7 @@ impl Shared {
     }
 
     /// The bytes of memory by use. What the process has beyond the counted uses is `other`.
-    pub(crate) fn memory_by_use(&self) -> BTreeMap<&'static str, u64> {
+    pub(crate) fn memory_by_use(&self) -> VecMap<&'static str, u64> {
         let usage = self.usage();
         let counted = [
             ("memtable", usage.rows_bytes),
@@ -115,7 +114,7 @@ impl Shared {
             ("indexes", usage.other_bytes),
             ("clients", self.memory.size()),
         ];
-        let mut all = BTreeMap::from(counted.map(|(name, size)| (name, size as u64)));
+        let mut all = VecMap::from(counted.map(|(name, size)| (name, size as u64)));
         let resident = self.platform.process().1.map(|process| process.resident_size);
         let other = resident.map(|size| size.saturating_sub(all.values().sum()));
         all.extend(other.map(|size| ("other", size)));
@@ -123,10 +122,10 @@ impl Shared {
     }
 
     /// The bytes of disk by use.
-    pub(crate) fn disk_by_use(&self) -> BTreeMap<&'static str, u64> {
+    pub(crate) fn disk_by_use(&self) -> VecMap<&'static str, u64> {
         let usage = self.usage();
         let (log, history) = (usage.log_bytes, usage.history_bytes);
-        BTreeMap::from([("tables", usage.table_bytes), ("log", log), ("history", history)])
+        VecMap::from([("tables", usage.table_bytes), ("log", log), ("history", history)])
     }
 }
 
@@ -137,7 +136,7 @@ fn fields(line: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// Rates add up. A large key is reported by each of its owners, and counts once.
 fn sum(parts: impl Iterator<Item = OwnTraffic>) -> Traffic {
-    let mut rates: BTreeMap<(String, String), Rate> = BTreeMap::new();
+    let mut rates: VecMap<(String, String), Rate> = VecMap::new();
     let (mut hottest, mut largest) = (Vec::<HotKey>::new(), Vec::<LargeKey>::new());
     for part in parts {
         for (family, level, rate) in part.families {
@@ -162,11 +161,11 @@ fn sum(parts: impl Iterator<Item = OwnTraffic>) -> Traffic {
         FamilyTraffic { family, level, per_s, errors_per_s, p50_ms, p99_ms }
     });
     let mut families: Vec<FamilyTraffic> = families.collect();
-    families.sort_by(|a, b| b.per_s.total_cmp(&a.per_s));
-    hottest.sort_by(|a, b| b.per_s.total_cmp(&a.per_s));
+    families.compact_sort_by(|a, b| b.per_s.total_cmp(&a.per_s));
+    hottest.compact_sort_by(|a, b| b.per_s.total_cmp(&a.per_s));
     hottest.truncate(KEYS_COUNT);
     hottest.iter_mut().for_each(|key| key.per_s = (key.per_s * 10.0).round() / 10.0);
-    largest.sort_by_key(|key| std::cmp::Reverse(key.bytes));
+    largest.compact_sort_by_key(|key| std::cmp::Reverse(key.bytes));
     largest.truncate(KEYS_COUNT);
     Traffic { families, hottest, largest }
 }

@@ -4,7 +4,6 @@
 //! A change is a compare-and-set at the datacenter's primary, and is then told to every node in
 //! reach. A revocation that the primary cannot take applies anyway, and is stored when it can be.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::CallError;
@@ -13,6 +12,7 @@ use futures_lite::future::zip;
 use redis::{DEFAULT_USER, USERS_UNKNOWN, User};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sorted::{CompactSort as _, VecMap};
 use tracing::warn;
 
 use super::peer_queries::{OPERATOR_TIMEOUT, REPORT_TIMEOUT};
@@ -78,7 +78,7 @@ impl Shared {
     pub(crate) async fn remove_users(&self, mut names: Vec<String>) -> Result<i64, String> {
         let accounts = self.known_accounts()?;
         let exists = |name: &String| accounts.standing(name).user.is_some();
-        names.sort();
+        names.compact_sort();
         names.dedup();
         // A user that is known goes at once: its own script could hold the reload up.
         if !names.iter().all(exists) && accounts.reload().await.is_ok() {
@@ -175,7 +175,7 @@ impl Shared {
     async fn ask_for_metadata(&self) -> Knowledge {
         let accounts = &self.metadata.accounts;
         let has_copy = |answer: &Value| answer["records"].is_object();
-        let is_enough = |answers: &BTreeMap<_, _>| answers.values().any(has_copy);
+        let is_enough = |answers: &VecMap<_, _>| answers.values().any(has_copy);
         let query = PeerQuery::Users { question: Question::Copy };
         let mut is_founded = self.node.borrow().is_founded();
         let mut peers = Vec::from_iter(self.node.borrow().known_peers());

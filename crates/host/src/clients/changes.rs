@@ -5,12 +5,13 @@
 //! happens when primaries or links change, and on a gap in the numbers of a node's messages. Each
 //! renewal of a subscription is answered by such a message, so a gap shows within a second.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::KeyChange;
 use causality::{Instant, NodeId};
 use node::Node;
 use redis::{ClientId, Origin};
+use sorted::VecMap;
 use storage::DurableStore;
 use wire::ClientMessage;
 
@@ -30,10 +31,10 @@ type Read = Option<(u64, Vec<Vec<u8>>)>;
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     /// When each subscriber's lease expires.
-    leases: BTreeMap<NodeId, Instant>,
+    leases: VecMap<NodeId, Instant>,
     /// The numbers of the last message sent to, and received from, each node.
-    sent: BTreeMap<NodeId, u64>,
-    received: BTreeMap<NodeId, u64>,
+    sent: VecMap<NodeId, u64>,
+    received: VecMap<NodeId, u64>,
     renewed: Instant,
 }
 

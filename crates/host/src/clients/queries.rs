@@ -1,7 +1,6 @@
 //! The Redis commands that the driver answers, not the node: status, members, sessions and users.
 
 use core::net::IpAddr;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::hexadecimal;
@@ -12,6 +11,7 @@ use redis::{ClientOrder, FoundClients, Liveness, Now, Proof, Query, Session, Use
 use resp::Writer;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use sorted::VecMap;
 
 use super::Clients;
 use crate::admin::peer_queries::{ANSWER_SIZE_MAX, REPORT_TIMEOUT};
@@ -210,7 +210,7 @@ impl Clients {
         self.deliver();
         let time = self.shared.now().time;
         let query = PeerQuery::Clients { order: order.to_bytes(), time: time.0 };
-        let have_all_answered = |answers: &BTreeMap<_, _>| {
+        let have_all_answered = |answers: &VecMap<_, _>| {
             let view = self.view();
             let mut up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
             up.all(|node| node.id == view.me || answers.contains_key(&node.id))
@@ -247,8 +247,7 @@ impl Clients {
         let here = self.answer_query(PeerQuery::EndScript { is_function });
         let mut answers = vec![here];
         if answers[0].is_null() {
-            let is_ended =
-                |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
+            let is_ended = |answers: &VecMap<_, Value>| answers.values().any(|one| !one.is_null());
             answers.extend(
                 self.shared.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values(),
             );

@@ -1,8 +1,8 @@
 //! Makes the open connections follow each change of the users.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use sorted::VecMap;
 use tracing::info;
 
 use super::Clients;
@@ -18,7 +18,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
             endings.clear();
         }
         let now = shared.now();
-        let mut closed_counts = BTreeMap::<&str, usize>::new();
+        let mut closed_counts = VecMap::<&str, usize>::new();
         for client in clients.connected.borrow().values() {
             let mut state = client.state.borrow_mut();
             if state.session.admit_unasked(client.socket.certified_user()) {

@@ -1,9 +1,10 @@
 //! How far each peer has been told of this node's subscribers.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use causality::{Instant, NodeId};
 use redis::{ClientHub, ClientId, Topic};
+use sorted::VecMap;
 use wire::ClientMessage;
 
 /// How often a message is sent without news. That finds a lost one, and a copy that was dropped.
@@ -13,7 +14,7 @@ const COUNTS_MAX: usize = 512;
 /// What the peers have been told, and who waits for that.
 #[derive(Debug, Default)]
 pub(super) struct SubscriberSync {
-    pub(super) peers: BTreeMap<NodeId, Peer>,
+    pub(super) peers: VecMap<NodeId, Peer>,
     /// The version of the subscriptions whose changes are with the peers above.
     pub(super) version: u64,
     pub(super) last_number: u64,

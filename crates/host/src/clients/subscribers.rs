@@ -6,10 +6,9 @@
 //! Invariant: a client gets the confirmation of a subscription only when the nodes of its
 //! datacenter count it, except those that are late.
 
-use std::collections::BTreeSet;
-
 use causality::{Instant, NodeId};
 use redis::{ClientId, Liveness};
+use sorted::VecSet;
 
 use super::Clients;
 use super::subscriber_sync::{Peer, Waiting};
@@ -49,7 +48,7 @@ impl Clients {
         let view = self.view();
         let up = view.nodes.iter().filter(|it| it.id != view.me && it.liveness == Liveness::Up);
         let reached = up.map(|it| it.id).filter(|id| self.shared.peers.state(*id).is_up);
-        let reached = BTreeSet::from_iter(reached);
+        let reached = VecSet::from_iter(reached);
         self.hub.keep_subscribers_of(|id| reached.contains(&id));
         let mut sync = self.subscriber_sync.borrow_mut();
         sync.maintained_at = now;

@@ -1,11 +1,10 @@
 //! The clients' view of the cluster: members, their addresses, and slot ownership.
 
-use std::collections::BTreeSet;
-
 use causality::{Instant, NodeId};
 use node::{Liveness as Seems, MemberStatus, Node};
 use placement::ShardCount;
 use redis::{ClusterNode, ClusterView, Liveness, SlotRange};
+use sorted::{CompactSort as _, VecSet};
 
 use crate::config::Config;
 use crate::config::member::Address;
@@ -16,11 +15,11 @@ pub(crate) fn of(
     config: &Config,
     process: (u32, Instant),
     source: &Node<DurableStore>,
-    stopping: &BTreeSet<NodeId>,
+    stopping: &VecSet<NodeId>,
 ) -> ClusterView {
     let mut owners = source.owners_for_clients();
     for of_shard in &mut owners {
-        of_shard.sort_by_key(|node| stopping.contains(node));
+        of_shard.compact_sort_by_key(|node| stopping.contains(node));
     }
     let view = of_members(config, process, &source.members(), &owners);
     ClusterView { has_one_primary: source.has_one_primary(), ..view }

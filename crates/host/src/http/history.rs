@@ -3,7 +3,7 @@
 //! Bound: a fixed number of fixed-size samples.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use http::documents::cluster;
 use http::float;
 use node::Histogram;
 use serde_json::{Value, json};
+use sorted::VecMap;
 
 use crate::admin::query::PeerQuery;
 use crate::admin::status::PeerReport;
@@ -75,17 +76,17 @@ struct Rings {
 /// A sliding window over a cumulative histogram: a snapshot of its buckets for each second.
 #[derive(Debug, Default)]
 struct Window {
-    seconds: VecDeque<BTreeMap<u64, u64>>,
+    seconds: VecDeque<VecMap<u64, u64>>,
 }
 
 /// Counts by the upper bound of their bucket.
 #[derive(Debug, Default)]
-struct Recent(BTreeMap<u64, u64>);
+struct Recent(VecMap<u64, u64>);
 
 impl Window {
     /// Adds a snapshot, and returns the values recorded within the last `seconds_count`.
     fn advance(&mut self, all: &Histogram, seconds_count: usize) -> Recent {
-        let now: BTreeMap<u64, u64> = all.buckets().collect();
+        let now: VecMap<u64, u64> = all.buckets().collect();
         let before = self.seconds.front();
         let added = now.iter().map(|(end, count)| {
             let earlier = before.and_then(|before| before.get(end)).copied().unwrap_or_default();

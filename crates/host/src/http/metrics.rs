@@ -3,11 +3,10 @@
 //! Cardinality is bounded by the members, and the families of commands. Values are collected at
 //! scrape time.
 
-use std::collections::BTreeMap;
-
 use http::documents::operators::{ClusterProblem, Severity};
 use http::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
 use node::{ClockStatus, Coverage, Histogram, HomeState, Introspection, KeyspaceStatus, Status};
+use sorted::VecMap;
 use storage::Usage;
 
 use crate::admin::status::PeerReport;
@@ -25,7 +24,7 @@ struct Scrape<'a> {
     clock: ClockStatus,
     http_count: usize,
     problems: Vec<ClusterProblem>,
-    requests: BTreeMap<Names, Tally>,
+    requests: VecMap<Names, Tally>,
 }
 
 type Samples = Vec<(Labels, Sample)>;

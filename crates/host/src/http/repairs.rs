@@ -1,16 +1,15 @@
 //! The HTTP endpoints that start and describe repairs.
 
-use std::collections::BTreeSet;
-
 use causality::Instant;
 use http::documents::node::{AcceptedLosses, Progress, Repair, Repairs, State};
 use http::{Problem, Response};
 use node::{AcceptError, RepairError};
+use sorted::VecSet;
 
 use crate::shared::{Shared, checkpoint};
 
 /// Starts a repair, which the node's next turn continues.
-pub(crate) fn begin(shared: &Shared, shards: Option<&BTreeSet<u16>>) -> Response {
+pub(crate) fn begin(shared: &Shared, shards: Option<&VecSet<u16>>) -> Response {
     let now = shared.platform.now();
     let begun = shared.node.borrow_mut().begin_repair(now, shards);
     match begun {

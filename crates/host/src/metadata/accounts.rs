@@ -9,12 +9,13 @@
 
 use core::net::IpAddr;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use api::{CallError, Operation};
 use causality::Millis;
 use redis::{DEFAULT_USER, Guard, Proof, Secret, User, Users};
+use sorted::{VecMap, VecSet};
 use tracing::warn;
 
 use super::local_copy::{LocalCopy, Pairs};
@@ -43,7 +44,7 @@ pub(crate) enum Knowledge {
 }
 
 /// The names of deleted users, each with the fields that are left of it.
-pub(crate) type Tombstones = BTreeMap<String, Vec<String>>;
+pub(crate) type Tombstones = VecMap<String, Vec<String>>;
 
 /// A change that is not in effect yet.
 pub(crate) struct Draft {
@@ -64,7 +65,7 @@ pub(crate) struct Accounts {
     configured: RefCell<User>,
     /// The live versions, and the users that were made of them.
     adopted: RefCell<Vec<Version>>,
-    standings: RefCell<BTreeMap<String, Standing>>,
+    standings: RefCell<VecMap<String, Standing>>,
     knowledge: Cell<Knowledge>,
     /// Taken by a draft. If that may have been stored without being held, it is not put back: its
     /// next revocation would seem to follow one that it has not seen.
@@ -344,8 +345,7 @@ impl Accounts {
     pub(crate) async fn sweep(&self, forgotten: Tombstones) {
         let stored = Versions::new(self.record.copy.pairs());
         let superseded = stored.superseded().map(|version| version.field().to_owned());
-        let fields: BTreeSet<String> =
-            forgotten.into_values().flatten().chain(superseded).collect();
+        let fields: VecSet<String> = forgotten.into_values().flatten().chain(superseded).collect();
         if !fields.is_empty() {
             let _ = self.record.write(removing(fields)).await;
         }
@@ -403,7 +403,7 @@ impl Accounts {
 
     fn put_in_effect(&self, versions: &Versions) {
         let names = versions.names().chain([DEFAULT_USER]);
-        let standings: BTreeMap<String, Standing> =
+        let standings: VecMap<String, Standing> =
             names.map(|name| (name.to_owned(), self.standing_in(versions, name))).collect();
         let mut endings = self.endings.take().unwrap_or_default();
         for (name, was) in &*self.standings.borrow() {

@@ -1,10 +1,10 @@
 //! The default consistency of each keyspace.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use api::{Consistency, KeyspaceConsistency, keyspaces, parse_keyspace};
 use cells::Keyspace;
+use sorted::VecMap;
 use tracing::warn;
 
 use super::local_copy::Pairs;
@@ -74,8 +74,7 @@ impl Keyspaces {
     /// fields would pass for the whole record.
     pub(crate) fn amend(&self, fields: &[(String, String)]) {
         let Some(known) = self.copy() else { return };
-        let all: BTreeMap<String, String> =
-            known.into_iter().chain(fields.iter().cloned()).collect();
+        let all: VecMap<String, String> = known.into_iter().chain(fields.iter().cloned()).collect();
         if self.record.amend(all.into_iter().collect()) {
             self.apply_record();
         }

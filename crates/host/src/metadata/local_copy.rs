@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use api::hexadecimal;
 use ring::digest;
+use sorted::CompactSort as _;
 use tracing::warn;
 
 use crate::platform::{Directory, Platform};
@@ -53,7 +54,7 @@ impl LocalCopy {
     /// Replaces the pairs, and returns whether they have changed. If the disk refuses them, the
     /// next call tries again.
     pub(super) fn keep(&self, mut pairs: Pairs) -> bool {
-        pairs.sort();
+        pairs.compact_sort();
         pairs.dedup();
         let has_changed = self.pairs.borrow().as_ref() != Some(&pairs);
         if has_changed || !self.is_saved.get() {

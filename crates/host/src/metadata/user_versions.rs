@@ -23,6 +23,7 @@
 use std::collections::BTreeMap;
 
 use causality::Millis;
+use sorted::{CompactSort as _, VecMap};
 
 use super::local_copy::Pairs;
 
@@ -42,7 +43,7 @@ struct Revocations {
 /// What lies in the past of a version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct History {
-    revocations: BTreeMap<Author, Revocations>,
+    revocations: VecMap<Author, Revocations>,
     changed_at: Millis,
     /// The last revocation that has ended all of the user's connections.
     pub(super) disabled_at: Millis,
@@ -193,7 +194,9 @@ impl Versions {
                 versions.push(version);
             }
         }
-        by_name.values_mut().for_each(|versions| versions.sort_by(|a, b| a.field.cmp(&b.field)));
+        by_name
+            .values_mut()
+            .for_each(|versions| versions.compact_sort_by(|a, b| a.field.cmp(&b.field)));
         Self(by_name)
     }
 

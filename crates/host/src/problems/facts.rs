@@ -1,12 +1,11 @@
 //! Gathers the facts from which a node's symptoms follow.
 
-use std::collections::BTreeMap;
-
 use api::{Consistency, Level, Staleness, keyspaces};
 use causality::NodeId;
 use cells::Keyspace;
 use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, MemberStatus};
 use placement::MemberState;
+use sorted::VecMap;
 
 use super::symptoms::{DAY_MS, Facts, Need, Peer, Reach, UsualNeed};
 use crate::admin::status::PeerReport;
@@ -212,7 +211,7 @@ impl Shared {
         unlinked: &[NodeId],
     ) -> Vec<UsualNeed> {
         let silence_ms = longest_silence_ms(reports, unlinked);
-        let mut needs: BTreeMap<Need, UsualNeed> = BTreeMap::new();
+        let mut needs: VecMap<Need, UsualNeed> = VecMap::new();
         for (keyspace, name) in keyspaces() {
             let [read, write] = self.needs_of(keyspace, homes, silence_ms);
             for need in [read, write] {

@@ -2,11 +2,10 @@
 //!
 //! Invariant: nodes that reach each other and have exchanged their symptoms make the same list.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, Millis, NodeId};
 use http::documents::operators::{ClusterProblem, Diagnosis};
 use serde::{Deserialize, Serialize};
+use sorted::{CompactSort as _, VecMap};
 
 use super::kinds::{self, KINDS, Kind};
 use super::symptoms::Symptom;
@@ -43,10 +42,10 @@ pub(crate) struct Word {
 #[derive(Debug, Default)]
 pub(super) struct List {
     /// When each symptom of this node was first seen.
-    seen: BTreeMap<Name, (Instant, Millis)>,
+    seen: VecMap<Name, (Instant, Millis)>,
     own: Vec<ClusterProblem>,
-    told: BTreeMap<NodeId, (Instant, Word)>,
-    logged: BTreeMap<Name, ClusterProblem>,
+    told: VecMap<NodeId, (Instant, Word)>,
+    logged: VecMap<Name, ClusterProblem>,
 }
 
 impl List {
@@ -130,9 +129,9 @@ impl List {
     pub(super) fn diagnosis(&self, me: u32, node_count: usize) -> Diagnosis {
         let mut lists: Vec<_> = self.words().map(|it| (it.node, &it.problems)).collect();
         lists.push((me, &self.own));
-        lists.sort_by_key(|(node, _)| *node);
+        lists.compact_sort_by_key(|(node, _)| *node);
         let relative = self.own.iter().filter(|own| is_relative(own));
-        let mut merged = BTreeMap::from_iter(relative.map(|own| (name_of(own), own.clone())));
+        let mut merged = VecMap::from_iter(relative.map(|own| (name_of(own), own.clone())));
         for problem in lists.into_iter().flat_map(|(_, problems)| problems) {
             let name = name_of(problem);
             if !is_relative(problem) {
@@ -145,7 +144,7 @@ impl List {
         }
         let mut problems: Vec<ClusterProblem> = merged.into_values().collect();
         for problem in &mut problems {
-            problem.nodes.sort_unstable();
+            problem.nodes.compact_sort();
             problem.nodes.dedup();
         }
         sort(&mut problems);

@@ -3,13 +3,12 @@
 //! Clients and load balancers leave such a node. Where only a few shards are unavailable every node
 //! lacks the same ones, and leaving would lose the others too; so most shards must be affected.
 
-use std::collections::BTreeMap;
-
 use api::{Away, Home, Keyspaces, Level, keyspaces};
 use causality::{Instant, NodeId};
 use cells::Keyspace;
 use node::MemberStatus;
 use redis::Outage;
+use sorted::VecMap;
 
 use super::state::Lacking;
 use crate::shared::Shared;
@@ -24,7 +23,7 @@ impl Shared {
         let unwritable = found.unwritable.iter().map(Lacking::Writes);
         let lacking = unwritable.chain(found.has_no_primary.then_some(Lacking::Primary));
         let mut since = self.problems.lacking_since.borrow_mut();
-        let renewed: BTreeMap<Lacking, Instant> =
+        let renewed: VecMap<Lacking, Instant> =
             lacking.map(|one| (one, since.get(&one).copied().unwrap_or(now))).collect();
         *since = renewed;
         let has_lasted = |one| since.get(&one).is_some_and(|at| at.plus(LASTING_MS) <= now);
@@ -53,7 +52,7 @@ impl Shared {
             is_vacant || is_most(node.unavailable_at(Level::LocalQuorum, &unlinked));
         let (homes, defaults) = (node.keyspace_statuses(), self.metadata.default_consistency());
         // Most keyspaces have the same levels.
-        let mut lacking = BTreeMap::new();
+        let mut lacking = VecMap::new();
         let is_unwritable = |keyspace: &Keyspace| {
             let status = homes.iter().find(|it| it.keyspace == *keyspace);
             let home = status.and_then(|it| it.home.as_ref());

@@ -1,10 +1,10 @@
 //! What a node keeps between two looks at its problems.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
 use cells::Keyspace;
+use sorted::{VecMap, VecSet};
 
 use super::list::List;
 use super::trends::Trends;
@@ -15,8 +15,8 @@ pub(crate) struct Problems {
     pub(super) trends: RefCell<Trends>,
     /// The peers that did not answer the last query. Gossip takes many seconds to tell that a
     /// process hangs, and the list must not call it well beside a table that lacks it.
-    pub(super) unanswered: RefCell<BTreeSet<NodeId>>,
-    pub(super) lacking_since: RefCell<BTreeMap<Lacking, Instant>>,
+    pub(super) unanswered: RefCell<VecSet<NodeId>>,
+    pub(super) lacking_since: RefCell<VecMap<Lacking, Instant>>,
 }
 
 /// What a node can be without.

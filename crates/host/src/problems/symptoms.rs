@@ -1,10 +1,9 @@
 //! What is wrong, as far as one node can see by itself: a function of plain facts.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::{Away, Level, keyspace_name};
 use causality::NodeId;
 use node::{ClockAgreement, HomeState, KeyspaceStatus};
+use sorted::{VecMap, VecSet};
 
 use super::kinds::{self, Kind};
 
@@ -218,7 +217,7 @@ impl Found<'_> {
 
     fn members(&mut self) {
         let Facts { me, datacenter: here, peers, .. } = self.0;
-        let mut by_datacenter: BTreeMap<&String, Vec<&Peer>> = BTreeMap::new();
+        let mut by_datacenter: VecMap<&String, Vec<&Peer>> = VecMap::new();
         peers.iter().for_each(|peer| by_datacenter.entry(&peer.datacenter).or_default().push(peer));
         for (name, peers) in by_datacenter {
             // One that is being added has no clients and no data of its own yet.
@@ -394,8 +393,7 @@ impl Found<'_> {
         let name = keyspace_name(keyspace.keyspace);
         let (kind, subject, what, action) = match (keyspace.state, &keyspace.home) {
             (HomeState::Moving, _) => {
-                let awaited: BTreeSet<u32> =
-                    keyspace.awaited.iter().map(|NodeId(id)| *id).collect();
+                let awaited: VecSet<u32> = keyspace.awaited.iter().map(|NodeId(id)| *id).collect();
                 let awaited: Vec<String> = awaited.iter().map(u32::to_string).collect();
                 let awaited = awaited.join(", ");
                 let what = format!("The home change of {name} is waiting for node {awaited}");

@@ -1,8 +1,7 @@
 //! What has changed lately: when a number last did, and by how much counters have grown.
 
-use std::collections::BTreeMap;
-
 use causality::Instant;
+use sorted::VecMap;
 
 /// Growth is measured over one to two such periods.
 const PERIOD_MS: u64 = 30_000;
@@ -12,9 +11,9 @@ type Name = (&'static str, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct Trends {
-    changed: BTreeMap<Name, (u64, Option<Instant>)>,
+    changed: VecMap<Name, (u64, Option<Instant>)>,
     /// The values at the starts of the last period and of this one.
-    marks: BTreeMap<&'static str, (u64, u64, Instant)>,
+    marks: VecMap<&'static str, (u64, u64, Instant)>,
 }
 
 impl Trends {

@@ -4,7 +4,6 @@
 //! they have, it asks the others for their shares. The lowest node that knows when the partition
 //! began puts them together, counts the conflicts, and records the event.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use http::documents::events::{Event, EventKind, HealedPartition, PartitionSide};
 use http::{ConflictCursor, ConflictScan};
 use node::WriteCounts;
 use serde::{Deserialize, Serialize};
+use sorted::{VecMap, VecSet};
 use tracing::info;
 
 use super::INTERVAL;
@@ -47,7 +47,7 @@ pub(crate) struct Share {
     /// `None` if the node has not noticed the partition: it was down, or the cut was short. Its
     /// `writes` are then those of now.
     phase: Option<Phase>,
-    writes: BTreeMap<u16, Writes>,
+    writes: VecMap<u16, Writes>,
 }
 
 /// Follows partitions, for ever.
@@ -66,7 +66,7 @@ impl Shared {
         let down = self.datacenters_down();
         let mut all = self.partitions.last.borrow_mut();
         let open = all.iter().filter(|(_, it)| !matches!(it.phase, Phase::Converged { .. }));
-        let followed: BTreeSet<String> = open.map(|it| it.0).chain(&down).cloned().collect();
+        let followed: VecSet<String> = open.map(|it| it.0).chain(&down).cloned().collect();
         for name in followed {
             let there = self.peers_in(&name);
             // The list of problems is up to a second old, and the links may be back.
@@ -110,12 +110,12 @@ impl Shared {
         // The first look counts. Before this node's links are back, those of its neighbours may be,
         // and they pass on what has waited.
         if let Some(last) = last.filter(|last| last.phase == Phase::Cut || cut.has_flapped) {
-            cut.writes.extend(&last.writes);
+            cut.writes.extend(last.writes.clone());
         }
         cut
     }
 
-    fn count_writes(&self, other: &str) -> BTreeMap<u16, Writes> {
+    fn count_writes(&self, other: &str) -> VecMap<u16, Writes> {
         let writes = |(shard, WriteCounts { made, delivered, received })| {
             (shard, Writes { made, delivered, received })
         };
@@ -172,7 +172,7 @@ impl Shared {
 
     fn peers_in(&self, datacenter: &str) -> Vec<PeerReport> {
         let there = self.active_members().into_iter().filter(|it| it.datacenter == datacenter);
-        let there = BTreeSet::from_iter(there.map(|member| member.id));
+        let there = VecSet::from_iter(there.map(|member| member.id));
         self.peer_reports().into_iter().filter(|peer| there.contains(&peer.id)).collect()
     }
 
@@ -225,7 +225,7 @@ impl Shared {
 
     /// Waits until all shares have converged. `None` if another node reports, or the partition is
     /// back.
-    async fn gather_shares(&self, between: [&String; 2]) -> Option<BTreeMap<NodeId, Share>> {
+    async fn gather_shares(&self, between: [&String; 2]) -> Option<VecMap<NodeId, Share>> {
         let me = self.config.node.me;
         let look =
             || self.partitions.last.borrow().get(between[1]).map(|it| (it.seen_at, it.lasted));
@@ -248,7 +248,7 @@ impl Shared {
                 asked.iter().any(is_slow) && self.platform.now().since(healed_at) < ASKING_MS;
             let answers = answers.into_iter();
             let shares = answers.filter_map(|(id, it)| Some((id, Share::deserialize(it).ok()?)));
-            let mut shares = BTreeMap::from_iter(shares);
+            let mut shares = VecMap::from_iter(shares);
             let is_current = look().is_some_and(|(seen_at, _)| seen_at == healed_at);
             if !is_current || shares.range(..me).any(|(_, share)| share.lasted.is_some()) {
                 return None;
@@ -288,7 +288,7 @@ impl Shared {
 
 /// How many writes of a datacenter had to wait.
 fn writes_from<'a>(datacenter: &str, shares: impl Iterator<Item = &'a Share>) -> u64 {
-    let mut shards: BTreeMap<u16, Tally> = BTreeMap::new();
+    let mut shards: VecMap<u16, Tally> = VecMap::new();
     for share in shares {
         for (shard, writes) in &share.writes {
             shards.entry(*shard).or_default().add(share, share.datacenter == datacenter, *writes);

@@ -3,11 +3,11 @@
 //! Bound: so many of each kind, so that a link that flaps does not push out last week's changes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 use http::documents::events::{Event, EventKind, Events};
 use serde::{Deserialize, Serialize};
+use sorted::{CompactSort as _, VecMap};
 
 use crate::platform::Directory;
 use crate::signal::Signal;
@@ -20,18 +20,18 @@ pub(crate) struct Timeline {
     /// In the order of arrival, each with its number. A wrong clock must not decide what is kept.
     events: Vec<(u64, Event)>,
     /// The members and the settings as they were last seen, by name.
-    seen: BTreeMap<EventKind, BTreeMap<String, String>>,
+    seen: VecMap<EventKind, VecMap<String, String>>,
     #[serde(skip)]
     is_unsaved: bool,
     /// The number up to which each peer has been told.
     #[serde(skip)]
-    told: BTreeMap<NodeId, u64>,
+    told: VecMap<NodeId, u64>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Partitions {
     /// What this node has seen of the last partition from each other datacenter.
-    pub(super) last: RefCell<BTreeMap<String, Partition>>,
+    pub(super) last: RefCell<VecMap<String, Partition>>,
     /// A partition has been noticed, or a link has come up during one.
     pub(crate) changed: Signal,
     pub(super) has_new_link: Cell<bool>,
@@ -43,7 +43,7 @@ pub(super) struct Partition {
     pub(super) lasted: Option<Lasted>,
     /// The last look that found it cut off.
     pub(super) seen_at: Instant,
-    pub(super) writes: BTreeMap<u16, Writes>,
+    pub(super) writes: VecMap<u16, Writes>,
     pub(super) phase: Phase,
     /// The link has been back in between, and `writes` count from the first cut.
     pub(super) has_flapped: bool,
@@ -140,11 +140,7 @@ impl Timeline {
     }
 
     /// Says what differs from the last look, if there was one.
-    pub(super) fn changes(
-        &mut self,
-        kind: EventKind,
-        now: BTreeMap<String, String>,
-    ) -> Vec<String> {
+    pub(super) fn changes(&mut self, kind: EventKind, now: VecMap<String, String>) -> Vec<String> {
         let before = self.seen.get(&kind);
         let describe = |(name, value): (&String, &String)| match before?.get(name) {
             Some(old) if old == value => None,
@@ -159,7 +155,7 @@ impl Timeline {
 
     pub(crate) fn describe(&self) -> Events {
         let mut events = Vec::from_iter(self.events.iter().map(|(_, event)| event.clone()));
-        events.sort_unstable_by(|one, other| other.cmp(one));
+        events.compact_sort_by(|one, other| other.cmp(one));
         Events { events }
     }
 

@@ -1,8 +1,7 @@
 //! The routes that start and monitor repairs.
 
-use std::collections::BTreeSet;
-
 use serde_json::json;
+use sorted::VecSet;
 
 use crate::parameter::{Location, Parameter, invalid_value, parse};
 use crate::problem::{
@@ -114,13 +113,13 @@ fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
 }
 
 /// Parses shard numbers and ranges. Each shard is inserted once, even if ranges overlap.
-fn ranges(text: &str) -> Option<BTreeSet<u16>> {
+fn ranges(text: &str) -> Option<VecSet<u16>> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         Some((first.parse().ok()?, last.parse().ok()?))
     };
-    let sorted: BTreeSet<(u16, u16)> = text.split(',').map(range).collect::<Option<_>>()?;
-    let mut shards = BTreeSet::new();
+    let sorted: VecSet<(u16, u16)> = text.split(',').map(range).collect::<Option<_>>()?;
+    let mut shards = VecSet::new();
     for (first, last) in sorted {
         let highest = shards.last().copied();
         shards.extend((first..=last).rev().take_while(|shard| Some(*shard) > highest));

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use causality::{Clock, Instant, Millis, NodeId};
 use replica::{Applied, Replica, SealedDetail};
+use sorted::VecMap;
 use wire::{LogPage, Message, PageEnd, Parts, RequestId, ShardDot, ShardId, ShardOps, ShardQuery};
 
 use super::believed_until;
@@ -52,12 +53,12 @@ const PAUSE_MS: u64 = 5;
 pub(crate) struct LogFetches {
     open: BTreeMap<(u16, NodeId), LogFetch>,
     /// By shard.
-    awaited: BTreeMap<u16, Vec<Awaited>>,
+    awaited: VecMap<u16, Vec<Awaited>>,
     /// The earliest time at which one of those is due; it may have ended since.
     due: Option<Instant>,
     fed_until: Instant,
     /// By scope, what a neighbour has last said that it reads from afar.
-    read_afar: BTreeMap<u16, ReadAfar>,
+    read_afar: VecMap<u16, ReadAfar>,
     /// The time of this node's oldest uncommitted proposal.
     oldest_proposed: Option<Millis>,
 }
@@ -94,7 +95,7 @@ struct LogFetch {
     /// The pages of a unit that has not ended yet.
     collected: Vec<LogPage>,
     /// Their dots, by shard.
-    collected_dots: BTreeMap<u16, Clock>,
+    collected_dots: VecMap<u16, Clock>,
 }
 
 /// A primary asks for the next page from afar when its proposals from before the last one are
@@ -292,7 +293,7 @@ impl LogFetches {
             needed,
             sealed: SealedDetail::Hash,
             collected: Vec::new(),
-            collected_dots: BTreeMap::new(),
+            collected_dots: VecMap::new(),
         };
         self.ask_for_page(cx, key, open);
     }

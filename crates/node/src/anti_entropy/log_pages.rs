@@ -5,10 +5,11 @@
 //! its new clocks. A page costs what it holds, and nothing for what lies between or after.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BinaryHeap;
 
 use causality::{Clock, Dot, Millis};
 use cells::OwnedOp;
+use sorted::VecMap;
 use wire::{After, Batch, LogPage, PageEnd, Parts, ShardDot, ShardId, ShardOps, ShardQuery};
 
 use crate::context::Context;
@@ -70,7 +71,7 @@ impl Merge<'_> {
 /// Builds the next page for a peer.
 pub(super) fn next_page(cx: &mut Context, queries: &[ShardQuery]) -> LogPage {
     let incarnation = cx.config.incarnation.0;
-    let mut missing: BTreeMap<u16, Clock> = BTreeMap::new();
+    let mut missing: VecMap<u16, Clock> = VecMap::new();
     for ShardQuery { shard, query } in queries {
         let Some(replica) = cx.replicas.get(shard.0) else { continue };
         let Some(dots) = replica.lacking_at(query) else {
@@ -126,8 +127,8 @@ fn read_page(
     cx: &mut Context,
     merge: &mut Merge<'_>,
     budget: usize,
-) -> (BTreeMap<u16, Vec<OwnedOp>>, PageEnd) {
-    let mut by_shard: BTreeMap<u16, Vec<OwnedOp>> = BTreeMap::new();
+) -> (VecMap<u16, Vec<OwnedOp>>, PageEnd) {
+    let mut by_shard: VecMap<u16, Vec<OwnedOp>> = VecMap::new();
     let (mut size, mut mark) = (0, None);
     while let Some(Reverse((position, index, dot))) = merge.heap.pop() {
         if mark.is_some_and(|mark| mark <= position) {

@@ -12,12 +12,12 @@ mod neighbours;
 mod sources;
 mod window;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use api::Level;
 use causality::{Clock, Instant, NodeId};
 use replica::{KnownRows, Page, Replica, ReplicaError, SnapshotState, SyncProgress};
+use sorted::{Entry, VecMap};
 use wire::shard::{FarSync, SnapshotId};
 use wire::{Message, RequestId, ShardId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -61,8 +61,8 @@ const SEARCHED_FACTOR: usize = 4;
 /// The running and queued snapshot syncs, at most one per shard, and the snapshots given to peers.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSyncs {
-    open: BTreeMap<u16, SnapshotSync>,
-    waiting: BTreeMap<u16, NodeId>,
+    open: VecMap<u16, SnapshotSync>,
+    waiting: VecMap<u16, NodeId>,
     /// A slow WAN must not hold up the pages from this datacenter.
     near_window: Window,
     far_window: Window,
@@ -85,7 +85,7 @@ struct SnapshotSync {
     /// How many pages the snapshot has, by an estimate from its size.
     pages_expected: u64,
     /// What this replica has of the pages in flight; `None` if it takes them whole.
-    known: Option<BTreeMap<u64, KnownRows>>,
+    known: Option<VecMap<u64, KnownRows>>,
     /// The snapshot's clock, until it may be installed.
     brought: Option<Clock>,
     /// Since when the copy has waited for this node's followers.
@@ -224,7 +224,7 @@ impl SnapshotSyncs {
             (far_count < FAR_SYNCS_MAX && !is_left(shard)).then_some((own, shard))
         };
         let (_, shard) = self.waiting.iter().filter_map(rank).min()?;
-        self.waiting.remove_entry(&shard)
+        Some((shard, self.waiting.remove(&shard)?))
     }
 
     fn on_far_sync(&mut self, cx: &mut Context, from: NodeId, shard: u16, state: FarSync) {
@@ -301,7 +301,7 @@ impl SnapshotSyncs {
         sync.step = Step::Copying { next: 0, in_flight: VecDeque::new() };
         let Some(state) = SnapshotState::decode(state) else { return self.abort(cx, shard, None) };
         let own_count = cx.replicas.get(shard).map_or(0, |it| it.summary().element_count);
-        sync.known = (own_count > state.version_count() / COMPARED_PART_MIN).then(BTreeMap::new);
+        sync.known = (own_count > state.version_count() / COMPARED_PART_MIN).then(VecMap::new);
         sync.pages_expected = state.size().div_ceil(cx.config.coordination.page_size as u64);
         sync.brought = Some(state.applied().clone());
         detect_rollback(cx, from, shard, state.applied());
@@ -519,7 +519,7 @@ impl SnapshotSyncs {
 
     /// Gives up the syncs from a peer that have little to lose. The others resume with its link.
     pub(crate) fn link_down(&mut self, cx: &mut Context, peer: NodeId) {
-        for (shard, _) in self.waiting.extract_if(.., |_, source| *source == peer) {
+        for (shard, _) in self.waiting.take_if(|_, source| *source == peer) {
             if !self.open.contains_key(&shard) {
                 cx.transfers.cancel_sync(shard);
             }

@@ -18,11 +18,10 @@ mod reinstating;
 pub(crate) mod report;
 mod schedule;
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, NodeId};
 use cells::OwnedCellAddress;
 use merkle::{HashRange, Walk};
+use sorted::VecMap;
 
 use crate::notice::Notice;
 use full_repair::Repairs;
@@ -37,14 +36,14 @@ pub(crate) struct Verification {
     schedule: Schedule,
     repairs: Repairs,
     /// The comparisons under way, by shard.
-    open: BTreeMap<u16, Check>,
+    open: VecMap<u16, Check>,
     rate_limit: RateLimit,
     pub(crate) counts: VerificationCounts,
     rebuilding: Rebuilding,
     /// Notices for the operator, not yet in the outbox.
     notices: Vec<Notice>,
     /// Versions restored since the last notice, by shard and source.
-    restored: BTreeMap<(u16, NodeId), u64>,
+    restored: VecMap<(u16, NodeId), u64>,
     /// When verification must run next.
     wake: Instant,
     /// When the list of (shard, owner) pairs is next refreshed.

@@ -1,8 +1,7 @@
 //! Measured peer latencies, used to ask the fastest peer first and to hedge slow requests.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 
 use crate::ledger::histogram::{Histogram, Micros};
 
@@ -24,7 +23,7 @@ const HEDGES_SAVED_MAX: u32 = 16;
 /// How fast each peer answers one sort of request.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
-    by_peer: BTreeMap<NodeId, Latency>,
+    by_peer: VecMap<NodeId, Latency>,
     next_window: Instant,
 }
 

@@ -17,13 +17,12 @@
 //! the replica may lack. Otherwise the session would treat the shard as caught up, and its next
 //! read of another key could miss what it has seen.
 
-use std::collections::BTreeSet;
-
 use api::{Call, Operation};
 use causality::NodeId;
 use cells::KeyAddress;
 use replica::Replica;
 use smallvec::{SmallVec, smallvec};
+use sorted::VecSet;
 use wire::{Repair, RequestId};
 
 use super::Calls;
@@ -176,7 +175,7 @@ pub(crate) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
             let checks = batch.checks.iter().map(|of| (of.keyspace, &of.key));
             let parts = batch.parts.iter().map(|of| (of.keyspace, &of.key));
             let named = checks.chain(parts).filter(|(_, key)| !key.is_empty());
-            let keys: BTreeSet<KeyAddress<'_>> =
+            let keys: VecSet<KeyAddress<'_>> =
                 named.map(|(keyspace, key)| KeyAddress { keyspace, key }).collect();
             (keys.len() <= KEYS_MAX).then(|| keys.into_iter().collect())
         }

@@ -11,10 +11,9 @@
 //!
 //! The exchange and the snapshot sync do the fetching; this file decides when it is complete.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Dot, Instant, NodeId};
 use replica::{Replica, Settings};
+use sorted::{VecMap, VecSet};
 use storage::Store;
 use wire::{Rank, ShardId};
 
@@ -54,8 +53,8 @@ pub(crate) fn open_replica(
 /// Resumes the transfers of the previous incarnation, with the ranks that it has saved.
 pub(crate) fn resume_transfers(
     cx: &mut Context,
-    incomplete: &BTreeMap<u16, Lack>,
-    ranks: BTreeMap<ShardId, Rank>,
+    incomplete: &VecMap<u16, Lack>,
+    ranks: VecMap<ShardId, Rank>,
 ) {
     cx.transfers.is_unconfirmed = true;
     cx.ranks.own = ranks;
@@ -73,7 +72,7 @@ pub(crate) fn resume_transfers(
         && cx.transfers.bootstrapping.keys().any(|shard| !cx.replicas[*shard].clock().is_empty());
     cx.transfers.bootstrapping.values_mut().for_each(|bootstrap| bootstrap.is_refill = is_refill);
     let left = cx.replicas.shards().filter(|shard| !owned.contains(shard));
-    cx.transfers.leaving = left.map(|shard| (shard, BTreeMap::new())).collect();
+    cx.transfers.leaving = left.map(|shard| (shard, VecMap::new())).collect();
     begin_catching_up(cx);
 }
 
@@ -127,7 +126,7 @@ pub(super) fn refill(cx: &mut Context, lack: Lack) {
 /// Opens newly owned shards, and starts the handoff of those that are no longer owned.
 pub(super) fn shards_changed(cx: &mut Context) {
     let me = cx.config.me;
-    let mut owned: BTreeSet<u16> = cx.topology.shards_of(me).into_iter().collect();
+    let mut owned: VecSet<u16> = cx.topology.shards_of(me).into_iter().collect();
     if cx.is_mutated(Mutation::DroppedEarly) {
         owned.retain(|shard| cx.topology.final_owners(*shard).contains(&me));
     }
@@ -156,7 +155,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
         cx.transfers.given_up.remove(shard);
     }
     let kept = cx.replicas.shards().filter(|shard| !owned.contains(shard));
-    cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
+    cx.transfers.leaving = kept.map(|shard| (shard, VecMap::new())).collect();
     watch_owners(cx);
     begin_catching_up(cx);
     finish_bootstrap(cx);
@@ -326,7 +325,7 @@ pub(super) fn is_long_absent(cx: &Context, node: NodeId) -> bool {
 
 pub(super) fn note_absences(cx: &mut Context) {
     let unlinked = cx.peers.iter().filter(|(_, peer)| !peer.is_linked).map(|(node, _)| *node);
-    let absent: BTreeSet<NodeId> = unlinked.filter(|node| !cx.seems_alive(*node)).collect();
+    let absent: VecSet<NodeId> = unlinked.filter(|node| !cx.seems_alive(*node)).collect();
     for (node, peer) in &mut cx.peers {
         peer.absent_since = match absent.contains(node) {
             true => peer.absent_since.or(Some(cx.now)),

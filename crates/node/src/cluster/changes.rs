@@ -6,8 +6,6 @@
 //! keyspace's home away, is refused unless the loss is accepted. Only operators add and remove
 //! members.
 
-use std::collections::BTreeMap;
-
 use api::{Level, keyspace_name};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
@@ -15,6 +13,7 @@ use placement::{
     COPIES_MAX, ClusterSettings, Member, MemberState, Move, Placement, ShardId, Tally, Transition,
     View, ViewError, Weight,
 };
+use sorted::VecMap;
 use thiserror::Error;
 use wire::{Contact, Past, Roster};
 
@@ -143,9 +142,9 @@ pub struct Copies {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forecast {
     /// The fewest owners of any shard, for every datacenter.
-    pub copies_in: BTreeMap<String, Copies>,
+    pub copies_in: VecMap<String, Copies>,
     /// Shards before and after, for every member.
-    pub tallies: BTreeMap<NodeId, Tally>,
+    pub tallies: VecMap<NodeId, Tally>,
     /// Copies of shards that have to be fetched.
     pub copies: u64,
     /// The estimated number of live versions in those copies, from this node's average shard.
@@ -438,7 +437,7 @@ fn elements_per_shard(cx: &Context) -> u64 {
     counts.sum::<u64>().div_ceil(cx.replicas.values().count().max(1) as u64)
 }
 
-fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
+fn copies_in(transition: &Transition) -> VecMap<String, Copies> {
     let (old, new) = (&transition.old, &transition.new);
     let fewest = |table: &Placement, datacenter: &str| {
         let counts = table.shards().shards().map(|shard| table.owners_in(shard, datacenter).len());

@@ -10,6 +10,7 @@
 //! peer, which gets a view, a digest and a claim.
 
 use causality::{Instant, NodeId};
+use sorted::CompactSort as _;
 
 use super::liveness::Liveness;
 use super::peer::{Peer, Watch};
@@ -59,7 +60,7 @@ fn let_go(cx: &mut Context, node: NodeId) {
 pub(crate) fn watch_owners(cx: &mut Context) {
     let shards = cx.replicas.shards().chain(cx.fallbacks.shards());
     let mut owners = Vec::from_iter(shards.flat_map(|it| cx.topology.everyone(it)).copied());
-    owners.sort_unstable();
+    owners.compact_sort();
     owners.dedup();
     for owner in owners {
         cx.watch(owner);

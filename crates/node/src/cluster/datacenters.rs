@@ -3,9 +3,8 @@
 //! A datacenter in which a majority has lost its data cannot know what it has sold. So it opens a
 //! new account, and what seems to be left in the old one is stranded, as if it had left.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::NodeId;
+use sorted::{VecMap, VecSet};
 
 use super::liveness::Liveness;
 use crate::context::Context;
@@ -20,9 +19,9 @@ pub(crate) struct Datacenters {
     /// This node's datacenter.
     pub(crate) own: String,
     /// The others that have members.
-    others: BTreeSet<String>,
+    others: VecSet<String>,
     /// Those in reach, each with the owner to send calls to.
-    pub(crate) in_reach: BTreeMap<String, NodeId>,
+    pub(crate) in_reach: VecMap<String, NodeId>,
 }
 
 impl Datacenters {
@@ -32,7 +31,7 @@ impl Datacenters {
         let own = name(me).unwrap_or_default();
         let others = cx.datacenter_names().into_iter().map(|name| account_of(cx, name, shard));
         let others = others.filter(|name| *name != own).collect();
-        let mut in_reach = BTreeMap::new();
+        let mut in_reach = VecMap::new();
         in_reach.insert(own.clone(), me);
         for owner in cx.topology.owners(shard).iter().filter(|owner| !owner.is_local) {
             let liveness = cx.liveness(owner.node);

@@ -3,9 +3,8 @@
 //! Each node measures its own once a round, and tells its contacts with its view. It only chooses
 //! who leads: safety never rests on it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::NodeId;
+use sorted::{VecMap, VecSet};
 use wire::Fitness;
 
 use crate::context::Context;
@@ -22,7 +21,7 @@ pub(crate) fn measure_fitness(cx: &mut Context) {
     let heard: Vec<NodeId> = far.filter(is_heard).collect();
     // Gossip takes many seconds to suspect all nodes of a datacenter.
     let watched = heard.iter().filter(|peer| cx.is_watched(**peer));
-    let datacenters: BTreeSet<&str> = watched.filter_map(|peer| cx.datacenter_of(*peer)).collect();
+    let datacenters: VecSet<&str> = watched.filter_map(|peer| cx.datacenter_of(*peer)).collect();
     let datacenter_count = datacenters.len() as u64;
     let node_count = if cx.membership.homes.homed.is_empty() { 0 } else { heard.len() as u64 };
     cx.fitness = Fitness { has_room: cx.store.admit().is_ok(), datacenter_count, node_count };
@@ -35,10 +34,10 @@ impl Context {
 
     /// The datacenters that this node hears, or is in, and that are less fit than another of those.
     /// A datacenter is as fit as its fittest node, which will be its primary.
-    pub(crate) fn less_fit_datacenters(&self) -> BTreeSet<&str> {
+    pub(crate) fn less_fit_datacenters(&self) -> VecSet<&str> {
         let watched = self.other_members().filter(|peer| self.is_watched(*peer));
         let heard = watched.filter(|peer| self.is_responsive(*peer));
-        let mut datacenters: BTreeMap<&str, Fitness> = BTreeMap::new();
+        let mut datacenters: VecMap<&str, Fitness> = VecMap::new();
         for node in heard.chain([self.config.me]) {
             let best = datacenters.entry(self.datacenter_of(node).unwrap_or_default()).or_default();
             // Each datacenter has another number of nodes to hear from.

@@ -13,13 +13,12 @@
 //! Invariant: unless a change was forced, no datacenter runs a call under the new choice while a
 //! node may still run one under the old, or before it has what those calls have written.
 
-use std::collections::BTreeSet;
-
 use api::{Away, Call, CallOrder, Home, Keyspaces, Level, Operation};
 use causality::NodeId;
 use cells::Keyspace;
 use cells::types::History;
 use placement::Change;
+use sorted::VecSet;
 use thiserror::Error;
 use wire::{HomeChoice, HomeRecord, MoveStep, Roster};
 
@@ -139,7 +138,7 @@ impl Context {
         match self.find_place(call) {
             place if self.is_mutated(Mutation::TypeKeptAnywhere) => place,
             Place::Anywhere => {
-                self.datacenter_names().pop_first().map_or(Place::Here, Place::First)
+                self.datacenter_names().into_iter().next().map_or(Place::Here, Place::First)
             }
             Place::Afar(home, _) => Place::Afar(home, Away::Refuse),
             place => place,
@@ -221,7 +220,7 @@ impl Context {
     }
 
     /// The datacenters that have members, by name.
-    pub(crate) fn datacenter_names(&self) -> BTreeSet<&str> {
+    pub(crate) fn datacenter_names(&self) -> VecSet<&str> {
         let members = self.membership.roster.view.members().filter(|member| !member.state.is_out());
         members.map(|member| member.datacenter.as_str()).collect()
     }
@@ -243,7 +242,7 @@ pub(super) fn merge(known: &mut HomeRecord, other: &HomeRecord) -> Change {
         }
         known.may_skip_absent |= other.may_skip_absent;
         for (node, shards) in &other.fenced {
-            known.fenced.entry(*node).or_default().extend(shards);
+            known.fenced.entry(*node).or_default().extend(shards.iter().copied());
         }
     }
     if *known == before { Change::Nothing } else { Change::Changed }

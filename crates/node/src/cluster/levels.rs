@@ -1,11 +1,11 @@
 //! The owners that a consistency level requires in one shard.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::{CallError, Level};
 use causality::NodeId;
 use smallvec::SmallVec;
+use sorted::VecMap;
 
 /// One owner of a shard, as the coordinator sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,7 +182,7 @@ pub(crate) fn implies_local_quorum(level: Level, sets: &[Owners]) -> bool {
 fn is_met_in(level: Level, set: &[Owner], participates: impl Fn(&Owner) -> bool) -> bool {
     let participates = |owner: &Owner| owner.participates(&participates);
     if level == Level::EachQuorum {
-        let mut by_datacenter: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+        let mut by_datacenter: VecMap<usize, (usize, usize)> = VecMap::new();
         for owner in set {
             let (parts, owners) = by_datacenter.entry(owner.datacenter).or_default();
             *owners += 1;
@@ -204,7 +204,7 @@ fn needed_in(level: Level, set: &[Owner]) -> usize {
     if level != Level::EachQuorum {
         return needed(level, counted(level, set).count());
     }
-    let mut by_datacenter: BTreeMap<usize, usize> = BTreeMap::new();
+    let mut by_datacenter: VecMap<usize, usize> = VecMap::new();
     for owner in set {
         *by_datacenter.entry(owner.datacenter).or_default() += 1;
     }

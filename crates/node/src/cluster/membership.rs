@@ -1,11 +1,11 @@
 //! The members as this node knows them, and its gossip state.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use causality::{Incarnation, Instant, Millis, NodeId};
 use gossip::{Generation, Gossip, Identity};
 use placement::{View, ViewHash};
+use sorted::VecMap;
 use wire::{Roster, RosterHash};
 
 use super::homes::Homes;
@@ -35,7 +35,7 @@ pub(crate) struct Membership {
     /// this start. If a peer knows one of them, the disk is an old copy.
     pub(crate) skipped: Range<Incarnation>,
     /// Since when this node has had no link to some members; see [`super::absences`].
-    pub(crate) unlinked: BTreeMap<NodeId, Millis>,
+    pub(crate) unlinked: VecMap<NodeId, Millis>,
     /// Whether this node may earn the first rank of the cluster. It is never saved.
     pub(crate) may_found: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.

@@ -19,10 +19,9 @@
 //! answers to which it applies. Who has forgotten is passed on before the next acknowledgement or
 //! report, so that an open write does not count a copy that is gone.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::Level;
 use causality::{Incarnation, Instant, NodeId};
+use sorted::{VecMap, VecSet};
 use wire::{ControlMessage, Rank, ShardId, Standing};
 
 use super::notice::ClusterNotice;
@@ -41,7 +40,7 @@ const NEWS_MS: u64 = 2 * PATIENCE_MS;
 #[derive(Debug, Default)]
 pub(crate) struct Ranks {
     /// The replicas that rank below `Whole`.
-    pub(super) own: BTreeMap<ShardId, Rank>,
+    pub(super) own: VecMap<ShardId, Rank>,
     /// Whether they have changed since they were announced.
     is_unannounced: bool,
     /// Whether one of those changes is a fall.
@@ -49,9 +48,9 @@ pub(crate) struct Ranks {
     /// Whether only the contacts know of a rise.
     is_rise_unspread: bool,
     /// By node, the last incarnation that has forgotten, and when that became known here.
-    forgetful: BTreeMap<NodeId, (Incarnation, Instant)>,
+    forgetful: VecMap<NodeId, (Incarnation, Instant)>,
     /// The peers that have not been told of the last of those.
-    untold: BTreeSet<NodeId>,
+    untold: VecSet<NodeId>,
 }
 
 impl Ranks {
@@ -74,7 +73,7 @@ impl Ranks {
 }
 
 #[inline]
-fn rank_in(ranks: &BTreeMap<ShardId, Rank>, shard: u16) -> Rank {
+fn rank_in(ranks: &VecMap<ShardId, Rank>, shard: u16) -> Rank {
     ranks.get(&ShardId(shard)).copied().unwrap_or(Rank::Whole)
 }
 

@@ -1,9 +1,8 @@
 //! The first state of a node whose cluster begins with restored data.
 
-use std::collections::BTreeMap;
-
 use causality::{Incarnation, Millis};
 use cells::Keyspace;
+use sorted::VecMap;
 use storage::{Store, StoreError};
 use wire::{HomeChoice, HomeRecord};
 
@@ -27,7 +26,7 @@ pub fn founding_shards(config: &Config) -> Result<Vec<u16>, String> {
 pub fn save_restored_founder(
     config: &Config,
     store: &mut dyn Store,
-    homes: &BTreeMap<Keyspace, HomeChoice>,
+    homes: &VecMap<Keyspace, HomeChoice>,
 ) -> Result<Vec<Keyspace>, StoreError> {
     let (mut roster, mut homeless) = (roster::founding(config), Vec::new());
     roster::put_configured(&mut roster, Millis(0), config, roster::Announced::Current);
@@ -46,9 +45,9 @@ pub fn save_restored_founder(
         base: roster.view.clone(),
         roster,
         bootstrapping: Vec::new(),
-        ranks: BTreeMap::new(),
+        ranks: VecMap::new(),
         settled_until: Millis(0),
-        unlinked: BTreeMap::new(),
+        unlinked: VecMap::new(),
     };
     saved.write(store, config.shard_count).map(|()| homeless)
 }

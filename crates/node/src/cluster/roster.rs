@@ -3,13 +3,12 @@
 //! Invariant: merging is commutative, associative and idempotent; a merged view is saved before it
 //! is sent to any peer.
 
-use std::collections::BTreeMap;
-
 use causality::{Incarnation, Millis, NodeId};
 use codec::{Coded, coded_struct};
 use placement::{
     Change, Epoch, Member, MemberState, PlacementVersion, SLOT_COUNT, SettingsRecord, View, Weight,
 };
+use sorted::VecMap;
 use storage::{Store, StoreError};
 use wire::{Contact, Rank, Roster, RosterHash, ShardId};
 
@@ -30,11 +29,11 @@ pub(crate) struct SavedMembership {
     /// The shards that this node has not bootstrapped yet.
     pub(crate) bootstrapping: Vec<u16>,
     /// The replicas that rank below `Whole`.
-    pub(crate) ranks: BTreeMap<ShardId, Rank>,
+    pub(crate) ranks: VecMap<ShardId, Rank>,
     /// See [`crate::context::freshness::Settling`].
     pub(crate) settled_until: Millis,
     /// See [`super::absences`].
-    pub(crate) unlinked: BTreeMap<NodeId, Millis>,
+    pub(crate) unlinked: VecMap<NodeId, Millis>,
 }
 
 coded_struct!(SavedMembership { roster, base, bootstrapping, ranks, settled_until, unlinked });
@@ -72,7 +71,7 @@ impl SavedMembership {
 pub(super) fn first(config: &Config) -> Result<Roster, String> {
     match &config.gossip.origin {
         Origin::Founder => Ok(founding(config)),
-        Origin::Admitted(roster) => Ok(roster.clone()),
+        Origin::Admitted(roster) => Ok(Roster::clone(roster)),
         Origin::Member => Err(format!(
             "node {} has no stored membership: join it to the cluster again",
             config.me.0

@@ -1,9 +1,8 @@
 //! Shard reports: a node that bootstraps or hands off a shard asks other owners for their clocks.
 
-use std::collections::BTreeMap;
-
 use causality::NodeId;
 use placement::ViewHash;
+use sorted::VecMap;
 use wire::{ControlMessage, Rank, ReplicaStatus, ShardId, ShardReport};
 
 use super::bootstrap::{
@@ -26,11 +25,11 @@ pub(crate) fn request_reports_from(cx: &mut Context, peer: NodeId) {
     let unheard = unheard.filter(|(_, bootstrapping)| bootstrapping.wants_report_of(peer));
     let wanted = unheard.filter(|(shard, _)| sources(cx, **shard).contains(&peer));
     let wanted: Vec<ShardId> = wanted.map(|(shard, _)| ShardId(*shard)).collect();
-    request_reports(cx, BTreeMap::from([(peer, wanted)]));
+    request_reports(cx, VecMap::from([(peer, wanted)]));
 }
 
 /// Asks other owners what they hold of some shards.
-pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<ShardId>>) {
+pub(crate) fn request_reports(cx: &mut Context, questions: VecMap<NodeId, Vec<ShardId>>) {
     let view = cx.view_hash();
     for (node, all) in questions {
         for shards in all.chunks(SHARDS_PER_REQUEST).map(Vec::from) {
@@ -142,7 +141,7 @@ pub(crate) fn move_shards(cx: &mut Context) {
     if may_hand_off || cx.is_mutated(Mutation::DroppedEarly) {
         drop_handed_off(cx);
     }
-    let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
+    let mut questions: VecMap<NodeId, Vec<ShardId>> = VecMap::new();
     let serving = cx.transfers.catching_up.iter().filter(|(shard, _)| !cx.transfers.lacks(**shard));
     for (shard, bootstrapping) in cx.transfers.bootstrapping.iter().chain(serving) {
         let sources = sources(cx, *shard).into_iter();

@@ -6,12 +6,12 @@
 
 pub(super) mod earlier;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use causality::NodeId;
 use cells::types::History;
 use placement::{Change, Placement, PrimaryMode, ShardCount, ShardId, Transition, View};
+use sorted::{CompactSort as _, VecMap, VecSet};
 
 use super::levels::{Owner, OwnerStatus, Owners};
 use crate::config::Config;
@@ -32,12 +32,12 @@ pub(crate) struct Topology {
     /// Earlier views that other nodes may still use.
     earlier: Vec<Earlier>,
     /// Long-absent nodes, which writes wait for only if they could form a quorum.
-    long_absent: BTreeSet<NodeId>,
+    long_absent: VecSet<NodeId>,
     /// The placement under which every owner was last bootstrapped.
     base: Arc<Placement>,
     /// The nodes that must fetch something before the current change is complete.
-    gainers: BTreeSet<NodeId>,
-    datacenters: BTreeMap<NodeId, String>,
+    gainers: VecSet<NodeId>,
+    datacenters: VecMap<NodeId, String>,
     /// Whether this node has always been the only member.
     history: History,
     rows: Vec<Row>,
@@ -83,9 +83,9 @@ impl Topology {
             shards,
             present,
             earlier: Vec::new(),
-            long_absent: BTreeSet::new(),
-            gainers: BTreeSet::new(),
-            datacenters: BTreeMap::new(),
+            long_absent: VecSet::new(),
+            gainers: VecSet::new(),
+            datacenters: VecMap::new(),
             history: History::Shared,
             rows: Vec::new(),
             has_same_candidates: false,
@@ -183,7 +183,7 @@ impl Topology {
     }
 
     /// The nodes that gain shards in the current view, or keep one that loses copies.
-    pub(crate) const fn gainers(&self) -> &BTreeSet<NodeId> {
+    pub(crate) const fn gainers(&self) -> &VecSet<NodeId> {
         &self.gainers
     }
 
@@ -203,7 +203,7 @@ impl Topology {
     }
 
     pub(crate) fn datacenter_count(&self) -> u64 {
-        BTreeSet::from_iter(self.datacenters.values()).len() as u64
+        VecSet::from_iter(self.datacenters.values()).len() as u64
     }
 
     pub(crate) const fn shard_count(&self) -> u16 {
@@ -327,7 +327,7 @@ impl Topology {
     /// The nodes in either of [`Self::earlier_sets`].
     pub(crate) fn earlier_owners(&self, shard: u16) -> Vec<NodeId> {
         let mut owners = self.earlier_sets(shard).concat();
-        owners.sort_unstable();
+        owners.compact_sort();
         owners.dedup();
         owners
     }
@@ -355,8 +355,7 @@ impl Topology {
         let datacenters = view.members().map(|one| (one.id, one.datacenter.clone()));
         self.datacenters = datacenters.collect();
         // A view also lists former members.
-        let names: BTreeSet<&str> =
-            view.members().map(|member| member.datacenter.as_str()).collect();
+        let names: VecSet<&str> = view.members().map(|member| member.datacenter.as_str()).collect();
         self.history = match (view.members().count(), names.len()) {
             (1, _) => History::Own,
             (_, 1) => History::Shared,
@@ -398,7 +397,7 @@ impl Topology {
             row.candidates = near.map(|owner| owner.node).collect();
         }
         if primaries == PrimaryMode::One {
-            self.rows.iter_mut().for_each(|row| row.candidates.sort_unstable());
+            self.rows.iter_mut().for_each(|row| row.candidates.compact_sort());
         }
         self.has_same_candidates =
             self.rows.windows(2).all(|two| two[0].candidates == two[1].candidates);
@@ -416,7 +415,7 @@ impl Topology {
         let tables = |one: &Transition| {
             [&one.old, &one.new].map(|table| {
                 let mut owners: Vec<Owner> = nodes(table, shard).into_iter().map(owner).collect();
-                owners.sort_by_key(|owner| owner.node);
+                owners.compact_sort_by_key(|owner| owner.node);
                 owners
             })
         };
@@ -439,7 +438,7 @@ impl Topology {
                 *is_needed |= !is_over(&owners, &now, &self.long_absent) && add(&mut sets, owners);
             }
         }
-        everyone.sort_unstable();
+        everyone.compact_sort();
         everyone.dedup();
         let readers = nodes(&self.present.old, shard).into_iter().map(owner).collect();
         let all: Owners = everyone.iter().copied().map(owner).collect();
@@ -453,13 +452,13 @@ impl Topology {
 fn time_sources(view: &View, me: NodeId) -> Vec<NodeId> {
     let others = view.members().filter(|member| member.id != me && !member.state.is_out());
     let mut ring = Vec::from_iter(others.map(|member| (&member.datacenter, member.id)));
-    ring.sort_unstable();
+    ring.compact_sort();
     let own = view.get(me).map(|member| (&member.datacenter, me));
     let first = ring.partition_point(|place| Some(*place) < own);
     let count = ring.len().min(TIME_SOURCES_MAX);
     let at = |step: usize| ring[(first + step * ring.len() / count) % ring.len()].1;
     let mut sources = Vec::from_iter((0..count).map(at));
-    sources.sort_unstable();
+    sources.compact_sort();
     sources
 }
 

@@ -1,8 +1,7 @@
 //! The shards that this node bootstraps or hands off; [`super::bootstrap`] has the rules.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
+use sorted::{VecMap, VecSet};
 use wire::Rank;
 
 /// The shards that are moving to or from this node.
@@ -10,19 +9,19 @@ use wire::Rank;
 pub(crate) struct Transfers {
     /// Peers have not yet confirmed that the store holds this node's latest state.
     pub(super) is_unconfirmed: bool,
-    pub(super) bootstrapping: BTreeMap<u16, Bootstrap>,
+    pub(super) bootstrapping: VecMap<u16, Bootstrap>,
     /// Shards that lose copies and stay here, or rank only `Local`. They are served, but a change
     /// of members waits until they have what a majority of the owners had.
-    pub(super) catching_up: BTreeMap<u16, Bootstrap>,
+    pub(super) catching_up: VecMap<u16, Bootstrap>,
     /// Shards being handed off, with the clocks that their owners reported under the current view.
-    pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
+    pub(super) leaving: VecMap<u16, VecMap<NodeId, Clock>>,
     /// The shards to drop next, and whether a checkpoint has recorded that. A later incarnation may
     /// still consider itself their owner, and must know that it has none of their data.
-    pub(super) given_up: BTreeMap<u16, bool>,
+    pub(super) given_up: VecMap<u16, bool>,
     /// Whether some of those shards can be dropped in the next turn.
     pub(super) may_go: bool,
     /// The shards with a snapshot sync that runs or is queued.
-    pub(super) syncing: BTreeSet<u16>,
+    pub(super) syncing: VecSet<u16>,
     pub(super) fetched: Fetched,
 }
 
@@ -141,7 +140,7 @@ impl Transfers {
 pub(super) struct Fetched {
     pub(super) since: Instant,
     /// The shards that were missing, with the versions of their snapshots once those are installed.
-    pub(super) shards: BTreeMap<u16, Option<u64>>,
+    pub(super) shards: VecMap<u16, Option<u64>>,
     pub(super) bytes: u64,
 }
 
@@ -162,7 +161,7 @@ pub(crate) enum Lack {
 #[derive(Debug, Default)]
 pub(super) struct Bootstrap {
     /// Each source's report under the current view.
-    pub(super) reports: BTreeMap<NodeId, SourceReport>,
+    pub(super) reports: VecMap<NodeId, SourceReport>,
     pub(super) lack: Lack,
     /// The replica is only behind, and goes on in causal order.
     pub(super) is_refill: bool,
@@ -170,7 +169,7 @@ pub(super) struct Bootstrap {
     pub(super) is_given_up: bool,
     /// By actor, the last operation that was missing when one that supersedes it was applied, and
     /// when.
-    pub(super) dependencies: BTreeMap<Actor, (Dot, Instant)>,
+    pub(super) dependencies: VecMap<Actor, (Dot, Instant)>,
     pub(super) element_count: u64,
 }
 

@@ -2,13 +2,14 @@
 //! a pipeline. It is an ordinary read on each of their shards, whose only purpose is what it
 //! fetches. The calls then run here in order, as at any other level.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::{
     Batch, Call, CallError, CallOrder, Level, Operation, Outcome, Part, Reads, ShardOperation,
 };
 use causality::Clock;
 use cells::Keyspace;
+use sorted::VecMap;
 use wire::RequestId;
 
 use super::Coordinator;
@@ -279,7 +280,7 @@ fn add_keys(cx: &Context, keys: &mut BTreeSet<KeyOf>, call: &Call) -> bool {
 
 /// The cheapest operations whose read phases fetch some keys, with their shards.
 fn reads_of<'a>(cx: &Context, keys: impl IntoIterator<Item = &'a KeyOf>) -> Vec<(u16, Operation)> {
-    let mut parts: BTreeMap<u16, Vec<Part>> = BTreeMap::new();
+    let mut parts: VecMap<u16, Vec<Part>> = VecMap::new();
     for (keyspace, key) in keys.into_iter().cloned() {
         let of_shard = parts.entry(cx.topology.shard_of(&key)).or_default();
         of_shard.push(Part { keyspace, key, operation: Operation::Exists });

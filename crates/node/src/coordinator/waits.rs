@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use api::SessionId;
 use causality::{Clock, Instant, NodeId};
+use sorted::VecMap;
 use storage::LogPosition;
 use wire::{ControlMessage, Message, MintedIn, RequestId, ShardId};
 
@@ -40,11 +41,11 @@ struct Wait {
     session: SessionId,
     wanted: u64,
     is_durable: bool,
-    shards: BTreeMap<u16, Written>,
+    shards: VecMap<u16, Written>,
     /// The count last reported to the driver.
     reported: Option<u64>,
     /// When each outstanding request was sent, by owner.
-    unanswered: BTreeMap<NodeId, Instant>,
+    unanswered: VecMap<NodeId, Instant>,
     due: Instant,
     pause_ms: u64,
 }
@@ -56,7 +57,7 @@ struct Written {
     clock: Option<Clock>,
     counted: Nodes,
     /// Owners that have the writes, each with the position up to which its log must be synced.
-    unsynced: BTreeMap<NodeId, u64>,
+    unsynced: VecMap<NodeId, u64>,
 }
 
 impl Waits {
@@ -71,7 +72,7 @@ impl Waits {
     ) -> u64 {
         self.end(session);
         let writes = sessions.unconfirmed_writes(cx, session, is_durable).into_iter();
-        let written = |clock| Written { clock, counted: Nodes::new(), unsynced: BTreeMap::new() };
+        let written = |clock| Written { clock, counted: Nodes::new(), unsynced: VecMap::new() };
         let shards = writes.map(|(shard, clock)| (shard, written(clock))).collect();
         let (request, due) = (cx.new_request(), cx.now);
         let wait = Wait {
@@ -80,7 +81,7 @@ impl Waits {
             is_durable,
             shards,
             reported: None,
-            unanswered: BTreeMap::new(),
+            unanswered: VecMap::new(),
             due,
             pause_ms: 1,
         };
@@ -135,7 +136,7 @@ impl Waits {
 
 impl Wait {
     fn ask(&mut self, cx: &mut Context, RequestId(request): RequestId) {
-        let mut by_owner: BTreeMap<NodeId, Vec<MintedIn>> = BTreeMap::new();
+        let mut by_owner: VecMap<NodeId, Vec<MintedIn>> = VecMap::new();
         for (shard, Written { clock, counted, .. }) in &self.shards {
             let Some(clock) = clock else { continue };
             for owner in cx.topology.everyone(*shard).iter().filter(|one| !counted.contains(one)) {

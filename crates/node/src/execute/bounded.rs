@@ -1,7 +1,5 @@
 //! Operations on bounded counters, and the conditions under which this node may write one.
 
-use std::collections::BTreeSet;
-
 use api::bounded::{BoundedInfo, BoundedOperation, GenerationId, Holding};
 use api::{Call, CallError, CallOrder, ChangeKind, Level, Outcome};
 use cells::types::Draft;
@@ -9,6 +7,7 @@ use cells::types::bounded::{Account, Bounded, Generation, receive};
 use cells::types::key::{self, Kind};
 use cells::{Family, ReadCells as _};
 use replica::Reader;
+use sorted::VecSet;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
 use super::said::ChangeKinds;
@@ -146,7 +145,7 @@ fn rights_and_share(counter: &Bounded, datacenters: &Datacenters) -> (u64, u64) 
 fn holdings(counter: &Bounded, datacenters: &Datacenters) -> Vec<Holding> {
     let accounts = counter.generations.iter().flat_map(|generation| &generation.accounts);
     let named = accounts.flat_map(|(name, account)| account.given.keys().chain([name]));
-    let names: BTreeSet<&String> = named.chain(datacenters.present()).collect();
+    let names: VecSet<&String> = named.chain(datacenters.present()).collect();
     let holding = |name: &String| {
         let incoming = |generation: &Generation| {
             let gifts = generation.accounts.keys().map(|from| generation.open_gift(from, name));

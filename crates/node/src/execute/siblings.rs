@@ -9,6 +9,7 @@ use cells::types::key::{self, Kind};
 use cells::types::{Item, counter, map, register, zset};
 use cells::{Cell, Family, ReadCells, TypeError};
 use replica::Reader;
+use sorted::CompactSort as _;
 
 use super::outcomes::{Evaluated, expect_kind};
 
@@ -45,6 +46,6 @@ fn scores(cell: &Cell<'_>) -> Result<Vec<Sibling>, TypeError> {
         let value = zset::read_score(version.payload)?.to_string().into_bytes();
         all.push(Sibling { dot: version.dot, time: version.time, value });
     }
-    all.sort_unstable_by_key(|one| Reverse((one.time, one.dot)));
+    all.compact_sort_by_key(|one| Reverse((one.time, one.dot)));
     Ok(all)
 }

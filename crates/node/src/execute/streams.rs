@@ -1,6 +1,6 @@
 //! Stream operations, and the replication state that their ids and readers depend on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::streams::{
     Consumer, Fences, ReadFrom, StreamError, StreamId, StreamOperation, StreamOutcome, StreamReads,
@@ -13,6 +13,7 @@ use cells::types::stream::{Committed, Stream, Writers};
 use cells::types::zset::Toward;
 use cells::types::{Draft, TypeError, key};
 use replica::Reader;
+use sorted::VecMap;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
 use super::said::ChangeKinds;
@@ -68,7 +69,7 @@ fn owner_in_each_datacenter(
     shard: u16,
     keyspace: Keyspace,
 ) -> Result<Vec<NodeId>, String> {
-    let mut datacenters: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
+    let mut datacenters: VecMap<usize, Vec<NodeId>> = VecMap::new();
     let is_local_only = cx.is_only_writer(keyspace) || cx.is_mutated(Mutation::FencedLocally);
     let is_fenced = |owner: &&Owner| owner.is_local || !is_local_only;
     for owner in cx.topology.all_owners(shard).iter().filter(is_fenced) {

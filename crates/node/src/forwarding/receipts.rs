@@ -9,11 +9,12 @@
 //! receipts: (asking node | its request | length | receipt) ...
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use api::{Level, Outcome};
 use causality::{Clock, Instant, NodeId};
 use codec::{Coded, DecodeError, Reader, coded_struct, put_slice};
+use sorted::VecMap;
 use wire::{Message, RequestId};
 
 use super::Forwarder;
@@ -47,10 +48,10 @@ coded_struct!(Basis { level, written, terms });
 /// The receipts that this node is about to send, and those that it has got.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
-    unsent: BTreeMap<NodeId, Vec<u8>>,
+    unsent: VecMap<NodeId, Vec<u8>>,
     /// The receipt that is being encoded.
     scratch: Vec<u8>,
-    by_primary: BTreeMap<NodeId, Kept>,
+    by_primary: VecMap<NodeId, Kept>,
 }
 
 /// A primary's last messages, oldest first.

@@ -5,10 +5,11 @@
 //! taken yet, the user's calls from there wait, and do not run. That bounds what a user can make
 //! this node hold, and how much stands on the link before the answers of others.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use api::UserTag;
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 use wire::RequestId;
 
 use super::Forwards;
@@ -22,7 +23,7 @@ const WINDOW_SIZE: usize = 8 << 20;
 /// The windows that are not empty.
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
-    open: BTreeMap<(NodeId, UserTag), Window>,
+    open: VecMap<(NodeId, UserTag), Window>,
 }
 
 #[derive(Debug, Default)]

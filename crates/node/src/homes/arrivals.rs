@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::Level;
 use causality::{Dot, Instant, NodeId};
+use sorted::VecMap;
 use wire::{Causes, ControlMessage, HomeProbe, Message, RequestId, ShardDot, ShardId};
 
 use crate::calls::Calls;
@@ -24,7 +25,7 @@ use crate::order::{AGAIN_MS, Cause, patience_ms};
 
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
-    by_peer: BTreeMap<NodeId, VecDeque<Waiting>>,
+    by_peer: VecMap<NodeId, VecDeque<Waiting>>,
     unconfirmed: BTreeMap<RequestId, Unconfirmed>,
 }
 

@@ -1,10 +1,9 @@
 //! This node's steps in a change of a keyspace's home: see [`crate::cluster::homes`].
 
-use std::collections::BTreeMap;
-
 use api::Level;
 use causality::{Dot, Instant, NodeId};
 use cells::Keyspace;
+use sorted::VecMap;
 use wire::{HomeChoice, HomeRecord, MoveStep, RequestId};
 
 use crate::calls::Calls;
@@ -31,7 +30,7 @@ const LATE_LEVELS: [Level; 1] = [Level::LocalQuorum];
 
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
-    open: BTreeMap<Keyspace, Move>,
+    open: VecMap<Keyspace, Move>,
     /// When to look at them, unless the roster changes before.
     due: Instant,
 }
@@ -60,7 +59,7 @@ enum Stage {
     /// Calls up to this request may still be acknowledged, and proposals up to these committed.
     Draining(RequestId, Vec<(u16, Dot)>),
     /// The shards that have not been fetched yet.
-    Reading(BTreeMap<u16, Read>),
+    Reading(VecMap<u16, Read>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +163,7 @@ impl Moves {
         record: &HomeRecord,
         stage: Stage,
     ) -> Stage {
-        let left: BTreeMap<NodeId, MoveStep> =
+        let left: VecMap<NodeId, MoveStep> =
             awaited(&cx.membership.roster, record, cx.config.me).collect();
         let have_all_stopped = left.values().all(|step| *step == MoveStep::Stopped);
         match (left.get(&cx.config.me), stage) {
@@ -198,7 +197,7 @@ impl Moves {
     }
 
     /// Starts to fetch what other owners have. A shard that is not served is fetched anyway.
-    fn catch_up(cx: &mut Context, record: &HomeRecord, left: &mut BTreeMap<u16, Read>) {
+    fn catch_up(cx: &mut Context, record: &HomeRecord, left: &mut VecMap<u16, Read>) {
         let is_forced = record.choice.is_forced;
         let has_caught_up = |node| record.steps.get(&node) == Some(&MoveStep::CaughtUp);
         left.retain(|shard, _| cx.serves(*shard) && !cx.is_mutated(Mutation::HomeNotCaughtUp));

@@ -1,8 +1,7 @@
 //! The ledger's report, as plain data.
 
-use std::collections::BTreeMap;
-
 use causality::{Millis, NodeId};
+use sorted::VecMap;
 
 use super::Ledger;
 use super::histogram::{Histogram, Micros};
@@ -27,7 +26,7 @@ pub struct LedgerReport {
     pub closed_by_clock: u64,
     /// By datacenter: the time until it confirms this node's writes (an upper bound), and the age
     /// of its writes on arrival here (subject to clock skew).
-    pub arrivals: BTreeMap<String, Arrivals>,
+    pub arrivals: VecMap<String, Arrivals>,
     /// Every peer that shares a shard or has sent writes.
     pub peers: Vec<PeerLag>,
     /// The staleness that reads have observed.
@@ -95,7 +94,7 @@ impl Ledger {
         now: Micros,
         datacenter_of: impl Fn(NodeId) -> Option<String>,
     ) -> LedgerReport {
-        let mut arrivals: BTreeMap<String, Arrivals> = BTreeMap::new();
+        let mut arrivals: VecMap<String, Arrivals> = VecMap::new();
         let mut peers = Vec::with_capacity(self.peers.len());
         for (id, stats) in &self.peers {
             if let Some(datacenter) = datacenter_of(*id) {

@@ -1,5 +1,7 @@
 //! The ledger against a naive model: every write with the set of owners that still lack it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use causality::Incarnation;
 
 use super::*;

@@ -1,10 +1,9 @@
 //! Feeds the ledger: minted writes, peers' clocks, restarts and changes of owners.
 
-use std::collections::BTreeMap;
-
 use causality::{Actor, Clock, Dot, NodeId};
 use cells::OpList;
 use replica::Replica;
+use sorted::VecMap;
 use wire::RequestId;
 
 use super::histogram::Micros;
@@ -77,7 +76,7 @@ pub(crate) fn note_covered(cx: &mut Context, from: NodeId, shard: u16, clock: &C
 
 /// Closes the writes of a dropped replica by its owners' reported clocks: no exchange will cover
 /// the shard at this node again.
-pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId, Clock>) {
+pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &VecMap<NodeId, Clock>) {
     let owners = cx.topology.final_owners(shard);
     cx.ledger.change_owners(cx.steady_time(), shard, &owners);
     heard.iter().for_each(|(owner, clock)| note_covered(cx, *owner, shard, clock));

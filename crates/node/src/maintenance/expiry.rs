@@ -11,13 +11,12 @@
 //!   the owners in reach, and may end a key that has been renewed elsewhere. If live keys would be
 //!   evicted instead, it does not wait for an owner whose backlog it is still reading either.
 
-use std::collections::BTreeMap;
-
 use api::ChangeKind;
 use causality::{Instant, Millis, SKEW_BOUND_MS};
 use cells::types::key::{ReapLimits, Reaped, reap};
 use cells::{CellAddress, Draft, Keyspace, OpList};
 use smallvec::SmallVec;
+use sorted::VecMap;
 
 use super::leftovers::broadcast;
 use crate::cluster::absences::cut_off_since;
@@ -46,7 +45,7 @@ const IN_TOUCH_MS: u64 = 3 * MARGIN_MS;
 type AgreedUntil = fn(&mut Context, Keyspace, u16) -> Millis;
 
 /// Positions in the indexes of deadlines.
-type Positions = BTreeMap<Keyspace, Vec<u8>>;
+type Positions = VecMap<Keyspace, Vec<u8>>;
 
 /// The state of the reaper.
 #[derive(Debug, Default)]
@@ -57,7 +56,7 @@ pub(crate) struct Reaper {
     shard: u16,
     positions: Positions,
     room: Option<Room>,
-    outages: BTreeMap<u16, Outage>,
+    outages: VecMap<u16, Outage>,
 }
 
 /// A request to free memory.

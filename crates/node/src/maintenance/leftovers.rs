@@ -8,11 +8,10 @@
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
 //! over all keys repeats for ever, a few keys per round. It also notes the largest keys.
 
-use std::collections::BTreeMap;
-
 use causality::Instant;
 use cells::{Draft, KeyAddress, OpList};
 use replica::{LargestKeys, Leftover};
+use sorted::VecMap;
 use wire::ShardId;
 
 use super::accounts::DeadGenerations;
@@ -48,11 +47,11 @@ pub(crate) struct Walk {
     at: Cursor,
     /// For how many rounds it has waited for the disk.
     waited_count: u8,
-    dead: BTreeMap<u16, DeadGenerations>,
+    dead: VecMap<u16, DeadGenerations>,
     /// For the shards that this node maintains.
-    dropped: BTreeMap<u16, DroppedEdits>,
+    dropped: VecMap<u16, DroppedEdits>,
     /// The largest keys of each shard at its last walk, and those of the current shard so far.
-    largest: BTreeMap<u16, LargestKeys>,
+    largest: VecMap<u16, LargestKeys>,
     largest_next: LargestKeys,
 }
 

@@ -5,9 +5,8 @@
 //! disks of the others. When the log is too large it is therefore no longer kept for owners that
 //! are down, be they a whole datacenter; they catch up by snapshot sync.
 
-use std::collections::BTreeSet;
-
 use causality::NodeId;
+use sorted::VecSet;
 
 use crate::cluster::levels::Nodes;
 use crate::cluster::liveness::Liveness;
@@ -20,7 +19,7 @@ use crate::notice::Notice;
 #[derive(Debug, Default)]
 pub(crate) struct Pruning {
     /// The owners that were skipped since they went down; the operator is told once.
-    skipped: BTreeSet<NodeId>,
+    skipped: VecSet<NodeId>,
 }
 
 impl Pruning {

@@ -5,10 +5,11 @@
 //! restarted under a higher ballot by its leader, or by an owner that has promised and gets no
 //! further step: the last step may be lost and the leader may be gone.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Actor, Instant, NodeId};
 use replica::{Ballot, SealingRound};
+use sorted::{VecMap, VecSet};
 use storage::{Pin, Pinned};
 use wire::shard::Sealing;
 use wire::{Message, ShardId};
@@ -34,9 +35,9 @@ const POLL_MS: u64 = 10;
 /// The rounds that this node leads, or takes part in.
 #[derive(Debug, Default)]
 pub(crate) struct SealingRounds {
-    open: BTreeMap<(u16, Actor), Round>,
+    open: VecMap<(u16, Actor), Round>,
     /// When each frozen actor was first seen waiting for its round to end.
-    frozen: BTreeMap<(u16, Actor), Instant>,
+    frozen: VecMap<(u16, Actor), Instant>,
     /// The answers that wait for a checkpoint, oldest first.
     promises: VecDeque<Promise>,
     next_poll: Instant,
@@ -185,9 +186,9 @@ impl SealingRounds {
 }
 
 /// The owners of a shard; `None` while it moves, because more nodes hold it then.
-fn stable_owners(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
+fn stable_owners(cx: &Context, shard: u16) -> Option<VecSet<NodeId>> {
     let owners = cx.topology.owners(shard);
-    let owners: BTreeSet<NodeId> = owners.iter().map(|owner| owner.node).collect();
+    let owners: VecSet<NodeId> = owners.iter().map(|owner| owner.node).collect();
     (cx.topology.everyone(shard).len() == owners.len()).then_some(owners)
 }
 

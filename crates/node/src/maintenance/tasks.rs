@@ -3,9 +3,10 @@
 //! Tasks are sampled every round and control nothing. Bound: only the latest finished ones are
 //! kept, and none that ended within two rounds, since a busy cluster has many of those.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 
 const ENDED_COUNT_MAX: usize = 64;
 const ROUNDS_MIN: u64 = 2;
@@ -62,7 +63,7 @@ impl BackgroundTask {
 /// The running and recently finished tasks.
 #[derive(Debug, Default)]
 pub(crate) struct BackgroundTasks {
-    open: BTreeMap<(TaskKind, Option<NodeId>), BackgroundTask>,
+    open: VecMap<(TaskKind, Option<NodeId>), BackgroundTask>,
     /// Oldest first.
     ended: VecDeque<BackgroundTask>,
     last_id: u64,

@@ -1,9 +1,8 @@
 //! Cluster queries for drivers, and commands for operators.
 
-use std::collections::BTreeSet;
-
 use causality::{Instant, Millis, NodeId};
 use placement::{MemberState, PrimaryMode, SettingsRecord, ViewHash};
+use sorted::VecSet;
 use storage::Store;
 use wire::Roster;
 
@@ -290,7 +289,7 @@ impl Node<dyn Store> {
     pub fn begin_repair(
         &mut self,
         now: Instant,
-        shards: Option<&BTreeSet<u16>>,
+        shards: Option<&VecSet<u16>>,
     ) -> Result<Repair, RepairError> {
         self.cx.now = now;
         self.anti_entropy.verification.begin_repair(&self.cx, shards)

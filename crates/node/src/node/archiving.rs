@@ -3,12 +3,11 @@
 //! Invariant: an archiver gets no operation that is not committed, or that a crash
 //! would take back.
 
-use std::collections::BTreeMap;
-
 use api::{Call, CallError, Outcome};
 use causality::{Actor, Dot, Instant, Millis, Sealed};
 use codec::Coded;
 use replica::{Replica, Snapshot, SnapshotState};
+use sorted::VecMap;
 use storage::{LogHistory, LogMark, Pin, Pinned, ScanControl, Store};
 use wire::archive::{Cluster, Head, Logged, Request, Response, ShardHead};
 
@@ -30,21 +29,21 @@ const BASE_PAGE_FACTOR: usize = 4;
 
 /// The checkpoints that archivers have pinned, by an id that no other process has used.
 #[derive(Debug, Default)]
-pub(super) struct Pins(BTreeMap<u64, Held>);
+pub(super) struct Pins(VecMap<u64, Held>);
 
 #[derive(Debug)]
 struct Held {
     pin: Pin,
     /// Each `None` until the checkpoint is opened.
-    snapshots: BTreeMap<u16, Option<Snapshot>>,
+    snapshots: VecMap<u16, Option<Snapshot>>,
     used_at: Instant,
 }
 
 impl Pins {
     pub(super) fn time_out(&mut self, cx: &mut Context) {
         let now = cx.now;
-        let idle = self.0.extract_if(.., |_, held| now.since(held.used_at) >= IDLE_MS_MAX);
-        idle.for_each(|(_, held)| cx.store.unpin(held.pin));
+        let idle = self.0.take_if(|_, held| now.since(held.used_at) >= IDLE_MS_MAX);
+        idle.values().for_each(|held| cx.store.unpin(held.pin));
     }
 
     fn end(&mut self, cx: &mut Context, id: u64) {
@@ -155,7 +154,7 @@ impl Node<dyn Store> {
     fn open_pinned(&mut self, id: u64) -> Result<Response, Response> {
         let (cx, held) = (&mut self.cx, self.pins.0.get_mut(&id).ok_or(Response::Outdated)?);
         held.used_at = cx.now;
-        let (mut shards, mut sealed) = (BTreeMap::new(), BTreeMap::new());
+        let (mut shards, mut sealed) = (VecMap::new(), VecMap::new());
         for shard in held.snapshots.keys().copied() {
             let state = match cx.store.pinned(held.pin, shard) {
                 Pinned::Pending => return Err(Response::Later),
@@ -183,8 +182,8 @@ impl Node<dyn Store> {
     fn head_at(
         &self,
         mark: LogMark,
-        shards: BTreeMap<u16, ShardHead>,
-        sealed: BTreeMap<u16, Sealed>,
+        shards: VecMap<u16, ShardHead>,
+        sealed: VecMap<u16, Sealed>,
     ) -> Head {
         let cx = &self.cx;
         let members = self.members().into_iter().filter(|member| !member.state.is_out());

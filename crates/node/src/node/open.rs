@@ -1,10 +1,9 @@
 //! Opening a node over its store, and saving what the next process needs.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Instant, Millis, NodeId};
 use placement::View;
 use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries, read_entries_ahead};
+use sorted::{VecMap, VecSet};
 use storage::{ByShard, Entry, Store};
 use wire::{Fitness, Rank, ShardId};
 
@@ -93,11 +92,11 @@ impl<S: Store + 'static> Node<S> {
             transfers: Transfers::default(),
             ranks: Ranks::default(),
             settling: Settling::resumed(saved.as_ref().map_or(Millis(0), |it| it.settled_until)),
-            diverged: BTreeSet::new(),
+            diverged: VecSet::new(),
             fitness: Fitness::default(),
             winning_deletes: WinningDeletes::default(),
             cache: Cache::default(),
-            unfinished: BTreeMap::new(),
+            unfinished: VecMap::new(),
             order: Order::default(),
             handouts: Handouts::default(),
             rewrites: Rewrites::default(),
@@ -105,8 +104,8 @@ impl<S: Store + 'static> Node<S> {
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),
-            undecided_since: BTreeMap::new(),
-            cramped_followers: BTreeSet::new(),
+            undecided_since: VecMap::new(),
+            cramped_followers: VecSet::new(),
             changes: Changes::default(),
             counts: Counts::default(),
             mutation: None,
@@ -122,7 +121,7 @@ impl<S: Store + 'static> Node<S> {
     }
 
     /// Takes up what the previous process has left.
-    fn resume(&mut self, incomplete: &BTreeMap<u16, Lack>, ranks: Option<BTreeMap<ShardId, Rank>>) {
+    fn resume(&mut self, incomplete: &VecMap<u16, Lack>, ranks: Option<VecMap<ShardId, Rank>>) {
         let cx: &mut Context = &mut self.cx;
         // Without a saved state to trust, all shards count as forgotten, whatever they hold.
         let is_trusted = ranks.is_some() && !cx.config.is_old_copy;
@@ -232,7 +231,7 @@ fn replay(
 fn open_replicas(
     config: &Config,
     store: &mut dyn Store,
-    shards: BTreeSet<u16>,
+    shards: VecSet<u16>,
 ) -> Result<ByShard<Replica>, OpenError> {
     let mut replicas = ByShard::default();
     for shard in shards {
@@ -245,11 +244,11 @@ fn open_replicas(
 /// first start from a lost disk, even as a founder.
 fn incomplete_shards(
     store: &mut dyn Store,
-    held: &BTreeSet<u16>,
+    held: &VecSet<u16>,
     saved: Option<&SavedMembership>,
-) -> Result<BTreeMap<u16, Lack>, OpenError> {
+) -> Result<VecMap<u16, Lack>, OpenError> {
     let listed = saved.iter().flat_map(|saved| &saved.bootstrapping);
-    let mut incomplete: BTreeMap<u16, Lack> = listed.map(|shard| (*shard, Lack::Missed)).collect();
+    let mut incomplete: VecMap<u16, Lack> = listed.map(|shard| (*shard, Lack::Missed)).collect();
     for shard in held {
         // The process may have ended between emptying a replica and the checkpoint that says so.
         if saved.is_none() || store.state(*shard)?.is_none() {
@@ -264,8 +263,8 @@ fn held_shards(
     store: &mut dyn Store,
     topology: &Topology,
     me: NodeId,
-) -> Result<BTreeSet<u16>, OpenError> {
-    let mut held: BTreeSet<u16> = topology.shards_of(me).into_iter().collect();
+) -> Result<VecSet<u16>, OpenError> {
+    let mut held: VecSet<u16> = topology.shards_of(me).into_iter().collect();
     for shard in 0..topology.shard_count() {
         let state = store
             .state(shard)
@@ -290,7 +289,7 @@ const fn first_request(started: Millis) -> u64 {
     (started.0 % (1 << 25)) << 10
 }
 
-fn unlinked_peers(membership: &Membership, config: &Config) -> BTreeMap<NodeId, Peer> {
+fn unlinked_peers(membership: &Membership, config: &Config) -> VecMap<NodeId, Peer> {
     membership.others(config.me).into_iter().map(|id| (id, Peer::default())).collect()
 }
 

@@ -1,9 +1,8 @@
 //! Tells the other owners which keys are in use, in all datacenters, so that whichever of them
 //! evicts knows what is hot. A lost report is made up for by the key's next use.
 
-use std::collections::BTreeMap;
-
 use causality::NodeId;
+use sorted::VecMap;
 use storage::Store;
 
 use super::Node;
@@ -17,8 +16,8 @@ type Reports = Vec<(u16, Vec<u8>)>;
 
 impl Node<dyn Store> {
     /// Returns what each peer has not been told yet.
-    pub fn take_use_reports(&mut self) -> BTreeMap<NodeId, Reports> {
-        let mut by_peer = BTreeMap::<NodeId, Reports>::new();
+    pub fn take_use_reports(&mut self) -> VecMap<NodeId, Reports> {
+        let mut by_peer = VecMap::<NodeId, Reports>::new();
         for (shard, replica) in self.cx.replicas.iter_mut() {
             let report = replica.uses.take_report();
             if !report.is_empty() {

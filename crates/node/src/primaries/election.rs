@@ -5,10 +5,9 @@
 //! a little later, so that votes are rarely split. One that is behind comes last, and asks only
 //! when the others have failed.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, NodeId};
 use smallvec::smallvec;
+use sorted::VecMap;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
@@ -131,7 +130,7 @@ impl Primaries {
             return;
         }
         self.next_reminder = cx.now.plus(ANSWERS_TIMEOUT_MS);
-        let mut won: BTreeMap<u64, ShardSet> = BTreeMap::new();
+        let mut won: VecMap<u64, ShardSet> = VecMap::new();
         for (shard, state) in self.own() {
             if matches!(state.role, Role::CatchingUp { .. }) {
                 won.entry(state.term.count).or_default().insert(shard);
@@ -144,7 +143,7 @@ impl Primaries {
     fn time_out_elections(&mut self, cx: &mut Context) {
         let now = cx.now;
         let gives_way = self.lag.is_fetching_much(now) && !cx.is_mutated(Mutation::LaggardStands);
-        let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
+        let mut given_up: VecMap<u64, ShardSet> = VecMap::new();
         // Back off, or no election would finish on a slow network or slow disks.
         let timeout_ms = VOTES_TIMEOUT_MS << self.slow_elections_count.min(3);
         // Opening takes two round trips, which unlike votes wait behind data and for flushes.
@@ -185,7 +184,7 @@ impl Primaries {
         let is_eligible = !cx.is_late_for_a_move(from);
         let term = Term { count, node: from };
         let (mut granted, mut highest) = (ShardSet::default(), 0);
-        let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
+        let mut given_up: VecMap<u64, ShardSet> = VecMap::new();
         let mut stands_again = false;
         for shard in shards.iter() {
             if !cx.topology.is_owner(shard, cx.config.me) {

@@ -1,9 +1,8 @@
 //! What drives primaries: messages of peers, new links, the timer, and changes of owners.
 
-use std::collections::BTreeMap;
-
 use causality::NodeId;
 use codec::Coded;
+use sorted::VecMap;
 
 use super::messages::{PrimaryMessage, Term};
 use super::{Primaries, Role, Vacancy, has_one_primary, is_sole, near, send_message};
@@ -125,7 +124,7 @@ impl Primaries {
             return;
         }
         self.doubt_tenures(cx);
-        let mut terms: BTreeMap<Term, ShardSet> = BTreeMap::new();
+        let mut terms: VecMap<Term, ShardSet> = VecMap::new();
         for (shard, state) in self.numbered() {
             if state.holder(cx.now).is_some() {
                 terms.entry(state.term).or_default().insert(shard);

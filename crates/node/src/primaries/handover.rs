@@ -7,9 +7,9 @@
 //! unless an operator asks another owner to take over, or one is fitter ([`super::rivals`]).
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 
 use super::messages::{NO_NODE, PrimaryMessage, Term};
 use super::{Primaries, Role, Vacancy, has_one_primary, near_peers, send_message};
@@ -141,7 +141,7 @@ impl Primaries {
         let at = if is_urgent { AT_ONCE } else { cx.now };
         let of_all =
             (has_one_primary(cx) && !led.is_empty()).then(|| self.successor_of_all(cx, at));
-        let mut released: BTreeMap<(u64, NodeId), ShardSet> = BTreeMap::new();
+        let mut released: VecMap<(u64, NodeId), ShardSet> = VecMap::new();
         for shard in led.iter() {
             let successor = of_all.unwrap_or_else(|| self.successor(cx, shard, at));
             let Some(state) = self.state_mut(shard) else { continue };

@@ -7,9 +7,8 @@
 //!
 //! All this only chooses among candidates. The winner still fetches what a majority has.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Instant, NodeId};
+use sorted::{VecMap, VecSet};
 use wire::RequestId;
 
 use super::{Primaries, ShardPrimary, near_contacts};
@@ -27,13 +26,13 @@ const FETCHING_MS: u64 = 3_000;
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     /// The followers of this node that are behind.
-    pub(super) behind: BTreeSet<NodeId>,
+    pub(super) behind: VecSet<NodeId>,
     /// Whether a write has been replicated since the last claim.
     pub(super) has_written: bool,
     /// By follower, when the oldest probe was sent that it has not answered.
-    owing: BTreeMap<NodeId, Instant>,
+    owing: VecMap<NodeId, Instant>,
     /// By primary, when its last claim came, and which owners were behind then.
-    verdicts: BTreeMap<NodeId, (Instant, Vec<NodeId>)>,
+    verdicts: VecMap<NodeId, (Instant, Vec<NodeId>)>,
     fetching_until: Instant,
 }
 

@@ -4,9 +4,8 @@
 //! The while doubles if that recurs, so a link or a disk that comes and goes does not move the
 //! primary each time.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 use wire::Fitness;
 
 use crate::cluster::fitness::LASTING_MS;
@@ -20,7 +19,7 @@ const CALM_MS: u64 = 600_000;
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
     /// Those that are fitter, each with since when.
-    fitter: BTreeMap<NodeId, Instant>,
+    fitter: VecMap<NodeId, Instant>,
     /// When this node last gave way, and how often it has in a row.
     gave_way: Option<(Instant, u32)>,
 }

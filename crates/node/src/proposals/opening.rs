@@ -4,10 +4,9 @@
 //! Any majority meets the one that has logged a committed write, so that survives. It also meets
 //! the one that has accepted a later term, so what that term has dropped never wins again.
 
-use std::collections::BTreeMap;
-
 use api::Level;
 use causality::{Clock, Instant, NodeId};
+use sorted::VecMap;
 use wire::{Parts, ShardOps};
 
 use super::held::{commit_within, read_held, replace_held};
@@ -29,7 +28,7 @@ use crate::primaries::{Primaries, Term};
 pub(super) struct Candidacy {
     pub(super) scope: Scope,
     pub(super) term: Term,
-    promises: BTreeMap<NodeId, Promise>,
+    promises: VecMap<NodeId, Promise>,
     /// When to ask again for promises and operations.
     pub(super) due: Instant,
     /// How long it waits next. Promises may be large, and must not pile up on a slow link.
@@ -40,7 +39,7 @@ pub(super) struct Candidacy {
 #[derive(Debug)]
 struct Promise {
     /// By shard.
-    reports: BTreeMap<u16, Report>,
+    reports: VecMap<u16, Report>,
     held: Parts,
     is_fetched: bool,
 }
@@ -194,7 +193,7 @@ impl Proposals {
         let candidacy = Candidacy {
             scope,
             term,
-            promises: BTreeMap::new(),
+            promises: VecMap::new(),
             due: cx.now,
             pause_ms: AGAIN_MS,
             since: cx.now,
@@ -223,8 +222,7 @@ impl Proposals {
 
     fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) -> Promise {
         self.terms.promise(cx, scope, term);
-        let mut promise =
-            Promise { reports: BTreeMap::new(), held: Parts::new(), is_fetched: false };
+        let mut promise = Promise { reports: VecMap::new(), held: Parts::new(), is_fetched: false };
         for shard in scope.shards() {
             let Some(replica) = cx.replicas.get(shard).filter(|_| cx.is_writable(shard)) else {
                 continue;
@@ -260,7 +258,7 @@ impl Proposals {
             return;
         }
         let reports = reports.into_iter().filter(|report| scope.shards().contains(&report.shard));
-        let reports: BTreeMap<u16, Report> = reports.map(|report| (report.shard, report)).collect();
+        let reports: VecMap<u16, Report> = reports.map(|report| (report.shard, report)).collect();
         commit_within(cx, cut, reports.iter().map(|(shard, report)| (*shard, &report.clock)));
         candidacy.promises.insert(from, Promise { reports, held, is_fetched: false });
         self.advance(cx, primaries, scope.first);

@@ -1,10 +1,9 @@
 //! The messages of the protocol. A term is named by its number: its node is the sender of a
 //! primary's step, and the receiver of an answer.
 
-use std::collections::BTreeMap;
-
 use causality::{Clock, NodeId};
 use codec::{Coded, coded_enum, coded_struct};
+use sorted::VecMap;
 use wire::{Message, Parts, RequestId, ShardOps};
 
 use super::lineage::{Assurance, Lineage};
@@ -136,7 +135,7 @@ pub(crate) struct Arrived {
 
 /// By peer, the pieces of the step that is arriving.
 #[derive(Debug, Default)]
-pub(super) struct Pieces(BTreeMap<NodeId, Collected>);
+pub(super) struct Pieces(VecMap<NodeId, Collected>);
 
 #[derive(Debug)]
 struct Collected {

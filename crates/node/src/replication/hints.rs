@@ -12,10 +12,11 @@
 
 pub(crate) mod replay;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Instant, NodeId};
 use smallvec::{SmallVec, smallvec};
+use sorted::{VecMap, VecSet};
 use wire::RequestId;
 
 use crate::cluster::levels::Nodes;
@@ -64,7 +65,7 @@ struct Queue {
 #[derive(Debug)]
 struct Flight {
     /// The unacknowledged requests, each with its shard.
-    requests: BTreeMap<RequestId, u16>,
+    requests: VecMap<RequestId, u16>,
     count: usize,
     /// Includes the backoff, so that slow acknowledgements still count.
     deadline: Instant,
@@ -84,7 +85,7 @@ struct Unacked {
 /// The hints of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Hints {
-    queues: BTreeMap<NodeId, Queue>,
+    queues: VecMap<NodeId, Queue>,
     unacked: ByRequest<Unacked>,
     deadlines: Deadlines,
     pub(crate) counts: HintCounts,
@@ -114,7 +115,7 @@ impl Queue {
 
     /// Ends a batch of `count` hints, and returns those that were delivered. The hints of the
     /// `failed` shards go to the back, so that they do not block other shards.
-    fn end_batch(&mut self, count: usize, failed: &BTreeSet<u16>) -> OpRefs {
+    fn end_batch(&mut self, count: usize, failed: &VecSet<u16>) -> OpRefs {
         let (mut delivered, mut retried) = (OpRefs::new(), Vec::new());
         for _ in 0..count {
             match self.pop() {
@@ -233,7 +234,7 @@ impl Hints {
         let count = flight.count;
         queue.flight = None;
         self.counts.replayed += count as u64;
-        queue.end_batch(count, &BTreeSet::new())
+        queue.end_batch(count, &VecSet::new())
     }
 
     /// Takes the batches that have timed out, with the owners that have not acknowledged them.
@@ -280,6 +281,7 @@ impl Hints {
 
 #[cfg(test)]
 mod tests {
+
     use causality::{Actor, Dot, Incarnation};
 
     use super::*;
@@ -292,7 +294,7 @@ mod tests {
             let op_ref = OpRef { shard, dot, kind: ReplicaKind::Fallback, size: 10 };
             queue.push(Hint { op_ref, since: Instant(0) });
         }
-        let delivered = queue.end_batch(3, &BTreeSet::from([7]));
+        let delivered = queue.end_batch(3, &VecSet::from([7]));
         assert!(delivered.iter().map(|op_ref| op_ref.dot.counter).eq([2]));
         assert!(queue.hints.iter().map(|hint| hint.op_ref.dot.counter).eq([5, 1, 3, 4]));
         assert_eq!(queue.bytes, 40);

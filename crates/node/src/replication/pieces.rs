@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 use wire::{RequestId, ShardOps};
 
 /// How long the next piece is waited for.
@@ -15,7 +16,7 @@ const TIMEOUT_MS: u64 = 30_000;
 /// The incomplete transactions, at most one of each peer.
 #[derive(Debug, Default)]
 pub(crate) struct Pieces {
-    by_peer: BTreeMap<NodeId, Collected>,
+    by_peer: VecMap<NodeId, Collected>,
 }
 
 #[derive(Debug)]

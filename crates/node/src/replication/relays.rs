@@ -10,9 +10,10 @@
 //! to the targets that have not acknowledged it, under the same request; if that fails too, it is
 //! hinted like any write. An owner may get a write twice and applies it once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
+use sorted::{VecMap, VecSet};
 use wire::{Message, Parts, RequestId, ShardOps, Unit};
 
 use super::hints::Hints;
@@ -42,7 +43,7 @@ pub(crate) struct Relays {
     /// By the request of their last part.
     open: BTreeMap<RequestId, Relayed>,
     /// The remote owners whose last acknowledgement in a scope said that they are primary.
-    primaries: BTreeSet<(u16, NodeId)>,
+    primaries: VecSet<(u16, NodeId)>,
     pub(crate) counts: RelayCounts,
 }
 
@@ -101,7 +102,7 @@ impl Relays {
         owners: &[Owner],
         parts: Parts,
     ) {
-        let mut by_datacenter: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
+        let mut by_datacenter: VecMap<usize, Vec<NodeId>> = VecMap::new();
         for (at, owner) in owners.iter().enumerate() {
             if owner.is_local && at + 1 == owners.len() && by_datacenter.is_empty() {
                 // The last owner needs no copy.

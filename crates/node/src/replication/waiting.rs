@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causality::{Clock, Dot, Instant, NodeId};
+use sorted::VecMap;
 use wire::{Outcome, RequestId, ShardDot, ShardOps, Unit};
 
 use super::apply::apply_unit;
@@ -51,7 +52,7 @@ impl WaitingUnits {
 
     /// The dots of the waiting operations, by shard.
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + use<> {
-        let mut clocks: BTreeMap<u16, Clock> = BTreeMap::new();
+        let mut clocks: VecMap<u16, Clock> = VecMap::new();
         for part in self.queues.values().flatten().flat_map(|one| &one.unit.parts) {
             let clock = clocks.entry(part.shard.0).or_default();
             part.ops.dots().for_each(|dot| _ = clock.insert(dot));

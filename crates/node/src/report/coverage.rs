@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 
 use api::Level;
 use causality::{Instant, NodeId};
+use sorted::CompactSort as _;
 use storage::Store;
 
 use crate::calls::fallback_nodes::fallback_nodes;
@@ -60,8 +61,8 @@ impl<'a> Witnesses<'a> {
                 with_low_ranks.push(*node);
             }
         }
-        down.sort_unstable();
-        with_low_ranks.sort_unstable();
+        down.compact_sort();
+        with_low_ranks.compact_sort();
         Self { cx, level, down, with_low_ranks }
     }
 

@@ -2,6 +2,7 @@
 
 use api::bounded::GenerationId;
 use cells::types::bounded::{Bounded, Generation};
+use sorted::CompactSort as _;
 
 use crate::cluster::datacenters::Datacenters;
 
@@ -44,7 +45,7 @@ pub(super) fn requests(counter: &Bounded, datacenters: &Datacenters, missing: u6
             }
         }
     }
-    found.sort_by_key(|(promised, _)| std::cmp::Reverse(*promised));
+    found.compact_sort_by_key(|(promised, _)| std::cmp::Reverse(*promised));
     found.into_iter().map(|(_, one)| one).collect()
 }
 
@@ -63,7 +64,7 @@ pub(super) fn balancing(counter: &Bounded, datacenters: &Datacenters) -> Vec<Mov
         let mut held: Vec<(&str, u64)> = names().map(|name| (name, holding(name))).collect();
         let total = held.iter().map(|(_, rights)| *rights).fold(0, u64::saturating_add);
         let share = total / held.len() as u64;
-        held.sort_by_key(|(_, rights)| std::cmp::Reverse(*rights));
+        held.compact_sort_by_key(|(_, rights)| std::cmp::Reverse(*rights));
         for poor in (0..held.len()).rev() {
             for rich in 0..poor {
                 let surplus = held[rich].1.saturating_sub(share);

@@ -17,9 +17,8 @@
 //! Expired data may be removed only while [`ClusterClock::is_certain`]: a majority has agreed on
 //! the time, nothing contradicts it, and the machines cannot all have booted with a wrong date.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, Millis, NodeId};
+use sorted::{CompactSort as _, VecMap};
 
 use super::Clocks;
 
@@ -141,7 +140,7 @@ pub(crate) struct ClusterClock {
     doubted_until: Option<Instant>,
     /// Whether enough members agreed at the last comparison.
     is_undisputed: bool,
-    readings: BTreeMap<NodeId, Reading>,
+    readings: VecMap<NodeId, Reading>,
     started: Instant,
     compared: Instant,
     /// How long a reading stays valid.
@@ -178,7 +177,7 @@ impl ClusterClock {
             trust,
             doubted_until: is_doubted.then(|| clocks.now.plus(DOUBT_MS)),
             is_undisputed: true,
-            readings: BTreeMap::new(),
+            readings: VecMap::new(),
             started: clocks.now,
             compared: clocks.now,
             known_ms: KNOWN_MS.max(round_ms.saturating_mul(KNOWN_ROUNDS)),
@@ -439,7 +438,7 @@ fn largest_group(clocks: &[i64]) -> Vec<i64> {
 
 fn sorted(clocks: &[i64]) -> Vec<i64> {
     let mut clocks = clocks.to_vec();
-    clocks.sort_unstable();
+    clocks.compact_sort();
     clocks
 }
 

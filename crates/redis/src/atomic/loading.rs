@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use lua::{Job, Library, Run, Script};
 use resp::Writer;
+use sorted::VecSet;
 
 use super::catalog::{self, Catalog};
 use super::script_store::ScriptStore;
@@ -125,7 +126,7 @@ impl NewLibraries {
                 )));
             }
         }
-        let new: BTreeSet<&String> = self.registered.iter().map(|library| &library.name).collect();
+        let new: VecSet<&String> = self.registered.iter().map(|library| &library.name).collect();
         let (added, others): (Vec<_>, Vec<_>) =
             all.values().partition(|one| new.contains(&one.name));
         let taken = others.iter().flat_map(|library| &library.functions);

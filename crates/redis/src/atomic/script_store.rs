@@ -12,12 +12,11 @@
 //! it, so no failure leaves one uncounted. Sizes are summed from the entries whenever a script is
 //! added: a counter would drift when two datacenters add or evict the same script.
 
-use std::collections::BTreeMap;
-
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
 use cells::{KeyAddress, Keyspace};
 use codec::{Coded, coded_struct};
 use lua::Sha;
+use sorted::VecMap;
 
 use super::world::World;
 use crate::refusal::Refusal;
@@ -206,15 +205,15 @@ fn next_entry(entries: &[(Vec<u8>, Entry)], user: &str, size: usize) -> Entry {
     Entry { number: last + 1, size, user: user.to_owned() }
 }
 
-fn sizes_by_user(entries: &[(Vec<u8>, Entry)]) -> BTreeMap<&str, usize> {
-    let mut sizes = BTreeMap::new();
+fn sizes_by_user(entries: &[(Vec<u8>, Entry)]) -> VecMap<&str, usize> {
+    let mut sizes = VecMap::new();
     for (_, entry) in entries {
         *sizes.entry(entry.user.as_str()).or_default() += entry.size;
     }
     sizes
 }
 
-fn total(sizes: &BTreeMap<&str, usize>) -> usize {
+fn total(sizes: &VecMap<&str, usize>) -> usize {
     sizes.values().sum()
 }
 

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use api::{Call, CallError, Check, Operation, Outcome};
 use codec::Coded;
 use resp::Writer;
+use sorted::VecMap;
 
 use super::crossing::{check_transaction, is_of_data, runs_script};
 use super::format::Form;
@@ -39,7 +40,7 @@ type Units = BTreeMap<Place, Unit>;
 
 /// The replies of the units that were sent last, from the next one on. They stay in the outcomes of
 /// their round unless they must outlast it.
-type Answers<'a> = BTreeMap<Place, Result<VecDeque<Cow<'a, [u8]>>, CallError>>;
+type Answers<'a> = VecMap<Place, Result<VecDeque<Cow<'a, [u8]>>, CallError>>;
 
 /// A step of a transaction. Each but the first two writes the reply of one command.
 enum Piece {

@@ -1,6 +1,7 @@
 //! `CLIENT`: inspects and configures connections.
 
 use api::PortRole;
+use sorted::CompactSort as _;
 
 use crate::args::{
     integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_name,
@@ -196,7 +197,7 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [word, ids @ ..] if is_keyword(word, "id") && !ids.is_empty() => {
             let ids: Option<_> = ids.iter().map(|id| integer_in(id, 1..).map(ClientId)).collect();
             filter.ids = ids.ok_or(Refusal::text("ERR Invalid client ID"))?;
-            filter.ids.sort_unstable();
+            filter.ids.compact_sort();
         }
         _ => return Err(Refusal::Syntax),
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use api::{CallError, OperandPart, Operation, Outcome, Score, ZsetOperation};
 use resp::Writer;
+use sorted::CompactSort as _;
 
 use crate::args::owned;
 use crate::continuation::{Next, Then, on_each};
@@ -124,7 +125,7 @@ impl Combination {
         }
         // Even a union begins with the smallest, as in Redis: sums with infinities depend on that.
         if self.algebra != Algebra::Difference {
-            inputs.sort_by_key(|input| input.count);
+            inputs.compact_sort_by_key(|input| input.count);
         }
         Ok(inputs)
     }
@@ -185,7 +186,7 @@ impl<Finish: FnOnce(Combined, &mut Writer<'_>) -> Next + 'static> Progress<Finis
         let weighed = members.iter().map(|(member, score)| (member, score.get() * weight));
         let Some(result) = &mut self.result else {
             let first = weighed.map(|(member, score)| (member.clone(), number(score)));
-            self.result = Some(first.collect());
+            self.result = Some(tree_of(first.collect()));
             return;
         };
         match algebra {
@@ -196,7 +197,7 @@ impl<Finish: FnOnce(Combined, &mut Writer<'_>) -> Next + 'static> Progress<Finis
                     // Here Redis aggregates a product that is NaN before it maps that to 0.
                     Some((member, aggregate.join(before, score)))
                 });
-                *result = common.collect();
+                *result = tree_of(common.collect());
             }
             Algebra::Union => {
                 for (member, score) in weighed {
@@ -206,6 +207,11 @@ impl<Finish: FnOnce(Combined, &mut Writer<'_>) -> Next + 'static> Progress<Finis
             }
         }
     }
+}
+
+/// Outside of [`Progress`], which is generic: each place that collects a B-tree compiles a sort.
+fn tree_of(members: Vec<(Vec<u8>, f64)>) -> Combined {
+    Combined::from_iter(members)
 }
 
 impl Aggregate {

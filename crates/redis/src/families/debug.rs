@@ -3,11 +3,10 @@
 //! Reload subcommands reply `OK` and do nothing, because a reload would not change the data.
 //! Subcommands that change Redis's storage or replication are refused.
 
-use std::collections::BTreeSet;
-
 use api::CallError;
 use causality::Millis;
 use resp::{Aggregate, Writer};
+use sorted::VecSet;
 
 use crate::args::{is_keyword, parse_float};
 use crate::clock::Now;
@@ -88,10 +87,10 @@ fn digests(request: &Request<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
 
 fn digest(mut content: WholeValue) -> Result<String, Refusal> {
     match &mut content {
-        WholeValue::Set(members) => *members = BTreeSet::from_iter(&*members).into_iter().collect(),
+        WholeValue::Set(members) => *members = VecSet::from_iter(&*members).into_iter().collect(),
         WholeValue::Map(pairs, _) => {
             *pairs =
-                BTreeSet::from_iter(pairs.pairs()).into_iter().flat_map(<[_; 2]>::from).collect();
+                VecSet::from_iter(pairs.pairs()).into_iter().flat_map(<[_; 2]>::from).collect();
         }
         _ => {}
     }

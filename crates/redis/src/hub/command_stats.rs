@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use causality::Millis;
 use codec::Reader;
+use sorted::{CompactSort as _, VecMap};
 
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag, HandlerIndex};
@@ -87,12 +88,12 @@ pub(crate) struct Statistics {
     pub(crate) thresholds: Thresholds,
     pub(crate) slow: VecDeque<SlowEntry>,
     last_id: i64,
-    pub(crate) events: BTreeMap<&'static str, Samples>,
+    pub(crate) events: VecMap<&'static str, Samples>,
     measured: Vec<(&'static Command, CommandStats)>,
     /// The places in `measured` of the commands that have handlers, by their indexes.
     places: Vec<Option<usize>>,
     /// By the reason that `ACL LOG` gives.
-    pub(crate) denials: BTreeMap<&'static str, u64>,
+    pub(crate) denials: VecMap<&'static str, u64>,
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -220,7 +221,7 @@ impl Statistics {
     /// The statistics of all commands that have run, sorted by name.
     pub(crate) fn measured(&self) -> Vec<(&'static Command, CommandStats)> {
         let mut all = self.measured.clone();
-        all.sort_unstable_by_key(|(command, _)| command.full_name());
+        all.compact_sort_by_key(|(command, _)| command.full_name());
         all
     }
 

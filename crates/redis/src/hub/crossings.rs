@@ -1,8 +1,7 @@
 //! Counts, for the last day, the commands that a sharded cluster would refuse.
 
-use std::collections::BTreeMap;
-
 use causality::Instant;
+use sorted::VecMap;
 
 const HOUR_MS: u64 = 3_600_000;
 const HOURS_COUNT: usize = 24;
@@ -13,7 +12,7 @@ const EXAMPLE_KEY_SIZE_MAX: usize = 60;
 
 /// The counts by the name of the command, which bounds their number.
 #[derive(Debug, Default)]
-pub(crate) struct Crossings(BTreeMap<&'static str, Tally>);
+pub(crate) struct Crossings(VecMap<&'static str, Tally>);
 
 #[derive(Debug, Default)]
 struct Tally {

@@ -4,10 +4,10 @@
 //! stored in the form that Redis shows. A parameter that has no effect here cannot be changed,
 //! unless it only tunes Redis's insides; `docs/redis/server.md` lists both kinds.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use api::{CacheSettings, EvictionPolicy};
+use sorted::VecMap;
 
 use super::events::EventClasses;
 use crate::reply::integer;
@@ -58,7 +58,7 @@ const REPLACED: [(&str, &str); 9] = [
     ("tls-", "the settings `tls_*`"),
 ];
 
-static TABLE: LazyLock<BTreeMap<&'static str, Setting>> = LazyLock::new(|| {
+static TABLE: LazyLock<VecMap<&'static str, Setting>> = LazyLock::new(|| {
     let all = TEXT.lines().map(|line| {
         let mut parts = line.splitn(3, ' ');
         let mut part = || parts.next().unwrap_or_default();
@@ -103,7 +103,7 @@ pub(crate) enum SetError {
 /// The values that differ from the defaults.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
-    changed: BTreeMap<&'static str, String>,
+    changed: VecMap<&'static str, String>,
 }
 
 impl Kind {

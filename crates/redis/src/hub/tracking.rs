@@ -10,6 +10,7 @@ use std::rc::Rc;
 use api::KeyChange;
 use causality::NodeId;
 use resp::Protocol;
+use sorted::VecSet;
 
 use super::{ClientAction, ClientHub, Kind, Push};
 use crate::client_info::{ClientId, ClientInfo};
@@ -85,7 +86,7 @@ impl Tracking {
         [
             ("tracking_total_keys", self.keys.len()),
             ("tracking_total_items", self.of_client.values().map(|own| own.keys.len()).sum()),
-            ("tracking_total_prefixes", prefixes.collect::<BTreeSet<_>>().len()),
+            ("tracking_total_prefixes", prefixes.collect::<VecSet<_>>().len()),
         ]
     }
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{BlockedKey, KeyHash};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
+use sorted::VecSet;
 
 use crate::client_info::ClientId;
 
@@ -168,7 +169,7 @@ impl Waiters {
     }
 
     /// Takes the changed keys, each with the other nodes that wait for it. Forgets lapsed leases.
-    pub(crate) fn take_changes(&mut self, now: Instant) -> Vec<(BlockedKey, BTreeSet<NodeId>)> {
+    pub(crate) fn take_changes(&mut self, now: Instant) -> Vec<(BlockedKey, VecSet<NodeId>)> {
         let lapsed = self.leases.iter().take_while(|(until, ..)| *until <= now);
         for (_, key, node) in lapsed.take(LAPSED_COUNT_MAX).copied().collect::<Vec<_>>() {
             self.remove_remote(key, node);

@@ -3,6 +3,8 @@
 //! Patterns are compared as text, so both answers err towards less access: a change may be taken
 //! for a revocation that is none, and an intersection may lack what both sides allow.
 
+use sorted::CompactSort as _;
+
 use super::user::{Commands, Databases, KeyPattern, Selector, Target, User, Verdict};
 use crate::command::Command;
 use crate::table::Table;
@@ -70,11 +72,11 @@ impl Selector {
         let pairs = self.keys.iter().flat_map(|key| other.keys.iter().map(move |it| (key, it)));
         let mut keys = each_once(pairs.filter_map(|(key, it)| key.intersection(it)));
         // No rule may follow the one for all keys, or the user could not be read back.
-        keys.sort_by_key(KeyPattern::is_for_all);
+        keys.compact_sort_by_key(KeyPattern::is_for_all);
         let ours = self.channels.iter().filter(|channel| other.has_channel(channel));
         let theirs = other.channels.iter().filter(|channel| self.has_channel(channel));
         let mut channels = each_once(ours.chain(theirs).cloned());
-        channels.sort_by_key(|channel| channel == b"*");
+        channels.compact_sort_by_key(|channel| channel == b"*");
         // The shorter list of exceptions is the one that an operator can read.
         let commands = [self.without(other, table), other.without(self, table)];
         let commands = commands.into_iter().min_by_key(|commands| commands.rules.len());
@@ -137,7 +139,9 @@ impl KeyPattern {
 impl Databases {
     fn intersection(&self, other: &Self) -> Self {
         match (self, other) {
-            (Self::Only(ours), Self::Only(theirs)) => Self::Only(ours & theirs),
+            (Self::Only(ours), Self::Only(theirs)) => {
+                Self::Only(ours.intersection(theirs).copied().collect())
+            }
             (Self::All, some) | (some, Self::All) => some.clone(),
         }
     }

@@ -3,7 +3,7 @@
 //! Invariant: what [`User::rules`] writes, [`User::apply`] reads back to the same user.
 
 use api::KEYSPACE_COUNT;
-use std::collections::BTreeSet;
+use sorted::VecSet;
 use std::fmt;
 
 use thiserror::Error;
@@ -166,7 +166,7 @@ impl Selector {
             "allchannels" => self.channels = vec![b"*".to_vec()],
             "resetchannels" => self.channels.clear(),
             "alldbs" => self.databases = Databases::All,
-            "resetdbs" => self.databases = Databases::Only(BTreeSet::new()),
+            "resetdbs" => self.databases = Databases::Only(VecSet::new()),
             "allcommands" => self.commands = Commands { all: true, rules: Vec::new() },
             "nocommands" => self.commands = Commands::default(),
             lower if let Some(numbers) = lower.strip_prefix("db=") => self.databases(numbers)?,
@@ -210,7 +210,7 @@ impl Selector {
         let number = |text: &str| {
             text.parse().ok().filter(|number| *number < KEYSPACE_COUNT).ok_or(RuleError::Syntax)
         };
-        let numbers: BTreeSet<u32> = numbers.split(',').map(number).collect::<Result<_, _>>()?;
+        let numbers: VecSet<u32> = numbers.split(',').map(number).collect::<Result<_, _>>()?;
         self.databases = Databases::Only(numbers);
         Ok(())
     }

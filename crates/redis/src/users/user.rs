@@ -1,6 +1,6 @@
 //! One ACL user: passwords and permissions.
 
-use std::collections::BTreeSet;
+use sorted::VecSet;
 
 use crate::command::{Category, Command};
 
@@ -77,7 +77,7 @@ pub(super) struct KeyPattern {
 pub(super) enum Databases {
     #[default]
     All,
-    Only(BTreeSet<u32>),
+    Only(VecSet<u32>),
 }
 
 impl User {

@@ -7,10 +7,11 @@
 //! times would differ between them. A few seconds are remembered; older operations, and those with
 //! a timestamp in the future, count as settled (not in flight).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis};
 use codec::Coded;
+use sorted::VecMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::mutation::Mutation;
@@ -32,7 +33,7 @@ struct Slice {
 /// The recent operations of each actor, by when they were minted.
 #[derive(Debug, Default)]
 pub(crate) struct MintTimes {
-    by_actor: BTreeMap<Actor, VecDeque<Slice>>,
+    by_actor: VecMap<Actor, VecDeque<Slice>>,
 }
 
 /// A cached clock hash and its cache key. Clocks only grow, so their size identifies them.

@@ -10,6 +10,7 @@ use causality::{Millis, SKEW_BOUND_MS};
 use cells::types::deadline::{self, Deadline};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use codec::{Coded, DecodeError, Reader};
+use sorted::VecMap;
 use storage::{Opening, Row, Store};
 
 use crate::error::ReplicaError;
@@ -32,7 +33,7 @@ const DELETION_COST: u64 = 6;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     /// Every keyspace with a live version is listed, even if it has no keys.
-    keys: BTreeMap<Keyspace, u64>,
+    keys: VecMap<Keyspace, u64>,
     bytes: u64,
     /// The part of `bytes` that is in the cluster's own keyspace, by the stem of the key.
     own_bytes: BTreeMap<Vec<u8>, u64>,
@@ -81,7 +82,7 @@ impl Coded for Totals {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (keys, own_bytes) = (BTreeMap::read(reader)?, BTreeMap::read(reader)?);
+        let (keys, own_bytes) = (VecMap::read(reader)?, BTreeMap::read(reader)?);
         let (bytes, unclearable) = (reader.varint()?, reader.varint()?);
         let totals = Self { keys, bytes, own_bytes, unclearable };
         let counts = totals.keys.values().chain(totals.own_bytes.values());

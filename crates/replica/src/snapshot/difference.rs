@@ -13,9 +13,8 @@
 //! Invariant: the receiver puts together the very page that the source has read. So nothing depends
 //! on which state its own rows are in, and the sums of the snapshot check them like any others.
 
-use std::collections::BTreeMap;
-
 use codec::{DecodeError, Reader, put_slice};
+use sorted::VecMap;
 use storage::{Row, RowKey, ScanControl, Store};
 use wire::shard::SnapshotId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -110,7 +109,7 @@ impl Replica {
         let (Ok(first), Ok(last), (hashes, [])) = (first, last, reader.rest().as_chunks()) else {
             return Err(ReplicaError::Unexpected("hashes of a page"));
         };
-        let places = BTreeMap::from_iter(hashes.iter().copied().map(u64::from_le_bytes).zip(0..));
+        let places = VecMap::from_iter(hashes.iter().copied().map(u64::from_le_bytes).zip(0..));
         let mut omitted = vec![0; hashes.len().div_ceil(8)];
         let rows = select(&read_rows(store, first, last, size), session, |_, hash| {
             places.get(&hash).inspect(|&&at: &&usize| omitted[at / 8] |= 1 << (at % 8)).is_some()

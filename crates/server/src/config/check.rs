@@ -9,6 +9,7 @@ use causality::NodeId;
 use node::{CoordinationConfig, ReadRepair, VerificationConfig};
 use placement::{ClusterSettings, PrimaryMode, Setting};
 use redis::{MemoryLimits, Secret, check_parameter};
+use sorted::CompactSort as _;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::memory::{STORE_MEMORY_MIN, store_memory};
@@ -344,7 +345,7 @@ fn members(settings: &Settings, me: NodeId) -> Result<Vec<Member>, ConfigError> 
     if members.is_empty() || !seeds(settings, me).is_empty() {
         members.push(unlisted(settings, me)?);
     }
-    members.sort_by_key(|member| member.id);
+    members.compact_sort_by_key(|member| member.id);
     if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
         return Err(ConfigError::Members(format!("two members have the id {}", pair[0].id)));
     }

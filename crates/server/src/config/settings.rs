@@ -3,11 +3,11 @@
 //! Invariant: a value that is absent here was not set; `default.toml` and the layers below apply
 //! then. Flags and environment are merged by the command line parser.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::Deserialize;
+use sorted::VecMap;
 
 use super::error::ConfigError;
 use super::spelling;
@@ -205,7 +205,7 @@ impl Settings {
 
     /// Returns the keys whose values differ, with defaults for those that are not set.
     pub(crate) fn differences(&self, other: &Self) -> Vec<&'static str> {
-        let values = |it: &Self| BTreeMap::from_iter(it.clone().over(Self::defaults()).pairs());
+        let values = |it: &Self| VecMap::from_iter(it.clone().over(Self::defaults()).pairs());
         let (ours, theirs) = (values(self), values(other));
         Self::KEYS.iter().copied().filter(|key| ours.get(key) != theirs.get(key)).collect()
     }

@@ -1,10 +1,10 @@
 //! Simulated network partitions, controlled by a file of node ids.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use sorted::VecSet;
 use tokio::time::sleep;
 
 use super::Peers;
@@ -25,7 +25,7 @@ pub(super) async fn watch(path: PathBuf, peers: Rc<Peers>) {
 }
 
 /// Parses node ids, and ignores anything else.
-fn parse(text: &str) -> BTreeSet<u32> {
+fn parse(text: &str) -> VecSet<u32> {
     text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
 }
 
@@ -35,8 +35,8 @@ mod tests {
 
     #[test]
     fn ids_are_separated_by_blanks_or_lines() {
-        assert_eq!(parse("1\n3 2\n\n"), BTreeSet::from([1, 2, 3]));
-        assert_eq!(parse("x 4 -1"), BTreeSet::from([4]));
-        assert_eq!(parse(""), BTreeSet::new());
+        assert_eq!(parse("1\n3 2\n\n"), VecSet::from([1, 2, 3]));
+        assert_eq!(parse("x 4 -1"), VecSet::from([4]));
+        assert_eq!(parse(""), VecSet::new());
     }
 }

@@ -17,7 +17,6 @@
 //! with the same. A message before the dialler's first hello gives the connection a [`Purpose`].
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::hash::Hasher as _;
 use std::io;
 use std::rc::Rc;
@@ -26,6 +25,7 @@ use causality::{Incarnation, NodeId};
 use host::Throttle;
 use ring::digest::{SHA256, digest};
 use siphasher::sip128::{Hasher128 as _, SipHasher24};
+use sorted::VecSet;
 use thiserror::Error;
 use wire::{
     Challenge, ClusterId, Decoder, Encoder, FrameLimit, Hello, Message, Proof, ProtocolRange,
@@ -49,7 +49,7 @@ pub(super) struct Handshaker {
     versions: ProtocolRange,
     pub(super) secrets: RefCell<Secrets>,
     /// The connections that this node holds, for peers that inquire.
-    pub(super) held: RefCell<BTreeSet<(NodeId, ConnectionId)>>,
+    pub(super) held: RefCell<VecSet<(NodeId, ConnectionId)>>,
     /// Throttles the proofs of nodes that connect.
     throttle: Rc<Throttle>,
 }

@@ -3,7 +3,6 @@
 //!
 //! That thread only looks at the node's thread; [`Watch`] decides whether it is busy.
 
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +12,7 @@ use std::time::Duration;
 
 use causality::NodeId;
 use host::{Activity, BUSY_INTERVAL, Watch};
+use sorted::VecMap;
 use tokio::sync::Notify;
 use wire::Message;
 
@@ -24,7 +24,7 @@ const UNSENT_SIZE_MAX: usize = 64 * 1024;
 /// The outgoing connections for heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    lines: Mutex<BTreeMap<NodeId, Line>>,
+    lines: Mutex<VecMap<NodeId, Line>>,
     /// Whether a turn has begun, and whether a large message has made progress, in this interval.
     has_turned: AtomicBool,
     has_sent_large: AtomicBool,
@@ -93,7 +93,7 @@ impl Heartbeats {
         2 * BUSY_INTERVAL * self.reports_count.load(Relaxed)
     }
 
-    fn lines(&self) -> MutexGuard<'_, BTreeMap<NodeId, Line>> {
+    fn lines(&self) -> MutexGuard<'_, VecMap<NodeId, Line>> {
         self.lines.lock().expect("nothing panics while it writes to a socket")
     }
 }

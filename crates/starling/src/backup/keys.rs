@@ -12,6 +12,7 @@ use cells::Keyspace;
 use clap::Args;
 use node::{Clocks, MemberConfig, Node};
 use redis::{LocalExport, Now, Selection, SetAside};
+use sorted::VecMap;
 use storage::DurableStore;
 
 use super::dates;
@@ -117,7 +118,7 @@ fn scratch_node(
         ContextKey::new([0; 16]),
     );
     let config = node::Config { members, shard_count: cluster.shard_count, ..alone };
-    node::save_restored_founder(&config, &mut store, &std::collections::BTreeMap::new())?;
+    node::save_restored_founder(&config, &mut store, &VecMap::new())?;
     let clocks = Clocks { now: Instant(0), wall: time, kept: None };
     Ok((Node::open(config, store, clocks)?, time))
 }

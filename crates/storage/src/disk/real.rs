@@ -4,13 +4,14 @@
 //! slow, so they can run on a background thread. The lock is a file lock on `lock`, which the
 //! kernel releases however the process ends.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
+
+use sorted::{CompactSort as _, VecMap};
 
 use super::freeing::SharedFile;
 use super::{Disk, LockOutcome, ReadTask, SyncTask};
@@ -25,7 +26,7 @@ const OPEN_COUNT_MAX: usize = 128;
 #[derive(Debug)]
 pub struct RealDisk {
     directory: PathBuf,
-    files: BTreeMap<String, Opened>,
+    files: VecMap<String, Opened>,
     /// The second handle of the file that [`Disk::sync_task`] was last asked for.
     flushed: Option<(String, Arc<File>)>,
     lock: Option<File>,
@@ -59,7 +60,7 @@ impl RealDisk {
         fs::create_dir_all(&directory)?;
         Ok(Self {
             directory,
-            files: BTreeMap::new(),
+            files: VecMap::new(),
             flushed: None,
             lock: None,
             helper: None,
@@ -301,7 +302,7 @@ impl Disk for RealDisk {
                 names.push(name);
             }
         }
-        names.sort();
+        names.compact_sort();
         Ok(names)
     }
 

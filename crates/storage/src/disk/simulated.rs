@@ -8,9 +8,10 @@
 mod sparse;
 mod tasks;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
+
+use sorted::VecMap;
 
 use super::{Disk, LockOutcome, ReadTask, SyncTask};
 
@@ -50,8 +51,8 @@ pub struct SimDisk {
 struct State {
     rng: fastrand::Rng,
     files: Vec<File>,
-    names: BTreeMap<String, usize>,
-    names_durable: BTreeMap<String, usize>,
+    names: VecMap<String, usize>,
+    names_durable: VecMap<String, usize>,
     names_pending: Vec<NameChange>,
     process_count: u64,
     processes_dead: u64,
@@ -94,8 +95,8 @@ impl SimDisk {
         let state = State {
             rng: fastrand::Rng::with_seed(seed),
             files: Vec::new(),
-            names: BTreeMap::new(),
-            names_durable: BTreeMap::new(),
+            names: VecMap::new(),
+            names_durable: VecMap::new(),
             names_pending: Vec::new(),
             process_count: 1,
             processes_dead: 0,
@@ -273,7 +274,7 @@ fn write_at(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 }
 
 impl NameChange {
-    fn apply(self, names: &mut BTreeMap<String, usize>) {
+    fn apply(self, names: &mut VecMap<String, usize>) {
         match self {
             Self::Link { name, file } => {
                 names.insert(name, file);

@@ -4,8 +4,9 @@
 //! runs belongs to the next one. If those rows have proposals, it ends only once they are
 //! committed, so no write has to pause for it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use sorted::VecMap;
 
 use super::DurableStore;
 use crate::disk::give_back;
@@ -58,7 +59,7 @@ pub enum Work {
 #[derive(Debug)]
 pub(super) struct Checkpointing {
     log: log::Checkpoint,
-    states: BTreeMap<u16, Arc<[u8]>>,
+    states: VecMap<u16, Arc<[u8]>>,
     ranges: Ranges,
     writer: TableWriter,
     /// The last proposals that its rows have, with their shards.
@@ -303,7 +304,7 @@ impl DurableStore {
         &mut self,
         tables: Vec<Arc<Table>>,
         log: log::Checkpoint,
-        states: BTreeMap<u16, Arc<[u8]>>,
+        states: VecMap<u16, Arc<[u8]>>,
         ranges: Ranges,
     ) -> Result<(), StoreError> {
         // The tables may contain the effects of anything logged so far.

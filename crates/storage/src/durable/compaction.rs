@@ -9,9 +9,10 @@
 //! merged *in parts*: each is committed as a table of its own, the inputs get their start behind
 //! it, and the space before that is freed. Parts and inputs have no address in common.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+
+use sorted::VecMap;
 
 use super::DurableStore;
 use super::checkpoint::Work;
@@ -293,9 +294,9 @@ impl DurableStore {
 /// What inputs may keep of the rows before their start: a partition of its shard each. Tables of
 /// one age have different rows, so only one of them has that.
 fn unfreed_bytes_max(tables: &[Arc<Table>]) -> u64 {
-    let mut by_shard = BTreeMap::<u16, u64>::new();
+    let mut by_shard = VecMap::<u16, u64>::new();
     for age in tables.chunk_by(|one, next| one.info.age == next.info.age) {
-        let mut largest = BTreeMap::<u16, u32>::new();
+        let mut largest = VecMap::<u16, u32>::new();
         for (shard, len) in age.iter().flat_map(|table| table.partition_sizes()) {
             largest.entry(shard).and_modify(|most| *most = len.max(*most)).or_insert(len);
         }

@@ -76,7 +76,7 @@ impl DurableStore {
 
     /// Notes that the manifest lists the joining tables.
     pub(super) fn end_joining(&mut self) {
-        for (shard, _) in self.loads.extract_if(.., |_, load| matches!(load, Load::Joining(_))) {
+        for (shard, _) in self.loads.take_if(|_, load| matches!(load, Load::Joining(_))) {
             self.memtable.note_loaded(shard);
             self.tombstone_runs = TombstoneRuns::default();
         }

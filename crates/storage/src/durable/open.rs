@@ -1,7 +1,9 @@
 //! Opening a directory: its identity, its manifest, log replay, and damage.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
+
+use sorted::{VecMap, VecSet};
 
 use super::DurableStore;
 use crate::checksummed::{Copies, Found};
@@ -69,7 +71,7 @@ impl DurableStore {
             caches: Caches::default(),
             reads: super::read_ahead::Reads::default(),
             pins: super::pins::Pins::default(),
-            loads: BTreeMap::new(),
+            loads: VecMap::new(),
             memory_limit: None,
             rows_bytes_max: options.memory_bytes,
             scratch: Vec::new(),
@@ -204,7 +206,7 @@ fn remove_leftovers(
     manifest: &Manifest,
 ) -> Result<(), StoreError> {
     let tables = manifest.tables.iter().map(|info| table::file_name(info.number));
-    let kept: std::collections::BTreeSet<String> = tables.collect();
+    let kept: VecSet<String> = tables.collect();
     for name in names {
         let is_leftover = table::is_file_name(name) || name == "manifest.draft";
         if is_leftover && !kept.contains(name) {

@@ -1,7 +1,8 @@
 //! Pinned checkpoints. Tables never change, so keeping a checkpoint's files keeps its rows.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use sorted::VecMap;
 
 use crate::disk::Disk;
 use crate::history::LogMark;
@@ -13,7 +14,7 @@ use crate::table::{Blocks, Direction, Extent, Merge, Table};
 /// The pins of a store.
 #[derive(Debug, Default)]
 pub(super) struct Pins {
-    open: BTreeMap<Pin, Stage>,
+    open: VecMap<Pin, Stage>,
     last: u64,
     /// Where the latest checkpoint began.
     mark: LogMark,
@@ -36,7 +37,7 @@ struct Checkpoint {
     mark: LogMark,
     tables: Vec<Arc<Table>>,
     range_tombstones: RangeTombstones,
-    states: BTreeMap<u16, Arc<[u8]>>,
+    states: VecMap<u16, Arc<[u8]>>,
 }
 
 impl Pins {

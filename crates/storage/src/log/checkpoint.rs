@@ -1,6 +1,6 @@
 //! What a checkpoint says of the log.
 
-use std::collections::BTreeMap;
+use sorted::VecMap;
 
 use super::record::Position;
 use crate::proposals::EntryRange;
@@ -14,10 +14,10 @@ pub(crate) struct Checkpoint {
     /// The segments that existed.
     pub(crate) segments: Vec<u32>,
     /// The discarded entries, by shard.
-    pub(crate) shards: BTreeMap<u16, ShardMarks>,
+    pub(crate) shards: VecMap<u16, ShardMarks>,
     /// The void entries of the log and its history, in the order of their records.
     pub(crate) voids: Vec<Void>,
-    pub(crate) notes: BTreeMap<u16, Vec<u8>>,
+    pub(crate) notes: VecMap<u16, Vec<u8>>,
 }
 
 /// Entries before a position that do not count.
@@ -36,7 +36,7 @@ impl Void {
 
 /// Void entries by shard, for a reader of the log.
 #[derive(Debug, Default)]
-pub(super) struct Voids(BTreeMap<u16, Vec<Void>>);
+pub(super) struct Voids(VecMap<u16, Vec<Void>>);
 
 impl Voids {
     /// Those that may lie at a position or after it.

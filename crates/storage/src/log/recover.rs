@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codec::Reader;
+use sorted::{VecMap, VecSet};
 
 use super::checkpoint::{Checkpoint, Forgotten, ShardMarks, Void};
 use super::decisions::commits_in;
@@ -57,18 +58,18 @@ struct Scan<'a> {
     segments: BTreeMap<u32, Segment>,
     shards: ByShard<ShardLog>,
     /// Shards whose next sequence number is known from a record of theirs.
-    counted: BTreeSet<u16>,
+    counted: VecSet<u16>,
     /// A segment start was read: the next sequence number of every shard is known.
     is_counting: bool,
     dropped_segments: BTreeSet<u32>,
     /// Shards with missing records since the last segment start.
-    gaps: BTreeSet<u16>,
+    gaps: VecSet<u16>,
     /// Indexes of the reported damage that is not yet attributed to specific shards.
     holes: Vec<usize>,
     /// Unused segment numbers: after a restore, numbering continues past the lost log's.
     skipped: BTreeSet<u32>,
     /// Half-open ranges of missing segments, and the shards they affect.
-    absent: Vec<(u32, u32, BTreeSet<u16>)>,
+    absent: Vec<(u32, u32, VecSet<u16>)>,
     end: Position,
     /// The end of the last mark, unless damage after it may have hidden a later one.
     mark: Option<Position>,
@@ -79,7 +80,7 @@ struct Scan<'a> {
     unfinished_count: u64,
     /// Those of the checkpoint that the scan has passed, and then those of later records.
     voids: Vec<Void>,
-    notes: BTreeMap<u16, Vec<u8>>,
+    notes: VecMap<u16, Vec<u8>>,
     run: u64,
     is_last_half_created: bool,
     /// A reused segment buffer: allocating costs more than reading.
@@ -170,10 +171,10 @@ impl<'a> Scan<'a> {
             durable,
             segments: BTreeMap::new(),
             shards,
-            counted: BTreeSet::new(),
+            counted: VecSet::new(),
             is_counting: false,
             dropped_segments: BTreeSet::new(),
-            gaps: BTreeSet::new(),
+            gaps: VecSet::new(),
             holes: Vec::new(),
             skipped: BTreeSet::new(),
             absent: Vec::new(),

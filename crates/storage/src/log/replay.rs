@@ -2,7 +2,7 @@
 //!
 //! A segment is read whole and returned in small batches that fit the CPU cache.
 
-use std::collections::BTreeMap;
+use sorted::VecMap;
 
 use super::checkpoint::{Void, Voids};
 use super::record::{Body, Position};
@@ -17,8 +17,8 @@ const PART_BYTES: usize = 256 << 10;
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     next: Position,
-    ends: BTreeMap<u32, u32>,
-    dropped: BTreeMap<u16, Position>,
+    ends: VecMap<u32, u32>,
+    dropped: VecMap<u16, Position>,
     voids: Voids,
     /// The records that follow the last segment's, and are not on disk yet.
     unwritten: Vec<u8>,
@@ -33,8 +33,8 @@ impl Replay {
     /// `dropped` are skipped. Only the allocation of `buffer` is used.
     pub(super) fn new(
         next: Position,
-        ends: BTreeMap<u32, u32>,
-        dropped: BTreeMap<u16, Position>,
+        ends: VecMap<u32, u32>,
+        dropped: VecMap<u16, Position>,
         voids: &[Void],
         buffer: Vec<u8>,
     ) -> Self {

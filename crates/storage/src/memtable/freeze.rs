@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use sorted::VecMap;
+
 use super::drop::Dropped;
 use super::group::{Column, Flag, Group, Wanted};
 use super::pre_images::PreImages;
@@ -31,7 +33,7 @@ pub(crate) struct Freeze {
     pub(super) pre_images_bytes: usize,
     /// The groups, by shard and slot, and the shards that were dropped before they were written.
     dropped_groups: BTreeMap<(u16, u32), Group>,
-    dropped_shards: BTreeMap<u16, Box<ShardRows>>,
+    dropped_shards: VecMap<u16, Box<ShardRows>>,
     /// The groups that had no live row when they were written.
     emptied: Vec<(u16, u32)>,
     /// The bytes and the count of the frozen rows.
@@ -123,7 +125,7 @@ impl Memtable {
             pre_images: ByShard::default(),
             pre_images_bytes: 0,
             dropped_groups: BTreeMap::new(),
-            dropped_shards: BTreeMap::new(),
+            dropped_shards: VecMap::new(),
             emptied: Vec::new(),
             changed: (self.changed_bytes, self.changed_count),
         });

@@ -1,10 +1,9 @@
 //! The homes of keyspaces, and the probes by which other datacenters find them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use api::Home;
 use causality::{Dot, NodeId};
 use codec::coded_struct;
+use sorted::{VecMap, VecSet};
 
 /// The latest choice of a keyspace's home, and how far the members have got with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,11 +11,11 @@ pub struct HomeRecord {
     /// The choice.
     pub choice: HomeChoice,
     /// The members that take part in the change.
-    pub steps: BTreeMap<NodeId, MoveStep>,
+    pub steps: VecMap<NodeId, MoveStep>,
     /// Whether the change may complete without a member that is fenced in all shards.
     pub may_skip_absent: bool,
     /// By absent member, the shards of which it cannot be primary before it has stopped.
-    pub fenced: BTreeMap<NodeId, BTreeSet<u16>>,
+    pub fenced: VecMap<NodeId, VecSet<u16>>,
 }
 
 /// An operator's choice. The greatest wins.

@@ -1,12 +1,11 @@
 //! Membership views, and the reports that owners exchange while shards move.
 
-use std::collections::BTreeMap;
-
 use api::RolePorts;
 use causality::{Clock, Incarnation, Millis, NodeId};
 use cells::Keyspace;
 use codec::{Coded, DecodeError, Reader, coded_fixed, coded_struct};
 use placement::{ShardId, View};
+use sorted::VecMap;
 
 use super::HomeRecord;
 
@@ -35,9 +34,9 @@ pub struct Roster {
     /// The members.
     pub view: View,
     /// Their advertised addresses, if any.
-    pub contacts: BTreeMap<NodeId, Contact>,
+    pub contacts: VecMap<NodeId, Contact>,
     /// The keyspaces for which a home was ever chosen.
-    pub homes: BTreeMap<Keyspace, HomeRecord>,
+    pub homes: VecMap<Keyspace, HomeRecord>,
     /// What an empty node cannot know of itself.
     pub past: Past,
 }
@@ -49,9 +48,9 @@ pub struct Past {
     pub is_founded: bool,
     /// The members that have once had a rank in all their shards, and had saved that, each with the
     /// incarnation that did so first.
-    pub ranked: BTreeMap<NodeId, Incarnation>,
+    pub ranked: VecMap<NodeId, Incarnation>,
     /// By datacenter and shard, when a majority of the owners there had last lost its data.
-    pub losses: BTreeMap<String, BTreeMap<u16, Millis>>,
+    pub losses: VecMap<String, VecMap<u16, Millis>>,
 }
 
 impl Past {
@@ -162,11 +161,11 @@ pub struct Standing {
     /// Its fitness as of its last round.
     pub fitness: Fitness,
     /// Its replicas that rank below [`Rank::Whole`].
-    pub ranks: BTreeMap<ShardId, Rank>,
+    pub ranks: VecMap<ShardId, Rank>,
     /// The nodes that have lately lost data, each with the incarnation that found out.
-    pub forgetful: BTreeMap<NodeId, Incarnation>,
+    pub forgetful: VecMap<NodeId, Incarnation>,
     /// The watched members to which it has had no link for a while, and since when.
-    pub unlinked: BTreeMap<NodeId, Millis>,
+    pub unlinked: VecMap<NodeId, Millis>,
 }
 
 coded_fixed!(RosterHash);

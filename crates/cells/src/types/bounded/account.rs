@@ -1,9 +1,9 @@
 //! The account of one datacenter in a bounded counter: totals that only rise.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use codec::{Coded, coded_struct};
+use sorted::VecMap;
 
 use crate::{Cell, Family, TypeError};
 
@@ -15,9 +15,9 @@ pub struct Account {
     /// The units taken there.
     pub taken: u64,
     /// The rights given to each other datacenter.
-    pub given: BTreeMap<String, u64>,
+    pub given: VecMap<String, u64>,
     /// The rights received from each other datacenter.
-    pub received: BTreeMap<String, u64>,
+    pub received: VecMap<String, u64>,
 }
 coded_struct!(Account { added, taken, given, received });
 
@@ -86,7 +86,7 @@ impl fmt::Display for Account {
     }
 }
 
-pub(super) fn raise(totals: &mut BTreeMap<String, u64>, name: String, total: u64) {
+pub(super) fn raise(totals: &mut VecMap<String, u64>, name: String, total: u64) {
     let known = totals.entry(name).or_default();
     *known = total.max(*known);
 }
@@ -96,6 +96,6 @@ pub(super) fn clamp(amount: i128) -> u64 {
     i64::try_from(amount.max(0)).unwrap_or(i64::MAX).unsigned_abs()
 }
 
-fn sum(totals: &BTreeMap<String, u64>) -> i128 {
+fn sum(totals: &VecMap<String, u64>) -> i128 {
     totals.values().copied().map(i128::from).sum()
 }

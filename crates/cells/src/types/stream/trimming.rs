@@ -115,7 +115,7 @@ impl<R: ReadStream> Stream<'_, R> {
     pub fn reclaim(&mut self, draft: &mut Draft) -> Result<(), TypeError> {
         self.remove_orphaned_marks(draft)?;
         let mut trimmed = self.trimmed.clone();
-        let Some((&node, &id)) = trimmed.through.first_key_value() else { return Ok(()) };
+        let Some((&node, &id)) = trimmed.through.iter().next() else { return Ok(()) };
         let (mut dots, mut count) = (Clock::new(), 0);
         let mut range: Option<(EntryAddress, EntryAddress)> = None;
         let from = EntryAddress { id: StreamId::ZERO, node }.column();

@@ -10,9 +10,10 @@
 //! Fetches begin in the order in which they were wanted. A shard with an undecided proposal differs
 //! in every round, and must not keep out the shard that the decision waits for.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 
 /// After how long without an answer another peer may be asked.
 const TIMEOUT_MS: u64 = 3_000;
@@ -23,7 +24,7 @@ const OPEN_COUNT_MAX: usize = 16;
 /// The fetches in flight; at most one per shard.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFetches {
-    open: BTreeMap<u16, OpenFetch>,
+    open: VecMap<u16, OpenFetch>,
     queue: VecDeque<Wanted>,
     /// The same, to find them.
     queued: BTreeSet<Wanted>,

@@ -8,6 +8,7 @@
 //! advances by one per round, so that no pair is always skipped.
 
 use causality::{Millis, NodeId};
+use sorted::CompactSort as _;
 
 use crate::cluster::levels::Owner;
 use crate::cluster::topology::Topology;
@@ -65,7 +66,7 @@ fn rank_of(owners: &[Owner], node: NodeId) -> Option<Rank> {
     let datacenter = owners.iter().find(|owner| owner.node == node)?.datacenter;
     let mut nodes: Vec<NodeId> =
         owners.iter().filter(|o| o.datacenter == datacenter).map(|o| o.node).collect();
-    nodes.sort_unstable();
+    nodes.compact_sort();
     let number = nodes.iter().position(|one| *one == node)? as u64;
     Some(Rank { datacenter, number, owner_count: nodes.len() as u64 })
 }

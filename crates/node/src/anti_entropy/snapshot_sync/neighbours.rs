@@ -4,9 +4,8 @@
 //! and the others wait and copy it from that one. This is only advice: when it is lost or late, a
 //! shard crosses the WAN twice.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, NodeId};
+use sorted::VecMap;
 use wire::shard::FarSync;
 use wire::{Message, ShardId};
 
@@ -16,7 +15,7 @@ use crate::context::Context;
 /// The last that was heard of each shard.
 #[derive(Debug, Default)]
 pub(super) struct Neighbours {
-    heard: BTreeMap<u16, Heard>,
+    heard: VecMap<u16, Heard>,
     /// Until when they are expected to go on to further shards.
     expected_until: Instant,
 }
@@ -52,8 +51,8 @@ impl Neighbours {
 
     /// Returns a neighbour that has just copied a shard, once: it may not have had all of it.
     pub(super) fn take_source(&mut self, cx: &Context, shard: u16) -> Option<NodeId> {
-        let has_it = |it: &mut Heard| it.state == FarSync::Installed && it.is_fresh(cx);
-        self.heard.extract_if(shard..=shard, |_, it| has_it(it)).next().map(|(_, it)| it.from)
+        self.heard.get(&shard).filter(|it| it.state == FarSync::Installed && it.is_fresh(cx))?;
+        self.heard.remove(&shard).map(|it| it.from)
     }
 }
 

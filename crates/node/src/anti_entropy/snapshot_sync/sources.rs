@@ -1,9 +1,8 @@
 //! The snapshots that this node keeps for its peers: each is a pinned checkpoint.
 
-use std::collections::BTreeMap;
-
 use causality::{Instant, NodeId};
 use replica::{Page, Snapshot};
+use sorted::VecMap;
 use storage::Pin;
 use wire::shard::SnapshotId;
 use wire::{Message, RequestId, ShardId};
@@ -18,7 +17,7 @@ const SESSIONS_MAX: usize = 32;
 
 /// The snapshots, by an id that no other process of this node has used.
 #[derive(Debug, Default)]
-pub(super) struct Sources(BTreeMap<SnapshotId, Session>);
+pub(super) struct Sources(VecMap<SnapshotId, Session>);
 
 #[derive(Debug)]
 struct Session {
@@ -127,7 +126,7 @@ impl Sources {
 
     pub(super) fn time_out(&mut self, cx: &mut Context) {
         let is_idle = |session: &Session| cx.now.since(session.used_at) >= IDLE_MS_MAX;
-        let idle: Vec<_> = self.0.extract_if(.., |_, session| is_idle(session)).collect();
+        let idle = self.0.take_if(|_, session| is_idle(session));
         idle.into_iter().for_each(|(_, session)| cx.store.unpin(session.pin));
     }
 

@@ -4,9 +4,10 @@
 //! shard is done when every other owner was compared, or could not be reached. Differences are
 //! repaired and counted as in periodic verification.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use causality::{Instant, NodeId};
+use sorted::{VecMap, VecSet};
 use thiserror::Error;
 
 use super::report::VerificationCounts;
@@ -88,7 +89,7 @@ struct Active {
     /// Shards that are not read yet.
     waiting: VecDeque<u16>,
     /// Shards that are read, with the owners to compare them with.
-    open: BTreeMap<u16, BTreeMap<NodeId, Retry>>,
+    open: VecMap<u16, VecMap<NodeId, Retry>>,
 }
 
 /// The retry state for one owner.
@@ -131,7 +132,7 @@ impl Repairs {
     /// The earliest time at which a pair can be compared or a shard read.
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
         let active = self.active.as_ref()?;
-        let tries = active.open.values().flat_map(BTreeMap::values).map(|one| one.due);
+        let tries = active.open.values().flat_map(VecMap::values).map(|one| one.due);
         let may_read = !active.waiting.is_empty() && active.open.len() < AHEAD_MAX;
         let reading = (may_read || self.stepwise.is_some()).then_some(now);
         tries.chain(reading).min()
@@ -212,11 +213,11 @@ impl Verification {
     pub(crate) fn begin_repair(
         &mut self,
         cx: &Context,
-        shards: Option<&BTreeSet<u16>>,
+        shards: Option<&VecSet<u16>>,
     ) -> Result<Repair, RepairError> {
         let me = cx.config.me;
         let owned = cx.replicas.shards().filter(|shard| cx.topology.is_owner(*shard, me));
-        let owned: BTreeSet<u16> = owned.collect();
+        let owned: VecSet<u16> = owned.collect();
         if let Some(other) = shards.and_then(|some| some.difference(&owned).next()) {
             return Err(RepairError::NotOwned(*other));
         }
@@ -228,7 +229,7 @@ impl Verification {
         let waiting: VecDeque<u16> = shards.unwrap_or(&owned).iter().copied().collect();
         let shards_total = waiting.len() as u64;
         let repair = Repair { id: *begun, began: cx.now, shards_total, ..Repair::default() };
-        *active = Some(Active { before: self.counts, waiting, open: BTreeMap::new() });
+        *active = Some(Active { before: self.counts, waiting, open: VecMap::new() });
         history.push_back(repair);
         if history.len() > REMEMBERED_MAX {
             history.pop_front();

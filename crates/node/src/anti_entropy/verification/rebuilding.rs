@@ -11,10 +11,9 @@
 //! reported as absent; it is emptied only when a complete, sound owner has all its operations. If
 //! no owner is sound, nothing is emptied: an operator must decide.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Clock, Instant, NodeId};
 use replica::{Condition, Scrubbed};
+use sorted::{VecMap, VecSet};
 use thiserror::Error;
 use wire::{ControlMessage, ShardId};
 
@@ -50,11 +49,11 @@ pub enum AcceptError {
 #[derive(Debug, Default)]
 pub(super) struct Rebuilding {
     /// The clocks of the owners that have called their replicas sound since the last round.
-    sound: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
+    sound: VecMap<u16, VecMap<NodeId, Clock>>,
     /// Shards with a row that could not be read or decoded.
-    suspects: BTreeSet<u16>,
+    suspects: VecSet<u16>,
     /// When each suspect shard was last scrubbed.
-    read: BTreeMap<u16, Instant>,
+    read: VecMap<u16, Instant>,
 }
 
 /// Tells an owner with damaged replicas which of them are sound here, and with what clocks.
@@ -74,7 +73,7 @@ pub(crate) fn on_sound_request(cx: &mut Context, from: NodeId, shards: &[ShardId
 }
 
 /// Whether a sound owner has all the operations of a damaged replica.
-fn may_rebuild(cx: &Context, shard: u16, sound: &BTreeMap<NodeId, Clock>) -> bool {
+fn may_rebuild(cx: &Context, shard: u16, sound: &VecMap<NodeId, Clock>) -> bool {
     let Some(replica) = cx.replicas.get(shard) else { return false };
     let here = replica.whole_clock();
     sound.values().any(|clock| clock.covers(&here) || cx.is_mutated(Mutation::EmptiedWithoutCopy))
@@ -111,7 +110,7 @@ impl Verification {
         self.read_suspect(cx);
         // An answer counts once: its sender may be damaged by the next round.
         let sound = std::mem::take(&mut self.rebuilding.sound);
-        let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
+        let mut questions: VecMap<NodeId, Vec<ShardId>> = VecMap::new();
         for shard in cx.quarantined_shards() {
             if sound.get(&shard).is_some_and(|clocks| may_rebuild(cx, shard, clocks)) {
                 self.rebuild(cx, snapshot_syncs, shard);

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
+use sorted::VecSet;
 
 /// A shard, and another owner of it.
 pub(super) type Pair = (u16, NodeId);
@@ -26,7 +27,7 @@ pub(super) struct Schedule {
     turns: BTreeMap<Pair, Turn>,
     by_due: BTreeSet<(Instant, Pair)>,
     /// Shards with local losses.
-    incomplete: BTreeSet<u16>,
+    incomplete: VecSet<u16>,
 }
 
 impl Schedule {
@@ -52,7 +53,7 @@ impl Schedule {
             self.turns.insert(*pair, turn);
             self.by_due.insert((turn.due, *pair));
         }
-        let incomplete: BTreeSet<u16> =
+        let incomplete: VecSet<u16> =
             pairs.iter().map(|(shard, _)| *shard).filter(|shard| has_losses(*shard)).collect();
         let before = std::mem::replace(&mut self.incomplete, incomplete);
         let lost: Vec<Pair> = self

@@ -8,10 +8,9 @@
 //!
 //! Long-absent owners are skipped if those still in the earlier view cannot form a quorum.
 
-use std::collections::BTreeSet;
-
 use causality::NodeId;
 use placement::Transition;
+use sorted::VecSet;
 
 use crate::cluster::levels::{Owner, OwnerStatus};
 
@@ -20,9 +19,9 @@ use crate::cluster::levels::{Owner, OwnerStatus};
 pub(super) struct Earlier {
     pub(super) transition: Transition,
     /// The nodes that have adopted a later view.
-    pub(super) adopted: BTreeSet<NodeId>,
+    pub(super) adopted: VecSet<NodeId>,
     /// More such nodes, which have said so since `adopted` was last updated.
-    pub(super) announced: BTreeSet<NodeId>,
+    pub(super) announced: VecSet<NodeId>,
     /// Whether every reachable member has adopted a later view.
     pub(super) is_settled: bool,
 }
@@ -31,21 +30,21 @@ pub(super) struct Earlier {
 #[derive(Debug, Default)]
 pub(crate) struct ViewAcks {
     /// The members that have adopted it, or that an operator has given up on.
-    pub(crate) adopted: BTreeSet<NodeId>,
+    pub(crate) adopted: VecSet<NodeId>,
     /// Members absent for so long that writes wait for them only if they could form a quorum.
-    pub(crate) long_absent: BTreeSet<NodeId>,
+    pub(crate) long_absent: VecSet<NodeId>,
 }
 
 impl Earlier {
     pub(super) const fn new(transition: Transition) -> Self {
-        Self { transition, adopted: BTreeSet::new(), announced: BTreeSet::new(), is_settled: false }
+        Self { transition, adopted: VecSet::new(), announced: VecSet::new(), is_settled: false }
     }
 
     /// Records the nodes that have moved on and settles the view; true if anything changed.
-    pub(super) fn note(&mut self, adopted: &BTreeSet<NodeId>) -> bool {
+    pub(super) fn note(&mut self, adopted: &VecSet<NodeId>) -> bool {
         let before = (self.adopted.len(), self.is_settled);
-        self.adopted.extend(adopted);
-        self.adopted.append(&mut self.announced);
+        self.adopted.extend(adopted.iter().copied());
+        self.adopted.extend(std::mem::take(&mut self.announced));
         self.is_settled = true;
         before != (self.adopted.len(), true)
     }
@@ -57,7 +56,7 @@ impl Earlier {
 }
 
 /// Whether these owners can serve no more reads, so that writes may ignore them.
-pub(super) fn is_over(owners: &[Owner], present: &[Owner], long_absent: &BTreeSet<NodeId>) -> bool {
+pub(super) fn is_over(owners: &[Owner], present: &[Owner], long_absent: &VecSet<NodeId>) -> bool {
     let is_left = |owner: &&Owner| owner.status != OwnerStatus::Former;
     if !owners.iter().filter(is_left).all(|owner| long_absent.contains(&owner.node)) {
         return false;
@@ -67,7 +66,7 @@ pub(super) fn is_over(owners: &[Owner], present: &[Owner], long_absent: &BTreeSe
         left * 2 > owners.len()
     };
     let all: Vec<&Owner> = owners.iter().collect();
-    let datacenters: BTreeSet<usize> = owners.iter().map(|owner| owner.datacenter).collect();
+    let datacenters: VecSet<usize> = owners.iter().map(|owner| owner.datacenter).collect();
     let is_over_in = |datacenter: usize| {
         let of = |owner: &&Owner| owner.datacenter == datacenter;
         let before: Vec<&Owner> = owners.iter().filter(of).collect();

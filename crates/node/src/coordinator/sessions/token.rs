@@ -8,11 +8,11 @@
 //! make its session wait for them. Decoding never panics.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Holders, SessionId, Token, TokenError};
 use causality::{Clock, ContextKey};
 use codec::{Coded, DecodeError, Reader, coded_struct};
+use sorted::{CompactSort as _, VecMap, VecSet};
 
 use super::Sessions;
 use crate::cluster::levels::Owner;
@@ -81,12 +81,12 @@ impl Sessions {
             let here = |shard: u16| {
                 Some((shard, (u64::MAX, cx.finished_clock(shard, cx.replicas.get(shard)?))))
             };
-            let mut shards: BTreeMap<_, _> = session.touched.iter().filter_map(here).collect();
+            let mut shards: VecMap<_, _> = session.touched.iter().filter_map(here).collect();
             for (shard, seen) in &session.seen {
                 shards.entry(*shard).or_insert((seen.last_use, Clock::new())).1.union(&seen.clock);
             }
             let mut shards: Vec<_> = shards.into_iter().collect();
-            shards.sort_by_key(|(_, (last_use, _))| Reverse(*last_use));
+            shards.compact_sort_by_key(|(_, (last_use, _))| Reverse(*last_use));
             let (count, mut bytes) = (shards.len(), Vec::new());
             let fits = |(_, clock): &(u16, Clock)| {
                 clock.put(&mut bytes);
@@ -126,7 +126,7 @@ pub(crate) fn datacenters_with(cx: &Context, token: &Token) -> Result<Holders, T
     Ok(token.shards.iter().map(|(shard, clock)| holders(cx, *shard, clock)).collect())
 }
 
-fn holders(cx: &Context, shard: u16, clock: &Clock) -> Option<BTreeSet<String>> {
+fn holders(cx: &Context, shard: u16, clock: &Clock) -> Option<VecSet<String>> {
     let replica = cx.replicas.get(shard).filter(|_| cx.is_complete(shard))?;
     let has_all = |owner: &&Owner| {
         let is_me = owner.node == cx.config.me;

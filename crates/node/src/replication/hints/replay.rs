@@ -1,9 +1,8 @@
 //! Hint replay: one replayer for each owner, at a bounded rate.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use causality::{Instant, NodeId};
 use cells::OpList;
+use sorted::{VecMap, VecSet};
 use wire::{After, Batch, Message, Outcome, ShardDot, ShardId, ShardOps};
 
 use super::{Flight, Hint, Hints, PAUSE_MS};
@@ -114,8 +113,8 @@ impl Hints {
 
     fn replay_to(&mut self, cx: &mut Context, owner: NodeId) {
         let (mut count, mut size) = (0, 0);
-        let mut by_shard: BTreeMap<u16, OpList> = BTreeMap::new();
-        let mut named: BTreeMap<u16, After> = BTreeMap::new();
+        let mut by_shard: VecMap<u16, OpList> = VecMap::new();
+        let mut named: VecMap<u16, After> = VecMap::new();
         while size < BATCH_SIZE_MAX
             && count < BATCH_COUNT_MAX
             && let Some(op_ref) = self.next_wanted(cx, owner, count)
@@ -141,7 +140,7 @@ impl Hints {
             self.replay_here(cx, by_shard, count);
             return;
         }
-        let mut requests = BTreeMap::new();
+        let mut requests = VecMap::new();
         for (shard, ops) in by_shard {
             let request = cx.new_request();
             requests.insert(request, shard);
@@ -156,7 +155,7 @@ impl Hints {
         let rate = cx.config.coordination.hint_bytes_per_second.max(1);
 
         if cx.is_mutated(Mutation::HintDroppedWhenSent) {
-            self.end_hints(cx, owner, count, &BTreeSet::new());
+            self.end_hints(cx, owner, count, &VecSet::new());
             return;
         }
         let Some(queue) = self.queues.get_mut(&owner) else { return };
@@ -174,8 +173,8 @@ impl Hints {
     }
 
     /// Applies the hints for this node itself, stored while it could not serve the shard.
-    fn replay_here(&mut self, cx: &mut Context, by_shard: BTreeMap<u16, OpList>, count: usize) {
-        let (me, mut failed) = (cx.config.me, BTreeSet::new());
+    fn replay_here(&mut self, cx: &mut Context, by_shard: VecMap<u16, OpList>, count: usize) {
+        let (me, mut failed) = (cx.config.me, VecSet::new());
         for (shard, ops) in by_shard {
             if apply_hints(cx, shard, &ops) == Outcome::Applied {
                 cx.emit(Effect::Applied { shard });
@@ -187,7 +186,7 @@ impl Hints {
     }
 
     /// Removes an owner's first `count` hints, except those of the `failed` shards.
-    fn end_hints(&mut self, cx: &mut Context, owner: NodeId, count: usize, failed: &BTreeSet<u16>) {
+    fn end_hints(&mut self, cx: &mut Context, owner: NodeId, count: usize, failed: &VecSet<u16>) {
         let Some(queue) = self.queues.get_mut(&owner) else { return };
         for op_ref in queue.end_batch(count, failed) {
             self.counts.replayed += 1;

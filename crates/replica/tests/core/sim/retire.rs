@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use causality::{Actor, NodeId};
 use replica::{Ballot, Mutation, ReplicaError, SealingRound};
+use sorted::VecSet;
 use wire::shard::Sealing;
 
 use super::{CheckResult, Sim};
@@ -45,7 +46,7 @@ impl Sim {
         }
         let actor = retired[self.rng.usize(0..retired.len())];
         self.ballot += 1;
-        let replicas: BTreeSet<NodeId> = alive.iter().map(|at| self.nodes[*at].id).collect();
+        let replicas: VecSet<NodeId> = alive.iter().map(|at| self.nodes[*at].id).collect();
         let (round, first) = SealingRound::start(actor, Ballot(self.ballot), replicas);
         self.broadcast(round, &first)
     }
