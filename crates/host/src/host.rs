@@ -8,7 +8,7 @@ use api::{Call, Keyspaces, PortRole};
 use causality::ContextKey;
 use futures_lite::future::zip;
 use http::documents::operators::Diagnosis;
-use node::{Node, Reply};
+use node::{Clocks, Node, OpenError, Reply};
 use redis::{ClientHub, Guard, MemoryBudget, Secret};
 use sorted::VecSet;
 use storage::DurableStore;
@@ -21,7 +21,7 @@ use crate::error::HostError;
 use crate::http::connection::accept_http;
 use crate::http::{Http, health};
 use crate::metadata::Metadata;
-use crate::platform::{Directory, Links, Platform, Stream};
+use crate::platform::{Directory, Links, Platform, Stream, Task};
 use crate::problems::state::Problems;
 use crate::shared::Shared;
 use crate::space::{self, FreeSpace};
@@ -41,7 +41,13 @@ const HAND_OVER_POLL: Duration = Duration::from_millis(5);
 /// A grace period after the handover, to answer calls that peers had already forwarded.
 const HAND_OVER_GRACE: Duration = Duration::from_millis(100);
 
+/// Makes a host's links from the inbox for what peers send, and the users.
+type Linker<'a> = &'a mut dyn FnMut(Rc<Inbox>, Rc<Guard>) -> Box<dyn Links>;
+
 /// A node, and all that serves its clients. Nothing happens unless [`Host::run`] is polled.
+///
+/// Its large methods are neither generic nor `async`. Either would compile them, and all that they
+/// use, once more in each driver.
 pub struct Host {
     shared: Rc<Shared>,
     clients: Rc<Clients>,
@@ -49,13 +55,18 @@ pub struct Host {
 }
 
 impl Host {
-    /// Connects a node with the world. `links` gets the inbox for what peers send, and the users.
+    /// Opens a node over its store, and connects it with the world.
+    ///
+    /// # Errors
+    /// As [`Node::open`].
     pub fn open(
         mut config: Config,
-        mut node: Node<DurableStore>,
+        store: DurableStore,
+        clocks: Clocks,
         (platform, directory): (Rc<dyn Platform>, Rc<dyn Directory>),
-        links: impl FnOnce(Rc<Inbox>, Rc<Guard>) -> Box<dyn Links>,
-    ) -> Self {
+        links: Linker<'_>,
+    ) -> Result<Self, OpenError> {
+        let mut node = Node::open(config.node.clone(), store, clocks)?;
         config.node.shard_count = node.settings().now.shard_count;
         node.set_key_lister(redis::list_keys);
         let view = view::of(&config, (platform.process().0, platform.now()), &node, &VecSet::new());
@@ -91,11 +102,16 @@ impl Host {
         });
         shared.limit_history();
         let clients = Clients::new(Rc::clone(&shared), view);
-        Self { http: Rc::new(Http::new(&shared)), shared, clients }
+        Ok(Self { http: Rc::new(Http::new(&shared)), shared, clients })
     }
 
     /// Runs turn after turn, and the tasks in the background. It ends only when the store fails.
-    pub async fn run(&self) -> HostError {
+    #[must_use]
+    pub fn run(&self) -> Task<'_, HostError> {
+        Box::pin(self.spawn_and_turn())
+    }
+
+    async fn spawn_and_turn(&self) -> HostError {
         let (shared, platform) = (Rc::clone(&self.shared), &self.shared.platform);
         platform.spawn(Box::pin(space::watch(Rc::clone(&shared))));
         platform.spawn(Box::pin(crate::fetching::watch(Rc::clone(&shared))));
@@ -207,8 +223,9 @@ impl Host {
     ///
     /// # Errors
     /// Why it would have no effect.
-    pub async fn set_password(&self, password: &Secret) -> Result<(), &'static str> {
-        self.shared.metadata.accounts.configure_password(password).await
+    #[must_use]
+    pub fn set_password<'a>(&'a self, password: &'a Secret) -> Task<'a, Result<(), &'static str>> {
+        Box::pin(self.shared.metadata.accounts.configure_password(password))
     }
 
     /// Replaces the cluster's secret, and those that are accepted beside it.
@@ -250,8 +267,11 @@ impl Host {
     }
 
     /// The second step: takes no more requests, and waits until clients have their last replies.
-    pub async fn drain(&self) {
-        zip(self.clients.drain(DRAIN_TIMEOUT), self.http.port.drain(DRAIN_TIMEOUT)).await;
+    #[must_use]
+    pub fn drain(&self) -> Task<'_> {
+        Box::pin(async {
+            zip(self.clients.drain(DRAIN_TIMEOUT), self.http.port.drain(DRAIN_TIMEOUT)).await;
+        })
     }
 
     /// The last step, after the platform has dropped its tasks: closes the store, so that the next

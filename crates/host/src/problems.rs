@@ -101,7 +101,7 @@ impl Shared {
         query: &PeerQuery,
         limit: Duration,
     ) -> VecMap<NodeId, Value> {
-        let answers = self.ask_some(peers, query, limit, |_| false).await;
+        let answers = self.ask_some(peers, query, limit, &|_| false).await;
         let mut unanswered = self.problems.unanswered.borrow_mut();
         unanswered.extend(peers.iter().copied());
         unanswered.retain(|peer| !answers.contains_key(peer));

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use host::{Host, HostError};
-use node::{Clocks, Node, OpenError, Origin};
+use node::{Clocks, OpenError, Origin};
 use storage::StoreError;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
@@ -296,7 +296,6 @@ fn open(
     crate::tls::fill_random(&mut tag);
     let (checked_incarnation, tag) = (identity.checked, causality::Tag(u16::from_le_bytes(tag)));
     let of_node = node::Config { checked_incarnation, tag, ..config.of_node(incarnation, origin) };
-    let node = Node::open(of_node.clone(), store, clocks)?;
     let of_host = host::Config {
         clients_count_max: connections.clients,
         http_count_max: connections.http,
@@ -304,11 +303,11 @@ fn open(
     };
     let directory = DataDirectory { path: config.data.clone(), identity: RefCell::new(identity) };
     let mut peers = None;
-    let host =
-        Host::open(of_host, node, (system::platform(), Rc::new(directory)), |inbox, users| {
-            let made = Rc::new(Peers::new(config, incarnation, inbox, users, tls.cloned()));
-            Box::new(PeerLinks(Rc::clone(peers.insert(made))))
-        });
+    let world = (system::platform(), Rc::new(directory) as _);
+    let host = Host::open(of_host, store, clocks, world, &mut |inbox, users| {
+        let made = Rc::new(Peers::new(config, incarnation, inbox, users, tls.cloned()));
+        Box::new(PeerLinks(Rc::clone(peers.insert(made))))
+    })?;
     Ok((Rc::new(host), peers.expect("the host has asked for its links")))
 }
 

@@ -147,17 +147,17 @@ impl Machine {
         if setup.is_broken(Mutation::ReplaySkipped) {
             while store.replay(&mut Vec::new()).map_err(|error| self.start_error(&error))? {}
         }
-        let opened = Node::open(self.config(setup), store, self.clocks(now));
-        let node = opened.map_err(|error| match error {
-            OpenError::Log(error) => self.start_error(&error),
-            error => self.damaged(&error.to_string()),
-        })?;
         let platform = SimPlatform::new(self.seed ^ self.opened << 32, setup.flush_ms_max);
         platform.set_time(Micros::from_millis(self.clock.monotonic(now)), wall);
         #[cfg(test)]
         platform.mutation.set(setup.mutation.and_then(Mutation::of_host));
-        let process =
-            Process::start(self.host_config(setup), node, platform, Rc::clone(&self.files));
+        let files = Rc::clone(&self.files);
+        let started =
+            Process::start(self.host_config(setup), store, self.clocks(now), platform, files);
+        let process = started.map_err(|error| match error {
+            OpenError::Log(error) => self.start_error(&error),
+            error => self.damaged(&error.to_string()),
+        })?;
         #[cfg(test)]
         process.host.node_mut().mutate(setup.mutation.and_then(Mutation::of_node));
         if self.opened == 1 {

@@ -11,7 +11,7 @@ use host::platform::Platform as _;
 use host::platform::{Directory, LinkState, Links};
 use host::simulated::SimPlatform;
 use host::{Config, Host, HostError, Inbox};
-use node::{Event, MemberStatus, Node, Reply, RequestId, SavedTime};
+use node::{Clocks, Event, MemberStatus, OpenError, Reply, RequestId, SavedTime};
 use storage::DurableStore;
 use wire::Message;
 
@@ -76,22 +76,24 @@ struct SimLinks(Rc<Outside>);
 impl Process {
     pub(crate) fn start(
         config: Config,
-        node: Node<DurableStore>,
+        store: DurableStore,
+        clocks: Clocks,
         platform: Rc<SimPlatform>,
         files: Rc<Files>,
-    ) -> Self {
+    ) -> Result<Self, OpenError> {
         let (outside, mut inbox) = (Rc::<Outside>::default(), None);
-        let host =
-            Rc::new(Host::open(config, node, (Rc::clone(&platform) as _, files), |made, _| {
-                inbox = Some(made);
-                Box::new(SimLinks(Rc::clone(&outside)))
-            }));
+        let world = (Rc::clone(&platform) as _, files as _);
+        let host = Rc::new(Host::open(config, store, clocks, world, &mut |made, _| {
+            inbox = Some(made);
+            Box::new(SimLinks(Rc::clone(&outside)))
+        })?);
         let (running, told) = (Rc::clone(&host), Rc::clone(&outside));
         platform.spawn(Box::pin(async move {
             let failure = running.run().await;
             told.output.borrow_mut().failure = Some(failure);
         }));
-        Self { host, platform, inbox: inbox.expect("the host has asked for its links"), outside }
+        let inbox = inbox.expect("the host has asked for its links");
+        Ok(Self { host, platform, inbox, outside })
     }
 
     /// Queues an event for the next turn. The reply to a call comes under its `request`.

@@ -187,7 +187,7 @@ impl Shared {
         query: &PeerQuery,
         limit: Duration,
     ) -> VecMap<NodeId, Value> {
-        self.ask_peers_until(query, limit, |_| false).await
+        self.ask_peers_until(query, limit, &|_| false).await
     }
 
     /// Like [`Self::ask_peers`], but returns as soon as `is_enough` holds.
@@ -195,7 +195,7 @@ impl Shared {
         &self,
         query: &PeerQuery,
         limit: Duration,
-        is_enough: impl Fn(&VecMap<NodeId, Value>) -> bool,
+        is_enough: &dyn Fn(&VecMap<NodeId, Value>) -> bool,
     ) -> VecMap<NodeId, Value> {
         // A node that has left, or is not admitted yet, may have a link and clients.
         let known = Vec::from_iter(self.node.borrow().known_peers());
@@ -209,7 +209,7 @@ impl Shared {
         query: &PeerQuery,
         limit: Duration,
     ) -> Option<Value> {
-        self.ask_some(&[peer], query, limit, |_| false).await.remove(&peer)
+        self.ask_some(&[peer], query, limit, &|_| false).await.remove(&peer)
     }
 
     /// Like [`Self::ask_peers_until`], for some of the peers.
@@ -218,7 +218,7 @@ impl Shared {
         peers: &[NodeId],
         query: &PeerQuery,
         limit: Duration,
-        is_enough: impl Fn(&VecMap<NodeId, Value>) -> bool,
+        is_enough: &dyn Fn(&VecMap<NodeId, Value>) -> bool,
     ) -> VecMap<NodeId, Value> {
         let is_linked =
             |id: &NodeId| self.peers.state(*id).is_up && self.node.borrow().is_linked_to(*id);

@@ -19,7 +19,7 @@ impl Shared {
             self.room_for_client_query().await;
             let query = PeerQuery::Holders { token: token.to_string() };
             let is_enough = |answers: &_| !completed(holders.clone(), answers).contains(&None);
-            let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, is_enough).await;
+            let answers = self.ask_peers_until(&query, REPORT_TIMEOUT, &is_enough).await;
             holders = completed(holders, &answers);
         }
         let all = VecSet::from_iter(self.active_members().into_iter().map(|it| it.datacenter));

@@ -183,7 +183,7 @@ impl Shared {
         if is_founded || accounts.knowledge() == Knowledge::Assumed {
             peers = self.in_turn(peers);
         }
-        let answers = self.ask_some(&peers, &query, REPORT_TIMEOUT, is_enough).await;
+        let answers = self.ask_some(&peers, &query, REPORT_TIMEOUT, &is_enough).await;
         is_founded |= self.node.borrow().is_founded();
         let mut new_count = 0;
         for copy in answers.values().filter_map(|answer| Copy::deserialize(answer).ok()) {

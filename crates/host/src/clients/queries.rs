@@ -215,7 +215,7 @@ impl Clients {
             let mut up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
             up.all(|node| node.id == view.me || answers.contains_key(&node.id))
         };
-        let answers = self.shared.ask_peers_until(&query, REPORT_TIMEOUT, have_all_answered).await;
+        let answers = self.shared.ask_peers_until(&query, REPORT_TIMEOUT, &have_all_answered).await;
         for (node, answer) in answers {
             let (count, lines) = <(usize, String)>::deserialize(answer).map_err(|_| {
                 format!("ERR node {} has too many clients to list: use a filter", node.0)
@@ -249,7 +249,7 @@ impl Clients {
         if answers[0].is_null() {
             let is_ended = |answers: &VecMap<_, Value>| answers.values().any(|one| !one.is_null());
             answers.extend(
-                self.shared.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values(),
+                self.shared.ask_peers_until(&query, REPORT_TIMEOUT, &is_ended).await.into_values(),
             );
         }
         match answers.iter().find(|answer| !answer.is_null()) {

@@ -242,7 +242,7 @@ impl Shared {
             self.platform.sleep(INTERVAL).await;
             let age_ms = self.platform.now().since(healed_at) + lasted.ms();
             let query = PeerQuery::Partition { between: between.map(String::clone), age_ms };
-            let answers = self.ask_some(asked, &query, OPERATOR_TIMEOUT, |_| false).await;
+            let answers = self.ask_some(asked, &query, OPERATOR_TIMEOUT, &|_| false).await;
             let is_slow = |id: &NodeId| !answers.contains_key(id) && self.peers.state(*id).is_up;
             let asks_again =
                 asked.iter().any(is_slow) && self.platform.now().since(healed_at) < ASKING_MS;
