@@ -54,7 +54,7 @@ pub(crate) fn moment(up: &Up, url: &str) -> String {
     };
     let second: u64 =
         say(&mut up.client(1), "EVAL return(redis.call('time')[1]) 0").parse().unwrap();
-    let now = server::Timestamp(causality::Millis((second + 1) * 1_000)).to_string();
+    let now = server::config::Timestamp(causality::Millis((second + 1) * 1_000)).to_string();
     until("the moment is archived", TIMEOUT, || newest().filter(|newest| *newest >= now));
     now
 }

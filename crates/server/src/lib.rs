@@ -1,11 +1,10 @@
-//! The driver that runs a [`host::Host`] in production: sockets, TLS, threads, files, the machine's
-//! clocks, and the configuration.
+//! The driver that runs a [`host::Host`] in production: sockets, TLS, threads, files, and the
+//! machine's clocks.
 //!
 //! It implements the traits of [`host::platform`], and decides nothing about clients or data. One
 //! thread runs all tasks. ARCHITECTURE.md has a table of the modules.
 
 mod clock;
-pub mod config;
 mod disk;
 mod http_thread;
 mod log;
@@ -14,18 +13,17 @@ mod peers;
 mod restore;
 mod serve;
 mod system;
-mod timestamp;
 pub mod tls;
 
+pub use config;
 pub use disk::admin_reset::AdminReset;
 pub use disk::identity::DirectoryError;
 pub use http_thread::start_http_thread;
-pub use log::{Format, Log};
+pub use log::start_logging;
 pub use restore::RestoredDirectory;
 pub use serve::joining::{Join, JoinError, join_request};
 pub use serve::reload::Sources;
 pub use serve::{ServeError, check_files, serve, stop_requested};
-pub use timestamp::Timestamp;
 
 // The allocator's entry points are compiled where it is declared, and the profile `release` does
 // not optimize the binary's own crate. For the same reason `serve` is not generic.

@@ -6,73 +6,40 @@
 use std::io;
 use std::sync::{PoisonError, RwLock};
 
+use config::{Format, Log};
 use tracing::{Level, Metadata, warn};
 use tracing_subscriber::filter::{ParseError, Targets, dynamic_filter_fn};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, fmt};
 
-/// The values of `log_level`.
-pub(crate) const LEVELS: [(&str, Level); 4] = [
-    ("error", Level::ERROR),
-    ("warn", Level::WARN),
-    ("info", Level::INFO),
-    ("debug", Level::DEBUG),
-];
-
 /// What is logged now, and in which format. A reload changes both.
 static CURRENT: RwLock<Option<(Targets, Format)>> = RwLock::new(None);
 
-/// The format of log lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// For people.
-    Text,
-    /// For programs.
-    Json,
-}
-
-/// What is logged, and how.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Log {
-    /// The most verbose level that is logged, where `RUST_LOG` names none.
-    pub level: Level,
-    /// The format of lines.
-    pub format: Format,
-}
-
-impl Default for Log {
-    fn default() -> Self {
-        Self { level: Level::INFO, format: Format::Text }
+/// Makes this process log so from now on.
+pub fn start_logging(log: Log) {
+    let targets = targets(log, &std::env::var("RUST_LOG").unwrap_or_default());
+    let used = targets.as_ref().cloned().unwrap_or(Targets::new().with_default(log.level));
+    let earlier =
+        CURRENT.write().unwrap_or_else(PoisonError::into_inner).replace((used, log.format));
+    if earlier.is_some() {
+        return;
+    }
+    subscribe();
+    if let Err(error) = targets {
+        warn!(
+            event = "log_filter_invalid",
+            "RUST_LOG is ignored: {error}. It takes a list such as `warn,server::peers=debug`"
+        );
     }
 }
 
-impl Log {
-    /// Makes this process log so from now on.
-    pub fn apply(self) {
-        let targets = self.targets(&std::env::var("RUST_LOG").unwrap_or_default());
-        let used = targets.as_ref().cloned().unwrap_or(Targets::new().with_default(self.level));
-        let earlier =
-            CURRENT.write().unwrap_or_else(PoisonError::into_inner).replace((used, self.format));
-        if earlier.is_some() {
-            return;
-        }
-        subscribe();
-        if let Err(error) = targets {
-            warn!(
-                event = "log_filter_invalid",
-                "RUST_LOG is ignored: {error}. It takes a list such as `warn,server::peers=debug`"
-            );
-        }
-    }
-
-    /// A variable that was set for another program names only that one's modules. It must not
-    /// silence ours, so `log_level` holds wherever it is silent.
-    fn targets(self, rust_log: &str) -> Result<Targets, ParseError> {
-        let targets = if rust_log.is_empty() { Targets::new() } else { rust_log.parse()? };
-        let default = targets.default_level().unwrap_or(self.level.into());
-        Ok(targets.with_default(default))
-    }
+/// A variable that was set for another program names only that one's modules. It must not
+/// silence ours, so `log_level` holds wherever it is silent.
+fn targets(log: Log, rust_log: &str) -> Result<Targets, ParseError> {
+    let targets = if rust_log.is_empty() { Targets::new() } else { rust_log.parse()? };
+    let default = targets.default_level().unwrap_or(log.level.into());
+    Ok(targets.with_default(default))
 }
 
 /// Both formats are subscribed from the start, because each must have seen a span begin.
@@ -109,9 +76,9 @@ mod tests {
             ("server::peers=debug", "node", Level::DEBUG, false),
             ("another_program=trace", "node", Level::INFO, true),
         ] {
-            let targets = Log::default().targets(rust_log).unwrap();
+            let targets = targets(Log::default(), rust_log).unwrap();
             assert_eq!(targets.would_enable(target, &level), is_logged, "{rust_log} {target}");
         }
-        assert!(Log::default().targets("node=loud").is_err());
+        assert!(targets(Log::default(), "node=loud").is_err());
     }
 }

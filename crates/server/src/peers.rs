@@ -37,11 +37,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, error, info, warn};
 use wire::{Message, Reason};
 
-use crate::config::{Address, Config, Secrets};
 use crate::net;
 use crate::net::socket::Socket;
 use crate::tls::Tls;
 use backoff::Backoff;
+use config::{Address, Config, Secrets};
 use credentials::Watch;
 use handshake::{Established, Framed, HandshakeError, Handshaker, Purpose, Side};
 use heartbeats::Heartbeats;

@@ -14,10 +14,10 @@ use storage::DurableStore;
 use wire::HomeChoice;
 
 use crate::clock;
-use crate::config::Config;
 use crate::disk::identity::{self, DirectoryError, Identity, RESTORING, unusable};
 use crate::disk::store;
 use crate::serve::ServeError;
+use config::Config;
 
 /// A new data directory. If it is dropped unfinished, what was written there is removed.
 #[derive(Debug)]

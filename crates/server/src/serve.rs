@@ -23,7 +23,6 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 use tracing::{error_span, info, warn};
 
-use crate::config::{Config, idle_sloppy_quorums, sharding};
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::{DataDirectory, saved_time, store};
 use crate::net::client;
@@ -36,6 +35,7 @@ use crate::serve::reload::{Parts, Reloads, Sources};
 use crate::serve::systemd::State;
 use crate::tls::{Tls, TlsError};
 use crate::{clock, system};
+use config::{Config, idle_sloppy_quorums, sharding};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -133,7 +133,7 @@ pub fn serve(
     parent: Option<u32>,
     ready: fn(&str),
 ) -> Result<(), ServeError> {
-    config.log.apply();
+    crate::log::start_logging(config.log);
     let _in_node = error_span!("node", id = config.me.0).entered();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;

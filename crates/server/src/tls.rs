@@ -10,7 +10,7 @@
 //! proves its identity with the cluster's secret, bound to the TLS connection.
 
 mod client;
-mod config;
+mod error;
 mod files;
 mod subject;
 mod verifier;
@@ -27,7 +27,8 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 pub use client::{ClientTls, ServerTls, Stream, connect, explain_io_error};
-pub use config::{ClientsTls, TlsConfig, TlsError};
+pub use config::{ClientsTls, TlsConfig};
+pub use error::TlsError;
 use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;

@@ -79,6 +79,7 @@ const TABLE: &[(&str, May)] = &[
     ),
     // Drivers and tools.
     ("histories", Use(&["resp"])),
+    ("config", Use(&["api", "causality", "host", "node", "placement", "redis", "storage"])),
     ("server", AllBut("sim")),
     ("sim", AllBut("server")),
     ("starling", All),

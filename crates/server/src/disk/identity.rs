@@ -27,7 +27,7 @@ use storage::RealDisk;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::config::Config;
+use config::Config;
 
 /// The file by which an unfinished restore is known.
 pub(crate) const RESTORING: &str = "restoring";

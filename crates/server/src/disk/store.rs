@@ -9,10 +9,10 @@ use std::thread;
 use storage::{BackgroundTask, DurableStore, RealDisk, Report};
 use tracing::{error, warn};
 
-use crate::config::Config;
 use crate::disk::identity;
 use crate::serve::ServeError;
 use crate::tls::random;
+use config::Config;
 
 /// Opens the store of a node.
 pub(crate) fn open(config: &Config) -> Result<DurableStore, ServeError> {

@@ -3,7 +3,7 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-use crate::config::Config;
+use config::Config;
 
 /// The most HTTP connections, if the limit allows.
 const HTTP_COUNT: u64 = 1024;

@@ -32,10 +32,10 @@ use wire::{
     ProtocolVersion, Reason, RequestId, Scan, VersionError, WireError, scan,
 };
 
-use crate::config::{Config, Secrets};
 use crate::net::socket::Socket;
 use crate::system;
 use crate::tls::random;
+use config::{Config, Secrets};
 
 /// The size limit of a frame before authentication.
 const HANDSHAKE_LIMIT: FrameLimit = FrameLimit(4096);

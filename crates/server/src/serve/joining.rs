@@ -16,9 +16,9 @@ use thiserror::Error;
 use tracing::{info, warn};
 use wire::{ProtocolRange, Roster, VersionError};
 
-use crate::config::Config;
 use crate::disk::identity::Identity;
 use crate::tls::{self, ClientTls, ClientsTls, TlsError};
+use config::Config;
 
 /// The timeout of connecting, and of each read and write.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,10 +16,10 @@ use tracing::{info, warn};
 
 use super::systemd::{self, State};
 use crate::clock;
-use crate::config::{Config, Secrets, Settings};
 use crate::net::encrypted::EncryptedClients;
 use crate::peers::Peers;
 use crate::tls::{Renewed, Tls};
+use config::{Config, Secrets, Settings};
 
 /// How often the certificates and the file of the secret are read.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -177,7 +177,7 @@ impl Reloads {
         applied.extend((next.log.level != running.log.level).then_some("log_level"));
         applied.extend((next.log.format != running.log.format).then_some("log_format"));
         running.log = next.log;
-        running.log.apply();
+        crate::log::start_logging(running.log);
         if let Some(password) = next.password.filter(|it| running.password.as_ref() != Some(it)) {
             match host.set_password(&password).await {
                 Ok(()) => {

@@ -7,7 +7,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::config::TlsError;
+use super::error::TlsError;
 
 /// A certificate chain and its private key.
 #[derive(Debug, PartialEq, Eq)]

@@ -3,8 +3,7 @@
 use std::str::FromStr;
 
 use causality::Millis;
-use server::Timestamp;
-use server::config::Span;
+use server::config::{Span, Timestamp};
 
 /// The moment that a restore is to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -199,7 +199,7 @@ fn client_keys_count(replica: &replica::Replica) -> u64 {
 }
 
 fn moment_in(name: &str) -> Option<Millis> {
-    server::Timestamp::in_name(name).map(|moment| moment.0)
+    server::config::Timestamp::in_name(name).map(|moment| moment.0)
 }
 
 /// A node's settings, as `starling serve --config` would have them.

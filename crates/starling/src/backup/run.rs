@@ -9,8 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use archive::{Archive, Archiver, Catalog, Error, Keeper, Notice, Options, Quality};
 use causality::{Instant, Millis};
 use clap::Args;
-use server::Log;
-use server::config::{Size, Span};
+use server::config::{Log, Size, Span};
 use tracing::{error, info, warn};
 use wire::archive::Cluster;
 
@@ -95,7 +94,7 @@ struct Driver {
 
 impl Run {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        Log::default().apply();
+        server::start_logging(Log::default());
         let Common { location, node, .. } = &self.common;
         let interval_ms = self.interval.unwrap_or(if location.is_local() { 200 } else { 1_000 });
         let listening = self.feed.listen(node)?;

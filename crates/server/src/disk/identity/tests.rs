@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 
 use super::*;
-use crate::config::Settings;
+use config::Settings;
 
 const NOW: Millis = Millis(1_800_000_000_000);
 

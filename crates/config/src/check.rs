@@ -111,7 +111,7 @@ fn check_protection(
 
 impl Config {
     /// Returns a client port beyond loopback, if there is one and no password.
-    pub(crate) fn unguarded_address(&self) -> Option<SocketAddr> {
+    pub fn unguarded_address(&self) -> Option<SocketAddr> {
         public_client_port(self).filter(|_| self.password.is_none()).map(|port| port.1)
     }
 }
@@ -209,7 +209,10 @@ fn secrets(settings: &Settings) -> Result<Secrets, ConfigError> {
 
 impl Secrets {
     /// Reads the file that `cluster_secret_file` names.
-    pub(crate) fn from_file(path: &Path) -> Result<Self, ConfigError> {
+    ///
+    /// # Errors
+    /// The file cannot be read, or holds no secret.
+    pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
         secret_in("cluster_secret_file", path).map(|text| Self::parse(&text))
     }
 }

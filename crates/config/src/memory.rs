@@ -9,7 +9,7 @@ const STORE_PART: u64 = 3;
 const UNKNOWN_SIZE: u64 = 3 << 30;
 
 /// With less memory, the store would write tables constantly.
-pub(super) const STORE_MEMORY_MIN: usize = 16 << 20;
+pub(crate) const STORE_MEMORY_MIN: usize = 16 << 20;
 
 /// Returns the default of `store_memory_max` for each of `nodes_count` nodes on this machine.
 #[must_use]

@@ -1,8 +1,6 @@
-//! Where certificates are, what is demanded of clients, and what can be wrong with either.
+//! Where certificates are, and what is demanded of clients.
 
 use std::path::PathBuf;
-
-use thiserror::Error;
 
 /// Where certificates are, and which side must present one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,23 +26,4 @@ pub enum ClientsTls {
     Certificate,
     /// Like `Certificate`, and the common name selects the user.
     User,
-}
-
-/// Why certificates cannot be used. Any previously loaded certificates stay in use.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum TlsError {
-    /// A file cannot be read or parsed, or no peer would accept the certificate in it.
-    #[error("`{key}` is {path}: {what}")]
-    File {
-        /// The setting that names the file.
-        key: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        what: String,
-    },
-    /// An error from rustls.
-    #[error("TLS: {0}")]
-    Library(#[from] rustls::Error),
 }

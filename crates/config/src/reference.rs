@@ -9,7 +9,7 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md"
 const OPENING: &str = "\
 # Settings
 
-<!-- Generated from default.toml: STARLING_REWRITE=1 cargo test -p starling-server reference -->
+<!-- Generated from default.toml: STARLING_REWRITE=1 cargo test -p starling-config reference -->
 
 Every setting of a node is a key in its configuration file, a flag of `starling serve`, and an
 environment variable. Flags override the environment, which overrides the file.

@@ -13,7 +13,7 @@ pub struct Secrets(Vec<String>);
 
 impl Secrets {
     /// Takes the lines that are not blank, without surrounding whitespace.
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let lines: Vec<String> = lines.map(str::to_owned).collect();
         Self(if lines.is_empty() { vec![String::new()] } else { lines })
@@ -26,19 +26,22 @@ impl Secrets {
     }
 
     /// Returns the keys that are accepted beside it.
-    pub(crate) fn other_keys(&self) -> Vec<ContextKey> {
+    pub fn other_keys(&self) -> Vec<ContextKey> {
         self.accepted().skip(1).map(key_of).collect()
     }
 
-    pub(crate) fn used(&self) -> &str {
+    /// Returns the secret that this node proves.
+    pub fn used(&self) -> &str {
         &self.0[0]
     }
 
-    pub(crate) fn accepted(&self) -> impl Iterator<Item = &str> {
+    /// Returns the secrets that peers may prove, the used one first.
+    pub fn accepted(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether no secret is set.
+    pub fn is_empty(&self) -> bool {
         self.used().is_empty()
     }
 }

@@ -56,7 +56,7 @@ pub fn explain(config: &Config) -> String {
 }
 
 /// A warning if sloppy quorums are asked for, and each founder owns every shard.
-pub(crate) fn idle_sloppy_quorums(config: &Config) -> Option<&'static str> {
+pub fn idle_sloppy_quorums(config: &Config) -> Option<&'static str> {
     let founding = config.founding();
     let beside = |name: &str| config.members.iter().filter(|it| it.datacenter == name).count();
     let has_spare =
@@ -69,7 +69,7 @@ pub(crate) fn idle_sloppy_quorums(config: &Config) -> Option<&'static str> {
 }
 
 /// Says whether a cluster is sharded, and what that means for applications.
-pub(crate) const fn sharding(settings: ClusterSettings) -> &'static str {
+pub const fn sharding(settings: ClusterSettings) -> &'static str {
     match settings.primaries {
         PrimaryMode::One => {
             "not sharded: every node has every key, and any keys can be used together"

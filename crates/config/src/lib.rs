@@ -10,10 +10,13 @@
 mod check;
 mod error;
 mod explain;
+mod log;
 mod memory;
 mod secrets;
 mod settings;
 mod spelling;
+mod timestamp;
+mod tls;
 mod units;
 
 use std::net::SocketAddr;
@@ -26,19 +29,18 @@ use redis::{MemoryLimits, Secret};
 use storage::{FlushPolicy, Millis, Options};
 
 pub use error::ConfigError;
-pub use explain::explain;
-pub(crate) use explain::{idle_sloppy_quorums, sharding};
+pub use explain::{explain, idle_sloppy_quorums, sharding};
 pub use host::{Address, Member};
+pub use log::{Format, Log};
 pub use memory::store_memory;
 pub use secrets::Secrets;
 pub use settings::Settings;
+pub use timestamp::Timestamp;
+pub use tls::{ClientsTls, TlsConfig};
 pub use units::{Size, Span};
 
-use crate::log::Log;
-use crate::tls::{ClientsTls, TlsConfig};
-
 /// The defaults, commented: what `starling config default` prints.
-pub const DEFAULT_TOML: &str = include_str!("config/default.toml");
+pub const DEFAULT_TOML: &str = include_str!("default.toml");
 
 /// The interval of the `periodic` flush policy.
 const FLUSH_PERIOD: Millis = Millis(1000);
@@ -180,7 +182,7 @@ impl Config {
     }
 
     /// Returns the configuration of the host around a node.
-    pub(crate) fn of_host(&self, node: node::Config) -> host::Config {
+    pub fn of_host(&self, node: node::Config) -> host::Config {
         host::Config {
             password: self.password.clone(),
             salt_key: (!self.secrets.is_empty()).then(|| node.secret.clone()),
@@ -210,12 +212,12 @@ impl Config {
     }
 
     /// Returns the settings of a cluster that this node founds.
-    pub(crate) fn founding(&self) -> ClusterSettings {
+    pub fn founding(&self) -> ClusterSettings {
         self.of_node(Incarnation(0), Origin::Founder).settings()
     }
 
     /// Returns the settings of the node.
-    pub(crate) fn of_node(&self, incarnation: Incarnation, origin: Origin) -> node::Config {
+    pub fn of_node(&self, incarnation: Incarnation, origin: Origin) -> node::Config {
         let members = self.members.iter().map(|member| node::MemberConfig {
             id: member.id(),
             datacenter: member.datacenter.clone(),
@@ -259,7 +261,7 @@ impl Config {
     }
 
     /// Returns the settings of the store; `store` is the id that a new one gets.
-    pub(crate) fn of_store(&self, store: u128) -> Options {
+    pub fn of_store(&self, store: u128) -> Options {
         Options {
             cluster: u128::from(self.cluster),
             store,

@@ -21,7 +21,7 @@ pub struct Span(pub u64);
 impl Size {
     const EXPECTED: &str = "a size like 512kb, 64mb or 4gb, or a number of bytes";
 
-    pub(super) fn in_memory(self) -> usize {
+    pub(crate) fn in_memory(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
 }
@@ -87,7 +87,7 @@ impl<'de> Deserialize<'de> for Span {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
+    use crate::Settings;
 
     #[test]
     fn a_file_takes_numbers_and_units() {

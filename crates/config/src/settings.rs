@@ -31,7 +31,7 @@ macro_rules! settings {
 
         impl Settings {
             /// Every key, in the order of the file.
-            pub(super) const KEYS: &[&str] = &[$(stringify!($key)),*];
+            pub(crate) const KEYS: &[&str] = &[$(stringify!($key)),*];
 
             /// Fills unset keys from `below`.
             #[must_use]
@@ -204,7 +204,7 @@ impl Settings {
     }
 
     /// Returns the keys whose values differ, with defaults for those that are not set.
-    pub(crate) fn differences(&self, other: &Self) -> Vec<&'static str> {
+    pub fn differences(&self, other: &Self) -> Vec<&'static str> {
         let values = |it: &Self| VecMap::from_iter(it.clone().over(Self::defaults()).pairs());
         let (ours, theirs) = (values(self), values(other));
         Self::KEYS.iter().copied().filter(|key| ours.get(key) != theirs.get(key)).collect()

@@ -3,7 +3,7 @@
 use super::error::ConfigError;
 
 /// Converts a TOML error, with a suggestion if a key is unknown.
-pub(super) fn explain(text: &str, error: &toml::de::Error) -> ConfigError {
+pub(crate) fn explain(text: &str, error: &toml::de::Error) -> ConfigError {
     let start = error.span().map_or(0, |span| span.start);
     let before = text.get(..start).unwrap_or_default();
     let line = before.matches('\n').count() + 1;
