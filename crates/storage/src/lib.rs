@@ -47,6 +47,7 @@ mod history;
 mod identity;
 mod log;
 mod manifest;
+#[cfg(feature = "memory-store")]
 mod memory;
 mod memtable;
 mod options;
@@ -66,6 +67,7 @@ pub use disk::{
 pub use durable::{DurableStore, PendingRead, ReadResult, Ticket, Usage, Work};
 pub use history::{LogHistory, LogMark, Logged};
 pub use log::{FlushResult, GroupCommit, PendingFlush};
+#[cfg(feature = "memory-store")]
 pub use memory::{Effort, MemoryStore};
 pub use options::{FlushPolicy, Millis, Options};
 pub use overlay::{Overlaid, Overlay};
