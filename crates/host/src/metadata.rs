@@ -12,7 +12,8 @@
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
 //! later wins. Invariant: a node that cannot reload keeps its last known records, and one that
-//! lacks any of them serves no client. It would acknowledge writes at the wrong level.
+//! lacks any of them serves no client. It would acknowledge writes at the wrong level. There are
+//! two exceptions, in [`Knowledge`]: while no cluster is known, and for an operator after a reset.
 //!
 //! Without a majority, levels can still be changed: one owner stores the change, and the nodes in
 //! reach amend their copies. They never reload at a lower level, since an owner that has fallen
@@ -45,7 +46,7 @@ use accounts::{Accounts, Knowledge};
 use keyspaces::Keyspaces;
 use local_copy::{LocalCopy, Pairs, World};
 use parameters::Parameters;
-use record::Record;
+use record::{Record, Settings as _};
 
 /// The reload interval. It is shorter after a failure, since a node that has been cut off must
 /// learn of revocations before it serves for long; and shorter still before the first success.
@@ -138,6 +139,10 @@ impl Metadata {
             }
         };
         zip(users, zip(self.keyspaces.take_nearest(), self.parameters.take_nearest())).await;
+    }
+
+    pub(crate) fn has_copies(&self) -> bool {
+        self.accounts.has_copy() && self.keyspaces.has_copy() && self.parameters.has_copy()
     }
 
     /// `None` unless this node has all records.

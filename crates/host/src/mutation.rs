@@ -44,6 +44,10 @@ pub enum Mutation {
     UnknownUsersAssumed,
     /// A starting node serves as soon as it has the users, whatever it has of the settings.
     SettingsNotAwaited,
+    /// After a reset of the admin password, a node without copies takes them for empty.
+    ResetAssumesDefaults,
+    /// An earlier change of the admin password revokes a reset that has not seen it.
+    ResetMerges,
     /// Of concurrent changes of a user the later wins, also over a revocation.
     LastChangeOfUserWins,
     /// A change of a user is stored although another has come between its read and its write.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::CallError;
 use causality::NodeId;
 use futures_lite::future::zip;
-use redis::{DEFAULT_USER, USERS_UNKNOWN, User};
+use redis::{USERS_UNKNOWN, User};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sorted::{CompactSort as _, VecMap};
@@ -86,7 +86,7 @@ impl Shared {
         }
         let count = names.iter().filter(|name| exists(name)).count();
         let now = self.now().time;
-        let drafts = Vec::from_iter(names.iter().map(|name| accounts.replace(name, None, now)));
+        let drafts = Vec::from_iter(names.iter().map(|name| accounts.delete(name, now)));
         if !drafts.is_empty() {
             self.revoke(&drafts, None).await?;
         }
@@ -166,10 +166,12 @@ impl Shared {
     /// revoke would win in the cluster that it may yet turn out to belong to.
     fn known_accounts(&self) -> Result<&Accounts, String> {
         let accounts = &self.metadata.accounts;
-        if accounts.knowledge() != Knowledge::Known {
-            return Err(format!("NOREPLICAS users cannot be changed: {}", CallError::NotFounded));
-        }
-        Ok(accounts)
+        let reason = match accounts.knowledge() {
+            Knowledge::Known => return Ok(accounts),
+            Knowledge::Unknown => "this node has not received them from its peers yet".into(),
+            Knowledge::Awaited | Knowledge::Assumed => CallError::NotFounded.to_string(),
+        };
+        Err(format!("NOREPLICAS users cannot be changed: {reason}"))
     }
 
     async fn ask_for_metadata(&self) -> Knowledge {
@@ -197,8 +199,7 @@ impl Shared {
             let loaded = zip(self.metadata.reload(), self.metadata.take_nearest());
             self.platform.timeout(REPORT_TIMEOUT, loaded).await;
         }
-        let has_copies = self.metadata.copies().is_some();
-        if has_copies || self.platform.is_mutated(Mutation::UnknownUsersAssumed) {
+        if self.metadata.has_copies() || self.platform.is_mutated(Mutation::UnknownUsersAssumed) {
             return Knowledge::Known;
         }
         // An emptied founder looks like a new one, and its configured password may have been
@@ -242,15 +243,17 @@ impl Shared {
             warn!(event = "admin_reset_failed", "the file `{RESET_FILE}` is ignored: {error}");
             return;
         }
-        // A revocation that this node has missed would also take the new password away.
+        // A revocation that this node has seen is overruled whatever the clocks say.
         let _ = self.metadata.reload().await;
         let me = self.config.node.me;
         self.log_reset(me);
-        let drafts = [accounts.replace(DEFAULT_USER, Some(&admin), self.now().time)];
+        let drafts = [accounts.reset_admin(&admin, self.now().time)];
         let reset = self.revoke(&drafts, Some(me.0)).await;
-        // The operator must get in, even if the node has no copy of anything else.
-        self.metadata.take(Copies::default());
-        accounts.set_knowledge(Knowledge::Known);
+        accounts.admit_admin();
+        if self.platform.is_mutated(Mutation::ResetAssumesDefaults) {
+            self.metadata.take(Copies::default());
+            accounts.set_knowledge(Knowledge::Known);
+        }
         let emptied = || self.directory.write(RESET_FILE, "").map_err(|error| error.to_string());
         if let Err(error) = reset.and_then(|()| emptied()) {
             warn!(event = "admin_reset_failed", "{error}");

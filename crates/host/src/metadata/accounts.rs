@@ -36,7 +36,8 @@ const USERS_SIZE_MAX: usize = 4 << 20;
 pub(crate) enum Knowledge {
     /// It is finding out, and its clients wait.
     Awaited,
-    /// It has no copy, and nobody in reach has one. It lets nobody in.
+    /// It has no copy, and nobody in reach has one. It lets nobody in, except for an operator who
+    /// has reset the user `default` through this node's files.
     Unknown,
     /// No cluster has been founded, so there is only the configured user.
     Assumed,
@@ -67,6 +68,8 @@ pub(crate) struct Accounts {
     adopted: RefCell<Vec<Version>>,
     standings: RefCell<VecMap<String, Standing>>,
     knowledge: Cell<Knowledge>,
+    /// The user `default` has been reset here, so it is known even if no other user is.
+    is_admin_known: Cell<bool>,
     /// Taken by a draft. If that may have been stored without being held, it is not put back: its
     /// next revocation would seem to follow one that it has not seen.
     author: Cell<Option<Author>>,
@@ -94,6 +97,7 @@ impl Accounts {
             adopted: RefCell::default(),
             standings: RefCell::default(),
             knowledge: Cell::new(Knowledge::Awaited),
+            is_admin_known: Cell::new(false),
             author: Cell::new(None),
             endings: RefCell::default(),
             changed: Waiters::default(),
@@ -121,6 +125,12 @@ impl Accounts {
             self.endings.borrow_mut().get_or_insert_default();
             self.changed.wake_all();
         }
+    }
+
+    /// Lets the user `default` in, whatever else this node lacks.
+    pub(crate) fn admit_admin(&self) {
+        self.is_admin_known.set(true);
+        self.put_in_effect(&self.versions());
     }
 
     /// Waits until something `holds` that depends on the users, or on the knowledge of them.
@@ -300,9 +310,20 @@ impl Accounts {
         Ok(draft)
     }
 
-    /// Replaces or deletes a user, whatever it is now, and ends its connections.
-    pub(crate) fn replace(&self, name: &str, user: Option<&User>, now: Millis) -> Draft {
-        self.draft_on(&self.versions(), name, user, Effect::REVOKES_ALL, now)
+    /// Deletes a user, and ends its connections.
+    pub(crate) fn delete(&self, name: &str, now: Millis) -> Draft {
+        self.draft_on(&self.versions(), name, None, Effect::REVOKES_ALL, now)
+    }
+
+    /// Replaces the user `default`, whatever it is now, and ends its connections.
+    pub(crate) fn reset_admin(&self, admin: &User, now: Millis) -> Draft {
+        let versions = self.versions();
+        let mut draft =
+            self.draft_on(&versions, DEFAULT_USER, Some(admin), Effect::REVOKES_ALL, now);
+        if !self.record.platform.is_mutated(Mutation::ResetMerges) {
+            draft.version.mark_as_reset();
+        }
+        draft
     }
 
     /// Stores a draft, unless the users have changed since they were read.
@@ -423,6 +444,9 @@ impl Accounts {
         }
         self.endings.replace(Some(endings));
         let users = match self.knowledge.get() {
+            Knowledge::Unknown if self.is_admin_known.get() => {
+                Users::new([], standings[DEFAULT_USER].user.clone().unwrap_or_default())
+            }
             Knowledge::Unknown => Users::unknown(),
             _ => {
                 let users = standings.iter().filter_map(|(name, standing)| {

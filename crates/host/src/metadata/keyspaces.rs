@@ -8,7 +8,7 @@ use sorted::VecMap;
 use tracing::warn;
 
 use super::local_copy::Pairs;
-use super::record::{Record, Stored, setting};
+use super::record::{Record, Settings, Stored, setting};
 
 pub(crate) struct Keyspaces {
     record: Record,
@@ -31,22 +31,6 @@ impl Keyspaces {
             self.apply_record();
         }
         Ok(())
-    }
-
-    pub(super) fn copy(&self) -> Option<Pairs> {
-        self.record.copy.get()
-    }
-
-    pub(super) fn take(&self, pairs: Pairs) {
-        if self.record.take(pairs) {
-            self.apply_record();
-        }
-    }
-
-    pub(super) async fn take_nearest(&self) {
-        if let Some(pairs) = self.record.read_if_missing().await {
-            self.take(pairs);
-        }
     }
 
     /// Changes a keyspace's default consistency in the whole cluster. Returns the fields that peers
@@ -79,8 +63,14 @@ impl Keyspaces {
             self.apply_record();
         }
     }
+}
 
-    /// Applies the record. Invalid fields are skipped, since a later release may have written them.
+impl Settings for Keyspaces {
+    fn record(&self) -> &Record {
+        &self.record
+    }
+
+    /// Invalid fields are skipped, since a later release may have written them.
     fn apply_record(&self) {
         keyspaces().for_each(|(keyspace, _)| {
             self.default_consistency.set(keyspace, Consistency::default());

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use redis::{ClientHub, is_cluster_parameter, is_tuning_parameter};
 
 use super::local_copy::Pairs;
-use super::record::Record;
+use super::record::{Record, Settings};
 
 pub(crate) struct Parameters {
     record: Record,
@@ -21,7 +21,7 @@ impl Parameters {
     /// Sets the parameters in a hub, now and whenever they change.
     pub(crate) fn follow_in(&self, hub: &Rc<ClientHub>) {
         self.hub.get_or_init(|| Rc::clone(hub));
-        self.apply(&self.record.copy.pairs());
+        self.apply_record();
     }
 
     pub(crate) fn pairs(&self) -> Pairs {
@@ -49,24 +49,8 @@ impl Parameters {
     /// to a concurrent one.
     pub(super) async fn reload(&self) -> Result<(), String> {
         self.record.reload().await?;
-        self.apply(&self.record.copy.pairs());
+        self.apply_record();
         Ok(())
-    }
-
-    pub(super) fn copy(&self) -> Option<Pairs> {
-        self.record.copy.get()
-    }
-
-    pub(super) fn take(&self, pairs: Pairs) {
-        if self.record.take(pairs) {
-            self.apply(&self.pairs());
-        }
-    }
-
-    pub(super) async fn take_nearest(&self) {
-        if let Some(pairs) = self.record.read_if_missing().await {
-            self.take(pairs);
-        }
     }
 
     /// Sets parameters here, and stores those that hold for the cluster. Returns the latter.
@@ -84,5 +68,15 @@ impl Parameters {
         for (name, value) in pairs {
             self.hub.get().inspect(|hub| drop(hub.set(name, value)));
         }
+    }
+}
+
+impl Settings for Parameters {
+    fn record(&self) -> &Record {
+        &self.record
+    }
+
+    fn apply_record(&self) {
+        self.apply(&self.pairs());
     }
 }

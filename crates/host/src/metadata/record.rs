@@ -82,16 +82,6 @@ impl Record {
         self.read(Level::One, CallOrder::Near).await
     }
 
-    /// Reads the map at one replica if there is no copy of it, for [`Self::take`].
-    pub(super) async fn read_if_missing(&self) -> Option<Pairs> {
-        if self.copy.exists() { None } else { self.read_nearest().await.ok() }
-    }
-
-    /// Takes pairs of unknown age if there is no copy, and returns whether it has.
-    pub(super) fn take(&self, pairs: Pairs) -> bool {
-        !self.copy.exists() && self.copy.keep(pairs)
-    }
-
     /// Reads the map at the primary, for [`Self::write_if_unchanged`].
     pub(super) async fn read_for_change(&self) -> Result<(Revision, Pairs), CallError> {
         // A change between the two reads only makes the write fail.
@@ -205,6 +195,38 @@ impl Record {
                 Err(error.clone())
             }
             outcome => Ok(outcome),
+        }
+    }
+}
+
+/// Settings that follow a record as a whole. Users do not: their versions merge.
+pub(super) trait Settings {
+    fn record(&self) -> &Record;
+
+    /// Puts the record's copy into effect.
+    fn apply_record(&self);
+
+    fn has_copy(&self) -> bool {
+        self.record().copy.exists()
+    }
+
+    fn copy(&self) -> Option<Pairs> {
+        self.record().copy.get()
+    }
+
+    /// Takes pairs of unknown age, if there is no copy.
+    fn take(&self, pairs: Pairs) {
+        if !self.has_copy() && self.record().copy.keep(pairs) {
+            self.apply_record();
+        }
+    }
+
+    /// Takes what the nearest replica has, if there is no copy.
+    async fn take_nearest(&self) {
+        if !self.has_copy()
+            && let Ok(pairs) = self.record().read_nearest().await
+        {
+            self.take(pairs);
         }
     }
 }

@@ -51,9 +51,11 @@ impl Standing {
         versions: impl Iterator<Item = &'a Version>,
         parse: impl Fn(&str) -> User,
     ) -> Self {
-        let versions = Vec::from_iter(versions);
+        let live = Vec::from_iter(versions);
         let mut history = History::default();
-        versions.iter().for_each(|version| history.join(&version.history));
+        live.iter().for_each(|version| history.join(&version.history));
+        let counts = |one: &&Version| !live.iter().any(|other| other.overrules(one));
+        let versions = Vec::from_iter(live.iter().copied().filter(counts));
         let user_of = |version: &&Version| {
             let mut user = parse(version.rules.as_deref()?);
             let is_ahead = |other: &&Version| {

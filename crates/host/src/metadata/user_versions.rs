@@ -9,12 +9,15 @@
 //! - Two that have each seen a revocation which the other has missed both stay. The user may then
 //!   do what both allow, until the next change replaces them. Passwords have a vector of their own
 //!   for that, so that a new one survives a restriction that is not about passwords.
+//! - But a version does not count beside a later *reset* of the user `default`. A node that has
+//!   lost its disk has seen no revocation, and its reset would otherwise leave no password at all.
 //!
-//! Invariant: what a revocation has taken away is allowed again only by a change that has seen it.
+//! Invariant: what a revocation has taken away is allowed again only by a change that has seen it,
+//! or by a later reset.
 //! Merging is a union, so copies from the store, the disk and peers combine in any order.
 //!
 //! ```text
-//! field    NAME \t ID
+//! field    NAME \t ID [\t reset]
 //! value    RULES \t CHANGED \t DISABLED \t AUTHOR:COUNT:OF_PASSWORDS:TIME,...
 //! ```
 //!
@@ -26,6 +29,9 @@ use causality::Millis;
 use sorted::{CompactSort as _, VecMap};
 
 use super::local_copy::Pairs;
+
+/// Ends the field of a reset. Release 0.2.0 takes it for a part of the id.
+const RESET_MARK: &str = "\treset";
 
 /// Makes revocations one after another, each on top of its last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -161,6 +167,15 @@ impl Version {
         let entries = entries.collect::<Vec<_>>().join(",");
         let rules = self.rules.as_deref().unwrap_or_default();
         (self.field.clone(), format!("{rules}\t{}\t{}\t{entries}", changed_at.0, disabled_at.0))
+    }
+
+    pub(super) fn mark_as_reset(&mut self) {
+        self.field.push_str(RESET_MARK);
+    }
+
+    /// Whether this is a reset, and later than `other`.
+    pub(super) fn overrules(&self, other: &Self) -> bool {
+        self.field.ends_with(RESET_MARK) && self.history.changed_at > other.history.changed_at
     }
 
     pub(super) fn field(&self) -> &str {

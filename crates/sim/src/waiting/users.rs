@@ -1,8 +1,10 @@
 //! Logins and revocations. The invariant: a password that has been revoked stays revoked.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU32;
 
-use host::{Host, Mutation as H};
+use host::platform::Directory as _;
+use host::{Host, Mutation as H, RESET_FILE, hash_password};
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
@@ -291,12 +293,72 @@ fn forgetful_and_alone(seed: u64, mutation: Option<H>) -> Checked {
     load.run_for(2_000)?;
     expect(load, early, &format!("AUTH {CONFIGURED}"), "WRONGPASS")?;
     expect(load, early, &format!("AUTH {ADMIN}"), "OK")?;
-    expect_settings(load, early)
+    expect_settings(load, early, ADMIN)
 }
 
 #[test]
 fn a_node_that_cannot_know_the_users_lets_nobody_in() {
     check(forgetful_and_alone, 2, &[H::UnknownUsersAssumed]);
+}
+
+/// The same, and the operator resets the admin password there, to `reset`.
+fn reset_while_alone(seed: u64, setup: &Setup) -> Result<Load<'_>, String> {
+    let mut started = start(seed, setup)?;
+    let load = &mut started;
+    change_settings(load)?;
+    order(load, 0, "ACL SETUSER ann on >old", "OK")?;
+    load.run_for(500)?;
+    load.world.inject(Fault::cut_off(&[1], setup, 1_000_000).into());
+    wipe(load, 1);
+    load.run_for(8_000)?;
+    let hash = hash_password(b"reset", [1; 16], NonZeroU32::MIN);
+    load.world.machines[1].files.write(RESET_FILE, &hash).map_err(|error| error.to_string())?;
+    load.run_for(15_000)?;
+    let operator = &mut load.connect(1).connection;
+    expect(load, operator, "AUTH ann old", "WRONGPASS")?;
+    expect(load, operator, "AUTH reset", "OK")?;
+    Ok(started)
+}
+
+/// The node may restart before it reaches one peer, and then all.
+fn reset_and_back(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut reset_while_alone(seed, &setup)?;
+    if seed % 2 == 1 {
+        load.crash(&[1], Crash::Process, 100);
+        load.run_for(3_000)?;
+    }
+    load.crash(&Vec::from_iter(2..setup.node_count()), Crash::Process, 1_000_000);
+    load.world.heal(0, 1);
+    load.world.heal(1, 0);
+    load.run_for(5_000)?;
+    let client = &mut load.connect(1).connection;
+    expect_settings(load, client, "reset")?;
+    load.world.end_faults();
+    load.run_for(10_000)?;
+    expect_everywhere(load, &format!("AUTH {ADMIN}"), "WRONGPASS")?;
+    expect_everywhere(load, "AUTH reset", "OK")?;
+    expect_everywhere(load, "AUTH ann old", "OK")
+}
+
+#[test]
+fn a_reset_lets_the_operator_in_and_invents_no_settings() {
+    check(reset_and_back, 2, &[H::ResetAssumesDefaults, H::ResetMerges]);
+}
+
+/// Meanwhile the other side replaces the password.
+fn reset_and_replaced(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut reset_while_alone(seed, &setup)?;
+    order(load, 0, "ACL SETUSER default resetpass >later", "OK")?;
+    load.world.end_faults();
+    load.run_for(10_000)?;
+    expect_everywhere(load, "AUTH reset", "WRONGPASS")
+}
+
+#[test]
+fn a_later_revocation_wins_over_a_reset() {
+    check(reset_and_replaced, 3, &[]);
 }
 
 fn change_settings(load: &mut Load<'_>) -> Checked {
@@ -305,8 +367,8 @@ fn change_settings(load: &mut Load<'_>) -> Checked {
 }
 
 /// Asks in the same turn as the login, so that the node has no time to find out in between.
-fn expect_settings(load: &mut Load<'_>, client: &mut Connection) -> Checked {
-    let login = format!("AUTH {ADMIN}");
+fn expect_settings(load: &mut Load<'_>, client: &mut Connection, password: &str) -> Checked {
+    let login = format!("AUTH {password}");
     let lines = [&login, "CONFIG GET maxmemory-policy", "STARLING KEYSPACE db1"];
     let replies = ask_all(load, client, &lines.map(str::to_owned));
     let has_both = replies[1].contains("allkeys-lfu") && replies[2].contains("each_quorum");
@@ -335,7 +397,7 @@ fn first_client(seed: u64, mutation: Option<H>) -> Checked {
         load.world.run_for(1);
         load.world.connect_to(1, Host::accept_redis)
     });
-    expect_settings(load, &mut client.ok_or("n2 does not start")?)
+    expect_settings(load, &mut client.ok_or("n2 does not start")?, ADMIN)
 }
 
 #[test]
