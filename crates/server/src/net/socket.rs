@@ -5,12 +5,11 @@
 //! waits for a socket must flush it.
 
 use std::cell::{Cell, RefCell};
-use std::future::{Future as _, poll_fn};
+use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr};
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 
 use rustls::pki_types::{CertificateDer, IpAddr, ServerName};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
@@ -146,9 +145,22 @@ impl Socket {
     }
 
     /// Whether the other end has hung up. Unread input may remain.
+    ///
+    /// It asks the kernel: the runtime knows only what its last poll has found, and nothing of a
+    /// connection that has just been accepted.
+    #[cfg(target_os = "linux")]
     pub(crate) fn is_abandoned(&self) -> bool {
-        let ready = pin!(self.tcp.ready(Interest::READABLE));
-        let ready = ready.poll(&mut Context::from_waker(Waker::noop()));
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+        let mut socket = [PollFd::new(&self.tcp, PollFlags::RDHUP)];
+        poll(&mut socket, Some(&Timespec::default())).is_ok_and(|count| count > 0)
+    }
+
+    /// Whether the other end had hung up at the runtime's last poll. Unread input may remain.
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn is_abandoned(&self) -> bool {
+        let ready = std::pin::pin!(self.tcp.ready(Interest::READABLE));
+        let ready = ready.poll(&mut Context::from_waker(std::task::Waker::noop()));
         matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 
@@ -355,5 +367,26 @@ impl Write for Plain<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_hang_up_shows_before_the_runtime_has_polled_the_socket() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        client.write_all(b"SET k late\r\n").unwrap();
+        let (accepted, _) = listener.accept().unwrap();
+        let mut reader = accepted.try_clone().unwrap();
+        accepted.set_nonblocking(true).unwrap();
+        let socket = Socket::from(TcpStream::from_std(accepted).unwrap());
+        assert!(!socket.is_abandoned(), "input is no hang-up");
+        drop(client);
+        reader.set_nonblocking(false).unwrap();
+        reader.read_to_end(&mut Vec::new()).unwrap();
+        assert!(socket.is_abandoned());
     }
 }
