@@ -43,6 +43,9 @@ const DRAINING_MS: u64 = 100;
 /// between turns, and a connection that has yet to be accepted needs several polls.
 const DRAINING_TURNS: u8 = 6;
 
+/// An idle node runs those turns at this interval. Its own timers could spread them over seconds.
+const DRAINING_INTERVAL: Duration = Duration::from_millis(DRAINING_MS / DRAINING_TURNS as u64);
+
 /// The last stall of the process.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
@@ -87,6 +90,11 @@ impl Stall {
         let is_draining = |end| self.turns_left.get() > 0 || now.since(end) <= DRAINING_MS;
         let last = self.last.get().filter(|(_, end)| is_draining(*end));
         present.or(last.map(|(since, _)| since))
+    }
+
+    /// When the next turn is due for the sake of the last stall.
+    pub(crate) fn next_turn(&self, now: Micros) -> Option<Micros> {
+        (self.turns_left.get() > 0).then(|| now + DRAINING_INTERVAL)
     }
 
     fn record(&self, since: Instant, end: Instant) {
