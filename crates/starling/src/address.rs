@@ -149,12 +149,13 @@ impl NodeAddress {
     /// What the URL says wins over flags and the environment.
     fn access(&self, url: &Url) -> anyhow::Result<Access> {
         let own = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
+        let ca_flag = Advice::default().ca_flag;
         let tls = match &self.tls_ca {
-            Some(ca) => Some(client_tls(ca, own, Advice::default().ca_flag)?),
+            Some(ca) => Some(client_tls(ca, own, ca_flag)?),
             // A client certificate requires --tls-ca, so there is none here.
             None if url.is_encrypted => {
                 let advice = "rediss:// needs a certificate authority: pass --tls-ca FILE";
-                Some(client_tls(Path::new(SYSTEM_CA), None, "--tls-ca").context(advice)?)
+                Some(client_tls(Path::new(SYSTEM_CA), None, ca_flag).context(advice)?)
             }
             None => None,
         };
