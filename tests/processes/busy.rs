@@ -56,6 +56,7 @@ fn a_slow_script_or_transaction_stops_only_its_own_datacenter() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_slow_script_from_another_datacenter_makes_its_home_refuse_nothing() {
     let up = start::up(&["--nodes", "2", "--dcs", "2"]);
     let (mut slow, mut home) = (offender(&up, 2), up.client(1));

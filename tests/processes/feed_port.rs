@@ -80,6 +80,7 @@ fn credentials_that_prove_nothing_do_not_excuse_a_foreign_host() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_stream_lasts_only_while_a_node_confirms_its_rights() {
     let (up, _place) = with_feed();
     let client = &mut up.client(1);

@@ -82,6 +82,7 @@ fn a_bound_on_staleness_holds_with_a_node_down() {
 
 /// With a round of gossip in 50 ms, any wait that is counted in rounds is soon over.
 #[test]
+#[ignore = "runs in CI"]
 fn founders_that_lose_their_disks_wait_for_the_one_that_has_the_data() {
     let mut cluster = start::cluster_with("gossip_interval_ms = 50");
     (1..=3).for_each(|id| wait_until_ready(cluster.http(id)));
@@ -121,6 +122,7 @@ fn empty_founders_serve_only_after_init() {
 
 /// No peer can notice this copy: it is of the last incarnation, and node 3 has restarted since.
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_that_is_told_of_its_restore_waits_for_the_one_that_has_the_data() {
     let mut cluster = start::cluster_with("gossip_interval_ms = 50");
     (1..=3).for_each(|id| wait_until_ready(cluster.http(id)));

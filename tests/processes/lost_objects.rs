@@ -93,6 +93,7 @@ impl Drop for Scene {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn what_an_archive_loses_is_listed_and_a_new_base_is_taken() {
     let mut scene = Scene::new();
     scene.start_archiver(&[]);
@@ -120,6 +121,7 @@ fn what_an_archive_loses_is_listed_and_a_new_base_is_taken() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_restore_does_without_a_label_and_without_the_newest_base() {
     let scene = Scene::new();
     let key = scene.place.path().join("key").display().to_string();

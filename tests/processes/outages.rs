@@ -25,6 +25,7 @@ fn expect_soon(up: &Up, node: usize, lines: &[&str], line: &str, start: &str) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_without_a_majority_says_so_after_five_seconds_and_goes_on_reading() {
     let up = start::up(&[]);
     let status = |node, path| get(up.http(node), path).status;
@@ -121,6 +122,7 @@ fn blocking_commands_wait_for_their_home() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_whose_home_is_away_says_so_for_that_keyspace() {
     let up = start::up(&["--nodes", "2", "--dcs", "2"]);
     expect_soon(&up, 1, &[], "STARLING KEYSPACE db0 HOME dc1", "OK");

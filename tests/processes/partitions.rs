@@ -68,6 +68,7 @@ fn diverge_and_heal(up: &Up, far: usize) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn conflicts_and_the_report_survive_a_restart_and_a_conflict_is_resolved_atomically() {
     let up = start::up(&["--nodes", "6", "--dcs", "2"]);
     diverge_and_heal(&up, 6);

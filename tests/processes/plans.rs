@@ -47,6 +47,7 @@ fn give_up(address: SocketAddr, node: usize) -> String {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn each_node_of_a_lost_quorum_needs_force() {
     for count in [3, 5] {
         let up = start::up(&["--nodes", &count.to_string()]);
@@ -135,6 +136,7 @@ fn without_a_majority_levels_are_lowered_and_users_removed() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn an_emptied_node_does_not_make_a_removal_safe() {
     let mut cluster = start::cluster();
     until("a write", TIMEOUT, || cluster.client(1).set("k", "v").then_some(()));

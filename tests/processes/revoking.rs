@@ -47,6 +47,7 @@ fn first_login(cluster: &Cluster, id: usize, password: &str) -> String {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_replaced_password_works_at_no_node_that_lacks_the_users() {
     let mut cluster = cluster();
     until("node 1 has stored the change", TIMEOUT, || {
@@ -141,6 +142,7 @@ fn a_revocation_ends_event_streams_and_idle_connections() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn the_files_of_one_node_are_a_way_back_in_even_without_a_majority() {
     let mut cluster = cluster();
     fs::write(cluster.file(1, "password"), "ignored").unwrap();

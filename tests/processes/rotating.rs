@@ -182,11 +182,13 @@ fn the_authority_changes_under_load() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_with_only_the_old_secret_loses_its_links() {
     Rotation::start().leave_behind(SECRET_STEPS, "its cluster secret does not match");
 }
 
 #[test]
+#[ignore = "runs in CI"]
 fn a_node_with_only_the_old_authority_loses_its_links() {
     Rotation::start().leave_behind(AUTHORITY_STEPS, "not signed by our `tls_ca`");
 }
