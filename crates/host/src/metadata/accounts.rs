@@ -317,13 +317,9 @@ impl Accounts {
 
     /// Replaces the user `default`, whatever it is now, and ends its connections.
     pub(crate) fn reset_admin(&self, admin: &User, now: Millis) -> Draft {
-        let versions = self.versions();
-        let mut draft =
-            self.draft_on(&versions, DEFAULT_USER, Some(admin), Effect::REVOKES_ALL, now);
-        if !self.record.platform.is_mutated(Mutation::ResetMerges) {
-            draft.version.mark_as_reset();
-        }
-        draft
+        let is_reset = !self.record.platform.is_mutated(Mutation::ResetMerges);
+        let effect = Effect { is_reset, ..Effect::REVOKES_ALL };
+        self.draft_on(&self.versions(), DEFAULT_USER, Some(admin), effect, now)
     }
 
     /// Stores a draft, unless the users have changed since they were read.

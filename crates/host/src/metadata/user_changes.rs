@@ -54,13 +54,17 @@ impl Standing {
         let live = Vec::from_iter(versions);
         let mut history = History::default();
         live.iter().for_each(|version| history.join(&version.history));
-        let counts = |one: &&Version| !live.iter().any(|other| other.overrules(one));
-        let versions = Vec::from_iter(live.iter().copied().filter(counts));
+        let versions =
+            Vec::from_iter(live.into_iter().filter(|it| !history.overrules(&it.history)));
         let user_of = |version: &&Version| {
             let mut user = parse(version.rules.as_deref()?);
+            // All are cut at the same reset. That keeps "ahead" free of cycles, in which no version
+            // would have a say in passwords, and the user would need none.
+            let own = version.history.since_reset_in(&history);
             let is_ahead = |other: &&Version| {
-                other.history.passwords_revoked_beyond(&version.history).is_some()
-                    && version.history.passwords_revoked_beyond(&other.history).is_none()
+                let other = other.history.since_reset_in(&history);
+                other.passwords_revoked_beyond(&own).is_some()
+                    && own.passwords_revoked_beyond(&other).is_none()
             };
             // Its passwords are superseded, so it has no say in them.
             if versions.iter().any(is_ahead) {
@@ -134,6 +138,7 @@ impl Rules {
             revokes_passwords: self.rules.iter().any(Rule::removes_passwords)
                 || !before.has_passwords_within(&user),
             disables: !user.is_on(),
+            is_reset: false,
         };
         Ok((user, effect))
     }

@@ -9,19 +9,21 @@
 //! - Two that have each seen a revocation which the other has missed both stay. The user may then
 //!   do what both allow, until the next change replaces them. Passwords have a vector of their own
 //!   for that, so that a new one survives a restriction that is not about passwords.
-//! - But a version does not count beside a later *reset* of the user `default`. A node that has
-//!   lost its disk has seen no revocation, and its reset would otherwise leave no password at all.
+//! - But a *reset* of the user `default` overrules what is earlier by the clock: whole versions,
+//!   and the revocations of passwords in the past of later ones. A node that has lost its disk has
+//!   seen no revocation, and its reset would otherwise leave no password at all.
 //!
 //! Invariant: what a revocation has taken away is allowed again only by a change that has seen it,
 //! or by a later reset.
 //! Merging is a union, so copies from the store, the disk and peers combine in any order.
 //!
 //! ```text
-//! field    NAME \t ID [\t reset]
+//! field    NAME \t ID [\t RESET]
 //! value    RULES \t CHANGED \t DISABLED \t AUTHOR:COUNT:OF_PASSWORDS:TIME,...
 //! ```
 //!
 //! A deleted user has no rules. Times are cluster time in milliseconds; what is missing is zero.
+//! The time of the last reset is in the field, which release 0.2.0 passes on unchanged.
 
 use std::collections::BTreeMap;
 
@@ -29,9 +31,6 @@ use causality::Millis;
 use sorted::{CompactSort as _, VecMap};
 
 use super::local_copy::Pairs;
-
-/// Ends the field of a reset. Release 0.2.0 takes it for a part of the id.
-const RESET_MARK: &str = "\treset";
 
 /// Makes revocations one after another, each on top of its last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +52,8 @@ pub(super) struct History {
     changed_at: Millis,
     /// The last revocation that has ended all of the user's connections.
     pub(super) disabled_at: Millis,
+    /// The last reset.
+    reset_at: Millis,
 }
 
 /// What a change does to access.
@@ -62,11 +63,12 @@ pub(super) struct Effect {
     /// Of a revocation: whether it is about passwords, and whether it ends all connections.
     pub(super) revokes_passwords: bool,
     pub(super) disables: bool,
+    pub(super) is_reset: bool,
 }
 
 impl Effect {
     pub(super) const REVOKES_ALL: Self =
-        Self { is_revocation: true, revokes_passwords: true, disables: true };
+        Self { is_revocation: true, revokes_passwords: true, disables: true, is_reset: false };
 }
 
 /// A user as one change has left it.
@@ -97,6 +99,9 @@ impl History {
             if effect.disables {
                 next.disabled_at = changed_at;
             }
+            if effect.is_reset {
+                next.reset_at = changed_at;
+            }
         }
         next
     }
@@ -108,6 +113,20 @@ impl History {
         }
         self.changed_at = self.changed_at.max(other.changed_at);
         self.disabled_at = self.disabled_at.max(other.disabled_at);
+        self.reset_at = self.reset_at.max(other.reset_at);
+    }
+
+    /// Whether this history has a reset that is later than all of `other`.
+    pub(super) fn overrules(&self, other: &Self) -> bool {
+        self.reset_at > other.changed_at
+    }
+
+    /// Returns this history without the authors whose revocations of passwords are all earlier than
+    /// the last reset in `whole`.
+    pub(super) fn since_reset_in(&self, whole: &Self) -> Self {
+        let mut rest = self.clone();
+        rest.revocations.retain(|_, own| own.passwords_at >= whole.reset_at);
+        rest
     }
 
     /// Whether this history has a revocation that `other` lacks.
@@ -138,15 +157,20 @@ impl History {
 impl Version {
     /// `id` must be random.
     pub(super) fn new(name: &str, id: u64, rules: Option<String>, history: History) -> Self {
-        Self { field: format!("{name}\t{id:x}"), rules, history }
+        let field = match history.reset_at {
+            Millis(0) => format!("{name}\t{id:x}"),
+            Millis(reset_at) => format!("{name}\t{id:x}\t{reset_at}"),
+        };
+        Self { field, rules, history }
     }
 
     pub(super) fn read((field, value): (String, String)) -> Self {
         let mut parts = value.split('\t');
         let rules = parts.next().filter(|rules| !rules.is_empty()).map(str::to_owned);
-        let mut time = || Millis(parts.next().and_then(|text| text.parse().ok()).unwrap_or(0));
-        let changed_at = time();
-        let disabled_at = time();
+        let time = |text: Option<&str>| Millis(text.and_then(|it| it.parse().ok()).unwrap_or(0));
+        let changed_at = time(parts.next());
+        let disabled_at = time(parts.next());
+        let reset_at = time(field.split('\t').nth(2));
         let entry = |text: &str| {
             let mut numbers = text.split(':').map(|number| number.parse::<u64>().ok());
             let author = Author(numbers.next()??.try_into().ok()?);
@@ -156,26 +180,17 @@ impl Version {
             Some((author, Revocations { count, passwords_count, passwords_at }))
         };
         let revocations = parts.next().unwrap_or_default().split(',').filter_map(entry).collect();
-        Self { field, rules, history: History { revocations, changed_at, disabled_at } }
+        Self { field, rules, history: History { revocations, changed_at, disabled_at, reset_at } }
     }
 
     pub(crate) fn pair(&self) -> (String, String) {
-        let History { revocations, changed_at, disabled_at } = &self.history;
+        let History { revocations, changed_at, disabled_at, reset_at: _ } = &self.history;
         let entries = revocations.iter().map(|(Author(id), own)| {
             format!("{id}:{}:{}:{}", own.count, own.passwords_count, own.passwords_at.0)
         });
         let entries = entries.collect::<Vec<_>>().join(",");
         let rules = self.rules.as_deref().unwrap_or_default();
         (self.field.clone(), format!("{rules}\t{}\t{}\t{entries}", changed_at.0, disabled_at.0))
-    }
-
-    pub(super) fn mark_as_reset(&mut self) {
-        self.field.push_str(RESET_MARK);
-    }
-
-    /// Whether this is a reset, and later than `other`.
-    pub(super) fn overrules(&self, other: &Self) -> bool {
-        self.field.ends_with(RESET_MARK) && self.history.changed_at > other.history.changed_at
     }
 
     pub(super) fn field(&self) -> &str {
@@ -254,7 +269,8 @@ impl Versions {
 mod tests {
     use super::*;
 
-    const ADDS: Effect = Effect { is_revocation: false, revokes_passwords: false, disables: false };
+    const ADDS: Effect =
+        Effect { is_revocation: false, revokes_passwords: false, disables: false, is_reset: false };
 
     fn change(base: &Version, effect: Effect, author: u32, at: u64) -> Version {
         let history = base.history.after(effect, Author(author), Millis(at));

@@ -311,13 +311,20 @@ fn reset_while_alone(seed: u64, setup: &Setup) -> Result<Load<'_>, String> {
     load.world.inject(Fault::cut_off(&[1], setup, 1_000_000).into());
     wipe(load, 1);
     load.run_for(8_000)?;
-    let hash = hash_password(b"reset", [1; 16], NonZeroU32::MIN);
-    load.world.machines[1].files.write(RESET_FILE, &hash).map_err(|error| error.to_string())?;
-    load.run_for(15_000)?;
-    let operator = &mut load.connect(1).connection;
-    expect(load, operator, "AUTH ann old", "WRONGPASS")?;
-    expect(load, operator, "AUTH reset", "OK")?;
+    reset(load, 1)?;
+    let stranger = &mut load.connect(1).connection;
+    expect(load, stranger, "AUTH ann old", "WRONGPASS")?;
     Ok(started)
+}
+
+/// Resets the admin password through the files of a node, and logs in there.
+fn reset(load: &mut Load<'_>, at: usize) -> Result<Connection, String> {
+    let hash = hash_password(b"reset", [1; 16], NonZeroU32::MIN);
+    load.world.machines[at].files.write(RESET_FILE, &hash).map_err(|error| error.to_string())?;
+    load.run_for(15_000)?;
+    let mut operator = load.connect(at).connection;
+    expect(load, &mut operator, "AUTH reset", "OK")?;
+    Ok(operator)
 }
 
 /// The node may restart before it reaches one peer, and then all.
@@ -359,6 +366,61 @@ fn reset_and_replaced(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 fn a_later_revocation_wins_over_a_reset() {
     check(reset_and_replaced, 3, &[]);
+}
+
+/// Before the sides meet, one of them changes `default` again. The cluster's first password has
+/// been replaced, which the emptied node does not know.
+fn reset_and_changed(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut reset_while_alone(seed, &setup)?;
+    let (change, dry_run) = match seed % 2 {
+        0 => ("ACL SETUSER default -flushall", "User"),
+        _ => ("ACL SETUSER default >added", "OK"),
+    };
+    order(load, 0, change, "OK")?;
+    load.world.end_faults();
+    load.run_for(10_000)?;
+    expect_everywhere(load, &format!("AUTH {ADMIN}"), "WRONGPASS")?;
+    expect_everywhere(load, "AUTH added", "WRONGPASS")?;
+    expect_everywhere(load, "AUTH reset", "OK")?;
+    let operator = &mut load.connect(0).connection;
+    expect(load, operator, "AUTH reset", "OK")?;
+    expect(load, operator, "ACL DRYRUN default FLUSHALL", dry_run)
+}
+
+#[test]
+fn a_later_change_does_not_revive_a_revocation_that_a_reset_has_overruled() {
+    check(reset_and_changed, 2, &[H::ResetMerges]);
+}
+
+/// A node has missed a change of the password. The operator resets it there, and goes on working.
+fn reset_and_own_change(seed: u64, mutation: Option<H>) -> Checked {
+    let setup = setup(seed, mutation);
+    let load = &mut start(seed, &setup)?;
+    load.run_for(500)?;
+    load.world.inject(Fault::cut_off(&[1], &setup, 1_000_000).into());
+    load.run_for(2_000)?;
+    order(load, 0, "ACL SETUSER default resetpass >lost -get", "OK")?;
+    load.run_for(2_000)?;
+    let operator = &mut reset(load, 1)?;
+    let (change, password) = match seed % 2 {
+        0 => ("ACL SETUSER default resetpass >own", "own"),
+        _ => ("ACL SETUSER default -flushall", "reset"),
+    };
+    expect(load, operator, change, "OK")?;
+    load.world.end_faults();
+    load.run_for(10_000)?;
+    expect_everywhere(load, "AUTH lost", "WRONGPASS")?;
+    let login = format!("AUTH {password}");
+    expect_everywhere(load, &login, "OK")?;
+    let operator = &mut load.connect(0).connection;
+    expect(load, operator, &login, "OK")?;
+    expect(load, operator, "ACL DRYRUN default GET k", "OK")
+}
+
+#[test]
+fn a_change_on_top_of_a_reset_overrules_what_the_reset_overruled() {
+    check(reset_and_own_change, 2, &[H::ResetMerges]);
 }
 
 fn change_settings(load: &mut Load<'_>) -> Checked {
