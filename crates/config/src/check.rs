@@ -82,6 +82,7 @@ impl Settings {
             log,
         };
         check_numbers(&config)?;
+        check_ports(config.listen)?;
         check_protection(&config, settings.insecure == Some(true), is_guarded)?;
         Ok(config)
     }
@@ -219,8 +220,9 @@ impl Secrets {
 
 /// Reads a secret from a file, without surrounding whitespace.
 fn secret_in(key: &'static str, path: &Path) -> Result<String, ConfigError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|cause| ConfigError::Unreadable { path: path.into(), cause })?;
+    let text = std::fs::read_to_string(path).map_err(|cause| {
+        invalid(key, path.display(), format!("a file that can be read: {cause}"))
+    })?;
     match text.trim() {
         "" => Err(invalid(key, path.display(), "a file that is not empty")),
         secret => Ok(secret.into()),
@@ -433,11 +435,25 @@ fn check_numbers(config: &Config) -> Result<(), ConfigError> {
     within(config.gossip_interval_ms, "gossip_interval_ms", 10..=60_000)?;
     within(config.gossip_fanout, "gossip_fanout", 1..=16)?;
     within(config.request_timeout_ms, "request_timeout_ms", 10..=600_000)?;
+    at_least(config.clients_count_max, "clients_count_max", 1)?;
     at_least(config.request_size_max, "request_size_max", 1024)?;
     at_least(config.clients_memory.client, "client_memory_max", 4 << 20)?;
     at_least(config.clients_memory.all, "all_clients_memory_max", config.clients_memory.client)?;
     at_least(config.store_memory_max, "store_memory_max", STORE_MEMORY_MIN)?;
     at_least(config.peer_queue_size_max, "peer_queue_size_max", 65_536)
+}
+
+/// Refuses two listeners on one port. The system's error would suggest that another process has it.
+fn check_ports(listen: Listen) -> Result<(), ConfigError> {
+    let all = Vec::from_iter(listen.for_clients().chain([("peer_address", listen.peers)]));
+    for (at, (key, address)) in all.iter().enumerate() {
+        let port = address.port();
+        let earlier = all[..at].iter().find(|(_, other)| other == address && port != 0);
+        if let Some((first, _)) = earlier {
+            return Err(ConfigError::SharedPort { keys: [first, key], port });
+        }
+    }
+    Ok(())
 }
 
 /// The first port that listens beyond loopback without TLS, with the name of its setting.

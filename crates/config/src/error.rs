@@ -20,10 +20,12 @@ pub enum ConfigError {
         cause: std::io::Error,
     },
     /// The text is not valid TOML, or a value has the wrong type.
-    #[error("line {line}: {what}")]
+    #[error("line {line}: {}{what}", naming(.key.as_deref()))]
     Malformed {
         /// The line number.
         line: usize,
+        /// The key that the line sets.
+        key: Option<String>,
         /// The parser's message.
         what: String,
     },
@@ -49,6 +51,14 @@ pub enum ConfigError {
         value: String,
         /// The allowed values.
         expected: String,
+    },
+    /// Two ports of the node are the same.
+    #[error("`{}` and `{}` both use port {port}: give each its own", .keys[0], .keys[1])]
+    SharedPort {
+        /// The names of the settings.
+        keys: [&'static str; 2],
+        /// The port.
+        port: u16,
     },
     /// No listen address is configured.
     #[error(
@@ -105,6 +115,10 @@ pub enum ConfigError {
         /// The address.
         address: SocketAddr,
     },
+}
+
+fn naming(key: Option<&str>) -> String {
+    key.map(|key| format!("`{key}`: ")).unwrap_or_default()
 }
 
 fn did_you_mean(suggestion: Option<&String>) -> String {

@@ -12,8 +12,18 @@ pub(crate) fn explain(text: &str, error: &toml::de::Error) -> ConfigError {
             let suggestion = nearest(key, &quoted(expected)).map(str::to_owned);
             ConfigError::UnknownKey { line, key: key.into(), suggestion }
         }
-        None => ConfigError::Malformed { line, what: error.message().into() },
+        None => {
+            let key = text.lines().nth(line - 1).and_then(key_of).map(str::to_owned);
+            ConfigError::Malformed { line, key, what: error.message().into() }
+        }
     }
+}
+
+/// The key that a line sets. The rest of the line is never shown, since it may be a secret.
+fn key_of(line: &str) -> Option<&str> {
+    let key = line.split_once('=')?.0.trim();
+    let is_key = !key.is_empty() && key.chars().all(|it| it.is_ascii_lowercase() || it == '_');
+    is_key.then_some(key)
 }
 
 /// The words between backquotes.

@@ -141,7 +141,7 @@ fn misspelt_keys_get_a_suggestion_and_a_line() {
 #[test]
 fn invalid_values_are_rejected() {
     check_error("", "`node_id` is missing");
-    check_error("node_id = \"one\"", "line 1: invalid type");
+    check_error("node_id = \"one\"", "line 1: `node_id`: invalid type");
     check_error("node_id = ", "line 1: ");
     check_error("node_id = 1\nflush = \"often\"", "`flush` is `often`, but must be");
     check_error("node_id = 1\nlog_level = \"all\"", "`log_level` is `all`");
@@ -221,11 +221,19 @@ fn non_loopback_clients_must_authenticate() {
 }
 
 #[test]
+fn a_node_that_could_serve_nobody_is_refused() {
+    check_error("node_id = 1\nclients_count_max = 0", "`clients_count_max` is `0`");
+    let shared = "node_id = 1\nsentinel_address = \"127.0.0.1:7001\"";
+    check_error(shared, "`redis_address` and `sentinel_address` both use port 7001");
+}
+
+#[test]
 fn the_secret_can_come_from_a_file() {
     let directory = tempfile::TempDir::new().unwrap();
     let path = directory.path().join("secret");
     let text = format!("node_id = 1\ncluster_secret_file = {path:?}\n");
-    check_error(&text, "cannot read");
+    check_error(&text, "`cluster_secret_file` is");
+    check_error(&text, "a file that can be read");
     std::fs::write(&path, "\n").unwrap();
     check_error(&text, "not empty");
     std::fs::write(&path, "known to nodes\n").unwrap();

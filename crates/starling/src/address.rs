@@ -209,7 +209,7 @@ pub(crate) fn client_tls(
 /// Reads a password from a file, without the end of its line.
 pub(crate) fn read_password(path: &Path) -> anyhow::Result<String> {
     let text = std::fs::read_to_string(path);
-    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    let text = text.with_context(|| format!("cannot read --password-file {}", path.display()))?;
     Ok(text.trim_end_matches(['\r', '\n']).into())
 }
 
