@@ -22,7 +22,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # The compiler of perf/instructions.baseline: with another, the counts are not compared.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # The fault scenarios make network namespaces and mount small disks.
       options: --privileged --init
     env:
@@ -36,7 +36,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
+// Only its C files are used. Depending on it makes Cargo fetch them.
+use lua_src as _;
+
 /// Replaces a text that occurs once in a source file.
 struct Edit {
     file: &'static str,

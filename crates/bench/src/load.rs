@@ -171,7 +171,7 @@ impl Shared<'_> {
     pub(crate) fn take_request(&self) -> bool {
         let take = |left: u64| left.checked_sub(1);
         self.plan.requests.is_none()
-            || self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+            || self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 
     pub(crate) fn has_sent_all(&self) -> bool {

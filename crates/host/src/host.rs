@@ -106,7 +106,6 @@ impl Host {
     }
 
     /// Runs turn after turn, and the tasks in the background. It ends only when the store fails.
-    #[must_use]
     pub fn run(&self) -> Task<'_, HostError> {
         Box::pin(self.spawn_and_turn())
     }
@@ -223,7 +222,6 @@ impl Host {
     ///
     /// # Errors
     /// Why it would have no effect.
-    #[must_use]
     pub fn set_password<'a>(&'a self, password: &'a Secret) -> Task<'a, Result<(), &'static str>> {
         Box::pin(self.shared.metadata.accounts.configure_password(password))
     }
@@ -267,7 +265,6 @@ impl Host {
     }
 
     /// The second step: takes no more requests, and waits until clients have their last replies.
-    #[must_use]
     pub fn drain(&self) -> Task<'_> {
         Box::pin(async {
             zip(self.clients.drain(DRAIN_TIMEOUT), self.http.port.drain(DRAIN_TIMEOUT)).await;

@@ -46,12 +46,12 @@ impl FreeSpace {
 
 /// Samples free space for ever.
 pub(crate) async fn watch(shared: Rc<Shared>) {
-    for check in 0_usize.. {
-        if check.is_multiple_of(CHECKS_PER_SAMPLE) {
-            shared.space.note(shared.platform.now(), shared.usage().disk_free_bytes);
+    loop {
+        shared.space.note(shared.platform.now(), shared.usage().disk_free_bytes);
+        for _ in 0..CHECKS_PER_SAMPLE {
+            shared.limit_history();
+            shared.platform.sleep(INTERVAL).await;
         }
-        shared.limit_history();
-        shared.platform.sleep(INTERVAL).await;
     }
 }
 

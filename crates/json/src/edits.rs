@@ -123,7 +123,7 @@ impl<'d, 'c, 't, R: ReadCells> Edits<'d, 'c, 't, R> {
             self.remove(old)?;
         }
         let column = old.container.place(&self.document.key(old));
-        let order = Some(old.order).filter(|_| !self.is_mutated(Mutation::OrderNotKept));
+        let order = (!self.is_mutated(Mutation::OrderNotKept)).then_some(old.order);
         self.writes.push((old.container, Write::Place { column, order, value }));
         Ok(())
     }

@@ -131,7 +131,7 @@ impl Export {
     fn new(dialect: Dialect, drops_field_expiry: bool) -> Self {
         Self {
             file: Some(FileWriter::new(dialect)),
-            field_expiry: Some(dialect).filter(|_| !drops_field_expiry),
+            field_expiry: (!drops_field_expiry).then_some(dialect),
             has_libraries: false,
             databases: 0..KEYSPACE_COUNT,
             pattern: None,

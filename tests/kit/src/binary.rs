@@ -10,7 +10,9 @@ use std::process::{Command, Stdio};
 /// It cannot be built.
 pub fn binary() -> io::Result<PathBuf> {
     let me = std::env::current_exe()?;
-    let folder = me.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).unwrap();
+    let own = me.parent().unwrap();
+    // Programs are in the profile's folder, and tests in `build/PACKAGE/HASH/out` below it.
+    let folder = if own.ends_with("out") { own.ancestors().nth(4).unwrap() } else { own };
     let starling = folder.join(format!("starling{}", std::env::consts::EXE_SUFFIX));
     if !starling.exists() {
         build(folder)?;

@@ -399,7 +399,6 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    #[expect(clippy::print_stderr, reason = "the logs are about to be deleted")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             (1..=self.nodes.len()).for_each(|id| eprintln!("-- node {id}\n{}", self.log(id)));

@@ -5,8 +5,6 @@
 //! panics; only a [`Client`] returns errors, since callers expect some. Processes end, and their
 //! directories are deleted, when their cluster is dropped. Settings are left to the caller.
 
-#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
-
 mod binary;
 mod client;
 mod clock;

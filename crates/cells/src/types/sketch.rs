@@ -140,7 +140,7 @@ impl Sketch {
     fn encode_dense(&self) -> Vec<u8> {
         let mut dense = Vec::with_capacity(1 + DENSE_SIZE);
         dense.push(DENSE);
-        for four in self.registers.chunks_exact(4) {
+        for four in self.registers.as_chunks::<4>().0 {
             let bits =
                 four.iter().rev().fold(0u32, |bits, register| bits << 6 | u32::from(*register));
             dense.extend_from_slice(&bits.to_le_bytes()[..3]);
@@ -152,7 +152,8 @@ impl Sketch {
         if bytes.len() != DENSE_SIZE {
             return Err(DecodeError::Inconsistent("size of sketch"));
         }
-        for (four, three) in self.registers.chunks_exact_mut(4).zip(bytes.chunks_exact(3)) {
+        let (fours, _) = self.registers.as_chunks_mut::<4>();
+        for (four, three) in fours.iter_mut().zip(bytes.as_chunks::<3>().0) {
             let bits = u32::from_le_bytes([three[0], three[1], three[2], 0]);
             for (place, register) in (0..).zip(four) {
                 *register = u8::try_from(bits >> (6 * place) & 0x3f).expect("six bits");
@@ -358,14 +359,12 @@ pub fn get(cells: &mut impl ReadCells) -> Result<Option<Sketch>, TypeError> {
 fn murmur64a(bytes: &[u8]) -> u64 {
     const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
     let mut hash = HASH_SEED ^ (bytes.len() as u64).wrapping_mul(MULTIPLIER);
-    let mut blocks = bytes.chunks_exact(8);
-    for block in &mut blocks {
-        let word = u64::from_le_bytes(block.try_into().expect("chunks of eight"));
-        let word = word.wrapping_mul(MULTIPLIER);
+    let (blocks, tail) = bytes.as_chunks::<8>();
+    for block in blocks {
+        let word = u64::from_le_bytes(*block).wrapping_mul(MULTIPLIER);
         let word = (word ^ word >> 47).wrapping_mul(MULTIPLIER);
         hash = (hash ^ word).wrapping_mul(MULTIPLIER);
     }
-    let tail = blocks.remainder();
     if !tail.is_empty() {
         let word = tail.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
         hash = (hash ^ word).wrapping_mul(MULTIPLIER);

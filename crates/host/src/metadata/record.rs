@@ -96,7 +96,7 @@ impl Record {
         read: Revision,
         operations: Vec<Operation>,
     ) -> Result<bool, CallError> {
-        let read = Some(read).filter(|_| !self.platform.is_mutated(Mutation::UserChangeUnchecked));
+        let read = (!self.platform.is_mutated(Mutation::UserChangeUnchecked)).then_some(read);
         let batch = self.batch(read, operations);
         let outcome = self.call(Level::LocalQuorum, CallOrder::Primary, batch).await?;
         let is_written = outcome != Outcome::Nothing;

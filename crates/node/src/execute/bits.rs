@@ -197,9 +197,10 @@ fn find(bytes: &mut Bytes<'_, '_>, bit: Bit, bits: Range<u64>) -> Result<Option<
 /// How many bytes from `first` on equal `skipped`, counted in whole blocks.
 fn skippable_count(bytes: &[u8], first: u64, end: u64, skipped: u8) -> u64 {
     const BLOCK: usize = 64;
-    let blocks = bytes.get(index(first)..index(end)).unwrap_or_default().chunks_exact(BLOCK);
-    let is_skipped = |block: &&[u8]| block.iter().fold(0, |all, byte| all | (byte ^ skipped)) == 0;
-    (blocks.take_while(is_skipped).count() * BLOCK) as u64
+    let (blocks, _) = bytes.get(index(first)..index(end)).unwrap_or_default().as_chunks();
+    let is_skipped =
+        |block: &&[u8; BLOCK]| block.iter().fold(0, |all, byte| all | (byte ^ skipped)) == 0;
+    (blocks.iter().take_while(is_skipped).count() * BLOCK) as u64
 }
 
 fn find_in(bytes: &[u8], bit: Bit, Range { start: mut at, end }: Range<u64>) -> Option<u64> {

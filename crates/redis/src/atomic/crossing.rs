@@ -99,7 +99,7 @@ pub(super) fn check_transaction(
     match span {
         _ if has_unnamed && parts_count > 1 => {}
         Span::Empty => return Ok(has_script.then(|| shard_of(SCRIPTS, shard_count))),
-        Span::One(shard) => return Ok(Some(shard).filter(|_| !has_unnamed)),
+        Span::One(shard) => return Ok((!has_unnamed).then_some(shard)),
         Span::Several => {}
     }
     let selects = queue.commands().filter(|(command, _)| command.name == "select");

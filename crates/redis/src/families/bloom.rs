@@ -113,7 +113,8 @@ fn insert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             word => set_option(&mut sizing, word, &mut args)?,
         }
     }
-    add_items(request, args, Some(Filter::new(sizing)?).filter(|_| creates))
+    let filter = Filter::new(sizing)?;
+    add_items(request, args, creates.then_some(filter))
 }
 
 fn add_items(

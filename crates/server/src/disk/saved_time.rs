@@ -62,7 +62,7 @@ mod tests {
         let kept = SavedTime { ahead_ms: -7, is_certain: true };
         write(directory.path(), kept).unwrap();
         let is_named = boot_id().is_some();
-        assert_eq!(read(directory.path()), Some(kept).filter(|_| is_named));
+        assert_eq!(read(directory.path()), is_named.then_some(kept));
         let text = "machine_start = \"another\"\nahead_ms = -7\nis_certain = true\n";
         fs::write(directory.path().join(NAME), text).unwrap();
         assert_eq!(read(directory.path()), None);

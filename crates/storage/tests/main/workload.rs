@@ -118,7 +118,7 @@ struct Change {
 /// Decodes a record: pairs of a row selector and a value length. Length 255 removes the row, 245 to
 /// 249 drop its group, and 250 to 252 drop its group and all later ones.
 fn changes(record: &[u8]) -> Vec<Change> {
-    let change = |pair: &[u8]| Change {
+    let change = |pair: &[u8; 2]| Change {
         group: vec![b'g', pair[0] % 5],
         column: vec![pair[0] / 5 % 3; usize::from(pair[0] % 2)],
         to: match pair[1] {
@@ -128,7 +128,7 @@ fn changes(record: &[u8]) -> Vec<Change> {
         },
         value: (pair[1] != 255).then(|| vec![pair[0] ^ pair[1]; usize::from(pair[1])]),
     };
-    record.chunks_exact(2).map(change).collect()
+    record.as_chunks().0.iter().map(change).collect()
 }
 
 impl Workload {

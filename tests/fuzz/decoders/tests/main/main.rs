@@ -3,8 +3,6 @@
 //! `STARLING_SEEDS` sets the number of inputs per target. A failure prints its seed, and
 //! `STARLING_SEED` runs only that one.
 
-#![expect(clippy::unwrap_used, reason = "a failing test panics")]
-
 mod archived;
 mod found;
 mod honest;
