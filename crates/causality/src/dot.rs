@@ -16,7 +16,7 @@ pub struct Dot {
 }
 
 /// A few dots: nearly always none or one, so they live on the stack.
-pub type Dots = SmallVec<[Dot; 2]>;
+pub type Dots = SmallVec<Dot, 2>;
 
 impl Dot {
     /// Creates a dot.

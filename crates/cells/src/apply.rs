@@ -24,7 +24,7 @@ pub trait Facts {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effect<'a> {
     /// The versions that the operation removed.
-    pub dropped: SmallVec<[Version<'a>; 1]>,
+    pub dropped: SmallVec<Version<'a>, 1>,
     /// The version that the operation added.
     pub inserted: Option<Version<'a>>,
 }

@@ -23,7 +23,7 @@ pub struct Version<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell<'a> {
     /// The live versions, by dot. A string that has had `EXPIRE` has two.
-    pub live: SmallVec<[Version<'a>; 2]>,
+    pub live: SmallVec<Version<'a>, 2>,
     /// Dots that some operation superseded and that have not been applied here yet.
     pub gone: Dots,
 }
@@ -32,7 +32,7 @@ impl<'a> From<Version<'a>> for Cell<'a> {
     /// A cell with one live version and no gone dots.
     #[inline]
     fn from(only: Version<'a>) -> Self {
-        Self { live: SmallVec::from_buf_and_len([only; 2], 1), gone: Dots::new() }
+        Self { live: SmallVec::inline([only]), gone: Dots::new() }
     }
 }
 

@@ -60,7 +60,7 @@ where
         let body = &*ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<F>();
         let count = ffi::lua_gettop(state);
         let status = shielded(state, || {
-            let arguments: SmallVec<[_; 16]> =
+            let arguments: SmallVec<_, 16> =
                 (0..count).map(|index| argument(state, index + 1)).collect();
             let call = &Call { arguments: &arguments, thread: Thread::of(state) };
             let mut builder = Builder { state, call, results: &mut body(call) };

@@ -34,7 +34,7 @@ pub(crate) const AGAIN_MS: u64 = 100;
 #[derive(Debug, Default)]
 pub(crate) struct Order {
     /// By shard, the last dot of each actor that was applied since the last unit, and one of that.
-    news: Vec<SmallVec<[Dot; 2]>>,
+    news: Vec<SmallVec<Dot, 2>>,
     /// The shards that have news, where all are one scope.
     with_news: Vec<u16>,
     was_one_scope: bool,

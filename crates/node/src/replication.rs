@@ -10,7 +10,7 @@ pub(crate) mod relays;
 pub(crate) mod waiting;
 
 use causality::NodeId;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use wire::{Message, Parts, ShardOps};
 
 use crate::cluster::levels::{FallbackNode, Owner};
@@ -36,7 +36,7 @@ pub(crate) struct Replication {
     unit: Option<Vec<(Parts, Reachable)>>,
 }
 
-type Reachable = SmallVec<[Owner; 6]>;
+type Reachable = SmallVec<Owner, 6>;
 
 impl Replication {
     /// Sends a write to the reachable owners and its fallback nodes; keeps hints for other owners.
@@ -89,7 +89,7 @@ impl Replication {
         match &mut self.unit {
             _ if cx.is_mutated(Mutation::PartsSentAlone) => {
                 for part in parts {
-                    self.relays.send_to_owners(cx, &self.hints, &owners, smallvec![part]);
+                    self.relays.send_to_owners(cx, &self.hints, &owners, SmallVec::inline([part]));
                 }
             }
             Some(unit) => unit.push((parts, owners)),

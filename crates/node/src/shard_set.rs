@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 /// Some shards, one bit each.
 #[derive(Clone, Debug, Default)]
 #[cfg_attr(test, derive(PartialEq))]
-pub(crate) struct ShardSet(SmallVec<[u64; 2]>);
+pub(crate) struct ShardSet(SmallVec<u64, 2>);
 
 impl ShardSet {
     #[inline]

@@ -110,7 +110,7 @@ pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
 }
 
 /// Lowercases an argument on the stack, to match it against keywords, which are all under 16 bytes.
-pub(crate) fn lowercase(text: &[u8]) -> SmallVec<[u8; 16]> {
+pub(crate) fn lowercase(text: &[u8]) -> SmallVec<u8, 16> {
     text.iter().take(16).map(u8::to_ascii_lowercase).collect()
 }
 
@@ -179,7 +179,7 @@ pub(crate) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
 
 /// Drops repeated arguments, so that the node counts each once, and keeps the order of the others.
 pub(crate) fn distinct<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let mut sorted: SmallVec<[(&[u8], usize); 4]> = args.iter().copied().zip(0..).collect();
+    let mut sorted: SmallVec<(&[u8], usize), 4> = args.iter().copied().zip(0..).collect();
     sorted.sort_unstable();
     sorted.dedup_by_key(|(arg, _)| *arg);
     sorted.sort_unstable_by_key(|(_, index)| *index);
@@ -218,7 +218,7 @@ pub(crate) fn parse_timeout_ms(text: &[u8]) -> Result<u64, Refusal> {
 }
 
 /// The name and the arguments of a command that is kept as bytes.
-pub(crate) type Words<'a> = SmallVec<[&'a [u8]; 8]>;
+pub(crate) type Words<'a> = SmallVec<&'a [u8], 8>;
 
 /// Appends a command to those that are kept as bytes.
 pub(crate) fn put_words(out: &mut Vec<u8>, words: &[&[u8]]) {

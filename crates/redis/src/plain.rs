@@ -325,7 +325,7 @@ pub type Target<'a> = (KeyAddress<'a>, Item<'a>, bool);
 /// Guesses the target of the first command in a client's input, without running its handler.
 #[must_use]
 pub fn prefetch_target(keyspace: Keyspace, input: &[u8]) -> Option<Target<'_>> {
-    let mut args = SmallVec::<[&[u8]; 8]>::new();
+    let mut args = SmallVec::<&[u8], 8>::new();
     resp::split_command(input, |word| args.push(word))?;
     let PlainCommand { row, key, .. } = PlainCommand::find(keyspace, &args)?;
     let item = match (row.0.group, &args[..]) {

@@ -173,7 +173,12 @@ impl Contents {
 }
 
 /// The cryptography provider for all connections.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange; Cargo.toml says why we keep it"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

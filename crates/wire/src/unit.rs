@@ -1,7 +1,7 @@
 //! What travels in causal order: the units of live replication, and the pages of a log.
 
 use causality::{Dot, Millis, NodeId};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::ids::{RequestId, ShardId};
 use crate::link::Batch;
@@ -20,10 +20,10 @@ pub struct Unit {
 }
 
 /// The parts of a unit.
-pub type Parts = SmallVec<[ShardOps; 1]>;
+pub type Parts = SmallVec<ShardOps, 1>;
 
 /// The dots that must be applied first. Each stands for all that its minter had; nearly always one.
-pub type After = SmallVec<[ShardDot; 1]>;
+pub type After = SmallVec<ShardDot, 1>;
 
 /// Operations on one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Unit {
 
 impl From<ShardOps> for Unit {
     fn from(part: ShardOps) -> Self {
-        Self::direct(smallvec![part])
+        Self::direct(SmallVec::inline([part]))
     }
 }
 

@@ -88,7 +88,7 @@ struct Entry {
 /// All entries of one counter; about one for each writer that increments it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    entries: SmallVec<[Entry; 1]>,
+    entries: SmallVec<Entry, 1>,
 }
 
 /// Whether a payload is an entry's. Like its two neighbours, it holds only for the cells of a
@@ -257,7 +257,7 @@ impl Tally {
         let continued = self.entries.iter().filter(is_open).find_map(|entry| {
             let totals = entry.counted.add(amount)?;
             let part = Part { birth: entry.birth, totals, before: Some(entry.counted), writer };
-            Some((Dots::from_slice(&[entry.latest?]), part))
+            Some((Dots::inline([entry.latest?]), part))
         });
         let (removed, part) = continued.unwrap_or_else(|| {
             let totals = zero.add(amount).expect("one increment fits a new entry");

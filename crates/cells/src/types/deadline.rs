@@ -81,7 +81,7 @@ pub(super) type Name = [u8; 12];
 struct Stated {
     latest: Option<Millis>,
     /// The values that settings have seen, each with that setting's deadline.
-    values: SmallVec<[(Name, Millis); 2]>,
+    values: SmallVec<(Name, Millis), 2>,
     /// Writes that settings have seen, although their timestamps are after the deadline.
     ahead: Clock,
 }

@@ -44,7 +44,7 @@ pub fn kinds(cells: &mut impl ReadCells) -> Result<Option<Kinds>, TypeError> {
         let is_there = has_element(cells, Family::Register)?;
         return Ok(is_there.then(|| Kinds { shown: Kind::String, hidden: Vec::new() }));
     }
-    let mut present = SmallVec::<[Kind; 2]>::new();
+    let mut present = SmallVec::<Kind, 2>::new();
     for kind in Kind::ALL {
         if shows(cells, kind, families)? {
             present.push(kind);

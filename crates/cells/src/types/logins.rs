@@ -105,7 +105,7 @@ pub fn end(cell: &Cell<'_>, ended: &[Dot]) -> Option<Change> {
     if removed.is_empty() {
         return None;
     }
-    removed.extend_from_slice(ended);
+    removed.extend(ended);
     removed.sort_unstable();
     removed.dedup();
     Some(Change { column: REGISTER.to_vec(), removed, insert: None })

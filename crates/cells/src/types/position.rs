@@ -93,7 +93,7 @@ struct Level {
 #[derive(Debug)]
 struct Parsed<'a> {
     bytes: &'a [u8],
-    levels: SmallVec<[Level; 1]>,
+    levels: SmallVec<Level, 1>,
 }
 
 /// Returns a position between two neighbours, for the element that will get `dot`. An absent
@@ -307,7 +307,7 @@ impl Gap<'_> {
 impl<'a> Parsed<'a> {
     fn new(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let mut levels: SmallVec<[Level; 1]> = SmallVec::new();
+        let mut levels: SmallVec<Level, 1> = SmallVec::new();
         loop {
             let above = levels.last().map(|level| level.run.actor);
             levels.push(Level::read(&mut reader, bytes.len(), above)?);

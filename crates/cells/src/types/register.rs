@@ -50,8 +50,8 @@ impl<'a> Sibling<'a> {
 ///
 /// # Errors
 /// `Malformed` payloads.
-pub fn siblings<'a>(cell: &Cell<'a>) -> Result<SmallVec<[Sibling<'a>; 1]>, TypeError> {
-    let mut siblings = SmallVec::<[Sibling<'a>; 1]>::new();
+pub fn siblings<'a>(cell: &Cell<'a>) -> Result<SmallVec<Sibling<'a>, 1>, TypeError> {
+    let mut siblings = SmallVec::<Sibling<'a>, 1>::new();
     for version in cell.live.iter().filter(|version| counter::is_written(version.payload)) {
         siblings.push(Sibling::read(version)?);
     }

@@ -269,7 +269,7 @@ fn add_few(
     elements: &[&[u8]],
     draft: &mut Draft,
 ) -> Result<Option<bool>, TypeError> {
-    let mut rising: SmallVec<[_; 4]> = elements.iter().map(|it| register_of(it)).collect();
+    let mut rising: SmallVec<_, 4> = elements.iter().map(|it| register_of(it)).collect();
     let mut sift = |cell: &Cell<'_>| {
         for version in &cell.live {
             rising.retain(|it| rank_in(version.payload, it.index) < Some(it.rank));

@@ -142,7 +142,7 @@ pub struct Stream<'r, R> {
     exists: bool,
     /// Its `last` is the highest id among the stored header, the entries, trim offsets and fences.
     header: Header,
-    tails: SmallVec<[Tail; 3]>,
+    tails: SmallVec<Tail, 3>,
     trimmed: Trimmed,
     has_new_consumer: bool,
 }

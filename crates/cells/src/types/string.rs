@@ -167,7 +167,7 @@ pub struct Seen {
 impl Seen {
     /// The dots in order, each once.
     fn sorted_dots(&self) -> Dots {
-        let mut dots = Dots::from_slice(&self.dots);
+        let mut dots = Dots::from(&self.dots[..]);
         dots.sort_unstable();
         dots.dedup();
         dots

@@ -120,7 +120,7 @@ impl State {
         let view = incoming.clients.view.borrow();
         let mut commands = Commands::default();
         if !view.has_one_primary {
-            let mut args = SmallVec::<[&[u8]; 16]>::new();
+            let mut args = SmallVec::<&[u8], 16>::new();
             resp::split_command(input, |word| args.push(word))?;
             commands.shard = rules.find(&args)?.scope(&view);
         }
@@ -134,12 +134,12 @@ impl State {
         mut input: &[u8],
         rules: &PlainRules,
         &Incoming { clients, now, .. }: &Incoming<'_>,
-        segments: &mut SmallVec<[Segment; 2]>,
+        segments: &mut SmallVec<Segment, 2>,
     ) -> End {
         let size_max = COMMAND_SIZE_MAX.min(clients.shared.config.request_size_max);
         let reply_size = self.replies.expected_size();
         let view = clients.view.borrow();
-        let mut args = SmallVec::<[&[u8]; 16]>::new();
+        let mut args = SmallVec::<&[u8], 16>::new();
         for _ in 0..self.replies.room_count() {
             args.clear();
             let Some(size) = resp::split_command(input, |word| args.push(word)) else {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use node::{Micros, Outbox};
 use redis::{PlainCommand, Work};
 use resp::Parsed;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::Clients;
 use super::client::Client;
@@ -85,7 +85,7 @@ impl Clients {
         if clients.len() < 2 {
             return;
         }
-        let arrived: SmallVec<[_; BATCH_COUNT]> = clients
+        let arrived: SmallVec<_, BATCH_COUNT> = clients
             .iter()
             .map(|client| (client.state.borrow().prefetched_in(), client.arrived.borrow()))
             .collect();
@@ -153,8 +153,8 @@ impl Client {
                 state.close_if_dismissed(&input[position..]);
                 continue;
             }
-            let (args, consumed): (SmallVec<[&[u8]; 8]>, _) = match state.session.next_command() {
-                Some(name) => (smallvec![name], 0),
+            let (args, consumed): (SmallVec<&[u8], 8>, _) = match state.session.next_command() {
+                Some(name) => (SmallVec::inline([name]), 0),
                 None => match parser.parse(&input[position..]) {
                     Ok(Parsed::Command { command, consumed }) => {
                         (command.iter().collect(), consumed)

@@ -125,7 +125,7 @@ struct OpenCommand {
 #[derive(Debug)]
 struct Outcomes {
     /// In the order of the calls; `Nothing` is the placeholder for a missing outcome.
-    all: SmallVec<[Outcome; 1]>,
+    all: SmallVec<Outcome, 1>,
     /// Which outcomes have arrived. Empty in the common case of a single call.
     arrived: Vec<bool>,
     missing: usize,

@@ -21,7 +21,7 @@ use api::{Call, Operation};
 use causality::NodeId;
 use cells::KeyAddress;
 use replica::Replica;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use sorted::VecSet;
 use wire::{Repair, RequestId};
 
@@ -68,7 +68,7 @@ impl Calls {
         let asked_at = cx.steady_time();
         let owners = cx.topology.owners(shard);
         let reachable = |owner: &&Owner| owner.node != cx.config.me && cx.is_reachable(owner.node);
-        let mut reserve: SmallVec<[Owner; 6]> = owners.iter().filter(reachable).copied().collect();
+        let mut reserve: SmallVec<Owner, 6> = owners.iter().filter(reachable).copied().collect();
         let turn = usize::try_from(cx.next_request % (reserve.len().max(1) as u64));
         reserve.rotate_left(turn.expect("less than a length"));
         if scope == Scope::Shard {
@@ -80,7 +80,7 @@ impl Calls {
             let is_up = cx.liveness(owner.node) == Liveness::Up;
             ((!is_up, !owner.is_local, latencies.median_bits(owner.node) / 2), owner.node)
         });
-        let mut ranked: SmallVec<[_; 6]> = ranked.collect();
+        let mut ranked: SmallVec<_, 6> = ranked.collect();
         ranked.sort_by_key(|(rank, _)| *rank);
         let mut asked = Nodes::new();
         let is_enough = |asked: &[NodeId]| {
@@ -166,7 +166,7 @@ const fn repair(cx: &Context) -> Repair {
 }
 
 /// A call's distinct keys; `None` if it needs the whole shard.
-pub(crate) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
+pub(crate) fn keys_of(call: &Call) -> Option<SmallVec<KeyAddress<'_>, 1>> {
     match &call.operation {
         Operation::OnShard { .. } => None,
         // Its receipt is another key of the shard.
@@ -179,6 +179,6 @@ pub(crate) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
                 named.map(|(keyspace, key)| KeyAddress { keyspace, key }).collect();
             (keys.len() <= KEYS_MAX).then(|| keys.into_iter().collect())
         }
-        _ => Some(smallvec![call.address()]),
+        _ => Some(SmallVec::inline([call.address()])),
     }
 }

@@ -43,14 +43,14 @@ impl Owner {
 pub(crate) type Owners = Arc<[Owner]>;
 
 /// Some owners of one shard.
-pub(crate) type Nodes = SmallVec<[NodeId; 6]>;
+pub(crate) type Nodes = SmallVec<NodeId, 6>;
 
 /// How many owners must take part, and which.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Requirement {
     level: Level,
     /// The owner sets that must each meet the level: while shards move, the old and the new owners.
-    sets: SmallVec<[Owners; 1]>,
+    sets: SmallVec<Owners, 1>,
     /// Owners that have taken part.
     answered: Nodes,
 }

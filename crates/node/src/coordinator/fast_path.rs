@@ -79,8 +79,7 @@ impl Coordinator {
         keys: &[&[u8]],
         see: &mut dyn FnMut(Option<&[u8]>) -> bool,
     ) -> bool {
-        let shards: SmallVec<[u16; 32]> =
-            keys.iter().map(|key| cx.topology.shard_of(key)).collect();
+        let shards: SmallVec<u16, 32> = keys.iter().map(|key| cx.topology.shard_of(key)).collect();
         let addresses = keys.iter().map(|key| KeyAddress { keyspace: call.keyspace, key });
         let mut located = shards.iter().copied().zip(addresses);
         let item = Item::String;

@@ -12,7 +12,7 @@
 
 use api::{Level, Outcome, SessionId};
 use cells::OpList;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::Coordinator;
 use super::writes::{Written, are_shards_united};
@@ -48,7 +48,8 @@ impl Ran {
     /// A call on one shard that has seen no proposal.
     #[inline]
     pub(super) fn on(shard: u16, kind: ReplicaKind, level: Level, ops: OpList) -> Self {
-        let written = if ops.is_empty() { Written::new() } else { smallvec![(shard, ops)] };
+        let written =
+            if ops.is_empty() { Written::new() } else { SmallVec::inline([(shard, ops)]) };
         Self { shard, kind, level, written, rests_on: None }
     }
 

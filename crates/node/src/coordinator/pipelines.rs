@@ -56,7 +56,7 @@ pub(super) enum Sender {
 
 #[derive(Debug, Default)]
 struct Pipeline {
-    groups: SmallVec<[Group; 1]>,
+    groups: SmallVec<Group, 1>,
     /// The held calls, by their position numbers.
     held: BTreeMap<u64, Held>,
     /// Held calls do not time out before this; it is extended as earlier calls are answered.

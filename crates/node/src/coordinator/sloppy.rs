@@ -2,7 +2,7 @@
 
 use api::{Call, CallError, Level, Operation, SessionId};
 use causality::NodeId;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::finishing::Ran;
 use super::{Coordinator, role_without_primary};
@@ -93,7 +93,7 @@ impl Coordinator {
         let mut waiting =
             PendingCall::new(reply_to, shard, requirement, Phase::Replicating(outcome));
         waiting.fallback_nodes = fallback_nodes;
-        self.send_and_wait(cx, ReplicaKind::Fallback, smallvec![(shard, ops)], waiting);
+        self.send_and_wait(cx, ReplicaKind::Fallback, SmallVec::inline([(shard, ops)]), waiting);
     }
 }
 

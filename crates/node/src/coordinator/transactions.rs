@@ -69,7 +69,7 @@ struct Admitted {
     foreign: Keyspaces,
     is_ordered: bool,
     /// The shards that it has read or written.
-    used: SmallVec<[u16; 16]>,
+    used: SmallVec<u16, 16>,
     written: Parts,
     /// Its messages to subscribers, and their bytes.
     published: Vec<Publication>,

@@ -32,7 +32,7 @@ use crate::primaries::{Primaries, has_one_primary};
 use crate::proposals::may_leave_unlogged;
 
 /// The operations of one unit, by shard in ascending order. No shard is without one.
-pub(super) type Written = SmallVec<[(u16, OpList); 1]>;
+pub(super) type Written = SmallVec<(u16, OpList), 1>;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner; returns false if it waits to run again. With an

@@ -106,7 +106,7 @@ fn set(
     }
     said.push(ChangeKind::MapSet);
     if let Lifetime::Until(at) = lifetime {
-        said.extend_from_slice(kinds_of(Some(at), cells.now()));
+        said.extend(kinds_of(Some(at), cells.now()));
     }
     Ok(integer(true))
 }

@@ -111,7 +111,7 @@ const fn popped(end: ListEnd) -> ChangeKind {
     if matches!(end, ListEnd::Front) { ChangeKind::PopFront } else { ChangeKind::PopBack }
 }
 
-fn slices(values: &[impl Bytes]) -> SmallVec<[&[u8]; 4]> {
+fn slices(values: &[impl Bytes]) -> SmallVec<&[u8], 4> {
     values.iter().map(|value| &**value).collect()
 }
 

@@ -11,7 +11,7 @@ use crate::primaries::Primaries;
 use crate::trial::Rows;
 
 /// What an operation says it has changed, in order. It counts only if the operation succeeds.
-pub(crate) type ChangeKinds = SmallVec<[ChangeKind; 8]>;
+pub(crate) type ChangeKinds = SmallVec<ChangeKind, 8>;
 
 /// The state of a key before a write, as far as events depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,7 +32,7 @@ pub(crate) fn apply_late(
     now: Millis,
     op: &Op<'_>,
 ) -> Result<Applied, ReplicaError> {
-    let mut removed = Dots::from_slice(op.removed);
+    let mut removed = Dots::from(op.removed);
     if !op.totals.is_empty() || Increment::of(op).is_some() {
         // The increments that it supersedes have come late too. Unless it names their new dots, no
         // owner can tell that it has raced a reset of them.

@@ -109,7 +109,7 @@ impl Counter {
 struct Created {
     counter: u64,
     time: HybridTime,
-    contents: SmallVec<[u64; CELLS_COUNT]>,
+    contents: SmallVec<u64, CELLS_COUNT>,
 }
 
 /// The last of some keys that another node has created too.

@@ -179,7 +179,7 @@ impl Reaper {
         }
         let Some(replica) = cx.replicas.get(shard) else { return };
         let keyspaces = replica.key_counts().map(|(keyspace, _)| keyspace);
-        let keyspaces: SmallVec<[_; 4]> = keyspaces.filter(|it| *it != Keyspace::OWN).collect();
+        let keyspaces: SmallVec<_, 4> = keyspaces.filter(|it| *it != Keyspace::OWN).collect();
         let heard = Heard::of(cx, shard);
         let lacks_room = self.room.is_some() || cx.store.admit().is_err();
         let is_impatient = self.room.is_some_and(|room| room.patience == Patience::Exhausted);

@@ -63,7 +63,7 @@ impl Pruning {
             |nodes: &Nodes| nodes.iter().filter(|it| cx.topology.is_near(**it)).count();
         let is_majority = up.len() + 1 > down.len() || near_count(&up) + 1 > near_count(&down);
         if !is_majority || !cx.serves(shard) {
-            return Nodes::from_slice(owners);
+            return Nodes::from(owners);
         }
         let newly = down.into_iter().filter(|owner| self.skipped.insert(*owner));
         cx.out.notices.extend(newly.map(|owner| Notice::LogNotKept { owner }));

@@ -213,7 +213,7 @@ impl Primaries {
             let moment = self.confirmed.get(&node).copied();
             moment.filter(|_| cx.shares_view(node))
         };
-        let mut moments: SmallVec<[Instant; 6]> =
+        let mut moments: SmallVec<Instant, 6> =
             near(cx.topology.all_owners(shard)).filter_map(confirmed).collect();
         moments.sort_unstable();
         let is_majority = |since: &Instant| {

@@ -6,7 +6,7 @@
 //! when the others have failed.
 
 use causality::{Instant, NodeId};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use sorted::VecMap;
 
 use super::handover::announce_release;
@@ -55,7 +55,7 @@ impl Primaries {
         self.stood_in.insert_all(&shards);
         for shard in shards.iter() {
             let Some(state) = self.state_mut(shard) else { continue };
-            state.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
+            state.role = Role::Candidate { count, since: cx.now, votes: SmallVec::inline([me]) };
             state.assert_consistent(me);
         }
         request_votes(cx, count, &shards);

@@ -12,7 +12,7 @@ use cells::types::counter::SharedWriter;
 use codec::Coded;
 use placement::ViewHash;
 use replica::Replica;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use wire::shard::OpsResponse;
 use wire::{Batch, Message, Parts, RequestId, ShardOps};
 
@@ -79,7 +79,7 @@ pub(super) struct Leading {
 #[derive(Debug)]
 struct Proposal {
     /// Several for a transaction that cannot be one request.
-    writes: SmallVec<[Write; 1]>,
+    writes: SmallVec<Write, 1>,
     size: usize,
     /// Where it ends in this node's log.
     end: u64,
@@ -140,7 +140,7 @@ impl Follower {
 }
 
 impl Proposal {
-    fn new(cx: &Context, writes: SmallVec<[Write; 1]>) -> Self {
+    fn new(cx: &Context, writes: SmallVec<Write, 1>) -> Self {
         let size = writes.iter().map(|write| write.size).sum();
         let end = cx.store.log_position().end;
         Self { writes, size, end, calls: Vec::new(), messages: Vec::new() }
@@ -229,7 +229,7 @@ impl Leading {
     }
 
     #[inline]
-    fn propose(&mut self, cx: &mut Context, writes: SmallVec<[Write; 1]>) {
+    fn propose(&mut self, cx: &mut Context, writes: SmallVec<Write, 1>) {
         let proposal = Proposal::new(cx, writes);
         if self.tail.is_empty() && !proposal.is_ordered() && !cx.has_unfinished_writes()
             || !proposal.is_ordered() && cx.is_mutated(Mutation::MergingWriteOvertakes)
@@ -504,7 +504,7 @@ impl Proposals {
     ) {
         let scope = leading.scope;
         let write = Write { need: Need::Applied, ..Write::background(inherited) };
-        let first = Proposal::new(cx, smallvec![write]);
+        let first = Proposal::new(cx, SmallVec::inline([write]));
         leading.size = first.size;
         leading.tail.push_back(first);
         self.roles.insert(scope.first, Role::Primary(leading));
@@ -663,13 +663,13 @@ impl Proposals {
         }
         match &mut self.transaction {
             Some(writes) => writes.push(write),
-            None => self.propose(cx, smallvec![write]),
+            None => self.propose(cx, SmallVec::inline([write])),
         }
         None
     }
 
     #[inline]
-    fn propose(&mut self, cx: &mut Context, writes: SmallVec<[Write; 1]>) {
+    fn propose(&mut self, cx: &mut Context, writes: SmallVec<Write, 1>) {
         match self.leading_of(writes[0].parts[0].shard.0) {
             Some(leading) => {
                 leading.propose(cx, writes);

@@ -15,7 +15,7 @@ pub(crate) mod replay;
 use std::collections::VecDeque;
 
 use causality::{Instant, NodeId};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use sorted::{VecMap, VecSet};
 use wire::RequestId;
 
@@ -72,7 +72,7 @@ struct Flight {
 }
 
 /// The operations of one batch.
-pub(crate) type OpRefs = SmallVec<[OpRef; 1]>;
+pub(crate) type OpRefs = SmallVec<OpRef, 1>;
 
 /// A batch sent to owners that have not all acknowledged it.
 #[derive(Debug)]
@@ -213,7 +213,7 @@ impl Hints {
             return self.replay_acknowledged(from, request);
         };
         let Some(at) = unacked.owners.iter().position(|owner| *owner == from) else {
-            return smallvec![];
+            return SmallVec::new();
         };
         unacked.owners.swap_remove(at);
         if !unacked.owners.is_empty() {
@@ -226,10 +226,10 @@ impl Hints {
 
     /// Notes that part of the replayed batch is acknowledged; when all is, its hints are removed.
     fn replay_acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
-        let Some(queue) = self.queues.get_mut(&from) else { return smallvec![] };
-        let Some(flight) = &mut queue.flight else { return smallvec![] };
+        let Some(queue) = self.queues.get_mut(&from) else { return SmallVec::new() };
+        let Some(flight) = &mut queue.flight else { return SmallVec::new() };
         if flight.requests.remove(&request).is_none() || !flight.requests.is_empty() {
-            return smallvec![];
+            return SmallVec::new();
         }
         let count = flight.count;
         queue.flight = None;

@@ -24,7 +24,7 @@ const PREFETCH_COUNT: usize = 16;
 pub(super) struct RunningCommand {
     pending: Pending,
     calls: std::vec::IntoIter<Call>,
-    outcomes: SmallVec<[Outcome; 1]>,
+    outcomes: SmallVec<Outcome, 1>,
     /// The total size of the outcomes, in bytes.
     size: usize,
     /// The size of the replies that its own will follow.

@@ -232,7 +232,7 @@ impl RunningScript {
         world: &mut dyn World,
         writer: &mut Writer<'_>,
     ) -> (crate::step::Step, bool) {
-        let args: &SmallVec<[&[u8]; 16]> = &words.iter().collect();
+        let args: &SmallVec<&[u8], 16> = &words.iter().collect();
         let admitted = self.admit(session, args, now, view);
         let admitted = admitted.and_then(|it| admit_effects(it.0, world).map(|()| it));
         let (command, permissions) = match admitted {

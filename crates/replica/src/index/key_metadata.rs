@@ -74,7 +74,7 @@ impl Traits {
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyMetadata {
-    counts: SmallVec<[(u8, u64); 4]>,
+    counts: SmallVec<(u8, u64), 4>,
     /// A [bit](bit_of) for each kind among the counts.
     kinds: u32,
     /// Only large keys have them.

@@ -41,9 +41,9 @@ pub fn prefetch<'a>(
     const USUAL_SIZE: usize = 64;
     let mut group = Vec::with_capacity(USUAL_SIZE);
     let mut column = Vec::new();
-    let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
-    let mut used: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
-    let mut rows: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
+    let mut written: SmallVec<_, ROWS_MAX> = SmallVec::new();
+    let mut used: SmallVec<_, ROWS_MAX> = SmallVec::new();
+    let mut rows: SmallVec<_, ROWS_MAX> = SmallVec::new();
     for (shard, ahead) in ahead.take(ROWS_MAX) {
         let (key, column, is_write) = match ahead {
             Prefetch::Item { key, item: Item::String, is_write } => (key, REGISTER, is_write),

@@ -89,7 +89,7 @@ impl Replica {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
                         if old.body == OwnedBody::Remove {
                             // A peer may have the original insert under this dot, from a hint.
-                            let removed = Dots::from_slice(&[dot]);
+                            let removed = Dots::inline([dot]);
                             let removal = OwnedOp { dot: self.next_dot(), removed, ..old };
                             self.apply_new(store, now, &removal.borrow())?;
                             reminted.minted.push(removal);

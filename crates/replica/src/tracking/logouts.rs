@@ -152,7 +152,7 @@ impl Replica {
             |login: &Dot| login.actor == op.dot.actor && login.counter + 1 == op.dot.counter;
         let noted = self.races.logouts.of(op.cell);
         doubted.retain(|login| !is_new(login));
-        noted.doubted.extend_from_slice(&doubted);
+        noted.doubted.extend(&doubted);
         doubted.retain(|login| !noted.overwritten.contains(login));
         if is_evident && !doubted.is_empty() {
             let predecessors = op.removed.into();
@@ -198,7 +198,7 @@ impl Replica {
         let known_count = ended.len();
         for orphan in orphans {
             if !log.explain(orphan) || self.is_mutated(Mutation::EvictionTakenForLogout) {
-                ended.extend_from_slice(&orphan.logins);
+                ended.extend(&orphan.logins);
             }
         }
         let row = self.read_row(store, address)?;

@@ -439,7 +439,7 @@ impl Replica {
 }
 
 /// The live versions of a cell that another lacks.
-fn versions_beyond<'a>(cell: &Cell<'a>, other: &Cell<'_>) -> SmallVec<[Version<'a>; 1]> {
+fn versions_beyond<'a>(cell: &Cell<'a>, other: &Cell<'_>) -> SmallVec<Version<'a>, 1> {
     cell.live.iter().filter(|version| other.version(version.dot).is_none()).copied().collect()
 }
 

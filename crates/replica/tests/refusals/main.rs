@@ -97,7 +97,7 @@ fn a_dead_version_without_evidence_stays_missing() {
     let remover = Member {
         dot: Dot::new(actor(2), 2),
         time: HybridTime::at(NOW).next(),
-        removed: Dots::from_slice(&[dot]),
+        removed: Dots::inline([dot]),
         totals: [].into(),
         body: OwnedBody::Remove,
     };
@@ -121,7 +121,7 @@ fn group_members_in_a_supersession_cycle_are_skipped() {
     let member = |dot, removed| Member {
         dot,
         time: HybridTime::at(NOW),
-        removed: Dots::from_slice(&[removed]),
+        removed: Dots::inline([removed]),
         totals: [].into(),
         body: OwnedBody::Dead { expiry: None },
     };
@@ -416,7 +416,7 @@ fn an_excluded_version_is_dropped_if_its_late_copy_is_here() {
 fn deleting_an_excluded_version_deletes_its_late_copy_at_a_peer() {
     let (mut side, mut peer, (excluded, late)) = (Side::new(), Side::new(), excluded_and_late());
     peer.replica = Replica::open(SHARD, actor(4), Settings::default(), &mut peer.store).unwrap();
-    let (removed, body) = (Dots::from_slice(&[excluded]), OwnedBody::Remove);
+    let (removed, body) = (Dots::inline([excluded]), OwnedBody::Remove);
     let delete = OwnedOp { removed, body, ..write(Dot::new(actor(3), 1), b"") };
     side.apply(&write(excluded, b"one")).unwrap();
     side.apply(&delete).unwrap();

@@ -25,7 +25,7 @@ impl S3 {
     /// `place` is `BUCKET/PREFIX`; all else is in the environment.
     pub(super) fn new(place: &str) -> anyhow::Result<Self> {
         // It fails if there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = Arc::unwrap_or_clone(server::tls::provider()).install_default();
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
         anyhow::ensure!(!bucket.is_empty(), "the bucket name is missing");
         let retry =

@@ -96,7 +96,7 @@ impl<T: Layout> Layout for Vec<T> {
 }
 
 /// A count, then the items. One alone takes no allocation.
-impl<T: Layout> Layout for SmallVec<[T; 1]> {
+impl<T: Layout> Layout for SmallVec<T, 1> {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         writer.list(self);
     }
@@ -104,7 +104,7 @@ impl<T: Layout> Layout for SmallVec<[T; 1]> {
     #[inline]
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         match reader.bytes.count("count", usize::MAX)? {
-            1 => T::read(reader).map(|only| Self::from_buf([only])),
+            1 => T::read(reader).map(|only| Self::inline([only])),
             count => reader.items(count).map(Self::from_vec),
         }
     }

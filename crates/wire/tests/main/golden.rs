@@ -71,7 +71,7 @@ fn insert(payload: &[u8], expiry: Option<Millis>) -> OwnedBody {
 
 fn ops() -> Vec<OwnedOp> {
     let op = |dot, time, cell, removed: &[Dot], body| {
-        let removed = Dots::from_slice(removed);
+        let removed = Dots::from(removed);
         OwnedOp { dot, time, cell, removed, totals: [].into(), body }
     };
     let (one, two) = (actor(1), actor(2));

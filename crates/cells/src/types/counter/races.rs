@@ -18,7 +18,7 @@ use crate::{Body, Cell, Change, Family, Op, TypeError};
 
 /// The totals that a reset has seen of a counter's entries, by birth.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Observed(SmallVec<[(Dot, Amounts); 1]>);
+pub struct Observed(SmallVec<(Dot, Amounts), 1>);
 
 /// What an increment says about its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

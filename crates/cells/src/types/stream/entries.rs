@@ -60,7 +60,7 @@ pub(super) struct Stored {
 }
 
 /// Where to begin in each partition.
-pub(super) type Starts = SmallVec<[EntryAddress; 3]>;
+pub(super) type Starts = SmallVec<EntryAddress, 3>;
 
 type Visit<'v> = dyn FnMut(EntryAddress, &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 

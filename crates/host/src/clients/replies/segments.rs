@@ -27,7 +27,7 @@ pub(super) struct Segments {
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) input: Vec<u8>,
-    pub(crate) commands: SmallVec<[SentCommand; 1]>,
+    pub(crate) commands: SmallVec<SentCommand, 1>,
     /// In a sharded cluster, the shard of all its keys.
     pub(crate) shard: Option<u16>,
     pub(crate) is_write: bool,
@@ -151,7 +151,7 @@ impl Replies {
 
     /// Ends the output before some commands, and those of all later segments.
     #[cold]
-    fn lose_segments(&mut self, mut lost: SmallVec<[SentCommand; 1]>, work: Span) {
+    fn lose_segments(&mut self, mut lost: SmallVec<SentCommand, 1>, work: Span) {
         self.is_lost = true;
         while let Some(later) = self.pop_segment() {
             lost.extend(later.commands);
