@@ -56,7 +56,7 @@ fn a_read_with_claim_waits_for_an_entry_to_be_idle_or_released() {
         say(first, line);
     }
     let claimed = say(second, "XREADGROUP GROUP g two BLOCK 0 CLAIM 300 STREAMS s >");
-    let idle_ms = claimed.strip_prefix("s 1-0 a 1 ").and_then(|rest| rest.strip_suffix(" 1"));
+    let idle_ms = claimed.strip_circumfix("s 1-0 a 1 ", " 1");
     assert!(idle_ms.unwrap().parse::<u64>().unwrap() >= 300, "{claimed}");
     for line in ["XNACK s g FAIL IDS 1 1", "XADD s 2 a 2", "XADD s 3 a 3"] {
         say(second, line);

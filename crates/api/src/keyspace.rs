@@ -196,7 +196,7 @@ impl KeyspaceConsistency {
     /// Returns a keyspace's consistency options.
     #[must_use]
     pub fn of(&self, keyspace: Keyspace) -> Consistency {
-        self.cell(keyspace).map_or_else(Consistency::default, Cell::get)
+        self.cell(keyspace).map_or_default(Cell::get)
     }
 
     /// Sets a keyspace's consistency options.

@@ -85,7 +85,7 @@ pub fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
 /// Returns how many bytes [`put_varint`] takes for a value.
 #[must_use]
 pub const fn varint_len(value: u64) -> usize {
-    let bits = 64 - (value | 1).leading_zeros() as usize;
+    let bits = (value | 1).bit_width() as usize;
     bits.div_ceil(7)
 }
 

@@ -24,7 +24,7 @@ const TABLE_HEAD: &str = "| key | default | flag | environment variable |\n|---|
 /// The key and the value on a line of `default.toml`, even if it is commented out.
 fn setting(line: &str) -> Option<(&str, &str)> {
     let line = line.trim_start_matches("# ");
-    let list = || Some((line.strip_prefix("[[")?.strip_suffix("]]")?, "[]"));
+    let list = || Some((line.strip_circumfix("[[", "]]")?, "[]"));
     line.split_once(" = ").or_else(list).filter(|(key, _)| Settings::KEYS.contains(key))
 }
 

@@ -119,7 +119,7 @@ pub(crate) fn is_linearizable(routed: &RoutedRequest<'_>) -> bool {
 pub(crate) fn precondition(routed: &RoutedRequest<'_>) -> Result<Option<i64>, Problem> {
     let headers = ["if-match", "if-none-match", "if-unmodified-since"];
     let refusal = |why| Problem::new(NO_PRECONDITIONS, why);
-    let version = |tag: &str| tag.trim().strip_prefix('"')?.strip_suffix('"')?.parse::<u64>().ok();
+    let version = |tag: &str| tag.trim().strip_circumfix('"', '"')?.parse::<u64>().ok();
     match headers.map(|name| routed.request.header(name)) {
         [None, None, None] => Ok(None),
         _ if !is_linearizable(routed) => Err(refusal("the keyspace is not linearizable")),

@@ -173,7 +173,7 @@ pub(crate) fn find(request: &Request) -> Result<Matched, Problem> {
 
 /// Returns the path parameters if a path matches a template.
 fn match_path(template: &str, path: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
-    let parts = template.strip_prefix('/').unwrap_or(template);
+    let parts = template.trim_prefix('/');
     let parts: Vec<&str> = if parts.is_empty() { Vec::new() } else { parts.split('/').collect() };
     if parts.len() != path.len() {
         return None;

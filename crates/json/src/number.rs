@@ -3,6 +3,8 @@
 //! An increment computes its result as Redis does, and adds the step from the exact present value
 //! to that result to its writer's sum. Steps have a fixed point, so their order does not matter.
 
+use std::fmt::NumBuffer;
+
 use api::{JsonError, JsonOperator};
 use cells::types::Fixed;
 
@@ -44,7 +46,9 @@ impl Number {
 
     pub(crate) fn print(self, out: &mut Vec<u8>) {
         match self {
-            Self::Integer(it) => out.extend_from_slice(itoa::Buffer::new().format(it).as_bytes()),
+            Self::Integer(it) => {
+                out.extend_from_slice(it.format_into(&mut NumBuffer::new()).as_bytes());
+            }
             Self::Float(it) => {
                 let start = out.len();
                 serde_json::to_writer(&mut *out, &it).expect("any number can be printed");

@@ -4,7 +4,7 @@
 //! equal ones have equal bytes, and printing a document only copies.
 
 use std::borrow::Cow;
-use std::fmt;
+use std::fmt::{self, NumBuffer};
 use std::iter::successors;
 
 use api::{CallError, JsonError};
@@ -422,7 +422,7 @@ impl<'de> Visitor<'de> for &mut Parser {
     }
 
     fn visit_u64<E: de::Error>(self, number: u64) -> Result<(), E> {
-        self.push(|out| out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes()))
+        self.push(|out| out.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes()))
     }
 
     fn visit_i64<E: de::Error>(self, number: i64) -> Result<(), E> {

@@ -45,7 +45,7 @@ impl Results for Replies {
     fn next<'a>(&'a mut self, call: &Call<'a>, _: usize) -> Result<Token<'a>, Error<'a>> {
         if self.on_error == OnError::Raise && self.decoder.bytes.starts_with(b"-") {
             let line = &self.decoder.bytes[1..];
-            return Err(Error::Reply(line.strip_suffix(b"\r\n").unwrap_or(line)));
+            return Err(Error::Reply(line.trim_suffix(b"\r\n")));
         }
         let token = self.decoder.next().ok_or(Error::Reply(b"ERR the reply cannot be read"))?;
         self.budget.admit(call.thread, token)

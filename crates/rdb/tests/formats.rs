@@ -161,10 +161,7 @@ fn what_is_not_handed_out_in_parts_is_bounded_too() {
         let groups = [name, b"\0\0\0\0"].concat().repeat(count.into());
         let payload = rdb::seal([&[15, 0, 0, 0, 0, count], &groups[..]].concat());
         let read = Payload::open(&payload).unwrap().value(10_000, |_, _| Ok::<(), Error>(()));
-        assert_eq!(
-            read.map_err(|it| matches!(it.fault, Fault::TooLarge)),
-            fits.then_some(()).ok_or(true)
-        );
+        assert_eq!(read.map_err(|it| matches!(it.fault, Fault::TooLarge)), fits.ok_or(true));
     }
 }
 

@@ -3,7 +3,7 @@
 //! The text has the fewest digits that parse back to the same number, with an exponent for very
 //! large and very small ones.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{self, NumBuffer, Write as _};
 
 /// Whole numbers up to here are printed as integers (half of the largest 64-bit integer).
 const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
@@ -31,7 +31,7 @@ impl DoubleText {
         } else if value == 0.0 {
             text.push(if value.is_sign_negative() { b"-0" } else { b"0" });
         } else if let Some(whole) = whole(value) {
-            text.push(itoa::Buffer::new().format(whole).as_bytes());
+            text.push(whole.format_into(&mut NumBuffer::new()).as_bytes());
         } else {
             if value < 0.0 {
                 text.push(b"-");
@@ -132,7 +132,7 @@ fn lay_out_exponent(digits: &[u8], exponent: i32, text: &mut Text<32>) {
         text.push(&digits[1..]);
     }
     text.push(if exponent < 0 { b"e-" } else { b"e+" });
-    text.push(itoa::Buffer::new().format(exponent.unsigned_abs()).as_bytes());
+    text.push(exponent.unsigned_abs().format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 /// A short string on the stack. Panics on overflow.

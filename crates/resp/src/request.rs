@@ -316,7 +316,7 @@ impl Parser {
         self.progress = Progress::default();
         let consumed = end + 1;
         let line = &bytes[..end];
-        inline::split(line.strip_suffix(b"\r").unwrap_or(line), &mut self.inline, &mut self.args)?;
+        inline::split(line.trim_suffix(b"\r"), &mut self.inline, &mut self.args)?;
         if self.args.is_empty() {
             Ok(Step::Empty { consumed })
         } else {

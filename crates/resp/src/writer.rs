@@ -15,7 +15,7 @@
 //! attribute      left out        |n
 //! ```
 
-use std::fmt;
+use std::fmt::{self, NumBuffer};
 use std::io::Write as _;
 
 use memchr::memchr2;
@@ -377,14 +377,14 @@ fn put_header_inline(out: &mut Vec<u8>, marker: u8, length: usize) {
         100..1000 => {
             out.extend_from_slice(&[marker, digit(100), digit(10), digit(1), b'\r', b'\n']);
         }
-        _ => put_number_line(out, marker, length),
+        _ => put_number_line(out, marker, i64::try_from(length).expect("a length in memory")),
     }
 }
 
-fn put_number_line(out: &mut Vec<u8>, marker: u8, number: impl itoa::Integer) {
-    let mut digits = itoa::Buffer::new();
+#[inline(never)]
+fn put_number_line(out: &mut Vec<u8>, marker: u8, number: i64) {
     out.push(marker);
-    out.extend_from_slice(digits.format(number).as_bytes());
+    out.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 

@@ -17,7 +17,6 @@ mod send_queue;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -451,7 +450,7 @@ impl Peers {
     }
 
     /// Keeps a connection for heartbeats to a peer nearby. Without one they go over the link.
-    async fn dial_for_heartbeats(self: &Rc<Self>, id: NodeId) -> Infallible {
+    async fn dial_for_heartbeats(self: &Rc<Self>, id: NodeId) -> ! {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
         loop {
             let near = self
@@ -522,7 +521,7 @@ impl Links for PeerLinks {
     }
 
     fn state(&self, peer: NodeId) -> LinkState {
-        self.0.link(peer).map_or_else(LinkState::default, |link| LinkState {
+        self.0.link(peer).map_or_default(|link| LinkState {
             is_up: link.is_up(),
             is_cut: link.is_cut(),
             dropped_count: link.dropped_count(),

@@ -76,7 +76,7 @@ fn process_usage() -> Option<ProcessUsage> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut next = || Some(fields.next()?.parse::<u64>().ok()? * TICK_MS);
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+    let resident = status.lines().find_map(|line| line.strip_circumfix("VmRSS:", "kB"));
     let resident_size = resident?.trim().parse::<u64>().ok()? * 1024;
     Some(ProcessUsage { user_ms: next()?, system_ms: next()?, resident_size })
 }

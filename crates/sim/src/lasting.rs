@@ -321,7 +321,7 @@ impl World<'_> {
             Demand::Serving | Demand::NotServing => {
                 let is_met =
                     host.is_serving(Keyspaces::of(KEYSPACE)) == (demand == Demand::Serving);
-                Some(is_met.then_some(()).ok_or_else(|| host.diagnose().headline))
+                Some(is_met.ok_or_else(|| host.diagnose().headline))
             }
             Demand::Move => {
                 let datacenter = format!("dc{}", machine.datacenter);

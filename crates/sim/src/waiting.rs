@@ -519,7 +519,7 @@ fn interrupted_start(seed: u64, mutation: Option<host::Mutation>) -> Checked {
         world.run_for(1);
         has_noticed |= world.machines[2].node().is_some_and(|node| node.has_forgotten());
     }
-    has_noticed.then_some(()).ok_or_else(|| "the old copy counts as a witness".into())
+    has_noticed.ok_or_else(|| "the old copy counts as a witness".into())
 }
 
 /// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.

@@ -253,7 +253,7 @@ fn normalize(address: &str) -> anyhow::Result<String> {
     let wrong = || format!("`{address}` is not an address like 127.0.0.1:7001 or db1:7001");
     let (host, port) = address.rsplit_once(':').with_context(wrong)?;
     let port: u16 = port.parse().with_context(wrong)?;
-    let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let host = host.strip_circumfix('[', ']').unwrap_or(host);
     ensure!(!host.is_empty(), wrong());
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }

@@ -25,12 +25,12 @@ impl Pattern {
     }
 
     fn parse(folder: &str, line: &str) -> Result<Self, String> {
-        let name = line.strip_suffix('/').unwrap_or(line);
+        let name = line.trim_suffix('/');
         let (anchored, name) = match name.strip_prefix('/') {
             Some(rest) => (true, rest),
             None => (false, name),
         };
-        let literal = name.strip_prefix('*').unwrap_or(name);
+        let literal = name.trim_prefix('*');
         if literal.is_empty() || literal.contains(['*', '?', '[', '!', '/', '\\']) {
             return Err(format!("{folder}.gitignore: write `{line}` as /name, name or *.suffix"));
         }

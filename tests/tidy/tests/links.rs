@@ -38,7 +38,7 @@ fn resolve(from: &str, target: &str, places: &Places<'_>) -> Result<(), String> 
     let (prose, _) = markdown::split(&text);
     let mut headings = prose.iter().filter(|(_, line)| line.starts_with('#'));
     let is_there = headings.any(|(_, line)| markdown::anchor(line) == anchor);
-    is_there.then_some(()).ok_or(format!("`{target}`: {place} has no such heading"))
+    is_there.ok_or(format!("`{target}`: {place} has no such heading"))
 }
 
 /// Resolves `target` relative to the document `from`; `None` if it leaves the repository.

@@ -9,7 +9,7 @@ const CATCH_ALL_NAMES: &[&str] =
 
 fn check(path: &str, text: &str) -> Vec<Finding> {
     let advice = |name: &str| format!("name `{name}` by the one concept it holds");
-    let stem = path.strip_suffix(".rs").unwrap_or(path);
+    let stem = path.trim_suffix(".rs");
     let parts = stem.split('/').filter(|part| CATCH_ALL_NAMES.contains(part));
     let mut found: Vec<_> = parts.map(|part| Finding::new(path, 1, advice(part))).collect();
     let code = lexer::code(text);

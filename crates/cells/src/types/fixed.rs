@@ -70,7 +70,7 @@ impl Fixed {
 
     fn with_64_digits(self) -> Option<Self> {
         let (size, one) = (self.0.unsigned_abs(), ONE.unsigned_abs());
-        let digit_count = u128::BITS - (size / one).leading_zeros();
+        let digit_count = (size / one).bit_width();
         let rounded = match digit_count.checked_sub(u64::BITS) {
             Some(excess) => round_to_even(size, one << excess),
             None => size,

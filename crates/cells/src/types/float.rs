@@ -19,7 +19,7 @@ pub fn parse_in_range(text: &[u8]) -> Option<f64> {
 }
 
 fn parse_hexadecimal(text: &str) -> Option<f64> {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let unsigned = text.trim_prefix(['+', '-']);
     let rest = unsigned.strip_prefix('0')?.strip_prefix(['x', 'X'])?;
     let (mantissa, exponent) = rest.split_once(['p', 'P']).unwrap_or((rest, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));

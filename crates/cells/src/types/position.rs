@@ -486,7 +486,7 @@ fn read_actor(reader: &mut Reader<'_>) -> Result<Actor, DecodeError> {
 
 /// Returns how many bytes a number needs, and its bytes.
 fn significant(number: u64) -> (u8, [u8; 8]) {
-    let count = (64 - number.leading_zeros()).div_ceil(8);
+    let count = number.bit_width().div_ceil(8);
     (u8::try_from(count).expect("at most eight"), number.to_be_bytes())
 }
 

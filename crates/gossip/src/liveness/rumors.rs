@@ -86,7 +86,7 @@ const fn urgency(rumor: &Rumor) -> Urgency {
 }
 
 const fn transmit_max(node_count: usize) -> u32 {
-    let doublings = usize::BITS - node_count.leading_zeros();
+    let doublings = node_count.bit_width();
     TRANSMITS_PER_DOUBLING * (doublings + 1)
 }
 

@@ -178,8 +178,7 @@ impl Accounts {
         if self.guard.active(user).is_some_and(|found| found.needs_no_password()) {
             return Some(Proof::None);
         }
-        let hashes =
-            || self.guard.active(user).map_or_else(Vec::new, |one| one.passwords().to_vec());
+        let hashes = || self.guard.active(user).map_or_default(|one| one.passwords().to_vec());
         loop {
             let (checked, refusal) = (hashes(), self.refusal.get());
             let attempt = Attempt { user, password, hashes: checked.clone(), refusal };

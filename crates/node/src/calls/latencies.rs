@@ -41,7 +41,7 @@ impl Latency {
         let quantile = |part| self.now.quantile(part).max(self.before.quantile(part));
         let (median, p99) = (quantile(0.5), quantile(0.99));
         let is_known = self.now.count() + self.before.count() >= SAMPLES_MIN;
-        self.median_bits = u64::BITS - median.leading_zeros();
+        self.median_bits = median.bit_width();
         self.p99_ms = is_known.then(|| p99 / 1_000 + 1);
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
 /// Runs the gossip that is due.
 pub(crate) fn gossip(cx: &mut Context, waiting_count: usize) {
     if cx.membership.next_deadline() <= cx.now {
-        let load = usize::BITS - waiting_count.leading_zeros();
+        let load = waiting_count.bit_width();
         let value = [u8::try_from(load).unwrap_or(u8::MAX)];
         publish_value(cx, LOAD_KEY, &value);
         publish_view(cx);

@@ -79,7 +79,7 @@ fn send_with_text(request: &Request<'_, '_>, by: ScriptRef, mut unit: Unit) -> S
     let (name, relay) = (request.args[1].to_vec(), unit.relay(request));
     let storing = (by == ScriptRef::Text).then(|| Unit::at_scripts(request));
     let sha = if by == ScriptRef::Text { Some(Sha::of(&name)) } else { Sha::parse(&name) };
-    let field = sha.map_or_else(Vec::new, |sha| sha.as_bytes().to_vec());
+    let field = sha.map_or_default(|sha| sha.as_bytes().to_vec());
     let lookup = match by {
         ScriptRef::Function => script_store::call(FUNCTIONS, Operation::MapAll),
         _ => script_store::call(SCRIPTS, Operation::MapGet { fields: vec![field] }),

@@ -53,7 +53,7 @@ pub enum RuleError {
 impl User {
     /// Applies one rule. Passwords must already be hashed, and prefixed with `#` or `!`.
     pub(crate) fn apply_rule(&mut self, word: &str, table: &Table) -> Result<(), RuleError> {
-        if let Some(inner) = word.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+        if let Some(inner) = word.strip_circumfix('(', ')') {
             return self.add_selector(inner, table);
         }
         match word.to_ascii_lowercase().as_str() {

@@ -38,7 +38,7 @@ fn results_do_not_depend_on_how_the_inputs_are_read() {
             let mut scores = Scores::new();
             for member in rng.choose_multiple(0..420, count) {
                 let score = (kind == 'Z').then(|| rng.u32(..9));
-                let shown = score.map_or_else(String::new, |score| score.to_string());
+                let shown = score.map_or_default(|score| score.to_string());
                 client.execute(&format!("{kind}ADD {key} {shown} {member}"), &mut node);
                 scores.insert(member, score.unwrap_or(1));
             }

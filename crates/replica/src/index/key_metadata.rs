@@ -183,8 +183,7 @@ impl KeyMetadata {
     /// Returns the only (kind, count) pair of a metadata row; `None` unless there is exactly one.
     /// Settings without a deadline do not count.
     pub(crate) fn only(bytes: &[u8]) -> Option<(u8, u64)> {
-        let mut reader =
-            Reader::new(bytes.strip_prefix(&[Family::KeyExpiry as u8, 1]).unwrap_or(bytes));
+        let mut reader = Reader::new(bytes.trim_prefix(&[Family::KeyExpiry as u8, 1]));
         let only = (reader.byte().ok()?, reader.varint().ok()?);
         matches!(reader.rest(), [] | [SUMS, ..]).then_some(only)
     }

@@ -280,7 +280,7 @@ fn scalar(marker: u8, text: &[u8]) -> Result<Reply, ReplyError> {
     let reply = match marker {
         b'+' => Some(Reply::Simple(text.to_vec())),
         b'-' => Some(Reply::Error(text.to_vec())),
-        b':' => parse_integer(text.strip_prefix(b"+").unwrap_or(text)).map(Reply::Integer),
+        b':' => parse_integer(text.trim_prefix(b"+")).map(Reply::Integer),
         b'_' => text.is_empty().then_some(Reply::Null),
         b',' => str::from_utf8(text).ok().and_then(|text| text.parse().ok()).map(Reply::Double),
         b'#' => match text {

@@ -251,11 +251,7 @@ impl Link {
     }
 
     /// Reads and writes until the connection ends.
-    async fn run_io(
-        &self,
-        socket: &Rc<Socket>,
-        mut receiver: Receiver<'_>,
-    ) -> Result<std::convert::Infallible, LinkEnd> {
+    async fn run_io(&self, socket: &Rc<Socket>, mut receiver: Receiver<'_>) -> Result<!, LinkEnd> {
         // The handshake may have read past its last frame.
         receiver.decode()?;
         loop {

@@ -78,7 +78,7 @@ impl Editors {
         }
         let is_in_order = |copy: &Vec<char>| copy.iter().filter_map(|c| indexes.get(c)).is_sorted();
         let is_in_order = self.seen.iter().all(is_in_order);
-        is_in_order.then_some(()).ok_or_else(|| "a client saw the text in another order".to_owned())
+        is_in_order.ok_or_else(|| "a client saw the text in another order".to_owned())
     }
 
     pub(super) fn has_copy(&self, client: u32) -> bool {

@@ -109,13 +109,13 @@ impl Promises {
             Job::Append(number) => {
                 self.appended.insert(number.to_string());
                 let is_new = self.entry_ids.insert(last.clone());
-                is_new.then_some(()).ok_or_else(|| format!("entry id {last} was given twice"))
+                is_new.ok_or_else(|| format!("entry id {last} was given twice"))
             }
             Job::Read(_) => entries(reply).try_for_each(|(id, value)| {
                 let (last, values) = self.read.entry(client).or_default();
                 last.clone_from(id);
                 let twice = || format!("client {client} has read entry {value} twice");
-                values.insert(value.clone()).then_some(()).ok_or_else(twice)
+                values.insert(value.clone()).ok_or_else(twice)
             }),
             Job::Consume(_) | Job::Recover => {
                 let ids: Vec<&str> = entries(reply).map(|(id, _)| id.as_str()).collect();

@@ -76,7 +76,7 @@ fn serve(load: &mut Load<'_>, span_ms: u64) -> Result<bool, String> {
 }
 
 fn serve_until_converged(load: &mut Load<'_>) -> Checked {
-    serve(load, 120_000)?.then_some(()).ok_or_else(|| "the nodes have not converged".into())
+    serve(load, 120_000)?.ok_or_else(|| "the nodes have not converged".into())
 }
 
 /// Neither side keeps its log. In odd seeds only one node lacks it, since it gets a new disk.

@@ -5,7 +5,6 @@
 //! began. Bound: a reader holds one part of the feed at a time, which is charged to its connection,
 //! and is dropped if it takes nothing for a while.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
@@ -209,7 +208,7 @@ impl FeedService {
         &self,
         Subscription { session, beginning }: Subscription,
         events: &EventWriter<'_>,
-    ) -> Result<Infallible, Ending> {
+    ) -> Result<!, Ending> {
         let cursor = match beginning {
             Beginning::At(cursor) => cursor,
             Beginning::Data(turn) => self.send_data(&session, turn, events).await?,

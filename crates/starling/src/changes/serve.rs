@@ -154,7 +154,7 @@ impl FeedServer {
     }
 
     /// Writes the feed until that fails.
-    fn write(&self, archive: &Archive) -> anyhow::Result<std::convert::Infallible> {
+    fn write(&self, archive: &Archive) -> anyhow::Result<!> {
         let scratch = self.scratch.create()?;
         let mut feed = loop {
             match Feed::open(archive, || scratch.empty_store())? {

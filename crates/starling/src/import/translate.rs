@@ -111,7 +111,7 @@ fn is(word: &[u8], keyword: &str) -> bool {
 /// For `EXPIRE` and its relatives: the one that takes a date in milliseconds, and their own unit.
 fn expiring(name: &str) -> Option<(&'static [u8], Unit)> {
     let command = if name.starts_with('h') { &b"HPEXPIREAT"[..] } else { b"PEXPIREAT" };
-    match name.strip_prefix('h').unwrap_or(name) {
+    match name.trim_prefix('h') {
         "expire" => Some((command, SECONDS)),
         "pexpire" => Some((command, MILLIS)),
         "expireat" => Some((command, UNIX_SECONDS)),

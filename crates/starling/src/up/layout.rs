@@ -203,7 +203,7 @@ impl Layout {
 
     /// Finds a node by a name such as `1` or `n1`.
     pub(super) fn node(&self, name: &str) -> anyhow::Result<u16> {
-        let number = name.strip_prefix('n').unwrap_or(name).parse::<u16>().ok();
+        let number = name.trim_prefix('n').parse::<u16>().ok();
         let found = number.filter(|number| (1..=self.nodes_count).contains(number));
         found.with_context(|| {
             format!("there is no node `{name}`: nodes are 1 to {}", self.nodes_count)

@@ -1,5 +1,7 @@
 //! How ids and entries are read from arguments and written to replies.
 
+use std::fmt::NumBuffer;
+
 use api::streams::{EarlierDeliveries, Entry, IdRange, StreamError, StreamId, StreamOutcome};
 use api::{CallError, Outcome};
 use resp::Writer;
@@ -92,8 +94,8 @@ impl Missing {
 }
 
 pub(super) fn write_id(id: StreamId, writer: &mut Writer<'_>) {
-    let (mut millis, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
-    let parts = [millis.format(id.millis), "-", sequence.format(id.sequence)];
+    let (mut millis, mut sequence) = (NumBuffer::new(), NumBuffer::new());
+    let parts = [id.millis.format_into(&mut millis), "-", id.sequence.format_into(&mut sequence)];
     writer.bulk(parts.concat().as_bytes());
 }
 
