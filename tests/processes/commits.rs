@@ -1,5 +1,7 @@
 //! A transfer that a deposed primary has failed does not come on top of its successor's.
 
+use std::assert_matches;
+
 use kit::{Client, Cluster, TIMEOUT, until};
 use resp::Reply;
 use rustix::process::Signal;
@@ -59,7 +61,7 @@ fn propose_without(cluster: &Cluster, followers: &[usize], command: &[&str]) -> 
 /// Waits until the command has failed, and the followers have lost what was in their sockets.
 fn fail(cluster: &mut Cluster, followers: &[usize], mut client: Client) {
     let failed = client.receive().unwrap();
-    assert!(matches!(failed, Reply::Error(_)), "{failed:?}");
+    assert_matches!(failed, Reply::Error(_));
     cluster.wait_for_log(1, "were not committed");
     followers.iter().for_each(|id| cluster.kill(*id));
 }
@@ -157,7 +159,7 @@ fn a_script_that_is_running_when_its_primary_is_cut_off_leaves_nothing() {
     up.order(&["cut", "1", "2"]);
     up.order(&["cut", "1", "3"]);
     let failed = client.receive().unwrap();
-    assert!(matches!(failed, Reply::Error(_)), "{failed:?}");
+    assert_matches!(failed, Reply::Error(_));
     transfer_to_c(&mut up.client(2));
     up.order(&["heal"]);
     check_balances(client, "0");

@@ -1,5 +1,6 @@
 //! What greedy clients cost three nodes, and that a client beside them is served.
 
+use std::assert_matches;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -241,7 +242,7 @@ fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
             (answer.status < 300).then_some(())
         });
         let begun = now();
-        assert!(matches!(clients[number].receive().unwrap(), Reply::Array(_)));
+        assert_matches!(clients[number].receive().unwrap(), Reply::Array(_));
         assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     };
     push(&cluster, COUNT - 1);
@@ -267,7 +268,7 @@ fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
         assert_eq!(text(&bystander.call(&["SET", "k", "v"]).unwrap()), "OK");
     }
     bystander.call(&["XADD", &format!("s{}", COUNT - 1), "1", "f", "v"]).unwrap();
-    assert!(matches!(reader.receive().unwrap(), Reply::Array(_)));
+    assert_matches!(reader.receive().unwrap(), Reply::Array(_));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A new cluster secret and a new certificate authority, node by node, while clients write.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -255,7 +256,7 @@ fn clients_of_a_dropped_authority_are_closed_and_stay_out() {
         node.signal(1, Signal::HUP);
         node.wait_for_log(1, "reloaded: applied certificates");
         let ended = kit::uninterrupted(|| blocked.read(&mut [0])).map_err(|error| error.kind());
-        assert!(matches!(ended, Ok(0) | Err(io::ErrorKind::UnexpectedEof)), "{ended:?}");
+        assert_matches!(ended, Ok(0) | Err(io::ErrorKind::UnexpectedEof));
         let mut again = connect(node.redis(1), &old);
         assert_eq!([&mut open, &mut resumed, &mut slow, &mut again].map(is_served), [false; 4]);
         assert!(is_served(&mut stays));

@@ -1,5 +1,6 @@
 //! `WAIT`, `CLIENT PAUSE`, `SLOWLOG`, and keyspace settings and notifications between processes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use kit::{Client, TIMEOUT, now, sleep, until};
@@ -108,7 +109,7 @@ fn slow_commands_appear_in_slowlog_and_latency() {
     let Reply::Array(args) = &last[3] else { panic!("arguments") };
     assert_eq!(args[0].as_bytes(), Some(&b"SET"[..]), "{shown:?}");
     assert!(args[2].as_bytes().unwrap().ends_with(b"... (172 more bytes)"));
-    assert!(matches!(last[2], Reply::Integer(micros) if micros > 0));
+    assert_matches!(last[2], Reply::Integer(micros) if micros > 0);
 
     assert!(!client.call(&["DEBUG", "SLEEP", "0.05"]).unwrap().is_error());
     let Reply::Array(entries) = client.call(&["SLOWLOG", "GET", "2"]).unwrap() else {
@@ -124,7 +125,7 @@ fn slow_commands_appear_in_slowlog_and_latency() {
     let info = String::from_utf8_lossy(info.as_bytes().unwrap()).into_owned();
     assert!(info.contains("cmdstat_set:calls=1,usec="), "{info}");
     let histogram = client.call(&["LATENCY", "HISTOGRAM", "set"]).unwrap();
-    assert!(matches!(&histogram, Reply::Array(parts) if parts.len() == 2), "{histogram:?}");
+    assert_matches!(&histogram, Reply::Array(parts) if parts.len() == 2);
     up.stop();
 }
 
@@ -250,7 +251,7 @@ fn a_blocked_client_pops_nothing_while_writes_are_paused() {
     sleep(Duration::from_millis(200));
     assert_eq!(operator.call(&["LLEN", "jobs"]).unwrap(), Reply::Integer(1));
     operator.call(&["CLIENT", "UNPAUSE"]).unwrap();
-    assert!(matches!(blocked.receive().unwrap(), Reply::Array(_)));
+    assert_matches!(blocked.receive().unwrap(), Reply::Array(_));
 }
 
 #[test]

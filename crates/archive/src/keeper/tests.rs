@@ -1,5 +1,6 @@
 //! Merging under everything that can happen beside it, its arithmetic, and what stray files do.
 
+use std::assert_matches;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
@@ -171,7 +172,7 @@ fn an_archiver_that_has_slept_through_a_merge_is_overtaken_and_not_read() {
     merge_all(&archive).unwrap();
     // It has something to write at once, as it gives up the base that was being copied.
     let mut sleeper = Archiver::new(archive.clone(), old, Options::default(), &Cluster::default());
-    assert!(matches!(sleeper.store(Instant(0), Millis(0)), Err(Error::Overtaken(_))));
+    assert_matches!(sleeper.store(Instant(0), Millis(0)), Err(Error::Overtaken(_)));
     assert!(bucket.objects().contains_key(&log_name(5)));
     assert!(archive.log(5).unwrap().records.is_empty());
     check_merged(&bucket, &archive);
@@ -200,7 +201,7 @@ fn beside_a_lost_end() -> (Archive, [Archiver; 2]) {
 fn an_archiver_does_not_go_on_after_the_object_that_another_wrote_for_its_lost_one() {
     let (archive, [mut first, mut second]) = beside_a_lost_end();
     second.store(Instant(0), Millis(0)).unwrap();
-    assert!(matches!(first.store(Instant(0), Millis(0)), Err(Error::Overtaken(_))));
+    assert_matches!(first.store(Instant(0), Millis(0)), Err(Error::Overtaken(_)));
     assert_eq!(archive.end().unwrap().next, COUNT + 1);
 }
 
@@ -208,8 +209,8 @@ fn an_archiver_does_not_go_on_after_the_object_that_another_wrote_for_its_lost_o
 fn no_archiver_fills_a_hole_that_another_has_gone_on_after() {
     let (archive, [mut first, mut second]) = beside_a_lost_end();
     first.store(Instant(0), Millis(0)).unwrap();
-    assert!(matches!(second.store(Instant(0), Millis(0)), Err(Error::Overtaken(_))));
-    assert!(matches!(archive.log(COUNT), Err(Error::Missing(_))));
+    assert_matches!(second.store(Instant(0), Millis(0)), Err(Error::Overtaken(_)));
+    assert_matches!(archive.log(COUNT), Err(Error::Missing(_)));
     let losses = Catalog::resume(&archive).unwrap().losses.to_string();
     assert!(losses.starts_with("the object log/000000000040 is missing"), "{losses}");
 }
@@ -222,8 +223,8 @@ fn a_new_archive_in_the_same_place_is_neither_mended_nor_swept() {
     let random: crate::Random = Arc::new(|| [2; 16]);
     Archive::open_or_create(&(bucket as _), None, &random, &Cluster::default()).unwrap();
     let inspected = Keeper::new(archive.clone(), &catalog, 16).inspect(&catalog);
-    assert!(matches!(inspected, Err(Error::Overtaken(_))));
-    assert!(matches!(sweep(&archive, &catalog), Err(Error::Overtaken(_))));
+    assert_matches!(inspected, Err(Error::Overtaken(_)));
+    assert_matches!(sweep(&archive, &catalog), Err(Error::Overtaken(_)));
 }
 
 #[test]
@@ -317,5 +318,5 @@ fn a_damaged_label_is_not_final_while_its_copy_cannot_be_fetched() {
     let hook: Hook = Box::new(|call| if call == 2 { Err("no answer".into()) } else { Ok(()) });
     let bucket = Arc::new(Hooked(sound, Mutex::new((0, hook))));
     let opened = Archive::open(bucket, None, Arc::new(Default::default));
-    assert!(matches!(opened, Err(Error::Bucket { .. })), "{opened:?}");
+    assert_matches!(opened, Err(Error::Bucket { .. }));
 }

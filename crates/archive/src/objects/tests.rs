@@ -1,5 +1,6 @@
 //! The envelope of objects: what it lets through, and what it names.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use super::*;
@@ -53,7 +54,7 @@ fn an_archive_opens_only_with_its_own_key_and_for_its_own_cluster() {
     assert!(refusal(None, KEY).unwrap().contains("is not encrypted"));
     let other = Cluster { id: 8, shard_count: 4, ..Cluster::default() };
     let opened = Archive::open_or_create(&(create(None).0 as _), None, &random(), &other);
-    assert!(matches!(opened, Err(Error::Foreign)));
+    assert_matches!(opened, Err(Error::Foreign));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! One owner's map and its copies, under partial, late, duplicated and reordered deltas.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use causality::NodeId;
@@ -233,8 +234,8 @@ fn invalid_deltas_change_nothing() {
 #[test]
 fn writes_respect_limits() {
     let mut store = store(1);
-    assert!(matches!(store.set("too long!", b""), Err(WriteError::KeyTooLong { .. })));
-    assert!(matches!(store.set("k", &[0; 17]), Err(WriteError::ValueTooLarge { .. })));
+    assert_matches!(store.set("too long!", b""), Err(WriteError::KeyTooLong { .. }));
+    assert_matches!(store.set("k", &[0; 17]), Err(WriteError::ValueTooLarge { .. }));
     for key in 1..=6 {
         assert_eq!(store.set(&key.to_string(), b"v"), Ok(Version(key)));
     }

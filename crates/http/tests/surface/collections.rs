@@ -1,5 +1,7 @@
 //! Counters, sets and maps, and the sessions that requests are made in.
 
+use std::assert_matches;
+
 use api::{Level, Operation, Outcome, Staleness};
 use http::{Session, Step};
 use serde_json::json;
@@ -95,7 +97,7 @@ fn parsing_a_body_takes_and_tells_no_more_than_its_bounds() {
     // The commas in a string are no parts, and the default limit of a command is within reach.
     let fields = vec![r#"{"field":"f","value":"v"}"#; 99_999].join(",");
     let body = format!(r#"{{"set":[{fields},{{"field":"g","value":"{long}"}}]}}"#);
-    assert!(matches!(begin(&format!("POST {KEY}/map"), &[], body.as_bytes()), Step::Calls { .. }));
+    assert_matches!(begin(&format!("POST {KEY}/map"), &[], body.as_bytes()), Step::Calls { .. });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Sorted sets and lists.
 
+use std::assert_matches;
+
 use api::{
     Counted, ListEnd, ListOperation, Operation, Order, Outcome, PushRule, Score, ScoreRule,
     ZsetOperation, ZsetRange,
@@ -90,5 +92,5 @@ fn invalid_bodies_write_nothing() {
         }
     }
     let refused = begin(&format!("GET {KEY}/zset?start=first"), &[], b"");
-    assert!(matches!(refused, Step::Reply(response) if response.status == 400));
+    assert_matches!(refused, Step::Reply(response) if response.status == 400);
 }

@@ -1,5 +1,7 @@
 //! Walks that are paused and resumed while the trees are resized and written to.
 
+use std::assert_matches;
+
 use merkle::{Digest, HashRange, Tree, Walk, WalkRequest, WalkResponse, answer};
 
 use crate::driver::{Cost, limit, round, run_walk};
@@ -100,7 +102,7 @@ fn a_tree_that_shrinks_during_a_walk_responds_shallow() {
     }
     theirs.tree.shrink_to(depth(2));
     let ask = walk.next_request(&ours.tree).unwrap();
-    assert!(matches!(&ask, WalkRequest::Nodes(nodes) if nodes[0].level() == 3));
+    assert_matches!(&ask, WalkRequest::Nodes(nodes) if nodes[0].level() == 3);
     let response = answer(&mut theirs.tree, &ask, limit(8)).unwrap();
     assert_eq!(response, WalkResponse::Shallow { depth: depth(2) });
     walk.take(&mut ours.tree, &response).unwrap();

@@ -1,5 +1,7 @@
 //! Basic cluster behaviour: levels, convergence, forwarding, snapshot sync.
 
+use std::assert_matches;
+
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 
 use crate::net::{Net, call, id};
@@ -72,7 +74,7 @@ fn increments_on_all_sides_of_a_partition_count() {
         for _ in 0..10 {
             let mut add = call("n", Operation::Increment { by: i64::from(node) });
             add.write = Level::One;
-            assert!(matches!(net.ask(id(node), add), Outcome::Integer(_)));
+            assert_matches!(net.ask(id(node), add), Outcome::Integer(_));
         }
     }
     net.heal();
@@ -131,7 +133,7 @@ fn each_quorum_needs_every_datacenter_and_local_quorum_only_its_own() {
     let mut everywhere = call("k", set("far"));
     everywhere.write = Level::EachQuorum;
     let refused = net.ask(id(1), everywhere);
-    assert!(matches!(refused, Outcome::Failed(CallError::NotEnoughReplicas { .. })));
+    assert_matches!(refused, Outcome::Failed(CallError::NotEnoughReplicas { .. }));
     net.heal();
     net.run(3_000);
     assert_eq!(net.ask(id(5), call("k", Operation::Get)), value("near"));

@@ -1,5 +1,7 @@
 //! Bounded counters: rights move between datacenters, and only a primary spends them.
 
+use std::assert_matches;
+
 use api::bounded::{BoundedOperation, Reach};
 use api::{Batch, Call, CallError, CallOrder, IdempotencyKey, Level, Operation, Outcome, Part};
 use causality::Millis;
@@ -169,7 +171,7 @@ fn writes_that_cannot_keep_the_bound_are_refused() {
     let once = Operation::Batch(Batch { idempotency_key, ..Batch::of(vec![part]) });
     for operation in [once, Operation::Persist, Operation::ExpireAt { at: Millis(1 << 40) }] {
         let outcome = net.ask(id(1), ordered(operation));
-        assert!(matches!(outcome, Outcome::Failed(CallError::NotForBounded { .. })), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Failed(CallError::NotForBounded { .. }));
     }
     assert_eq!(rights(&mut net), [5, 5]);
     assert_eq!(net.ask(id(1), Call { write: Level::EachQuorum, ..take(8) }), TAKEN);
@@ -186,7 +188,7 @@ fn fallback_nodes_do_not_count() {
     owners[1..].iter().for_each(|owner| net.isolate(*owner));
     net.run(30_000);
     let outcome = net.ask(owners[0], take(1));
-    assert!(matches!(outcome, Outcome::Failed(CallError::NotEnoughReplicas { .. })), "{outcome:?}");
+    assert_matches!(outcome, Outcome::Failed(CallError::NotEnoughReplicas { .. }));
     net.heal();
     net.run(10_000);
     assert_eq!(rights(&mut net), [10]);
@@ -326,7 +328,7 @@ fn a_gift_of_nothing_does_not_tell_of_an_unacknowledged_one() {
         net.ask_later(id(1), give.clone());
         net.ask(id(1), give)
     };
-    assert!(matches!(told(None), Outcome::Failed(_)));
+    assert_matches!(told(None), Outcome::Failed(_));
     assert_eq!(told(Some(Mutation::UnchangedAnsweredAtOnce)), Outcome::Integer(10));
     assert_eq!(told(Some(Mutation::GiftToldEarly)), Outcome::Integer(10));
 }

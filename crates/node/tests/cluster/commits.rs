@@ -1,6 +1,7 @@
 //! A write takes effect once a majority has logged it, and never if the next primary begins without
 //! it. A transaction that the node stops leaves nothing.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
@@ -452,7 +453,7 @@ fn a_term_that_no_majority_has_accepted_answers_nothing() {
         fail_over(&mut net);
         let seen = net.ask(id(2), add("a", 0));
         let is_led = [2, 3].iter().any(|at| net.nodes[&id(*at)].status().primaries.won > 0);
-        assert!(matches!(seen, Outcome::Failed(_)), "{seen:?}");
+        assert_matches!(seen, Outcome::Failed(_));
         is_led
     };
     assert_eq!([None, Some(Mutation::OpenedAlone)].map(seen), [false, true]);
@@ -625,7 +626,7 @@ fn a_new_link_brings_the_tail_again() {
     net.cut(id(1), id(2));
     net.heal();
     net.run(50);
-    assert!(matches!(net.take_replies()[..], [(_, Outcome::Value(_), _)]));
+    assert_matches!(net.take_replies()[..], [(_, Outcome::Value(_), _)]);
     assert_eq!(heal(&mut net, &["a", "b"]), ["0", "100"]);
 }
 
@@ -788,7 +789,7 @@ fn a_forwarded_call_that_only_seems_late_is_sent_again() {
     net.nodes.get_mut(&id(1)).unwrap().set_waited(3_000);
     net.event(id(1), Event::Received { from: id(2), message });
     net.run(200);
-    assert!(matches!(net.take_replies()[..], [(_, Outcome::Integer(101), _)]));
+    assert_matches!(net.take_replies()[..], [(_, Outcome::Integer(101), _)]);
 }
 
 /// Seed 500031 of `small`: each waited for the reports of the others, and those for a primary.
@@ -898,7 +899,7 @@ fn a_write_that_has_waited_for_its_session_goes_to_the_primary_once_a_majority_i
         while !net.has_reply(request) {
             net.run(1);
         }
-        assert!(matches!(net.take_replies()[..], [(_, Outcome::Done, _)]));
+        assert_matches!(net.take_replies()[..], [(_, Outcome::Done, _)]);
         net.ask(id(1), ordered("k", Operation::Get))
     };
     assert_eq!(read(None), Outcome::Value(b"second".into()));

@@ -1,5 +1,7 @@
 //! Contexts: a write supersedes exactly the versions that its client read.
 
+use std::assert_matches;
+
 use api::{
     Call, CallError, Level, Lifetime, Operation, Outcome, SealedContext, SetCondition, Siblings,
     StringOperation,
@@ -72,7 +74,7 @@ pub fn unread_siblings_survive(seed: u64, mutation: Option<Mutation>) -> Result<
     heal_and_converge(&mut net);
     let done = net.ask(id(2), at_one(resolve(Some("merged"), &shown.context)));
     // The mutation makes it a plain write, which returns no context.
-    assert!(matches!(done, Outcome::Value(_) | Outcome::Done), "{done:?}");
+    assert_matches!(done, Outcome::Value(_) | Outcome::Done);
     heal_and_converge(&mut net);
     for node in 1..=3 {
         let values = values(&mut net, node);
@@ -89,7 +91,7 @@ fn a_context_supersedes_versions_that_have_not_arrived_yet() {
         let mut net = partitioned(seed);
         let first = siblings(&mut net, 1);
         let done = net.ask(id(2), at_one(resolve(Some("over v1"), &first.context)));
-        assert!(matches!(done, Outcome::Value(_)), "{done:?}");
+        assert_matches!(done, Outcome::Value(_));
         heal_and_converge(&mut net);
         for node in 1..=3 {
             let expected = [b"over v1".to_vec(), b"v2".to_vec(), b"v3".to_vec()];
@@ -168,7 +170,7 @@ fn a_resolution_sets_its_expiry_and_requires_a_string() {
     let until = Lifetime::Until(net.now.plus(60_000));
     let value = Some(b"w".to_vec());
     let operation = StringOperation::Resolve { value, lifetime: until, context };
-    assert!(matches!(net.ask(id(1), at_one(Operation::String(operation))), Outcome::Value(_)));
+    assert_matches!(net.ask(id(1), at_one(Operation::String(operation))), Outcome::Value(_));
     let held = siblings(&mut net, 1);
     assert_eq!(Lifetime::Until(held.expiry.expect("an expiry is set")), until);
     net.ask(id(1), at_one(Operation::Delete));

@@ -1,5 +1,7 @@
 //! Hinted handoff and fallback replicas: limits, replay, durability and backoff.
 
+use std::assert_matches;
+
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Incarnation, NodeId};
 use node::{Config, HandoffStatus, HintCounts, Mutation, QuorumMode};
@@ -118,7 +120,7 @@ fn writes_at_any_succeed_without_owners_and_apply_once() {
         let add = |level| at(level, "n", Operation::Increment { by: 1 });
         for _ in 0..10 {
             let asked = others[usize::try_from(net.random(0..3)).unwrap()];
-            assert!(matches!(net.ask(asked, add(Level::Any)), Outcome::Integer(_)));
+            assert_matches!(net.ask(asked, add(Level::Any)), Outcome::Integer(_));
         }
         let refused = net.ask(others[0], add(Level::One));
         assert_eq!(refused, Outcome::Failed(CallError::NoOwner), "any is the only level met");
@@ -144,7 +146,7 @@ fn successive_fallback_replicas_never_reuse_dots() {
     for round in 1..=5 {
         owners.iter().for_each(|owner| net.isolate(*owner));
         let add = at(Level::Any, "n", Operation::Increment { by: 1 });
-        assert!(matches!(net.ask(others[0], add), Outcome::Integer(_)));
+        assert_matches!(net.ask(others[0], add), Outcome::Integer(_));
         net.heal();
         net.run(20_000);
         assert_eq!(handoff(&net, others[0]).fallback_count, 0);

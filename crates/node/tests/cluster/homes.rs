@@ -1,5 +1,6 @@
 //! Homes and linearizable keyspaces, in races that are too narrow for the simulator to find.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -176,10 +177,10 @@ fn a_majority_of_datacenters_goes_on_within_three_seconds_and_the_minority_refus
         outcomes.contains(&Outcome::Integer(2)) && outcomes.contains(&Outcome::Integer(3)),
         "{outcomes:?}"
     );
-    assert!(matches!(
+    assert_matches!(
         get(&mut net, id(1)),
         Outcome::Failed(CallError::NoMajority | CallError::Unanswered)
-    ));
+    );
     net.stop_dropping();
     net.run(5_000);
     assert_eq!(get(&mut net, id(1)), Outcome::Value("3".into()));
@@ -264,7 +265,7 @@ fn a_new_leader_answers_no_read_before_it_has_decided_what_it_found() {
 fn a_batch_stays_in_the_record_until_a_majority_has_its_operations() {
     assert_eq!(count_after_takeover(2, None), Outcome::Value("2".into()));
     let lost = count_after_takeover(2, Some(Mutation::BatchForgottenEarly));
-    assert!(matches!(lost, Outcome::Failed(_)), "{lost:?}");
+    assert_matches!(lost, Outcome::Failed(_));
 }
 
 /// Node 1 proposes three operations to nobody. Node 2 has one decided in their place, and dies.
@@ -457,7 +458,7 @@ fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
         let early = increment(&mut net, id(4));
         net.heal();
         net.run(8_000);
-        assert!(matches!(increment(&mut net, id(4)), Outcome::Integer(_)));
+        assert_matches!(increment(&mut net, id(4)), Outcome::Integer(_));
         matches!(early, Outcome::Integer(_))
     };
     assert!(!has_moved_early(None));
@@ -468,10 +469,10 @@ fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
 fn a_move_that_cannot_fence_the_absent_is_refused() {
     let mut net = start(&[3, 3], 1, false);
     (5..=6).for_each(|node| net.kill(id(node)));
-    assert!(matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..))));
+    assert_matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..)));
     let mut net = start(&[3, 3, 3], 1, true);
     net.kill(id(9));
-    assert!(matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..))));
+    assert_matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..)));
 }
 
 /// Keeps all news of the roster from a node.
@@ -596,7 +597,7 @@ fn an_order_that_has_forked_is_found_and_stopped() {
     net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, None).unwrap();
     net.run(10_000);
     assert!(net.nodes[&id(1)].status().verification.counts.unrepaired > 0);
-    assert!(matches!(get(&mut net, id(1)), Outcome::Failed(CallError::Storage(_))));
+    assert_matches!(get(&mut net, id(1)), Outcome::Failed(CallError::Storage(_)));
 }
 
 #[test]
@@ -610,7 +611,7 @@ fn a_bounded_counter_can_be_read_after_its_keyspace_has_become_linearizable() {
     net.nodes.get_mut(&id(1)).unwrap().change_home(now, KEYSPACE, Some(home), false).unwrap();
     net.event(id(1), Event::Woken);
     net.run(3_000);
-    assert!(matches!(net.ask(id(1), add()), Outcome::Failed(CallError::NotForBounded { .. })));
+    assert_matches!(net.ask(id(1), add()), Outcome::Failed(CallError::NotForBounded { .. }));
     let read = ordered("seats", BoundedOperation::Get.into());
     assert_eq!(net.ask(id(2), read), Outcome::Integer(6));
 }

@@ -1,5 +1,7 @@
 //! What goes on while a node, a link or a datacenter stays away.
 
+use std::assert_matches;
+
 use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
 use api::{Call, CallOrder, Outcome};
 use causality::NodeId;
@@ -126,7 +128,7 @@ fn append(net: &mut Net, at: u32, millis: u64) {
     let (id_of_entry, fields) = (StreamId { millis, sequence: 0 }, vec!["f".into(), "v".into()]);
     let add =
         StreamOperation::Add { id: NewId::Exactly(id_of_entry), fields, trim: None, creates: true };
-    assert!(matches!(net.ask(id(at), on_stream(add)), Outcome::Stream(_)));
+    assert_matches!(net.ask(id(at), on_stream(add)), Outcome::Stream(_));
 }
 
 /// The ids that a reader gets from the start, without a fence.

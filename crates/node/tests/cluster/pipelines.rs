@@ -1,5 +1,7 @@
 //! The pipelined calls of a session take effect in the order in which they were sent.
 
+use std::assert_matches;
+
 use api::{
     Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
 };
@@ -196,7 +198,7 @@ fn held_calls_count_against_the_memory_limit() {
     (0..3).for_each(|_| {
         _ = net.ask_later(id(1), pipelined("k", Level::All, set(&"v".repeat(600_000))));
     });
-    assert!(matches!(net.take_replies()[..], [(_, Outcome::Failed(CallError::Busy), _)]));
+    assert_matches!(net.take_replies()[..], [(_, Outcome::Failed(CallError::Busy), _)]);
 }
 
 #[test]

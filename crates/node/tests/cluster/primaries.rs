@@ -1,6 +1,7 @@
 //! Single-Redis guarantees under concurrent clients on all nodes: ids are unique, a lock has one
 //! holder, a queue element is popped once, and a read sees all earlier acknowledged writes.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -586,7 +587,7 @@ fn a_primary_with_a_damaged_shard_hands_over() {
     node.garble(shard, &row);
     race.net.stalled_fetch = Some((id(1), shard));
     let read = race.net.ask(id(1), ordered("{ids}corrupt", Operation::Get));
-    assert!(matches!(read, Outcome::Failed(_)), "{read:?}");
+    assert_matches!(read, Outcome::Failed(_));
 
     race.run(&[1, 2, 3], 8_000);
     assert!(!race.net.nodes[&id(1)].serves(shard));

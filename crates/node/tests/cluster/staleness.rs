@@ -1,5 +1,7 @@
 //! Bounded staleness: a read includes every write of a majority older than the bound, or fails.
 
+use std::assert_matches;
+
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome, Staleness};
 use causality::Millis;
 use node::Mutation;
@@ -146,7 +148,7 @@ fn a_bound_never_lowers_the_level_of_a_read() {
     net.run(5_000);
     let staleness = Some(Staleness(1));
     let read = Call { read: Level::Three, staleness, ..call("n", Operation::Get) };
-    assert!(matches!(net.ask(id(1), read), Outcome::Failed(_)));
+    assert_matches!(net.ask(id(1), read), Outcome::Failed(_));
 }
 
 /// A former primary reaches the reader, but cannot learn what has become of its last write.

@@ -1,5 +1,7 @@
 //! Transactions at levels beyond the primary, at owners that are no primary, and at fallback nodes.
 
+use std::assert_matches;
+
 use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
@@ -87,7 +89,7 @@ fn a_transaction_whose_level_is_out_of_reach_does_not_begin() {
     net.run(100);
     let blind = unit("a", CallOrder::Primary, Level::All, Reads::Keys(Vec::new()));
     let outcome = net.ask(id(1), blind);
-    assert!(matches!(outcome, Outcome::Failed(CallError::NotEnoughReplicas { .. })), "{outcome:?}");
+    assert_matches!(outcome, Outcome::Failed(CallError::NotEnoughReplicas { .. }));
     assert!(net.commands.is_empty());
 }
 

@@ -1,5 +1,7 @@
 //! `WAIT`: the count of owners that have a session's writes is never too high.
 
+use std::assert_matches;
+
 use api::{Call, CallOrder, Level, Operation, Outcome, SessionId};
 use node::Event;
 use wire::{ControlMessage, Message};
@@ -20,7 +22,7 @@ fn write(net: &mut Net, node: u32) {
         order: CallOrder::Primary,
         ..call("k", Operation::Increment { by: 1 })
     };
-    assert!(matches!(net.ask(id(node), call), Outcome::Integer(_)));
+    assert_matches!(net.ask(id(node), call), Outcome::Integer(_));
 }
 
 /// Waits a little for three owners, and returns the last count.

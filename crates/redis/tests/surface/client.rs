@@ -1,5 +1,7 @@
 //! One connection in a test: a session, a clock that the test moves, and a view of three nodes.
 
+use std::assert_matches;
+
 use api::{Call, Outcome};
 use causality::{Millis, NodeId};
 use redis::{
@@ -182,7 +184,7 @@ pub(crate) fn finish(pending: redis::Pending, outcomes: &[Outcome]) -> String {
     // The pending command remembers the protocol that it arrived in.
     let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
     let step = redis::finish(pending, outcomes, &mut writer);
-    assert!(matches!(step, Step::Reply), "{step:?}");
+    assert_matches!(step, Step::Reply);
     escape(&out)
 }
 

@@ -1,5 +1,6 @@
 //! ACL checks per command, with Redis's error texts.
 
+use std::assert_matches;
 use std::rc::Rc;
 
 use api::{ChannelKind as Kind, Publication};
@@ -67,7 +68,7 @@ fn a_password_is_required() {
     assert_eq!(client.local("GET k"), noauth);
     let greeting = log_in(&mut client, "HELLO 3 AUTH default x SETNAME me", true);
     assert!(greeting.starts_with("%7\\r\\n"), "{greeting}");
-    assert!(matches!(client.begin("GET k"), Begun::Called(..)));
+    assert_matches!(client.begin("GET k"), Begun::Called(..));
     assert_eq!(client.local("CLIENT GETNAME"), "$2\\r\\nme\\r\\n");
     assert_eq!(client.local("RESET"), "+RESET\\r\\n");
     assert_eq!(client.local("GET k"), noauth);

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+use std::assert_matches;
+
 use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Sealed,
 };
@@ -78,7 +80,7 @@ fn two_operations_with_the_same_dot_are_refused_as_equivocation() {
     wider.removed.push(Dot::new(actor(9), 9));
     for other in [write(dot, b"two"), late, wider] {
         let error = side.is_unchanged_by(|side| side.apply(&other).unwrap_err());
-        assert!(matches!(error, ReplicaError::Equivocation { dot: held } if held == dot));
+        assert_matches!(error, ReplicaError::Equivocation { dot: held } if held == dot);
     }
 }
 
@@ -91,7 +93,7 @@ fn a_dead_version_without_evidence_stays_missing() {
         Member { dot, time: HybridTime::at(NOW), removed: Dots::new(), totals: [].into(), body };
     let group = Group { cell: cell(), members: vec![member.clone()] };
     let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
-    assert!(matches!(error, ReplicaError::NoEvidence { dots } if dots == [dot]));
+    assert_matches!(error, ReplicaError::NoEvidence { dots } if dots == [dot]);
 
     // With its remover in the group it is accepted, even if the remover is listed last.
     let remover = Member {
@@ -111,7 +113,7 @@ fn a_dead_version_outside_a_group_is_refused() {
     let mut op = write(Dot::new(actor(2), 1), b"");
     op.body = OwnedBody::Dead { expiry: None };
     let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
-    assert!(matches!(error, ReplicaError::Unexpected(_)));
+    assert_matches!(error, ReplicaError::Unexpected(_));
 }
 
 #[test]
@@ -138,13 +140,13 @@ fn frozen_and_sealed_actors_give_distinct_errors() {
     side.replica.handle_sealing(&mut side.store, &freeze).unwrap();
     let new = write(Dot::new(retired, 2), b"b");
     let error = side.is_unchanged_by(|side| side.apply(&new).unwrap_err());
-    assert!(matches!(error, ReplicaError::Frozen { .. }));
+    assert_matches!(error, ReplicaError::Frozen { .. });
 
     let counters = Counters::up_to(1);
     let seal = Sealing::Seal { actor: retired, counters };
     side.replica.handle_sealing(&mut side.store, &seal).unwrap();
     let error = side.is_unchanged_by(|side| side.apply(&new).unwrap_err());
-    assert!(matches!(error, ReplicaError::Sealed { .. }));
+    assert_matches!(error, ReplicaError::Sealed { .. });
     // The operation is kept under a new dot.
     let op = side.replica.remint(&mut side.store, NOW, &new.borrow()).unwrap();
     assert_eq!((op.dot, op.time), (Dot::new(actor(1), 1), new.time));
@@ -167,7 +169,7 @@ fn a_frozen_replica_follows_a_log_and_then_takes_no_union_that_lacks_what_it_got
 
     step(&mut side, Sealing::Freeze { actor: retired, ballot: 2 });
     assert_eq!(step(&mut side, allow(2, 2)), Some(Sealing::Complete { actor: retired, ballot: 2 }));
-    assert!(matches!(fetch(&mut side, 3), Err(ReplicaError::Frozen { .. })));
+    assert_matches!(fetch(&mut side, 3), Err(ReplicaError::Frozen { .. }));
 }
 
 /// A text would take such a character for deleted, and a document would sweep what belongs to it.
@@ -218,14 +220,14 @@ fn a_replica_refuses_to_seal_its_own_actor_or_dots_it_lacks() {
     let mut side = Side::new();
     let own = Sealing::Freeze { actor: actor(1), ballot: Ballot(1).0 };
     let error = side.replica.handle_sealing(&mut side.store, &own).unwrap_err();
-    assert!(matches!(error, ReplicaError::OwnActor(_)));
+    assert_matches!(error, ReplicaError::OwnActor(_));
     let seal = Sealing::Seal { actor: actor(2), counters: Counters::up_to(5) };
     let error = side.replica.handle_sealing(&mut side.store, &seal).unwrap_err();
-    assert!(matches!(error, ReplicaError::Unexpected(_)));
+    assert_matches!(error, ReplicaError::Unexpected(_));
     let mut sealed = Sealed::default();
     sealed.insert(actor(1), Counters::default());
     let error = side.replica.learn_sealed(&mut side.store, &sealed).unwrap_err();
-    assert!(matches!(error, ReplicaError::OwnActor(_)));
+    assert_matches!(error, ReplicaError::OwnActor(_));
 }
 
 #[test]
@@ -238,14 +240,14 @@ fn oversized_input_is_refused_on_every_path() {
     long_column.cell.column = Family::SetMember.column(b"much too long").into();
     for op in [long_key, long_column, write(dot, b"much too long")] {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
-        assert!(matches!(error, ReplicaError::TooLarge { .. }));
+        assert_matches!(error, ReplicaError::TooLarge { .. });
         let (time, removed, body) = (op.time, op.removed, op.body);
         let group = Group {
             cell: op.cell,
             members: vec![Member { dot, time, removed, totals: [].into(), body }],
         };
         let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
-        assert!(matches!(error, ReplicaError::TooLarge { .. }));
+        assert_matches!(error, ReplicaError::TooLarge { .. });
     }
     let insert = Some((b"much too long".to_vec(), None));
     let column = Family::Register.column(&[]);
@@ -254,7 +256,7 @@ fn oversized_input_is_refused_on_every_path() {
     let error = side.is_unchanged_by(|side| {
         side.replica.mint(&mut side.store, NOW, key, change.clone()).unwrap_err()
     });
-    assert!(matches!(error, ReplicaError::TooLarge { .. }));
+    assert_matches!(error, ReplicaError::TooLarge { .. });
 }
 
 #[test]
@@ -267,7 +269,7 @@ fn malformed_operations_are_refused_on_every_path() {
     supersedes_nothing.removed.push(Dot::new(actor(2), 0));
     for op in [supersedes_itself, supersedes_nothing, write(Dot::new(actor(2), 0), b"v")] {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
-        assert!(matches!(error, ReplicaError::Unexpected(_)));
+        assert_matches!(error, ReplicaError::Unexpected(_));
         let OwnedOp { dot, time, cell, removed, body, .. } = op;
         // It is not applied as part of a group either.
         let members = vec![Member { dot, time, removed, totals: [].into(), body }];
@@ -327,10 +329,10 @@ fn a_quarantined_replica_serves_only_its_log() {
     let sound = side.store.get(row).unwrap().unwrap().to_vec();
     side.store.put(row, &[0xff; 3]).unwrap();
     let foreign = write(Dot::new(actor(2), 1), b"w");
-    assert!(matches!(side.apply(&foreign), Err(ReplicaError::Damaged { .. })));
-    assert!(matches!(side.apply(&foreign), Err(ReplicaError::Quarantined)));
+    assert_matches!(side.apply(&foreign), Err(ReplicaError::Damaged { .. }));
+    assert_matches!(side.apply(&foreign), Err(ReplicaError::Quarantined));
     let minted = side.replica.mint(&mut side.store, NOW, key, change.clone());
-    assert!(matches!(minted, Err(ReplicaError::Quarantined)));
+    assert_matches!(minted, Err(ReplicaError::Quarantined));
     side.replica.scrub(&mut side.store).unwrap_err();
 
     let mut other = Side::new();
@@ -365,20 +367,20 @@ fn damaged_rows_records_and_states_are_errors() {
         let row = Row { shard: SHARD, group: &group, column: &column };
         side.store.put(row, &[0xff; 3]).unwrap();
     }
-    assert!(matches!(side.replica.scrub(&mut side.store), Err(ReplicaError::Damaged { .. })));
+    assert_matches!(side.replica.scrub(&mut side.store), Err(ReplicaError::Damaged { .. }));
     let refused = side.apply(&write(Dot::new(actor(2), 2), b"v")).unwrap_err();
     assert!(matches!(refused, ReplicaError::Quarantined), "{refused}");
 
     let mut store = MemoryStore::new();
     store.set_state(SHARD, &[9, 9]).unwrap();
     let opened = Replica::open(SHARD, actor(1), Settings::default(), &mut store);
-    assert!(matches!(opened, Err(ReplicaError::Damaged { .. })));
+    assert_matches!(opened, Err(ReplicaError::Damaged { .. }));
 
     let mut side = Side::new();
     let id = EntryId { actor: actor(2).bits(), counter: 1 };
     let entry = storage::Entry { shard: SHARD, id, record: vec![0xee; 4] };
     let replayed = side.replica.replay(&mut side.store, NOW, &entry);
-    assert!(matches!(replayed, Err(ReplicaError::Damaged { .. })));
+    assert_matches!(replayed, Err(ReplicaError::Damaged { .. }));
 }
 
 /// The dot of a write outside its actor's sealed set, and the new dot that it is re-minted under.

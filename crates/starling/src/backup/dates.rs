@@ -42,6 +42,8 @@ pub(crate) fn show(date: Millis) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -50,7 +52,7 @@ mod tests {
         for text in [&show(date), "2000-02-29T00:59:59.999+01:00", "2000-02-28 23:59:59.999Z"] {
             assert_eq!(text.parse(), Ok(Moment::At(date)), "{text}");
         }
-        assert!(matches!("5m ago".parse(), Ok(Moment::At(_))));
+        assert_matches!("5m ago".parse(), Ok(Moment::At(_)));
         for text in ["", "2000-02-28T23:59:59", "2000-02-30T00:00:00Z", "5 ago", "5m", "951782399"]
         {
             assert!(text.parse::<Moment>().is_err(), "{text}");

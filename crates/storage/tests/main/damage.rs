@@ -1,5 +1,6 @@
 //! Flipped bytes, missing files and other disk faults. Every loss must be reported.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use storage::{
@@ -244,7 +245,7 @@ fn nothing_is_acknowledged_after_a_failed_flush() {
     store.append(3, EntryId { actor: 1, counter: 2 }, b"lost").unwrap();
     let ticket = store.flush_ticket();
     disk.set_sync_fault(SyncFault::Failing);
-    assert!(matches!(store.commit_turn(Millis(0)), Err(StoreError::Disk { .. })));
+    assert_matches!(store.commit_turn(Millis(0)), Err(StoreError::Disk { .. }));
     disk.set_sync_fault(SyncFault::Honest);
     assert!(store.commit_turn(Millis(0)).is_err(), "a flush failure is permanent");
     assert!(store.append(3, EntryId { actor: 1, counter: 3 }, b"").is_err());
@@ -296,7 +297,7 @@ fn low_space_refuses_ordinary_writes_before_the_disk_is_full() {
         store.commit_turn(Millis(0)).unwrap();
         assert!(counter < 1000, "never refused");
     }
-    assert!(matches!(store.admit(), Err(StoreError::Full { what: "disk" })));
+    assert_matches!(store.admit(), Err(StoreError::Full { what: "disk" }));
     assert!(store.usage().is_disk_low);
     counter += 1;
     store.append(1, EntryId { actor: 1, counter }, b"repair still works").unwrap();
@@ -322,14 +323,14 @@ fn a_read_error_is_never_an_absent_row() {
     let names = disk.process().list().unwrap();
     let table = names.iter().find(|name| name.starts_with("table-")).unwrap();
     disk.fail_reads(Some(table));
-    assert!(matches!(store.get(row), Err(StoreError::Disk { .. })));
+    assert_matches!(store.get(row), Err(StoreError::Disk { .. }));
     let mut visit = |_: &[u8], _: &[u8]| ScanControl::Continue;
     assert!(store.scan_group(row, &mut visit).is_err());
     assert!(store.scan_group_back(row, &mut visit).is_err());
     assert!(store.scan_shard(1, b"", &mut |_, _| ScanControl::Continue).is_err());
     disk.fail_reads(None);
     assert!(disk.flip(table, 12, 1));
-    assert!(matches!(store.get(row), Err(StoreError::Damaged { shard: 1, .. })));
+    assert_matches!(store.get(row), Err(StoreError::Damaged { shard: 1, .. }));
     assert!(disk.flip(table, 12, 1));
     assert_eq!(store.get(row).unwrap(), Some(&b"value"[..]));
 }

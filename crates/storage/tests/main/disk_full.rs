@@ -1,5 +1,7 @@
 //! On a full disk, reads and deletes still work and space is reclaimed automatically.
 
+use std::assert_matches;
+
 use storage::{
     Crash, Disk as _, DurableStore, EntryId, FlushPolicy, Millis, Options, Row, SimDisk, Store,
     StoreError,
@@ -101,7 +103,7 @@ fn deletes_and_reopening_work_on_an_externally_filled_disk() {
         assert!(store.flushed() >= store.flush_ticket(), "turn {number} waits for space");
     }
     assert!(!store.has_room_for_copies());
-    assert!(matches!(store.admit(), Err(StoreError::Full { what: "disk" })));
+    assert_matches!(store.admit(), Err(StoreError::Full { what: "disk" }));
     drop(store);
     disk.crash(Crash::Process);
     let mut store = open(&disk);

@@ -1,5 +1,7 @@
 //! A background flush makes durable, and acknowledges, only the writes made before it ran.
 
+use std::assert_matches;
+
 use storage::{
     Crash, DurableStore, EntryId, FlushPolicy, Millis, Options, SimDisk, Store, StoreError,
     SyncFault, Ticket,
@@ -94,7 +96,7 @@ fn a_failed_background_flush_stops_all_acknowledgements() {
     disk.set_sync_fault(SyncFault::Failing);
     let ended = flush.run();
     disk.set_sync_fault(SyncFault::Honest);
-    assert!(matches!(store.end_flush(ended), Err(StoreError::Disk { .. })));
+    assert_matches!(store.end_flush(ended), Err(StoreError::Disk { .. }));
     assert!(store.begin_flush(Millis(0)).is_err(), "a flush failure is permanent");
     assert!(store.write_turn().is_err() && store.flush().is_err());
     assert!(store.flushed() < ticket);

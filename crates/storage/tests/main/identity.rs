@@ -1,5 +1,7 @@
 //! The identity file: directory ownership and detection of lost log tails.
 
+use std::assert_matches;
+
 use storage::{
     Crash, Disk, DurableStore, EntryId, FlushPolicy, Millis, Options, Report, SimDisk, Store,
     StoreError,
@@ -25,7 +27,7 @@ fn two_processes_do_not_share_a_directory() {
     let (data, identity) = (SimDisk::new(1), SimDisk::new(2));
     let (store, _) = open(&data, &identity);
     let second = DurableStore::open(data.process(), identity.process(), options());
-    assert!(matches!(second, Err(StoreError::Locked)));
+    assert_matches!(second, Err(StoreError::Locked));
     drop(store);
     open(&data, &identity);
 }
@@ -36,13 +38,13 @@ fn another_cluster_and_mixed_up_directories_are_refused() {
     drop(open(&data, &identity));
     let other = Options { cluster: 10, ..options() };
     let opened = DurableStore::open(data.process(), identity.process(), other);
-    assert!(matches!(opened, Err(StoreError::Foreign { .. })));
+    assert_matches!(opened, Err(StoreError::Foreign { .. }));
 
     let (other_data, other_identity) = (SimDisk::new(3), SimDisk::new(4));
     let other = Options { store: 78, ..options() };
     drop(DurableStore::open(other_data.process(), other_identity.process(), other).unwrap());
     let opened = DurableStore::open(data.process(), other_identity.process(), options());
-    assert!(matches!(opened, Err(StoreError::Foreign { .. })));
+    assert_matches!(opened, Err(StoreError::Foreign { .. }));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! More data than memory: what a start reads, reads in the background, pins and loads.
 
+use std::assert_matches;
+
 use storage::{
     Crash, DurableStore, FlushPolicy, Millis, Options, Pin, Pinned, Row, ScanControl, SimDisk,
     Store, StoreError,
@@ -121,7 +123,7 @@ fn a_pin_outlives_overwrites_and_compactions_and_then_frees_its_files() {
     store.unpin(pin);
     assert!(disk.used() < before);
     let scanned = store.scan_pinned(pin, row(SHARD, &[0; 4]), 1, &mut |_, _| {});
-    assert!(matches!(scanned, Err(StoreError::Unpinned)));
+    assert_matches!(scanned, Err(StoreError::Unpinned));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Proposals are undecided, committed or void, and stay so through checkpoints and crashes.
 
+use std::assert_matches;
+
 use storage::{
     Crash, DurableStore, EntryId, EntryRange, FlushPolicy, Millis, Options, Proposal, SimDisk,
     Store, StoreError,
@@ -87,7 +89,7 @@ fn a_checkpoint_ends_only_when_the_proposals_in_its_rows_are_committed() {
         store.propose(SHARD, id(1), b"write", Proposal::Applied).unwrap();
         store.set_state(SHARD, b"with it").unwrap();
         store.commit_turn(Millis(0)).unwrap();
-        assert!(matches!(store.checkpoint(), Err(StoreError::Undecided)));
+        assert_matches!(store.checkpoint(), Err(StoreError::Undecided));
         store.begin_checkpoint().unwrap();
         if is_committed {
             store.commit(SHARD, id(1));

@@ -1,5 +1,7 @@
 //! Round trips of message sequences over a link.
 
+use std::assert_matches;
+
 use causality::{Actor, Clock, Counters, Dot};
 use wire::{
     Decoder, Encoder, Frame, FrameLimit, Kind, Message, ProtocolVersion, Reason, RequestId, Scan,
@@ -165,7 +167,7 @@ fn a_handshake_fits_its_limit() {
     for message in [refused, hello] {
         let mut out = Vec::new();
         assert_eq!(encoder.message(&message, &mut out), Ok(()));
-        assert!(matches!(scan(&out, FrameLimit::HANDSHAKE), Ok(Scan::Complete { .. })));
+        assert_matches!(scan(&out, FrameLimit::HANDSHAKE), Ok(Scan::Complete { .. }));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Replies in the order of their commands, whatever comes first.
 
+use std::assert_matches;
+
 use api::{ChannelKind as Kind, Outcome, Publication};
 use causality::{Instant, Millis, NodeId};
 use node::{Confirmation, UnitId};
@@ -42,7 +44,7 @@ fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
         replies.write(|writer| redis::begin(&mut session, args, Now::at(Millis(0)), &view, writer))
     };
     // Otherwise a sharded cluster refuses the commands that take several rounds.
-    assert!(matches!(begin(&mut unlimited(), &[b"STARLING", b"ORDER", b"near"]), Step::Reply));
+    assert_matches!(begin(&mut unlimited(), &[b"STARLING", b"ORDER", b"near"]), Step::Reply);
     let step = begin(replies, args);
     let Step::Calls { calls, pending } = step else { panic!("it asks the node") };
     replies.open(pending, calls.len(), args)

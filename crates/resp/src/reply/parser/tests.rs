@@ -1,5 +1,7 @@
 //! What an unfinished reply may hold in memory; the rest is tested through the public interface.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Bytes of memory that the open aggregates have set aside for elements.
@@ -32,7 +34,7 @@ fn a_finished_reply_frees_its_state() {
     let mut parser = ReplyParser::new(ReplyLimits { elements_count_max: 3, ..Default::default() });
     for _ in 0..10 {
         let parsed = parser.parse(b"*2\r\n:1\r\n*1\r\n:2\r\n").unwrap();
-        assert!(matches!(parsed, ParsedReply::Complete { consumed: 16, .. }));
+        assert_matches!(parsed, ParsedReply::Complete { consumed: 16, .. });
         assert_eq!((parser.open.len(), parser.elements_count, parser.reply_size), (0, 0, 0));
     }
 }
