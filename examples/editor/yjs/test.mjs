@@ -13,7 +13,6 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-import WebSocket from "ws";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 
@@ -45,7 +44,7 @@ async function until(what, holds) {
 async function client(port) {
   const [url, doc] = [await launch(process.execPath, relay, 0, port), new Y.Doc()];
   // Without `disableBc`, clients in one process would sync directly.
-  const options = { WebSocketPolyfill: WebSocket, disableBc: true };
+  const options = { disableBc: true };
   providers.push(new WebsocketProvider(url, "note", doc, options));
   return doc.getText();
 }
