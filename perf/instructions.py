@@ -134,7 +134,7 @@ def measure(binary, name, timed_runs):
 
 def measure_command(binary, name):
     """Like `measure`, without a time. The client is left out, and the nodes' start."""
-    only_nodes = ["--zero-before=commands::measure", "--toggle-collect=*SimPlatform::run"]
+    only_nodes = ["--dump-before=commands::measure::<*>", "--toggle-collect=*SimPlatform>::run"]
     counts = count([binary, *name.split("-on-"), COMMANDS_COUNT], only_nodes + CACHES)
     return Cost(*(one / COMMANDS_COUNT for one in counts))
 
@@ -148,6 +148,9 @@ def count(command, flags=()):
         words = [*tool, *map(str, command)]
         done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
+        # Callgrind does not complain of a name that matches nothing, and would count the start too.
+        if any(flag.startswith("--dump-before=") for flag in flags):
+            assert profile.with_suffix(".out.1").exists(), "no function marks the end of the start"
         return read_profile(profile.read_text(), str(Path(command[0]).resolve()))
 
 
