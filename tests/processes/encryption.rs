@@ -259,3 +259,16 @@ fn unfinished_handshakes_block_no_client() {
     }
     drop(held);
 }
+
+/// The default of rcgen has changed in a patch release, which locked out some clients of TLS 1.2.
+#[test]
+fn generated_keys_are_on_the_curve_that_every_client_has() {
+    let certificates = Certificates::new();
+    certificates.make(&["ca", "--rotate"]);
+    certificates.make(&["user", "default"]);
+    for name in ["ca.key.old", "ca.key", "node.key", "default.key"] {
+        let pem = fs::read_to_string(certificates.0.path().join(name)).unwrap();
+        let key = KeyPair::from_pem(&pem).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256, "{name}");
+    }
+}

@@ -18,7 +18,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -124,10 +124,15 @@ impl Cert {
     }
 }
 
+/// With rcgen's default, P-384, a client of TLS 1.2 that does not offer that curve cannot connect.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
 /// Creates the CA; fails if it exists.
 pub(crate) fn make_ca(directory: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = authority().self_signed(&key)?;
     let path = directory.join("ca.key");
     let made = secret_options().create_new(true).open(&path);
@@ -153,7 +158,7 @@ fn rotate_ca(directory: &Path) -> anyhow::Result<()> {
         "{} exists, so a rotation is under way: end it with `starling cert ca --drop-old`",
         old_path.display()
     );
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = authority().self_signed(&key)?;
     write_key(&old_path, &old_key)?;
     write(&directory.join("ca.pem"), &(certificate.pem() + &trusted))?;
@@ -208,7 +213,7 @@ fn sign(
         "`{name}` is not a valid name"
     );
     let issuer = Issuer::new(authority(), read_ca_key(directory)?);
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let names = CertificateParams::new(hosts)
         .context("a --host is neither a host name nor an IP address")?;
     let mut params = valid(days);
