@@ -162,6 +162,26 @@ fn a_script_above_the_limit_goes_by_its_flags_and_a_restored_key_by_its_idle_tim
     }
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "runs in CI"]
+fn a_quiet_node_returns_freed_memory_to_the_system() {
+    const DATA_SIZE: usize = 100_000_000;
+    let node = start::lone("");
+    let empty = node.memory(1);
+    let mut client = node.client(1);
+    let value = "v".repeat(2000);
+    for batch in 0..100 {
+        let keys: Vec<_> = (0..500).map(|number| format!("{batch}:{number}")).collect();
+        let replies = client.pipeline(keys.iter().map(|key| ["SET", key, &value])).unwrap();
+        assert!(!replies.iter().any(Reply::is_error));
+    }
+    assert!(node.memory(1) > empty + DATA_SIZE);
+    assert!(!client.call(&["FLUSHALL"]).unwrap().is_error());
+    let is_returned = || (node.memory(1) < empty + DATA_SIZE / 2).then_some(());
+    until("the memory is returned", Duration::from_secs(45), is_returned);
+}
+
 /// With them, resident memory grows for an hour: only the bad week shows that.
 #[test]
 #[cfg(target_os = "linux")]

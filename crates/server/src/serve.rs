@@ -241,6 +241,7 @@ async fn run_until_stopped(
         host.drain().await;
         Ok(Rc::clone(&host))
     };
+    spawn_local(system::release_memory());
     // The turns are a task of their own, so that waking them polls nothing else.
     let running = Rc::clone(&host);
     let failed = spawn_local(async move { running.run().await });

@@ -14,6 +14,7 @@ use crate::tls;
 
 /// The unit of times in `/proc`.
 const TICK_MS: u64 = 10;
+const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct System;
@@ -66,6 +67,16 @@ impl Platform for System {
 
     fn process(&self) -> (u32, Option<ProcessUsage>) {
         (std::process::id(), process_usage())
+    }
+}
+
+/// Returns freed memory to the operating system. The allocator does that only in the course of
+/// other work, so a quiet node would keep all that a `FLUSHALL` has freed.
+pub(crate) async fn release_memory() -> ! {
+    loop {
+        tokio::time::sleep(RELEASE_INTERVAL).await;
+        // On another thread: it visits all pages of its caller, and the node's thread has most.
+        _ = spawn_blocking(|| mimalloc::collect(false)).await;
     }
 }
 
