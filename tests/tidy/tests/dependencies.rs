@@ -17,12 +17,13 @@ enum May {
 use May::{All, AllBut, Use};
 
 /// Leaf crates that any crate may use.
-const LEAF_CRATES: &[&str] = &["sorted", "codec"];
+const LEAF_CRATES: &[&str] = &["sorted", "codec", "marks"];
 
 /// Every crate, bottom up. Dev-dependencies are exempt.
 const TABLE: &[(&str, May)] = &[
     ("sorted", Use(&[])),
     ("codec", Use(&[])),
+    ("marks", Use(&[])),
     // Pure data.
     ("causality", Use(&[])),
     ("cells", Use(&["causality"])),
