@@ -257,6 +257,7 @@ impl Config {
             },
             coordination: self.coordination,
             verification: self.verification,
+            limits: node::Limits::USUAL,
         }
     }
 

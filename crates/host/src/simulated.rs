@@ -27,13 +27,15 @@ type Woken = Arc<Mutex<BTreeSet<u64>>>;
 /// The sleeping tasks, by when they wake.
 type Timers = Rc<RefCell<BTreeMap<(Micros, u64), Waker>>>;
 
+/// Draws how long a job on another thread takes.
+type JobTime = Box<dyn Fn(&mut Rng) -> Duration>;
+
 /// The tasks and clocks of one simulated process.
 pub struct SimPlatform {
     steady: Rc<Cell<Micros>>,
     wall: Cell<Millis>,
     rng: RefCell<Rng>,
-    /// The longest that a job on another thread takes, in milliseconds.
-    job_ms_max: u64,
+    job_time: JobTime,
     tasks: RefCell<BTreeMap<u64, (Task<'static>, Waker)>>,
     woken: Woken,
     timers: Timers,
@@ -53,11 +55,20 @@ impl SimPlatform {
     /// A platform whose jobs on other threads, flushes among them, take up to `job_ms_max`.
     #[must_use]
     pub fn new(seed: u64, job_ms_max: u64) -> Rc<Self> {
+        Self::with_job_time(
+            seed,
+            Box::new(move |rng| Duration::from_millis(rng.u64(..=job_ms_max))),
+        )
+    }
+
+    /// A platform that asks a function how long each job takes.
+    #[must_use]
+    pub fn with_job_time(seed: u64, job_time: JobTime) -> Rc<Self> {
         Rc::new(Self {
             steady: Rc::new(Cell::new(Micros(1 << 50))),
             wall: Cell::default(),
             rng: RefCell::new(Rng::with_seed(seed)),
-            job_ms_max,
+            job_time,
             tasks: RefCell::default(),
             woken: Woken::default(),
             timers: Timers::default(),
@@ -171,7 +182,7 @@ impl Platform for SimPlatform {
     }
 
     fn offload(&self, pause: Duration, job: Box<dyn FnOnce() + Send>) -> Task<'static, Duration> {
-        let took = Duration::from_millis(self.rng.borrow_mut().u64(..=self.job_ms_max));
+        let took = (self.job_time)(&mut self.rng.borrow_mut());
         let (over, done) =
             (self.sleep_until(self.steady() + pause + took), Rc::new(Signal::default()));
         let signal = Rc::clone(&done);

@@ -5,6 +5,8 @@ use causality::{Actor, ContextKey, Incarnation, NodeId, Tag};
 use placement::{ClusterSettings, PrimaryMode, QuorumMode, Setting};
 use sorted::CompactSort as _;
 
+use crate::limits::Limits;
+
 /// One node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberConfig {
@@ -166,6 +168,8 @@ pub struct Config {
     pub coordination: CoordinationConfig,
     /// The period and rate limits of verification.
     pub verification: VerificationConfig,
+    /// Internal limits, which only the simulator changes.
+    pub limits: Limits,
 }
 
 impl Config {
@@ -200,6 +204,7 @@ impl Config {
             gossip: GossipConfig::default(),
             coordination: CoordinationConfig::default(),
             verification: VerificationConfig::default(),
+            limits: Limits::USUAL,
         }
     }
 

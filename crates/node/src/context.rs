@@ -29,6 +29,7 @@ use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
+use crate::observations::Observation;
 use crate::order::Order;
 use crate::rewrites::Rewrites;
 use crate::shard_set::ShardSet;
@@ -92,6 +93,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) overlay: Option<storage::Overlay>,
     pub(crate) not_before: Millis,
     pub(crate) counts: Counts,
+    /// `None` unless the simulator checks them.
+    pub(crate) observations: Option<Vec<Observation>>,
     /// Set by the test suite only.
     pub(crate) mutation: Option<Mutation>,
     pub(crate) config: Config,

@@ -12,9 +12,6 @@ use crate::fallbacks::ReplicaKind;
 use crate::fetch::{Backlog, Fetch, Fetched};
 use crate::ledger::sample::Sample;
 
-/// The largest unit that is replicated as one message; larger ones go in pieces.
-pub(crate) const MESSAGE_SIZE_MAX: usize = 16 << 20;
-
 /// Something that has happened in one component and concerns another.
 #[derive(Debug)]
 pub(crate) enum Effect {

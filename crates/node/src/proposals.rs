@@ -35,8 +35,10 @@ use following::Following;
 use held::Waiters;
 use leading::Leading;
 use opening::Candidacy;
+pub use steps::SentPromise;
 use steps::{Arrived, Pieces, Step};
 use terms::Terms;
+pub use terms::saved_promise;
 
 pub(crate) use steps::may_leave_unlogged;
 

@@ -120,6 +120,12 @@ impl ShardLog {
     }
 }
 
+/// The file of a position's segment, and its offset there.
+pub(crate) fn locate(position: u64) -> (String, u64) {
+    let position = Position(position);
+    (segment::file_name(position.segment()), position.offset().into())
+}
+
 impl Log {
     /// Appends an entry to the buffer.
     pub(crate) fn append(

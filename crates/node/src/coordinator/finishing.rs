@@ -19,7 +19,6 @@ use super::writes::{Written, are_shards_united};
 use crate::calls::Queued;
 use crate::calls::fallback_nodes::fallback_nodes;
 use crate::context::Context;
-use crate::effect::MESSAGE_SIZE_MAX;
 use crate::event::{ReplyTo, Requester, UnitId};
 use crate::fallbacks::ReplicaKind;
 use crate::ledger::tracking::track_unreplicated;
@@ -176,7 +175,7 @@ fn note_unreplicated(cx: &mut Context, shard: u16, ops_count: usize) {
 /// Whether writes of some bytes to several shards go to the same nodes, in one message.
 pub(super) fn may_span_shards(cx: &Context, shard: u16, kind: ReplicaKind, size: usize) -> bool {
     kind == ReplicaKind::Owned
-        && size < MESSAGE_SIZE_MAX
+        && size < cx.config.limits.message_size_max
         && are_shards_united(cx)
         && fallback_nodes(cx, shard).is_empty()
 }

@@ -29,7 +29,6 @@ use crate::calls::admission::{Target, admit, shard_of_call};
 use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::levels::{RunAs, implies_local_quorum};
 use crate::context::Context;
-use crate::effect::MESSAGE_SIZE_MAX;
 use crate::event::{AtomicCommand, ReplyTo, Requester, TransactionId};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
@@ -201,7 +200,7 @@ impl Admitted {
         let (shard, kind) = self.at;
         kind == ReplicaKind::Owned
             && self.group.is_none()
-            && self.written.size < MESSAGE_SIZE_MAX
+            && self.written.size < cx.config.limits.message_size_max
             && (self.written.len() <= 1 || may_span_shards(cx, shard, kind, self.written.size))
     }
 
@@ -289,7 +288,7 @@ impl Coordinator {
             foreign: cx.membership.homes.foreign.difference(call.keyspaces()),
             is_ordered: call.order == CallOrder::Primary && call.staleness.is_none(),
             used: SmallVec::new(),
-            written: Parts::default(),
+            written: Parts::new(cx.config.limits.message_size_max),
             published: Vec::new(),
             published_size: 0,
             level: None,
@@ -399,7 +398,7 @@ impl Coordinator {
         running.rests_on = None;
         cx.changes.take_said();
         let mut firsts = BTreeMap::new();
-        for (shard, ops) in std::mem::take(&mut running.written).into_parts() {
+        for (shard, ops) in running.written.take_parts() {
             firsts.entry(shard).or_insert(first_dot(&ops));
         }
         if let (shard, ReplicaKind::Fallback) = running.at {

@@ -23,10 +23,10 @@ use crate::cluster::absences::cut_off_since;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::mutation::calls::expiry_time;
+use crate::observations::{ReapingGrounds, RemovalCause};
 
-/// How many keys a turn takes. That doubles with each second that a pass over the shards lasts, so
-/// the reaper keeps pace with any rate of writes, and pauses clients no longer than it must.
-const KEYS_PER_TURN: usize = 256;
+/// The keys of a turn double with each second that a pass over the shards lasts, so the reaper
+/// keeps pace with any rate of writes, and pauses clients no longer than it must.
 const DOUBLINGS_MAX: u64 = 6;
 
 /// The most shards that are looked at in one turn.
@@ -35,11 +35,8 @@ const SHARDS_PER_TURN: usize = 32;
 /// The operations that are sent together have about this size at most.
 const BATCH_SIZE: usize = 256 << 10;
 
-/// A generous bound on clock skew.
-const MARGIN_MS: u64 = 10_000;
-
-/// Deadlines are stated only if everyone has been heard within this time.
-const IN_TOUCH_MS: u64 = 3 * MARGIN_MS;
+/// Deadlines are stated only if everyone has been heard within so many margins.
+const IN_TOUCH_MARGINS: u64 = 3;
 
 /// Tells up to when a replica has all that was agreed in a keyspace, if that is linearizable.
 type AgreedUntil = fn(&mut Context, Keyspace, u16) -> Millis;
@@ -103,14 +100,15 @@ impl Heard {
         Self { in_reach, everyone: in_reach.min(cx.majorities_complete_until(shard)) }
     }
 
-    fn is_far_behind(self, now: Millis) -> bool {
-        self.in_reach.plus(MARGIN_MS) < now
+    fn is_far_behind(self, cx: &Context, now: Millis) -> bool {
+        self.in_reach.plus(cx.config.limits.reaping_margin_ms) < now
     }
 
     /// What may be done for having heard everyone.
     fn limits(self, cx: &Context) -> ReapLimits {
-        let may_state = cx.time() < self.everyone.plus(IN_TOUCH_MS);
-        ReapLimits { until: self.everyone.minus(MARGIN_MS), written_after: None, may_state }
+        let margin_ms = cx.config.limits.reaping_margin_ms;
+        let may_state = cx.time() < self.everyone.plus(IN_TOUCH_MARGINS * margin_ms);
+        ReapLimits { until: self.everyone.minus(margin_ms), written_after: None, may_state }
     }
 }
 
@@ -144,7 +142,7 @@ impl Reaper {
         }
         self.due = cx.now.plus(1);
         let seconds = cx.now.since(*self.begun.get_or_insert(cx.now)) / 1_000;
-        let mut left = KEYS_PER_TURN << seconds.min(DOUBLINGS_MAX);
+        let mut left = cx.config.limits.reaped_keys_per_turn << seconds.min(DOUBLINGS_MAX);
         for _ in 0..SHARDS_PER_TURN {
             self.room.take_if(|room| room.shards_left == 0 || cx.data_size() <= room.bytes_max);
             let Some(shard) = cx.replicas.first_from(self.shard) else {
@@ -185,7 +183,7 @@ impl Reaper {
         let is_impatient = self.room.is_some_and(|room| room.patience == Patience::Exhausted);
         let now = expiry_time(cx);
         let awaited_until =
-            if is_impatient && heard.is_far_behind(now) { now } else { heard.in_reach };
+            if is_impatient && heard.is_far_behind(cx, now) { now } else { heard.in_reach };
         let mut outage = self.take_outage(cx, shard);
         for keyspace in keyspaces {
             let mut limits = heard.limits(cx);
@@ -199,7 +197,7 @@ impl Reaper {
             reap_keyspace(cx, (shard, keyspace), (heard, limits), position, left);
             if let Some(Outage { since, positions }) = &mut outage {
                 let limits = ReapLimits {
-                    until: heard.in_reach.minus(MARGIN_MS).min(agreed),
+                    until: heard.in_reach.minus(cx.config.limits.reaping_margin_ms).min(agreed),
                     written_after: Some(since.plus(SKEW_BOUND_MS)),
                     may_state: false,
                 };
@@ -233,7 +231,7 @@ pub(crate) fn awaits_backlog(cx: &mut Context) -> bool {
     let now = cx.time();
     Vec::from_iter(cx.replicas.shards()).into_iter().any(|shard| {
         let heard = Heard::of(cx, shard);
-        heard.is_far_behind(now) && {
+        heard.is_far_behind(cx, now) && {
             let first =
                 cx.replicas[shard].expirations(&mut cx.store, None, (heard.in_reach, now), 1);
             first.is_ok_and(|first| !first.is_empty())
@@ -258,9 +256,16 @@ fn reap_keyspace(
     let (mut ops, mut size) = (OpList::with_capacity(found.len()), 0);
     for expiration in &found {
         let known_count = ops.runs().len();
-        reap_cell(cx, shard, expiration.cell.borrow(), limits, &mut ops);
+        let grounds = if limits.written_after.is_some() {
+            ReapingGrounds::WrittenInOutage
+        } else if expiration.at > heard.everyone {
+            ReapingGrounds::NoRoom
+        } else {
+            ReapingGrounds::EveryoneHeard
+        };
+        reap_cell(cx, shard, expiration.cell.borrow(), limits, grounds, &mut ops);
         let minted = &ops.runs()[known_count..];
-        let is_unconfirmed = limits.written_after.is_none() && expiration.at > heard.everyone;
+        let is_unconfirmed = grounds == ReapingGrounds::NoRoom;
         cx.counts.leftovers.unconfirmed += u64::from(is_unconfirmed && !minted.is_empty());
         size += minted.iter().map(cells::OpRun::size).sum::<usize>();
         if size >= BATCH_SIZE {
@@ -279,6 +284,7 @@ fn reap_cell(
     shard: u16,
     CellAddress { key, column }: CellAddress<'_>,
     limits: ReapLimits,
+    grounds: ReapingGrounds,
     ops: &mut OpList,
 ) {
     let time = cx.time();
@@ -299,6 +305,12 @@ fn reap_cell(
     ops.append(minted);
     if let Reaped::Key(deadline) = reaped {
         cx.counts.leftovers.expired += 1;
+        match grounds {
+            ReapingGrounds::EveryoneHeard => marks::hit!(key_reaped),
+            ReapingGrounds::WrittenInOutage => marks::hit!(key_reaped_during_outage),
+            ReapingGrounds::NoRoom => marks::hit!(key_reaped_for_room),
+        }
+        cx.observe_removal(key, RemovalCause::Expired { deadline: deadline.at, grounds });
         // No index has told of its expiry.
         if !deadline.is_listed && cx.changes.listeners.is_any() {
             cx.changes.add(key.keyspace, key.key.to_vec(), ChangeKind::Expired);

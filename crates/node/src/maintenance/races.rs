@@ -4,9 +4,12 @@
 //! It runs in the turn that applies the operation which reveals the race, so no client reads what
 //! was deleted. Every owner does so: none waits for another.
 
+use cells::OwnedBody;
+
 use super::leftovers::broadcast;
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::observations::RemovalCause;
 
 /// Settles the races that a shard's replica has found.
 #[inline]
@@ -28,6 +31,11 @@ fn settle(cx: &mut Context, shard: u16) {
         let minted = replica.settle_races(&mut cx.store, time);
         if minted.is_empty() {
             return;
+        }
+        let is_ordered = cx.takes_in_order(shard) && cx.order.unordered_at().is_none();
+        for op in minted.iter().filter(|op| op.body == OwnedBody::Remove) {
+            marks::hit!(spent_entry_removed);
+            cx.observe_removal(op.cell.borrow().key, RemovalCause::Spent { is_ordered });
         }
         broadcast(cx, shard, minted.into_iter().collect());
     }

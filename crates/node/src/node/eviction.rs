@@ -20,6 +20,7 @@ use crate::cache::{Lookups, data_size, key_count};
 use crate::event::KeyOf;
 use crate::maintenance::expiry::{Patience, awaits_backlog};
 use crate::mutation::Mutation;
+use crate::observations::{Observation, RemovalCause};
 use crate::primaries::has_one_primary;
 use crate::primaries::route::Route;
 
@@ -294,10 +295,17 @@ impl Node<dyn Store> {
 
     /// Returns the size that was freed; `None` if the eviction is left to the driver.
     fn evict_key(&mut self, key: KeyOf) -> Option<u64> {
+        marks::hit!(key_evicted);
+        self.cx.observe(|cx| Observation::Removed {
+            keyspace: key.0,
+            key: key.1.clone(),
+            cause: RemovalCause::Evicted { data_size: cx.data_size() },
+        });
         let shard = self.cx.topology.shard_of(&key.1);
         let before = data_size(&self.cx.replicas[shard]);
         let call = Call { write: Level::LocalQuorum, session: Some(SESSION), ..eviction_of(key) };
         let Some((outcome, _)) = self.coordinator.run_in_place(&mut self.cx, shard, &call) else {
+            marks::hit!(eviction_left_to_a_call);
             self.evictor.calls.push(eviction_of((call.keyspace, call.key)));
             self.evictor.calls_count += 1;
             return None;

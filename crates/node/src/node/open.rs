@@ -69,7 +69,8 @@ impl<S: Store + 'static> Node<S> {
             return Self::open(configured, store, clocks);
         }
         check_stated(&configured, view)?;
-        let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
+        let round_ms = config.exchange_interval_ms;
+        let clock = ClusterClock::new(&clocks, latest(&replicas), round_ms, &config.limits);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
         let cx = Context {
@@ -108,6 +109,7 @@ impl<S: Store + 'static> Node<S> {
             cramped_followers: VecSet::new(),
             changes: Changes::default(),
             counts: Counts::default(),
+            observations: None,
             mutation: None,
             config,
             store,

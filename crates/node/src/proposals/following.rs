@@ -16,14 +16,12 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::Backlog;
 use crate::mutation::Mutation;
+use crate::observations::Observation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
 use crate::primaries::{Primaries, Term};
 use crate::replication::apply::{has_room_for, is_retired};
 use crate::replication::waiting::{awaited_cause, note_dependencies};
 use crate::shard_set::ShardSet;
-
-/// The most bytes of proposals that wait behind the first. Then the follower starts over.
-const QUEUE_SIZE_MAX: usize = 64 << 20;
 
 /// How often a follower tries again to count for a shard that it has had to leave out.
 pub(super) const LACKING_MS: u64 = 500;
@@ -105,7 +103,7 @@ impl Following {
     }
 
     /// Takes a proposal, or only news of commits.
-    fn receive(&mut self, position: Position, parts: Option<Parts>) -> Stream {
+    fn receive(&mut self, cx: &Context, position: Position, parts: Option<Parts>) -> Stream {
         let expected = self.position.last.saturating_add(u64::from(parts.is_some()));
         if position.attempt > self.position.attempt || position.last > expected {
             return Stream::Broken;
@@ -115,7 +113,10 @@ impl Following {
         }
         self.position.committed = self.position.committed.max(position.committed);
         match parts.filter(|_| position.last == expected) {
-            Some(_) if self.queue_size > QUEUE_SIZE_MAX => return Stream::Broken,
+            Some(_) if self.queue_size > cx.config.limits.queued_proposals_size_max => {
+                marks::hit!(queue_of_proposals_overflowed);
+                return Stream::Broken;
+            }
             Some(parts) => self.enqueue(parts),
             None => self.told = None,
         }
@@ -280,7 +281,7 @@ impl Proposals {
             && following.scope == scope
             && following.term == term
         {
-            if following.receive(position, parts) == Stream::Intact {
+            if following.receive(cx, position, parts) == Stream::Intact {
                 return self.advance(cx, primaries, scope.first);
             }
             self.roles.remove(&scope.first);
@@ -425,8 +426,15 @@ fn is_too_late(cx: &Context, primary: NodeId, part: &ShardOps) -> bool {
 
 fn answer(cx: &mut Context, scope: Scope, term: Term, attempt: u64, progress: Option<Progress>) {
     cx.tell_who_has_forgotten(term.node);
-    let held = Held { scope, count: term.count, attempt, progress };
-    cx.send(term.node, Message::Held(encode(&held)));
+    let is_holding = progress.is_some();
+    let bytes = encode(&Held { scope, count: term.count, attempt, progress });
+    if is_holding {
+        cx.observe(|cx| Observation::Held {
+            bytes: bytes.clone(),
+            log_end: cx.store.log_position().end,
+        });
+    }
+    cx.send(term.node, Message::Held(bytes));
 }
 
 fn size_of_parts(parts: &Parts) -> usize {

@@ -33,9 +33,6 @@ use crate::notice::Notice;
 use crate::primaries::{InSync, Primaries, Term};
 use crate::timing::STUCK_MS;
 
-/// Ordered writes wait while the tail has this many bytes.
-const SIZE_MAX: usize = 32 << 20;
-
 /// How long the news of a commit waits for a proposal to travel with.
 const ANNOUNCE_MS: u64 = 1;
 
@@ -727,7 +724,7 @@ impl Proposals {
             node == cx.config.me
                 || followers.any(|it| it.node == node && it.progress_in(shard).is_some())
         };
-        leading.size < SIZE_MAX
+        leading.size < cx.config.limits.tail_size_max
             && leading.scope == Scope::of(cx, shard)
             && meet_level(Level::LocalQuorum, cx.write_sets(shard), takes)
     }

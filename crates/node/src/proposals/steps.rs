@@ -10,7 +10,6 @@ use super::lineage::{Assurance, Lineage};
 use super::terms::Opening;
 use super::{Scope, encode};
 use crate::context::Context;
-use crate::effect::MESSAGE_SIZE_MAX;
 use crate::mutation::Mutation;
 use crate::primaries::{Term, is_valid_term};
 use crate::shard_set::ShardSet;
@@ -167,9 +166,12 @@ impl Step {
     #[inline]
     pub(super) fn send(&self, cx: &mut Context, to: NodeId, parts: Parts) {
         let step = encode(self);
-        if parts.len() <= 1 || parts.iter().map(ShardOps::size).sum::<usize>() <= MESSAGE_SIZE_MAX {
+        if parts.len() <= 1
+            || parts.iter().map(ShardOps::size).sum::<usize>() <= cx.config.limits.message_size_max
+        {
             return cx.send(to, Message::Proposal { step, series: ALONE, parts });
         }
+        marks::hit!(proposal_sent_in_pieces);
         let series = cx.new_request();
         let last = Self::Last { pieces_count: parts.len() as u64, step: step.into() };
         for part in parts {
@@ -214,6 +216,29 @@ impl Pieces {
 
     pub(super) fn forget(&mut self, peer: NodeId) {
         self.0.remove(&peer);
+    }
+}
+
+/// What a `Promise` on its way says, for the simulator to compare with the sender's disk.
+#[derive(Clone, Debug)]
+pub struct SentPromise {
+    /// The shards that it reports on.
+    pub shards: Vec<u16>,
+    /// The number of the promised term.
+    pub term: u64,
+}
+
+impl SentPromise {
+    /// Decodes a message; `None` if it is no promise.
+    #[must_use]
+    pub fn of(message: &Message) -> Option<Self> {
+        let Message::Proposal { step, .. } = message else { return None };
+        let step = match Step::from_bytes(step).ok()? {
+            Step::Last { step, .. } => Step::from_bytes(&step).ok()?,
+            step => step,
+        };
+        let Step::Promise { count, reports, .. } = step else { return None };
+        Some(Self { shards: reports.iter().map(|report| report.shard).collect(), term: count })
     }
 }
 

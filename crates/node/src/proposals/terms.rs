@@ -39,6 +39,12 @@ pub(super) struct Opening {
 }
 coded_struct!(Opening { process, lineage });
 
+/// Returns the number of the term that a shard's note in the store has promised.
+#[must_use]
+pub fn saved_promise(note: &[u8]) -> u64 {
+    ShardTerms::from_bytes(note).unwrap_or_default().promised.count
+}
+
 impl Opening {
     pub(super) const fn here(cx: &Context, lineage: Option<Lineage>) -> Self {
         Self { process: cx.config.tag.0, lineage }

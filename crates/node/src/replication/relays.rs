@@ -20,7 +20,6 @@ use super::hints::Hints;
 use crate::cluster::levels::Owner;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
-use crate::effect::MESSAGE_SIZE_MAX;
 use crate::mutation::Mutation;
 use crate::requests::Deadlines;
 
@@ -107,7 +106,7 @@ impl Relays {
             if owner.is_local && at + 1 == owners.len() && by_datacenter.is_empty() {
                 // The last owner needs no copy.
                 return send_directly(cx, owner.node, parts);
-            } else if owner.is_local || !hints.has_room() || is_in_pieces(&parts) {
+            } else if owner.is_local || !hints.has_room() || is_in_pieces(cx, &parts) {
                 send_directly(cx, owner.node, parts.clone());
             } else {
                 by_datacenter.entry(owner.datacenter).or_default().push(owner.node);
@@ -189,7 +188,7 @@ pub(super) fn relay(cx: &mut Context, origin: NodeId, unit: &Unit) {
 /// Sends a unit to one owner: as one message, or in pieces.
 #[inline]
 pub(super) fn send_directly(cx: &mut Context, owner: NodeId, parts: Parts) {
-    if is_in_pieces(&parts) {
+    if is_in_pieces(cx, &parts) {
         let (transaction, count) = (parts[0].request, parts.len() as u64);
         parts
             .into_iter()
@@ -199,6 +198,8 @@ pub(super) fn send_directly(cx: &mut Context, owner: NodeId, parts: Parts) {
     }
 }
 
-fn is_in_pieces(parts: &Parts) -> bool {
-    parts.len() > 1 && parts.iter().map(|part| part.ops.size()).sum::<usize>() > MESSAGE_SIZE_MAX
+fn is_in_pieces(cx: &Context, parts: &Parts) -> bool {
+    parts.len() > 1
+        && parts.iter().map(|part| part.ops.size()).sum::<usize>()
+            > cx.config.limits.message_size_max
 }

@@ -21,8 +21,7 @@ use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
 
-/// The most units that wait in one queue, and the most bytes in all beyond one unit.
-const COUNT_MAX: usize = 4_096;
+/// The most bytes of waiting units in all, beyond one unit.
 const SIZE_MAX: usize = 64 << 20;
 
 /// The waiting units by scope and origin, in the order in which that has sent them. Each is a
@@ -79,9 +78,11 @@ impl WaitingUnits {
         queue.insert(at, Waiting { sender, unit, size, arrived: cx.now, asks_at, deadline });
         self.size += size;
         // The oldest go: the fetch that is under way brings them, and may end before the newest.
-        while (queue.len() > COUNT_MAX || self.size > SIZE_MAX && queue.len() > 1)
+        let count_max = cx.config.limits.waiting_units_count_max;
+        while (queue.len() > count_max || self.size > SIZE_MAX && queue.len() > 1)
             && let Some(oldest) = queue.pop_front()
         {
+            marks::hit!(waiting_unit_dropped_for_room);
             self.size -= oldest.size;
             refuse(cx, origin, &oldest.unit);
         }

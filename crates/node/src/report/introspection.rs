@@ -7,6 +7,7 @@ use storage::Store;
 use super::status::Status;
 use crate::ledger::report::LedgerReport;
 use crate::node::Node;
+use crate::observations::Observation;
 
 /// A node's current status, and its measurements since it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,23 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn has_lease(&self, shard: u16) -> bool {
         self.coordinator.primaries.leads(self.cx.now, shard)
+    }
+
+    /// Returns the shards whose lease this node has at `now`, even if it has been paused since its
+    /// last event.
+    #[must_use]
+    pub fn leased_shards(&self, now: Instant) -> Vec<u16> {
+        self.coordinator.primaries.leased(now).iter().collect()
+    }
+
+    /// Has the node record its [`Observation`]s from now on. The driver must take them.
+    pub fn record_observations(&mut self) {
+        self.cx.observations.get_or_insert_default();
+    }
+
+    /// Returns the observations since the last call.
+    pub fn take_observations(&mut self) -> Vec<Observation> {
+        self.cx.observations.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Returns the largest keys that the walk over all keys has seen, the largest first.

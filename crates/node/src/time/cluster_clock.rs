@@ -6,8 +6,9 @@
 //!
 //! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
 //!   majority of the members must show about the same time; the node first reads all members'
-//!   clocks, or waits briefly. After [`DOUBT_MS`] a majority of its datacenter is enough, if no
-//!   member in reach disagrees. Between two agreed times with as many nodes, wall clocks decide.
+//!   clocks, or waits briefly. After [`Limits::date_doubt_ms`] a majority of its datacenter is
+//!   enough, if no member in reach disagrees. Between two agreed times with as many nodes, wall
+//!   clocks decide.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
 //!   steps: when an operator sets the clocks, measured durations are off by at most
 //!   [`CALENDAR_PERCENT`]. Time never goes back by such a step: it stands still instead.
@@ -21,6 +22,7 @@ use causality::{Instant, Millis, NodeId};
 use sorted::{CompactSort as _, VecMap};
 
 use super::Clocks;
+use crate::limits::Limits;
 
 /// Clocks that differ by no more than this count as agreeing.
 const BOUND_MS: i64 = 500;
@@ -40,10 +42,6 @@ const KNOWN_ROUNDS: u64 = 4;
 
 /// How far two clocks drift apart while a reading is kept.
 const DRIFT_MS: u64 = 5;
-
-/// How long the date is doubted when all nodes come up after their machines were down: the time
-/// that an operator has to correct the clocks before expired data is removed.
-const DOUBT_MS: u64 = 600_000;
 
 /// For how long a node that starts waits for a member which may know the time.
 const TIMEOUT_MS: u64 = 1_000;
@@ -138,6 +136,7 @@ pub(crate) struct ClusterClock {
     agreement: ClockAgreement,
     trust: Trust,
     doubted_until: Option<Instant>,
+    doubt_ms: u64,
     /// Whether enough members agreed at the last comparison.
     is_undisputed: bool,
     readings: VecMap<NodeId, Reading>,
@@ -157,7 +156,12 @@ pub(crate) struct ClusterClock {
 impl ClusterClock {
     /// Starts from the driver's clocks, but not before `latest`, the latest time in the store.
     /// Clocks are read every `round_ms`.
-    pub(crate) fn new(clocks: &Clocks, latest: Option<Millis>, round_ms: u64) -> Self {
+    pub(crate) fn new(
+        clocks: &Clocks,
+        latest: Option<Millis>,
+        round_ms: u64,
+        limits: &Limits,
+    ) -> Self {
         let distance = |time: Millis| signed(time.0) - signed(clocks.now.0);
         let wall = distance(clocks.wall);
         let (time, trust) = match clocks.kept {
@@ -175,7 +179,8 @@ impl ClusterClock {
             calendar_error_ms: 0,
             agreement: ClockAgreement::Unknown,
             trust,
-            doubted_until: is_doubted.then(|| clocks.now.plus(DOUBT_MS)),
+            doubted_until: is_doubted.then(|| clocks.now.plus(limits.date_doubt_ms)),
+            doubt_ms: limits.date_doubt_ms,
             is_undisputed: true,
             readings: VecMap::new(),
             started: clocks.now,
@@ -298,7 +303,10 @@ impl ClusterClock {
         let known: Vec<Reading> = others.iter().filter_map(reading).copied().collect();
         let mut majority = others.len().div_ceil(2) + 1;
         let has_near_majority = near.iter().filter_map(reading).count() >= near.len().div_ceil(2);
-        if self.trust != Trust::Agreed && has_near_majority && now.since(self.started) >= DOUBT_MS {
+        if self.trust != Trust::Agreed
+            && has_near_majority
+            && now.since(self.started) >= self.doubt_ms
+        {
             // The others may never come back. All who are in reach must agree instead.
             majority = majority.min(known.len() + 1);
         }

@@ -174,6 +174,13 @@ impl SimDisk {
         self.state().dies_at = Some(change);
     }
 
+    /// Whether the change that was to fail has failed, and no crash has been reported since.
+    #[must_use]
+    pub fn has_died(&self) -> bool {
+        let state = self.state();
+        state.dies_at.is_some_and(|change| (1..=state.change_count).contains(&change))
+    }
+
     /// Limits the bytes of all files together; appends beyond are written in part and fail.
     pub fn set_capacity(&self, bytes: u64) {
         self.state().capacity = bytes;
@@ -183,6 +190,31 @@ impl SimDisk {
     #[must_use]
     pub fn used(&self) -> u64 {
         self.state().used()
+    }
+
+    /// Counts the bytes that were written and not synced.
+    #[must_use]
+    pub fn unsynced_size(&self) -> u64 {
+        let state = self.state();
+        let changes = state.names.values().flat_map(|file| &state.files[*file].pending);
+        let size_of = |change: &Change| match change {
+            Change::Write { bytes, .. } => bytes.len() as u64,
+            Change::Cut { .. } => 0,
+        };
+        changes.map(size_of).sum()
+    }
+
+    /// Whether a power failure would leave the first `len` bytes of a file as they are now. That is
+    /// also so if the file has been removed.
+    #[must_use]
+    pub fn is_durable(&self, name: &str, len: u64) -> bool {
+        let state = self.state();
+        let Some(number) = state.names.get(name) else { return true };
+        let touches = |change: &Change| match change {
+            Change::Write { offset, .. } | Change::Cut { len: offset } => (*offset as u64) < len,
+        };
+        let is_linked = state.names_durable.get(name) == Some(number);
+        len == 0 || is_linked && !state.files[*number].pending.iter().any(touches)
     }
 
     /// Chooses how syncs behave from now on.

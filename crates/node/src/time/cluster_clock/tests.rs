@@ -46,7 +46,7 @@ impl Node {
     /// Starts the process, optionally with the time saved by an earlier one.
     fn start(&mut self, now: u64, kept: Option<SavedTime>, latest: Option<Millis>) {
         let clocks = Clocks { now: self.instant(now), wall: self.wall(now), kept };
-        self.clock = ClusterClock::new(&clocks, latest, ROUND_MS);
+        self.clock = ClusterClock::new(&clocks, latest, ROUND_MS, &Limits::USUAL);
     }
 }
 
@@ -57,7 +57,7 @@ impl Cluster {
             let clocks = Clocks::at(Millis(START));
             let mut node = Node {
                 id: NodeId(number),
-                clock: ClusterClock::new(&clocks, None, ROUND_MS),
+                clock: ClusterClock::new(&clocks, None, ROUND_MS, &Limits::USUAL),
                 base: rng.u64(1..1 << 40),
                 drift_ppm: rng.i64(-200..=200),
                 wall_ahead_ms: *ahead_ms,
@@ -200,7 +200,7 @@ fn after_a_full_outage_time_follows_wall_clocks_but_is_uncertain() {
     cluster.set_walls(0);
     cluster.rounds(3);
     cluster.check(0, 50);
-    cluster.rounds(usize::try_from(DOUBT_MS / ROUND_MS).unwrap());
+    cluster.rounds(usize::try_from(Limits::USUAL.date_doubt_ms / ROUND_MS).unwrap());
     assert_eq!(cluster.are_certain(), [true; 3]);
 }
 
@@ -302,7 +302,7 @@ fn a_monotonic_clock_jump_makes_time_uncertain() {
 #[test]
 fn a_starting_node_does_not_adopt_the_error_of_a_slow_link() {
     let clocks = Clocks::at(Millis(START));
-    let mut clock = ClusterClock::new(&clocks, None, ROUND_MS);
+    let mut clock = ClusterClock::new(&clocks, None, ROUND_MS, &Limits::USUAL);
     let seen = clock.time - 210;
     let trust = Trust::Agreed;
     clock.read(NodeId(2), Reading { at: clocks.now, error_ms: 200, time: seen, wall: seen, trust });
