@@ -121,6 +121,7 @@ impl Player {
             // Where the clock has gone back, a base of an earlier date may lie beyond that loss.
             first = base_logs.iter().copied().filter(|log| from < *log && end <= *log).min();
             if first.is_some() {
+                marks::hit!(restore_stepped_over_a_loss);
                 let playing = self.shards.values_mut().filter(|it| it.stage == Stage::Playing);
                 playing.for_each(|shard| shard.stage = Stage::Ended);
             }

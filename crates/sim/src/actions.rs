@@ -112,10 +112,6 @@ const KINDS: [fn(u8) -> Place; 12] = [
     Place::Pair,
 ];
 
-/// The kinds that existed when the first regression seeds were recorded. They are drawn separately,
-/// so that those seeds still reproduce their runs.
-const FIRST_KINDS: usize = 7;
-
 impl Action {
     pub(crate) const fn place(&self) -> Place {
         match self {

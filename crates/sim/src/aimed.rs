@@ -3,6 +3,7 @@
 
 use fastrand::Rng;
 use node::Event;
+use placement::ShardCount;
 use storage::Crash;
 
 use crate::faults::Fault;
@@ -47,6 +48,13 @@ impl World<'_> {
         let machine = &self.machines[at];
         let now = machine.clock.monotonic(self.now);
         machine.node().is_some_and(|node| node.primary_of(now, 0) == Some(node.id()))
+    }
+
+    /// Whether a machine has the lease of a key's shard.
+    pub(crate) fn leads(&self, at: usize, key: &str) -> bool {
+        let shards = ShardCount::new(self.setup.shards.into()).expect("it is valid");
+        let shard = shards.shard_of_key(key.as_bytes()).0;
+        self.machines[at].node().is_some_and(|node| node.has_lease(shard))
     }
 
     /// Starts a fault at a primary, if there is one with a follower.

@@ -1,27 +1,35 @@
 //! Applications written for a single Redis server, as clients of the production host. They use
 //! ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a stream, each job at
 //! a random node. Their history is searched for an order, and [`promises`] has what holds between
-//! datacenters. Other workloads use several datacenters: [`sessions`], [`stock`], [`large`] and
-//! [`documents`].
+//! datacenters. Each other workload that sends Redis commands has a module here, with its jobs and
+//! its promises.
 
+mod cache;
+mod counters;
 mod documents;
 mod editors;
 mod homes;
 mod jobs;
 mod large;
 mod promises;
+mod renewals;
 mod sessions;
 mod stock;
+mod users;
 
 use std::collections::BTreeMap;
 
+use causality::Millis;
+use cells::Keyspace;
 use fastrand::Rng;
 use histories::Call;
 use host::Host;
 use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
 
-use crate::check::since_start;
+use crate::check::{Removal, since_start};
 use crate::connections::connection::Connection;
+use crate::defects::Finding;
+use crate::workload::Workload;
 use crate::world::World;
 use jobs::Job;
 use promises::Promises;
@@ -44,13 +52,42 @@ struct Running {
     job: Job,
     commands: Vec<String>,
     replies: Vec<Reply>,
-    begun: causality::Millis,
+    begun: Millis,
+}
+
+/// The end of a job that had no error.
+struct Answer<'a> {
+    client: u32,
+    /// The machine that has answered.
+    at: usize,
+    begun: Millis,
+    /// The words of each reply, and those of the last reply.
+    replies: &'a [Vec<String>],
+    words: &'a [String],
+    /// Whether the cluster has converged, and no more faults follow.
+    is_last: bool,
+}
+
+impl Answer<'_> {
+    fn is(&self, word: &str) -> bool {
+        self.words.first().is_some_and(|first| first == word)
+    }
 }
 
 impl Applications {
     /// How many jobs were answered without an error, and how many were begun.
-    pub(crate) const fn counts(&self) -> (usize, usize) {
-        (self.promises.done_count, self.promises.begun_count)
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (self.promises.done_count, self.promises.begun_counts.values().sum())
+    }
+
+    pub(crate) fn begun_count_of(&self, workload: Workload) -> usize {
+        self.promises.begun_count_of(workload)
+    }
+
+    /// Whether a client may have given a key a TTL, in a workload that meets eviction.
+    pub(crate) fn may_have_ttl(keyspace: Keyspace, key: &str) -> bool {
+        keyspace == Workload::Renewals.keyspace()
+            || keyspace == Workload::Cache.keyspace() && cache::has_ttl(key)
     }
 
     pub(crate) fn is_asked(&self) -> bool {
@@ -86,31 +123,65 @@ impl World<'_> {
         ended.into_iter().for_each(|client| self.end_job(client));
     }
 
+    /// Has the workload that owns a key judge its removal by background work.
+    pub(crate) fn tell_applications_of(&mut self, removal: &Removal<'_>) -> Result<(), Finding> {
+        if removal.keyspace == Workload::Renewals.keyspace() {
+            self.with_promises(|promises, world| promises.renewals.check_removal(world, removal))
+        } else if removal.keyspace == Workload::Counters.keyspace() {
+            Ok(self.applications.promises.counters.note_removal(removal)?)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Notes whether a process has counted resets that may be undone. The count ends with it.
+    pub(crate) fn note_unchecked_races(&mut self, at: usize) {
+        let machine = &self.machines[at];
+        if self.setup.has(Workload::Counters)
+            && let Some(node) = machine.node()
+        {
+            let count = node.introspect(machine.clock.monotonic(self.now)).unchecked_races;
+            self.applications.promises.counters.has_unchecked_races |= count > 0;
+        }
+    }
+
     /// Lets readers catch up at the end of a run, and checks that they missed nothing.
     pub(crate) fn end_applications(&mut self) {
+        if self.applications.promises.begun_counts.is_empty() {
+            return;
+        }
         // A stall that outlasts a primary's tenure deposes it, so progress needs them to end.
         self.network.end_stalls();
+        (0..self.machines.len()).for_each(|at| self.note_unchecked_races(at));
         self.applications.running.clear();
         self.applications.promises.is_over = true;
         self.applications.promises.has_lost_disks = self.data_loss_count > 0;
         self.applications.promises.has_lost_rows = self.orders.has_accepted_damage;
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
         for at in self.members().into_iter().cycle().take(LAST_READS_COUNT as usize) {
-            let left = self.applications.promises.left(self.setup);
+            let left = self.applications.promises.left(self);
             if left.is_empty() || self.violation.is_some() {
                 return;
             }
             for (client, job, _) in left {
-                let is_near = job.datacenter().is_none_or(|of| of == self.machines[at].datacenter);
-                if is_near && !self.applications.running.contains_key(&client) {
+                if job.may_run_at(at, self.machines[at].datacenter)
+                    && !self.applications.running.contains_key(&client)
+                {
                     self.begin_job(client, at, job);
                 }
             }
             self.run_for(500);
         }
-        if let Some((_, _, text)) = self.applications.promises.left(self.setup).pop() {
+        if let Some((_, _, text)) = self.applications.promises.left(self).pop() {
             self.fail(CHECKER, text);
         }
+    }
+
+    fn with_promises<T>(&mut self, act: impl FnOnce(&mut Promises, &Self) -> T) -> T {
+        let mut promises = std::mem::take(&mut self.applications.promises);
+        let result = act(&mut promises, self);
+        self.applications.promises = promises;
+        result
     }
 
     fn begin_job(&mut self, client: u32, at: usize, job: Job) {
@@ -139,7 +210,10 @@ impl World<'_> {
         };
         let at = connection.at;
         let words: Vec<Vec<String>> = replies.iter().map(histories::words).collect();
-        self.log(at, || format!("client {client}: {commands:?} -> {words:?}"));
+        self.log(at, || {
+            let commands = Vec::from_iter(commands.iter().map(|line| format!("{line:.200}")));
+            format!("client {client}: {commands:?} -> {words:?}")
+        });
         if let Job::Ordered(job) = job {
             let promises = &mut self.applications.promises;
             // Commands about the connection may come first.
@@ -158,11 +232,19 @@ impl World<'_> {
         // Recovery needs only its last reply to succeed.
         let is_last_enough = matches!(job, Job::Recover | Job::Ordered(_));
         let mut needed = replies.iter().skip(if is_last_enough { commands.len() - 1 } else { 0 });
-        if replies.len() == commands.len()
-            && !needed.any(is_error)
-            && let Err(text) = self.applications.promises.check(client, job, &words)
-        {
-            self.fail(CHECKER, text);
+        if replies.len() < commands.len() || needed.any(is_error) {
+            return;
+        }
+        let answer = Answer {
+            client,
+            at,
+            begun,
+            replies: &words[job.selection().iter().count()..],
+            words: &words[words.len() - 1],
+            is_last: self.applications.promises.is_over,
+        };
+        if let Err(finding) = self.with_promises(|all, world| all.check(world, job, &answer)) {
+            self.report(CHECKER, finding);
         }
     }
 }
@@ -170,8 +252,9 @@ impl World<'_> {
 fn is_error(reply: &Reply) -> bool {
     match reply {
         Reply::Array(replies) => replies.iter().any(is_error),
-        // A take without rights has certainly taken nothing.
-        other => matches!(other, Reply::Error(text) if !text.starts_with(b"NORIGHTS")),
+        // A take without rights has certainly taken nothing, and a refused login is an answer.
+        Reply::Error(text) => !text.starts_with(b"NORIGHTS") && !text.starts_with(b"WRONGPASS"),
+        _ => false,
     }
 }
 

@@ -1,10 +1,13 @@
 //! The checkers, one file per guarantee. They observe every event and change only their own state.
 
+mod background;
 mod causal;
 mod converged;
+mod durable;
 mod equal;
 mod fallback_actors;
 mod late;
+mod leases;
 mod ledger;
 mod levels;
 mod linearizable;
@@ -34,6 +37,7 @@ use crate::history::{Record, RecordId};
 use crate::run::Violation;
 use crate::world::{START, World};
 
+pub(crate) use background::Removal;
 pub(crate) use converged::{digest, is_only_unordered, is_settled, unsettled_reason};
 pub(crate) use linearizable::{Order, since_start};
 pub(crate) use staleness::behind_ms;
@@ -63,8 +67,12 @@ pub(crate) enum Observed<'a> {
     Turned { at: usize },
     /// A node's store has failed in a turn, and its process is about to end.
     Failed { at: usize },
+    /// A process is about to end, if there is one.
+    Ending { at: usize },
+    /// A follower has made a `Held`, which rests on its log up to a position.
+    Holds { at: usize, bytes: &'a [u8], log_end: u64 },
     /// A node sends a message.
-    Sent { at: usize, message: &'a Message },
+    Sent { at: usize, to: usize, message: &'a Message },
     /// A node receives a message.
     Arrived { from: usize, at: usize, message: &'a Message },
     /// A client got its answer.
@@ -95,6 +103,7 @@ pub(crate) struct Checkers {
     has_settled: bool,
     causal: causal::Causal,
     dots: names::UniqueDots,
+    durable: durable::Durable,
     starts: ledger::Starts,
     sessions: sessions::Sessions,
     monotonic: monotonic::Monotonic,
@@ -106,13 +115,17 @@ impl Checkers {
         match observed {
             Observed::Started { at } => {
                 self.dots.started(world, at);
+                self.durable.started(at);
                 self.starts.note(world, at);
                 self.monotonic.started(world, at);
                 self.causal.started(world, at);
             }
             Observed::Turned { at } => self.turned(world, at)?,
             Observed::Failed { at } => self.causal.failed(world, at),
-            Observed::Sent { at, message } => {
+            Observed::Ending { .. } => {}
+            Observed::Holds { at, bytes, log_end } => self.durable.holds(at, bytes, log_end),
+            Observed::Sent { at, message, .. } => {
+                world.judge("persist before promise", self.durable.sent(world, at, message))?;
                 self.monotonic.sent(world, at, message);
                 self.causal.sent(world, at, message);
             }
@@ -145,6 +158,7 @@ impl Checkers {
         if is_due((pair_count / 4).max(32)) {
             world.judge("equal clocks, equal state", equal::check(world))?;
         }
+        world.judge("one lease at a time", leases::check(world, at))?;
         world.judge("causal order", self.causal.turned(world, at))?;
         if self.has_settled {
             world.judge("a crash is not forgetting", ranks::check(world, at))?;
@@ -164,7 +178,7 @@ impl Checkers {
 
     fn answered(&mut self, world: &World<'_>, record: &Record) -> CheckResult {
         self.sessions.note(world, record);
-        if record.succeeded_at().is_none() {
+        if record.succeeded_at().is_none() || world.history.is_evicted(record.action.place()) {
             return Ok(());
         }
         if !record.action.is_read() {
@@ -198,6 +212,9 @@ pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
             let read = look(world, at, *place)?;
             if world.data_loss_count != data_loss_count {
                 return Ok(false);
+            }
+            if world.history.is_evicted(*place) {
+                continue;
             }
             world.judge(REMOVAL, removal::check_final(world, &read))?;
             world.judge("no lost writes", lost::check(world, &read))?;

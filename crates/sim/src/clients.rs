@@ -7,7 +7,7 @@ use node::{Event, RequestId};
 use crate::actions;
 use crate::check::{self, Observed};
 use crate::history::RecordId;
-use crate::setup::Workload;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Set in the request ids of checkers, and never in those of clients.
@@ -25,14 +25,17 @@ pub(crate) struct Open {
 impl World<'_> {
     /// Sends a client's next command to a random serving node, unless its last is still pending.
     pub(crate) fn ask(&mut self, client: u32, rng: &mut Rng) {
-        if self.setup.workload == Workload::Connections {
-            return self.step_connection(client, rng);
+        let workload = self.setup.workload_of(client);
+        if workload == Workload::Connections {
+            return self.step_connection(client % Workload::CLIENTS_MAX, rng);
         }
-        let count = self.machines.len();
+        // The cache is written in one datacenter, so that its load on a cable is known.
+        let is_cache = workload == Workload::Cache;
+        let count = if is_cache { self.setup.nodes_of(0).end } else { self.machines.len() };
         let first = rng.usize(0..count);
         let up = (0..count).map(|step| (first + step) % count);
         let Some(at) = up.into_iter().find(|at| self.machines[*at].serves()) else { return };
-        if self.setup.workload != Workload::Calls {
+        if workload != Workload::Calls {
             return self.run_application(client, at, rng);
         }
         if self.open.values().any(|open| open.client == client) {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 
-use crate::setup::Workload;
+use crate::workload::Workload;
 use crate::world::World;
 use caches::Cache;
 use events::Subscriber;
@@ -68,7 +68,7 @@ impl World<'_> {
 
     /// Lets the clients of a machine read what it has sent.
     pub(crate) fn read_connections(&mut self, at: usize) {
-        if self.setup.workload != Workload::Connections {
+        if !self.setup.has(Workload::Connections) {
             return;
         }
         self.with_connections(|all, world| {

@@ -1,6 +1,4 @@
 //! How each fault is drawn, begins and ends. Faults may overlap, even two of a kind on one node.
-//!
-//! Do not change the order of draws: regression seeds depend on it.
 
 use std::cell::{Cell, RefCell};
 
@@ -11,14 +9,16 @@ use crate::aimed::Aim;
 use crate::machine::Backup;
 use crate::operator::Change;
 use crate::setup::Setup;
-use crate::world::{STARTUP, World};
+use crate::world::{Due, RESTART_MS, STARTUP, World};
 
-/// The faults that are enabled by default; `members`, `date`, `kill`, `split`, `low`, `work`,
-/// `move` and `primary` are opt-in.
+/// The faults that are enabled by default.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
     "full", "flush",
 ];
+
+/// The faults that leave a disk with other bytes than its node has written.
+pub(crate) const DAMAGING_FAULTS: [&str; 3] = ["rot", "misdirect", "lie"];
 
 /// The maximum size of a clock jump.
 pub(crate) const JUMP_MS_MAX: u64 = 5_000;
@@ -43,6 +43,11 @@ pub(crate) enum Fault {
     Clog { from: usize, to: usize, span_ms: u64 },
     /// Processes are killed, or their machines lose power.
     Crash { nodes: Vec<usize>, kind: Crash, span_ms: u64 },
+    /// A process gets SIGTERM: it hands its shards over, answers its clients and closes its store.
+    Stop { node: usize, span_ms: u64 },
+    /// Machines lose power for a moment. One boots with a date that is hours off, until the fault
+    /// ends, unless another clock is wrong already.
+    Reboot { nodes: Vec<usize>, wrong: usize, by_ms: i64, span_ms: u64 },
     /// A torn write: a process dies in the middle of a disk operation, `changes` from now.
     Tear { node: usize, changes: u64 },
     /// A process is paused; its events are queued meanwhile.
@@ -67,6 +72,14 @@ pub(crate) enum Fault {
     Full { node: usize, room: u64, span_ms: u64 },
     /// A disk's `fsync` returns an error.
     Flush { node: usize, span_ms: u64 },
+    /// A disk completes no flush and no read until the fault ends.
+    Stall { node: usize, span_ms: u64 },
+    /// Every read of one file returns an error.
+    Unreadable { node: usize, seed: u64, span_ms: u64 },
+    /// A disk's next write lands at another offset of its file.
+    Misdirect { node: usize, offset: u64 },
+    /// A disk's `fsync` returns success and does nothing. The power fails when the fault ends.
+    Lie { node: usize, span_ms: u64 },
     /// Whichever node is primary then gets a fault, after a delay.
     Aimed { aim: Aim, seed: u64, span_ms: u64 },
     /// A node joins, leaves, is replaced or removed.
@@ -86,6 +99,7 @@ impl Fault {
         let span = |rng: &mut Rng| match rng.u8(0..8) {
             0 => rng.u64(1..50),
             1 => setup.duration_ms,
+            2..5 if setup.has_outages => rng.u64(5_000..15_000),
             _ => rng.u64(50..4_000),
         };
         match setup.faults[rng.usize(0..setup.faults.len())] {
@@ -110,6 +124,14 @@ impl Fault {
             "kill" => {
                 Self::Crash { nodes: one_or_all(rng, 4), kind: Crash::Process, span_ms: span(rng) }
             }
+            "stop" => Self::Stop { node: node(rng), span_ms: span(rng) },
+            "reboot" => draw_reboot(span(rng), rng, setup),
+            "stall" => Self::Stall { node: node(rng), span_ms: span(rng) },
+            "unreadable" => {
+                Self::Unreadable { node: node(rng), seed: rng.u64(..), span_ms: span(rng) }
+            }
+            "misdirect" => Self::Misdirect { node: node(rng), offset: rng.u64(..2_000) },
+            "lie" => Self::Lie { node: node(rng), span_ms: span(rng) },
             "tear" => Self::Tear { node: node(rng), changes: rng.u64(1..40) },
             "pause" => Self::Pause { node: node(rng), span_ms: span(rng) },
             "work" => Self::Work { node: node(rng), span_ms: rng.u64(200..3_000) },
@@ -158,6 +180,11 @@ impl Fault {
             | Self::Slow { span_ms, .. }
             | Self::Clog { span_ms, .. }
             | Self::Crash { span_ms, .. }
+            | Self::Stop { span_ms, .. }
+            | Self::Reboot { span_ms, .. }
+            | Self::Stall { span_ms, .. }
+            | Self::Unreadable { span_ms, .. }
+            | Self::Lie { span_ms, .. }
             | Self::Pause { span_ms, .. }
             | Self::Work { span_ms, .. }
             | Self::Jump { span_ms, .. }
@@ -168,7 +195,11 @@ impl Fault {
             | Self::Full { span_ms, .. }
             | Self::Aimed { span_ms, .. }
             | Self::Flush { span_ms, .. } => span_ms,
-            Self::Tear { .. } | Self::Move { .. } | Self::Double { .. } | Self::Members { .. } => 0,
+            Self::Tear { .. }
+            | Self::Misdirect { .. }
+            | Self::Move { .. }
+            | Self::Double { .. }
+            | Self::Members { .. } => 0,
         }
     }
 
@@ -187,11 +218,9 @@ impl Fault {
             Self::Crash { ref nodes, kind, .. } => {
                 nodes.iter().for_each(|node| world.keep_down(*node, kind));
             }
-            Self::Tear { node, changes } => {
-                if world.machines[node].is_up() {
-                    world.machines[node].die_soon(changes);
-                }
-            }
+            Self::Stop { node, .. } => world.stop(node),
+            Self::Reboot { ref nodes, wrong, by_ms, .. } => world.reboot(nodes, wrong, by_ms),
+            Self::Tear { node, changes } => world.machines[node].die_soon(changes),
             Self::Pause { node, .. } => {
                 world.machines[node].paused += 1;
                 world.reschedule_wake(node);
@@ -202,7 +231,7 @@ impl Fault {
             }
             Self::Move { node } => world.machines[node].take_over(world.now),
             Self::Double { node } => {
-                let machine = &mut world.machines[node];
+                let machine = &world.machines[node];
                 if machine.is_up() && machine.starts_twice(world.setup) {
                     world.fail(STARTUP, format!("n{} was started twice", node + 1));
                 }
@@ -234,6 +263,12 @@ impl Fault {
             }
             Self::Full { node, room, .. } => world.machines[node].fill(room),
             Self::Flush { node, .. } => world.machines[node].stop_flushing(),
+            Self::Stall { node, span_ms } => world.machines[node].stall(world.now.plus(span_ms)),
+            Self::Unreadable { node, seed, .. } => {
+                world.machines[node].fail_reads(&mut Rng::with_seed(seed));
+            }
+            Self::Misdirect { node, offset } => world.machines[node].misdirect(offset),
+            Self::Lie { node, .. } => world.machines[node].lie(),
             Self::Aimed { .. } => {}
             Self::Members { change, seed } => {
                 world.begin_change(change, &mut Rng::with_seed(seed));
@@ -283,10 +318,22 @@ impl Fault {
                     world.boot(node);
                 }
             }
-            Self::Rot { node, .. } => world.release(node),
+            Self::Rot { node, .. } | Self::Stop { node, .. } => world.release(node),
+            Self::Reboot { wrong, .. } => world.machines[wrong].clock.jump(0),
+            Self::Lie { node, .. } => {
+                world.power_cut(node, Crash::Power);
+                world.machines[node].stop_lying();
+            }
             Self::Aimed { aim, seed, .. } => world.aim(aim, &mut Rng::with_seed(seed)),
-            Self::Full { node, .. } | Self::Flush { node, .. } => world.machines[node].heal(),
-            Self::Tear { .. } | Self::Move { .. } | Self::Double { .. } | Self::Members { .. } => {}
+            Self::Full { node, .. } | Self::Flush { node, .. } | Self::Unreadable { node, .. } => {
+                world.machines[node].heal()
+            }
+            Self::Tear { .. }
+            | Self::Stall { .. }
+            | Self::Misdirect { .. }
+            | Self::Move { .. }
+            | Self::Double { .. }
+            | Self::Members { .. } => {}
         }
     }
 }
@@ -296,6 +343,26 @@ impl World<'_> {
     pub(crate) fn keep_down(&mut self, at: usize, crash: Crash) {
         self.machines[at].held += 1;
         self.crash(at, crash);
+    }
+
+    /// Cuts a machine's power for a moment.
+    pub(crate) fn power_cut(&mut self, at: usize, crash: Crash) {
+        self.crash(at, crash);
+        self.after(RESTART_MS, Due::Restart(at));
+    }
+
+    fn reboot(&mut self, nodes: &[usize], wrong: usize, by_ms: i64) {
+        if !self.machines.iter().any(|machine| machine.clock.is_set_wrong()) {
+            self.machines[wrong].clock.jump(by_ms);
+        }
+        nodes.iter().for_each(|at| self.power_cut(*at, Crash::Power));
+    }
+
+    /// Has a process stop in good order. It does not start again before it is released.
+    fn stop(&mut self, at: usize) {
+        self.machines[at].held += 1;
+        self.machines[at].begin_stop(self.now);
+        self.reschedule_wake(at);
     }
 
     fn release(&mut self, at: usize) {
@@ -311,14 +378,23 @@ fn may_wipe(world: &World<'_>, node: usize) -> bool {
         || !world.machines.iter().any(|machine| machine.clock.is_set_wrong())
 }
 
+/// Draws the reboot of a machine of the first datacenter, or of all its machines.
+fn draw_reboot(span_ms: u64, rng: &mut Rng, setup: &Setup) -> Fault {
+    let wrong = rng.usize(setup.nodes_of(0));
+    let nodes = if rng.bool() { setup.nodes_of(0).collect() } else { vec![wrong] };
+    Fault::Reboot { nodes, wrong, by_ms: rng.i64(-DATE_OFF_MS_MAX..=DATE_OFF_MS_MAX), span_ms }
+}
+
 /// Draws a cut around a node, around a datacenter, anywhere, or between two nodes; in one direction
 /// or in both.
 fn draw_cut(rng: &mut Rng, setup: &Setup) -> Vec<(usize, usize)> {
     let nodes = 0..setup.node_count();
     let around = |inside: Vec<usize>| links_out_of(&inside, setup);
-    let ways = match rng.u8(0..4) {
+    // Most outages are those of a whole datacenter.
+    let choices_count = if setup.has_outages && setup.datacenters.len() > 1 { 7 } else { 4 };
+    let ways = match rng.u8(0..choices_count) {
         0 => around(vec![rng.usize(nodes)]),
-        1 => around(setup.nodes_of(rng.usize(0..setup.datacenters.len())).collect()),
+        1 | 4.. => around(setup.nodes_of(rng.usize(0..setup.datacenters.len())).collect()),
         2 => around(nodes.filter(|_| rng.bool()).collect()),
         _ => {
             let (from, to) = (rng.usize(nodes.clone()), rng.usize(nodes));

@@ -53,6 +53,8 @@ pub(crate) struct History {
     clears: BTreeMap<Place, Vec<RecordId>>,
     /// Items whose expiry a client tried to change, with those attempts.
     extensions: BTreeMap<u64, Vec<RecordId>>,
+    /// The places that a node has decided to evict. Nothing is promised of them any more.
+    evicted: BTreeSet<Place>,
     now: Millis,
     /// Records before this index are on every owner, unless they are on none.
     settled: usize,
@@ -218,6 +220,23 @@ impl History {
         }
         self.settled = count;
         lost.clone_into(&mut self.settled_without);
+    }
+
+    /// Records that a node evicts a key. Returns whether any client has tried to give it a TTL.
+    pub(crate) fn note_eviction(&mut self, key: &str) -> bool {
+        // The two keys of a pair have its name as their hash tag.
+        let name = key.trim_start_matches('{').split('}').next().unwrap_or(key);
+        let Some(place) = self.places().find(|place| place.to_string() == name) else {
+            return false;
+        };
+        self.evicted.insert(place);
+        self.of(place).any(|record| {
+            matches!(record.action, Action::Put { until: Some(_), .. } | Action::Extend { .. })
+        })
+    }
+
+    pub(crate) fn is_evicted(&self, place: Place) -> bool {
+        self.evicted.contains(&place)
     }
 
     pub(crate) fn record(&self, id: RecordId) -> &Record {

@@ -236,7 +236,8 @@ impl World<'_> {
     /// Lets time pass under the run's workload.
     fn work_for(&mut self, rng: &mut Rng, span_ms: u64) -> Result<(), Violation> {
         for _ in 0..span_ms.div_ceil(POLL_MS) {
-            self.ask(rng.u32(..self.setup.clients), rng);
+            let workload = self.setup.workloads[rng.usize(..self.setup.workloads.len())];
+            self.ask(rng.u32(self.setup.clients_of(workload)), rng);
             self.run_for(POLL_MS);
             self.verdict()?;
         }

@@ -11,12 +11,14 @@
 mod actions;
 mod aimed;
 mod applications;
+mod backlog;
 mod backups;
 mod check;
 mod churn;
 mod clients;
 mod clock;
 mod connections;
+mod defects;
 #[cfg(test)]
 mod demonstrations;
 mod describe;
@@ -35,6 +37,7 @@ mod plan;
 mod plot;
 mod process;
 mod profile;
+mod resources;
 mod run;
 mod sessions;
 mod setup;
@@ -45,9 +48,11 @@ mod tests;
 mod trace;
 #[cfg(test)]
 mod waiting;
+mod workload;
 mod world;
 
 pub use actions::Mix;
+pub use defects::Defect;
 pub use load::Loaded;
 pub use measures::{Measures, Moment, Path, Sent, percentile};
 #[cfg(test)]
@@ -56,8 +61,10 @@ pub use operator::Change;
 pub use page::{Page, page};
 pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
-pub use profile::Profile;
+pub use profile::{Feature, Profile};
+pub use resources::{MemoryLimit, Resources};
 pub use run::{Report, Violation, measure, measure_with_progress, replay, run_plan};
-pub use setup::{Delay, Noise, Setup, Workload};
+pub use setup::{Delay, Noise, Setup};
 pub use shrink::shrink;
 pub use trace::{Progress, Stage};
+pub use workload::Workload;

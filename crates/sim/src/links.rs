@@ -94,6 +94,15 @@ impl World<'_> {
         }
     }
 
+    /// Whether links without a fault deliver every message, and soon.
+    pub(crate) const fn has_reliable_links(&self) -> bool {
+        let setup = self.setup;
+        setup.noise.lost_permille == 0
+            && setup.near.late_permille == 0
+            && setup.cached_value_size < 1_000
+            && !setup.has_churn
+    }
+
     fn can_connect(&self, left: usize, right: usize) -> bool {
         let is_up = |at: usize| self.machines[at].is_up();
         is_up(left) && is_up(right) && !self.network.is_cut(left, right)

@@ -1,9 +1,10 @@
 //! Simulated machines. Each has a disk and a clock that outlive its processes and, while it is up,
 //! a production host over the durable store on that disk.
 
-use std::cell::Ref;
+use std::cell::{Cell, Ref};
 use std::num::NonZeroU32;
 use std::rc::Rc;
+use std::time::Duration;
 
 use causality::{ContextKey, Incarnation, Millis, NodeId, Tag};
 use host::Member;
@@ -21,6 +22,7 @@ use crate::faults::FREE_BYTES_MIN;
 use crate::mutation::Mutation;
 use crate::process::{Files, Output, Process};
 use crate::setup::Setup;
+use crate::workload::Workload;
 
 /// The store that simulated nodes run on.
 pub(crate) type SimStore = DurableStore;
@@ -28,12 +30,15 @@ pub(crate) type SimStore = DurableStore;
 /// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
 struct DiskFaults {
-    /// The number of active faults that make writes fail.
+    /// The number of active faults that make reads or writes fail.
     refuses: u32,
-    /// The disk has bit rot.
+    /// The disk has other bytes than were written.
     is_rotten: bool,
     /// A process has failed on the corruption, and the next one would too.
     is_ruined: bool,
+    /// A write has gone astray or a flush has lied, which shows when the process next starts.
+    may_forget: bool,
+    is_lying: bool,
 }
 
 /// Why a process did not start.
@@ -62,6 +67,14 @@ pub(crate) struct Machine {
     pub(crate) waiting: Vec<Event>,
     /// The time of this machine's entry in `World::wakes`.
     pub(crate) scheduled_wake: Option<Millis>,
+    /// The processor is at work until then, and for some microseconds more.
+    busy_until: Millis,
+    busy_micros: u64,
+    /// The disk completes nothing until then. The process's jobs read how long that still is.
+    stalled_until: Millis,
+    stall_ms: Rc<Cell<u64>>,
+    /// Whether its disk has ever been low or full.
+    pub(crate) has_lacked_space: bool,
     disk_faults: DiskFaults,
     disk: SimDisk,
     /// Holds the store's identity file.
@@ -103,6 +116,11 @@ impl Machine {
             paused: 0,
             waiting: Vec::new(),
             scheduled_wake: None,
+            busy_until: Millis(0),
+            busy_micros: 0,
+            stalled_until: Millis(0),
+            stall_ms: Rc::default(),
+            has_lacked_space: false,
             disk_faults: DiskFaults::default(),
             disk: SimDisk::new(seed),
             identity: SimDisk::new(!seed),
@@ -129,6 +147,7 @@ impl Machine {
         if self.disk_faults.is_ruined {
             return Err(StartError::Damaged);
         }
+        self.opened += 1;
         let opened =
             DurableStore::open(self.disk.process(), self.identity.process(), self.options(setup));
         let (mut store, report) = opened.map_err(|error| self.start_error(&error))?;
@@ -147,7 +166,7 @@ impl Machine {
         if setup.is_broken(Mutation::ReplaySkipped) {
             while store.replay(&mut Vec::new()).map_err(|error| self.start_error(&error))? {}
         }
-        let platform = SimPlatform::new(self.seed ^ self.opened << 32, setup.flush_ms_max);
+        let platform = self.platform(setup);
         platform.set_time(Micros::from_millis(self.clock.monotonic(now)), wall);
         #[cfg(test)]
         platform.mutation.set(setup.mutation.and_then(Mutation::of_host));
@@ -160,6 +179,7 @@ impl Machine {
         })?;
         #[cfg(test)]
         process.host.node_mut().mutate(setup.mutation.and_then(Mutation::of_node));
+        process.host.node_mut().record_observations();
         if self.opened == 1 {
             process.host.node_mut().found(self.clock.monotonic(now));
         }
@@ -170,13 +190,25 @@ impl Machine {
         Ok(())
     }
 
+    /// A platform whose jobs take as long as this machine's disk does.
+    fn platform(&self, setup: &Setup) -> Rc<SimPlatform> {
+        let disk = self.disk.process();
+        let stall_ms = Rc::clone(&self.stall_ms);
+        let flush_ms_max = setup.flush_ms_max;
+        let bytes_per_ms = setup.resources.disk_bytes_per_ms;
+        let job_time = move |rng: &mut fastrand::Rng| {
+            let writing_ms = bytes_per_ms.map_or(0, |speed| disk.unsynced_size() / speed);
+            Duration::from_millis(stall_ms.get() + rng.u64(..=flush_ms_max) + writing_ms)
+        };
+        SimPlatform::with_job_time(self.seed ^ self.opened << 32, Box::new(job_time))
+    }
+
     fn clocks(&self, now: Millis) -> Clocks {
         let (kept, wall) = (self.files.saved_time.get(), self.clock.wall(now));
         Clocks { now: self.clock.monotonic(now), wall, kept }
     }
 
-    fn options(&mut self, setup: &Setup) -> Options {
-        self.opened += 1;
+    fn options(&self, setup: &Setup) -> Options {
         let (store, flush) = (u128::from(self.seed), setup.flush);
         let log_bytes_max = setup.log_bytes_max;
         let usual = Options {
@@ -236,9 +268,33 @@ impl Machine {
         let has_caught_up = self.node().is_some_and(|node| !node.has_forgotten());
         self.is_old_copy &= !has_caught_up;
         self.process = None;
+        self.busy_until = Millis(0);
         self.waiting.clear();
         self.disk.crash(crash);
         self.identity.crash(crash);
+    }
+
+    /// Has the process begin to stop in good order.
+    pub(crate) fn begin_stop(&self, now: Millis) {
+        if let Some(process) = self.awake(now) {
+            process.begin_stop();
+        }
+    }
+
+    /// Ends a process that has drained. Returns what has gone wrong, if no fault explains it.
+    pub(crate) fn close(&mut self) -> Result<(), String> {
+        self.is_old_copy &= self.node().is_some_and(|node| node.has_forgotten());
+        let closed = self.process.take().map_or(Ok(()), Process::close);
+        let has_reason = self.disk_faults.refuses > 0 || self.disk_faults.is_rotten;
+        match closed {
+            Err(error) if !has_reason && !self.disk.has_died() => Err(error.to_string()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a start now may find less than the last process has flushed.
+    pub(crate) const fn take_may_forget(&mut self) -> bool {
+        std::mem::replace(&mut self.disk_faults.may_forget, self.disk_faults.is_lying)
     }
 
     /// Reboots the machine, which resets its monotonic clock.
@@ -249,7 +305,15 @@ impl Machine {
 
     /// Makes the process die in the middle of a disk operation, `changes` from now.
     pub(crate) fn die_soon(&self, changes: u64) {
-        self.disk.die_at(self.disk.change_count() + changes);
+        if self.is_up() {
+            self.disk.die_at(self.disk.change_count() + changes);
+        }
+    }
+
+    /// Takes back a torn write or a stall that is still to come or to end.
+    pub(crate) fn disarm(&mut self) {
+        self.disk.die_at(0);
+        self.stalled_until = Millis(0);
     }
 
     /// Replaces the disks with empty ones.
@@ -296,7 +360,7 @@ impl Machine {
     }
 
     /// Tries to start a second process on the directory. Returns whether it succeeded.
-    pub(crate) fn starts_twice(&mut self, setup: &Setup) -> bool {
+    pub(crate) fn starts_twice(&self, setup: &Setup) -> bool {
         let options = self.options(setup);
         DurableStore::open(self.disk.process(), self.identity.process(), options).is_ok()
     }
@@ -315,6 +379,7 @@ impl Machine {
 
     /// Leaves only `room` free bytes on the disk.
     pub(crate) fn fill(&mut self, room: u64) {
+        self.has_lacked_space = true;
         self.disk_faults.refuses += 1;
         self.disk.set_capacity(self.disk.used() + room);
     }
@@ -325,18 +390,81 @@ impl Machine {
         self.disk.set_sync_fault(SyncFault::Failing);
     }
 
+    /// Has the disk complete no job that begins before `until` until then.
+    pub(crate) fn stall(&mut self, until: Millis) {
+        self.stalled_until = self.stalled_until.max(until);
+    }
+
+    /// Makes every read of a random file fail.
+    pub(crate) fn fail_reads(&mut self, rng: &mut fastrand::Rng) {
+        self.disk_faults.refuses += 1;
+        let names = self.disk.process().list().unwrap_or_default();
+        self.disk.fail_reads(rng.choice(&names).map(String::as_str));
+    }
+
+    /// Sends the disk's next write to another offset of its file.
+    pub(crate) fn misdirect(&mut self, offset: u64) {
+        if self.is_up() {
+            self.disk.misdirect_next_append(offset);
+            self.disk_faults.is_rotten = true;
+            self.disk_faults.may_forget = true;
+        }
+    }
+
+    /// Makes every flush of the disk succeed without making anything durable.
+    pub(crate) fn lie(&mut self) {
+        self.disk.set_sync_fault(SyncFault::Lying);
+        self.disk_faults.is_rotten = true;
+        self.disk_faults.may_forget = true;
+        self.disk_faults.is_lying = true;
+    }
+
+    pub(crate) fn stop_lying(&mut self) {
+        self.disk.set_sync_fault(SyncFault::Honest);
+        self.disk_faults.is_lying = false;
+    }
+
+    /// Whether the disk keeps what it says that it has flushed.
+    pub(crate) const fn has_honest_disk(&self) -> bool {
+        !self.disk_faults.is_rotten
+    }
+
+    /// Whether a power failure now would keep the log up to a position.
+    pub(crate) fn has_durable_log(&self, position: u64) -> bool {
+        let (name, offset) = DurableStore::locate_in_log(position);
+        self.disk.is_durable(&name, offset)
+    }
+
+    /// Opens what a power failure now would leave of the store. The machine itself is untouched.
+    pub(crate) fn store_after_power_failure(&self, setup: &Setup) -> Result<SimStore, StoreError> {
+        let [data, identity] = [&self.disk, &self.identity].map(|disk| {
+            let copy = disk.copy(0);
+            copy.crash(Crash::PowerLosesAll);
+            copy.process()
+        });
+        let (mut store, _) = DurableStore::open(data, identity, self.options(setup))?;
+        while store.replay(&mut Vec::new())? {}
+        Ok(store)
+    }
+
     /// Ends one disk fault.
     pub(crate) fn heal(&mut self) {
         self.disk_faults.refuses = self.disk_faults.refuses.saturating_sub(1);
         if self.disk_faults.refuses == 0 {
             self.disk.set_capacity(u64::MAX);
             self.disk.set_sync_fault(SyncFault::Honest);
+            self.disk.fail_reads(None);
         }
     }
 
     /// Whether the process is up and has finished starting.
     pub(crate) fn serves(&self) -> bool {
-        self.node().is_some_and(|node| !node.is_starting())
+        self.node().is_some_and(|node| !node.is_starting()) && !self.is_stopping()
+    }
+
+    /// Whether the process is up, and takes no new clients.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.process.as_ref().is_some_and(Process::is_draining)
     }
 
     /// The node, while its process is up.
@@ -357,17 +485,26 @@ impl Machine {
         let process = self.process.as_ref()?;
         let steady = Micros::from_millis(self.clock.monotonic(now));
         process.platform.set_time(steady, self.clock.wall(now));
+        self.stall_ms.set(self.stalled_until.0.saturating_sub(now.0));
         Some(process)
     }
 
     /// Runs the process until all its tasks wait. A disk error ends it.
-    pub(crate) fn run(&mut self, now: Millis) -> Option<Output> {
+    pub(crate) fn run(&mut self, now: Millis, setup: &Setup) -> Option<Output> {
         let output = self.awake(now)?.run();
+        self.busy_micros += setup.resources.micros_for(output.events_count, output.work_spent);
+        self.busy_until = self.busy_until.max(now).plus(self.busy_micros / 1_000);
+        self.busy_micros %= 1_000;
         if output.failure.is_some() {
             self.disk_faults.is_ruined =
                 self.disk_faults.is_rotten && self.disk_faults.refuses == 0;
         }
         Some(output)
+    }
+
+    /// Until when the processor is at work on what the process has done so far.
+    pub(crate) const fn busy_until(&self) -> Millis {
+        self.busy_until
     }
 
     /// Whether the disk has all that the node has written, as far as the flush policy demands.
@@ -415,7 +552,7 @@ impl Machine {
             return None;
         }
         let Micros(deadline) = self.process.as_ref()?.platform.next_deadline()?;
-        Some(self.clock.moment_of(Micros(deadline + 999).instant(), now))
+        Some(self.clock.moment_of(Micros(deadline + 999).instant(), now).max(self.busy_until))
     }
 
     fn host_config(&self, setup: &Setup) -> host::Config {
@@ -444,11 +581,10 @@ impl Machine {
         };
         let contact = |id: NodeId| (id, address(id), address(id));
         let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);
-        let mut verification = node::VerificationConfig::default();
-        if setup.workload == crate::setup::Workload::Documents {
-            // The sweep waits for it.
-            verification.period_ms = 4_000;
-        }
+        let verification = node::VerificationConfig::default();
+        // A page has a value or two.
+        let small_page_size =
+            if setup.has(Workload::Cache) { 2 * setup.cached_value_size } else { 96 };
         Config {
             me: self.id,
             incarnation: Incarnation(self.files.incarnation.get()),
@@ -476,14 +612,16 @@ impl Machine {
                 ..GossipConfig::default()
             },
             coordination: node::CoordinationConfig {
-                page_size: self.scaled(setup, setup.coordination.page_size, 96),
+                page_size: self.scaled(setup, setup.coordination.page_size, small_page_size),
                 bulk_clear_min: self.scaled(setup, setup.coordination.bulk_clear_min, 5),
                 ..setup.coordination
             },
             verification: node::VerificationConfig {
+                period_ms: setup.verification_period_ms,
                 read_at_start_max: self.scaled(setup, verification.read_at_start_max, 0),
                 ..verification
             },
+            limits: setup.limits,
         }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A cut affects one direction. Cuts, clogs and added latency accumulate, so faults may overlap.
 //! Heartbeats have a connection of their own: they keep their order, but overtake other messages.
+//! All others wait for their [`cable`], in a send queue that drops what it has no room for.
+
+mod cable;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[cfg(test)]
@@ -12,6 +15,8 @@ use fastrand::Rng;
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion};
 
 use crate::setup::{Delay, Noise};
+pub(crate) use cable::CableId;
+use cable::{Cable, Queued};
 
 /// One direction of a link: the indices of sender and receiver.
 pub(crate) type Link = (usize, usize);
@@ -25,6 +30,21 @@ pub(crate) struct Arrival {
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) message: Message,
+}
+
+impl Arrival {
+    const fn link(&self) -> Link {
+        (self.from, self.to)
+    }
+}
+
+/// What lies between two machines.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    pub(crate) delay: Delay,
+    pub(crate) cable: CableId,
+    /// `None` for no limit.
+    pub(crate) bytes_per_ms: Option<u64>,
 }
 
 /// A value for each link. A thousand nodes have a million, and each message looks up several.
@@ -69,22 +89,24 @@ pub(crate) struct Network {
     /// By the time of arrival, in the order of sending. No queue is empty.
     in_flight: BTreeMap<Millis, VecDeque<Arrival>>,
     ways: ByLink<Way>,
-    /// The bytes a millisecond that a link carries; no limit for the others.
+    /// The bytes a millisecond of the links that have a cable of their own.
     bandwidths: BTreeMap<Link, u64>,
-    /// When each such link will have carried all that was sent, in microseconds.
-    drained_at: BTreeMap<Link, u64>,
-    /// The bytes that all such links have carried.
+    cables: BTreeMap<CableId, Cable>,
+    send_queue_size: u64,
+    /// For the sizes of messages.
+    encoded: Vec<u8>,
+    /// The bytes that all cables but those within datacenters have carried.
     pub(crate) limited_size: u64,
     /// By sender, until when a large message is leaving.
     pub(crate) large_until: BTreeMap<usize, Millis>,
     slow_ms: BTreeMap<Link, u64>,
     clogs: BTreeMap<Link, u32>,
-    held: Vec<Arrival>,
+    held: Vec<(Route, Arrival)>,
     pub(crate) lost_count: u64,
 }
 
 impl Network {
-    pub(crate) fn new(seed: u64, noise: Noise) -> Self {
+    pub(crate) fn new(seed: u64, noise: Noise, send_queue_size: u64) -> Self {
         Self {
             rng: Rng::with_seed(seed),
             noise,
@@ -93,7 +115,9 @@ impl Network {
             in_flight: BTreeMap::new(),
             ways: ByLink::default(),
             bandwidths: BTreeMap::new(),
-            drained_at: BTreeMap::new(),
+            cables: BTreeMap::new(),
+            send_queue_size,
+            encoded: Vec::new(),
             limited_size: 0,
             large_until: BTreeMap::new(),
             slow_ms: BTreeMap::new(),
@@ -111,8 +135,8 @@ impl Network {
         }
     }
 
-    pub(crate) fn send(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
-        let link = (arrival.from, arrival.to);
+    pub(crate) fn send(&mut self, now: Millis, route: Route, arrival: Arrival) {
+        let link = arrival.link();
         if self.way(link).cuts_count > 0
             || now >= self.lossless_until && self.is_drawn(self.noise.lost_permille)
         {
@@ -120,22 +144,70 @@ impl Network {
             return;
         }
         if self.clogs.contains_key(&link) {
-            self.held.push(arrival);
+            self.held.push((route, arrival));
             return;
         }
         // A forwarded request must run only once; real links count their frames.
         let may_double = !matches!(arrival.message, Message::Forward { .. });
         if may_double && self.is_drawn(self.noise.doubled_permille) {
-            self.put_in_flight(now, delay, arrival.clone());
+            self.enqueue(now, route, arrival.clone());
         }
-        self.put_in_flight(now, delay, arrival);
+        self.enqueue(now, route, arrival);
+    }
+
+    /// Has a message wait for its cable, if that has a limit.
+    fn enqueue(&mut self, now: Millis, route: Route, arrival: Arrival) {
+        let link = arrival.link();
+        let route = match self.bandwidths.get(&link) {
+            Some(own) => Route { cable: CableId::Own(link), bytes_per_ms: Some(*own), ..route },
+            None => route,
+        };
+        let (Some(bytes_per_ms), false) = (route.bytes_per_ms, arrival.message.is_heartbeat())
+        else {
+            return self.put_in_flight(now, &route.delay, arrival);
+        };
+        self.carry(now);
+        let unsent_size = self.size_of(&arrival.message);
+        let cable = self.cables.entry(route.cable).or_insert_with(|| Cable::new(now, bytes_per_ms));
+        if cable.queued_size(link) >= self.send_queue_size {
+            marks::hit!(send_queue_overflowed);
+            self.lost_count += 1;
+            return;
+        }
+        cable.push(Queued { arrival, delay: route.delay, unsent_size });
+        if unsent_size >= LARGE_SIZE {
+            let until = self.large_until.entry(link.0).or_default();
+            *until = cable.drained_at(link).max(*until);
+        }
+    }
+
+    /// Lets the cables carry bytes until now, and puts the messages that have left in flight.
+    fn carry(&mut self, now: Millis) {
+        let mut sent = Vec::new();
+        self.cables.retain(|id, cable| {
+            let size = cable.carry(now, &mut sent);
+            if !matches!(id, CableId::Lan { .. }) {
+                self.limited_size += size;
+            }
+            !cable.is_idle()
+        });
+        for Queued { arrival, delay, .. } in sent {
+            self.put_in_flight(now, &delay, arrival);
+        }
+    }
+
+    fn size_of(&mut self, message: &Message) -> u64 {
+        self.encoded.clear();
+        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+        encoder.message(message, &mut self.encoded).expect("a message fits into a frame");
+        self.encoded.len() as u64
     }
 
     fn put_in_flight(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
         let link = (arrival.from, arrival.to);
         let slow_ms = self.slow_ms.get(&link).copied().unwrap_or(0);
         let delay = if self.has_stalls { *delay } else { Delay { late_permille: 0, ..*delay } };
-        let mut at = self.leaves_at(now, &arrival).plus(delay.draw(&mut self.rng) + slow_ms);
+        let mut at = now.plus(delay.draw(&mut self.rng) + slow_ms);
         // A snapshot sync relies on the order of real links for its speed: it takes a page or a
         // request that comes early for a lost one, and stalls until its next resend.
         let is_paging = matches!(
@@ -162,31 +234,15 @@ impl Network {
         self.ways.get(link).copied().unwrap_or_default()
     }
 
-    /// When the last byte of a message leaves its sender.
-    fn leaves_at(&mut self, now: Millis, Arrival { from, to, message }: &Arrival) -> Millis {
-        let bandwidth = self.bandwidths.get(&(*from, *to)).filter(|_| !message.is_heartbeat());
-        let Some(bandwidth) = bandwidth else { return now };
-        let mut bytes = Vec::new();
-        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
-        encoder.message(message, &mut bytes).expect("a message fits into a frame");
-        let (size, drained_at) =
-            (bytes.len() as u64, self.drained_at.entry((*from, *to)).or_default());
-        *drained_at = (now.0 * 1_000).max(*drained_at) + size * 1_000 / bandwidth;
-        let at = Millis(*drained_at / 1_000);
-        self.limited_size += size;
-        if size >= LARGE_SIZE {
-            let until = self.large_until.entry(*from).or_default();
-            *until = at.max(*until);
-        }
-        at
-    }
-
     fn is_drawn(&mut self, permille: u32) -> bool {
         permille > 0 && self.rng.u32(0..1000) < permille
     }
 
     /// Takes the next message that has arrived by now.
     pub(crate) fn next_arrival(&mut self, now: Millis) -> Option<Arrival> {
+        if self.next_departure().is_some_and(|due| due <= now) {
+            self.carry(now);
+        }
         let mut first = self.in_flight.first_entry().filter(|first| *first.key() <= now)?;
         let arrival = first.get_mut().pop_front()?;
         if first.get().is_empty() {
@@ -196,9 +252,13 @@ impl Network {
         Some(arrival)
     }
 
-    /// When the next message arrives.
+    /// When the next message leaves or arrives.
     pub(crate) fn next_due(&self) -> Option<Millis> {
-        self.in_flight.keys().next().copied()
+        self.in_flight.keys().next().copied().into_iter().chain(self.next_departure()).min()
+    }
+
+    fn next_departure(&self) -> Option<Millis> {
+        self.cables.values().filter_map(Cable::next_due).min()
     }
 
     /// Cuts links, each in one direction, dropping their messages in flight.
@@ -233,10 +293,10 @@ impl Network {
             return;
         }
         let held = std::mem::take(&mut self.held);
-        let (free, held) = held.into_iter().partition(|held| (held.from, held.to) == link);
+        let (free, held) = held.into_iter().partition(|(_, held)| held.link() == link);
         self.held = held;
-        for arrival in free {
-            self.put_in_flight(now, &Delay::between(1, 2), arrival);
+        for (route, arrival) in free {
+            self.enqueue(now, Route { delay: Delay::between(1, 2), ..route }, arrival);
         }
     }
 
@@ -255,7 +315,10 @@ impl Network {
     /// Drops the messages in flight between two nodes that reconnect.
     pub(crate) fn reset(&mut self, left: usize, right: usize) {
         let ways = [(left, right), (right, left)];
-        if !self.held.is_empty() || ways.iter().any(|link| self.way(*link).in_flight_count > 0) {
+        if !self.held.is_empty()
+            || !self.cables.is_empty()
+            || ways.iter().any(|link| self.way(*link).in_flight_count > 0)
+        {
             self.lose(|link| ways.contains(&link));
         }
     }
@@ -266,7 +329,10 @@ impl Network {
     }
 
     fn lose(&mut self, is_lost: impl Fn(Link) -> bool) {
-        self.drained_at.retain(|link, _| !is_lost(*link));
+        self.cables.retain(|_, cable| {
+            self.lost_count += cable.lose(&is_lost);
+            !cable.is_idle()
+        });
         self.in_flight.retain(|_, arrivals| {
             arrivals.retain(|&Arrival { from, to, .. }| {
                 if !is_lost((from, to)) {
@@ -278,7 +344,7 @@ impl Network {
             });
             !arrivals.is_empty()
         });
-        let held = self.held.extract_if(.., |arrival| is_lost((arrival.from, arrival.to)));
+        let held = self.held.extract_if(.., |(_, arrival)| is_lost(arrival.link()));
         self.lost_count += held.count() as u64;
     }
 }

@@ -20,7 +20,7 @@ use wire::Roster;
 
 use crate::clock::Clock;
 use crate::machine::{Machine, SimStore, address};
-use crate::setup::Workload;
+use crate::workload::Workload;
 use crate::world::{Due, START, World};
 
 /// The delay before a refused change is retried.
@@ -85,7 +85,7 @@ impl World<'_> {
             }
             // Applications that began with one primary use no hash tags.
             Change::Reshard
-                if self.setup.workload == Workload::Calls || !self.setup.has_one_primary() =>
+                if !self.setup.has(Workload::Applications) || !self.setup.has_one_primary() =>
             {
                 self.reshard(at);
             }
@@ -94,12 +94,13 @@ impl World<'_> {
     }
 
     /// Switches off the nodes that have left, once `starling node leave --wait` would allow that.
-    /// Every other one is forgotten, and keeps running.
+    /// With zombies, every other one is forgotten, and keeps running.
     pub(crate) fn switch_off_departed(&mut self) {
         if !self.setup.has_changes() {
             return;
         }
-        for at in (1..self.machines.len()).step_by(2) {
+        let every = if self.setup.has_zombies { 2 } else { 1 };
+        for at in (every - 1..self.machines.len()).step_by(every) {
             if self.machines[at].node().is_some_and(|node| self.has_left(&node)) {
                 self.log(at, || "has left, and is switched off".into());
                 self.machines[at].is_lost = true;

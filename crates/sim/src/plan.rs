@@ -10,6 +10,7 @@ use storage::Crash;
 use crate::churn::DISTURB_EVERY_MS;
 use crate::faults::Fault;
 use crate::setup::Setup;
+use crate::workload::Workload;
 
 /// A scheduled action.
 #[derive(Clone, Debug)]
@@ -163,9 +164,13 @@ impl Plan {
 
 fn commands(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     let mut steps = Vec::new();
-    for at_ms in moments(rng, setup.ask_every_ms, setup.duration_ms) {
-        let act = Act::Ask { client: rng.u32(0..setup.clients.max(1)), seed: rng.u64(..) };
-        steps.push(Step { at_ms, act });
+    for workload in &setup.workloads {
+        let is_cache = *workload == Workload::Cache;
+        let every_ms = if is_cache { Workload::CACHE_EVERY_MS } else { setup.ask_every_ms };
+        for at_ms in moments(rng, every_ms, setup.duration_ms) {
+            let act = Act::Ask { client: rng.u32(setup.clients_of(*workload)), seed: rng.u64(..) };
+            steps.push(Step { at_ms, act });
+        }
     }
     steps
 }

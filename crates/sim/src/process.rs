@@ -29,10 +29,12 @@ pub(crate) struct Output {
     pub(crate) sends: Vec<(NodeId, Message)>,
     pub(crate) resets: Vec<NodeId>,
     pub(crate) replies: Vec<Reply>,
-    /// Whether the node has handled an event.
-    pub(crate) has_turned: bool,
-    /// All the work that the process has counted.
+    /// How many events the node has handled.
+    pub(crate) events_count: u64,
+    /// The work that the process has counted.
     pub(crate) work_spent: u64,
+    /// Whether it was asked to stop, and is ready to close its store.
+    pub(crate) has_drained: bool,
     /// Why the process has ended.
     pub(crate) failure: Option<HostError>,
 }
@@ -69,6 +71,8 @@ struct Outside {
     output: RefCell<Output>,
     is_linked: RefCell<BTreeMap<NodeId, bool>>,
     has_reported_busy: Cell<bool>,
+    is_stopping: Cell<bool>,
+    is_draining: Cell<bool>,
 }
 
 struct SimLinks(Rc<Outside>);
@@ -115,10 +119,41 @@ impl Process {
 
     /// Runs the tasks until all wait.
     pub(crate) fn run(&self) -> Output {
-        let before = self.host.events_count();
+        let events_before = self.host.events_count();
+        let work_before = self.host.work_spent();
         self.platform.run();
-        let has_turned = self.host.events_count() > before;
-        Output { has_turned, work_spent: self.host.work_spent(), ..self.outside.output.take() }
+        Output {
+            events_count: self.host.events_count() - events_before,
+            work_spent: self.host.work_spent() - work_before,
+            ..self.outside.output.take()
+        }
+    }
+
+    /// Begins to stop as a server does on SIGTERM.
+    pub(crate) fn begin_stop(&self) {
+        if self.outside.is_stopping.replace(true) {
+            return;
+        }
+        let host = Rc::clone(&self.host);
+        let outside = Rc::clone(&self.outside);
+        self.platform.spawn(Box::pin(async move {
+            host.hand_over().await;
+            outside.is_draining.set(true);
+            host.drain().await;
+            outside.output.borrow_mut().has_drained = true;
+        }));
+    }
+
+    /// Whether it takes no new clients.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.outside.is_draining.get()
+    }
+
+    /// Ends the tasks, and closes the store.
+    pub(crate) fn close(self) -> Result<(), HostError> {
+        let host = Rc::clone(&self.host);
+        drop(self);
+        Rc::into_inner(host).expect("the tasks that shared it have ended").close()
     }
 
     fn call(&self, request: RequestId, call: Call) {

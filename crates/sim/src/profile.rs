@@ -1,433 +1,333 @@
-//! Profiles generate a setup from a seed. As in swarm testing, each setup enables only a random
-//! subset of faults, commands and levels.
+//! The generator of random setups. A seed draws [`features`], and then a world that has them.
 //!
-//! A profile draws a world and a variant of the configuration; [`Profile::setup`] decides for all
-//! of them which seeds keep the variant, and which run the configuration that ships.
+//! As in swarm testing, each setup enables only a random subset of faults, commands and levels. The
+//! generator draws a variant of the configuration; [`Profile::setup`] decides which seeds keep the
+//! variant, and which run the configuration that ships.
 
-mod applications;
+mod features;
 
 use api::{CallOrder, Level, Staleness};
 use fastrand::Rng;
-use node::{CoordinationConfig, QuorumMode};
+use node::{CoordinationConfig, Limits, QuorumMode};
 use storage::FlushPolicy;
 
 use crate::actions::Mix;
-use crate::faults::DEFAULT_FAULTS;
+use crate::resources::{MemoryLimit, Resources};
 use crate::setup::{Delay, Noise, Setup};
-use applications::{
-    applications, connections, documents, editors, failover, homes, large, linearizable, ordeal,
-    sellout, sessions, stock,
-};
+use crate::workload::Workload;
+pub use features::Feature;
+use features::{FEATURES, Features};
 
-/// A generator of setups.
+/// The generator, perhaps with one feature that all its setups have.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
-    /// Its name.
+    /// Its name: `mixed`, or that of the feature.
     pub name: &'static str,
-    draw: fn(&mut Rng) -> Setup,
+    feature: Option<Feature>,
 }
 
 impl Profile {
-    /// Every profile.
-    pub const ALL: [Self; 28] = [
-        Self { name: "mixed", draw: mixed },
-        Self { name: "narrow", draw: narrow },
-        Self { name: "small", draw: small },
-        Self { name: "true_clocks", draw: true_clocks },
-        Self { name: "calm", draw: calm },
-        Self { name: "members", draw: members },
-        Self { name: "churn", draw: churn },
-        Self { name: "wilder", draw: wilder },
-        Self { name: "echoes", draw: echoes },
-        Self { name: "behind", draw: behind },
-        Self { name: "clocks", draw: clocks },
-        Self { name: "ordered", draw: ordered },
-        Self { name: "applications", draw: applications },
-        Self { name: "ordeal", draw: ordeal },
-        Self { name: "failover", draw: failover },
-        Self { name: "connections", draw: connections },
-        Self { name: "sessions", draw: sessions },
-        Self { name: "stock", draw: stock },
-        Self { name: "sellout", draw: sellout },
-        Self { name: "editors", draw: editors },
-        Self { name: "large", draw: large },
-        Self { name: "documents", draw: documents },
-        Self { name: "truncated", draw: truncated },
-        Self { name: "homes", draw: homes },
-        Self { name: "linearizable", draw: linearizable },
-        Self { name: "backups", draw: backups },
-        Self { name: "deposed", draw: deposed },
-        Self { name: "watched", draw: watched },
-    ];
+    /// Every feature has its usual chance.
+    pub const MIXED: Self = Self { name: "mixed", feature: None };
+
+    /// `mixed`, and a profile for each feature.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let focused = FEATURES.map(|(feature, name, _)| Self { name, feature: Some(feature) });
+        [Self::MIXED].into_iter().chain(focused)
+    }
 
     /// Finds a profile by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|profile| profile.name == name)
+        Self::all().find(|profile| profile.name == name)
     }
 
     /// Draws the setup for a seed. Of any four seeds in a row, three run the configuration that
     /// ships. The fourth runs a variant, and every other time its calls go to the nearest owner.
-    /// The first ends with a fault that stays, if its world allows for one. In odd seeds a restored
-    /// node is told so.
+    /// The first ends with a fault that stays, if its world allows for one.
     #[must_use]
     pub fn setup(&self, seed: u64) -> Setup {
-        let variant = Setup { announces_restores: seed % 2 == 1, ..self.variant(seed) };
+        let mut rng = generator(seed);
+        let mut features = Features::of(self.feature.as_slice());
+        features.add_random(&mut rng);
+        let variant = draw(&features, &mut rng);
         match seed % 8 {
-            3 => variant,
-            7 => Setup { order: CallOrder::Primary, ..variant },
+            3 => Setup { order: CallOrder::Near, ..variant },
+            7 => variant,
             0 | 4 => {
                 Setup { has_lasting_fault: variant.suits_a_lasting_fault(), ..variant.shipped() }
             }
             _ => variant.shipped(),
         }
     }
+}
 
-    /// Draws the setup for a seed, always with a variant of the configuration.
-    #[must_use]
-    pub fn variant(&self, seed: u64) -> Setup {
-        (self.draw)(&mut Rng::with_seed(seed ^ 0x5e7_0b5e_ed5e_7000))
+impl Setup {
+    /// Draws a variant that has exactly these features, for a test that aims at one thing.
+    #[cfg(test)]
+    pub(crate) fn with_only(features: &[Feature], seed: u64) -> Self {
+        draw(&Features::of(features), &mut generator(seed))
     }
 }
 
-/// What variants start from: few shards and a short timeout, so that calls meet, and calls at
-/// quorum that any owner runs.
-fn tight() -> Setup {
-    Setup {
-        shards: 4,
-        request_timeout_ms: 400,
-        exchange_interval_ms: 1_000,
-        levels: vec![(Level::Quorum, Level::Quorum)],
-        order: CallOrder::Near,
-        ..Setup::default()
+fn generator(seed: u64) -> Rng {
+    // Consecutive seeds of `fastrand` begin with related numbers.
+    Rng::with_seed(Rng::with_seed(seed ^ 0x5e7_0b5e_ed5e_7000).u64(..))
+}
+
+fn draw(features: &Features, rng: &mut Rng) -> Setup {
+    let mut setup = Setup { workloads: features.workloads(), ..Setup::default() };
+    draw_cluster(&mut setup, features, rng);
+    draw_network(&mut setup, features, rng);
+    draw_faults(&mut setup, features, rng);
+    draw_clients(&mut setup, features, rng);
+    draw_settings(&mut setup, features, rng);
+    draw_resources(&mut setup, features, rng);
+    draw_limits(&mut setup, features, rng);
+    if features.has(Feature::Churn) {
+        // Every call is at quorum, and every missing write shows.
+        setup.levels = vec![(Level::Quorum, Level::Quorum)];
+        setup.coordination.quorum = QuorumMode::Strict;
+        setup.flush = FlushPolicy::Always;
+        setup.sessions = 0;
     }
+    setup
 }
 
-/// A `narrow` setup with the additions of `widened`.
-fn mixed(rng: &mut Rng) -> Setup {
-    let setup = narrow(rng);
-    widened(setup, rng)
-}
-
-/// A random cluster, network and faults. Keep the order of draws: regression seeds depend on it.
-fn narrow(rng: &mut Rng) -> Setup {
-    let datacenters = match rng.u8(0..8) {
-        0..=2 => vec![3],
-        3 => vec![5],
-        4 => vec![2, 2],
-        5 => vec![3, 3],
-        6 => vec![1, 2, 1],
-        _ => vec![4, 2],
-    };
-    Setup {
-        datacenters,
-        replication: *pick(rng, &[1, 2, 3, 3, 3]),
-        shards: *pick(rng, &[1, 4, 8]),
-        clients: rng.u32(1..=8),
-        sessions: *pick(rng, &[0, 2, 8]),
-        duration_ms: rng.u64(4_000..=12_000),
-        ask_every_ms: *pick(rng, &[10, 20, 40, 80]),
-        fault_every_ms: Some(*pick(rng, &[150, 300, 600, 1_500])),
-        near: delay(rng),
-        far: *pick(rng, &[Delay::between(20, 60), Delay::between(5, 200)]),
-        noise: noise(rng),
-        notice_ms: *pick(rng, &[0, 50, 700, 3_000]),
-        skew_ms: *pick(rng, &[0, 0, 20, 200, 2_000]),
-        drift_ppm: *pick(rng, &[0, 0, 200]),
-        flush: *pick(
-            rng,
-            &[
-                FlushPolicy::Always,
-                FlushPolicy::Always,
-                FlushPolicy::Interval(storage::Millis(500)),
-                FlushPolicy::Os,
-            ],
-        ),
-        request_timeout_ms: *pick(rng, &[200, 400, 1_000]),
-        exchange_interval_ms: *pick(rng, &[200, 1_000, 1_000, 3_000]),
-        faults: swarm(rng, &DEFAULT_FAULTS),
-        mix: Mix::swarm(rng),
-        levels: levels(rng),
-        timeout_ms: 120_000,
-        ..tight()
-    }
-}
-
-/// Adds more kinds of commands, staleness bounds, sloppy quorums and tight limits.
-fn widened(setup: Setup, rng: &mut Rng) -> Setup {
-    let mut levels = setup.levels;
-    if rng.u8(0..4) == 0 {
-        let read = levels[0].0;
-        levels.push((read, Level::Any));
-    }
-    let bound = |rng: &mut Rng| Some(Staleness(*pick(rng, &[200, 1_000, 4_000])));
-    Setup {
-        mix: setup.mix.widened(rng),
-        levels,
-        staleness: match rng.u8(0..3) {
-            0 => vec![None, bound(rng)],
-            _ => Vec::new(),
-        },
-        coordination: coordination(rng),
-        ..setup
-    }
-}
-
-fn coordination(rng: &mut Rng) -> CoordinationConfig {
-    let usual = CoordinationConfig::default();
-    CoordinationConfig {
-        quorum: *pick(rng, &[QuorumMode::Strict, QuorumMode::Strict, QuorumMode::Sloppy]),
-        hint_ttl_ms: *pick(rng, &[usual.hint_ttl_ms, 2_000]),
-        hint_bytes_max: *pick(rng, &[usual.hint_bytes_max, usual.hint_bytes_max, 500]),
-        calls_max: *pick(rng, &[usual.calls_max, usual.calls_max, 3]),
-        ..usual
-    }
-}
-
-/// Three nodes that own everything, few keys, every level a quorum: the strongest guarantees.
-fn small(rng: &mut Rng) -> Setup {
-    Setup {
-        sessions: *pick(rng, &[0, 4]),
-        faults: swarm(rng, &DEFAULT_FAULTS),
-        skew_ms: *pick(rng, &[0, 200]),
-        shards: *pick(rng, &[1, 4]),
-        mix: Mix::swarm(rng),
-        ..tight()
-    }
-}
-
-/// Like `small`, with exact clocks: timestamps order writes as they really happened.
-fn true_clocks(rng: &mut Rng) -> Setup {
-    let faults = DEFAULT_FAULTS.into_iter().filter(|name| *name != "jump").collect();
-    Setup { faults, skew_ms: 0, drift_ppm: 0, ..small(rng) }
-}
-
-/// Members come and go, while links and processes fail. Flushed data survives except on machines
-/// that are lost for good: otherwise nothing would be promised while shards move.
-fn members(rng: &mut Rng) -> Setup {
-    let replication = *pick(rng, &[1, 2, 3, 3, 3]);
-    let more = rng.u32(0..=1);
-    let datacenters = match rng.u8(0..4) {
-        0 => vec![u32::from(replication) + more, u32::from(replication)],
-        _ => vec![u32::from(replication).max(2) + more],
-    };
-    let others = ["cut", "crash", "tear", "pause", "slow", "clog", "double"];
-    let mut faults = swarm(rng, &others);
-    // About half of the faults are membership changes.
-    faults.extend(std::iter::repeat_n("members", faults.len()));
-    Setup {
-        datacenters,
-        replication,
-        shards: 8,
-        sessions: *pick(rng, &[0, 4]),
-        duration_ms: rng.u64(20_000..=60_000),
-        ask_every_ms: *pick(rng, &[50, 100, 200]),
-        fault_every_ms: Some(*pick(rng, &[1_000, 2_000, 4_000])),
-        notice_ms: *pick(rng, &[0, 50, 700]),
-        exchange_interval_ms: *pick(rng, &[200, 500, 1_000]),
-        gossip_interval_ms: *pick(rng, &[100, 200, 500]),
-        request_timeout_ms: 800,
-        noise: noise(rng),
-        faults,
-        mix: Mix::swarm(rng).widened(rng),
-        levels: levels(rng),
-        timeout_ms: 300_000,
-        flush: FlushPolicy::Always,
-        ..tight()
-    }
-}
-
-/// Members come and go under calls at quorum, and faults are aimed at the changes. A datacenter may
-/// begin with fewer members than copies.
-fn churn(rng: &mut Rng) -> Setup {
-    Setup {
-        datacenters: match rng.u8(0..4) {
-            0 => vec![rng.u32(1..=2), 2],
-            _ => vec![rng.u32(3..=4)],
-        },
-        replication: *pick(rng, &[1, 2, 3, 3, 3]),
-        shards: 8,
-        clients: 8,
-        sessions: 0,
-        duration_ms: rng.u64(40_000..=100_000),
-        ask_every_ms: 100,
-        fault_every_ms: Some(6_000),
-        near: Delay::between(1, 30),
-        exchange_interval_ms: *pick(rng, &[500, 2_000, 4_000]),
-        request_timeout_ms: 800,
-        faults: vec!["members"],
-        has_churn: true,
-        mix: Mix::accumulating(),
-        timeout_ms: 300_000,
-        ..tight()
-    }
-}
-
-/// Members come and go while disks are lost or restored, dates are wrong, and fallback nodes take
-/// writes.
-fn wilder(rng: &mut Rng) -> Setup {
-    let mut setup = members(rng);
-    setup.faults.extend(swarm(rng, &["wipe", "restore", "kill", "jump", "date"]));
-    widened(setup, rng)
-}
-
-/// Many messages arrive twice, and disks lose what they had: replicas use snapshot sync, and any
-/// reply may belong to an earlier request.
-fn echoes(rng: &mut Rng) -> Setup {
-    Setup {
-        faults: swarm(rng, &["restore", "wipe", "crash", "cut"]),
-        noise: Noise {
-            doubled_permille: *pick(rng, &[200, 500]),
-            overtaking_permille: *pick(rng, &[0, 100]),
-            ..Noise::default()
-        },
-        near: *pick(rng, &[Delay::between(1, 20), Delay::between(1, 100)]),
-        fault_every_ms: Some(*pick(rng, &[500, 1_500])),
-        ..small(rng)
-    }
-}
-
-/// A replica that missed a few operations uses snapshot sync, as after a long outage.
-fn behind(rng: &mut Rng) -> Setup {
-    let setup = mixed(rng);
-    let ops_given_max = *pick(rng, &[0, 3, 10]);
-    Setup { coordination: CoordinationConfig { ops_given_max, ..setup.coordination }, ..setup }
-}
-
-/// Logs are too small to be kept for owners that are down, on top of several other profiles.
-fn truncated(rng: &mut Rng) -> Setup {
-    let setup = match rng.u8(0..16) {
-        0 => members(rng),
-        1 | 2 => applications(rng),
-        3 | 4 => echoes(rng),
-        5..=8 => small(rng),
-        _ => mixed(rng),
-    };
-    Setup { log_bytes_max: *pick(rng, &[0, 0, 16 << 10]), ..setup }
-}
-
-/// Archivers and the feed of changes, on top of several other profiles.
-fn backups(rng: &mut Rng) -> Setup {
-    let setup = match rng.u8(0..24) {
-        0 => wilder(rng),
-        1 => clocks(rng),
-        2 => large(rng),
-        3 => editors(rng),
-        4 => sessions(rng),
-        5 => stock(rng),
-        6 => linearizable(rng),
-        7 => failover(rng),
-        8 => ordeal(rng),
-        9 | 10 => truncated(rng),
-        11 | 12 => behind(rng),
-        13 => documents(rng),
-        14..=16 => applications(rng),
-        22 => members(rng),
-        23 => homes(rng),
-        _ => mixed(rng),
-    };
-    let log_history_size =
-        *pick(rng, &[0, 16 << 10, setup.log_history_size, setup.log_history_size]);
-    Setup { has_archive: true, log_history_size, ..setup }
-}
-
-/// An archiver follows busy primaries that are cut off again and again. Nothing excuses a gap.
-fn deposed(rng: &mut Rng) -> Setup {
-    Setup {
-        has_archive: true,
-        shards: *pick(rng, &[4, 4, 4, 4, 4, 64]),
-        sessions: 0,
-        clients: 8,
-        duration_ms: 20_000,
-        ask_every_ms: 30,
-        faults: vec!["cut", "cut", "kill"],
-        fault_every_ms: Some(1_500),
-        ..Setup::default()
-    }
-}
-
-/// Changes of members, or all other faults, while the nodes tell each other their problems. No
-/// message is lost: the checker asks each node once.
-fn watched(rng: &mut Rng) -> Setup {
-    let setup = if rng.bool() { members(rng) } else { narrow(rng) };
-    let (near, far) = (Delay::between(1, 5), Delay::between(20, 60));
-    Setup { is_watched: true, noise: Noise::default(), skew_ms: 0, near, far, ..setup }
-}
-
-/// Wall clocks drift and are hours off, at one node or all, while keys of every type expire.
-/// Machines never reboot, so cluster time is preserved; a cold start with wrong clocks is tested
-/// separately.
-fn clocks(rng: &mut Rng) -> Setup {
-    let mut faults = swarm(rng, &["kill", "pause", "cut", "restore", "wipe"]);
-    faults.extend(std::iter::repeat_n("date", faults.len()));
-    Setup {
-        datacenters: pick(rng, &[vec![3], vec![3], vec![5], vec![1]]).clone(),
-        sessions: 0,
-        duration_ms: rng.u64(20_000..=60_000),
-        ask_every_ms: *pick(rng, &[50, 100]),
-        fault_every_ms: Some(*pick(rng, &[1_000, 3_000])),
-        drift_ppm: *pick(rng, &[0, 500, 10_000]),
-        faults,
-        mix: Mix::expiring(),
-        ..tight()
-    }
-}
-
-/// Calls go to primaries, some as scripts, on top of several other profiles.
-fn ordered(rng: &mut Rng) -> Setup {
-    let setup = match rng.u8(0..4) {
-        // Many clients, few keys, and nothing that could excuse an old value.
-        0 => Setup {
-            datacenters: vec![*pick(rng, &[3, 5])],
-            clients: 8,
-            sessions: 0,
-            ask_every_ms: *pick(rng, &[2, 5]),
-            mix: Mix::values(2),
-            near: Delay::between(1, 20),
-            ..calm(rng)
-        },
-        1 => members(rng),
-        _ => mixed(rng),
-    };
-    let coordination = CoordinationConfig { spreads_primaries: rng.bool(), ..setup.coordination };
-    let levels = match rng.u8(0..3) {
-        0 => setup.levels,
-        _ => vec![(Level::LocalOne, Level::LocalQuorum)],
-    };
-    let (order, scripts) = (CallOrder::Primary, rng.bool());
-    Setup { coordination, levels, order, request_timeout_ms: 2_000, scripts, ..setup }
-}
-
-/// No faults.
-fn calm(rng: &mut Rng) -> Setup {
-    Setup {
-        fault_every_ms: None,
-        noise: Noise::default(),
-        skew_ms: 0,
-        drift_ppm: 0,
-        request_timeout_ms: 2_000,
-        near: Delay::between(1, 10),
-        far: Delay::between(20, 60),
-        replication: *pick(rng, &[2, 3]),
-        ..narrow(rng)
-    }
-}
-
-fn delay(rng: &mut Rng) -> Delay {
-    let delays = [
-        Delay::between(1, 2),
-        Delay::between(1, 20),
-        Delay { least_ms: 1, usual_ms: 5, most_ms: 2_000, late_permille: 20 },
-        Delay::between(50, 150),
+fn draw_cluster(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    /// The nodes of each datacenter, and a weight.
+    const SHAPES: [(&[u32], usize); 13] = [
+        (&[3], 14),
+        (&[3, 3], 9),
+        (&[3, 1], 2),
+        (&[1, 1], 3),
+        (&[2, 2], 2),
+        (&[4, 2], 1),
+        (&[5], 2),
+        (&[4], 2),
+        (&[2], 1),
+        (&[1], 1),
+        (&[1, 1, 1], 1),
+        (&[1, 2, 1], 1),
+        (&[3, 2, 2], 1),
     ];
-    *pick(rng, &delays)
+    let needs_wan = features.has(Feature::BusyWan)
+        || features.has(Feature::Homes) && !features.has(Feature::Linearizable);
+    let fits = |shape: &[u32]| {
+        (shape.len() > 1 || !needs_wan)
+            && (shape[0] >= 3 || !features.has(Feature::Reboots))
+            && !(shape.contains(&1) && features.has(Feature::Members))
+    };
+    let fitting = SHAPES.into_iter().filter(|(shape, _)| fits(shape));
+    let weighted = fitting.flat_map(|(shape, weight)| std::iter::repeat_n(shape, weight));
+    setup.datacenters = pick(rng, &Vec::from_iter(weighted)).to_vec();
+    setup.has_homes = features.has(Feature::Homes);
+    setup.is_linearizable = features.has(Feature::Linearizable);
+    setup.has_archive = features.has(Feature::Backups);
+    setup.is_watched = features.has(Feature::Watched);
+    setup.keeps_watch = rng.u8(..10) == 0;
+    setup.announces_restores = rng.bool();
+    setup.restarts_at_the_end = rng.bool();
+    setup.has_zombies = rng.u8(..4) == 0;
+    setup.timeout_ms = 300_000;
 }
 
-fn noise(rng: &mut Rng) -> Noise {
-    Noise {
-        lost_permille: *pick(rng, &[0, 0, 0, 10, 50]),
-        doubled_permille: *pick(rng, &[0, 0, 0, 50]),
-        overtaking_permille: *pick(rng, &[0, 0, 0, 100]),
+fn draw_network(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    setup.near = Delay::between(1, pick(rng, &[2, 2, 10, 20]));
+    setup.far = pick(rng, &[Delay::between(20, 60), Delay::between(5, 200)]);
+    setup.notice_ms = pick(rng, &[0, 50, 700, 3_000]);
+    if features.has_any(&[Feature::Calm, Feature::Watched]) {
+        setup.near = Delay::between(1, pick(rng, &[2, 5]));
+        setup.far = Delay::between(20, 60);
+    }
+    if features.has(Feature::Noise) {
+        let stalling = Delay { least_ms: 1, usual_ms: 5, most_ms: 2_000, late_permille: 20 };
+        setup.near = pick(rng, &[setup.near, setup.near, stalling, Delay::between(50, 150)]);
+        setup.noise = Noise {
+            lost_permille: pick(rng, &[0, 0, 10, 50]),
+            doubled_permille: pick(rng, &[0, 0, 50, 300]),
+            overtaking_permille: pick(rng, &[0, 0, 100]),
+        };
+        setup.skew_ms = pick(rng, &[0, 20, 200, 2_000]);
+        setup.drift_ppm = pick(rng, &[0, 200]);
+    }
+}
+
+fn draw_faults(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    const ORDINARY: [&str; 10] =
+        ["cut", "cut", "crash", "kill", "stop", "tear", "pause", "slow", "clog", "double"];
+    const BY_FEATURE: [(Feature, &[&str]); 9] = [
+        (Feature::Noise, &["jump", "slow", "clog"]),
+        (Feature::Failovers, &["primary", "primary", "primary", "split", "move", "work"]),
+        (Feature::Outages, &["cut", "cut", "cut"]),
+        (Feature::LostDisks, &["wipe", "wipe", "restore", "restore", "rot", "misdirect", "lie"]),
+        (Feature::DiskErrors, &["full", "flush", "unreadable"]),
+        (Feature::LowDisks, &["low"]),
+        (Feature::WrongDates, &["date"]),
+        (Feature::Reboots, &["reboot"]),
+        (Feature::SlowDisks, &["stall", "crash"]),
+    ];
+    setup.has_outages = features.has(Feature::Outages);
+    setup.has_churn = features.has(Feature::Churn);
+    setup.faults = swarm(rng, &ORDINARY);
+    for (_, names) in BY_FEATURE.iter().filter(|(feature, _)| features.has(*feature)) {
+        let drawn = swarm(rng, names);
+        // A feature of one fault gets as much room as one of several.
+        setup.faults.extend(drawn.iter().cycle().take(drawn.len().max(2)));
+    }
+    if features.has(Feature::WrongDates) {
+        // After a reboot of all machines, only the wall clocks could tell the date.
+        setup.faults.retain(|name| !["crash", "lie", "jump"].contains(name));
+        setup.drift_ppm = pick(rng, &[0, 500, 10_000]);
+    }
+    let mut every_ms = pick(rng, &[300, 600, 1_000, 2_000]);
+    setup.duration_ms = rng.u64(5_000..=10_000);
+    if setup.has_outages {
+        every_ms = pick(rng, &[1_000, 2_000, 3_000]);
+        setup.duration_ms = rng.u64(14_000..=22_000);
+    }
+    if features.has(Feature::Members) {
+        // About half of the faults are changes of members, which begin only if all are up.
+        setup.faults.extend(vec!["members"; setup.faults.len()]);
+        every_ms = pick(rng, &[1_000, 2_000, 3_000]);
+        setup.duration_ms = rng.u64(18_000..=36_000);
+    }
+    if setup.has_churn {
+        setup.faults = vec!["members"];
+        every_ms = 5_000;
+        setup.duration_ms = rng.u64(30_000..=60_000);
+    }
+    setup.fault_every_ms = (!features.has(Feature::Calm)).then_some(every_ms);
+}
+
+fn draw_clients(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    let is_crowded = setup.has(Workload::Applications) || setup.has(Workload::Stock);
+    setup.clients = pick(rng, if is_crowded { &[8, 24, 64] } else { &[4, 8, 16] });
+    setup.sessions = pick(rng, &[0, 2, 8]);
+    let commands_count = pick(rng, &[250, 500, 1_000]) * if is_crowded { 2 } else { 1 };
+    let shares_count = setup.workloads.len().div_ceil(2) as u64;
+    setup.ask_every_ms = (setup.duration_ms * shares_count / commands_count).max(2);
+    setup.scripts = rng.bool();
+    setup.levels = levels(rng);
+    if rng.u8(..4) == 0 {
+        setup.levels.push((setup.levels[0].0, Level::Any));
+    }
+    setup.mix = match rng.u8(..8) {
+        _ if features.has_any(&[Feature::Churn, Feature::Reboots]) => Mix::accumulating(),
+        0..5 if features.has(Feature::WrongDates) => Mix::expiring(),
+        0 => Mix::expiring(),
+        1 => Mix::values(2),
+        _ => Mix::swarm(rng),
+    };
+    if rng.u8(..3) == 0 && !features.has_any(&[Feature::Churn, Feature::Reboots]) {
+        setup.staleness = vec![None, Some(Staleness(pick(rng, &[200, 1_000, 4_000])))];
+    }
+    if setup.has(Workload::Connections) {
+        setup.window_size = pick(rng, &[7, 200, 1 << 16]);
+    }
+}
+
+/// Draws what [`Setup::shipped`] sets back to the defaults.
+fn draw_settings(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    let usual = CoordinationConfig::default();
+    let interval = FlushPolicy::Interval(storage::Millis(500));
+    setup.shards = pick(rng, &[1, 4, 8]);
+    setup.flush = pick(rng, &[FlushPolicy::Always, FlushPolicy::Always, interval, FlushPolicy::Os]);
+    setup.exchange_interval_ms = pick(rng, &[200, 1_000, 1_000, 3_000]);
+    setup.coordination = CoordinationConfig {
+        spreads_primaries: rng.u8(..3) == 0,
+        hint_ttl_ms: pick(rng, &[usual.hint_ttl_ms, 2_000]),
+        hint_bytes_max: pick(rng, &[usual.hint_bytes_max, usual.hint_bytes_max, 500]),
+        ..usual
+    };
+    if features.has(Feature::Members) {
+        setup.gossip_interval_ms = pick(rng, &[100, 200, 500]);
+        setup.exchange_interval_ms = pick(rng, &[200, 500, 1_000]);
+    }
+    if setup.has(Workload::Connections) {
+        // Its clients cut the power as soon as they have an answer.
+        setup.flush = FlushPolicy::Always;
+    }
+    // Applications take the guarantees of one Redis for granted, and no refusal for an answer.
+    if setup.workloads == [Workload::Calls] {
+        setup.replication = pick(rng, &[1, 2, 3, 3, 3]);
+        setup.coordination.quorum = pick(rng, &[QuorumMode::Strict, QuorumMode::Sloppy]);
+        setup.coordination.calls_max = pick(rng, &[usual.calls_max, usual.calls_max, 3]);
+        if !features.has_any(&[Feature::Calm, Feature::SlowDisks, Feature::Members]) {
+            setup.request_timeout_ms = pick(rng, &[200, 400, 1_000, 2_000]);
+        }
+    }
+}
+
+fn draw_resources(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    // Ample, but finite: 100 Mbit/s between datacenters, and disks that write 200 MB/s.
+    let mut resources = Resources {
+        wan_bytes_per_ms: Some(12_500),
+        lan_bytes_per_ms: pick(rng, &[None, None, None, Some(1_250)]),
+        send_queue_size: pick(rng, &[64 << 10, 1 << 20, 64 << 20]),
+        disk_bytes_per_ms: Some(200_000),
+        event_micros: pick(rng, &[2, 10]),
+        memory: None,
+    };
+    setup.flush_ms_max = pick(rng, &[0, 1, 3, 10]);
+    if features.has(Feature::SlowDisks) {
+        setup.flush_ms_max = pick(rng, &[20, 50, 100, 200]);
+        resources.disk_bytes_per_ms = Some(pick(rng, &[300, 3_000, 200_000]));
+    }
+    if features.has(Feature::SlowProcessors) {
+        resources.event_micros = pick(rng, &[100, 300, 1_000]);
+    }
+    if features.has(Feature::BusyWan) {
+        let bytes_per_ms = pick(rng, &[250, 500]);
+        let value_size = bytes_per_ms * Workload::CACHE_EVERY_MS * rng.u64(30..=80) / 100;
+        setup.cached_value_size = usize::try_from(value_size).expect("it is some kilobytes");
+        resources.wan_bytes_per_ms = Some(bytes_per_ms);
+        resources.lan_bytes_per_ms = None;
+        resources.disk_bytes_per_ms = resources.disk_bytes_per_ms.max(Some(3_000));
+    }
+    // Room for some dozens of keys.
+    let bytes = rng.u64(12_000..40_000);
+    if features.has(Feature::FullMemory) {
+        resources.memory = Some(MemoryLimit { bytes, policy: "noeviction" });
+    } else if features.has(Feature::Eviction) {
+        resources.memory = Some(MemoryLimit { bytes, policy: pick(rng, &MemoryLimit::POLICIES) });
+    }
+    setup.resources = resources;
+}
+
+/// Draws the sizes and times that no run would reach otherwise.
+fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    if features.has(Feature::Snapshots) {
+        setup.coordination.ops_given_max = pick(rng, &[0, 0, 3, 10]);
+    }
+    if features.has(Feature::Truncation) {
+        setup.log_bytes_max = pick(rng, &[0, 0, 16 << 10]);
+    }
+    if setup.has_archive {
+        let usual = setup.log_history_size;
+        setup.log_history_size = pick(rng, &[0, 16 << 10, usual, usual]);
+    }
+    // The sweep of dropped edits waits for verification.
+    if setup.has(Workload::Documents) {
+        setup.verification_period_ms = 4_000;
+    }
+    if !features.has(Feature::SmallLimits) {
+        return;
+    }
+    let usual = Limits::USUAL;
+    setup.limits = Limits {
+        message_size_max: pick(rng, &[usual.message_size_max, 256, 4_096]),
+        unit_ops_count_max: pick(rng, &[usual.unit_ops_count_max, 2]),
+        tail_size_max: pick(rng, &[usual.tail_size_max, usual.tail_size_max, 2_000]),
+        queued_proposals_size_max: pick(rng, &[usual.queued_proposals_size_max, 500]),
+        waiting_units_count_max: pick(rng, &[usual.waiting_units_count_max, 3]),
+        reaped_keys_per_turn: pick(rng, &[usual.reaped_keys_per_turn, 1]),
+        reaping_margin_ms: pick(rng, &[1_000, 2_000]),
+        date_doubt_ms: pick(rng, &[usual.date_doubt_ms, 3_000, 8_000]),
+    };
+    setup.work_divisor = pick(rng, &[1, 64, 1_000]);
+    if rng.u8(..4) == 0 {
+        setup.verification_period_ms = 15_000.min(setup.verification_period_ms);
     }
 }
 
@@ -446,16 +346,16 @@ fn levels(rng: &mut Rng) -> Vec<(Level, Level)> {
         0 | 1 => vec![(Level::Quorum, Level::Quorum)],
         2 => vec![(Level::All, Level::One), (Level::One, Level::One)],
         3 => vec![(Level::LocalOne, Level::LocalQuorum), (Level::LocalQuorum, Level::LocalQuorum)],
-        _ => (0..3).map(|_| (*pick(rng, &ANY_LEVEL), *pick(rng, &ANY_LEVEL))).collect(),
+        _ => (0..3).map(|_| (pick(rng, &ANY_LEVEL), pick(rng, &ANY_LEVEL))).collect(),
     }
 }
 
 /// A random non-empty subset.
 fn swarm(rng: &mut Rng, names: &[&'static str]) -> Vec<&'static str> {
-    let sure = *pick(rng, names);
+    let sure = pick(rng, names);
     names.iter().copied().filter(|name| *name == sure || rng.u8(0..3) == 0).collect()
 }
 
-fn pick<'a, T>(rng: &mut Rng, items: &'a [T]) -> &'a T {
-    &items[rng.usize(0..items.len())]
+fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
+    items[rng.usize(0..items.len())]
 }

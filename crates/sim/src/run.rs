@@ -1,13 +1,15 @@
 //! One run: the workload with faults, recovery, perhaps a fault that stays, and the final checks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::check;
+use crate::defects::Defect;
 use crate::measures::Measures;
 use crate::operator::Change;
 use crate::plan::Plan;
-use crate::setup::Workload;
 use crate::trace::{Progress, Stage, Trace};
+use crate::workload::Workload;
 use crate::world::{START, World};
 
 /// A violated guarantee.
@@ -24,6 +26,8 @@ pub struct Violation {
 /// The summary of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
+    /// The known defects that have shown, each with its first violation.
+    pub defects: BTreeMap<Defect, Violation>,
     /// Commands that were answered with success.
     pub promised_count: usize,
     /// Commands that were sent.
@@ -114,12 +118,21 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     world.run_until(START.plus(setup.duration_ms));
     world.verdict()?;
-    if setup.workload == Workload::Connections {
+    if setup.has(Workload::Connections) {
         world.end_connections();
         world.verdict()?;
     }
+    if setup.has_backlog() {
+        world.drain_backlog(&mut fastrand::Rng::with_seed(plan.seed.rotate_left(23)));
+        world.verdict()?;
+    }
     world.collect_status();
+    if setup.resources.memory.is_some_and(|limit| !limit.evicts_any_key()) {
+        world.lift_memory_limit();
+    }
     let converged_after_ms = heal(world)?;
+    // An eviction in the final reads would make them differ.
+    world.lift_memory_limit();
     if setup.has_lasting_fault {
         world.outlast_a_fault(&mut fastrand::Rng::with_seed(plan.seed.rotate_left(17)))?;
         heal(world)?;
@@ -128,13 +141,9 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     while !world.check_end()? {
         heal(world)?;
     }
-    let (done_count, begun_count) = match setup.workload {
-        Workload::Connections => world.connections.counts(),
-        _ => world.applications.counts(),
-    };
-    if !matches!(setup.workload, Workload::Calls | Workload::Connections) {
-        world.end_applications();
-    }
+    let (piped_count, sent_count) = world.connections.counts();
+    let (done_count, begun_count) = world.applications.counts();
+    world.end_applications();
     world.end_backups();
     let verdict = world.check_order();
     if setup.is_watched {
@@ -142,11 +151,12 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     world.verdict()?;
     Ok(Report {
+        defects: std::mem::take(&mut world.defects),
         ordered_count: verdict.ordered_count,
         open_count: verdict.open_count,
         excused_count: verdict.excused_count,
-        promised_count: world.history.success_count() + done_count,
-        attempted_count: world.history.records().len() + begun_count,
+        promised_count: world.history.success_count() + piped_count + done_count,
+        attempted_count: world.history.records().len() + sent_count + begun_count,
         changes: world.orders.accepted.clone(),
         event_count: world.event_count,
         span_ms: world.now.0 - START.0,

@@ -4,11 +4,13 @@ use std::ops::Range;
 
 use api::{CallOrder, Consistency, Level, Staleness};
 use causality::{Millis, NodeId};
-use node::{Config, CoordinationConfig, GossipConfig};
+use node::{Config, CoordinationConfig, GossipConfig, Limits, VerificationConfig};
 use storage::FlushPolicy;
 
 use crate::actions::Mix;
-use crate::faults::{DEFAULT_FAULTS, JUMP_MS_MAX};
+use crate::faults::{DAMAGING_FAULTS, DEFAULT_FAULTS, JUMP_MS_MAX};
+use crate::resources::Resources;
+use crate::workload::Workload;
 use crate::world::START;
 
 /// The tolerated difference in cluster time when wall clocks are wrong.
@@ -47,13 +49,13 @@ pub struct Setup {
     pub replication: u8,
     /// How many shards there are; a power of two.
     pub shards: u16,
-    /// The number of clients; each has at most one command in flight.
+    /// The number of clients of each workload; each has at most one command in flight.
     pub clients: u32,
     /// How many of them have sessions.
     pub sessions: u32,
     /// How long the workload and the faults run.
     pub duration_ms: u64,
-    /// The mean time between two commands, all clients together.
+    /// The mean time between two commands of a workload, all its clients together.
     pub ask_every_ms: u64,
     /// The mean time between two faults; `None` for no faults.
     pub fault_every_ms: Option<u64>,
@@ -73,8 +75,14 @@ pub struct Setup {
     pub drift_ppm: u32,
     /// When disks flush.
     pub flush: FlushPolicy,
-    /// The longest that a flush takes.
+    /// The longest that a flush or a read takes, unless the disk stalls or has much to write.
     pub flush_ms_max: u64,
+    /// What is finite.
+    pub resources: Resources,
+    /// The nodes' internal limits.
+    pub limits: Limits,
+    /// How often shards are verified.
+    pub verification_period_ms: u64,
     /// Turns do this many times less work than in production.
     pub work_divisor: u64,
     /// Whether small limits make the few rows of a run meet what many rows meet.
@@ -89,9 +97,17 @@ pub struct Setup {
     pub exchange_interval_ms: u64,
     /// The names of the enabled faults.
     pub faults: Vec<&'static str>,
-    /// Whether more faults are aimed at changes of members, and lost machines may come back. All
-    /// levels must then be `Quorum`, at which a lost machine excuses no missing write.
+    /// Whether some faults last for 5 to 15 seconds.
+    pub has_outages: bool,
+    /// Whether more faults are aimed at changes of members. All levels must then be `Quorum`, at
+    /// which a lost machine excuses no missing write.
     pub has_churn: bool,
+    /// Whether every other machine that has left keeps running, and with churn, whether every other
+    /// lost machine comes back. Otherwise they are gone for good.
+    pub has_zombies: bool,
+    /// Whether all processes restart when the faults end. That tests what their disks hold, and
+    /// hides what is stuck in their memory.
+    pub restarts_at_the_end: bool,
     /// Whether a phase follows in which one fault stays, and the rest of the cluster must work.
     pub has_lasting_fault: bool,
     /// Whether a node whose disk is put back from a copy is told so, as by `serve --restored`.
@@ -102,8 +118,10 @@ pub struct Setup {
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
     pub scripts: bool,
-    /// What kind of clients there are.
-    pub workload: Workload,
+    /// What kinds of clients there are; at least one.
+    pub workloads: Vec<Workload>,
+    /// The size of the values of [`Workload::Cache`].
+    pub cached_value_size: usize,
     /// Whether applications use keyspaces with homes, which move.
     pub has_homes: bool,
     /// Whether the keyspace that they share is linearizable.
@@ -135,27 +153,6 @@ pub struct Setup {
     pub mutation: Option<crate::mutation::Mutation>,
 }
 
-/// What the clients of a run are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Workload {
-    /// Single calls from the mix, whose history is checked.
-    Calls,
-    /// Applications that were written for one Redis.
-    Applications,
-    /// Pipelines, keyspace events, caches and blocked clients, on connections that stay open.
-    Connections,
-    /// Sessions and rate limiters.
-    Sessions,
-    /// Shops that sell from bounded counters.
-    Stock,
-    /// Editors of one text.
-    Editors,
-    /// A bitmap and large collections, in several datacenters.
-    Large,
-    /// JSON documents, likewise.
-    Documents,
-}
-
 impl Delay {
     /// A uniform distribution.
     #[must_use]
@@ -177,7 +174,8 @@ impl Setup {
     /// the default levels are among those of the calls.
     ///
     /// Two limits stay as they are, since they stand for sizes that no run reaches: `log_bytes_max`
-    /// for the room on a disk, and `ops_given_max` for the writes of a long outage.
+    /// for the room on a disk, and `ops_given_max` for the writes of a long outage. So do the
+    /// internal limits, `maxmemory` and the period of verification.
     #[must_use]
     pub fn shipped(mut self) -> Self {
         let usual = Self::default();
@@ -203,15 +201,37 @@ impl Setup {
         self.fault_every_ms.is_some()
     }
 
+    pub(crate) fn has(&self, workload: Workload) -> bool {
+        self.workloads.contains(&workload)
+    }
+
+    /// The workload that a client belongs to.
+    pub(crate) fn workload_of(&self, client: u32) -> Workload {
+        self.workloads[(client / Workload::CLIENTS_MAX) as usize]
+    }
+
+    /// The numbers of the clients of a workload of this run.
+    pub(crate) fn clients_of(&self, workload: Workload) -> Range<u32> {
+        let earlier = self.workloads.iter().take_while(|other| **other != workload);
+        let first: u32 = earlier.map(|_| Workload::CLIENTS_MAX).sum();
+        first..first + self.clients.max(1)
+    }
+
+    /// Whether any of these faults is enabled.
+    pub(crate) fn has_any_fault(&self, names: &[&str]) -> bool {
+        self.faults.iter().any(|name| names.contains(name))
+    }
+
     /// Whether a fault may stay. Its demands are judged for the founders, and its disturbances
-    /// empty disks, which only some workloads allow for. Rot may empty one at any later time.
+    /// empty disks, which a model of one server does not allow for. A damaged disk may have to be
+    /// emptied at any later time.
     pub(crate) fn suits_a_lasting_fault(&self) -> bool {
         self.has_faults()
             && self.node_count() > 1
-            && matches!(self.workload, Workload::Calls | Workload::Applications)
+            && !self.has(Workload::Connections)
             && !self.has_changes()
             && !self.has_archive
-            && !self.faults.contains(&"rot")
+            && !self.has_any_fault(&DAMAGING_FAULTS)
     }
 
     /// Whether nodes refuse writes before their disk is full. The fault `full` needs them not to.
@@ -301,7 +321,7 @@ impl Setup {
         let since_ms = now.0 - START.0;
         let drift = since_ms.saturating_mul(u64::from(self.drift_ppm)) / 1_000_000;
         let jump = if self.faults.contains(&"jump") { JUMP_MS_MAX } else { 0 };
-        let date = if self.faults.contains(&"date") { AGREED_WITHIN_MS } else { 0 };
+        let date = if self.has_any_fault(&["date", "reboot"]) { AGREED_WITHIN_MS } else { 0 };
         self.skew_ms + drift + jump + date + 1
     }
 }
@@ -342,6 +362,9 @@ impl Default for Setup {
             drift_ppm: 0,
             flush: store.flush,
             flush_ms_max: 3,
+            resources: Resources::UNLIMITED,
+            limits: Limits::USUAL,
+            verification_period_ms: VerificationConfig::default().period_ms,
             work_divisor: 64,
             is_scaled: true,
             window_size: 1 << 16,
@@ -349,13 +372,17 @@ impl Default for Setup {
             request_timeout_ms: Config::REQUEST_TIMEOUT_MS,
             exchange_interval_ms: Config::EXCHANGE_INTERVAL_MS,
             faults: DEFAULT_FAULTS.into(),
+            has_outages: false,
             has_churn: false,
+            has_zombies: false,
+            restarts_at_the_end: true,
             has_lasting_fault: false,
             announces_restores: false,
             password: None,
             mix: Mix::default(),
             scripts: false,
-            workload: Workload::Calls,
+            workloads: vec![Workload::Calls],
+            cached_value_size: 200,
             has_homes: false,
             is_linearizable: false,
             has_archive: false,

@@ -48,10 +48,13 @@ impl Shrinking {
     }
 
     fn drop_clients(&mut self) {
-        for client in 0..self.plan.setup.clients {
+        let setup = self.plan.setup.clone();
+        let workloads = setup.workloads.iter().map(|workload| setup.clients_of(*workload));
+        let singles = workloads.clone().flatten().map(|client| client..client + 1);
+        for clients in workloads.chain(singles) {
             let mut plan = self.plan.clone();
             plan.steps.retain(|step| match step.act {
-                Act::Ask { client: asking, .. } => asking != client,
+                Act::Ask { client, .. } => !clients.contains(&client),
                 Act::Inject(_) | Act::Disturb { .. } => true,
             });
             self.offer(plan);

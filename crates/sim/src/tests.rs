@@ -4,6 +4,7 @@
 
 mod aims;
 pub(crate) mod budget;
+mod fresh;
 mod growth;
 mod mutations;
 mod seeds;
@@ -17,4 +18,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn profile(name: &str) -> Profile {
     Profile::named(name).unwrap_or_else(|| panic!("no profile `{name}`"))
+}
+
+/// A number from the environment.
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().and_then(|text| text.parse().ok())
 }

@@ -7,24 +7,27 @@ use std::rc::Rc;
 use api::Outcome;
 use causality::{Millis, NodeId};
 use fastrand::Rng;
-use node::{Event, Node, RequestId};
+use node::{Event, Node, Observation, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
+use crate::backlog::Crossings;
 use crate::backups::{self, Backups};
 use crate::check::{self, Checkers, Observed, Order};
 use crate::clients::Open;
 use crate::clock::Clock;
 use crate::connections::Connections;
+use crate::defects::{Defect, Finding};
 use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
 use crate::machine::{Machine, SimStore, StartError};
 use crate::measures::Meter;
-use crate::network::{Arrival, ByLink, Network};
+use crate::network::{Arrival, ByLink, CableId, Network, Route};
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
 use crate::process::Output;
+use crate::resources::MemoryLimit;
 use crate::run::Violation;
 use crate::sessions::Sessions;
 use crate::setup::Setup;
@@ -84,6 +87,7 @@ pub(crate) struct World<'a> {
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
     pub(crate) order: Order,
+    pub(crate) crossings: Crossings,
     pub(crate) connections: Connections,
     /// `None` in a run without archivers, and while they act.
     pub(crate) backups: Option<Backups>,
@@ -92,6 +96,14 @@ pub(crate) struct World<'a> {
     pub(crate) meter: Option<Meter>,
     /// The first violation.
     pub(crate) violation: Option<Violation>,
+    /// The known defects that have shown, each with its first violation.
+    pub(crate) defects: BTreeMap<Defect, Violation>,
+    /// The limit that processes run with.
+    pub(crate) memory_limit: Option<MemoryLimit>,
+    /// Whether a node has acted on a date that was wrong since its boot.
+    pub(crate) has_trusted_wrong_date: bool,
+    /// When the faults so far will all have ended.
+    pub(crate) faults_end: Millis,
     /// The nodes that have lost data.
     pub(crate) with_data_loss: BTreeSet<NodeId>,
     pub(crate) data_loss_count: usize,
@@ -121,7 +133,7 @@ impl<'a> World<'a> {
         let mut world = Self {
             setup,
             now: START,
-            network: Network::new(rng.u64(..), setup.noise),
+            network: Network::new(rng.u64(..), setup.noise, setup.resources.send_queue_size),
             machines,
             history: History::default(),
             trace,
@@ -129,11 +141,16 @@ impl<'a> World<'a> {
             sessions: Sessions::default(),
             applications: Applications::default(),
             order: Order::default(),
+            crossings: Crossings::default(),
             connections: Connections::default(),
             backups: setup.has_archive.then(|| Backups::new(seed)),
             event_count: 0,
             meter: None,
             violation: None,
+            defects: BTreeMap::new(),
+            memory_limit: setup.resources.memory,
+            has_trusted_wrong_date: false,
+            faults_end: START,
             with_data_loss: BTreeSet::new(),
             data_loss_count: 0,
             checkers: Some(Checkers::default()),
@@ -196,6 +213,7 @@ impl<'a> World<'a> {
     pub(crate) fn inject(&mut self, fault: Rc<Fault>) {
         let span_ms = fault.span_ms();
         self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
+        self.faults_end = self.faults_end.max(self.now.plus(span_ms));
         fault.inject(self);
         if let Some(meter) = &mut self.meter {
             let from_ms = self.now.0 - START.0;
@@ -214,6 +232,9 @@ impl<'a> World<'a> {
         self.log(at, || "starts".into());
         match self.machines[at].start(self.now, self.setup) {
             Ok(()) => {
+                if let Some(limit) = self.memory_limit {
+                    self.set_memory_limit(at, limit);
+                }
                 self.observe(Observed::Started { at });
                 self.reschedule_wake(at);
                 for other in (0..self.machines.len()).filter(|other| *other != at) {
@@ -229,6 +250,24 @@ impl<'a> World<'a> {
         }
     }
 
+    /// Lifts `maxmemory` everywhere, as an operator does whose writes are refused.
+    pub(crate) fn lift_memory_limit(&mut self) {
+        if let Some(limit) = self.memory_limit.take() {
+            for at in 0..self.machines.len() {
+                self.set_memory_limit(at, MemoryLimit { bytes: 0, ..limit });
+            }
+        }
+    }
+
+    fn set_memory_limit(&self, at: usize, limit: MemoryLimit) {
+        let Some(process) = self.machines[at].awake(self.now) else { return };
+        let set = |name, value: &str| {
+            process.host.set_parameter(name, value).expect("no client sets these parameters");
+        };
+        set("maxmemory", &limit.bytes.to_string());
+        set("maxmemory-policy", limit.policy);
+    }
+
     /// Gives a machine that is down an empty disk, and restarts it.
     pub(crate) fn replace_disk(&mut self, at: usize) {
         self.machines[at].wipe();
@@ -241,9 +280,18 @@ impl<'a> World<'a> {
         self.violation = self.violation.take().or(Some(self.violation(checker, text)));
     }
 
+    /// Records a violation, or notes the known defect that explains it and goes on.
+    pub(crate) fn report(&mut self, checker: &'static str, finding: Finding) {
+        let Some(defect) = finding.defect else { return self.fail(checker, finding.text) };
+        let violation = self.violation(checker, finding.text);
+        self.trace.log(self.now, "defect", || format!("{defect}: {violation}"));
+        self.defects.entry(defect).or_insert(violation);
+    }
+
     /// Ends a machine's process; the fault that keeps it down restarts it.
     pub(crate) fn crash(&mut self, at: usize, crash: Crash) {
         let was_up = self.machines[at].is_up();
+        self.observe(Observed::Ending { at });
         self.machines[at].crash(crash);
         if crash != Crash::Process {
             self.machines[at].boot(self.now);
@@ -251,9 +299,22 @@ impl<'a> World<'a> {
         if was_up {
             self.died(at, crash);
         }
-        if crash != Crash::Process && self.setup.flush != FlushPolicy::Always {
+        let has_lost_unflushed = crash != Crash::Process && self.setup.flush != FlushPolicy::Always;
+        if self.machines[at].take_may_forget() || has_lost_unflushed {
             self.record_data_loss(at);
         }
+    }
+
+    /// Ends a process that was asked to stop, and has answered its clients.
+    fn close(&mut self, at: usize) {
+        marks::hit!(stopped_gracefully);
+        self.observe(Observed::Ending { at });
+        if let Err(text) = self.machines[at].close() {
+            self.fail(STARTUP, format!("n{} does not close its store: {text}", at + 1));
+        }
+        self.crash(at, Crash::Process);
+        self.died(at, Crash::Process);
+        self.after(RESTART_MS, Due::Restart(at));
     }
 
     /// Records that a disk may have lost acknowledged writes.
@@ -283,15 +344,17 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Ends all active faults and restarts every node.
+    /// Ends all active faults. In some setups, and where a disk is damaged, the node restarts.
     pub(crate) fn end_all_faults(&mut self) {
         self.end_faults();
-        if self.setup.has_churn {
+        if self.setup.has_churn && self.setup.has_zombies {
             self.find_lost_machines();
         }
         for at in 0..self.machines.len() {
-            // The restart cancels any torn write that is still armed.
-            self.crash(at, Crash::Process);
+            self.machines[at].disarm();
+            if self.setup.restarts_at_the_end || !self.machines[at].has_honest_disk() {
+                self.crash(at, Crash::Process);
+            }
             self.boot(at);
         }
     }
@@ -356,10 +419,7 @@ impl<'a> World<'a> {
             Due::Connect(left, right) => self.connect(left, right),
             Due::Reset(left, right) => self.reset_link(left, right),
             Due::Busy(at, until) => self.report_busy(at, until),
-            Due::PowerCut(at) => {
-                self.crash(at, Crash::PowerLosesAll);
-                self.after(RESTART_MS, Due::Restart(at));
-            }
+            Due::PowerCut(at) => self.power_cut(at, Crash::PowerLosesAll),
             Due::Restart(at) => self.boot(at),
             Due::RemoveLostMember => self.remove_lost_member(),
             Due::Backups(event) => self.run_backups(event),
@@ -396,8 +456,11 @@ impl<'a> World<'a> {
 
     /// Runs a process until it waits, and delivers what it has sent.
     pub(crate) fn run(&mut self, at: usize) {
-        let Some(mut out) = self.machines[at].run(self.now) else { return };
-        let (failure, has_turned) = (out.failure.take(), out.has_turned);
+        let Some(mut out) = self.machines[at].run(self.now, self.setup) else { return };
+        let failure = out.failure.take();
+        let has_turned = out.events_count > 0;
+        let has_drained = out.has_drained;
+        self.keep_busy(at, self.machines[at].busy_until());
         // Work that varies between runs of a seed only rarely moves the end of a turn.
         self.trace.sum(&[out.work_spent]);
         if let (Some(meter), Some(node)) = (&mut self.meter, self.machines[at].node()) {
@@ -410,6 +473,8 @@ impl<'a> World<'a> {
             let line = self.trace.is_enabled().then(|| describe::output(&out));
             self.log(at, || line.unwrap_or_default());
         }
+        self.watch_date(at);
+        self.take_observations(at);
         self.deliver(at, out);
         // Before the clients read: a reply may be excused by how this turn has made it.
         if has_turned && failure.is_none() {
@@ -422,21 +487,51 @@ impl<'a> World<'a> {
             self.log(at, || failure.to_string());
             self.crash(at, Crash::Process);
             self.after(RESTART_MS, Due::Restart(at));
+        } else if has_drained {
+            self.close(at);
         }
         self.reschedule_wake(at);
+    }
+
+    /// Checks the decisions that a node has made in its last turns.
+    fn take_observations(&mut self, at: usize) {
+        let Some(process) = self.machines[at].awake(self.now) else { return };
+        let observations = process.host.node_mut().take_observations();
+        for observation in observations {
+            match observation {
+                Observation::Held { bytes, log_end } => {
+                    self.observe(Observed::Holds { at, bytes: &bytes, log_end });
+                }
+                Observation::Removed { keyspace, key, cause } => {
+                    let key = String::from_utf8_lossy(&key);
+                    self.log(at, || format!("removes {key}: {cause:?}"));
+                    self.judge_removal(&check::Removal { at, keyspace, key: &key, cause });
+                }
+            }
+        }
+    }
+
+    fn route(&self, from: usize, to: usize) -> Route {
+        let Setup { near, far, resources, .. } = self.setup;
+        let [here, there] = [from, to].map(|at| self.machines[at].datacenter);
+        if here == there {
+            let cable = CableId::Lan { from };
+            Route { delay: *near, cable, bytes_per_ms: resources.lan_bytes_per_ms }
+        } else {
+            let cable = CableId::Wan { from: here, to: there };
+            Route { delay: *far, cable, bytes_per_ms: resources.wan_bytes_per_ms }
+        }
     }
 
     pub(crate) fn deliver(&mut self, at: usize, out: Output) {
         for (id, message) in out.sends {
             let to = self.index(id);
-            self.observe(Observed::Sent { at, message: &message });
+            self.observe(Observed::Sent { at, to, message: &message });
             if let Some(meter) = &mut self.meter {
                 meter.sent(self.now, (at, to), &message);
             }
             self.trace.sum(&[u64::from(id.0), message.kind() as u64]);
-            let is_near = self.machines[at].datacenter == self.machines[to].datacenter;
-            let delay = if is_near { &self.setup.near } else { &self.setup.far };
-            self.network.send(self.now, delay, Arrival { from: at, to, message });
+            self.network.send(self.now, self.route(at, to), Arrival { from: at, to, message });
         }
         for peer in out.resets {
             self.after(0, Due::Reset(at, self.index(peer)));
@@ -451,6 +546,7 @@ impl<'a> World<'a> {
 
     pub(crate) fn observe(&mut self, observed: Observed<'_>) {
         self.watch_order(observed);
+        self.watch_backlog(observed);
         if self.violation.is_none()
             && let Some(mut checkers) = self.checkers.take()
         {
@@ -471,6 +567,7 @@ impl<'a> World<'a> {
     /// Handles a crash: disconnects the clients and notifies the peers.
     fn died(&mut self, at: usize, crash: Crash) {
         self.log(at, || format!("crashed: {crash:?}"));
+        self.faults_end = self.faults_end.max(self.now.plus(RESTART_MS));
         self.reschedule_wake(at);
         self.network.forget(at);
         self.receive_replies(at);

@@ -79,7 +79,7 @@ pub(crate) struct Sim {
     /// Seconds during which clients send commands
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     duration: u64,
-    /// Generate random setups from a profile (mixed, small, members, ...) instead of these flags
+    /// Generate random setups from a profile (mixed, members, eviction, ...) instead of these flags
     #[arg(long, value_parser = parse_profile)]
     profile: Option<Profile>,
     /// List the profiles
@@ -153,7 +153,7 @@ impl NamedOutage {
 impl Sim {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         if self.list_profiles {
-            return output::line(Profile::ALL.map(|profile| profile.name).join("\n"));
+            return output::line(Vec::from_iter(Profile::all().map(|it| it.name)).join("\n"));
         }
         self.check()?;
         if let Some(seed) = self.replay {
@@ -191,8 +191,15 @@ impl Sim {
     /// Runs one seed. If it fails, shrinks it and runs the result.
     fn replay(&self, seed: u64) -> anyhow::Result<Exit> {
         let plan = self.plan(seed)?;
-        let Err(violation) = self.follow(&plan) else {
-            return output::line(format!("seed {seed}: all checks passed"));
+        let violation = match self.follow(&plan) {
+            Ok(report) if report.defects.is_empty() => {
+                return output::line(format!("seed {seed}: all checks passed"));
+            }
+            Ok(report) => {
+                let describe = |(defect, violation)| format!("seed {seed}: known defect, {defect}: {violation}");
+                return output::line(Vec::from_iter(report.defects.iter().map(describe)).join("\n"));
+            }
+            Err(violation) => violation,
         };
         output::note(&format!("seed {seed}: {violation}"));
         let (small, _) = sim::shrink(&plan, &violation, 300);
@@ -314,7 +321,7 @@ fn measure(seed: u64, plan: &Plan) -> (Result<Report, Violation>, Measures) {
 }
 
 fn parse_profile(text: &str) -> Result<Profile, String> {
-    let names: Vec<&str> = Profile::ALL.iter().map(|profile| profile.name).collect();
+    let names: Vec<&str> = Profile::all().map(|profile| profile.name).collect();
     Profile::named(text).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 

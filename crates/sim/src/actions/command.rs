@@ -9,8 +9,9 @@ use api::{
 use cells::Keyspace;
 
 use super::{Action, Kind, Place, Seen};
+use crate::workload::Workload;
 
-const KEYSPACE: Keyspace = Keyspace(1);
+const KEYSPACE: Keyspace = Workload::Calls.keyspace();
 const FIELD: &[u8] = b"field";
 
 /// Returns the call that performs an action.

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Action, FIRST_KINDS, KINDS, Kind, Mix, Place};
+use super::{Action, KINDS, Kind, Mix, Place};
 use crate::history::History;
 
 /// The default number of places of each kind.
@@ -12,21 +12,11 @@ const PLACES: u8 = 3;
 const TTL_MS: std::ops::Range<u64> = 1_000..20_000;
 
 impl Mix {
-    /// A random, non-empty subset of the first `FIRST_KINDS` kinds (swarm testing).
+    /// A random, non-empty subset of the kinds (swarm testing).
     pub(crate) fn swarm(rng: &mut Rng) -> Self {
-        let mut weights = [0; KINDS.len()];
-        let (first, _) = weights.split_at_mut(FIRST_KINDS);
-        first.iter_mut().for_each(|weight| *weight = rng.u32(0..4) * rng.u32(0..2));
-        weights[rng.usize(0..FIRST_KINDS)] += 2;
-        Self { weights, extends: false, varies: false, places: PLACES }
-    }
-
-    /// Adds a random subset of the remaining kinds, and may enable expiry changes.
-    pub(crate) fn widened(mut self, rng: &mut Rng) -> Self {
-        let (_, others) = self.weights.split_at_mut(FIRST_KINDS);
-        others.iter_mut().for_each(|weight| *weight = rng.u32(0..4) * rng.u32(0..2));
-        self.extends = rng.bool();
-        self
+        let mut weights = KINDS.map(|_| rng.u32(0..4) * rng.u32(0..2));
+        weights[rng.usize(..KINDS.len())] += 2;
+        Self { weights, extends: rng.bool(), varies: false, places: PLACES }
     }
 
     /// Only single-item keys, of every type, many with an expiry.

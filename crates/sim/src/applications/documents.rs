@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cells::types::patches::PATCHED_SIZE_MIN;
 use fastrand::Rng;
 
+use crate::workload::SCRATCH_DATABASE;
+
 use super::large::Fate;
 
 /// The items that a document begins with, in its pack. Those that are added have higher numbers.
@@ -87,7 +89,9 @@ impl Documents {
             Action::Increment => format!("JSON.NUMINCRBY {key} n 1"),
             Action::Log(number) => format!("APPEND {key}log {}", record(number)),
             Action::Churn(dice) if dice % 2 == 0 => churn(&key, dice / 2 % 5),
-            Action::Churn(dice) => format!("SELECT 1\n{}", churn("{d}", dice / 2 % 16)),
+            Action::Churn(dice) => {
+                format!("SELECT {SCRATCH_DATABASE}\n{}", churn("{d}", dice / 2 % 16))
+            }
             Action::Look => {
                 format!("JSON.GET {key} n\nJSON.RESP {key} $['m','a'][*][0]\nGET {key}log")
             }

@@ -3,14 +3,19 @@
 use fastrand::Rng;
 use histories::Slots;
 
+use super::cache::CacheJob;
+use super::counters::CounterJob;
 use super::documents::DocumentJob;
 use super::editors;
 use super::homes::HomeJob;
 use super::large::LargeJob;
 use super::promises::Promises;
+use super::renewals::RenewalJob;
 use super::sessions::SessionJob;
 use super::stock::StockJob;
-use crate::setup::{Setup, Workload};
+use super::users::UserJob;
+use crate::setup::Setup;
+use crate::workload::Workload;
 
 const TRANSFER: &str = "redis.call('DECR',KEYS[1]);return{redis.call('INCR',KEYS[2])}";
 
@@ -38,6 +43,10 @@ pub(super) enum Job {
     Large(LargeJob),
     Document(DocumentJob),
     Home(HomeJob),
+    Renewal(RenewalJob),
+    Counter(CounterJob),
+    User(UserJob),
+    Cache(CacheJob),
     /// Reads the text with its context.
     Open,
     /// Edits the text as this client knows it.
@@ -53,8 +62,9 @@ impl Job {
         promises: &mut Promises,
         setup: &Setup,
     ) -> Self {
-        let number = promises.begun_count;
-        match setup.workload {
+        let workload = setup.workload_of(client);
+        let number = promises.begun_count_of(workload);
+        match workload {
             Workload::Editors if promises.editors.has_copy(client) && rng.u8(..4) > 0 => {
                 return Self::Edit(number);
             }
@@ -63,6 +73,10 @@ impl Job {
             Workload::Stock => return Self::Stock(StockJob::draw(rng, number)),
             Workload::Large => return Self::Large(promises.large.draw(rng, number)),
             Workload::Documents => return Self::Document(promises.documents.draw(rng, number)),
+            Workload::Renewals => return Self::Renewal(promises.renewals.draw(rng, number)),
+            Workload::Counters => return Self::Counter(promises.counters.draw(rng, number)),
+            Workload::Users => return Self::User(promises.users.draw(rng, number)),
+            Workload::Cache => return Self::Cache(CacheJob::draw(rng, number, setup)),
             Workload::Calls | Workload::Connections | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
@@ -87,12 +101,42 @@ impl Job {
         }
     }
 
-    /// The datacenter whose nodes must run the job, if it matters.
-    pub(super) const fn datacenter(self) -> Option<usize> {
+    /// Whether a machine of a datacenter may run the job.
+    pub(super) const fn may_run_at(self, machine: usize, datacenter: usize) -> bool {
         match self {
-            Self::Ordered(job) => Some(job.datacenter()),
-            _ => None,
+            Self::Ordered(job) => job.datacenter() == datacenter,
+            Self::User(UserJob::LastLogin { at, .. }) => at == machine,
+            _ => true,
         }
+    }
+
+    pub(super) const fn workload(self) -> Workload {
+        match self {
+            Self::Ordered(_)
+            | Self::Transfer(..)
+            | Self::ScriptedTransfer(..)
+            | Self::Audit
+            | Self::Append(_)
+            | Self::Read(_)
+            | Self::Consume(_)
+            | Self::Recover
+            | Self::Home(_) => Workload::Applications,
+            Self::Session(_) => Workload::Sessions,
+            Self::Stock(_) => Workload::Stock,
+            Self::Large(_) => Workload::Large,
+            Self::Document(_) => Workload::Documents,
+            Self::Open | Self::Edit(_) => Workload::Editors,
+            Self::Renewal(_) => Workload::Renewals,
+            Self::Counter(_) => Workload::Counters,
+            Self::User(_) => Workload::Users,
+            Self::Cache(_) => Workload::Cache,
+        }
+    }
+
+    /// The command that precedes the job's own, if its workload has a database of its own.
+    pub(super) fn selection(self) -> Option<String> {
+        let database = self.workload().database();
+        (database != 0).then(|| format!("SELECT {database}"))
     }
 
     pub(super) fn commands(self, client: u32, promises: &mut Promises) -> Vec<String> {
@@ -101,7 +145,7 @@ impl Job {
         let consume = |count| format!("XREADGROUP GROUP g c{client} COUNT {count} STREAMS log >");
         let bank = if promises.has_tags { "{bank}" } else { "bank" };
         // Any owner must run them whole.
-        let mode = match (self, promises.begun_count % 3) {
+        let mode = match (self, promises.begun_count_of(Workload::Applications) % 3) {
             (Self::Transfer(..) | Self::ScriptedTransfer(..) | Self::Audit, 0) => {
                 Some("STARLING ORDER near")
             }
@@ -142,9 +186,14 @@ impl Job {
             Self::Stock(job) => job.command(),
             Self::Large(job) => promises.large.command(job),
             Self::Document(job) => promises.documents.command(job),
+            Self::Renewal(job) => job.command(),
+            Self::Counter(job) => job.command(),
+            Self::User(job) => job.command(),
+            Self::Cache(job) => job.command(),
             Self::Open => editors::READ.to_owned(),
             Self::Edit(number) => promises.editors.begin_edit(client, number),
         };
-        select.into_iter().chain(mode).chain(lines.lines()).map(str::to_owned).collect()
+        let own = select.into_iter().chain(mode).chain(lines.lines()).map(str::to_owned);
+        self.selection().into_iter().chain(own).collect()
     }
 }

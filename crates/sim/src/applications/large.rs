@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 
+use crate::workload::SCRATCH_DATABASE;
+
 /// A chunk has about forty of the bits that are set.
 const BITS_APART: usize = 101;
 /// A new set begins after so many jobs.
@@ -93,7 +95,7 @@ impl Large {
                     13 | 14 => format!("SETBIT b{key} {} 1", dice % 20_000),
                     _ => "FLUSHDB".to_owned(),
                 };
-                format!("SELECT 1\n{command}")
+                format!("SELECT {SCRATCH_DATABASE}\n{command}")
             }
             LargeJob::LookAtBits => {
                 let fields = self.bits().map(|(at, _)| format!(" GET u1 {}", at * BITS_APART));

@@ -9,25 +9,34 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use histories::Jobs;
 
+use super::Answer;
+use super::counters::Counters;
 use super::documents::Documents;
 use super::editors::Editors;
 use super::homes::{HomeJob, Homes};
 use super::jobs::Job;
 use super::large::Large;
+use super::renewals::Renewals;
 use super::sessions::Sessions;
 use super::stock::Stock;
-use crate::setup::{Setup, Workload};
+use super::users::Users;
+use crate::defects::Finding;
+use crate::workload::Workload;
+use crate::world::World;
 
 /// The replies that clients have received.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    pub(super) begun_count: usize,
+    pub(super) begun_counts: BTreeMap<Workload, usize>,
     pub(super) done_count: usize,
     /// The cluster has converged, and no more faults follow.
     pub(super) is_over: bool,
     pub(super) editors: Editors,
     pub(super) large: Large,
     pub(super) documents: Documents,
+    pub(super) renewals: Renewals,
+    pub(super) counters: Counters,
+    pub(super) users: Users,
     /// Whether any disk has lost data, and whether so many that acknowledged writes may be gone.
     pub(super) has_lost_disks: bool,
     pub(super) has_lost_writes: bool,
@@ -70,20 +79,45 @@ fn sum(words: &[String]) -> i64 {
 
 impl Promises {
     pub(super) fn begin(&mut self, job: Job) {
-        self.begun_count += 1;
+        *self.begun_counts.entry(job.workload()).or_default() += 1;
         if let Job::Stock(job) = job {
             self.stock.begin(job);
         }
     }
 
+    pub(super) fn begun_count_of(&self, workload: Workload) -> usize {
+        self.begun_counts.get(&workload).copied().unwrap_or(0)
+    }
+
     /// Checks the replies to a job that had no error.
     pub(super) fn check(
+        &mut self,
+        world: &World<'_>,
+        job: Job,
+        answer: &Answer<'_>,
+    ) -> Result<(), Finding> {
+        self.done_count += 1;
+        match job {
+            Job::Renewal(job) => self.renewals.check(world, job, answer),
+            Job::Counter(job) => self.counters.check(world, job, answer),
+            Job::User(job) => Ok(self.users.check(world, job, answer)?),
+            _ if self.is_void(job) => Ok(()),
+            _ => Ok(self.check_replies(answer.client, job, answer.replies)?),
+        }
+    }
+
+    /// Whether a job's workload promises nothing any more, because acknowledged writes may be gone.
+    /// The applications for one Redis say for each promise what it still means then.
+    fn is_void(&self, job: Job) -> bool {
+        job.workload() != Workload::Applications && (self.has_lost_writes || self.has_lost_rows)
+    }
+
+    fn check_replies(
         &mut self,
         client: u32,
         job: Job,
         replies: &[Vec<String>],
     ) -> Result<(), String> {
-        self.done_count += 1;
         let reply = replies.last().expect("a job has commands");
         self.is_audited |= self.is_over && job == Job::Audit;
         match job {
@@ -137,7 +171,8 @@ impl Promises {
     }
 
     /// The outstanding obligations: the client and job to run, and the message if they stay unmet.
-    pub(super) fn left(&self, setup: &Setup) -> Vec<(u32, Job, String)> {
+    pub(super) fn left(&self, world: &World<'_>) -> Vec<(u32, Job, String)> {
+        let setup = world.setup;
         if setup.is_linearizable && self.has_lost_writes && !self.homes.is_renewed {
             return vec![(u32::MAX, Job::Home(HomeJob::Renew), "FORCE never succeeded".to_owned())];
         }
@@ -149,7 +184,7 @@ impl Promises {
         let group = missed(&self.consumed)
             .filter(|_| self.ends_with_whole_calls())
             .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
-        let has_accounts = setup.workload == Workload::Applications;
+        let has_accounts = setup.has(Workload::Applications);
         let audit = (!self.is_audited && has_accounts)
             .then(|| (u32::MAX - 1, Job::Audit, "no audit succeeded".to_owned()));
         let last =
@@ -157,11 +192,14 @@ impl Promises {
         let unread = self.jobs.last_reads().filter(|job| !self.last_reads.contains(job));
         let last = last.chain(self.large.left().map(Job::Large)).chain(unread.map(Job::Ordered));
         let last = last.chain(self.documents.left().map(Job::Document));
-        let last = (0..u32::MAX - 1).rev().zip(last);
+        let is_unread = setup.has(Workload::Editors) && !self.editors.is_proofread();
+        let last = last.chain(is_unread.then_some(Job::Open));
+        let last = last.chain(self.renewals.left(world.now).map(Job::Renewal));
+        let last = last.chain(self.counters.left().map(Job::Counter));
+        let last = last.chain(self.users.left(world).into_iter().map(Job::User));
+        let last = (0..u32::MAX - 1).rev().zip(last.filter(|job| !self.is_void(*job)));
         let last = last.map(|(client, job)| (client, job, format!("{job:?} never succeeded")));
-        let text = (setup.workload == Workload::Editors && !self.editors.is_proofread())
-            .then(|| (u32::MAX - 1, Job::Open, "the text could not be read".to_owned()));
-        readers.chain(group).chain(audit).chain(text).chain(last).collect()
+        readers.chain(group).chain(audit).chain(last).collect()
     }
 
     pub(super) fn last_read(&self, client: u32) -> &str {

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fastrand::Rng;
 
 use crate::setup::Setup;
+use crate::workload::Workload;
 
 /// A new session begins after so many jobs.
 const JOBS_PER_SESSION: usize = 24;
@@ -65,12 +66,6 @@ const fn is_kept(session: usize) -> bool {
     session.is_multiple_of(2)
 }
 
-/// A script is not yet all or nothing when its node fails or is deposed.
-fn has_whole_scripts(setup: &Setup) -> bool {
-    setup.datacenters.iter().all(|count| *count == 1)
-        && !setup.faults.iter().any(|fault| ["crash", "kill"].contains(fault))
-}
-
 impl SessionJob {
     pub(super) fn draw(rng: &mut Rng, number: usize, setup: &Setup) -> Self {
         if number.is_multiple_of(JOBS_PER_SESSION) {
@@ -79,14 +74,12 @@ impl SessionJob {
         let session = (number / JOBS_PER_SESSION).saturating_sub(rng.usize(0..6));
         let limiter = rng.usize(..LIMITER_COUNT);
         if rng.u8(..4) == 0 {
-            // Carts that are never filled would be left without an expiry by half a script.
-            let cart = if has_whole_scripts(setup) { session } else { session / 2 * 2 };
-            let is_filled = is_kept(cart) && rng.u8(..4) == 0;
-            return if is_filled { Self::Fill(cart, number) } else { Self::Browse(cart) };
+            let is_filled = is_kept(session) && rng.u8(..4) == 0;
+            return if is_filled { Self::Fill(session, number) } else { Self::Browse(session) };
         }
         // The node that has changed the keyspace runs the login, if it is an owner.
         let has_login = session.is_multiple_of(3) && setup.datacenters.iter().all(|it| *it <= 3);
-        match rng.u8(..if has_whole_scripts(setup) { 32 } else { 16 }) {
+        match rng.u8(..32) {
             0 if !is_kept(session) => Self::Logout(session),
             1 => Self::Renew(session, None),
             2..8 if has_login => Self::Save(session),
@@ -102,8 +95,9 @@ impl SessionJob {
         match self {
             Self::Login(at) => match at % 3 {
                 0 => format!(
-                    "STARLING KEYSPACE db0 DELETES win\nSTARLING ORDER near\n\
-                     SET session{at} user EX 10000"
+                    "STARLING KEYSPACE db{} DELETES win\nSTARLING ORDER near\n\
+                     SET session{at} user EX 10000",
+                    Workload::Sessions.database()
                 ),
                 _ => format!("HSETEX session{at} EX 10000 FIELDS 5 f 1 g 1 h 1 i 1 j 1"),
             },

@@ -23,6 +23,7 @@ pub(crate) fn is_only_unordered(world: &World<'_>) -> bool {
 
 fn unsettled_data(world: &World<'_>) -> Option<String> {
     let reason = world.change_under_way().or_else(|| difference(world)).or_else(|| unserved(world));
+    let reason = reason.or_else(|| overfull(world));
     reason.or_else(|| fallback_actors::traces(world)).or_else(|| ledger::unreported(world))
 }
 
@@ -78,6 +79,13 @@ fn unserved(world: &World<'_>) -> Option<String> {
         let shard = (0..world.setup.shards).find(is_damaged)?;
         Some(format!("n{id} does not serve shard {shard}"))
     })
+}
+
+/// Describes a node that is above `maxmemory`, although it may evict any key.
+fn overfull(world: &World<'_>) -> Option<String> {
+    let limit = world.memory_limit?;
+    let node = world.processes().find(|node| node.data_size().bytes > limit.bytes)?;
+    Some(format!("n{} has {} bytes of {}", node.id().0, node.data_size().bytes, limit.bytes))
 }
 
 /// A digest of all nodes' data.

@@ -19,8 +19,8 @@ use storage::FlushPolicy;
 use super::Observed;
 use super::late::LateWrites;
 use crate::actions::{Action, Seen};
+use crate::faults::DAMAGING_FAULTS;
 use crate::history::Record;
-use crate::setup::Workload;
 use crate::world::{START, World};
 
 /// A forwarded call that has waited so long for a primary may run without one.
@@ -66,12 +66,14 @@ impl World<'_> {
             }
             Observed::DataLost { at } => {
                 self.order.emptied.insert(at);
-                if self.may_have_lost_writes(at) {
+                if self.may_lose_writes_with(at) {
                     self.order.history.losses.push(now);
                 }
             }
             Observed::Settled => self.order.emptied.clear(),
+            Observed::Ending { at } => self.note_unchecked_races(at),
             Observed::Started { .. }
+            | Observed::Holds { .. }
             | Observed::Failed { .. }
             | Observed::Sent { .. }
             | Observed::Arrived { .. }
@@ -94,16 +96,18 @@ impl World<'_> {
     /// Judges the history of the run.
     pub(crate) fn check_order(&mut self) -> Verdict {
         let mut history = std::mem::take(&mut self.order.history);
+        let jobs_count = history.calls.len();
         if self.setup.datacenters.len() == 1 && self.setup.order == CallOrder::Primary {
             history.calls.extend(self.history.records().iter().filter_map(|one| self.call_of(one)));
         }
         let excuses = std::mem::take(&mut self.order.late).excuses();
-        for call in history.calls.iter_mut().filter(|_| !self.setup.is_linearizable) {
-            // The calls of the older workloads do not spell their keys.
-            call.may_merge = match self.setup.workload {
-                Workload::Calls => excuses.overlap(call),
-                _ => excuses.concern(call),
-            };
+        for (index, call) in history.calls.iter_mut().enumerate() {
+            let is_job = index < jobs_count;
+            if is_job && self.setup.is_linearizable {
+                continue;
+            }
+            // Single calls do not spell their keys.
+            call.may_merge = if is_job { excuses.concern(call) } else { excuses.overlap(call) };
             let ended = call.ended.unwrap_or(call.begun);
             let times = self.order.unordered.get(&(call.node - 1)).map_or(&[][..], |(_, all)| all);
             let next = times.get(times.partition_point(|time| *time < call.begun));
@@ -118,22 +122,32 @@ impl World<'_> {
         verdict
     }
 
-    fn may_have_lost_writes(&self, at: usize) -> bool {
+    /// Whether so many disks have lost data that writes at `local_quorum` may be gone.
+    pub(crate) const fn may_have_lost_writes(&self) -> bool {
+        !self.order.history.losses.is_empty() || self.orders.has_accepted_damage
+    }
+
+    fn may_lose_writes_with(&self, at: usize) -> bool {
         let (setup, datacenter) = (self.setup, self.machines[at].datacenter);
         let is_near = |other: &&usize| self.machines[**other].datacenter == datacenter;
         let owner_count = setup.owner_counts().nth(datacenter).unwrap_or(0) as usize;
         // A linearizable keyspace flushes under every policy.
-        let keeps_flushed = |fault: &&str| !["wipe", "restore", "rot", "members"].contains(fault);
-        if setup.is_linearizable && setup.faults.iter().all(keeps_flushed) {
+        let loses_flushed = setup.has_any_fault(&["wipe", "restore", "members"])
+            || setup.has_any_fault(&DAMAGING_FAULTS);
+        if setup.is_linearizable && !loses_flushed {
             return false;
         }
         setup.faults.contains(&"restore") && !setup.announces_restores
+            || setup.has_any_fault(&["misdirect", "lie"])
             || setup.flush != FlushPolicy::Always
             || self.order.emptied.iter().filter(is_near).count() > owner_count / 2
     }
 
     /// A single call on a register, as the command with the same meaning.
     fn call_of(&self, record: &Record) -> Option<Call> {
+        if self.history.is_evicted(record.action.place()) {
+            return None;
+        }
         let (command, reply) = match (&record.action, &record.seen) {
             (Action::Write { place, number }, _) => {
                 (format!("SET {place} {number}"), Reply::Simple("OK".into()))

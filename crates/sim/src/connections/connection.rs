@@ -24,6 +24,9 @@ impl World<'_> {
         at: usize,
         port: fn(&Host, Box<dyn Stream>),
     ) -> Option<Connection> {
+        if self.machines[at].is_stopping() {
+            return None;
+        }
         let (stream, accepted) = SimStream::connect(self.setup.window_size);
         port(&self.machines[at].awake(self.now)?.host, accepted);
         let parser = ReplyParser::new(ReplyLimits::default());

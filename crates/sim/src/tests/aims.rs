@@ -1,13 +1,14 @@
-//! Worlds that are aimed at one mutation each. Random profiles catch these mutations too, but only
-//! once in hundreds of seeds, and in other seeds whenever the protocol changes.
+//! Worlds that are aimed at mutations. The generator's seeds catch these mutations too, but some
+//! only once in hundreds of seeds, and in other seeds whenever the protocol changes.
 
-use api::Level;
+use api::{CallOrder, Level};
 use archive::Mutation as A;
 use node::{CoordinationConfig, Mutation as M};
+use storage::FlushPolicy;
 
-use super::profile;
 use super::transactions::long_transactions;
-use crate::{Mix, Mutation, Noise, Setup};
+use crate::faults::DEFAULT_FAULTS;
+use crate::{Delay, Feature as F, Mix, Mutation, Noise, Setup, Workload as W};
 
 /// Returns a world in which a mutation is likely to be caught, if it needs one.
 pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
@@ -20,8 +21,9 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         // Peers report which dots a node has used. If all were restored from backups of different
         // ages, only a new incarnation prevents reuse.
         Mutation::IncarnationKept => {
-            let echoes = variant("echoes", seed);
-            return Some(Setup { faults: vec!["restore"], fault_every_ms: Some(150), ..echoes });
+            let noise = Noise { doubled_permille: 300, ..Noise::default() };
+            let faults = vec!["restore"];
+            return Some(Setup { faults, fault_every_ms: Some(150), noise, ..small(seed) });
         }
         Mutation::Host(host::Mutation::ReleasedBeforeFlush | host::Mutation::AllSentAhead) => {
             let (faults, fault_every_ms) = (vec!["crash"], Some(1_000));
@@ -30,7 +32,7 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         // Writes take the fast path only where a shard has one owner.
         Mutation::Host(host::Mutation::PointReplyNotHeld) => {
             let (faults, fault_every_ms) = (vec!["crash"], Some(9_000));
-            let usual = Setup { faults, fault_every_ms, ..variant("connections", seed) };
+            let usual = Setup { faults, fault_every_ms, ..connections(seed) };
             return Some(Setup {
                 datacenters: vec![1],
                 ask_every_ms: 1,
@@ -45,8 +47,10 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
     Some(match mutation {
         M::WriteAnsweredEarly | M::ReadAnsweredEarly | M::AcknowledgementOfAnyCall => lossy(seed),
         M::ReadResponsesIgnored => at(Level::All, Level::One),
-        M::ExpiryForgotten | M::TimeStandsStill | M::ExpiredEarly => variant("true_clocks", seed),
-        M::SnapshotSyncEarly | M::RemovalNotSent => variant("true_clocks", seed),
+        M::ExpiryForgotten | M::TimeStandsStill | M::ExpiredEarly => {
+            Setup { mix: Mix::expiring(), ..true_clocks(seed) }
+        }
+        M::SnapshotSyncEarly | M::RemovalNotSent => true_clocks(seed),
         M::TwoIsOne => at(Level::Two, Level::Two),
         M::ThreeIsTwo => at(Level::One, Level::Three),
         M::LocalQuorumIsOne => at(Level::LocalQuorum, Level::LocalQuorum),
@@ -74,7 +78,7 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             fault_every_ms: Some(400),
             flush_ms_max: 60,
             mix: Mix::values(1),
-            order: api::CallOrder::Near,
+            order: CallOrder::Near,
             ..at(Level::One, Level::One)
         },
         // A replica has writes that are neither in the snapshot nor in its own log.
@@ -83,10 +87,10 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         M::ProposalDropped => Setup {
             faults: vec!["primary", "primary", "kill"],
             fault_every_ms: Some(1_500),
-            ..variant("linearizable", seed)
+            ..linearizable(seed)
         },
         M::SoleOwnerSkipsCommit => with_sole_owners(seed),
-        M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
+        M::ForwardedTwice | M::AnswerToAnyCall => small(seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
         _ => return None,
     })
@@ -101,12 +105,22 @@ pub(super) fn with_sole_owners(seed: u64) -> Setup {
         faults: vec!["members"],
         fault_every_ms: Some(1_000),
         levels: vec![(Level::One, Level::LocalQuorum)],
-        ..variant("members", seed)
+        ..members(seed)
     }
 }
 
 fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
-    let deposed = Setup { shards: 4, ..variant("deposed", seed) };
+    let deposed = Setup {
+        has_archive: true,
+        shards: 4,
+        sessions: 0,
+        clients: 8,
+        duration_ms: 20_000,
+        ask_every_ms: 30,
+        faults: vec!["cut", "cut", "kill"],
+        fault_every_ms: Some(1_500),
+        ..Setup::default()
+    };
     Some(match mutation {
         A::ProposalTaken => Setup { faults: vec!["split"], ask_every_ms: 10, ..deposed },
         // A primary loses its followers, and still gets the writes of another datacenter.
@@ -129,9 +143,11 @@ fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
         // After a cut, old writes of the other datacenter arrive behind newer local ones.
         A::TimeNotClamped => Setup { datacenters: vec![1, 1], faults: vec!["cut"], ..deposed },
         // Keys are deleted in one datacenter while the other adds to them.
-        A::ClearMeansDeleted => {
-            Setup { has_archive: true, datacenters: vec![1, 1], ..variant("large", seed) }
-        }
+        A::ClearMeansDeleted => Setup {
+            has_archive: true,
+            datacenters: vec![1, 1],
+            ..only(&[F::Workload(W::Large)], seed)
+        },
         // The node that the archiver follows is itself caught up by snapshots.
         A::DisorderIgnored => {
             Setup { has_archive: true, datacenters: vec![1, 1], ..by_snapshots(seed) }
@@ -140,13 +156,85 @@ fn aimed_at_the_archiver(mutation: A, seed: u64) -> Option<Setup> {
     })
 }
 
-fn variant(name: &str, seed: u64) -> Setup {
-    profile(name).variant(seed)
+/// A world of the generator with exactly these features, whose disks keep what they acknowledge.
+pub(super) fn only(features: &[F], seed: u64) -> Setup {
+    Setup { flush: FlushPolicy::Always, ..Setup::with_only(features, seed) }
+}
+
+/// Three nodes, few shards and a short timeout, so that calls meet. Any owner runs them, at quorum.
+pub(super) fn small(seed: u64) -> Setup {
+    let drawn = only(&[F::LostDisks], seed);
+    Setup {
+        shards: 4,
+        request_timeout_ms: 400,
+        exchange_interval_ms: 1_000,
+        levels: vec![(Level::Quorum, Level::Quorum)],
+        order: CallOrder::Near,
+        faults: drawn.faults.into_iter().filter(|it| DEFAULT_FAULTS.contains(it)).collect(),
+        mix: drawn.mix,
+        ..Setup::default()
+    }
+}
+
+/// The same with exact clocks: timestamps order writes as they really happened.
+fn true_clocks(seed: u64) -> Setup {
+    let faults = DEFAULT_FAULTS.into_iter().filter(|name| *name != "jump").collect();
+    Setup { faults, ..small(seed) }
+}
+
+/// Single calls that any owner runs, in any cluster, over noisy links.
+pub(super) fn near(features: &[F], seed: u64) -> Setup {
+    Setup { order: CallOrder::Near, ..only(&[features, &[F::Noise]].concat(), seed) }
+}
+
+pub(super) fn members(seed: u64) -> Setup {
+    near(&[F::Members], seed)
+}
+
+pub(super) fn connections(seed: u64) -> Setup {
+    let features: &[F] = if seed.is_multiple_of(2) { &[F::Calm] } else { &[F::Failovers] };
+    let drawn = only(&[features, &[F::Workload(W::Connections)]].concat(), seed);
+    Setup { clients: 16, duration_ms: 5_000, ask_every_ms: 3, ..drawn }
+}
+
+pub(super) fn linearizable(seed: u64) -> Setup {
+    only(&[F::Linearizable, F::Failovers], seed)
+}
+
+/// Applications on three nodes, with many clients, while primaries keep changing.
+pub(super) fn failover(seed: u64) -> Setup {
+    let drawn = only(&[F::Workload(W::Applications), F::Failovers], seed);
+    Setup {
+        datacenters: vec![3],
+        clients: 64,
+        duration_ms: 12_000,
+        ask_every_ms: 4,
+        fault_every_ms: Some([400, 1_000][usize::from(seed % 2 == 1)]),
+        faults: [vec!["primary"; 4], drawn.faults].concat(),
+        ..drawn
+    }
+}
+
+/// A rush on the stock, while primaries are cut off from their own datacenter and not from others.
+pub(super) fn sellout(seed: u64) -> Setup {
+    Setup {
+        datacenters: vec![3, 3],
+        shards: 1,
+        clients: 64,
+        duration_ms: 8_000,
+        ask_every_ms: 5,
+        fault_every_ms: Some(2_000),
+        faults: vec!["split"],
+        far: Delay::between(5, 50),
+        notice_ms: 3_000,
+        request_timeout_ms: 400,
+        ..only(&[F::Workload(W::Stock)], seed)
+    }
 }
 
 /// Many cuts, each of which is repaired by a snapshot sync.
 fn by_snapshots(seed: u64) -> Setup {
-    let setup = variant("truncated", seed);
+    let setup = near(&[F::Truncation], seed);
     let coordination = CoordinationConfig { ops_given_max: 0, ..setup.coordination };
     Setup { faults: vec!["cut"], fault_every_ms: Some(400), coordination, ..setup }
 }
@@ -159,7 +247,7 @@ fn lossy(seed: u64) -> Setup {
         ask_every_ms: 8,
         faults: vec!["cut", "slow"],
         noise: Noise { lost_permille: 150, ..Noise::default() },
-        ..variant("small", seed)
+        ..small(seed)
     }
 }
 
@@ -172,6 +260,7 @@ fn moving(seed: u64) -> Setup {
         duration_ms: 20_000,
         ask_every_ms: 10,
         fault_every_ms: Some(3_000),
-        ..variant("churn", seed)
+        order: CallOrder::Near,
+        ..only(&[F::Churn], seed)
     }
 }

@@ -15,7 +15,9 @@ static STEPS_COUNT: AtomicU64 = AtomicU64::new(0);
 /// The budget is for the ordinary tests: not for CI's, or for seeds that were asked for.
 static IS_LIFTED: LazyLock<AtomicBool> = LazyLock::new(|| {
     let has_more_tests = env::args().any(|flag| flag == "--ignored" || flag == "--include-ignored");
-    let has_more_seeds = ["STARLING_SEED", "STARLING_SEEDS"].iter().any(|it| env::var(it).is_ok());
+    let has_more_seeds = ["STARLING_SEED", "STARLING_SEEDS", "STARLING_MINUTES"]
+        .iter()
+        .any(|it| env::var(it).is_ok());
     AtomicBool::new(has_more_tests || has_more_seeds)
 });
 

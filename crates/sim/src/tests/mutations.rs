@@ -3,9 +3,8 @@
 use kit::Mutant;
 use node::Mutation as M;
 
-use super::aims::aimed_at;
-use super::profile;
-use crate::{Mutation, Plan, run_plan};
+use super::aims::{self, aimed_at, near, only};
+use crate::{Feature as F, Mutation, Plan, Profile, Setup, Workload as W, run_plan};
 
 /// How many seeds a search tries. A mutation that needs more than 20 should get a staged scenario,
 /// or a world in `aims`.
@@ -14,37 +13,43 @@ const SEEDS_MAX: u64 = 600;
 /// Any violation counts.
 const ANY: &str = "";
 
+/// Draws one of the worlds that several mutations share.
+fn world(name: &str, seed: u64) -> Setup {
+    match name {
+        "small" => aims::small(seed),
+        "members" => aims::members(seed),
+        "connections" => aims::connections(seed),
+        "failover" => aims::failover(seed),
+        "sellout" => aims::sellout(seed),
+        "linearizable" => aims::linearizable(seed),
+        "calls" => near(&[], seed),
+        "clocks" => near(&[F::WrongDates], seed),
+        "behind" => near(&[F::Snapshots, F::LostDisks], seed),
+        "truncated" => near(&[F::Truncation], seed),
+        "homes" => only(&[F::Homes], seed),
+        "applications" => only(&[F::Workload(W::Applications), F::Noise], seed),
+        "backups" => Setup { shards: 4, ..Profile::named(name).unwrap().setup(seed) },
+        _ => panic!("no world `{name}`"),
+    }
+}
+
 /// A mutation that is caught by a violation that `says` something, in the world that is aimed at
-/// it, or else in a profile.
-fn mutant(mutation: Mutation, profile_name: &'static str, says: &'static str) -> Mutant {
-    let world = if aimed_at(mutation, 0).is_some() { "its own world" } else { profile_name };
+/// it, or else in a shared one.
+fn mutant(mutation: Mutation, world_name: &'static str, says: &'static str) -> Mutant {
+    let name = if aimed_at(mutation, 0).is_some() { "its own world" } else { world_name };
     let run = move |seed, enabled| {
-        let setup = aimed_at(mutation, seed).unwrap_or_else(|| profile(profile_name).variant(seed));
+        let setup = aimed_at(mutation, seed).unwrap_or_else(|| world(world_name, seed));
         let mut plan = Plan::draw(seed, setup);
         plan.setup.mutation = enabled;
         run_plan(&plan).map(drop).map_err(|violation| violation.to_string())
     };
-    Mutant::new(format!("{mutation:?} in {world}"), mutation, run).failing_with(says).or_assertion()
-}
-
-/// The last proposal of a primary that leaves reaches its heir after that has sealed its actor. Few
-/// plans allow for that, so the faults and commands are fixed, and the seed varies only the timing.
-fn proposal_after_the_seal() -> Mutant {
-    const PLAN: u64 = 1_799_140_448_479;
-    let mutation = Mutation::Node(M::HeldAfterFreeze);
-    let run = |seed, enabled| {
-        let mut plan = Plan::draw(PLAN, profile("truncated").setup(PLAN));
-        plan.seed = seed;
-        plan.setup.mutation = enabled;
-        run_plan(&plan).map(drop).map_err(|violation| violation.to_string())
-    };
-    Mutant::new(format!("{mutation:?} in its own plan"), mutation, run).failing_with("late write")
+    Mutant::new(format!("{mutation:?} in {name}"), mutation, run).failing_with(says).or_assertion()
 }
 
 fn mutants_of_the_node() -> Vec<Mutant> {
     let mut all = Vec::new();
-    let mut add = |profile_name, says, mutations: &[M]| {
-        all.extend(mutations.iter().map(|it| mutant(Mutation::Node(*it), profile_name, says)));
+    let mut add = |world_name, says, mutations: &[M]| {
+        all.extend(mutations.iter().map(|it| mutant(Mutation::Node(*it), world_name, says)));
     };
     add("small", ANY, &M::OF_CALLS);
     add("small", ANY, &[M::HintCountsAsOwner, M::RepeatedAnswerCounts, M::RemovalReadsLocalOnly]);
@@ -65,9 +70,9 @@ fn mutants_of_the_node() -> Vec<Mutant> {
 
     // All these rules converge, so only the named check counts.
     let causal = "causal order";
-    add("mixed", causal, &[M::AfterPerShard, M::OwnOrderOnly, M::DependenciesIgnored]);
-    add("mixed", causal, &[M::FetchedByCell, M::KeyFetchedEarly, M::PageByShard]);
-    add("mixed", causal, &[M::OwnPredecessorOmitted, M::OwnOperationsOnly]);
+    add("calls", causal, &[M::AfterPerShard, M::OwnOrderOnly, M::DependenciesIgnored]);
+    add("calls", causal, &[M::FetchedByCell, M::KeyFetchedEarly, M::PageByShard]);
+    add("calls", causal, &[M::OwnPredecessorOmitted, M::OwnOperationsOnly]);
     add("applications", causal, &[M::PageCutAnywhere]);
     add("truncated", causal, &[M::DisorderUnsaid, M::SkippedTakenForWhole]);
     add("truncated", Mutant::ASSERTION, &[M::DisorderSaidLate]);
@@ -78,7 +83,6 @@ fn mutants_of_the_node() -> Vec<Mutant> {
 #[ignore = "runs in CI"]
 fn recorded_seeds_catch_their_mutations() {
     let mut all = mutants_of_the_node();
-    all.push(proposal_after_the_seal());
     all.extend(Mutation::OF_DRIVERS.map(|it| mutant(it, "small", ANY)));
     all.extend(Mutation::OF_CONNECTIONS.map(|it| mutant(it, "connections", ANY)));
     all.extend(Mutation::OF_UNITS.map(|it| mutant(it, "failover", ANY)));
@@ -92,7 +96,7 @@ fn recorded_seeds_catch_their_mutations() {
 #[ignore = "runs in CI"]
 fn crashes_and_cuts_alone_suspend_no_causal_order() {
     let was_unordered = |seed: u64| {
-        let mut setup = profile("failover").variant(seed);
+        let mut setup = aims::failover(seed);
         setup.datacenters = vec![3; 1 + usize::from(seed.is_multiple_of(2))];
         setup.faults = vec!["crash", "kill", "cut"];
         (setup.clients, setup.duration_ms, setup.flush_ms_max) = (8, 6_000, 10);

@@ -1,21 +1,18 @@
-//! Random worlds: three seeds of every profile, and a range of each in CI.
+//! Random worlds: a seed of every profile, and a range of `mixed` in CI.
 //!
-//! `STARLING_SEEDS` and `STARLING_FIRST_SEED` choose other ranges. A failure prints a command to
-//! replay it; add `STARLING_TRACE=1` for every event.
+//! A failure prints a command to replay it; add `STARLING_TRACE=1` for every event.
 
 use std::process::Command;
+use std::sync::Mutex;
 
 use api::Consistency;
 use causality::{ContextKey, NodeId};
 use node::{Config, CoordinationConfig, MemberConfig};
 
-use super::aims::with_sole_owners;
-use super::{budget, profile};
+use super::aims::{failover, with_sole_owners};
+use super::fresh::Tally;
+use super::{budget, number, profile};
 use crate::{Change, Plan, Profile, Report, Setup, Violation, replay, run_plan, shrink};
-
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|text| text.parse().ok())
-}
 
 /// Shrinks a failure, prints it and panics. `environment` chooses its profile for a replay.
 fn fail(environment: &str, failed: &Plan, found: &Violation) -> ! {
@@ -41,124 +38,88 @@ fn pass_plan(name: &str, plan: &Plan) -> Report {
     run_plan(plan).unwrap_or_else(|violation| fail(&environment, plan, &violation))
 }
 
-/// Two seeds run the configuration that ships, and one a variant.
-fn check_three(name: &str) {
-    let promised_count: usize = (1..=3).map(|seed| pass(name, seed).promised_count).sum();
-    assert!(promised_count > 0, "no command was acknowledged");
-}
-
 /// Runs a seed again in a new process, where even the program itself has other addresses.
 fn check_repeats(name: &str, seed: u64, report: &Report) {
     let mut test = Command::new(std::env::current_exe().unwrap());
-    test.args(["seed_from_the_environment", "--nocapture"]).env_remove("STARLING_VARIANT");
+    test.args(["seed_from_the_environment", "--nocapture"]);
     test.env("STARLING_PROFILE", name).env("STARLING_SEED", seed.to_string());
     let printed = String::from_utf8(test.output().unwrap().stdout).unwrap();
     let expected = format!("{report:#?}");
     assert!(printed.contains(&expected), "seed {seed} gave {expected}, and then {printed}");
 }
 
-/// Runs enough seeds of a profile to check also that its faults leave something to be checked.
-fn check_range(name: &str, count: u64, promised_percent: usize) {
-    let count = number("STARLING_SEEDS").unwrap_or(count);
-    let mut changes = Vec::new();
-    let (mut promised, mut attempted, mut slowest_ms, mut events) = (0, 0, 0, 0);
-    let (mut ordered, mut open, mut excused) = (0, 0, 0);
-    let first = number("STARLING_FIRST_SEED").unwrap_or(4);
-    for seed in first..first + count {
-        let report = pass(name, seed);
-        if seed == first {
-            check_repeats(name, seed, &report);
-        }
-        promised += report.promised_count;
-        attempted += report.attempted_count;
-        ordered += report.ordered_count;
-        open += report.open_count;
-        excused += report.excused_count;
-        events += report.event_count;
-        slowest_ms = report.converged_after_ms.max(slowest_ms);
-        changes.extend(report.changes);
+/// Runs a third of the profiles, each with a seed of its own.
+fn check_profiles(third: usize) {
+    for (seed, profile) in (1..).zip(Profile::all()).skip(third).step_by(3) {
+        let report = pass(profile.name, seed);
+        assert!(report.attempted_count > 0, "`{}` has sent no command", profile.name);
     }
+}
+
+#[test]
+fn a_seed_of_each_profile_of_the_first_third() {
+    check_profiles(0);
+}
+
+#[test]
+fn a_seed_of_each_profile_of_the_second_third() {
+    check_profiles(1);
+}
+
+#[test]
+fn a_seed_of_each_profile_of_the_last_third() {
+    check_profiles(2);
+}
+
+/// Also checks that the faults leave something to be checked.
+#[test]
+#[ignore = "runs in CI"]
+fn a_range_of_seeds() {
+    let seeds = Mutex::new(100..280);
+    let tally = Tally::of(Profile::MIXED, &|| seeds.lock().unwrap().next());
+    tally.print();
+    tally.assert_passed(Profile::MIXED);
+    let sum = |count: fn(&Report) -> usize| tally.reports.iter().map(count).sum::<usize>();
+    let promised_count = sum(|report| report.promised_count);
+    let attempted_count = sum(|report| report.attempted_count);
+    let ordered_count = sum(|report| report.ordered_count);
+    let excused_count = sum(|report| report.excused_count);
     println!(
-        "{name}: {count} seeds, {events} events, {promised} of {attempted} commands \
-         acknowledged, converged within {slowest_ms} ms; {ordered} calls ordered, {open} open, \
-         {excused} excused"
+        "{promised_count} of {attempted_count} commands acknowledged; {ordered_count} calls \
+         ordered, {excused_count} excused"
     );
-    let is_searched = ["applications", "ordeal", "failover"].contains(&name);
-    assert!(!is_searched || 3 * ordered > excused, "less than a quarter was searched");
-    assert!(promised * 100 >= attempted * promised_percent, "too few commands were acknowledged");
-    if name == "churn" && count >= 18 {
-        let made = |kind| changes.iter().filter(|change| **change == kind).count();
-        let lost = made(Change::Remove) + made(Change::Replace);
-        let planned = [Change::Join, Change::Leave, Change::Reshard].map(made);
-        assert!(lost > 1 && planned.iter().all(|count| *count > 5), "too few changes: {changes:?}");
+    assert!(3 * ordered_count > excused_count, "less than a quarter was searched");
+    assert!(promised_count * 100 >= attempted_count * 40, "too few commands were acknowledged");
+    let changes = Vec::from_iter(tally.reports.iter().flat_map(|report| &report.changes));
+    let made = |kind| changes.iter().filter(|change| ***change == kind).count();
+    let lost = made(Change::Remove) + made(Change::Replace);
+    let planned = [Change::Join, Change::Leave, Change::Reshard].map(made);
+    assert!(lost > 1 && planned.iter().all(|count| *count > 5), "too few changes: {changes:?}");
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn without_faults_nearly_every_command_is_acknowledged() {
+    let reports = Vec::from_iter((4..12).map(|seed| pass("calm", seed)));
+    let promised_count: usize = reports.iter().map(|report| report.promised_count).sum();
+    let attempted_count: usize = reports.iter().map(|report| report.attempted_count).sum();
+    assert!(promised_count * 100 >= attempted_count * 95, "{promised_count} of {attempted_count}");
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_seed_gives_the_same_run_in_another_process() {
+    for (seed, profile) in (40..).zip(Profile::all()) {
+        check_repeats(profile.name, seed, &pass(profile.name, seed));
     }
-}
-
-macro_rules! profiles {
-    ($($name:ident: $count:literal seeds, $percent:literal % acknowledged;)*) => {
-        mod three {
-            $(#[test]
-            fn $name() {
-                super::check_three(stringify!($name));
-            })*
-        }
-
-        mod range {
-            $(#[test]
-            #[ignore = "runs in CI"]
-            fn $name() {
-                super::check_range(stringify!($name), $count, $percent);
-            })*
-        }
-
-        #[test]
-        fn every_profile_is_tested() {
-            let mut names = Profile::ALL.map(|profile| profile.name);
-            names.sort_unstable();
-            assert_eq!(names, [$(stringify!($name)),*]);
-        }
-    };
-}
-
-profiles! {
-    applications: 12 seeds, 40 % acknowledged;
-    backups: 8 seeds, 30 % acknowledged;
-    behind: 12 seeds, 40 % acknowledged;
-    calm: 8 seeds, 95 % acknowledged;
-    churn: 18 seeds, 51 % acknowledged;
-    clocks: 8 seeds, 40 % acknowledged;
-    connections: 8 seeds, 80 % acknowledged;
-    deposed: 4 seeds, 30 % acknowledged;
-    documents: 6 seeds, 20 % acknowledged;
-    echoes: 20 seeds, 40 % acknowledged;
-    editors: 12 seeds, 40 % acknowledged;
-    failover: 8 seeds, 40 % acknowledged;
-    homes: 8 seeds, 40 % acknowledged;
-    large: 8 seeds, 20 % acknowledged;
-    linearizable: 4 seeds, 40 % acknowledged;
-    members: 8 seeds, 40 % acknowledged;
-    mixed: 24 seeds, 40 % acknowledged;
-    narrow: 32 seeds, 40 % acknowledged;
-    ordeal: 8 seeds, 40 % acknowledged;
-    ordered: 8 seeds, 40 % acknowledged;
-    sellout: 4 seeds, 40 % acknowledged;
-    sessions: 12 seeds, 40 % acknowledged;
-    small: 32 seeds, 40 % acknowledged;
-    stock: 4 seeds, 40 % acknowledged;
-    true_clocks: 32 seeds, 40 % acknowledged;
-    truncated: 16 seeds, 40 % acknowledged;
-    watched: 4 seeds, 30 % acknowledged;
-    wilder: 4 seeds, 20 % acknowledged;
 }
 
 #[test]
 fn seed_from_the_environment() {
-    let (Some(seed), Ok(name)) = (number("STARLING_SEED"), std::env::var("STARLING_PROFILE"))
-    else {
-        return;
-    };
-    let draw = if number("STARLING_VARIANT").is_some() { Profile::variant } else { Profile::setup };
-    let plan = Plan::draw(seed, draw(&profile(&name), seed));
+    let Some(seed) = number("STARLING_SEED") else { return };
+    let name = std::env::var("STARLING_PROFILE").unwrap_or_else(|_| Profile::MIXED.name.into());
+    let plan = Plan::draw(seed, profile(&name).setup(seed));
+    println!("{:?}", plan.setup);
     println!("{:#?}", pass_plan(&name, &plan));
     if number("STARLING_TRACE").is_some() {
         replay(&plan, |line| println!("{line}")).expect("it has just passed");
@@ -171,7 +132,7 @@ fn seed_from_the_environment() {
 fn further_nodes_keep_atomicity_across_slots() {
     let mut changes = Vec::new();
     for seed in 0..number("STARLING_SEEDS").map_or(3, |count| count / 10) {
-        let drawn = profile("failover").variant(seed).shipped();
+        let drawn = failover(seed).shipped();
         let plan = Plan::draw(seed, Setup { faults: vec!["members"], ..drawn });
         changes.extend(pass_plan("failover", &plan).changes);
     }
@@ -186,20 +147,6 @@ fn a_sole_owner_commits_its_writes_while_members_change() {
         changes.extend(pass_plan("members", &Plan::draw(seed, with_sole_owners(seed))).changes);
     }
     assert!(changes.contains(&Change::Join), "{changes:?}");
-}
-
-/// The clock goes back in two shards of four, after an object of the log has been lost.
-#[test]
-#[ignore = "runs in CI"]
-fn a_restore_steps_over_a_loss_between_the_bases_of_its_shards() {
-    pass("backups", 1_799_080_386_051);
-}
-
-/// The bucket fails between an archive's label and its copy, and the run ends soon after.
-#[test]
-#[ignore = "runs in CI"]
-fn an_archive_has_both_labels_before_it_has_data() {
-    pass("backups", 1_799_136_109_404);
 }
 
 #[test]
@@ -219,20 +166,24 @@ fn three_seeds_of_four_run_the_configuration_that_ships() {
             && (setup.has_churn || setup.levels.contains(&(consistency.read, consistency.write)))
     };
     assert!(is_shipped(&Setup::default()));
-    for profile in Profile::ALL {
+    for profile in Profile::all() {
         let count = (0..400).filter(|seed| is_shipped(&profile.setup(*seed))).count();
         assert!((300..400).contains(&count), "{}: {count} of 400", profile.name);
     }
 }
 
+fn small(seed: u64) -> Plan {
+    Plan::draw(seed, Setup { shards: 4, ..Setup::default() })
+}
+
 #[test]
 fn different_seeds_give_different_runs() {
-    assert_ne!(pass("small", 1).trace_hash, pass("small", 2).trace_hash);
+    assert_ne!(run_plan(&small(1)).unwrap().trace_hash, run_plan(&small(2)).unwrap().trace_hash);
 }
 
 #[test]
 fn tracing_does_not_change_a_run() {
-    let plan = Plan::draw(3, profile("small").setup(3));
+    let plan = small(3);
     let mut lines = 0;
     let traced = replay(&plan, |_| lines += 1);
     assert_eq!(traced, run_plan(&plan));

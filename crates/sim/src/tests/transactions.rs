@@ -2,13 +2,13 @@
 
 use api::Level;
 
-use super::profile;
+use super::aims::failover;
 use crate::faults::Fault;
 use crate::{Plan, Setup, run_plan};
 
 /// The configuration that ships, with transactions that take several turns.
 pub(super) fn long_transactions(seed: u64, nodes: u32, fault: &'static str) -> Setup {
-    let drawn = profile("failover").variant(seed).shipped();
+    let drawn = failover(seed).shipped();
     Setup {
         datacenters: vec![nodes],
         faults: vec![fault],
