@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use storage::{
-    Entry, EntryId, MemoryStore, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
+    Entry, EntryId, LogOrder, MemoryStore, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
 };
 
 /// The current contents, and the state that survives a crash.
@@ -97,6 +97,10 @@ impl Store for RecordingStore {
 
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError> {
         self.now.entry(shard, id, record)
+    }
+
+    fn log_order(&self) -> Option<&dyn LogOrder> {
+        self.now.log_order()
     }
 
     fn forget(&mut self, shard: u16, actor: u64, through: u64) -> Result<(), StoreError> {

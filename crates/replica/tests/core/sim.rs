@@ -2,6 +2,7 @@
 //!
 //! The simulation records every minted operation, so it can compute each replica's expected state.
 
+mod exchange;
 mod heal;
 mod keyed;
 mod node;
@@ -67,6 +68,8 @@ impl Sim {
         for _ in 0..3 {
             sim.add_node();
         }
+        // So that every profile has some groups, and logs with dead versions.
+        sim.nodes[2].is_bootstrapping = true;
         sim
     }
 

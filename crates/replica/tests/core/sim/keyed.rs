@@ -3,8 +3,9 @@
 use causality::{Clock, Dot};
 use cells::KeyAddress;
 use replica::{Condition, SealedDetail};
-use wire::shard::{OpsResponse, Remaining};
+use wire::shard::{OpsRequest, OpsResponse, Remaining};
 
+use super::exchange::BUDGET;
 use super::{CheckResult, Sim};
 use crate::checks::{Live, live_by_history, touches};
 
@@ -14,29 +15,49 @@ impl Sim {
         let cell = self.random_cell();
         let key = cell.borrow().key;
         let before = self.nodes[receiver].replica.whole_clock();
-        let Some(given) = self.request_key(receiver, source, key)? else { return Ok(()) };
-        let OpsResponse::Groups { mut groups, rest, horizon, sealed } = given else {
-            return Ok(());
-        };
-        if groups.iter().any(|group| !touches(group.cell.borrow(), key)) {
-            return Err(format!("asked for {key:?}, given {groups:?}"));
+        let mut given = self.request_key(receiver, source, key)?;
+        if let OpsResponse::Dots { sealed: Some(sealed), .. }
+        | OpsResponse::Groups { sealed: Some(sealed), .. } = &given
+        {
+            self.learn_sealed(receiver, sealed)?;
         }
-        if let Some(sealed) = sealed {
-            self.learn_sealed(receiver, &sealed)?;
-        }
-        self.mutate_groups(&mut groups);
         let expected = self.expected(receiver, source, key, before);
-        self.apply_groups(receiver, source, horizon, &groups, true)?;
-        let now = self.nodes[receiver].replica.whole_clock();
-        let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
-        let is_whole = rest == Remaining::Nothing && is_taken;
+        let is_whole = match &mut given {
+            OpsResponse::Dots { dots, horizon, .. } => {
+                if dots.dots().any(|dot| !touches(self.ops[&dot].cell.borrow(), key)) {
+                    return Err(format!("asked for {key:?}, told {dots:?}"));
+                }
+                self.take_horizon(receiver, *horizon)?;
+                self.fetch_named(receiver, source, dots)?;
+                self.nodes[receiver].replica.whole_clock().covers(dots)
+            }
+            OpsResponse::Groups { groups, rest, horizon, .. } => {
+                if groups.iter().any(|group| !touches(group.cell.borrow(), key)) {
+                    return Err(format!("asked for {key:?}, given {groups:?}"));
+                }
+                self.mutate_groups(groups);
+                self.apply_groups(receiver, source, *horizon, groups, true)?;
+                let now = self.nodes[receiver].replica.whole_clock();
+                let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
+                *rest == Remaining::Nothing && is_taken
+            }
+            OpsResponse::SnapshotNeeded | OpsResponse::SealedNeeded => false,
+        };
         if self.profile.lossy || !is_whole || !self.is_serving(receiver) {
             return Ok(());
         }
         self.check_key(receiver, key, &expected)
     }
 
-    fn is_serving(&self, at: usize) -> bool {
+    /// Takes the source's log up to the last of some dots: a read waits no longer.
+    fn fetch_named(&mut self, receiver: usize, source: usize, dots: &Clock) -> CheckResult {
+        let mut backlog = self.read_backlog(receiver, source)?;
+        let last = backlog.ops.iter().rposition(|op| dots.contains(op.dot));
+        backlog.ops.truncate(last.map_or(0, |last| last + 1));
+        self.apply_backlog(receiver, source, &backlog, true)
+    }
+
+    pub(super) fn is_serving(&self, at: usize) -> bool {
         self.nodes[at].replica.condition() == Condition::Serving
     }
 
@@ -45,15 +66,16 @@ impl Sim {
         receiver: usize,
         source: usize,
         key: KeyAddress<'_>,
-    ) -> Result<Option<OpsResponse>, String> {
+    ) -> Result<OpsResponse, String> {
+        let budget = if self.takes_in_order(receiver) { OpsRequest::DOTS_ONLY } else { BUDGET };
         for detail in [SealedDetail::Hash, SealedDetail::Whole] {
             let requester = &self.nodes[receiver].replica;
             let (wanted, keys) =
-                (requester.groups_request(1 << 20, detail), requester.key_sums([key]));
+                (requester.groups_request(budget, detail), requester.key_sums([key]));
             let node = &mut self.nodes[source];
             match node.replica.serve_key_groups(&mut node.store, &wanted, &keys) {
                 Ok(OpsResponse::SealedNeeded) => {}
-                Ok(given) => return Ok(Some(given)),
+                Ok(given) => return Ok(given),
                 Err(error) => return Err(format!("serve key groups: {error}")),
             }
         }

@@ -1,9 +1,8 @@
 //! The random steps. Each fails on an unexpected error.
 
-use causality::{Actor, Clock, Dot, Dots, Millis, Sealed};
-use cells::{Change, KeyAddress, OwnedBody};
-use replica::{Mutation, ReplicaError, Scrubbed, SealedDetail};
-use wire::shard::{Group, OpsResponse};
+use causality::{Actor, Dot, Dots, Sealed};
+use cells::{Change, KeyAddress};
+use replica::{Mutation, ReplicaError, Scrubbed};
 
 use super::{CheckResult, Sim, Step};
 
@@ -158,120 +157,12 @@ impl Sim {
         Ok(())
     }
 
-    fn mutate_context(&mut self, at: usize, removed: &[Dot]) {
+    pub(super) fn mutate_context(&mut self, at: usize, removed: &[Dot]) {
         if self.mutation == Some(Mutation::ContextCountsAsApplied) {
             let replica = &mut self.nodes[at].replica;
             let mut clock = replica.clock().clone();
             removed.iter().for_each(|dot| _ = clock.insert(*dot));
             replica.overwrite_clock(clock);
-        }
-    }
-
-    fn exchange_some(&mut self) -> CheckResult {
-        let Some((receiver, source)) = self.some_pair() else { return Ok(()) };
-        let is_cut = self.rng.u8(0..10) < 3;
-        self.exchange(receiver, source, is_cut).map(|_| ())
-    }
-
-    /// One request and its answer; true when the receiver needs a snapshot sync instead.
-    pub fn exchange(
-        &mut self,
-        receiver: usize,
-        source: usize,
-        is_cut: bool,
-    ) -> Result<bool, String> {
-        let budget = if is_cut { 1 } else { 1 << 20 };
-        let mut wanted = self.nodes[receiver].replica.groups_request(budget, SealedDetail::Hash);
-        let mut given = self.serve(source, &wanted)?;
-        if given == OpsResponse::SealedNeeded {
-            wanted = self.nodes[receiver].replica.groups_request(budget, SealedDetail::Whole);
-            given = self.serve(source, &wanted)?;
-        }
-        let OpsResponse::Groups { mut groups, horizon, sealed, .. } = given else {
-            return Ok(true);
-        };
-        if let Some(sealed) = sealed {
-            self.learn_sealed(receiver, &sealed)?;
-        }
-        if is_cut {
-            groups.truncate(self.rng.usize(0..=groups.len()));
-        }
-        self.mutate_groups(&mut groups);
-        self.apply_groups(receiver, source, horizon, &groups, is_cut)?;
-        Ok(false)
-    }
-
-    fn serve(
-        &mut self,
-        source: usize,
-        wanted: &wire::shard::OpsRequest,
-    ) -> Result<OpsResponse, String> {
-        let node = &mut self.nodes[source];
-        let given = node.replica.serve_groups(&mut node.store, wanted);
-        given.map_err(|error| format!("serve groups: {error}"))
-    }
-
-    pub(super) fn apply_groups(
-        &mut self,
-        receiver: usize,
-        source: usize,
-        horizon: Millis,
-        groups: &[Group],
-        is_cut: bool,
-    ) -> CheckResult {
-        let now = self.clock_of(receiver);
-        let theirs = self.nodes[source].replica.clock().clone();
-        let node = &mut self.nodes[receiver];
-        let before = node.replica.clock().clone();
-        let taken = node.replica.apply_groups(&mut node.store, now, horizon, groups);
-        self.note(|| format!("node {receiver} takes from {source}: {groups:?}: {taken:?}"));
-        match taken {
-            Ok(_) => {}
-            Err(ReplicaError::Quarantined) => return Ok(()),
-            // A loss, or a horizon that this node's clock does not allow yet.
-            Err(ReplicaError::NoEvidence { dots }) => self.explain_no_evidence(receiver, &dots)?,
-            Err(error) => return Err(format!("take: {error}")),
-        }
-        for member in groups.iter().flat_map(|group| &group.members) {
-            self.mutate_context(receiver, &member.removed);
-        }
-        self.mutate_clock(receiver, &before, &theirs, is_cut);
-        Ok(())
-    }
-
-    fn explain_no_evidence(&self, receiver: usize, dots: &[Dot]) -> CheckResult {
-        // The evidence may be an operation of a frozen actor, which cannot be applied yet.
-        let is_frozen = self.nodes[receiver].replica.frozen_actors().next().is_some();
-        let expires = |dot: &Dot| match &self.ops[dot].body {
-            OwnedBody::Insert { expiry, .. } => {
-                expiry.is_some() && self.ops[dot].cell.borrow().has_fixed_expiry()
-            }
-            _ => false,
-        };
-        if self.profile.lossy || is_frozen || dots.iter().all(expires) {
-            return Ok(());
-        }
-        Err(format!("no evidence for {dots:?} without any loss"))
-    }
-
-    /// Splits groups, to expose the mutation that skips the evidence check.
-    pub(super) fn mutate_groups(&mut self, groups: &mut [Group]) {
-        if self.mutation == Some(Mutation::DeadNeedsNoEvidence) && !self.profile.lossy {
-            for group in groups {
-                group.members.retain(|_| self.rng.u8(0..10) < 7);
-            }
-        }
-    }
-
-    fn mutate_clock(&mut self, receiver: usize, before: &Clock, theirs: &Clock, is_cut: bool) {
-        let replica = &mut self.nodes[receiver].replica;
-        let mut joined = replica.clock().clone();
-        joined.union(theirs);
-        match self.mutation {
-            Some(Mutation::ClockJoinedAtEnd) if is_cut => replica.overwrite_clock(before.clone()),
-            Some(Mutation::ClockJoinedUnseen) if is_cut => replica.overwrite_clock(joined),
-            Some(Mutation::TruncatedMeansSuperseded) => replica.overwrite_clock(joined),
-            _ => {}
         }
     }
 
@@ -338,6 +229,7 @@ impl Sim {
         let sealed = self.nodes[contact].replica.retired();
         self.add_node();
         let at = self.nodes.len() - 1;
+        self.nodes[at].is_bootstrapping = true;
         self.note(|| format!("node {at} joins"));
         self.abandon_rounds();
         self.learn_sealed(at, &sealed)?;
