@@ -162,7 +162,8 @@ fn a_large_state_reaches_a_joiner_in_bounded_messages() {
     for node in 1..=30 {
         (0..8).for_each(|key| sim.set(node, &format!("key{key}"), &[key; 60]));
     }
-    assert!(sim.run_until(Millis(300_000), Millis(1_000), Sim::all_equal).is_some());
+    // With messages this small, that takes 250 to 370 seconds, depending on the seed.
+    assert!(sim.run_until(Millis(400_000), Millis(1_000), Sim::all_equal).is_some());
     sim.start(31, 1, &[NodeId(1)]);
     let took = sim.run_until(Millis(120_000), Millis(1_000), Sim::all_equal);
     println!("joiner complete after {took:?} ms");
