@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use causality::NodeId;
 use gossip::{Body, Config, Generation, Millis, Version};
 
-use crate::sim::{CLUSTER, Net, Sim};
+use crate::network::{CLUSTER, Net};
+use crate::sim::Sim;
 use crate::{is_large_run, seeds};
 
 /// Small bounds, so that every split and page is exercised by a handful of nodes.
@@ -118,9 +119,9 @@ fn equal_state_costs_a_constant_number_of_bytes() {
             sim.all_equal() && sim.all_alive() && sim.nodes().iter().all(is_quiet)
         });
         assert!(settled.is_some(), "{count} nodes never became quiet");
-        sim.tap = Some(Vec::new());
+        sim.watcher.tap = Some(Vec::new());
         sim.run(Millis(10_000));
-        let sent = sim.tap.take().unwrap();
+        let sent = sim.watcher.tap.take().unwrap();
         let is_syn = |body: &Body| matches!(body, Body::Hash { .. } | Body::Syn { .. });
         let syns = sent.iter().filter(|message| is_syn(&message.body)).count();
         assert_eq!(syns, 10 * 3 * count as usize, "three hashes per node and round");

@@ -1,13 +1,16 @@
 //! The trace is determined by the seed.
 
+use std::hash::{DefaultHasher, Hasher};
+
 use gossip::Millis;
 
+use crate::network::Net;
 use crate::seeds;
-use crate::sim::{Net, Sim};
+use crate::sim::Sim;
 
 fn trace(seed: u64) -> u64 {
     let mut sim = Sim::cluster(seed, 12);
-    sim.record_trace();
+    sim.watcher.trace = Some(DefaultHasher::new());
     sim.net = Net { loss_percent: 10, duplicate_percent: 10, stray_percent: 5, ..Net::HEALTHY };
     for turn in 0..30_u32 {
         let node = sim.rng.u32(1..=12);
@@ -20,7 +23,7 @@ fn trace(seed: u64) -> u64 {
         }
         sim.run(Millis(1_500));
     }
-    sim.trace_hash()
+    sim.watcher.trace.unwrap().finish()
 }
 
 #[test]

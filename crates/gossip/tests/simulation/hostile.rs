@@ -6,8 +6,8 @@ use gossip::{
     Incarnation, Message, Millis, Output, Page, ProbeId, Rumor, StateHash, Version,
 };
 
+use crate::network::CLUSTER;
 use crate::seeds;
-use crate::sim::CLUSTER;
 
 struct Fuzzer {
     rng: fastrand::Rng,

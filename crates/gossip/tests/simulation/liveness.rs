@@ -3,14 +3,15 @@
 use causality::NodeId;
 use gossip::{Liveness, Millis};
 
-use crate::sim::{Net, Observation, Sim};
+use crate::network::Net;
+use crate::sim::{Observation, Sim};
 use crate::{is_large_run, seeds};
 
 fn warm(seed: u64, count: u32) -> Sim {
     let mut sim = Sim::cluster(seed, count);
     let took = sim.run_until(Millis(300_000), Millis(500), Sim::all_alive);
     assert!(took.is_some(), "seed {seed}: {count} nodes never saw each other alive");
-    sim.observations.clear();
+    sim.watcher.observations.clear();
     sim
 }
 
@@ -31,7 +32,8 @@ fn all_nodes_detect_a_failure_within_15_seconds() {
                 .run_until(Millis(15_000), Millis(100), |sim| sim.all_see(count, Liveness::Down));
             assert!(took.is_some(), "seed {seed}: {count} nodes do not all know");
             slowest = slowest.max(took.unwrap());
-            let wrong = sim.observations.iter().filter(is_down).find(|o| o.subject.node.0 != count);
+            let wrong =
+                sim.watcher.observations.iter().filter(is_down).find(|o| o.subject.node.0 != count);
             assert_eq!(wrong, None, "seed {seed}: a live node was declared down");
         }
         println!("{count} nodes: all detect a failure within {slowest:?}");
@@ -45,10 +47,10 @@ fn no_live_node_is_declared_down_at_5_percent_loss() {
         sim.net = Net { loss_percent: 5, duplicate_percent: 1, ..Net::HEALTHY };
         sim.run(Millis(600_000));
         let suspicions =
-            sim.observations.iter().filter(|o| o.liveness == Liveness::Suspect).count();
+            sim.watcher.observations.iter().filter(|o| o.liveness == Liveness::Suspect).count();
         println!("seed {seed}: {suspicions} suspicions, all refuted or pending");
         assert!(suspicions > 0, "the loss was too mild to test anything");
-        assert_eq!(sim.observations.iter().find(is_down), None, "seed {seed}");
+        assert_eq!(sim.watcher.observations.iter().find(is_down), None, "seed {seed}");
     }
 }
 
@@ -60,8 +62,8 @@ fn no_live_node_is_declared_down_at_25_percent_loss() {
     let mut sim = warm(1, 150);
     sim.net = Net { loss_percent: 25, ..Net::HEALTHY };
     sim.run(Millis(60_000));
-    assert!(sim.observations.iter().any(|o| o.liveness == Liveness::Suspect));
-    assert_eq!(sim.observations.iter().find(is_down), None);
+    assert!(sim.watcher.observations.iter().any(|o| o.liveness == Liveness::Suspect));
+    assert_eq!(sim.watcher.observations.iter().find(is_down), None);
 }
 
 #[test]
@@ -76,8 +78,12 @@ fn a_slow_node_causes_suspicion_but_no_node_is_declared_down() {
             sim.run(Millis(60_000));
             let healthy = sim.gossip(1).health();
             assert!(healthy <= 1, "seed {seed}, {count} nodes: a healthy node scores {healthy}");
-            assert!(sim.observations.iter().any(|o| o.liveness == Liveness::Suspect));
-            assert_eq!(sim.observations.iter().find(is_down), None, "seed {seed}, {count} nodes");
+            assert!(sim.watcher.observations.iter().any(|o| o.liveness == Liveness::Suspect));
+            assert_eq!(
+                sim.watcher.observations.iter().find(is_down),
+                None,
+                "seed {seed}, {count} nodes"
+            );
         }
     }
 }
@@ -91,7 +97,8 @@ fn a_paused_node_refutes_on_resume_and_declares_no_peer_down() {
         assert!(sim.all_see(4, Liveness::Down), "seed {seed}");
         let back = sim.run_until(Millis(12_000), Millis(100), Sim::all_alive);
         assert!(back.is_some(), "seed {seed}: it does not come back");
-        let accused = sim.observations.iter().filter(is_down).find(|o| o.observer == NodeId(4));
+        let accused =
+            sim.watcher.observations.iter().filter(is_down).find(|o| o.observer == NodeId(4));
         assert_eq!(accused, None, "seed {seed}: the paused node declared a peer down");
     }
 }
@@ -126,10 +133,11 @@ fn an_isolated_node_recovers() {
 fn a_replayed_heartbeat_does_not_mark_an_unknown_node_alive() {
     let mut sim = Sim::cluster(2, 2);
     // Replay one message of node 1, which does not prove that it is alive.
-    sim.tap = Some(Vec::new());
+    sim.watcher.tap = Some(Vec::new());
     sim.cut(|node| u8::try_from(node).unwrap());
     sim.run(Millis(1_500));
-    let first = sim.tap.take().unwrap().into_iter().find(|m| m.sender.node == NodeId(1)).unwrap();
+    let first =
+        sim.watcher.tap.take().unwrap().into_iter().find(|m| m.sender.node == NodeId(1)).unwrap();
     for _ in 0..10 {
         sim.handle(NodeId(2), gossip::Event::Received(first.clone()));
     }

@@ -9,6 +9,7 @@ mod determinism;
 mod hostile;
 mod liveness;
 mod membership;
+mod network;
 mod sim;
 
 // Use the server's allocator: with the system one, a fifth of the test time goes to allocation.

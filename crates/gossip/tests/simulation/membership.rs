@@ -7,8 +7,9 @@ use gossip::{
     Millis, Output, Rumor,
 };
 
+use crate::network::{CLUSTER, Net};
 use crate::seeds;
-use crate::sim::{CLUSTER, Net, Sim};
+use crate::sim::Sim;
 
 fn peers(count: u32) -> Vec<NodeId> {
     (1..=count).map(NodeId).collect()
@@ -23,7 +24,7 @@ fn a_restart_replaces_the_old_generation_for_good() {
         sim.run(Millis(20_000));
         sim.start(3, 2, &peers(8));
         sim.set(3, "new", b"2");
-        sim.observations.clear();
+        sim.watcher.observations.clear();
         // Messages of the first generation keep arriving for a minute.
         sim.run(Millis(90_000));
         let settled =
@@ -35,7 +36,7 @@ fn a_restart_replaces_the_old_generation_for_good() {
             assert_eq!(gossip.get(NodeId(3), "new").map(|v| &**v), Some(&b"2"[..]), "seed {seed}");
         }
         let old = Identity { node: NodeId(3), generation: Generation(1) };
-        let revived = sim.observations.iter().find(|o| {
+        let revived = sim.watcher.observations.iter().find(|o| {
             o.subject == old && o.liveness == Liveness::Alive && o.at > Millis(1_030_000)
         });
         assert_eq!(revived, None, "seed {seed}: the old generation came back");
@@ -83,13 +84,13 @@ fn a_removed_node_is_never_relearned() {
         sim.handle(NodeId(node), Event::PeerRemoved(NodeId(6)));
     }
     // Node 5 has not heard of the removal and gossips about node 6.
-    sim.tap = Some(Vec::new());
+    sim.watcher.tap = Some(Vec::new());
     sim.run(Millis(120_000));
     let wants = |message: &Message| {
         let Body::SynAck { wanted, .. } = &message.body else { return false };
         wanted.iter().any(|digest| digest.identity.node == NodeId(6))
     };
-    assert!(!sim.tap.take().unwrap().iter().any(wants), "a removed node was requested");
+    assert!(!sim.watcher.tap.take().unwrap().iter().any(wants), "a removed node was requested");
     for node in 1..=4 {
         assert_eq!(sim.gossip(node).get(NodeId(6), "key"), None);
         assert!(sim.gossip(node).peers().all(|(peer, _)| peer != NodeId(6)));
@@ -154,5 +155,5 @@ fn a_second_process_with_the_same_id_is_reported() {
     sim.start(4, 1, &peers(3));
     sim.run(Millis(10_000));
     let seen = Identity { node: NodeId(4), generation: Generation(2) };
-    assert!(sim.others.contains(&(NodeId(4), Output::IdentityTaken { seen })));
+    assert!(sim.watcher.others.contains(&(NodeId(4), Output::IdentityTaken { seen })));
 }

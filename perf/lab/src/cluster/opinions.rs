@@ -6,20 +6,22 @@ use gossip::Liveness;
 
 #[derive(Debug)]
 pub(crate) struct Opinions {
+    /// One more than the highest node id.
     count: usize,
     /// By observer, then by subject.
     table: Vec<Liveness>,
     suspects: Vec<u32>,
     downs: Vec<u32>,
     /// (time, node) for each time that a node went from alive everywhere to suspected.
-    pub(crate) suspected: Vec<(u64, usize)>,
+    pub(crate) suspected: Vec<(u64, u32)>,
     /// (time, node) for each time that a first observer declared a node down.
-    pub(crate) declared_down: Vec<(u64, usize)>,
+    pub(crate) declared_down: Vec<(u64, u32)>,
 }
 
 impl Opinions {
-    /// All nodes start as alive.
-    pub(crate) fn new(count: usize) -> Self {
+    /// Nodes 1 to `last` start as alive.
+    pub(crate) fn new(last: usize) -> Self {
+        let count = last + 1;
         Self {
             count,
             table: vec![Liveness::Alive; count * count],
@@ -30,37 +32,40 @@ impl Opinions {
         }
     }
 
-    pub(crate) fn change(&mut self, now: u64, observer: usize, subject: usize, opinion: Liveness) {
-        match std::mem::replace(&mut self.table[observer * self.count + subject], opinion) {
+    pub(crate) fn change(&mut self, now: u64, observer: u32, subject: u32, opinion: Liveness) {
+        let at = subject as usize;
+        match std::mem::replace(&mut self.table[observer as usize * self.count + at], opinion) {
             Liveness::Unknown | Liveness::Alive => {}
-            Liveness::Suspect => self.suspects[subject] -= 1,
-            Liveness::Down => self.downs[subject] -= 1,
+            Liveness::Suspect => self.suspects[at] -= 1,
+            Liveness::Down => self.downs[at] -= 1,
         }
         match opinion {
             Liveness::Unknown | Liveness::Alive => {}
             Liveness::Suspect => {
-                if self.suspects[subject] == 0 && self.downs[subject] == 0 {
+                if self.suspects[at] == 0 && self.downs[at] == 0 {
                     self.suspected.push((now, subject));
                 }
-                self.suspects[subject] += 1;
+                self.suspects[at] += 1;
             }
             Liveness::Down => {
-                if self.downs[subject] == 0 {
+                if self.downs[at] == 0 {
                     self.declared_down.push((now, subject));
                 }
-                self.downs[subject] += 1;
+                self.downs[at] += 1;
             }
         }
     }
 
     /// Drops the opinions of a stopped node.
-    pub(crate) fn forget_observer(&mut self, observer: usize) {
-        (0..self.count).for_each(|subject| self.change(0, observer, subject, Liveness::Alive));
+    pub(crate) fn forget_observer(&mut self, observer: u32) {
+        for subject in (0..).take(self.count) {
+            self.change(0, observer, subject, Liveness::Alive);
+        }
     }
 
     /// Whether at least `count` running nodes consider the subject down.
-    pub(crate) fn is_down_for(&self, subject: usize, count: usize) -> bool {
-        self.downs[subject] as usize >= count
+    pub(crate) fn is_down_for(&self, subject: u32, count: usize) -> bool {
+        self.downs[subject as usize] as usize >= count
     }
 }
 

@@ -5,6 +5,7 @@
 //! If each message arrives with probability p, the informed fraction k grows logistically: `dk/dt =
 //! f (p^3 + p^4) k (1 - k)`. Reaching all N nodes takes about `ln(N^2) / (f (p^3 + p^4))` rounds.
 
+use gossip::Millis;
 use sim::{Line, Plot, Scale};
 
 use crate::Size;
@@ -109,7 +110,7 @@ fn judge(size: Size, count: usize, spread: &Spread, section: &mut Section) {
 
 fn by_loss(size: Size, section: &mut Section) {
     let count = if size == Size::Full { 300 } else { 40 };
-    let losses: &[u32] = if size == Size::Full { &[0, 5, 10, 20, 30] } else { &[0, 30] };
+    let losses: &[u8] = if size == Size::Full { &[0, 5, 10, 20, 30] } else { &[0, 30] };
     let mut lines = Vec::new();
     let mut rows: Vec<Row> =
         losses.iter().map(|loss| vec![("messages lost", format!("{loss} %"))]).collect();
@@ -117,7 +118,7 @@ fn by_loss(size: Size, section: &mut Section) {
         let mut cluster = start(count, fanout);
         let mut points = Vec::new();
         for (loss, row) in losses.iter().zip(&mut rows) {
-            cluster.lost_percent = f64::from(*loss);
+            cluster.net.loss_percent = *loss;
             let spread = spread(&mut cluster, count, 5);
             let expected = model(count, fanout, f64::from(*loss) / 100.0);
             row.extend([(name, number(mean(&spread.all))), ("model", number(expected))]);
@@ -145,17 +146,17 @@ fn all_at_once(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     for &count in counts {
         let mut cluster = start(count, DEFAULT_FANOUT);
-        cluster.traffic = Traffic::default();
-        (0..count).for_each(|at| cluster.write(at, b"all at once"));
-        let began = cluster.now();
-        let is_done = cluster.run_until(began + 10 * TIMEOUT_MS, |cluster| {
-            cluster.now().is_multiple_of(50) && cluster.is_equal()
+        cluster.watcher.traffic = Traffic::default();
+        cluster.nodes().into_iter().for_each(|node| cluster.write(node, b"all at once"));
+        let began = cluster.now.0;
+        let took = cluster.run_until(Millis(10 * TIMEOUT_MS), Millis(1), |cluster| {
+            cluster.now.0.is_multiple_of(50) && cluster.all_equal()
         });
-        assert!(is_done, "{count} nodes converge");
-        let spent = cluster.traffic;
+        assert!(took.is_some(), "{count} nodes converge");
+        let spent = cluster.watcher.traffic;
         rows.push(vec![
             ("nodes", whole(count as u64)),
-            ("rounds to converge", number((cluster.now() - began) as f64 / ROUND_MS as f64)),
+            ("rounds to converge", number((cluster.now.0 - began) as f64 / ROUND_MS as f64)),
             ("exchange per node", bytes(spent.exchange_bytes as f64 / count as f64)),
             ("messages per node", number(spent.exchange_messages as f64 / count as f64)),
         ]);
@@ -170,34 +171,35 @@ fn start(count: usize, fanout: usize) -> Cluster {
     // No node dies here, and start-up announcements are long over.
     config.rumor_count_max = 0;
     let mut cluster = Cluster::warm(SEED, count, &config);
-    cluster.run(3 * ROUND_MS);
+    cluster.run(Millis(3 * ROUND_MS));
     cluster
 }
 
 /// Writes `changes` values at random nodes, one at a time, and measures how each spreads.
 fn spread(cluster: &mut Cluster, count: usize, changes: u32) -> Spread {
     let mut spread = Spread { nearly: Vec::new(), all: Vec::new(), exchange: 0.0, idle: 0.0 };
-    cluster.traffic = Traffic::default();
-    let began = cluster.now();
+    cluster.watcher.traffic = Traffic::default();
+    let began = cluster.now.0;
     for _ in 0..changes {
-        let origin = cluster.rng.usize(..count);
+        let origin = cluster.nodes()[cluster.rng.usize(..count)];
         // Write at a random offset within the round.
         let pause = cluster.rng.u64(..ROUND_MS);
-        cluster.run(pause);
-        let written = cluster.now();
+        cluster.run(Millis(pause));
+        let written = cluster.now.0;
         // Use the time as the value, so that every write is a change.
         cluster.write(origin, &written.to_be_bytes());
-        let is_known = cluster.run_until(written + TIMEOUT_MS, |f| f.learned().len() == count - 1);
-        assert!(is_known, "a change is known to {} of {count} nodes", cluster.learned().len() + 1);
-        let learned = cluster.learned();
+        let is_known = |cluster: &Cluster| cluster.watcher.learned.len() == count - 1;
+        let took = cluster.run_until(Millis(TIMEOUT_MS), Millis(1), is_known);
+        let learned = &cluster.watcher.learned;
+        assert!(took.is_some(), "a change is known to {} of {count} nodes", learned.len() + 1);
         // `learned` excludes the writer and is indexed from 0, hence the `- 2`.
         let nearly = (count * 999).div_ceil(1_000).max(2) - 2;
-        let rounds = |at: u64| (at - written) as f64 / ROUND_MS as f64;
+        let rounds = |at: Millis| (at.0 - written) as f64 / ROUND_MS as f64;
         spread.nearly.push(rounds(learned[nearly]));
         spread.all.push(rounds(learned[count - 2]));
     }
-    let spent = cluster.traffic;
-    let seconds = (cluster.now() - began) as f64 / 1_000.0;
+    let spent = cluster.watcher.traffic;
+    let seconds = (cluster.now.0 - began) as f64 / 1_000.0;
     spread.exchange = spent.exchange_bytes as f64 / count as f64 / f64::from(changes);
     spread.idle = spent.idle_bytes() as f64 / count as f64 / seconds;
     spread

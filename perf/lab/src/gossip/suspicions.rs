@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gossip::Millis;
 use sim::{Line, Plot};
 
 use crate::Size;
@@ -19,7 +20,7 @@ pub(crate) fn run(size: Size, section: &mut Section) {
 }
 
 fn under_loss(size: Size, section: &mut Section) {
-    let cases: &[(usize, u32)] = match size {
+    let cases: &[(usize, u8)] = match size {
         Size::Full => &[(300, 0), (300, 1), (300, 5), (300, 10), (300, 20), (300, 30), (1_000, 5)],
         Size::Small => &[(50, 0), (50, 30), (50, 5)],
     };
@@ -35,11 +36,11 @@ fn under_loss(size: Size, section: &mut Section) {
         MEMORY.reset_peak_usage();
         let began = cpu_time();
         let mut cluster = Cluster::warm(SEED, count, &defaults());
-        cluster.lost_percent = f64::from(loss);
-        cluster.run(minutes * 60_000);
-        let suspicions = cluster.opinions.suspected.len();
-        let deaths = cluster.opinions.declared_down.len();
-        let traffic = cluster.traffic.bytes as f64 / count as f64 / (minutes * 60) as f64;
+        cluster.net.loss_percent = loss;
+        cluster.run(Millis(minutes * 60_000));
+        let suspicions = cluster.watcher.opinions.suspected.len();
+        let deaths = cluster.watcher.opinions.declared_down.len();
+        let traffic = cluster.watcher.traffic.bytes as f64 / count as f64 / (minutes * 60) as f64;
         rows.push(vec![
             ("nodes", whole(count as u64)),
             ("messages lost", format!("{loss} %")),
@@ -97,11 +98,13 @@ fn when_slow(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     for &delay_ms in delays {
         let mut cluster = Cluster::warm(SEED, count, &defaults());
-        (0..slow_count).for_each(|at| cluster.slow_down(at, delay_ms));
-        cluster.run(minutes * 60_000);
-        let of_slow =
-            |list: &[(u64, usize)]| list.iter().filter(|(_, at)| *at < slow_count).count();
-        let (suspected, declared) = (&cluster.opinions.suspected, &cluster.opinions.declared_down);
+        (1..).take(slow_count).for_each(|node| cluster.slow_down(node, delay_ms));
+        cluster.run(Millis(minutes * 60_000));
+        let of_slow = |list: &[(u64, u32)]| {
+            list.iter().filter(|(_, node)| *node as usize <= slow_count).count()
+        };
+        let (suspected, declared) =
+            (&cluster.watcher.opinions.suspected, &cluster.watcher.opinions.declared_down);
         let slow = of_slow(suspected);
         rows.push(vec![
             ("added delay", format!("{} ms", whole(delay_ms))),
@@ -124,17 +127,16 @@ fn when_paused(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     for &span in spans {
         let mut cluster = Cluster::warm(SEED, count, &defaults());
-        cluster.run(5_000);
+        cluster.run(Millis(5_000));
         let (mut suspected, mut declared, mut wrongly) = (0, 0, 0);
-        for pause in 0..pauses {
-            let sleeper = pause % count;
-            cluster.opinions.suspected.clear();
-            cluster.opinions.declared_down.clear();
-            cluster.pause(sleeper, span * 1_000);
-            cluster.run(span * 1_000 + 15_000);
-            let new_suspected = &cluster.opinions.suspected;
-            let new_declared = &cluster.opinions.declared_down;
-            let is_it = |(_, subject): &&(u64, usize)| *subject == sleeper;
+        for sleeper in (1..).take(pauses) {
+            cluster.watcher.opinions.suspected.clear();
+            cluster.watcher.opinions.declared_down.clear();
+            cluster.pause(sleeper, Millis(span * 1_000));
+            cluster.run(Millis(span * 1_000 + 15_000));
+            let new_suspected = &cluster.watcher.opinions.suspected;
+            let new_declared = &cluster.watcher.opinions.declared_down;
+            let is_it = |(_, subject): &&(u64, u32)| *subject == sleeper;
             suspected += usize::from(new_suspected.iter().any(|one| is_it(&one)));
             declared += usize::from(new_declared.iter().any(|one| is_it(&one)));
             wrongly += new_declared.iter().filter(|one| !is_it(one)).count();
