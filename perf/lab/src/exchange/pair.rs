@@ -3,10 +3,13 @@
 use causality::{Actor, Dot, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
-use replica::{KnownRows, Page, Replica, SealedDetail, Settings};
+use replica::{Applied, KnownRows, Page, Replica, SealedDetail, Settings};
 use storage::{MemoryStore, Store};
-use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining, SnapshotId};
-use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
+use wire::shard::{CellsRequest, Detail, OpsRequest, OpsResponse, SnapshotId};
+use wire::{
+    After, Batch, Encoder, FrameLimit, LogPage, Message, PageEnd, Parts, ProtocolVersion,
+    RequestId, ShardId, ShardOps, ShardQuery,
+};
 
 use super::Cost;
 
@@ -17,8 +20,13 @@ pub(super) const DATA_SIZE: u64 = (KEY_SIZE + 1 + VALUE_SIZE) as u64;
 const NOW: Millis = Millis(1_700_000_000_000);
 const SHARD: ShardId = ShardId(3);
 const REQUEST: RequestId = RequestId(77);
-/// The byte budget of one response.
+/// The request id of the exchange, whose answers no call waits for.
+const UNAWAITED: RequestId = RequestId(0);
+const INCARNATION: Incarnation = Incarnation(200_000_000);
+/// The byte budget of one list of cells.
 const BUDGET: u32 = 1 << 20;
+/// The byte budget of one page of the log, within a datacenter.
+const LOG_BUDGET: u32 = 256 << 10;
 const PAGE_SIZE: usize = 256 << 10;
 
 /// Which rows of a snapshot are sent.
@@ -78,27 +86,21 @@ impl Pair {
         }
     }
 
-    /// Repairs by clock: the receiver sends its clock, the source sends what is missing.
+    /// Repairs by clock, as nodes do whose hashes differ: the receiver sends its clock, is told the
+    /// dots that it lacks, and then asks for pages of the source's log.
     pub(super) fn compare_clocks(&mut self, missing: u64) -> Cost {
-        let (shard, request) = (SHARD, REQUEST);
+        let (shard, request) = (SHARD, UNAWAITED);
+        let query = self.receiver.replica.groups_request(OpsRequest::DOTS_ONLY, SealedDetail::Hash);
+        let Side { replica, store, .. } = &mut self.source;
+        let response = replica.serve_dots(store, &query, None).expect("the store is in memory");
+        self.receiver.send(&Message::OpsRequest { shard, request, query });
+        self.source.send(&Message::OpsResponse { shard, request, response: response.clone() });
+        let OpsResponse::Dots { dots, .. } = response else {
+            panic!("the log has everything: {response:?}")
+        };
         let mut applied = 0;
-        loop {
-            let query = self.receiver.replica.groups_request(BUDGET, SealedDetail::Hash);
-            self.receiver.send(&Message::OpsRequest { shard, request, query: query.clone() });
-            let Side { replica, store, .. } = &mut self.source;
-            let response = replica.serve_groups(store, &query).expect("the source is serving");
-            self.source.send(&Message::OpsResponse { shard, request, response: response.clone() });
-            let OpsResponse::Groups { groups, rest, horizon, .. } = response else {
-                panic!("the log has everything: {response:?}")
-            };
-            let Side { replica, store, .. } = &mut self.receiver;
-            let taken =
-                replica.apply_groups(store, NOW, horizon, &groups).expect("the data is valid");
-            assert_eq!(taken.known_count, 0, "no duplicates are sent");
-            applied += taken.applied.len() as u64;
-            if rest == Remaining::Nothing {
-                break;
-            }
+        while !self.receiver.replica.covers(&dots) {
+            applied += self.fetch_page();
         }
         assert_eq!(applied, missing, "all missing operations arrived");
         let (source, receiver) = (self.source.replica.summary(), self.receiver.replica.summary());
@@ -154,6 +156,24 @@ impl Pair {
         self.take_cost()
     }
 
+    /// Fetches and applies one page of the source's log; returns how many operations it had.
+    fn fetch_page(&mut self) -> u64 {
+        let query = self.receiver.replica.groups_request(LOG_BUDGET, SealedDetail::Hash);
+        let page = self.source.read_page(&query);
+        let Side { replica, store, .. } = &mut self.receiver;
+        let mut count = 0;
+        for op in page.parts.iter().flat_map(|part| part.ops.iter()) {
+            let applied = replica.apply_log_entry(store, NOW, &op).expect("the data is valid");
+            assert_eq!(applied, Applied::Now, "no duplicates are sent");
+            count += 1;
+        }
+        assert!(count > 0, "a page has some of the named operations");
+        let shards = vec![ShardQuery { shard: SHARD, query }];
+        self.receiver.send(&Message::LogRequest { request: REQUEST, shards });
+        self.source.send(&Message::LogResponse { request: REQUEST, page });
+        count
+    }
+
     fn walk(&mut self) -> Vec<HashRange> {
         let (shard, request) = (SHARD, REQUEST);
         let mut walk = self.receiver.replica.start_walk();
@@ -191,7 +211,7 @@ impl Pair {
 
 impl Side {
     fn new(node: u32, value_size: usize) -> Self {
-        let me = Actor::new(NodeId(node), Incarnation(200_000_000));
+        let me = Actor::new(NodeId(node), INCARNATION);
         let mut store = MemoryStore::new();
         let opened = Replica::open(SHARD.0, me, Settings::default(), &mut store);
         let replica = opened.expect("an empty store opens");
@@ -207,6 +227,27 @@ impl Side {
         let column = Family::Register.column(&[]);
         let change = Change { column, removed, insert: Some((payload, None)) };
         self.replica.mint(&mut self.store, NOW, key, change).expect("it is minted").dot
+    }
+
+    /// Builds a page as the node's `log_pages` does. With one writer the dots are in the order of
+    /// the log, and with one write in a unit the page may end after any.
+    fn read_page(&mut self, query: &OpsRequest) -> LogPage {
+        let dots = self.replica.lacking_at(query).expect("no actor is retired");
+        let (mut ops, mut size, mut end) = (Vec::new(), 0, PageEnd::Log);
+        for dot in dots.dots() {
+            if size >= query.budget as usize {
+                end = PageEnd::Mark;
+                break;
+            }
+            let op = self.replica.log_entry(&mut self.store, dot).ok().flatten();
+            let op = op.expect("the log has everything");
+            size += op.size();
+            ops.push(op);
+        }
+        let batch = Batch { shard: SHARD, request: UNAWAITED };
+        let parts = Parts::from_iter([ShardOps::new(batch, After::new(), ops.into())]);
+        let (incarnation, skipped) = (INCARNATION.0, After::new());
+        LogPage { end, incarnation, unordered_at: Millis(0), skipped, parts }
     }
 
     fn send(&mut self, message: &Message) {
