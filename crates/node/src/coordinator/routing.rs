@@ -49,6 +49,10 @@ impl Coordinator {
             self.fail(requester, CallError::EmptyKey);
             return;
         };
+        // No primary will ever be elected for a shard that does not exist.
+        if shard >= cx.topology.shard_count() {
+            return self.fail(requester, CallError::NoOwner);
+        }
         let (needs, deadline) = (Needs::Nothing, cx.deadline());
         let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
         self.enter_turn(cx, shard, &incoming.call);
