@@ -3,7 +3,7 @@
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use node::Mutation;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 /// The error describes the violation.
 type CheckResult = Result<(), String>;
@@ -14,7 +14,7 @@ fn set(value: u64) -> Operation {
 }
 
 fn at(level: Level, key: &str, operation: Operation) -> api::Call {
-    let mut call = call(key, operation);
+    let mut call = near(key, operation);
     (call.read, call.write) = (level, level);
     call
 }
@@ -48,7 +48,7 @@ fn many_restarts(seed: u64, mutation: Option<Mutation>) -> CheckResult {
                 _ => Operation::Increment { by: 1 },
             };
             let key = if at % 4 > 1 { format!("n{}", at % 8) } else { key };
-            let outcome = net.ask(node, call(&key, operation));
+            let outcome = net.ask(node, near(&key, operation));
             check(!matches!(outcome, Outcome::Failed(_)), || {
                 format!("incarnation {incarnation}: {outcome:?}")
             })?;
@@ -83,9 +83,9 @@ fn clocks_and_logs_do_not_grow_with_the_incarnations_of_nodes() {
 fn actors_are_retired_with_many_shards() {
     let mut net = Net::start_with(&[3], 1, |config| config.shard_count = 256);
     for key in 0..10 {
-        assert_eq!(net.ask(id(2), call(&format!("k{key}"), set(1))), Outcome::Done);
+        assert_eq!(net.ask(id(1), call(&format!("k{key}"), set(1))), Outcome::Done);
     }
-    net.restart_as(id(2), 2);
+    net.restart_as(id(1), 2);
     net.run(20_000);
     assert_eq!(metadata_counts(&mut net).0, 0);
 }

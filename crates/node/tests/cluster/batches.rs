@@ -23,7 +23,7 @@ fn batch(net: &mut Net, node: u32, checks: Vec<Check>, parts: Vec<Part>) -> Outc
 }
 
 fn version(net: &mut Net, node: u32, key: &str) -> i64 {
-    match net.ask(id(node), call(key, Operation::Version)) {
+    match net.look(id(node), call(key, Operation::Version)) {
         Outcome::Integer(version) => version,
         other => panic!("{other:?}"),
     }
@@ -151,7 +151,7 @@ fn each_user_has_receipts_and_a_limit_of_its_own() {
         let idempotency_key = Some(IdempotencyKey { user: user.into(), name: vec![name] });
         let parts = vec![part("n", Operation::Increment { by: 1 })];
         let batch = call("n", Operation::Batch(Batch { idempotency_key, ..Batch::of(parts) }));
-        net.ask(id(2), api::Call { order: api::CallOrder::Primary, ..batch })
+        net.ask(id(2), batch)
     };
     let counted = |count: u8| Outcome::Batch(vec![Outcome::Integer(count.into())]);
     let refused = (1..100).find(|name| once(&mut net, "ann", *name) != counted(*name)).unwrap();

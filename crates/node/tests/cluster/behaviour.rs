@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 fn set(value: &str) -> Operation {
     let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
@@ -21,7 +21,7 @@ fn a_quorum_write_reaches_every_node() {
     assert_eq!(net.ask(id(1), call("k", set("v"))), Outcome::Done);
     net.run(50);
     for node in 1..=3 {
-        assert_eq!(net.ask(id(node), call("k", Operation::Get)), value("v"));
+        assert_eq!(net.look(id(node), call("k", Operation::Get)), value("v"));
     }
     assert!(net.is_converged());
 }
@@ -30,8 +30,8 @@ fn a_quorum_write_reaches_every_node() {
 fn a_quorum_read_sees_a_quorum_write_at_once() {
     for seed in 0..200 {
         let mut net = Net::start(&[3], seed);
-        assert_eq!(net.ask(id(1), call("k", set("v"))), Outcome::Done);
-        let mut read = call("k", Operation::Get);
+        assert_eq!(net.ask(id(1), near("k", set("v"))), Outcome::Done);
+        let mut read = near("k", Operation::Get);
         read.read = Level::Quorum;
         assert_eq!(net.ask(id(3), read), value("v"), "seed {seed}");
     }
@@ -80,7 +80,7 @@ fn increments_on_all_sides_of_a_partition_count() {
     net.heal();
     net.run(3_000);
     for node in 1..=3 {
-        assert_eq!(net.ask(id(node), call("n", Operation::Get)), value("60"));
+        assert_eq!(net.look(id(node), call("n", Operation::Get)), value("60"));
     }
 }
 
@@ -95,13 +95,14 @@ fn adds_survive_a_concurrent_removal() {
     let mut again = call("s", add("a"));
     again.write = Level::One;
     assert_eq!(net.ask(id(1), again), Outcome::Integer(0));
+    net.run(2_000);
     assert_eq!(net.ask(id(2), call("s", Operation::Delete)), Outcome::Integer(1));
     assert_eq!(net.ask(id(2), call("s", Operation::SetMembers)), Outcome::Values(vec![]));
     net.heal();
     net.run(3_000);
     let members = Outcome::Values(vec![b"a".to_vec()]);
     for node in 1..=3 {
-        assert_eq!(net.ask(id(node), call("s", Operation::SetMembers)), members);
+        assert_eq!(net.look(id(node), call("s", Operation::SetMembers)), members);
     }
 }
 
@@ -136,7 +137,7 @@ fn each_quorum_needs_every_datacenter_and_local_quorum_only_its_own() {
     assert_matches!(refused, Outcome::Failed(CallError::NotEnoughReplicas { .. }));
     net.heal();
     net.run(3_000);
-    assert_eq!(net.ask(id(5), call("k", Operation::Get)), value("near"));
+    assert_eq!(net.look(id(5), call("k", Operation::Get)), value("near"));
     assert!(net.is_converged());
 }
 
@@ -150,8 +151,8 @@ fn an_expired_key_is_gone_everywhere_and_stays_gone() {
     assert_eq!(net.ask(id(1), call("k", Operation::Get)), value("v"));
     net.run(30_000);
     for node in 1..=3 {
-        assert_eq!(net.ask(id(node), call("k", Operation::Get)), Outcome::Nothing);
-        assert_eq!(net.ask(id(node), call("k", Operation::Exists)), Outcome::Integer(0));
+        assert_eq!(net.look(id(node), call("k", Operation::Get)), Outcome::Nothing);
+        assert_eq!(net.look(id(node), call("k", Operation::Exists)), Outcome::Integer(0));
     }
     assert!(net.is_converged());
 }

@@ -26,7 +26,7 @@ fn start(datacenters: &[u32], seed: u64) -> Net {
 }
 
 fn ordered(operation: impl Into<Operation>) -> Call {
-    Call { order: CallOrder::Primary, ..call(KEY, operation.into()) }
+    call(KEY, operation.into())
 }
 
 fn add(amount: u64) -> Call {

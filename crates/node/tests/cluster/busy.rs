@@ -1,6 +1,6 @@
 //! Long commands: nodes that are busy are neither replaced nor given up.
 
-use api::{Call, CallOrder, Operation, Outcome};
+use api::{Operation, Outcome};
 use node::{Event, Liveness, Mutation, Notice, RoleChange, RoleNotice};
 use wire::Message;
 
@@ -93,7 +93,7 @@ fn followers_that_pause_again_and_again_still_replace_a_silent_primary() {
 fn a_call_waits_for_the_backlog_of_a_long_delay_and_not_for_ever() {
     let mut net = start(None);
     [2, 3].into_iter().for_each(|follower| net.starve(id(follower), true));
-    let write = Call { order: CallOrder::Primary, ..call("key", Operation::Increment { by: 1 }) };
+    let write = call("key", Operation::Increment { by: 1 });
     let request = net.ask_later(id(2), write);
     run_busy(&mut net, 3, &[1, 2], 12_000);
     net.run(4_000);

@@ -15,7 +15,7 @@ use crate::net::{Net, call, id};
 fn set(key: &str, value: &str) -> Call {
     let (value, lifetime) = (value.into(), Lifetime::Forever);
     let operation = Operation::Set { value, lifetime, condition: SetCondition::Always };
-    Call { order: CallOrder::Primary, ..call(key, operation) }
+    call(key, operation)
 }
 
 fn transact(net: &mut Net, at: NodeId, calls: &[Call]) {
@@ -90,7 +90,7 @@ fn writes(message: &Message, key: &str) -> bool {
 }
 
 fn has(net: &mut Net, at: NodeId, key: &str) -> bool {
-    net.ask(at, Call { read: Level::One, ..call(key, Operation::Get) }) != Outcome::Nothing
+    net.look(at, Call { read: Level::One, ..call(key, Operation::Get) }) != Outcome::Nothing
 }
 
 #[test]
@@ -201,7 +201,6 @@ fn on_healthy_links_nothing_is_fetched() {
         net.mutate(mutation);
         net.run(2_000);
         net.sizes.clear();
-        net.keeps_order = true;
         for round in 0..1_000 {
             for node in [1, 4] {
                 net.ask_later(id(node), set(&format!("k{round}"), "v"));

@@ -44,8 +44,8 @@ fn a_value_overwritten_while_it_appears_expired_is_not_resurrected() {
     net.heal();
     net.run(20_000);
     for node in 1..=3 {
-        assert_eq!(net.ask(id(node), one("a", Operation::Get)), Outcome::Nothing);
-        assert_eq!(net.ask(id(node), one("b", Operation::Get)), Outcome::Value(b"new".to_vec()));
+        assert_eq!(net.look(id(node), one("a", Operation::Get)), Outcome::Nothing);
+        assert_eq!(net.look(id(node), one("b", Operation::Get)), Outcome::Value(b"new".to_vec()));
     }
     assert!(net.is_converged());
 }
@@ -70,7 +70,7 @@ fn ttls_are_correct_after_all_clocks_were_ahead() {
     net.run(50_000);
     for node in 1..=3 {
         for key in ["k", "n", "m"] {
-            let value = net.ask(id(node), one(key, Operation::Get));
+            let value = net.look(id(node), one(key, Operation::Get));
             assert!(matches!(value, Outcome::Value(_)), "{key}: {value:?}");
         }
     }

@@ -10,19 +10,15 @@ use node::{Event, Mutation, Notice, Outbox, RunTime};
 use wire::shard::{OpsResponse, Sealing};
 use wire::{Message, RequestId, ShardId};
 
-use crate::net::{Net, call, id};
-
-pub fn ordered(key: &str, operation: Operation) -> Call {
-    Call { order: CallOrder::Primary, ..call(key, operation) }
-}
+use crate::net::{Net, call, id, near};
 
 pub fn add(key: &str, by: i64) -> Call {
-    ordered(key, Operation::Increment { by })
+    call(key, Operation::Increment { by })
 }
 
 pub fn set(key: &str, value: &str) -> Call {
     let (value, lifetime) = (value.into(), Lifetime::Forever);
-    ordered(key, Operation::Set { value, lifetime, condition: SetCondition::Always })
+    call(key, Operation::Set { value, lifetime, condition: SetCondition::Always })
 }
 
 /// A cluster whose first node is primary, and has 100 in `a`.
@@ -89,7 +85,7 @@ fn transaction() -> Call {
         reads,
         keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
     };
-    ordered("a", unit)
+    call("a", unit)
 }
 
 pub fn finish(net: &mut Net, command: node::AtomicCommand) -> Outbox {
@@ -180,7 +176,7 @@ fn a_failed_clear_of_a_whole_keyspace_takes_nothing() {
     silence(&mut net);
     let (shard, operation) =
         (net.shard_of("a"), api::ShardOperation::Clear { keyspaces: vec![cells::Keyspace(1)] });
-    net.ask_later(id(1), ordered("", Operation::OnShard { shard, operation }));
+    net.ask_later(id(1), call("", Operation::OnShard { shard, operation }));
     fail_over(&mut net);
     assert!(net.notices.iter().any(|(_, notice)| matches!(notice, Notice::Rewound { .. })));
     assert_eq!(heal(&mut net, &["a"]), ["100"]);
@@ -341,7 +337,7 @@ fn the_next_primary_begins_with_a_write_that_one_follower_only_holds() {
         let mut net = start(&[3], mutation);
         commit_and_fall_silent(&mut net);
         net.run(2_500);
-        net.ask(id(2), ordered("b", Operation::Get))
+        net.ask(id(2), call("b", Operation::Get))
     };
     assert_eq!(read(None), Outcome::Value(b"1".into()));
     assert_eq!(read(Some(Mutation::TailNotInherited)), Outcome::Nothing);
@@ -374,7 +370,7 @@ fn and_with_one_that_a_voter_has_applied() {
             net.starve(id(2), step < 400);
             net.run(10);
             if net.nodes[&id(2)].has_lease(0) {
-                return net.ask(id(2), ordered("b", Operation::Get));
+                return net.ask(id(2), call("b", Operation::Get));
             }
         }
         panic!("node 2 is not elected");
@@ -404,7 +400,7 @@ fn an_owner_accepts_a_term_only_with_all_that_was_committed_before() {
         net.kill(id(1));
         net.starve(id(2), false);
         net.run(8_000);
-        net.ask(id(2), ordered("b", Operation::Get))
+        net.ask(id(2), call("b", Operation::Get))
     };
     assert_eq!(read(None), Outcome::Value(b"1".into()));
     assert_eq!(read(Some(Mutation::AcceptedBeforeCatchingUp)), Outcome::Nothing);
@@ -492,7 +488,7 @@ fn a_quorum_of_followers_shows_a_write_that_they_only_hold() {
     let read = |mutation, at| {
         let mut net = start(&[3], mutation);
         commit_and_fall_silent(&mut net);
-        net.ask(id(at), Call { read: Level::Quorum, ..call("b", Operation::Get) })
+        net.ask(id(at), Call { read: Level::Quorum, ..near("b", Operation::Get) })
     };
     for at in [2, 3] {
         assert_eq!(read(None, at), Outcome::Value(b"1".into()), "at node {at}");
@@ -525,7 +521,7 @@ fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
     let mut net = start(&[3], None);
     let members = ["x", "y"].map(Into::into).into();
     net.ask(id(1), set("text", "old"));
-    net.ask(id(1), ordered("set", Operation::SetAdd { members }));
+    net.ask(id(1), call("set", Operation::SetAdd { members }));
     let actor =
         net.nodes[&id(1)].open_clocks().iter().find_map(|(_, it)| it.dots().next()).unwrap();
     silence(&mut net);
@@ -533,7 +529,7 @@ fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
         net.ask_later(id(1), set(key, "lost"));
     }
     for key in ["a", "set"] {
-        net.ask_later(id(1), ordered(key, Operation::Delete));
+        net.ask_later(id(1), call(key, Operation::Delete));
     }
     fail_over(&mut net);
     assert_eq!(heal(&mut net, &["a", "text", "new"]), ["100", "old", "-"]);
@@ -570,9 +566,9 @@ fn a_call_that_changes_nothing_waits_for_the_proposals_on_its_key_only() {
     let answered = |mutation| {
         let mut net = start(&[3], mutation);
         silence(&mut net);
-        (0..2).for_each(|_| _ = net.ask_later(id(1), ordered("a", Operation::Delete)));
+        (0..2).for_each(|_| _ = net.ask_later(id(1), call("a", Operation::Delete)));
         for key in ["a", "other"] {
-            net.ask_later(id(1), ordered(key, Operation::Get));
+            net.ask_later(id(1), call(key, Operation::Get));
         }
         net.run(2_500);
         let replies = net.take_replies();
@@ -655,7 +651,7 @@ fn a_killed_script_is_not_run_again_at_the_next_primary() {
 fn a_deposed_primary_does_not_answer_a_forwarded_read_by_itself() {
     let unordered_count = |mutation| {
         let mut net = start(&[3], mutation);
-        net.ask_later(id(2), ordered("a", Operation::Get));
+        net.ask_later(id(2), call("a", Operation::Get));
         let forward = net.take_in_flight(wire::Kind::Forward);
         silence(&mut net);
         while net.nodes[&id(1)].has_lease(0) {
@@ -708,7 +704,7 @@ fn a_waiting_write_does_not_run_once_its_link_has_broken() {
         net.kill(id(2));
         net.stop_dropping();
         net.run(1_000);
-        net.ask(id(1), ordered("a", Operation::Get))
+        net.ask(id(1), call("a", Operation::Get))
     };
     let expected = ["100", "101"].map(|text| Outcome::Value(text.into()));
     assert_eq!([None, Some(Mutation::CallOutlivesLink)].map(value), expected);
@@ -900,7 +896,7 @@ fn a_write_that_has_waited_for_its_session_goes_to_the_primary_once_a_majority_i
             net.run(1);
         }
         assert_matches!(net.take_replies()[..], [(_, Outcome::Done, _)]);
-        net.ask(id(1), ordered("k", Operation::Get))
+        net.ask(id(1), call("k", Operation::Get))
     };
     assert_eq!(read(None), Outcome::Value(b"second".into()));
     assert_eq!(read(Some(Mutation::StandInAfterReading)), Outcome::Value(b"first".into()));
@@ -912,22 +908,22 @@ fn a_watch_notices_a_key_that_came_and_went_although_its_count_is_lost() {
     let restart_all = |net: &mut Net| (1..=3).for_each(|node| net.restart(id(node)));
     let watch_others = |net: &mut Net| {
         for other in 0..9_000 {
-            net.ask(id(1), ordered(&format!("{{k}}{other}"), Operation::Watch));
+            net.ask(id(1), call(&format!("{{k}}{other}"), Operation::Watch));
         }
     };
     let watch = |net: &mut Net| {
-        let call = ordered("k", Operation::Watch);
-        let Outcome::Integer(version) = net.ask(id(2), call.clone()) else { panic!("no mark") };
-        let Call { keyspace, key, .. } = call;
+        let watch = call("k", Operation::Watch);
+        let Outcome::Integer(version) = net.ask(id(2), watch.clone()) else { panic!("no mark") };
+        let Call { keyspace, key, .. } = watch;
         let checks = vec![api::Check { keyspace, key: key.clone(), version }];
         let parts = vec![api::Part { keyspace, key, operation: Operation::Increment { by: 1 } }];
-        ordered("k", Operation::Batch(api::Batch { checks, parts, idempotency_key: None }))
+        call("k", Operation::Batch(api::Batch { checks, parts, idempotency_key: None }))
     };
     for lose_count in [fail_over, restart_all, watch_others] {
         let mut net = start(&[3], None);
         let execution = watch(&mut net);
         net.ask(id(3), set("k", "7"));
-        net.ask(id(3), ordered("k", Operation::Delete));
+        net.ask(id(3), call("k", Operation::Delete));
         lose_count(&mut net);
         net.run(3_000);
         // Somebody else's begins a new count.
@@ -948,7 +944,7 @@ fn a_write_that_needs_every_owner_is_read_at_one_after_a_crash() {
         }
         net.kill(id(1));
         net.run(3_000);
-        let read = net.ask(id(2), Call { read: Level::One, ..call("a", Operation::Get) });
+        let read = net.look(id(2), Call { read: Level::One, ..call("a", Operation::Get) });
         read == Outcome::Value(b"new".into())
     };
     for (count, level) in [(2, Level::LocalQuorum), (2, Level::Quorum), (3, Level::All)] {
@@ -961,7 +957,6 @@ fn a_write_that_needs_every_owner_is_read_at_one_after_a_crash() {
 #[test]
 fn a_long_tail_is_committed_over_a_link_that_loses_some_messages() {
     let mut net = start(&[3], None);
-    net.keeps_order = true;
     net.isolate(id(3));
     let mut sent_count = 0;
     net.tap = Some(Box::new(move |_, _, message| {

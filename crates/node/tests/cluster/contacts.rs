@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use api::{Call, CallOrder, Level, Operation, Outcome};
+use api::{Call, Operation, Outcome};
 use causality::NodeId;
 use node::Mutation;
 
@@ -30,8 +30,7 @@ fn idle_count(net: &mut Net) -> usize {
 }
 
 fn increment() -> Call {
-    let plain = call("k", Operation::Increment { by: 1 });
-    Call { order: CallOrder::Primary, write: Level::LocalQuorum, ..plain }
+    call("k", Operation::Increment { by: 1 })
 }
 
 fn owners(net: &Net) -> Vec<NodeId> {

@@ -30,7 +30,7 @@ fn resolve(value: Option<&str>, context: &SealedContext) -> Operation {
 }
 
 fn siblings(net: &mut Net, node: u32) -> Siblings {
-    match net.ask(id(node), at_one(Operation::Siblings)) {
+    match net.look(id(node), at_one(Operation::Siblings)) {
         Outcome::Siblings(siblings) => siblings,
         other => panic!("{other:?}"),
     }

@@ -8,7 +8,7 @@ use wire::Message;
 use wire::shard::LostVersion;
 
 use crate::commits::add;
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 use crate::verification::repaired;
 
 /// The error describes the violation.
@@ -66,7 +66,7 @@ fn shard_with_keys(net: &Net) -> (u16, Vec<u64>) {
 
 fn check_no_false_misses(net: &mut Net, node: u32, keys: &[u64]) -> CheckResult {
     for at in keys {
-        let outcome = net.ask(id(node), call(&format!("k{at}"), Operation::Get));
+        let outcome = net.look(id(node), call(&format!("k{at}"), Operation::Get));
         let is_true = outcome == value(*at) || matches!(outcome, Outcome::Failed(_));
         check(is_true, || format!("k{at} at node {node}: {outcome:?}"))?;
     }
@@ -78,7 +78,7 @@ fn check_all_keys(net: &mut Net) -> CheckResult {
     check(net.reused_dots.is_empty(), || format!("reused dots: {:?}", net.reused_dots))?;
     for at in 0..KEYS {
         for node in 1..=3 {
-            let outcome = net.ask(id(node), call(&format!("k{at}"), Operation::Get));
+            let outcome = net.look(id(node), call(&format!("k{at}"), Operation::Get));
             check(outcome == value(at), || format!("k{at} at node {node}: {outcome:?}"))?;
         }
     }
@@ -112,7 +112,7 @@ fn damaged_owner_has_a_backlog(seed: u64, mutation: Option<Mutation>) -> CheckRe
     net.run(30_000);
     for key in &alone {
         for node in 1..=3 {
-            let outcome = net.ask(id(node), call(key, Operation::Get));
+            let outcome = net.look(id(node), call(key, Operation::Get));
             let is_there = matches!(&outcome, Outcome::Value(value) if value.len() == 1 << 20);
             check(is_there, || format!("{key} is missing at node {node}"))?;
         }
@@ -140,12 +140,12 @@ fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     }
     net.run(10_000);
     for node in 1..=3 {
-        let outcome = net.ask(id(node), call(&alone, Operation::Get));
+        let outcome = net.look(id(node), call(&alone, Operation::Get));
         check(outcome == value(7), || format!("{alone} at node {node}: {outcome:?}"))?;
     }
     // New writes at the rebuilt replica must not reuse dots.
     for at in &keys {
-        net.ask(id(2), call(&format!("k{at}"), set(*at)));
+        net.ask(id(2), near(&format!("k{at}"), set(*at)));
     }
     net.run(5_000);
     check_all_keys(&mut net)?;
@@ -166,7 +166,7 @@ fn damage_found_by_a_read(seed: u64, mutation: Option<Mutation>) -> CheckResult 
     let live = node.live_versions(shard);
     node.garble(shard, &live[1]);
     let outcomes: Vec<Outcome> =
-        keys.iter().map(|at| net.ask(id(2), call(&format!("k{at}"), Operation::Get))).collect();
+        keys.iter().map(|at| net.look(id(2), call(&format!("k{at}"), Operation::Get))).collect();
     let failed = outcomes.iter().filter(|one| matches!(one, Outcome::Failed(_))).count();
     check(failed == 1, || format!("{outcomes:?}"))?;
     net.run(15_000);
@@ -208,10 +208,10 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult 
     check(net.is_converged(), || "not converged".into())?;
     let mut shown = 0;
     for at in &keys {
-        let first = net.ask(id(1), call(&format!("k{at}"), Operation::Get));
+        let first = net.look(id(1), call(&format!("k{at}"), Operation::Get));
         shown += u64::from(first == value(*at));
         for node in 2..=3 {
-            let outcome = net.ask(id(node), call(&format!("k{at}"), Operation::Get));
+            let outcome = net.look(id(node), call(&format!("k{at}"), Operation::Get));
             check(outcome == first, || format!("k{at}: {outcome:?} and {first:?}"))?;
         }
     }
@@ -307,6 +307,6 @@ fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
     net.run(100);
     fail_reads(&mut net, false);
     net.run(5_000);
-    assert_eq!(net.ask(id(3), at(Level::One, "k0", Operation::Get)), value(100));
+    assert_eq!(net.look(id(3), at(Level::One, "k0", Operation::Get)), value(100));
     assert_eq!(net.failed, [(id(3), net.shard_of("k0"))].into());
 }

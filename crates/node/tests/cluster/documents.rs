@@ -4,8 +4,7 @@ use api::{Call, JsonAction, JsonOperator, Operation, Outcome, SetCondition, Stri
 use cells::Family;
 use node::Mutation;
 
-use crate::commits::ordered;
-use crate::net::{Net, id};
+use crate::net::{Net, call, id};
 
 const PERIOD_MS: u64 = 10_000;
 
@@ -18,18 +17,15 @@ fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
 }
 
 fn set(key: &str, path: &str, value: &str) -> Call {
-    ordered(key, JsonAction::Set { value: value.into(), condition: SetCondition::Always }.at(path))
+    call(key, JsonAction::Set { value: value.into(), condition: SetCondition::Always }.at(path))
 }
 
 fn increment(key: &str, path: &str) -> Call {
-    ordered(
-        key,
-        JsonAction::Calculate { operator: JsonOperator::Add, operand: "1".into() }.at(path),
-    )
+    call(key, JsonAction::Calculate { operator: JsonOperator::Add, operand: "1".into() }.at(path))
 }
 
 fn get(net: &mut Net, key: &str) -> String {
-    match net.ask(id(1), ordered(key, JsonAction::Get.at("$"))) {
+    match net.ask(id(1), call(key, JsonAction::Get.at("$"))) {
         Outcome::Optionals(mut all) => String::from_utf8(all.remove(0).unwrap()).unwrap(),
         other => format!("{other:?}"),
     }
@@ -47,7 +43,7 @@ fn dropped_edits_wait_for_every_owner_and_then_leave_nothing() {
     let of_one_document = versions_count(&net);
     net.ask(id(1), set("deleted", "$", document));
     net.ask(id(1), set("expiring", "$", document));
-    net.ask(id(1), ordered("expiring", Operation::ExpireAt { at: causality::Millis(1 << 42) }));
+    net.ask(id(1), call("expiring", Operation::ExpireAt { at: causality::Millis(1 << 42) }));
     net.run(1_000);
     net.isolate(id(2));
     net.isolate(id(3));
@@ -56,11 +52,7 @@ fn dropped_edits_wait_for_every_owner_and_then_leave_nothing() {
         net.ask(id(2), increment(key, "n"));
         net.ask(
             id(1),
-            if key == "replaced" {
-                set(key, "$", document)
-            } else {
-                ordered(key, Operation::Delete)
-            },
+            if key == "replaced" { set(key, "$", document) } else { call(key, Operation::Delete) },
         );
     }
     net.rejoin(id(1), id(2));
@@ -114,7 +106,7 @@ fn failovers_add_no_sum_to_a_number() {
 }
 
 fn edit_string(offset: u64) -> Call {
-    ordered("k", Operation::String(StringOperation::Overwrite { offset, bytes: "x".into() }))
+    call("k", Operation::String(StringOperation::Overwrite { offset, bytes: "x".into() }))
 }
 
 #[test]
@@ -123,11 +115,11 @@ fn the_patches_of_a_deleted_string_leave_nothing() {
     net.ask(id(1), edit_string(20_000));
     net.run(1_000);
     net.isolate(id(2));
-    net.ask(id(1), ordered("k", Operation::Delete));
+    net.ask(id(1), call("k", Operation::Delete));
     net.ask(id(2), edit_string(5));
     net.heal();
     net.run(PERIOD_MS / 2);
-    assert_eq!(net.ask(id(2), ordered("k", Operation::Get)), Outcome::Nothing);
+    assert_eq!(net.ask(id(2), call("k", Operation::Get)), Outcome::Nothing);
     assert!(versions_count(&net) > 0);
     net.run(8 * PERIOD_MS);
     assert_eq!(versions_count(&net), 0);
@@ -140,7 +132,7 @@ fn the_patches_of_a_lost_string_are_not_swept() {
         net.ask(id(1), edit_string(19_999));
         net.ask(id(1), edit_string(20_000));
         lose_while_cut_off(&mut net, Family::Register);
-        net.ask(id(1), ordered("k", Operation::String(StringOperation::Length)))
+        net.ask(id(1), call("k", Operation::String(StringOperation::Length)))
     };
     let lengths = [None, Some(Mutation::DocumentsSweptUnverified)].map(length);
     assert_eq!(lengths, [20_001, 20_000].map(Outcome::Integer));

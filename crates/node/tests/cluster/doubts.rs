@@ -1,8 +1,6 @@
 //! Forwarded writes whose primary dies before it answers.
 
-use api::{
-    Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
-};
+use api::{Call, CallError, Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
 use causality::NodeId;
 use node::{Event, Mutation};
 use wire::{Kind, Message};
@@ -12,8 +10,7 @@ use crate::net::{Net, call, id};
 const UNKNOWN: Outcome = Outcome::Failed(CallError::Unanswered);
 
 fn ordered(operation: Operation) -> Call {
-    let (read, write, order) = (Level::LocalQuorum, Level::LocalQuorum, CallOrder::Primary);
-    Call { read, write, order, session: Some(SessionId(1)), ..call("a", operation) }
+    Call { read: Level::LocalQuorum, session: Some(SessionId(1)), ..call("a", operation) }
 }
 
 fn increment() -> Call {

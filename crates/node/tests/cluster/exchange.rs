@@ -1,9 +1,9 @@
 //! The exchange under load and when idle: duplicates, cost per round, and time to repair.
 
-use api::{Level, Lifetime, Operation, Outcome, SetCondition};
+use api::{CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{ExchangeCounts, Mutation};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 fn set(value: u64) -> Operation {
     let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
@@ -11,13 +11,12 @@ fn set(value: u64) -> Operation {
 }
 
 /// Every node writes once per millisecond, at ONE.
-fn write_for(net: &mut Net, node_count: u32, span_ms: u64) -> u64 {
+fn write_for(net: &mut Net, order: CallOrder, node_count: u32, span_ms: u64) -> u64 {
     let mut writes = 0;
-    net.keeps_order = true;
     for _ in 0..span_ms {
         for node in 1..=node_count {
             let mut write = call(&format!("k{}", net.random(0..5_000)), set(writes));
-            write.write = Level::One;
+            (write.order, write.write) = (order, Level::One);
             net.ask_later(id(node), write);
             writes += 1;
         }
@@ -41,7 +40,7 @@ fn counts(net: &Net) -> ExchangeCounts {
 fn in_flight_writes_are_not_sent_twice() {
     for seed in 0..2 {
         let mut net = Net::start_without_elections(&[3], seed, |_| {});
-        write_for(&mut net, 3, 2_500);
+        write_for(&mut net, CallOrder::Near, 3, 2_500);
         net.run(3_000);
         assert!(net.is_converged(), "seed {seed}");
         assert_eq!(counts(&net), ExchangeCounts::default(), "seed {seed}");
@@ -54,7 +53,7 @@ fn writes_lost_under_load_are_fetched_with_what_is_in_flight() {
     for seed in 0..4 {
         let mut net = Net::start_without_elections(&[3], seed, |_| {});
         net.drop_replication(0.002);
-        let writes = write_for(&mut net, 3, 2_500);
+        let writes = write_for(&mut net, CallOrder::Near, 3, 2_500);
         net.run(3_000);
         assert!(net.is_converged(), "seed {seed}");
         let counts = counts(&net);
@@ -68,7 +67,7 @@ fn writes_lost_under_load_are_fetched_with_what_is_in_flight() {
 #[test]
 fn a_round_between_equal_nodes_is_one_small_message() {
     let mut net = Net::start(&[3], 1);
-    write_for(&mut net, 3, 500);
+    write_for(&mut net, CallOrder::Primary, 3, 500);
     net.run(5_000);
     net.sizes.clear();
     net.run(10_000);
@@ -86,7 +85,7 @@ fn a_healed_partition_converges_within_one_round_plus_the_lag() {
         let mut net = Net::start_without_elections(&[3], seed, |_| {});
         net.cut(id(3), id(1));
         net.cut(id(3), id(2));
-        write_for(&mut net, 3, 300);
+        write_for(&mut net, CallOrder::Near, 3, 300);
         net.heal();
         let lag_and_round_ms = 200 + 100 + 1_000;
         net.run(lag_and_round_ms + 50);
@@ -104,7 +103,7 @@ fn one_pair_of_owners_repairs_a_shard_across_datacenters() {
                 net.cut(id(left), id(right));
             }
         }
-        write_for(&mut net, 6, 300);
+        write_for(&mut net, CallOrder::Primary, 6, 300);
         net.heal();
         net.run(4_000);
         assert!(net.is_converged(), "seed {seed}");
@@ -119,7 +118,7 @@ fn a_single_open_link_between_datacenters_suffices() {
         for (left, right) in links.filter(|link| *link != (2, 5)) {
             net.cut(id(left), id(right));
         }
-        write_for(&mut net, 6, 300);
+        write_for(&mut net, CallOrder::Primary, 6, 300);
         net.run(15_000);
         assert!(net.is_converged(), "seed {seed}: the connected pair must be elected");
     }
@@ -137,7 +136,7 @@ fn start_far_behind(seed: u64) -> Net {
     net.run(2_000);
     net.isolate(id(3));
     for number in 0..6_000 {
-        net.ask_later(id(1 + number % 2), call(&format!("k{}", number % 50), set(7)));
+        net.ask_later(id(1 + number % 2), near(&format!("k{}", number % 50), set(7)));
         if number % 4 == 0 {
             net.run(1);
         }
@@ -152,10 +151,11 @@ fn start_far_behind(seed: u64) -> Net {
 fn write_and_read(net: &mut Net, through: &[u32]) {
     for number in 0..3_000 {
         let operation = if number % 2 == 0 { set(8) } else { Operation::Get };
-        let mut asked = call(&format!("k{}", number % 49), operation);
+        let mut asked = near(&format!("k{}", number % 49), operation);
         asked.read = Level::Quorum;
         net.ask_later(id(through[number % through.len()]), asked);
-        net.run(1);
+        // Each read fetches its key's writes, so faster reads would leave the snapshots little.
+        net.run(2);
     }
     net.run(2_000);
     let replies = net.take_replies();
@@ -202,11 +202,10 @@ pub fn a_small_snapshot_is_asked_for_at_once(
         config.coordination.page_size = 96;
     });
     net.mutate(mutation);
-    net.keeps_order = true;
     net.isolate(id(3));
     for round in 0..5 {
         for key in (0..600).map(|number| format!("k{number}")) {
-            net.ask_later(id(1), call(&key, set(round)));
+            net.ask_later(id(1), near(&key, set(round)));
         }
         net.run(100);
     }
@@ -236,7 +235,7 @@ pub fn comparing_pages_leaves_the_window_open(
         for round in 0..rounds_count {
             for key in (0..400).map(|number| format!("k{number}")) {
                 if net.shard_of(&key) >= first_shard {
-                    net.ask_later(id(1), call(&key, set(round)));
+                    net.ask_later(id(1), near(&key, set(round)));
                 }
             }
             net.run(100);

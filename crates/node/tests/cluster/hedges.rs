@@ -4,10 +4,10 @@ use api::{Call, Level, Operation, Outcome};
 use causality::NodeId;
 use node::Mutation;
 
-use crate::net::{Net, call};
+use crate::net::{Net, near};
 
 fn at_one(operation: Operation) -> Call {
-    let mut call = call("k", operation);
+    let mut call = near("k", operation);
     (call.read, call.write) = (Level::One, Level::One);
     call
 }

@@ -7,7 +7,7 @@ use causality::{Incarnation, NodeId};
 use node::{Config, HandoffStatus, HintCounts, Mutation, QuorumMode};
 use storage::MemoryStore;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 const MINUTE_MS: u64 = 60 * 1_000;
 
@@ -57,7 +57,7 @@ fn hints_are_replayed_with_backoff() {
         net.mute(id(3));
         for number in 0..50 {
             let key = format!("k{number}");
-            assert_eq!(net.ask(id(1), call(&key, set("v"))), Outcome::Done);
+            assert_eq!(net.ask(id(1), near(&key, set("v"))), Outcome::Done);
         }
         net.run(1_500);
         assert_eq!(hints(&net, id(1)).stored, 50);
@@ -130,7 +130,7 @@ fn writes_at_any_succeed_without_owners_and_apply_once() {
         net.run(20_000);
         let get = || at(Level::One, "n", Operation::Get);
         for owner in &owners {
-            assert_eq!(net.ask(*owner, get()), Outcome::Value(b"10".to_vec()), "seed {seed}");
+            assert_eq!(net.look(*owner, get()), Outcome::Value(b"10".to_vec()), "seed {seed}");
         }
         assert!(net.is_converged());
         assert!(others.iter().all(|node| handoff(&net, *node).fallback_count == 0), "seed {seed}");
@@ -183,7 +183,7 @@ fn fallback_nodes_count_in_sloppy_mode_and_the_reply_says_so() {
         net.heal();
         net.run(20_000);
         for node in 1..=6 {
-            assert_eq!(net.ask(id(node), at(Level::One, "k", Operation::Get)), c);
+            assert_eq!(net.look(id(node), at(Level::One, "k", Operation::Get)), c);
         }
         assert!(net.is_converged(), "seed {seed}");
         assert!(others.iter().all(|node| handoff(&net, *node).fallback_count == 0), "seed {seed}");

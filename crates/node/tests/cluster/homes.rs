@@ -5,28 +5,22 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use api::bounded::BoundedOperation;
-use api::{
-    Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, Reads, SetCondition,
-};
+use api::{Away, Call, CallError, Home, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
 use node::{Event, HomeError, Mutation, Outbox, RunTime};
 use wire::{ControlMessage, Message};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 const KEYSPACE: Keyspace = Keyspace(1);
 
-fn ordered(key: &str, operation: Operation) -> Call {
-    Call { keyspace: KEYSPACE, order: CallOrder::Primary, ..call(key, operation) }
-}
-
 fn set(key: &str, value: &str, lifetime: Lifetime) -> Call {
-    ordered(key, Operation::Set { value: value.into(), lifetime, condition: SetCondition::Always })
+    call(key, Operation::Set { value: value.into(), lifetime, condition: SetCondition::Always })
 }
 
 fn get(net: &mut Net, at: NodeId) -> Outcome {
-    net.ask(at, ordered("k", Operation::Get))
+    net.ask(at, call("k", Operation::Get))
 }
 
 /// Starts a cluster whose keyspace is at home in the datacenter of node 1, or linearizable in all.
@@ -51,7 +45,7 @@ fn transaction(keyspaces: &[Keyspace]) -> Call {
         needs_room: true,
         reads: Reads::Shard,
     };
-    ordered("k", operation)
+    call("k", operation)
 }
 
 #[test]
@@ -75,7 +69,7 @@ fn an_answer_from_the_home_waits_for_a_majority_that_has_its_causes() {
         let followers = || (2..=4).map(id).filter(|node| *node != primary);
         followers().for_each(|node| net.starve(node, true));
         net.ask(id(1), set("k", "job", Lifetime::Forever));
-        let request = net.ask_later(primary, ordered("k", Operation::Get));
+        let request = net.ask_later(primary, call("k", Operation::Get));
         net.run(200);
         let is_answered = net.has_reply(request);
         followers().for_each(|node| net.starve(node, false));
@@ -136,7 +130,7 @@ fn a_client_finds_what_its_home_has_answered_in_its_own_datacenter() {
         net.starve(id(2), true);
         let request = net.ask_later(id(2), set("k", "v", Lifetime::Forever));
         net.run(200);
-        net.has_reply(request) && net.ask(id(2), call("k", Operation::Get)) == Outcome::Nothing
+        net.has_reply(request) && net.ask(id(2), near("k", Operation::Get)) == Outcome::Nothing
     };
     assert!(!is_stale(None));
     assert!(is_stale(Some(Mutation::HomeAnswerEarly)));
@@ -161,11 +155,11 @@ fn a_leader_that_is_cut_off_answers_no_read() {
 #[test]
 fn a_majority_of_datacenters_goes_on_within_three_seconds_and_the_minority_refuses() {
     let mut net = start(&[3, 3, 3], 1, true);
-    let increment = || ordered("k", Operation::Increment { by: 1 });
+    let increment = || call("k", Operation::Increment { by: 1 });
     assert_eq!(net.ask(id(8), increment()), Outcome::Integer(1));
     // The links stay up, so nothing tells the others.
     (1..=3).for_each(|left| (4..=9).for_each(|right| net.drop_between(id(left), id(right))));
-    let read = net.ask_later(id(6), ordered("other", Operation::Get));
+    let read = net.ask_later(id(6), call("other", Operation::Get));
     net.run(900);
     let requests = [5, 8].map(|node| net.ask_later(id(node), increment()));
     net.run(2_000);
@@ -199,7 +193,7 @@ fn a_write_takes_two_round_trips_and_a_read_one() {
         took_ms / 400
     };
     assert_eq!(round_trips(set("k", "v", Lifetime::Forever)), 2);
-    assert_eq!(round_trips(ordered("k", Operation::Get)), 1);
+    assert_eq!(round_trips(call("k", Operation::Get)), 1);
 }
 
 #[test]
@@ -247,7 +241,7 @@ fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Ou
     net.mutate(mutation);
     deliver_only_records(&mut net);
     for count in 1..=increments_count {
-        let outcome = net.ask(id(1), ordered("k", Operation::Increment { by: 1 }));
+        let outcome = net.ask(id(1), call("k", Operation::Increment { by: 1 }));
         assert_eq!(outcome, Outcome::Integer(count));
     }
     net.kill(id(1));
@@ -276,7 +270,7 @@ fn a_proposal_that_was_never_decided_yields_to_a_later_one() {
         net.mutate(mutation);
         [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
         let fields = ["a", "b", "c"].map(|name| (name.into(), Vec::new())).into();
-        net.ask_later(id(1), ordered("k", Operation::MapSet { fields }));
+        net.ask_later(id(1), call("k", Operation::MapSet { fields }));
         net.run(4_000);
         deliver_only_records(&mut net);
         assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1));
@@ -321,7 +315,7 @@ fn two_leaders_give_no_number_twice() {
             false
         }));
         for round in 0..600 {
-            net.ask_later(id(1 + round % 2), ordered("k", Operation::Increment { by: 1 }));
+            net.ask_later(id(1 + round % 2), call("k", Operation::Increment { by: 1 }));
             let pause_ms = net.random(1..20);
             net.run(pause_ms);
         }
@@ -342,7 +336,7 @@ fn a_new_leader_writes_its_promise_before_it_reads() {
     let next_number = |mutation| {
         let mut net = start(&[1, 1, 1], 1, true);
         net.mutate(mutation);
-        let increment = || ordered("k", Operation::Increment { by: 1 });
+        let increment = || call("k", Operation::Increment { by: 1 });
         assert_eq!(net.ask(id(1), increment()), Outcome::Integer(1));
         net.tap = Some(Box::new(|_, _, message| {
             hide_other_leaders(message);
@@ -381,7 +375,7 @@ fn begin_move(net: &mut Net, by: u32, to: u32) -> Result<(), HomeError> {
 }
 
 fn increment(net: &mut Net, at: NodeId) -> Outcome {
-    net.ask(at, ordered("k", Operation::Increment { by: 1 }))
+    net.ask(at, call("k", Operation::Increment { by: 1 }))
 }
 
 #[test]
@@ -432,7 +426,7 @@ fn a_move_does_not_wait_for_an_owner_that_holds_a_proposal() {
         net.mutate(mutation);
         assert_eq!(increment(&mut net, id(4)), Outcome::Integer(1));
         let old = net.primary_beside(id(1), "k");
-        net.ask_later(old, ordered("k", Operation::Increment { by: 10 }));
+        net.ask_later(old, call("k", Operation::Increment { by: 10 }));
         net.isolate_within_datacenter(old);
         net.run(5_000);
         begin_move(&mut net, 4, 4).unwrap();
@@ -450,7 +444,7 @@ fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
         let mut net = start(&[3, 1], 1, false);
         net.mutate(mutation);
         let old = net.primary_beside(id(1), "k");
-        net.ask_later(old, ordered("k", Operation::Increment { by: 10 }));
+        net.ask_later(old, call("k", Operation::Increment { by: 10 }));
         (1..=3).for_each(|node| net.isolate_within_datacenter(id(node)));
         net.run(5_000);
         begin_move(&mut net, 4, 4).unwrap();
@@ -486,7 +480,7 @@ fn keep_ignorant(net: &mut Net, node: NodeId) {
 /// Whether the old home and the new one both count from the same number.
 fn has_two_orders(net: &mut Net, old: NodeId) -> bool {
     let requests =
-        [old, id(4)].map(|at| net.ask_later(at, ordered("k", Operation::Increment { by: 1 })));
+        [old, id(4)].map(|at| net.ask_later(at, call("k", Operation::Increment { by: 1 })));
     net.run(3_000);
     let replies = net.take_replies();
     requests.iter().all(|request| replies.contains(&(*request, Outcome::Integer(1), false)))
@@ -566,7 +560,7 @@ fn no_write_ends_in_doubt_when_one_link_of_three_breaks() {
         net.mutate(mutation);
         net.cut(id(1), id(2));
         for round in 0..150 {
-            net.ask_later(id(1 + round % 2), ordered("k", Operation::Increment { by: 1 }));
+            net.ask_later(id(1 + round % 2), call("k", Operation::Increment { by: 1 }));
             net.run(10);
         }
         net.run(4_000);
@@ -603,7 +597,7 @@ fn an_order_that_has_forked_is_found_and_stopped() {
 #[test]
 fn a_bounded_counter_can_be_read_after_its_keyspace_has_become_linearizable() {
     let mut net = start(&[1, 1, 1], 1, false);
-    let add = || ordered("seats", BoundedOperation::Add { amount: 6, expiry: None }.into());
+    let add = || call("seats", BoundedOperation::Add { amount: 6, expiry: None }.into());
     assert_eq!(net.ask(id(1), add()), Outcome::Integer(6));
     net.run(1_000);
     let home = Home { datacenter: Home::ALL.into(), away: Away::Refuse, is_linearizable: true };
@@ -612,7 +606,7 @@ fn a_bounded_counter_can_be_read_after_its_keyspace_has_become_linearizable() {
     net.event(id(1), Event::Woken);
     net.run(3_000);
     assert_matches!(net.ask(id(1), add()), Outcome::Failed(CallError::NotForBounded { .. }));
-    let read = ordered("seats", BoundedOperation::Get.into());
+    let read = call("seats", BoundedOperation::Get.into());
     assert_eq!(net.ask(id(2), read), Outcome::Integer(6));
 }
 
@@ -620,7 +614,7 @@ fn a_bounded_counter_can_be_read_after_its_keyspace_has_become_linearizable() {
 #[test]
 fn a_script_that_outlasts_the_timeout_is_decided_and_so_is_the_call_behind_it() {
     let mut net = start(&[1, 1, 1], 1, true);
-    let count = ordered("k", Operation::Increment { by: 1 });
+    let count = call("k", Operation::Increment { by: 1 });
     assert_eq!(net.ask(id(1), count.clone()), Outcome::Integer(1));
     let script = net.ask_later(id(1), transaction(&[KEYSPACE]));
     let behind = net.ask_later(id(1), count.clone());

@@ -8,7 +8,7 @@ use causality::{Incarnation, Tag};
 use node::{Mutation, Notice};
 use storage::MemoryStore;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 /// The error describes the violation.
 type CheckResult = Result<(), String>;
@@ -36,7 +36,7 @@ fn write(net: &mut Net, node: u32, count: u64, acknowledged: &mut Acknowledged) 
     for _ in 0..count {
         let kind = if net.random(0..4) == 0 { "_k" } else { "k" };
         let (key, value) = (format!("{kind}{}", net.random(0..40)), net.random(1..u64::MAX));
-        let mut write = call(&key, set(value));
+        let mut write = near(&key, set(value));
         write.write = Level::Quorum;
         let outcome = net.ask(id(node), write);
         check(outcome == Outcome::Done, || format!("{key} at node {node}: {outcome:?}"))?;
@@ -52,7 +52,7 @@ fn check_all_keys(net: &mut Net, acknowledged: &Acknowledged) -> CheckResult {
     for (key, value) in acknowledged {
         for node in 1..=3 {
             let expected = Outcome::Value(value.to_le_bytes().into());
-            let outcome = net.ask(id(node), call(key, Operation::Get));
+            let outcome = net.look(id(node), call(key, Operation::Get));
             check(outcome == expected, || format!("{key} at node {node}: {outcome:?}"))?;
         }
     }
@@ -126,11 +126,11 @@ fn restore_unreplicated_writes(seed: u64, mutation: Option<Mutation>) -> CheckRe
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged)?;
     // An incarnation is retired only in the shards that it has written to.
-    check(net.ask(id(2), call("alone", set(6))) == Outcome::Done, || "not written".into())?;
+    check(net.ask(id(2), near("alone", set(6))) == Outcome::Done, || "not written".into())?;
     let without = net.backup(id(2));
     net.isolate(id(2));
     for (key, value) in [("alone", 7), ("k1", 8)] {
-        let mut alone = call(key, set(value));
+        let mut alone = near(key, set(value));
         alone.write = Level::One;
         let outcome = net.ask(id(2), alone);
         check(outcome == Outcome::Done, || format!("{key}: {outcome:?}"))?;
@@ -170,7 +170,7 @@ fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> CheckRe
         let mut read = call(key, Operation::Get);
         read.read = Level::One;
         let (expected, outcome) =
-            (Outcome::Value(value.to_le_bytes().into()), net.ask(id(2), read));
+            (Outcome::Value(value.to_le_bytes().into()), net.look(id(2), read));
         check(outcome == expected, || format!("{key}, at once: {outcome:?}"))?;
     }
     net.run(30_000);
@@ -225,7 +225,7 @@ fn a_restored_node_catches_up_before_serving_reads() {
     net.restore(id(2), copy);
     let mut old = 0;
     for (key, value) in &acknowledged {
-        let outcome = net.ask(id(2), call(key, Operation::Get));
+        let outcome = net.look(id(2), call(key, Operation::Get));
         old += usize::from(outcome != Outcome::Value(value.to_le_bytes().into()));
     }
     assert_eq!(old, 0, "stale reads");
@@ -278,7 +278,7 @@ fn a_restored_node_that_never_wrote_is_noticed() {
     net.run(2_500);
     net.restore(id(2), copy);
     for (key, value) in &acknowledged {
-        let outcome = net.ask(id(2), Call { read: Level::One, ..call(key, Operation::Get) });
+        let outcome = net.look(id(2), Call { read: Level::One, ..call(key, Operation::Get) });
         assert_eq!(outcome, Outcome::Value(value.to_le_bytes().into()), "{key}");
     }
     assert_eq!(reported(&net, |notice| matches!(notice, Notice::RolledBack { .. })), 1);

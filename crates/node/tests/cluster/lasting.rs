@@ -3,7 +3,7 @@
 use std::assert_matches;
 
 use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
-use api::{Call, CallOrder, Outcome};
+use api::{Call, Outcome};
 use causality::NodeId;
 use node::Mutation;
 
@@ -121,7 +121,7 @@ fn causal_order_resumes_with_one_ordered_owner() {
 }
 
 fn on_stream(operation: StreamOperation) -> Call {
-    Call { order: CallOrder::Primary, ..call("s", operation.into()) }
+    call("s", operation.into())
 }
 
 fn append(net: &mut Net, at: u32, millis: u64) {

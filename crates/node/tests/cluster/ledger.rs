@@ -1,6 +1,6 @@
 //! Compares the convergence ledger's reports with the true state of the cluster.
 
-use api::{Level, Lifetime, Operation, Outcome, SetCondition};
+use api::{CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
 use node::{Introspection, LedgerReport, Mutation};
 
@@ -13,9 +13,17 @@ fn set(value: u64) -> Operation {
 }
 
 fn write(net: &mut Net, node: u32, key: &str) {
+    write_in_order(net, CallOrder::Primary, node, key);
+}
+
+fn write_near(net: &mut Net, node: u32, key: &str) {
+    write_in_order(net, CallOrder::Near, node, key);
+}
+
+fn write_in_order(net: &mut Net, order: CallOrder, node: u32, key: &str) {
     let value = net.random(0..u64::MAX);
     let mut write = call(key, set(value));
-    write.write = Level::One;
+    (write.order, write.write) = (order, Level::One);
     net.ask_later(id(node), write);
 }
 
@@ -129,7 +137,7 @@ fn one_dead_link_does_not_hide_convergence() {
 fn reported_latencies_match_the_network_delay() {
     let mut net = Net::start_without_elections(&[3], 4, |_| {});
     for n in 0..500 {
-        write(&mut net, 1 + n % 3, &format!("k{n}"));
+        write_near(&mut net, 1 + n % 3, &format!("k{n}"));
         net.run(3);
     }
     net.run(50);
@@ -147,6 +155,7 @@ fn reported_latencies_match_the_network_delay() {
 #[test]
 fn an_unreachable_peers_lag_is_reported_in_writes_and_time() {
     let mut net = Net::start(&[3], 5);
+    net.run(2_000);
     net.isolate(id(3));
     for n in 0..40 {
         write(&mut net, 1, &format!("k{n}"));
@@ -172,13 +181,13 @@ fn an_unreachable_peers_lag_is_reported_in_writes_and_time() {
 #[test]
 fn only_concurrent_writes_count_as_conflicts() {
     let mut net = Net::start(&[3], 6);
-    write(&mut net, 1, "calm");
+    write_near(&mut net, 1, "calm");
     net.run(100);
-    write(&mut net, 2, "calm");
+    write_near(&mut net, 2, "calm");
     net.run(100);
     assert_eq!(introspect(&net, 1).conflicts, 0, "sequential writes do not conflict");
-    write(&mut net, 1, "torn");
-    write(&mut net, 2, "torn");
+    write_near(&mut net, 1, "torn");
+    write_near(&mut net, 2, "torn");
     net.run(100);
     for node in 1..=3 {
         assert_eq!(
@@ -186,7 +195,7 @@ fn only_concurrent_writes_count_as_conflicts() {
             (1, 0)
         );
     }
-    write(&mut net, 3, "torn");
+    write_near(&mut net, 3, "torn");
     net.run(100);
     assert_eq!((introspect(&net, 1).conflicts, introspect(&net, 1).losers_removed), (1, 1));
 }

@@ -5,7 +5,7 @@ use causality::{Instant, NodeId};
 use node::{Loss, MemberChange, Mutation, QuorumMode};
 use storage::{MemoryStore, ScanControl, Store as _};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 /// The error describes the violation.
 type CheckResult = Result<(), String>;
@@ -21,6 +21,10 @@ fn at(level: Level, key: &str, operation: Operation) -> api::Call {
     let mut call = call(key, operation);
     (call.read, call.write) = (level, level);
     call
+}
+
+fn near_at(level: Level, key: &str, operation: Operation) -> api::Call {
+    api::Call { read: level, write: level, ..near(key, operation) }
 }
 
 fn add(members: &[&str]) -> Operation {
@@ -63,14 +67,14 @@ fn slow_in(datacenters: &[u32], seed: u64, mutation: Option<Mutation>) -> Net {
 }
 
 fn members(net: &mut Net, node: NodeId, key: &str) -> usize {
-    match net.ask(node, at(Level::One, key, Operation::SetMembers)) {
+    match net.look(node, at(Level::One, key, Operation::SetMembers)) {
         Outcome::Values(values) => values.len(),
         _ => 0,
     }
 }
 
 fn number(net: &mut Net, node: NodeId, key: &str) -> Option<i64> {
-    match net.ask(node, at(Level::One, key, Operation::Get)) {
+    match net.look(node, at(Level::One, key, Operation::Get)) {
         Outcome::Value(value) => String::from_utf8(value).unwrap().parse().ok(),
         _ => None,
     }
@@ -131,13 +135,12 @@ fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResu
 fn the_floors_of_other_owners_are_no_writes_for_watch() {
     let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
     net.run(2 * SECOND_MS);
-    let watch = |net: &mut Net| net.ask(id(1), at(Level::One, "k", Operation::Watch));
-    net.ask(id(1), at(Level::All, "k", Operation::Increment { by: 5 }));
+    let watch = |net: &mut Net| net.look(id(1), at(Level::One, "k", Operation::Watch));
+    net.ask(id(1), near_at(Level::All, "k", Operation::Increment { by: 5 }));
     // Both find the race, and mint a floor. That of node 1 is there first.
     net.slow_down(id(2), 20);
     for (node, operation) in [(1, Operation::Increment { by: 2 }), (2, Operation::Delete)] {
-        let near = api::Call { order: api::CallOrder::Near, ..at(Level::One, "k", operation) };
-        net.ask_later(id(node), near);
+        net.ask_later(id(node), near_at(Level::One, "k", operation));
     }
     let versions_count = |net: &Net| net.nodes[&id(1)].status().element_count;
     while versions_count(&net) < 2 {
@@ -349,17 +352,17 @@ fn an_increment_outlives_its_owner(
     let is_non_owner = |node: &NodeId| *node != gone && !others.contains(node);
     let non_owners: Vec<NodeId> = net.nodes.keys().copied().filter(is_non_owner).collect();
     let (fallback, new_owner) = (non_owners[fallback], non_owners[1 - fallback]);
-    net.ask(gone, at(Level::All, key, Operation::Increment { by: 5 }));
+    net.ask(gone, near_at(Level::All, key, Operation::Increment { by: 5 }));
     net.run(2_000);
     // Its owner reaches only the fallback node, and is then lost.
     for other in [others[0], others[1], new_owner] {
         net.cut(gone, other);
         net.cut(fallback, other);
     }
-    let outcome = net.ask(gone, at(Level::Quorum, key, Operation::Increment { by: 2 }));
+    let outcome = net.ask(gone, near_at(Level::Quorum, key, Operation::Increment { by: 2 }));
     check(outcome == Outcome::Integer(7), || format!("{outcome:?}"))?;
     net.kill(gone);
-    let reset = net.ask(others[0], at(Level::One, key, Operation::Delete));
+    let reset = net.ask(others[0], near_at(Level::One, key, Operation::Delete));
     check(reset == Outcome::Integer(1), || format!("{reset:?}"))?;
     net.run(60_000);
     let order = MemberChange::Remove(gone, Loss::Accepted);

@@ -38,6 +38,8 @@ enum Action {
 pub struct Plan {
     pub datacenters: &'static [u32],
     pub quorum: QuorumMode,
+    /// With `Near`, all owners coordinate, and their messages are also reordered.
+    pub order: CallOrder,
     pub mutation: Option<Mutation>,
 }
 
@@ -90,6 +92,7 @@ pub fn run(seed: u64, plan: Plan) -> Result<(), String> {
     };
     sim.net.mutate(plan.mutation);
     sim.net.repeat_messages(0.1);
+    sim.net.reorders = plan.order == CallOrder::Near;
     for _ in 0..100 {
         sim.step()?;
     }
@@ -147,7 +150,7 @@ impl Sim {
 
     fn ask(&mut self, node: NodeId, key: &str, level: Level, operation: Operation, action: Action) {
         let mut asked = call(key, operation);
-        (asked.read, asked.write) = (level, level);
+        (asked.order, asked.read, asked.write) = (self.plan.order, level, level);
         let request = self.net.ask_later(node, asked);
         self.open.insert(request, (node, action));
     }
@@ -246,7 +249,10 @@ impl Sim {
             let contains = Operation::SetContains { members: vec![insert.member.clone()] };
             let mut read = call(SET, contains);
             read.read = Level::One;
-            let has_it = self.net.ask(owner, read) == Outcome::Integers(vec![1]);
+            // A majority of a primary's datacenter need only have logged the write.
+            let is_majority = matches!(insert.level, Level::LocalQuorum | Level::Quorum);
+            let has_it = is_majority && self.net.holds_member(owner, SET, &insert.member)
+                || self.net.look(owner, read) == Outcome::Integers(vec![1]);
             let datacenter = self.net.datacenter_of(owner);
             let (held, count) = holders.entry(datacenter).or_default();
             *held += usize::from(has_it);
@@ -287,7 +293,7 @@ impl Sim {
             ));
         }
         for owner in self.net.owners(SET) {
-            let members = self.net.ask(owner, call(SET, Operation::SetMembers));
+            let members = self.net.look(owner, call(SET, Operation::SetMembers));
             let Outcome::Values(members) = members else { return Err(format!("{members:?}")) };
             let shown: BTreeSet<Vec<u8>> = members.into_iter().collect();
             if let Some(lost) = self.acked.difference(&shown).next() {
@@ -302,7 +308,7 @@ impl Sim {
 
     fn check_counter(&mut self) -> Result<(), String> {
         for owner in self.net.owners(COUNTER) {
-            let sum = match self.net.ask(owner, call(COUNTER, Operation::Get)) {
+            let sum = match self.net.look(owner, call(COUNTER, Operation::Get)) {
                 Outcome::Value(digits) => String::from_utf8(digits).unwrap().parse().unwrap(),
                 Outcome::Nothing => 0u64,
                 other => return Err(format!("{other:?}")),
@@ -316,9 +322,21 @@ impl Sim {
     }
 }
 
-const STRICT: Plan = Plan { datacenters: &[4], quorum: QuorumMode::Strict, mutation: None };
+const STRICT: Plan = Plan {
+    datacenters: &[4],
+    quorum: QuorumMode::Strict,
+    order: CallOrder::Primary,
+    mutation: None,
+};
 const SLOPPY: Plan = Plan { quorum: QuorumMode::Sloppy, ..STRICT };
 const TWO: Plan = Plan { datacenters: &[4, 4], ..STRICT };
+
+/// Each plan, in both orders.
+fn plans() -> impl Iterator<Item = Plan> {
+    [STRICT, SLOPPY, TWO]
+        .into_iter()
+        .flat_map(|plan| [plan, Plan { order: CallOrder::Near, ..plan }])
+}
 
 /// The number of seeds per plan.
 fn seeds() -> u64 {
@@ -327,7 +345,7 @@ fn seeds() -> u64 {
 
 #[test]
 fn every_reply_meets_its_consistency_level() {
-    for plan in [STRICT, SLOPPY, TWO] {
+    for plan in plans() {
         for seed in 0..seeds() {
             if let Err(broken) = run(seed, plan) {
                 panic!("seed {seed} of {plan:?}: {broken}");
@@ -341,8 +359,7 @@ pub fn mutants() -> impl Iterator<Item = Mutant> {
     let is_unstaged = |mutation: &Mutation| SCENARIOS.iter().all(|(staged, _)| staged != mutation);
     Mutation::COORDINATION.into_iter().filter(is_unstaged).map(|mutation| {
         Mutant::new(format!("{mutation:?}"), mutation, |seed, mutation| {
-            let plans = [STRICT, SLOPPY, TWO];
-            plans.into_iter().try_for_each(|plan| run(seed, Plan { mutation, ..plan }))
+            plans().try_for_each(|plan| run(seed, Plan { mutation, ..plan }))
         })
     })
 }
@@ -363,7 +380,7 @@ fn read_at_a_primary_that_was_left_out(
     let add = call("k", Operation::SetAdd { members: vec![b"m".to_vec()] });
     assert_eq!(net.ask(id(writer), Call { write, order, ..add }), Outcome::Integer(1));
     let members = call("k", Operation::SetMembers);
-    let request = net.ask_later(id(1), Call { read, order: CallOrder::Primary, ..members });
+    let request = net.ask_later(id(1), Call { read, ..members });
     net.thaw(id(1));
     net.run(400);
     let mut replies = net.take_replies().into_iter();

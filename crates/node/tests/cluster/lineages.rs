@@ -4,8 +4,8 @@ use api::{Call, Level, Operation, Outcome};
 use causality::{Incarnation, NodeId, Tag};
 use node::{Event, Mutation};
 
-use crate::commits::{add, heal, ordered, silence, start};
-use crate::net::{Net, id};
+use crate::commits::{add, heal, silence, start};
+use crate::net::{Net, call, id};
 
 /// The versions of all keys. Once a counter is settled, each is an entry.
 fn entries_count(net: &mut Net) -> u64 {
@@ -62,7 +62,7 @@ fn nor_do_restarts_of_a_whole_datacenter() {
 fn a_delete_in_another_datacenter_takes_only_what_it_saw_of_an_inherited_entry() {
     let mut net = start(&[3, 1], None);
     net.isolate(id(4));
-    net.ask(id(4), ordered("a", Operation::Delete));
+    net.ask(id(4), call("a", Operation::Delete));
     replace_primary(&mut net);
     assert_eq!(net.ask(id(1), add("a", 2)), Outcome::Integer(102));
     assert_eq!(entries_count(&mut net), 1);

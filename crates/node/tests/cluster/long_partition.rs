@@ -48,7 +48,7 @@ fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
     net.run_in_bursts(5 * DAY_MS, 6 * HOUR_MS);
     assert!(net.is_converged());
     for node in 1..=3 {
-        let kept = net.ask(id(node), at_one("away", Operation::Get));
+        let kept = net.look(id(node), at_one("away", Operation::Get));
         assert_eq!(kept, Outcome::Value(b"kept".to_vec()), "node {node}");
         for at in 0..60 {
             let expected = match at % 3 {
@@ -56,7 +56,7 @@ fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
                 1 => Outcome::Value(b"new".to_vec()),
                 _ => Outcome::Value(b"old".to_vec()),
             };
-            let shown = net.ask(id(node), at_one(&format!("k{at}"), Operation::Get));
+            let shown = net.look(id(node), at_one(&format!("k{at}"), Operation::Get));
             assert_eq!(shown, expected, "k{at} at node {node}");
         }
     }

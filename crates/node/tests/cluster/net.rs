@@ -1,4 +1,7 @@
 //! The test cluster: nodes, delayed links, and a clock that jumps to the next event.
+//!
+//! The defaults are the server's: each event runs in a turn, calls run at their primary, and a
+//! connection keeps the order of its messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +14,14 @@ use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
 
 /// Orders in-flight messages by arrival time, then by send order.
 type Flight = (Millis, u64);
+
+/// One direction of a link. Heartbeats have a connection of their own, and overtake data.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Connection {
+    from: NodeId,
+    to: NodeId,
+    is_for_heartbeats: bool,
+}
 
 /// Sees a message with its sender and its recipient, may change it, and says whether it is lost.
 type Tap = Box<dyn FnMut(NodeId, NodeId, &mut Message) -> bool>;
@@ -58,10 +69,12 @@ pub struct Net {
     walls_ahead_ms: BTreeMap<NodeId, u64>,
     /// The fraction of messages that are duplicated.
     repeats: f64,
-    /// Whether writes, votes and pages keep their order on a link, as on a connection.
-    pub keeps_order: bool,
-    /// When the latest message that keeps its order arrives, on each link.
-    last_forward: BTreeMap<(NodeId, NodeId), Millis>,
+    /// Whether messages other than forwarded calls and proposals may overtake each other.
+    pub reorders: bool,
+    /// When the latest message arrives on each connection.
+    last_arrivals: BTreeMap<Connection, Millis>,
+    /// The node whose turn a test keeps open across events.
+    long_turn: Option<NodeId>,
     mutation: Option<Mutation>,
     sent: u64,
     /// A running hash of every message with its time, sender and recipient. Hashing is slow, so it
@@ -107,9 +120,14 @@ pub fn call(key: &str, operation: Operation) -> Call {
         write: Level::LocalQuorum,
         session: None,
         staleness: None,
-        order: CallOrder::Near,
+        order: CallOrder::Primary,
         operation,
     }
+}
+
+/// Builds a call that the nearest owner runs, as under `ORDER near`.
+pub fn near(key: &str, operation: Operation) -> Call {
+    Call { order: CallOrder::Near, ..call(key, operation) }
 }
 
 /// Whether a message carries a write, directly or through a relay.
@@ -211,8 +229,9 @@ impl Net {
             snapshot_requests: BTreeSet::new(),
             walls_ahead_ms: BTreeMap::new(),
             repeats: 0.0,
-            keeps_order: false,
-            last_forward: BTreeMap::new(),
+            reorders: false,
+            last_arrivals: BTreeMap::new(),
+            long_turn: None,
             mutation: None,
             sent: 0,
             trace: None,
@@ -315,13 +334,18 @@ impl Net {
         self.silent.clear();
     }
 
-    /// The relay of the last write, if that is still in flight.
-    pub fn relay_of_last_write(&self) -> Option<NodeId> {
-        let mut flights = self.flights.values().rev();
-        let relay = flights.find(
-            |(_, _, message)| matches!(message, Message::Unit(unit) if !unit.targets.is_empty()),
-        );
-        relay.map(|(_, to, _)| *to)
+    /// Runs until a write is on its way to a relay, and returns that relay.
+    pub fn await_relay(&mut self) -> NodeId {
+        for _ in 0..100 {
+            let relayed = self.flights.values().rev().find(
+                |(.., message)| matches!(message, Message::Unit(unit) if !unit.targets.is_empty()),
+            );
+            if let Some((_, relay, _)) = relayed {
+                return *relay;
+            }
+            self.run(1);
+        }
+        panic!("no write is relayed");
     }
 
     /// Drops a fraction of the writes that coordinators send.
@@ -336,6 +360,12 @@ impl Net {
     /// Sends a call and waits for its outcome.
     pub fn ask(&mut self, node: NodeId, call: Call) -> Outcome {
         self.ask_with_sloppy(node, call).0
+    }
+
+    /// Reads what a node's own replica shows, where [`Self::ask`] would read the primary's.
+    pub fn look(&mut self, node: NodeId, read: Call) -> Outcome {
+        assert!(!read.operation.is_write());
+        self.ask(node, Call { order: CallOrder::Near, ..read })
     }
 
     /// Sends a call and also returns whether fallback nodes took part.
@@ -519,6 +549,17 @@ impl Net {
         self.nodes.iter().filter(|(_, node)| owns(node)).map(|(id, _)| *id).collect()
     }
 
+    /// Whether a follower has logged the addition of a member to a set, and not applied it yet.
+    pub fn holds_member(&mut self, node: NodeId, key: &str, member: &[u8]) -> bool {
+        let shard = self.shard_of(key);
+        let store = self.nodes.get_mut(&node).unwrap().store_mut();
+        store.undecided(shard).ranges(Proposal::Held).flat_map(|range| range.ids()).any(|entry| {
+            let dot = Dot::new(Actor::from_bits(entry.actor), entry.counter);
+            let cell = self.ops_by_dot[&(ShardId(shard), dot)].cell.borrow();
+            cell.key.key == key.as_bytes() && cell.column[1..] == *member
+        })
+    }
+
     pub fn datacenter_of(&self, node: NodeId) -> String {
         self.configs[&node].datacenter.clone()
     }
@@ -631,10 +672,29 @@ impl Net {
         }
     }
 
+    /// Opens a turn that takes all events of a node until [`Self::end_turn`].
+    pub fn begin_turn(&mut self, node: NodeId) {
+        self.long_turn = Some(node);
+        self.nodes.get_mut(&node).unwrap().begin_turn();
+    }
+
+    /// Ends a node's turn, and sends what the node has written in it.
+    pub fn end_turn(&mut self, node: NodeId) {
+        self.long_turn = None;
+        let mut out = Outbox::default();
+        self.nodes.get_mut(&node).unwrap().end_turn(&mut out);
+        self.take_outbox(node, out);
+    }
+
+    /// Hands an event to a node, in a turn of its own unless the test has opened one.
     pub fn event(&mut self, to: NodeId, event: Event) {
         let mut out = Outbox::default();
         let Some(node) = self.nodes.get_mut(&to) else { return };
+        node.begin_turn();
         node.handle(Instant(self.now.0), event, &mut out);
+        if self.long_turn != Some(to) {
+            node.end_turn(&mut out);
+        }
         self.take_outbox(to, out);
     }
 
@@ -730,16 +790,16 @@ impl Net {
         self.sent += 1;
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
         let delay = delay + if message.is_heartbeat() { 0 } else { self.data_delay_ms };
-        let is_fetched = matches!(message, Message::OpsResponse { .. });
-        let mut arrives = self.now.plus(delay + if is_fetched { self.fetch_delay_ms } else { 0 });
-        let is_in_order = matches!(message, Message::Forward { .. } | Message::Proposal { .. });
-        let is_vote = message.is_heartbeat();
-        let is_page = matches!(message, Message::Page { .. } | Message::PageRequest { .. });
-        if is_in_order || self.keeps_order && (is_batch(&message) || is_vote || is_page) {
-            // Pipelines and proposals rely on link order; other messages may be reordered.
-            let last = self.last_forward.entry((from, to)).or_default();
+        let mut arrives = self.now.plus(delay);
+        // Pipelines and proposals rely on the order of a connection.
+        if !self.reorders || matches!(message, Message::Forward { .. } | Message::Proposal { .. }) {
+            let connection = Connection { from, to, is_for_heartbeats: message.is_heartbeat() };
+            let last = self.last_arrivals.entry(connection).or_default();
             arrives = arrives.max(*last);
             *last = arrives;
+        }
+        if matches!(message, Message::OpsResponse { .. }) {
+            arrives = arrives.plus(self.fetch_delay_ms);
         }
         let flights = if self.frozen.contains(&to) { &mut self.waiting } else { &mut self.flights };
         flights.insert((arrives, self.sent), (from, to, message));

@@ -7,7 +7,7 @@ use api::{
 };
 use node::Mutation;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 const ROUNDS: i64 = 60;
 
@@ -58,8 +58,7 @@ fn set(value: &str) -> Operation {
 }
 
 fn pipelined(key: &str, level: Level, operation: Operation) -> Call {
-    let (order, session) = (CallOrder::Primary, Some(SessionId(1)));
-    Call { order, session, read: level, write: level, ..call(key, operation) }
+    Call { session: Some(SessionId(1)), read: level, write: level, ..call(key, operation) }
 }
 
 /// Sends calls without waiting for replies; each reply depends on the call before it.
@@ -98,10 +97,10 @@ fn check(
 pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let usual = (CallOrder::Primary, Level::LocalOne, Level::LocalQuorum);
     let reading = (CallOrder::Primary, Level::LocalQuorum, Level::LocalQuorum);
-    let near = (CallOrder::Near, Level::One, Level::LocalQuorum);
+    let nearest = (CallOrder::Near, Level::One, Level::LocalQuorum);
     let cases: [(&[u32], _, _, Fault); 12] = [
-        (&[3], 1..=1, near, NO_FAULT),
-        (&[5], 4..=5, near, NO_FAULT),
+        (&[3], 1..=1, nearest, NO_FAULT),
+        (&[5], 4..=5, nearest, NO_FAULT),
         (&[3, 3], 1..=2, (CallOrder::Primary, Level::One, Level::Quorum), NO_FAULT),
         (&[3], 2..=2, usual, NO_FAULT),
         (&[3], 1..=3, usual, HAND_OVER),
@@ -184,10 +183,10 @@ fn a_pipeline_keeps_its_order_across_keys_at_levels_beyond_the_datacenter() {
         }
         let is_set = (0..200).any(|_| {
             net.run(5);
-            net.ask(id(1), call("flag", Operation::Get)) == Outcome::Value("set".into())
+            net.look(id(1), call("flag", Operation::Get)) == Outcome::Value("set".into())
         });
         assert!(is_set);
-        assert_eq!(net.ask(id(1), call("data", Operation::Get)), Outcome::Value("3".into()));
+        assert_eq!(net.look(id(1), call("data", Operation::Get)), Outcome::Value("3".into()));
     }
 }
 
@@ -219,8 +218,7 @@ fn pipelined_reads_at_a_quorum_share_their_round_trips_and_see_what_only_followe
         net.starve(id(1), true);
         let keys = || (0..40).map(|number| format!("k{number}"));
         for key in keys() {
-            let near = Call { write: Level::LocalQuorum, ..call(&key, set(&key)) };
-            assert_eq!(net.ask(id(3), near), Outcome::Done);
+            assert_eq!(net.ask(id(3), near(&key, set(&key))), Outcome::Done);
         }
         net.starve(id(1), false);
         for key in keys() {

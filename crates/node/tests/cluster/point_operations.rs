@@ -7,7 +7,7 @@ use api::{
 use causality::{Millis, NodeId};
 use cells::types::Item;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const ITEMS: [Item<'static>; 5] = [
@@ -81,7 +81,7 @@ fn read_by_call(
     };
     let mut look = call(key, operation);
     (look.read, look.session) = (Level::One, Some(session));
-    match net.ask(node, look) {
+    match net.look(node, look) {
         Outcome::Siblings(Siblings { value, .. }) => answer(item, value),
         Outcome::Optionals(found) => Outcome::Optionals(found[..1].to_vec()),
         Outcome::Integers(found) => Outcome::Integers(found[..1].to_vec()),
@@ -95,7 +95,7 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
     let mut served = 0;
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
         let (now, node) = (net.instant(), id(node));
-        let near = Call {
+        let read = Call {
             keyspace: call(key, Operation::Get).keyspace,
             key: key.as_bytes(),
             read: Level::One,
@@ -106,8 +106,8 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
             operation: Operation::Get,
         };
         let reader = net.nodes.get_mut(&node).unwrap();
-        let shard = reader.shard_of(near.key);
-        let seen = reader.read_point(now, shard, (&near, item), |it| it.map(<[u8]>::to_vec));
+        let shard = reader.shard_of(read.key);
+        let seen = reader.read_point(now, shard, (&read, item), |it| it.map(<[u8]>::to_vec));
         let by_call = read_by_call(net, node, key, item, session);
         let Some(found) = seen else { continue };
         served += 1;
@@ -128,7 +128,7 @@ fn point_reads_match_calls() {
                 0 => net.cut(id(node), id(node % 3 + 1)),
                 1 => net.heal(),
                 _ => {
-                    let mut write = call(key, change(&mut rng, key, net.now));
+                    let mut write = near(key, change(&mut rng, key, net.now));
                     write.write = Level::One;
                     net.ask(id(node), write);
                 }
@@ -213,7 +213,7 @@ fn a_cluster_gives_the_same_results_as_a_single_node() {
             assert_eq!(cluster.ask(node, asked.clone()), expected, "seed {seed} {step}: {asked:?}");
             for item in ITEMS {
                 let expected = read_by_call(&mut alone, id(1), key, item, SessionId(1));
-                let found = cluster.ask(node, call(key, read(item)));
+                let found = cluster.look(node, call(key, read(item)));
                 assert_eq!(found, expected, "seed {seed} {step}: {asked:?}, {item:?}");
             }
         }

@@ -7,8 +7,7 @@ use std::ops::Range;
 
 use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
 use api::{
-    Call, CallOrder, Level, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule,
-    SetCondition,
+    Call, Level, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition,
 };
 use causality::{Millis, NodeId};
 use node::{Config, Event, Mutation, Outbox, RequestId};
@@ -44,10 +43,6 @@ struct Race {
     violations: Vec<String>,
 }
 
-fn ordered(key: &str, operation: Operation) -> Call {
-    Call { order: CallOrder::Primary, ..call(key, operation) }
-}
-
 fn push(values: impl Iterator<Item = u64>) -> Operation {
     let values = values.map(|value| value.to_string().into_bytes()).collect();
     Operation::List(ListOperation::Push { end: ListEnd::Back, values, rule: PushRule::Always })
@@ -63,7 +58,7 @@ impl Race {
             config.replication = if seed.is_multiple_of(2) { 5 } else { 3 };
         });
         net.run(1_500);
-        assert_eq!(net.ask(id(1), ordered("queue", push(0..9_000))), Outcome::Integer(9_000));
+        assert_eq!(net.ask(id(1), call("queue", push(0..9_000))), Outcome::Integer(9_000));
         Self {
             net,
             open: BTreeMap::new(),
@@ -90,16 +85,16 @@ impl Race {
             _ => Request::Read(highest),
         };
         let call = match asked {
-            Request::Id => ordered("ids", Operation::Increment { by: 1 }),
-            Request::Read(_) => ordered("ids", Operation::Get),
+            Request::Id => call("ids", Operation::Increment { by: 1 }),
+            Request::Read(_) => call("ids", Operation::Get),
             Request::Lock(number) => {
                 let (value, lifetime) = (b"mine".to_vec(), Lifetime::Forever);
                 let condition = SetCondition::IfAbsent;
-                ordered(&format!("lock{number}"), Operation::Set { value, lifetime, condition })
+                call(&format!("lock{number}"), Operation::Set { value, lifetime, condition })
             }
             Request::Pop => {
                 let pop = ListOperation::Pop { end: ListEnd::Front, limit: 1 };
-                ordered("queue", Operation::List(pop))
+                call("queue", Operation::List(pop))
             }
         };
         let request = self.net.ask_later(node, call);
@@ -170,7 +165,6 @@ fn three_nodes_behave_like_one_server() {
     race.run(&[1, 2, 3], 10_000);
     race.assert_no_violations();
     assert_eq!(race.failed, 0);
-    // The test network reorders messages, which costs extra round trips.
     assert!(race.longest_ms < 150, "{} ms", race.longest_ms);
 }
 
@@ -307,7 +301,6 @@ fn do_leases_overlap(net: &mut Net) -> bool {
 fn a_lease_ends_before_a_silent_primary_is_replaced() {
     let overlap = |mutation| {
         let mut net = start(&[3], mutation);
-        net.keeps_order = true;
         silence(&mut net);
         do_leases_overlap(&mut net)
     };
@@ -320,7 +313,6 @@ fn a_restarted_owner_does_not_vote_against_a_lease_that_it_has_confirmed() {
     let overlap = |mutation| {
         (1_300..1_500).step_by(50).any(|silent_ms| {
             let mut net = start(&[3], mutation);
-            net.keeps_order = true;
             net.drop_between(id(1), id(2));
             net.run(silent_ms);
             net.tap = Some(Box::new(|from, _, it| {
@@ -341,7 +333,6 @@ fn an_owner_that_hears_of_a_later_term_does_not_vote_against_a_lease() {
     let overlap = |mutation| {
         (1_300..1_500).step_by(50).any(|silent_ms| {
             let mut net = crate::commits::start_five(mutation);
-            net.keeps_order = true;
             net.drop_between(id(1), id(4));
             net.drop_between(id(1), id(5));
             net.run(silent_ms);
@@ -361,7 +352,7 @@ fn an_id_that_rests_on_a_write_from_before_a_restart_is_not_issued_again() {
     net.run(500);
     // Without a checkpoint, the restart would take the shard for lost.
     net.nodes.get_mut(&id(1)).unwrap().save_states().unwrap();
-    let next = || ordered("ids", Operation::Increment { by: 1 });
+    let next = || call("ids", Operation::Increment { by: 1 });
     net.drop_replication(1.0);
     net.ask_later(id(1), next());
     net.drop_replication(0.0);
@@ -387,14 +378,14 @@ fn read_behind_a_firewall(mutation: Option<Mutation>) -> Outcome {
     let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
     net.mutate(mutation);
     net.run(3_000);
-    let next = || ordered("ids", Operation::Increment { by: 1 });
+    let next = || call("ids", Operation::Increment { by: 1 });
     assert_eq!(net.ask(id(1), next()), Outcome::Integer(1));
     for other in [id(2), id(3)] {
         net.drop_between(id(1), other);
         net.event(other, Event::Gone(id(1)));
     }
     assert_eq!(net.ask(id(2), next()), Outcome::Integer(2));
-    let read = net.ask_later(id(1), ordered("ids", Operation::Get));
+    let read = net.ask_later(id(1), call("ids", Operation::Get));
     net.stop_dropping();
     net.run(1_000);
     net.take_replies().into_iter().find(|(request, ..)| *request == read).unwrap().1
@@ -424,7 +415,7 @@ fn read_after_a_forgotten_vote(mutation: Option<Mutation>) -> Outcome {
     };
     [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
     run_busy(&mut net);
-    assert_eq!(net.ask(id(2), ordered("ids", Operation::Increment { by: 1 })), Outcome::Integer(1));
+    assert_eq!(net.ask(id(2), call("ids", Operation::Increment { by: 1 })), Outcome::Integer(1));
     net.run(100);
     net.kill(id(2));
     net.stop_dropping();
@@ -435,7 +426,7 @@ fn read_after_a_forgotten_vote(mutation: Option<Mutation>) -> Outcome {
     run_busy(&mut net);
     let now = net.instant();
     let is_primary = net.nodes[&id(1)].primary_of(now, 0) == Some(id(1));
-    if is_primary { net.ask(id(1), ordered("ids", Operation::Get)) } else { Outcome::Done }
+    if is_primary { net.ask(id(1), call("ids", Operation::Get)) } else { Outcome::Done }
 }
 
 #[test]
@@ -449,7 +440,6 @@ fn a_busy_primary_steps_down_when_a_voter_may_have_restarted() {
 fn a_stopping_primary_does_not_get_its_shards_back() {
     let does_successor_stay = |mutation| {
         let mut net = without_exchange();
-        net.keeps_order = true;
         net.mutate(mutation);
         for _ in 0..20 {
             let now = net.instant();
@@ -474,7 +464,7 @@ fn handover_waits_for_an_admitted_transaction() {
     let (now, mut out) = (net.instant().plus(1), Outbox::default());
     let node = net.nodes.get_mut(&id(1)).unwrap();
     node.resign();
-    let call = ordered(
+    let call = call(
         "k",
         Operation::Atomic {
             keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
@@ -494,7 +484,7 @@ fn handover_waits_for_an_admitted_transaction() {
 fn a_lost_fetch_does_not_keep_a_follower_busy() {
     let mut net = without_exchange();
     net.isolate(id(3));
-    net.ask(id(1), ordered("k", Operation::Increment { by: 1 }));
+    net.ask(id(1), call("k", Operation::Increment { by: 1 }));
     net.withheld = Some(id(1));
     net.heal();
     net.run(1_000);
@@ -510,7 +500,7 @@ fn a_lost_fetch_does_not_keep_a_follower_busy() {
 #[test]
 fn a_complete_read_is_given_no_entry_that_only_the_primary_has() {
     let mut net = without_exchange();
-    let on_stream = |operation| ordered("stream", Operation::Stream(Box::new(operation)));
+    let on_stream = |operation| call("stream", Operation::Stream(Box::new(operation)));
     let fields = vec![b"f".to_vec(), b"v".to_vec()];
     let add = on_stream(StreamOperation::Add { id: NewId::Any, fields, trim: None, creates: true });
     net.ask(id(1), add.clone());
@@ -525,7 +515,7 @@ fn a_complete_read_is_given_no_entry_that_only_the_primary_has() {
 #[test]
 fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
     let mut net = without_exchange();
-    let add = |key| ordered(key, Operation::Increment { by: 1 });
+    let add = |key| call(key, Operation::Increment { by: 1 });
     net.mute(id(2));
     net.mute(id(3));
     net.ask_later(id(1), add("{k}first"));
@@ -535,7 +525,7 @@ fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
     assert_eq!(net.ask(id(1), add("{k}second")), Outcome::Integer(1));
     net.kill(id(1));
     net.run(5_000);
-    let first = net.ask(id(2), ordered("{k}first", Operation::Get));
+    let first = net.ask(id(2), call("{k}first", Operation::Get));
     assert_eq!(first, Outcome::Value(b"1".to_vec()), "the later write was acknowledged");
 }
 
@@ -547,7 +537,7 @@ fn ids_around_a_pause(operation: &Operation, mutation: Option<Mutation>) -> [Out
     });
     net.mutate(mutation);
     net.run(3_000);
-    let next = || ordered("ids", operation.clone());
+    let next = || call("ids", operation.clone());
     net.freeze(id(1));
     [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
     net.run(2_000);
@@ -579,14 +569,14 @@ fn a_primary_with_a_damaged_shard_hands_over() {
         let node = &net.nodes[&id(3)];
         (0..16).map(|shard| node.primary_of(net.instant(), shard)).collect()
     };
-    race.net.ask(id(1), ordered("{ids}corrupt", Operation::Increment { by: 1 }));
-    race.net.ask(id(1), ordered("queue", push(9_000..40_000)));
+    race.net.ask(id(1), call("{ids}corrupt", Operation::Increment { by: 1 }));
+    race.net.ask(id(1), call("queue", push(9_000..40_000)));
     race.net.run(15_000);
     let node = race.net.nodes.get_mut(&id(1)).unwrap();
     let row = node.live_versions(shard).pop().unwrap();
     node.garble(shard, &row);
     race.net.stalled_fetch = Some((id(1), shard));
-    let read = race.net.ask(id(1), ordered("{ids}corrupt", Operation::Get));
+    let read = race.net.ask(id(1), call("{ids}corrupt", Operation::Get));
     assert_matches!(read, Outcome::Failed(_));
 
     race.run(&[1, 2, 3], 8_000);
@@ -611,7 +601,6 @@ fn the_winner_of_a_tie_is_not_deposed_by_the_voters_of_its_rival() {
     let is_deposed = |seed: u64, mutation| {
         let is_sharded = seed.is_multiple_of(2);
         let mut net = Net::found(&[3], seed, |it| it.coordination.spreads_primaries = is_sharded);
-        net.keeps_order = true;
         net.mutate(mutation);
         (1..=3).for_each(|node| net.isolate(id(node)));
         net.run(3_000);
@@ -637,7 +626,7 @@ fn a_primary_is_elected_and_stays_although_data_takes_long() {
         let count = net.notices.iter().filter(|(_, it)| it.to_string().contains("elected")).count();
         net.data_delay_ms = 0;
         net.run(1_000);
-        let write = Call { order: CallOrder::Primary, ..call("k", Operation::Increment { by: 1 }) };
+        let write = call("k", Operation::Increment { by: 1 });
         assert!(mutation.is_some() || net.ask(id(2), write) == Outcome::Integer(1));
         count
     };

@@ -26,6 +26,10 @@ fn set(level: Level) -> Call {
     Call { write: level, ..call("k", Operation::Set { value: "v".into(), lifetime, condition }) }
 }
 
+fn set_near(level: Level) -> Call {
+    Call { order: CallOrder::Near, ..set(level) }
+}
+
 fn get(net: &mut Net, at: u32, level: Level) -> Outcome {
     net.ask(id(at), Call { read: level, ..call("k", Operation::Get) })
 }
@@ -135,7 +139,7 @@ fn an_open_write_does_not_count_a_copy_that_is_gone() {
             has_sent |= is_first;
             !is_first && message.ops().next().is_some()
         }));
-        let request = net.ask_later(id(1), set(Level::Quorum));
+        let request = net.ask_later(id(1), set_near(Level::Quorum));
         net.run(50);
         net.cut(id(1), id(2));
         net.empty(id(2));
@@ -155,7 +159,7 @@ fn a_crash_beside_a_node_that_is_down_costs_only_a_restart() {
         let mut net = start(&[3], mutation);
         net.kill(id(3));
         let (store, mut incarnation) = net.backup(id(1));
-        net.ask_later(id(1), set(Level::LocalQuorum));
+        net.ask_later(id(1), set_near(Level::LocalQuorum));
         net.run(8);
         incarnation.0 += 1;
         net.restore(id(1), (store, incarnation));
@@ -196,7 +200,7 @@ fn a_rewind_is_no_rollback() {
     net.run(2_000);
     net.starve(id(2), true);
     net.starve(id(3), true);
-    net.ask_later(id(1), Call { order: CallOrder::Primary, ..set(Level::LocalQuorum) });
+    net.ask_later(id(1), set(Level::LocalQuorum));
     net.run(600);
     net.isolate(id(1));
     net.run(2_000);
@@ -213,7 +217,7 @@ fn a_rewind_is_no_rollback() {
 fn a_restored_writer_has_forgotten() {
     let mut net = start(&[3], None);
     let (store, mut incarnation) = net.backup(id(2));
-    assert_eq!(net.ask(id(2), set(Level::All)), Outcome::Done);
+    assert_eq!(net.ask(id(2), set_near(Level::All)), Outcome::Done);
     net.run(3_000);
     net.isolate(id(1));
     incarnation.0 += 1;

@@ -3,10 +3,10 @@
 use api::{Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
 use node::Mutation;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, id, near};
 
 fn at(level: Level, key: &str, operation: Operation) -> api::Call {
-    let mut call = call(key, operation);
+    let mut call = near(key, operation);
     (call.read, call.write) = (level, level);
     call
 }

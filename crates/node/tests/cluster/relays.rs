@@ -26,7 +26,7 @@ fn holders(net: &mut Net, nodes: &[NodeId], member: u64) -> usize {
     let contains = Operation::SetContains { members: vec![member.to_string().into_bytes()] };
     let mut read = call("set", contains);
     read.read = Level::One;
-    let has_it = |node: &&NodeId| net.ask(**node, read.clone()) == Outcome::Integers(vec![1]);
+    let has_it = |node: &&NodeId| net.look(**node, read.clone()) == Outcome::Integers(vec![1]);
     nodes.iter().filter(has_it).count()
 }
 
@@ -65,10 +65,10 @@ fn a_frozen_relay_is_replaced_before_the_call_fails() {
         let mut net = two_datacenters(seed, None);
         net.freeze(id(4));
         for member in 0..6 {
-            let outcome = net.ask(id(2), add(Level::EachQuorum, member));
+            let outcome = net.ask(id(1), add(Level::EachQuorum, member));
             assert_eq!(outcome, Outcome::Integer(1), "seed {seed}");
         }
-        assert!(net.nodes[&id(2)].status().relays.resent > 0);
+        assert!(net.nodes[&id(1)].status().relays.resent > 0);
     }
 }
 
@@ -120,7 +120,7 @@ pub fn a_lost_relay_is_replaced_at_once(
 ) -> Result<(), String> {
     let mut net = two_datacenters(seed, mutation);
     let request = net.ask_later(id(1), add(Level::EachQuorum, 1));
-    let relay = net.relay_of_last_write().expect("a relayed write is in flight");
+    let relay = net.await_relay();
     net.cut(id(1), relay);
     net.run(30);
     let answered = net.take_replies().into_iter().find(|(of, ..)| *of == request);
@@ -147,7 +147,7 @@ pub fn a_write_waits_for_its_dependencies(
     net.ask(id(1), set("first"));
     net.run(100);
     net.ask_later(id(1), set("second"));
-    let relay = net.relay_of_last_write().expect("a relayed write is in flight");
+    let relay = net.await_relay();
     let other = REMOTE.into_iter().find(|node| *node != relay).expect("three remote owners");
     net.drop_between(relay, other);
     net.run(30);
@@ -156,7 +156,7 @@ pub fn a_write_waits_for_its_dependencies(
     net.run(30);
     let mut look = call("k", Operation::Siblings);
     look.read = Level::One;
-    match net.ask(other, look) {
+    match net.look(other, look) {
         Outcome::Siblings(shown) if shown.versions.len() == 1 => Ok(()),
         shown => Err(format!("{other:?} shows {shown:?}")),
     }

@@ -3,12 +3,17 @@
 use api::{Call, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{Mutation, ReadRepair};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 fn at(level: Level, operation: Operation) -> Call {
-    let mut call = call("k", operation);
+    let mut call = near("k", operation);
     (call.read, call.write) = (level, level);
     call
+}
+
+/// A read at the primary.
+fn get(level: Level) -> Call {
+    Call { read: level, ..call("k", Operation::Get) }
 }
 
 fn set(value: &str) -> Operation {
@@ -113,7 +118,7 @@ fn no_more_owners_are_asked_than_the_level_needs() {
         net.run(2_000);
         net.sizes.clear();
         for _ in 0..200 {
-            assert_eq!(net.ask(id(1), at(level, Operation::Get)), Outcome::Nothing);
+            assert_eq!(net.ask(id(1), get(level)), Outcome::Nothing);
         }
         let asked = net.sizes[&wire::Kind::KeyOpsRequest].len();
         let most = 200 * needed + 200 / 20 * 4;
@@ -126,7 +131,7 @@ fn a_key_fetch_request_fits_in_64_bytes() {
     let mut net = Net::start(&[3], 1);
     net.run(2_000);
     net.sizes.clear();
-    net.ask(id(1), at(Level::All, Operation::Get));
+    net.ask(id(1), get(Level::All));
     let sizes = &net.sizes[&wire::Kind::KeyOpsRequest];
     assert!(sizes.iter().all(|size| *size <= 64), "{sizes:?}");
 }
@@ -155,7 +160,7 @@ pub fn a_frozen_owner_does_not_block_a_read(
     net.freeze(id(2));
     for _ in 0..4 {
         let started = net.now;
-        let outcome = net.ask(id(1), at(Level::Quorum, Operation::Get));
+        let outcome = net.ask(id(1), get(Level::Quorum));
         let took = net.now.0 - started.0;
         if outcome != Outcome::Nothing || took > 200 {
             return Err(format!("{outcome:?} after {took} ms"));

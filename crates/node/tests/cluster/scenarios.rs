@@ -4,7 +4,7 @@ use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{Mutation, QuorumMode};
 use wire::Kind;
 
-use crate::net::{Net, call};
+use crate::net::{Net, call, near};
 use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, views};
 
 /// The error describes the violation.
@@ -50,6 +50,10 @@ fn at(level: Level, operation: Operation) -> api::Call {
     call
 }
 
+fn near_at(level: Level, operation: Operation) -> api::Call {
+    api::Call { read: level, write: level, ..near("k", operation) }
+}
+
 fn set() -> Operation {
     let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
     Operation::Set { value: b"v".to_vec(), lifetime, condition }
@@ -91,8 +95,8 @@ fn local_levels_stay_in_their_datacenter(
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
     net.isolate_within_datacenter(other);
-    refused(net.ask(other, at(Level::LocalOne, set())))?;
-    expect(&net.ask(other, at(Level::One, set())), &Outcome::Done)
+    refused(net.ask(other, near_at(Level::LocalOne, set())))?;
+    expect(&net.ask(other, near_at(Level::One, set())), &Outcome::Done)
 }
 
 /// The link to an owner breaks while it executes a forwarded call.
@@ -102,7 +106,7 @@ fn a_forwarded_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<
     net.run(2_000);
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
-    net.ask_later(other, at(Level::All, add()));
+    net.ask_later(other, near_at(Level::All, add()));
     net.run(9);
     let lost = owners[usize::try_from(net.random(0..3)).unwrap()];
     net.cut(other, lost);
@@ -110,7 +114,7 @@ fn a_forwarded_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<
     net.heal();
     net.run(10_000);
     let one = Outcome::Value(b"1".to_vec());
-    expect(&net.ask(owners[0], at(Level::One, Operation::Get)), &one)
+    expect(&net.ask(owners[0], near_at(Level::One, Operation::Get)), &one)
 }
 
 /// Messages to the owners are dropped just when their hints are replayed.
@@ -131,7 +135,7 @@ fn hints_are_kept_until_they_are_acknowledged(
     net.unmute_all();
     net.run(120_000);
     let value = Outcome::Value(b"v".to_vec());
-    expect(&net.ask(owners[1], at(Level::One, Operation::Get)), &value)
+    expect(&net.look(owners[1], at(Level::One, Operation::Get)), &value)
 }
 
 /// Messages to an owner are dropped while its links stay up and no exchange runs.
@@ -141,7 +145,7 @@ fn a_timed_out_write_is_hinted(seed: u64, mutation: Option<Mutation>) -> Result<
     net.mutate(mutation);
     let owners = net.owners("k");
     net.mute(owners[2]);
-    expect(&net.ask(owners[0], at(Level::Quorum, set())), &Outcome::Done)?;
+    expect(&net.ask(owners[0], near_at(Level::Quorum, set())), &Outcome::Done)?;
     net.run(1_500);
     net.unmute_all();
     net.run(60_000);
@@ -171,13 +175,13 @@ fn a_quorum_delete_reads_a_quorum(seed: u64, mutation: Option<Mutation>) -> Resu
     net.mutate(mutation);
     let owners = net.owners("k");
     net.mute(owners[2]);
-    expect(&net.ask(owners[0], at(Level::Quorum, set())), &Outcome::Done)?;
+    expect(&net.ask(owners[0], near_at(Level::Quorum, set())), &Outcome::Done)?;
     net.unmute_all();
-    let mut delete = call("k", Operation::Delete);
+    let mut delete = near("k", Operation::Delete);
     (delete.read, delete.write) = (Level::One, Level::Quorum);
     expect(&net.ask(owners[2], delete), &Outcome::Integer(1))?;
     net.run(60_000);
-    expect(&net.ask(owners[1], at(Level::All, Operation::Get)), &Outcome::Nothing)
+    expect(&net.ask(owners[1], near_at(Level::All, Operation::Get)), &Outcome::Nothing)
 }
 
 #[test]
@@ -288,7 +292,7 @@ fn an_owner_learns_of_seals_from_a_peer_that_fetches() {
         net.restore(restored, backup);
         net.run(5_000);
         net.drop_replication(1.0);
-        net.ask(restored, at(Level::One, add()));
+        net.ask(restored, near_at(Level::One, add()));
         net.run(10_000);
         !tracks_first(&net)
     };

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome, SessionId, SetCondition};
 use causality::ContextKey;
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 const SESSION: SessionId = SessionId(1);
 
 fn at_one(key: &str, operation: Operation, session: SessionId) -> Call {
-    let mut call = call(key, operation);
+    let mut call = near(key, operation);
     (call.read, call.write) = (Level::One, Level::One);
     call.session = Some(session);
     call
@@ -88,7 +88,7 @@ fn the_later_write_of_a_session_wins_on_any_node() {
         assert_eq!(net.ask(id(3), at_one("k", set("second"), SESSION)), Outcome::Done);
         net.run(3_000);
         for node in 1..=3 {
-            let versions = net.ask(id(node), call("k", Operation::Siblings));
+            let versions = net.look(id(node), call("k", Operation::Siblings));
             let Outcome::Siblings(versions) = versions else { panic!("{versions:?}") };
             let values: Vec<_> =
                 versions.versions.iter().map(|version| &version.value[..]).collect();

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use api::{Call, CallError, CallOrder, Level, Operation, Outcome, Staleness};
+use api::{Call, CallError, Level, Operation, Outcome, Staleness};
 use causality::Millis;
 use node::Mutation;
 
@@ -47,6 +47,7 @@ fn a_majority_speaks_for_its_datacenter() {
     net.run(10_000);
     net.isolate(id(1));
     net.isolate(id(4));
+    net.run(2_000);
     assert!(add(&mut net, 5));
     net.run(15_000);
     let asked = net.now;
@@ -158,8 +159,7 @@ fn an_owner_that_holds_a_proposal_delays_only_the_first_read() {
         let mut net = Net::start(&[3, 1], 1);
         net.mutate(mutation);
         net.run(5_000);
-        let ordered =
-            |by| Call { order: CallOrder::Primary, ..call("n", Operation::Increment { by }) };
+        let ordered = |by| call("n", Operation::Increment { by });
         assert_eq!(net.ask(id(1), ordered(1)), Outcome::Integer(1));
         let old = net.primary_beside(id(1), "n");
         net.ask_later(old, ordered(10));

@@ -7,7 +7,7 @@ use causality::NodeId;
 use cells::Keyspace;
 use node::{AtomicCommand, Mutation, Outbox, QuorumMode, RequestId, RunTime};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, near};
 
 const INCREMENT: Operation = Operation::Increment { by: 1 };
 
@@ -199,7 +199,7 @@ fn a_transaction_sees_what_its_session_wrote_in_another_shard() {
         assert_ne!(net.shard_of("a"), net.shard_of("b"));
         let session = Some(api::SessionId(1));
         net.drop_replication(1.0);
-        net.ask(id(2), Call { session, write: Level::One, ..call("b", INCREMENT) });
+        net.ask(id(2), Call { session, write: Level::One, ..near("b", INCREMENT) });
         let atomic = unit("a", CallOrder::Primary, Level::One, Reads::All);
         net.ask_later(id(2), Call { session, ..atomic });
         let (node, _) = admitted(&mut net);

@@ -5,8 +5,8 @@ use node::{Event, Mutation, Node, Notice, Outbox, RequestId, RunTime, UnitId};
 use storage::MemoryStore;
 use wire::{Kind, Message};
 
-use crate::commits::{add, begin, finish, heal, ordered, set, silence, start, start_five};
-use crate::net::{Net, id};
+use crate::commits::{add, begin, finish, heal, set, silence, start, start_five};
+use crate::net::{Net, call, id};
 
 fn primary(net: &mut Net) -> &mut Node<MemoryStore> {
     net.nodes.get_mut(&id(1)).unwrap()
@@ -15,15 +15,9 @@ fn primary(net: &mut Net) -> &mut Node<MemoryStore> {
 /// Runs a call in place in the first node's turn, and returns the unit that its reply waits for.
 fn write(net: &mut Net, call: Call) -> Option<UnitId> {
     let now = net.instant();
-    primary(net).begin_turn();
+    net.begin_turn(id(1));
     let shard = primary(net).shard_of(&call.key);
     primary(net).run_in_place(now, shard, &Call { session: Some(SessionId(1)), ..call })?.1
-}
-
-fn end_turn(net: &mut Net) {
-    let mut out = Outbox::default();
-    primary(net).end_turn(&mut out);
-    net.take_outbox(id(1), out);
 }
 
 fn in_flight(net: &Net, kind: Kind) -> usize {
@@ -46,7 +40,7 @@ fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
     let forward = net.take_in_flight(Kind::Forward);
     net.event(id(1), Event::Received { from: id(2), message: forward });
     assert_eq!(in_flight(&net, Kind::Proposal), 0);
-    end_turn(&mut net);
+    net.end_turn(id(1));
     assert_eq!(in_flight(&net, Kind::Proposal), 2);
     [2, 3].into_iter().for_each(|node| net.slow_down(id(node), 20));
     net.run(10);
@@ -66,11 +60,11 @@ fn a_failed_turn_is_rewound_whole_and_fails_what_rests_on_it() {
         let mut net = start(datacenters, None);
         silence(&mut net);
         assert_eq!(write(&mut net, add("a", -100)), write(&mut net, add("b", 100)));
-        end_turn(&mut net);
+        net.end_turn(id(1));
         let condition = SetCondition::IfAbsent;
         let lock = Operation::Set { value: Vec::new(), lifetime: Lifetime::Forever, condition };
-        assert!(write(&mut net, ordered("b", lock)).is_some());
-        end_turn(&mut net);
+        assert!(write(&mut net, call("b", lock)).is_some());
+        net.end_turn(id(1));
         net.run(2_500);
         assert_eq!(endings(&net), [false, false]);
         assert_eq!(heal(&mut net, &["a", "b"]), ["100", "-"]);
@@ -85,7 +79,7 @@ fn writes_of_another_level_or_beyond_the_size_begin_another_unit() {
         [add("a", 1), set("b", &large), add("a", 1), Call { write: Level::One, ..add("c", 1) }];
     let units = calls.map(|call| write(&mut net, call).unwrap());
     assert!(units.is_sorted_by(|one, next| one < next));
-    end_turn(&mut net);
+    net.end_turn(id(1));
     assert!(endings(&net).is_empty(), "the last rests on the proposals before it");
     net.run(100);
     assert_eq!(endings(&net), [true; 4]);
@@ -104,7 +98,7 @@ fn an_owner_counts_only_if_it_has_taken_every_part() {
         for key in ["a", "b"] {
             write(&mut net, Call { write: Level::Two, ..set(key, "v") }).unwrap();
         }
-        end_turn(&mut net);
+        net.end_turn(id(1));
         net.run(50);
         endings(&net) == [true]
     };
@@ -116,14 +110,14 @@ fn a_bulk_clear_is_dropped_with_the_rest_of_its_turn() {
     let mut net = Net::start_with(&[3], 1, |config| config.coordination.bulk_clear_min = 8);
     net.run(2_000);
     let members = (0..=255).map(|member| vec![member]).collect();
-    net.ask(id(1), ordered("a", Operation::SetAdd { members }));
+    net.ask(id(1), call("a", Operation::SetAdd { members }));
     silence(&mut net);
-    write(&mut net, ordered("a", Operation::Delete)).unwrap();
+    write(&mut net, call("a", Operation::Delete)).unwrap();
     write(&mut net, add("b", 1)).unwrap();
-    end_turn(&mut net);
+    net.end_turn(id(1));
     net.run(2_500);
     assert_eq!(heal(&mut net, &["b"]), ["-"]);
-    assert_eq!(net.ask(id(1), ordered("a", Operation::Exists)), Outcome::Integer(1));
+    assert_eq!(net.ask(id(1), call("a", Operation::Exists)), Outcome::Integer(1));
 }
 
 #[test]
@@ -148,7 +142,7 @@ fn each_shard_of_a_sharded_cluster_has_its_own_unit() {
         net.run(3_000);
         let units = (0..100).filter_map(|number| write(&mut net, add(&format!("key{number}"), 1)));
         let writes_count = units.count();
-        end_turn(&mut net);
+        net.end_turn(id(1));
         net.run(20);
         assert!(endings(&net).len() < writes_count);
         net.is_converged() && primary(&mut net).pending_calls().next().is_none()
@@ -169,7 +163,7 @@ fn a_transaction_joins_the_turn_and_one_that_is_suspended_holds_nothing_up() {
     let sent = out.sends.iter().map(|(_, message)| message.ops().count());
     assert_eq!(Vec::from_iter(sent), [4, 4]);
     net.take_outbox(id(1), out);
-    end_turn(&mut net);
+    net.end_turn(id(1));
     net.run(50);
     assert_eq!((endings(&net), net.take_replies().len()), (vec![true], 1));
     let out = finish(&mut net, slow);
@@ -182,7 +176,7 @@ fn a_turn_leaves_before_a_call_that_asks_other_owners() {
     let sent_count = |mutation| {
         let mut net = start(&[3], mutation);
         write(&mut net, add("a", 1)).unwrap();
-        net.ask_later(id(1), Call { read: Level::Quorum, ..ordered("a", Operation::Get) });
+        net.ask_later(id(1), Call { read: Level::Quorum, ..call("a", Operation::Get) });
         in_flight(&net, Kind::Proposal)
     };
     assert_eq!([None, Some(Mutation::CallBeforeSeal)].map(sent_count), [2, 0]);
@@ -214,7 +208,7 @@ fn a_primary_that_is_paused_in_a_turn_writes_no_more_and_rewinds_the_rest() {
         silence(&mut net);
         net.thaw(id(1));
         net.run(1);
-        end_turn(&mut net);
+        net.end_turn(id(1));
         let is_rewound = net.notices.iter().any(|it| matches!(it.1, Notice::Rewound { .. }));
         if is_rewound {
             assert_eq!(heal(&mut net, &["a"]), ["100"]);

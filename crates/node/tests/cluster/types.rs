@@ -2,10 +2,9 @@
 //! rule.
 
 use api::{
-    Batch, Bit, Call, CallError, CallOrder, Comparison, Counted, IdempotencyKey, Keyspaces, Level,
-    Lifetime, ListEnd, ListOperation, Operation, Order, Outcome, Part, Presence, PushRule, Score,
-    ScoreRule, SetCondition, Splice, StringOperation, TextError, TextOperation, ZsetOperation,
-    ZsetRange,
+    Batch, Bit, Call, CallError, Comparison, Counted, IdempotencyKey, Keyspaces, Level, Lifetime,
+    ListEnd, ListOperation, Operation, Order, Outcome, Part, Presence, PushRule, Score, ScoreRule,
+    SetCondition, Splice, StringOperation, TextError, TextOperation, ZsetOperation, ZsetRange,
 };
 use node::Mutation;
 
@@ -49,7 +48,7 @@ fn agreed(net: &mut Net, key: &str, operation: Operation) -> Outcome {
     assert!(net.is_converged());
     let mut read = call(key, operation);
     read.read = Level::One;
-    let outcomes: Vec<Outcome> = (1..=6).map(|node| net.ask(id(node), read.clone())).collect();
+    let outcomes: Vec<Outcome> = (1..=6).map(|node| net.look(id(node), read.clone())).collect();
     let first = outcomes[0].clone();
     assert!(outcomes.iter().all(|outcome| *outcome == first), "{outcomes:?}");
     first
@@ -261,7 +260,7 @@ fn session_after_logout(mutation: Option<Mutation>) -> Outcome {
     net.run(3_000);
     let shard = net.shard_of("session");
     let follower = (1..=3).map(id).find(|node| net.nodes[node].own_term(shard).is_none()).unwrap();
-    let login = Call { order: CallOrder::Primary, ..call("session", set("user")) };
+    let login = call("session", set("user"));
     net.nodes.get_mut(&follower).unwrap().set_winning_deletes(Keyspaces::of(login.keyspace));
     assert!(!matches!(net.ask(follower, login), Outcome::Failed(_)));
     net.run(3_000);

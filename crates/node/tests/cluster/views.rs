@@ -5,7 +5,7 @@ use api::{Call, CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
 use node::{Loss, MemberChange, Mutation};
 
-use crate::net::{Net, call};
+use crate::net::{Net, call, near};
 
 /// The two sides of a partition, with one owner on each.
 struct Sides {
@@ -46,7 +46,7 @@ fn cut_while_a_member_leaves(seed: u64, mutation: Option<Mutation>) -> Sides {
 
 fn write(Sides { net, aware, .. }: &mut Sides) -> Outcome {
     let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
-    let mut write = call("k", Operation::Set { value: b"v".to_vec(), lifetime, condition });
+    let mut write = near("k", Operation::Set { value: b"v".to_vec(), lifetime, condition });
     write.write = Level::Quorum;
     net.ask(*aware, write)
 }
@@ -58,7 +58,7 @@ pub fn a_view_is_acted_on_when_all_have_it(
 ) -> Result<(), String> {
     let mut sides = cut_while_a_member_leaves(seed, mutation);
     let written = write(&mut sides);
-    let mut read = call("k", Operation::Get);
+    let mut read = near("k", Operation::Get);
     read.read = Level::Quorum;
     match (written, sides.net.ask(sides.unaware, read)) {
         (Outcome::Done, Outcome::Nothing) => Err("the read misses an acknowledged write".into()),
@@ -109,6 +109,8 @@ pub fn bootstrap_ignores_removed_members(
     while !begins(&net) {
         net.run(1);
     }
+    // The member offers a snapshot only if messages overtake each other.
+    net.reorders = true;
     net.rejoin(gone, newest);
     net.run(60_000);
     match net.snapshot_requests.contains(&(newest, gone)) {

@@ -17,11 +17,7 @@ fn start() -> Net {
 }
 
 fn write(net: &mut Net, node: u32) {
-    let call = Call {
-        session: Some(SESSION),
-        order: CallOrder::Primary,
-        ..call("k", Operation::Increment { by: 1 })
-    };
+    let call = Call { session: Some(SESSION), ..call("k", Operation::Increment { by: 1 }) };
     assert_matches!(net.ask(id(node), call), Outcome::Integer(_));
 }
 

@@ -1,6 +1,6 @@
 //! The answers that an owner has on their way to a peer are bounded for each user.
 
-use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition, UserTag};
+use api::{Call, Level, Lifetime, Operation, Outcome, SetCondition, UserTag};
 use node::{Event, RequestId};
 use wire::Message;
 
@@ -10,7 +10,7 @@ const MB: usize = 1 << 20;
 const READS_COUNT: u64 = 40;
 
 fn ordered(key: &str, read: Level, operation: Operation) -> Call {
-    Call { order: CallOrder::Primary, read, write: Level::All, ..call(key, operation) }
+    Call { read, write: Level::All, ..call(key, operation) }
 }
 
 /// A cluster with a long value, of which one user asks many copies through node 2.
