@@ -18,7 +18,6 @@ use crate::config::Config;
 use crate::error::HostError;
 use crate::metadata::Metadata;
 use crate::metadata::accounts::Knowledge;
-use crate::mutation::Mutation;
 use crate::platform::{Directory, Links, Platform};
 use crate::problems::state::Problems;
 use crate::requests::Requests;
@@ -114,9 +113,8 @@ impl Shared {
     /// so nothing else holds it back. An error says that it would not yet.
     pub(crate) async fn wait_until_saved(&self) -> Result<(), &'static str> {
         let saved = async {
-            while self.has_unsaved_changes()
-                && !self.platform.is_mutated(Mutation::OrderAnsweredUnsaved)
-            {
+            while self.has_unsaved_changes() {
+                marks::hit!(operator_awaits_checkpoint);
                 self.platform.sleep(POLL_INTERVAL).await;
             }
         };

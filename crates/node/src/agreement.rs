@@ -122,7 +122,7 @@ pub(crate) fn agreed_until(cx: &mut Context, keyspace: Keyspace, shard: u16) -> 
     let Ok(versions) = reader.and_then(|mut cells| string::siblings(&mut cells)) else {
         return Millis(0);
     };
-    let record = Record::of_values(cx, &choice, versions.iter().map(|it| &it.value[..]));
+    let record = Record::of_values(&choice, versions.iter().map(|it| &it.value[..]));
     let Some(Proposal { start, ops, .. }) = record.map(|record| record.accepted) else {
         return Millis(0);
     };

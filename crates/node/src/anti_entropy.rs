@@ -223,8 +223,7 @@ impl AntiEntropy {
         let result =
             cx.replicas.get_mut(shard)?.apply_groups(&mut cx.store, time, horizon, &groups);
         // A read must not count this peer if some of its operations were refused.
-        let is_mutated = cx.is_mutated(Mutation::RefusalForgotten);
-        let is_applied = result.as_ref().is_ok_and(|result| !result.is_refused || is_mutated);
+        let is_applied = result.as_ref().is_ok_and(|result| !result.is_refused);
         let is_mutated =
             [Mutation::FetchedByCell, Mutation::KeyFetchedEarly].map(|it| cx.is_mutated(it));
         if !groups.is_empty() && is_mutated == [false; 2] {
@@ -243,7 +242,7 @@ impl AntiEntropy {
         cx.emit(Effect::Applied { shard });
         // Operations that were known are progress too: another peer may have sent them meanwhile.
         let has_moved = count > 0 || result.known_count > 0;
-        let is_more = remaining == Remaining::More && !cx.is_mutated(Mutation::TruncationIgnored);
+        let is_more = remaining == Remaining::More;
         let fetched = if is_more && has_moved {
             self.exchange.fetches.extend_deadline(shard, peer, cx.now);
             Fetched::Partly

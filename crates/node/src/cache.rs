@@ -9,7 +9,6 @@ use replica::{Frequencies, Replica, UseRules};
 use sorted::VecMap;
 
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// What a key counts for besides its names and values: about what its row, its expiry and its use
 /// take in memory.
@@ -113,7 +112,8 @@ impl Context {
     /// must refuse for it. A node that has all shards knows better itself.
     pub(crate) fn note_follower_memory(&mut self, follower: NodeId, is_full: bool) {
         let is_news = !self.topology.reads_all() && self.cache.settings.bytes_max.is_some();
-        if is_full && is_news && !self.is_mutated(Mutation::FullFollowerIgnored) {
+        if is_full && is_news {
+            marks::hit!(follower_reported_full);
             self.cache.full_followers.insert(follower, self.now.plus(FULL_MS));
         } else {
             self.cache.full_followers.remove(&follower);

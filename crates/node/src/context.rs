@@ -281,9 +281,10 @@ impl Context {
 
     /// Whether cluster time is certain enough to remove expired data.
     pub(crate) fn may_remove_by_time(&self) -> bool {
-        self.clock.is_certain()
-            || self.is_mutated(Mutation::TimeTrusted)
-            || self.is_mutated(Mutation::WallClockFollowed)
+        if !self.clock.is_certain() {
+            marks::hit!(removal_awaits_certain_time);
+        }
+        self.clock.is_certain() || self.is_mutated(Mutation::WallClockFollowed)
     }
 
     pub(crate) fn steady_time(&self) -> Micros {

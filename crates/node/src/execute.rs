@@ -43,7 +43,6 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{Fallbacks, ReplicaKind};
 use crate::handouts::{note_handouts, note_queue};
-use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
 use crate::rewrites::Watcher;
@@ -68,7 +67,7 @@ pub(crate) fn execute<B: Bytes>(
     (shard, kind): (u16, ReplicaKind),
     call: &Call<B>,
 ) -> Result<Executed, CallError> {
-    let is_unit = call.operation.is_write() && !cx.is_mutated(Mutation::TimePerOperation);
+    let is_unit = call.operation.is_write();
     if is_unit {
         note_queue(cx, call);
         let time = cx.order.transaction_time.unwrap_or_else(|| cx.unit_time(shard..shard + 1));

@@ -24,7 +24,6 @@ use crate::calls::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::Requester;
 use crate::homes::{Homing, causes_of};
-use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 use crate::primaries::route::Route;
 use crate::shard_set::ShardSet;
@@ -181,11 +180,15 @@ impl Forwards {
 
     /// Whether a peer may have given up its call for a primary, and told its client so. It must not
     /// begin to run then, here or elsewhere: it would undo what that client has written since.
-    pub(crate) fn is_abandoned(&self, cx: &Context, requester: Requester, term: u64) -> bool {
+    pub(crate) fn is_abandoned(&self, requester: Requester, term: u64) -> bool {
         self.peer_calls.get(&requester).filter(|call| call.is_ordered).is_some_and(|call| {
             let is_outdated = call.term.is_some_and(|sent_in| sent_in < term);
-            is_outdated && !cx.is_mutated(Mutation::CallOutlivesTerm)
-                || call.is_orphan && !cx.is_mutated(Mutation::CallOutlivesLink)
+            if is_outdated {
+                marks::hit!(call_outlived_term);
+            } else if call.is_orphan {
+                marks::hit!(call_outlived_link);
+            }
+            is_outdated || call.is_orphan
         })
     }
 

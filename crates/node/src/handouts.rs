@@ -20,7 +20,6 @@ use sorted::VecMap;
 use crate::cluster::notice::{ClusterNotice, Handout};
 use crate::cluster::topology::Topology;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::notice::Notice;
 use ids::{Collision, Ids};
 
@@ -91,7 +90,7 @@ pub(crate) fn note_handouts(
     if cx.topology.history() != History::Remote {
         return;
     }
-    if is_pop(&call.operation) || cx.is_mutated(Mutation::AlarmOnAnyRemoval) {
+    if is_pop(&call.operation) {
         note_popped(cx, shard, ops);
     }
     let sum = match (&call.operation, outcome) {

@@ -136,9 +136,12 @@ impl Homing {
         let owners = || cx.topology.all_owners(shard).iter().map(|owner| owner.node);
         let may_follow =
             |node: &NodeId| *node == cx.config.me || cx.is_responsive(*node) && !wants_other(*node);
-        owners().any(wants_other)
-            && 2 * owners().filter(may_follow).count() <= owners().count()
-            && !cx.is_mutated(Mutation::OutvotedLeads)
+        let is_outvoted = owners().any(wants_other)
+            && 2 * owners().filter(may_follow).count() <= owners().count();
+        if is_outvoted {
+            marks::hit!(leader_outvoted);
+        }
+        is_outvoted
     }
 
     /// Orders datacenters as leaders: the fittest first, and those by name. With one link of three

@@ -17,7 +17,6 @@ use wire::{After, ShardDot, ShardId};
 
 use crate::context::Context;
 use crate::mutation::Mutation;
-use crate::mutation::calls::refuses_frozen;
 use crate::trial::is_group_actor;
 
 /// How long a cause is waited for that another node of this datacenter has minted.
@@ -107,12 +106,6 @@ impl Order {
         after
     }
 
-    #[cfg(feature = "mutation")]
-    pub(crate) fn forget_news(&mut self) {
-        self.news.iter_mut().for_each(SmallVec::clear);
-        self.with_news.clear();
-    }
-
     pub(crate) const fn unordered_at(&self) -> Option<Millis> {
         self.unordered_at
     }
@@ -179,11 +172,7 @@ impl Context {
     pub(crate) fn takes_in_order(&self, shard: u16) -> bool {
         // A primary that is killed often loses the last writes that it has sent ahead. It is then
         // refilled like an old backup, and both hold the beginning of a log in causal order.
-        let is_only_behind = || {
-            self.transfers.is_refilling(shard)
-                && self.is_writable(shard)
-                && !self.is_mutated(Mutation::RefilledByCell)
-        };
+        let is_only_behind = || self.transfers.is_refilling(shard) && self.is_writable(shard);
         (self.will_serve(shard) || is_only_behind())
             && self.store.has_room_for_copies()
             && !(self.topology.is_one_scope() && self.transfers.is_syncing(shard))
@@ -208,15 +197,13 @@ impl Context {
     #[inline]
     pub(crate) fn find_cause(&self, ShardDot { shard, dot }: ShardDot) -> Cause {
         let Some(replica) = self.replicas.get(shard.0) else { return Cause::Unreachable };
-        if replica.is_proposed(dot) && !self.is_mutated(Mutation::ProposalTakenForCause) {
+        if replica.is_proposed(dot) {
+            marks::hit!(cause_only_proposed);
             // A successor has committed it. This node will still rewind it when it steps down.
             Cause::Awaited
         } else if replica.is_applied(dot) || replica.sealed().is_retired(dot.actor) {
             Cause::Here
-        } else if self.takes_in_order(shard.0)
-            && replica.may_be_fetched(dot)
-            && !(refuses_frozen(self) && replica.is_frozen(dot))
-        {
+        } else if self.takes_in_order(shard.0) && replica.may_be_fetched(dot) {
             Cause::Awaited
         } else {
             Cause::Unreachable

@@ -439,8 +439,7 @@ fn near_contacts(cx: &Context) -> Vec<NodeId> {
 }
 
 fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
-    let is_heartbeat = message.is_heartbeat() && !cx.is_mutated(Mutation::HeartbeatsQueued);
-    let kind = if is_heartbeat { Message::Heartbeat } else { Message::Primaries };
+    let kind = if message.is_heartbeat() { Message::Heartbeat } else { Message::Primaries };
     cx.send(to, kind(message.to_bytes().into()));
 }
 

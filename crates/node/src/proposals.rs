@@ -322,10 +322,10 @@ impl Proposals {
 
     /// Ends the roles that overlap a scope, for a term. Returns false, and ends none, if one is a
     /// primary's that must end by itself.
-    fn vacate(&mut self, cx: &Context, scope: Scope, term: Term) -> bool {
+    fn vacate(&mut self, scope: Scope, term: Term) -> bool {
         let first = self.role_of(scope.first).map_or(scope.first, |role| role.scope().first);
         let mut overlapping = self.roles.range(first..scope.end);
-        let stays = |role: &Role| matches!(role, Role::Primary(it) if !it.gives_way_to(cx, term));
+        let stays = |role: &Role| matches!(role, Role::Primary(it) if !it.gives_way_to(term));
         if overlapping.any(|(_, role)| stays(role)) {
             return false;
         }

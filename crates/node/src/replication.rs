@@ -87,11 +87,6 @@ impl Replication {
             parts.iter_mut().for_each(|part| part.ops = sent_ops(cx, &part.ops));
         }
         match &mut self.unit {
-            _ if cx.is_mutated(Mutation::PartsSentAlone) => {
-                for part in parts {
-                    self.relays.send_to_owners(cx, &self.hints, &owners, SmallVec::inline([part]));
-                }
-            }
             Some(unit) => unit.push((parts, owners)),
             None => self.relays.send_to_owners(cx, &self.hints, &owners, parts),
         }

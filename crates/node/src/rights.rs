@@ -22,7 +22,6 @@ use crate::calls::{Calls, WaitingFor};
 use crate::cluster::datacenters::Datacenters;
 use crate::context::Context;
 use crate::event::{KeyOf, ReplyTo, Requester};
-use crate::mutation::bounded::Flaw;
 use crate::mutation::calls::call_time;
 use crate::primaries::Primaries;
 use plan::Move;
@@ -314,9 +313,7 @@ impl Rights {
         let shard = cx.topology.shard_of(&mover.key.1);
         let leads = primaries.leads(cx.now, shard) || cx.topology.is_sole_owner(shard);
         let datacenters = Datacenters::of(cx, shard);
-        if let Some(counter) =
-            leads.then(|| read(cx, shard, &mover.key, &datacenters.own)).flatten()
-        {
+        if let Some(counter) = leads.then(|| read(cx, shard, &mover.key)).flatten() {
             let next = mover.advance(cx.now, &counter, &datacenters, &mut out);
             own = next.map(|next| own_call(cx, id, &mover.key, next));
         } else {
@@ -354,13 +351,12 @@ fn amount_of(incoming: &IncomingCall) -> Option<u64> {
     }
 }
 
-fn read(cx: &mut Context, shard: u16, (keyspace, key): &KeyOf, own: &str) -> Option<Bounded> {
-    let (time, is_served, flaw) = (call_time(cx), cx.serves(shard), Flaw::of(cx));
+fn read(cx: &mut Context, shard: u16, (keyspace, key): &KeyOf) -> Option<Bounded> {
+    let (time, is_served) = (call_time(cx), cx.serves(shard));
     let replica = cx.replicas.get(shard).filter(|_| is_served)?;
     let key = KeyAddress { keyspace: *keyspace, key };
     let mut cells = replica.reader(&mut cx.store, key, time).ok()?;
-    let mut counter = Bounded::read(&mut cells).ok()?;
-    flaw.misread(&mut cells, &mut counter, own).ok().map(|()| counter)
+    Bounded::read(&mut cells).ok()
 }
 
 fn own_call(cx: &Context, id: u64, key: &KeyOf, operation: BoundedOperation) -> IncomingCall {

@@ -124,11 +124,9 @@ impl Startup {
         };
         let is_unlogged = |one: &MintedIn| lacking(cx, from, one.shard.0, &one.clock).is_some();
         let unlogged = minted.iter().any(is_unlogged).then_some(Notice::Unlogged { peer: from });
-        let after_crash =
-            if cx.is_mutated(Mutation::CrashForgets) { Lack::Forgotten } else { Lack::Unlogged };
         let evidence = match forgotten {
             Some(notice) => Some((notice, Lack::Forgotten)),
-            None => self.evidence.take().or(unlogged.map(|notice| (notice, after_crash))),
+            None => self.evidence.take().or(unlogged.map(|notice| (notice, Lack::Unlogged))),
         };
         self.heard.insert(from);
         self.last_incarnation = self.last_incarnation.max(last_incarnation);

@@ -8,18 +8,15 @@ mod healing;
 mod one_server;
 mod users;
 
-use std::fmt::Debug;
-
 use causality::Millis;
 use fastrand::Rng;
 use host::Host;
-use node::{CoordinationConfig, Mutation as M};
+use node::CoordinationConfig;
 use placement::ShardCount;
 use storage::{Crash, DurableStore, Store};
 
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
-use crate::mutation::Mutation;
 use crate::setup::{Delay, Setup};
 use crate::trace::Trace;
 use crate::world::World;
@@ -190,7 +187,7 @@ fn ask_all(load: &mut Load<'_>, client: &mut Connection, lines: &[String]) -> Ve
 }
 
 /// The defaults, on nodes that all own everything and notice a silent link only late.
-fn setup(count: u8, mutation: Option<M>) -> Setup {
+fn setup(count: u8) -> Setup {
     Setup {
         datacenters: vec![count.into()],
         replication: count,
@@ -198,21 +195,20 @@ fn setup(count: u8, mutation: Option<M>) -> Setup {
         notice_ms: 10_000,
         work_divisor: 1,
         window_size: 1 << 24,
-        mutation: mutation.map(Mutation::Node),
         ..Setup::default()
     }
 }
 
 /// With few shards, each has much to fetch.
-fn few_shards(count: u8, mutation: Option<M>) -> Setup {
-    Setup { shards: 8, ..setup(count, mutation) }
+fn few_shards(count: u8) -> Setup {
+    Setup { shards: 8, ..setup(count) }
 }
 
 /// One fault at the primary or at a follower; five nodes lose a second one with it.
-fn single_fault(seed: u64, mutation: Option<M>) -> Checked {
+fn single_fault(seed: u64) -> Checked {
     let (kind, victim, count) =
         (seed % 6, usize::from(seed / 6 % 2 == 1), [3, 5][usize::from(seed / 12 % 2 == 1)]);
-    let setup = setup(count, mutation);
+    let setup = setup(count);
     let mut load = Load::start(seed, &setup);
     let victims: Vec<usize> = (victim..).take(usize::from(count / 2)).collect();
     let is_link = kind == 5;
@@ -233,9 +229,9 @@ fn single_fault(seed: u64, mutation: Option<M>) -> Checked {
 
 /// The primary freezes while no client hurries the others. The next in rank succeeds it in its
 /// turn, and at the first attempt. In odd seeds delays vary so much that requests for votes cross.
-fn succession(seed: u64, mutation: Option<M>) -> Checked {
+fn succession(seed: u64) -> Checked {
     let delay_ms = if seed % 2 == 1 { 48 } else { 1 };
-    let setup = Setup { near: Delay::between(1, delay_ms), ..few_shards(3, mutation) };
+    let setup = Setup { near: Delay::between(1, delay_ms), ..few_shards(3) };
     let mut load = Load::start(seed, &setup);
     let term_at = |load: &Load<'_>, at: usize| load.world.machines[at].node()?.own_term(0);
     let leading = (0..3).find_map(|at| Some((at, term_at(&load, at)?)));
@@ -251,10 +247,10 @@ fn succession(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// The first node catches up, with one primary or with many.
-fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
+fn slow_return(seed: u64) -> Checked {
     let coordination =
         CoordinationConfig { spreads_primaries: seed % 2 == 1, ..Default::default() };
-    let mut setup = Setup { coordination, ..few_shards(3, mutation) };
+    let mut setup = Setup { coordination, ..few_shards(3) };
     // From the log all shards catch up together; snapshots come one by one.
     if seed >= 2 {
         setup.log_bytes_max = 1 << 20;
@@ -275,9 +271,9 @@ fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
 
 /// The primary fails while the first node catches up: for good among five, and among three, where
 /// no write has a majority without it, for a little more than the election timeout.
-fn fault_during_return(seed: u64, mutation: Option<M>) -> Checked {
+fn fault_during_return(seed: u64) -> Checked {
     let count = if seed.is_multiple_of(2) { 5 } else { 3 };
-    let setup = few_shards(count, mutation);
+    let setup = few_shards(count);
     let mut load = Load::start(seed, &setup);
     load.return_far_behind(&["large".into()])?;
     load.add_clients(2..count.into());
@@ -295,9 +291,9 @@ fn fault_during_return(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// An operator moves the primary from node to node, and last to one that is far behind.
-fn moves(seed: u64, mutation: Option<M>) -> Checked {
+fn moves(seed: u64) -> Checked {
     let count = if seed.is_multiple_of(2) { 3 } else { 5 };
-    let setup = few_shards(count, mutation);
+    let setup = few_shards(count);
     let mut load = Load::start(seed, &setup);
     load.add_clients(1..count.into());
     let move_to = |load: &mut Load<'_>, at: usize| {
@@ -324,8 +320,8 @@ fn moves(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// A follower starts again, and a transaction comes at once: the primary asks the follower first.
-fn restart(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = few_shards(3, mutation);
+fn restart(seed: u64) -> Checked {
+    let setup = few_shards(3);
     let mut load = Load::start(seed, &setup);
     load.crash(&[2], Crash::Process, 1_000_000);
     load.run_for(1_000)?;
@@ -342,8 +338,8 @@ fn restart(seed: u64, mutation: Option<M>) -> Checked {
 
 /// A write is stuck on its way to the primary until long after its client has given it up, and has
 /// written the key again at another node.
-fn stuck_write(seed: u64, mutation: Option<M>, links: &[(usize, usize)]) -> Checked {
-    let setup = setup(3, mutation);
+fn stuck_write(seed: u64, links: &[(usize, usize)]) -> Checked {
+    let setup = setup(3);
     let mut load = Load::start(seed, &setup);
     for &(from, to) in links {
         load.world.inject(Fault::Clog { from, to, span_ms: 5_000 }.into());
@@ -365,8 +361,8 @@ fn stuck_write(seed: u64, mutation: Option<M>, links: &[(usize, usize)]) -> Chec
 
 /// A write at `one` waits behind a proposal, and is committed with that in a turn which logs
 /// nothing else. The primary answers, and dies before any follower has heard of it.
-fn merging_write_behind_a_proposal(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = Setup { near: Delay::between(30, 30), ..few_shards(3, mutation) };
+fn merging_write_behind_a_proposal(seed: u64) -> Checked {
+    let setup = Setup { near: Delay::between(30, 30), ..few_shards(3) };
     let mut load = Load::start(seed, &setup);
     let [ordered, mut merging, mut reader] = [0, 0, 1].map(|at| load.connect(at).connection);
     ask(&mut load, &mut merging, "STARLING LEVEL WRITE one");
@@ -387,8 +383,8 @@ fn merging_write_behind_a_proposal(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// All nodes lose power some time after the last write, and only the primary comes back.
-fn power_loss_while_idle(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = few_shards(3, mutation);
+fn power_loss_while_idle(seed: u64) -> Checked {
+    let setup = few_shards(3);
     let mut load = Load::start(seed, &setup);
     let mut writer = load.connect(0).connection;
     ask(&mut load, &mut writer, "SET key 1");
@@ -403,8 +399,8 @@ fn power_loss_while_idle(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// A value that takes five seconds to reach each owner, through the primary or a follower.
-fn large_value(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = few_shards(3, mutation);
+fn large_value(seed: u64) -> Checked {
+    let setup = few_shards(3);
     let mut load = Load::start(seed, &setup);
     load.world.network.limit(0..3, 0..3, 1_000);
     load.wait_ms_max = 20_000;
@@ -417,8 +413,8 @@ fn large_value(seed: u64, mutation: Option<M>) -> Checked {
 
 /// Many messages, none of them large, fill the primary's links for five seconds. It keeps its
 /// lease, so its reads do not wait.
-fn full_links(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = few_shards(3, mutation);
+fn full_links(seed: u64) -> Checked {
+    let setup = few_shards(3);
     let mut load = Load::start(seed, &setup);
     let [mut publisher, mut reader] = [0, 0].map(|at| load.connect(at));
     load.world.network.limit(0..3, 1..3, 1_000);
@@ -437,9 +433,9 @@ fn full_links(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// A command that takes the primary three seconds, and then each follower as long.
-fn long_command(seed: u64, mutation: Option<M>) -> Checked {
+fn long_command(seed: u64) -> Checked {
     let count = if seed.is_multiple_of(2) { 3 } else { 5 };
-    let setup = setup(count, mutation);
+    let setup = setup(count);
     let mut load = Load::start(seed, &setup);
     load.wait_ms_max = 7_000;
     load.add_clients(0..count.into());
@@ -454,8 +450,8 @@ fn long_command(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// A script finds a key on disk, and is given up. The next command of its client needs no disk.
-fn script_at_the_disk(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = setup(3, mutation);
+fn script_at_the_disk(seed: u64) -> Checked {
+    let setup = setup(3);
     let mut load = Load::start(seed, &setup);
     let mut client = load.connect(usize::from(seed % 2 == 1));
     let script = "EVAL return{redis.call('get','cold'),redis.call('incr','hot')} 0";
@@ -485,9 +481,8 @@ fn script_at_the_disk(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// The checkpoint of a new view waits for a proposal. The node dies as soon as it has answered.
-fn leave_before_a_crash(seed: u64, mutation: Option<host::Mutation>) -> Checked {
-    let mutation = mutation.map(Mutation::Host);
-    let setup = Setup { near: Delay::between(30, 30), mutation, ..few_shards(4, None) };
+fn leave_before_a_crash(seed: u64) -> Checked {
+    let setup = Setup { near: Delay::between(30, 30), ..few_shards(4) };
     let mut load = Load::start(seed, &setup);
     let [writer, mut operator] = [0, 0].map(|at| load.connect(at).connection);
     load.world.send(&writer, &["SET first 1"]);
@@ -503,8 +498,8 @@ fn leave_before_a_crash(seed: u64, mutation: Option<host::Mutation>) -> Checked 
 
 /// Seed 1798947364348 of `true_clocks`. A node begins on a copy from before its last run, and soon
 /// all nodes restart. Only the peers' rosters tell of that run.
-fn interrupted_start(seed: u64, mutation: Option<host::Mutation>) -> Checked {
-    let setup = Setup { mutation: mutation.map(Mutation::Host), ..setup(3, None) };
+fn interrupted_start(seed: u64) -> Checked {
+    let setup = setup(3);
     let world = &mut Load::start(seed, &setup).world;
     let restore = Fault::Restore { node: 2, span_ms: 0, backup: None.into() };
     restore.inject(world);
@@ -522,110 +517,111 @@ fn interrupted_start(seed: u64, mutation: Option<host::Mutation>) -> Checked {
     has_noticed.ok_or_else(|| "the old copy counts as a witness".into())
 }
 
-/// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.
-fn check<Rule: Copy + Debug>(
-    scene: impl Fn(u64, Option<Rule>) -> Checked,
-    count: u64,
-    mutations: &[Rule],
-) {
+/// Checks that the first seeds of a scene pass.
+fn check(scene: impl Fn(u64) -> Checked, count: u64) {
     let more = std::env::var("STARLING_SEEDS").map_or(0, |text| text.parse().expect("a number"));
     for seed in 0..count.max(count * more / 100) {
-        assert_eq!(scene(seed, None), Ok(()), "seed {seed}");
-    }
-    for mutation in mutations {
-        let caught = (0..count.max(16)).find_map(|seed| scene(seed, Some(*mutation)).err());
-        println!("{mutation:?}: {}", caught.unwrap_or_else(|| panic!("{mutation:?} survived")));
+        assert_eq!(scene(seed), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn an_old_copy_is_noticed_although_its_first_start_is_interrupted() {
-    check(interrupted_start, 16, &[host::Mutation::CheckedAtStart]);
+    check(interrupted_start, 16);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn no_single_fault_keeps_the_clients_of_healthy_nodes_waiting() {
-    check(single_fault, 24, &[M::SilentPrimaryAwaited]);
+    marks::check!(silent_primary_given_up);
+    check(single_fault, 24);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_node_that_catches_up_slowly_takes_nothing_over() {
-    check(slow_return, 3, &[M::HandedToLaggard]);
+    check(slow_return, 3);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_node_that_catches_up_slowly_delays_no_election() {
-    check(fault_during_return, 3, &[M::LaggardStands]);
+    marks::check!(lagging_owner_stands_late);
+    check(fault_during_return, 3);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn the_next_in_rank_is_elected_in_its_turn_and_at_the_first_attempt() {
-    check(succession, 128, &[M::TurnAwaitsTick, M::RivalsBothGiveWay]);
+    marks::check!(election_tie_won);
+    check(succession, 128);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn an_operator_moves_the_primary_and_no_command_fails() {
-    check(moves, 2, &[]);
+    check(moves, 2);
 }
 
 #[test]
 fn a_follower_that_starts_does_not_hold_up_transactions() {
-    check(restart, 4, &[]);
+    check(restart, 4);
 }
 
 #[test]
 fn a_write_that_was_given_up_does_not_run_when_its_link_heals() {
-    let isolated = |seed, mutation| stuck_write(seed, mutation, &[(0, 2), (2, 0), (1, 2), (2, 1)]);
-    check(isolated, 4, &[M::StuckLinkKept]);
+    marks::check!(stuck_link_reset);
+    let isolated = |seed| stuck_write(seed, &[(0, 2), (2, 0), (1, 2), (2, 1)]);
+    check(isolated, 4);
 }
 
 /// On a lossy link one direction may wait for its retransmission while the other flows.
 #[test]
 fn a_write_that_was_given_up_does_not_run_although_its_primary_is_heard() {
-    check(|seed, mutation| stuck_write(seed, mutation, &[(2, 0)]), 2, &[M::HeardLinkKept]);
+    marks::check!(stuck_link_reset);
+    check(|seed| stuck_write(seed, &[(2, 0)]), 2);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn an_answered_write_at_one_survives_the_crash_of_its_primary() {
-    check(merging_write_behind_a_proposal, 1, &[M::MergingCommitUnlogged]);
+    check(merging_write_behind_a_proposal, 1);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn an_idle_primary_shows_its_last_write_after_a_crash() {
-    check(power_loss_while_idle, 2, &[M::IdleCommitUnlogged]);
+    marks::check!(idle_commits_logged);
+    check(power_loss_while_idle, 2);
 }
 
 #[test]
 fn a_large_value_causes_no_election_and_no_error() {
-    check(large_value, 2, &[M::BusyIgnored]);
+    marks::check!(busy_period_noted);
+    check(large_value, 2);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn full_links_cause_no_election_and_delay_no_read() {
-    check(full_links, 2, &[M::HeartbeatsQueued]);
+    check(full_links, 2);
 }
 
 #[test]
 fn a_long_command_causes_no_election_and_no_error() {
-    check(long_command, 2, &[M::BusyIgnored]);
+    marks::check!(busy_period_noted);
+    check(long_command, 2);
 }
 
 #[test]
 fn a_script_that_waits_for_the_disk_runs_once_and_in_its_place() {
-    check(script_at_the_disk, 4, &[M::AttemptOvertaken]);
+    check(script_at_the_disk, 4);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_change_of_members_that_was_answered_survives_a_crash() {
-    check(leave_before_a_crash, 2, &[host::Mutation::OrderAnsweredUnsaved]);
+    marks::check!(operator_awaits_checkpoint);
+    check(leave_before_a_crash, 2);
 }

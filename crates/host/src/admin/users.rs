@@ -21,7 +21,6 @@ use crate::metadata::Copies;
 use crate::metadata::accounts::{Accounts, Draft, Knowledge, Tombstones};
 use crate::metadata::local_copy::Pairs;
 use crate::metadata::user_changes::Rules;
-use crate::mutation::Mutation;
 use crate::shared::Shared;
 
 /// The file in the data directory that asks a node to reset the user `default`. It holds the hash
@@ -199,7 +198,7 @@ impl Shared {
             let loaded = zip(self.metadata.reload(), self.metadata.take_nearest());
             self.platform.timeout(REPORT_TIMEOUT, loaded).await;
         }
-        if self.metadata.has_copies() || self.platform.is_mutated(Mutation::UnknownUsersAssumed) {
+        if self.metadata.has_copies() {
             return Knowledge::Known;
         }
         // An emptied founder looks like a new one, and its configured password may have been
@@ -207,7 +206,11 @@ impl Shared {
         // a password there is nothing to prove, and the node has no data.
         let have_all_said = new_count + 1 >= self.active_members().len();
         let is_new = !is_founded && (have_all_said || self.config.password.is_none());
-        if is_new { Knowledge::Assumed } else { Knowledge::Unknown }
+        if is_new {
+            return Knowledge::Assumed;
+        }
+        marks::hit!(users_unknown);
+        Knowledge::Unknown
     }
 
     /// Puts revocations into effect here and at all nodes in reach, and stores them if it can.
@@ -250,10 +253,6 @@ impl Shared {
         let drafts = [accounts.reset_admin(&admin, self.now().time)];
         let reset = self.revoke(&drafts, Some(me.0)).await;
         accounts.admit_admin();
-        if self.platform.is_mutated(Mutation::ResetAssumesDefaults) {
-            self.metadata.take(Copies::default());
-            accounts.set_knowledge(Knowledge::Known);
-        }
         let emptied = || self.directory.write(RESET_FILE, "").map_err(|error| error.to_string());
         if let Err(error) = reset.and_then(|()| emptied()) {
             warn!(event = "admin_reset_failed", "{error}");
@@ -284,9 +283,10 @@ impl Shared {
             let answers = self.ask_peers(&query, OPERATOR_TIMEOUT).await;
             for member in members.iter().filter(|member| **member != self.config.node.me) {
                 let theirs = answers.get(member).and_then(|it| Tombstones::deserialize(it).ok());
-                if theirs.is_some() || !self.platform.is_mutated(Mutation::DeletionForgottenEarly) {
-                    agreed = in_both(agreed, &theirs.unwrap_or_default());
+                if theirs.is_none() {
+                    marks::hit!(tombstones_kept_for_absent_member);
                 }
+                agreed = in_both(agreed, &theirs.unwrap_or_default());
             }
         }
         accounts.sweep(in_both(agreed_before, &agreed)).await;

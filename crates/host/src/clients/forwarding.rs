@@ -26,7 +26,6 @@ use super::in_place::{BATCH_COUNT, COMMAND_SIZE_MAX, Ran, ReplySink, Runner};
 use super::replies::{Segment, SentCommand};
 use super::starting::Incoming;
 use super::state::{State, Unparsed};
-use crate::mutation::Mutation;
 use crate::shared;
 
 /// The work that one bundle may take, and the bytes of its replies.
@@ -231,9 +230,8 @@ impl Clients {
                 prefetch_first(node, &segments[index..]);
             }
             let Some((header, input)) = read_segment(segments[index]) else { return };
-            if !guests.is_next(&header)
-                && !self.shared.platform.is_mutated(Mutation::SegmentOvertakes)
-            {
+            if !guests.is_next(&header) {
+                marks::hit!(segment_out_of_order);
                 return;
             }
             let rules = &guests.session.adopt(header.settings);

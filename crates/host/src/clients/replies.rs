@@ -394,9 +394,7 @@ impl Replies {
         if self.is_cut_off {
             return;
         }
-        if let Push::Invalidate(_) = push
-            && !self.platform.is_mutated(Mutation::InvalidatedAfterAllReplies)
-        {
+        if let Push::Invalidate(_) = push {
             self.push_behind_first_write(push, protocol);
         }
         let (left_out, _) = self.write_from(|writer| {
@@ -421,6 +419,7 @@ impl Replies {
         let earlier_count = self.open.len().saturating_sub(1);
         let mut earlier = self.open.iter_mut().take(earlier_count);
         if let Some(OpenCommand { behind, .. }) = earlier.find(|open| open.pending.may_write()) {
+            marks::hit!(invalidation_queued_behind_write);
             let before = behind.bytes.len();
             let _ = push.write(&mut Writer::new(&mut behind.bytes, protocol));
             self.behind_size += behind.bytes.len() - before;

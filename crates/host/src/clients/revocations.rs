@@ -7,16 +7,12 @@ use tracing::info;
 
 use super::Clients;
 use crate::metadata::user_changes::Ending;
-use crate::mutation::Mutation;
 
 /// Closes the connections that each change ends, for ever.
 pub(crate) async fn run(clients: Rc<Clients>) {
     let shared = &clients.shared;
     loop {
-        let mut endings = shared.metadata.accounts.next_endings().await;
-        if shared.platform.is_mutated(Mutation::RevokedStaysConnected) {
-            endings.clear();
-        }
+        let endings = shared.metadata.accounts.next_endings().await;
         let now = shared.now();
         let mut closed_counts = VecMap::<&str, usize>::new();
         for client in clients.connected.borrow().values() {
@@ -39,6 +35,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
             let is_ended = is_ended && !state.is_killed;
             drop(state);
             if is_ended {
+                marks::hit!(revoked_connection_closed);
                 client.kill();
                 *closed_counts.entry(name).or_default() += 1;
             }

@@ -13,7 +13,6 @@ use sorted::VecSet;
 use super::Clients;
 use super::subscriber_sync::{Peer, Waiting};
 use crate::admin::peer_queries::turn_wait_ms;
-use crate::mutation::Mutation;
 
 /// No client waits longer for a peer, or for one that has been silent for so long.
 const LATE_MS: u64 = 500;
@@ -68,7 +67,8 @@ impl Clients {
         {
             peer.silent_since = None;
             peer.taken_version = peer.sent_version;
-            if has_gap && !self.shared.platform.is_mutated(Mutation::SubscriberGapIgnored) {
+            if has_gap {
+                marks::hit!(subscribers_resent_after_gap);
                 *peer = Peer::new(&self.hub);
             }
         }
@@ -99,8 +99,8 @@ impl Clients {
             if peer.taken_version < common_version
                 && self.view().is_near(*id)
                 && !peer.is_silent_for(LATE_MS, now)
-                && !self.shared.platform.is_mutated(Mutation::SubscribedBeforePeersKnow)
             {
+                marks::hit!(subscription_awaits_peer);
                 common_version = peer.taken_version;
             }
         }

@@ -25,7 +25,6 @@ use super::record::{Record, Revision, removing, setting};
 use super::user_changes::{Ending, Rules, Standing};
 use super::user_versions::{Author, Effect, Version, Versions};
 use crate::config::Config;
-use crate::mutation::Mutation;
 use crate::signal::Waiters;
 
 /// The limit of all users' names and rules. Every node reads them every few seconds.
@@ -206,9 +205,6 @@ impl Accounts {
         };
         let missed = self.adopted.borrow().iter().filter(is_missed).map(Version::pair).collect();
         self.hold(missed);
-        if self.record.platform.is_mutated(Mutation::SettingsNotAwaited) {
-            self.set_knowledge(Knowledge::Known);
-        }
         Ok(())
     }
 
@@ -261,12 +257,11 @@ impl Accounts {
 
     /// Lets go of those of some held versions that the store has, and writes the others to it.
     pub(crate) async fn store_held(&self, due: Pairs) {
-        let is_forgetful = self.record.platform.is_mutated(Mutation::RevocationNotKept);
-        if self.reload().await.is_err() && !is_forgetful {
+        if self.reload().await.is_err() {
             return;
         }
         let stored = Versions::new(self.record.copy.pairs());
-        let is_stored = |pair: &(_, _)| is_forgetful || stored.covers(&Version::read(pair.clone()));
+        let is_stored = |pair: &(_, _)| stored.covers(&Version::read(pair.clone()));
         let mut held = self.held.pairs();
         let (done, missing): (Pairs, Pairs) =
             due.into_iter().filter(|pair| held.contains(pair)).partition(is_stored);
@@ -274,6 +269,7 @@ impl Accounts {
         self.held.keep(held);
         self.adopt();
         if !missing.is_empty() {
+            marks::hit!(held_revocation_written);
             // They stay held, so a failure is made good in the next round.
             let _ = self.record.set(missing).await;
         }
@@ -316,8 +312,7 @@ impl Accounts {
 
     /// Replaces the user `default`, whatever it is now, and ends its connections.
     pub(crate) fn reset_admin(&self, admin: &User, now: Millis) -> Draft {
-        let is_reset = !self.record.platform.is_mutated(Mutation::ResetMerges);
-        let effect = Effect { is_reset, ..Effect::REVOKES_ALL };
+        let effect = Effect { is_reset: true, ..Effect::REVOKES_ALL };
         self.draft_on(&self.versions(), DEFAULT_USER, Some(admin), effect, now)
     }
 
@@ -372,13 +367,10 @@ impl Accounts {
         versions: &Versions,
         name: &str,
         user: Option<&User>,
-        mut effect: Effect,
+        effect: Effect,
         now: Millis,
     ) -> Draft {
         let platform = &self.record.platform;
-        if platform.is_mutated(Mutation::LastChangeOfUserWins) {
-            effect = Effect::default();
-        }
         let author = self.author.take();
         let author = author.unwrap_or_else(|| Author(u32::from_le_bytes(platform.random())));
         let base = self.standing_in(versions, name);

@@ -8,7 +8,6 @@ use cells::Keyspace;
 use tracing::warn;
 
 use super::local_copy::{LocalCopy, Pairs, World};
-use crate::mutation::Mutation;
 use crate::platform::Platform;
 use crate::signal::Signal;
 use crate::turns::caller::Caller;
@@ -96,12 +95,13 @@ impl Record {
         read: Revision,
         operations: Vec<Operation>,
     ) -> Result<bool, CallError> {
-        let read = (!self.platform.is_mutated(Mutation::UserChangeUnchecked)).then_some(read);
-        let batch = self.batch(read, operations);
+        let batch = self.batch(Some(read), operations);
         let outcome = self.call(Level::LocalQuorum, CallOrder::Primary, batch).await?;
         let is_written = outcome != Outcome::Nothing;
         if is_written {
             self.changed.notify();
+        } else {
+            marks::hit!(record_changed_since_read);
         }
         Ok(is_written)
     }

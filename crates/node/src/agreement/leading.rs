@@ -82,8 +82,8 @@ impl Leader<'_> {
         if matches!(answer, Some(Outcome::Failed(_))) {
             return Err(Setback::Failed);
         }
-        let checked = |cx: &Context, group: &Group| {
-            let record = answer.as_ref().and_then(|read| Record::of(cx, &group.choice, read));
+        let checked = |group: &Group| {
+            let record = answer.as_ref().and_then(|read| Record::of(&group.choice, read));
             let record = record.ok_or(Setback::Failed)?;
             if group.is_outranked(&record) { Err(Setback::Outranked) } else { Ok(record) }
         };
@@ -91,7 +91,7 @@ impl Leader<'_> {
             Stage::Following { .. } | Stage::Leading => Ok(()),
             Stage::Promising => self.check(cx, group, Stage::CheckingPromise),
             Stage::CheckingPromise => {
-                let record = checked(cx, group)?;
+                let record = checked(group)?;
                 self.adopt(cx, group, &record)
             }
             Stage::CatchingUp => self.propose(cx, group),
@@ -101,7 +101,7 @@ impl Leader<'_> {
             }
             Stage::Proposing => self.check(cx, group, Stage::Checking),
             Stage::Checking => {
-                checked(cx, group)?;
+                checked(group)?;
                 self.conclude(cx, group)
             }
         }
@@ -123,9 +123,6 @@ impl Leader<'_> {
                 check_majority(cx, group)?;
                 let count = self.local_record(cx, group)?.promised.count + 1;
                 group.ballot = Ballot { count, actor: cx.config.actor() };
-                if cx.is_mutated(Mutation::PromiseUnwritten) {
-                    return self.check(cx, group, Stage::CheckingPromise);
-                }
                 self.write_record(cx, group, Proposal::default(), Stage::Promising)?;
             }
             // The next ballot sends them again.
@@ -161,20 +158,8 @@ impl Leader<'_> {
         if cx.is_mutated(Mutation::ProposalDropped) {
             group.batch.ops.retain(|op| op.dot.counter <= applied);
         }
-        while cx.is_mutated(Mutation::ReadBeforeTakeover)
-            && group
-                .waiting
-                .front()
-                .and_then(|id| self.calls.get(*id))
-                .is_some_and(|it| it.call.operation == Operation::Get)
-            && let Some(read) = self.next_call(group)
-        {
-            let done = execute(cx, self.primaries, (group.id.1, ReplicaKind::Owned), &read.call);
-            self.calls.reply(
-                read.requester,
-                done.map_or_else(Outcome::Failed, |(it, _)| it),
-                false,
-            );
+        if !group.batch.ops.is_empty() {
+            marks::hit!(batch_inherited);
         }
         cx.ledger.lost((group.id.1, group.actor));
         if *start <= applied {
@@ -195,9 +180,6 @@ impl Leader<'_> {
         if !group.batch.ops.is_empty() || has_expiries(cx, group) {
             return self.propose(cx, group);
         }
-        if cx.is_mutated(Mutation::AgreedReadUnchecked) {
-            return self.conclude(cx, group);
-        }
         self.check(cx, group, Stage::Checking)
     }
 
@@ -206,20 +188,17 @@ impl Leader<'_> {
         if applied < group.end || group.end + (group.batch.ops.len() as u64) < last {
             return Err(Setback::Outranked);
         }
-        let is_kept = !cx.is_mutated(Mutation::BatchForgottenEarly);
-        let earlier = || group.unconfirmed.iter().filter(|_| is_kept).flat_map(|(_, ops)| ops);
+        let earlier = || group.unconfirmed.iter().flat_map(|(_, ops)| ops);
         let start = group.end - earlier().count() as u64;
+        if start < group.end {
+            marks::hit!(unconfirmed_batch_proposed_again);
+        }
         let ops = earlier().chain(&group.batch.ops).map(encode_op).collect();
         let last_time = group.batch.ops.last().map(|op| op.time).unwrap_or_default();
         group.time = group.time.max(last_time).max(HybridTime::at(group.batch.ran_at));
         let proposal = Proposal { ballot: group.ballot, start, ops };
         self.write_record(cx, group, proposal, Stage::Proposing)?;
         group.batch.is_proposed = true;
-        if cx.is_mutated(Mutation::AppliedUndecided) {
-            self.apply_batch(cx, group)?;
-        } else if cx.is_mutated(Mutation::CheckOverlapsWrite) {
-            self.check(cx, group, Stage::Checking)?;
-        }
         Ok(())
     }
 
@@ -252,7 +231,7 @@ impl Leader<'_> {
     fn local_record(&self, cx: &mut Context, group: &Group) -> Result<Record, Setback> {
         let at = (group.id.1, ReplicaKind::Owned);
         let read = execute(cx, self.primaries, at, &group.call(Operation::Siblings));
-        read.ok().and_then(|(read, _)| Record::of(cx, &group.choice, &read)).ok_or(Setback::Failed)
+        read.ok().and_then(|(read, _)| Record::of(&group.choice, &read)).ok_or(Setback::Failed)
     }
 
     /// Writes this leader's promise and a proposal. On an error nothing was written.
@@ -272,7 +251,7 @@ impl Leader<'_> {
             return Err(Setback::Outranked);
         }
         let (choice, promised, time) = (group.choice.clone(), group.ballot, group.time);
-        record.merge(cx, Record { choice, promised, accepted, time, nonce: 0 });
+        record.merge(Record { choice, promised, accepted, time, nonce: 0 });
         record.nonce = cx.new_request().0;
         let (value, condition) = (record.to_bytes(), SetCondition::Always);
         let call = group.call(Operation::Set { value, lifetime: Lifetime::Forever, condition });

@@ -8,9 +8,6 @@ use causality::{Actor, HybridTime};
 use codec::{Coded, coded_struct};
 use wire::HomeChoice;
 
-use crate::context::Context;
-use crate::mutation::Mutation;
-
 /// Names one attempt to lead. A restarted node is another actor, so none is used twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ballot {
@@ -51,26 +48,24 @@ impl Proposal {
 
 impl Record {
     /// Merges the versions that a read has found, as they count under a choice.
-    pub(super) fn of(cx: &Context, choice: &HomeChoice, read: &Outcome) -> Option<Self> {
+    pub(super) fn of(choice: &HomeChoice, read: &Outcome) -> Option<Self> {
         let Outcome::Siblings(siblings) = read else { return None };
-        Self::of_values(cx, choice, siblings.versions.iter().map(|version| &version.value[..]))
+        Self::of_values(choice, siblings.versions.iter().map(|version| &version.value[..]))
     }
 
     pub(super) fn of_values<'v>(
-        cx: &Context,
         choice: &HomeChoice,
         values: impl Iterator<Item = &'v [u8]>,
     ) -> Option<Self> {
         let mut merged = Self { choice: choice.clone(), ..Self::default() };
         for value in values {
-            merged.merge(cx, Self::from_bytes(value).ok()?);
+            merged.merge(Self::from_bytes(value).ok()?);
         }
         Some(merged)
     }
 
-    pub(super) fn merge(&mut self, cx: &Context, other: Self) {
-        let is_by_length = cx.is_mutated(Mutation::LongestProposalWins);
-        let rank = |it: &Proposal| ((!is_by_length).then_some(it.ballot), it.end(), it.start);
+    pub(super) fn merge(&mut self, other: Self) {
+        let rank = |it: &Proposal| (it.ballot, it.end(), it.start);
         let time = self.time.max(other.time);
         if self.choice < other.choice {
             *self = other;

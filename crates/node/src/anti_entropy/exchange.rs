@@ -26,7 +26,6 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, fetch_shard};
 use crate::ledger::tracking::{note_covered, note_held_by};
-use crate::mutation::Mutation;
 use fetches::{Moment, OpenFetches, Wanted};
 use offers::Offers;
 use unlinked::probe_unlinked;
@@ -120,9 +119,7 @@ impl Exchange {
         note_covered(cx, from, shard.0, &query.applied);
         // Sealed actors are also learnt here. A node that hands a shard off never fetches it, and
         // one that is copying a snapshot may have no difference left to fetch afterwards.
-        if let SealedPart::Whole(sealed) = &query.sealed
-            && (cx.transfers.is_leaving(shard.0) || !cx.is_mutated(Mutation::SealsOnlyFetched))
-        {
+        if let SealedPart::Whole(sealed) = &query.sealed {
             learn_sealed(cx, from, shard.0, sealed);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };

@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
-use crate::mutation::calls::{refuses_frozen, taken_parts};
+use crate::mutation::calls::taken_parts;
 use crate::primaries::Primaries;
 use crate::shard_set::ShardSet;
 
@@ -268,10 +268,8 @@ impl LogFetches {
         let (mut needed, mut left) = Default::default();
         match urgency {
             Urgency::Background(shards) => left = shards,
-            Urgency::Needed(shards) if !cx.is_mutated(Mutation::ProposalAwaitsSnapshot) => {
-                needed = shards;
-            }
-            Urgency::Needed(_) | Urgency::Awaited => {}
+            Urgency::Needed(shards) => needed = shards,
+            Urgency::Awaited => {}
         }
         if let Some(open) = self.open.get_mut(&key) {
             open.is_urgent |= is_urgent;
@@ -364,8 +362,9 @@ impl LogFetches {
             self.note_fed(cx.now);
         }
         let has_moved = counts.applied + counts.duplicates > known_count;
-        let is_more = end == PageEnd::Mark && !cx.is_mutated(Mutation::TruncationIgnored);
+        let is_more = end == PageEnd::Mark;
         if is_more && has_moved {
+            marks::hit!(next_log_page_fetched);
             self.go_on(cx, primaries, key, open);
         } else if self.fail_awaited(cx, key, request) {
             open.is_backlog = false;
@@ -388,7 +387,8 @@ impl LogFetches {
         }
         // It began while the other was overdue.
         let has_rival = self.rivals(cx, key).any(|other| other.is_backlog);
-        if has_rival && !open.is_urgent && !cx.is_mutated(Mutation::RivalFetchKept) {
+        if has_rival && !open.is_urgent {
+            marks::hit!(rival_backlog_fetch_dropped);
             return;
         }
         let is_first = !std::mem::replace(&mut open.is_backlog, true);
@@ -396,8 +396,8 @@ impl LogFetches {
         if is_first {
             open.announce(cx, scope);
         }
-        let has_tail = self.oldest_proposed.is_some() && !cx.is_mutated(Mutation::FollowersOutrun);
-        if has_tail && open.collected.is_empty() {
+        if self.oldest_proposed.is_some() && open.collected.is_empty() {
+            marks::hit!(backlog_paused_for_followers);
             // A repeated answer to the last request is not taken again.
             open.request = cx.new_request();
             open.pause = Some(Pause { since: cx.time(), due: cx.now.plus(PAUSE_MS) });
@@ -498,9 +498,10 @@ impl LogFetch {
     fn announce(&self, cx: &mut Context, scope: u16) {
         let shards = cx.scope(scope).filter(|shard| self.takes_in_order(cx, *shard));
         let shards: Vec<ShardId> = shards.map(ShardId).collect();
-        if shards.is_empty() || cx.is_mutated(Mutation::BacklogUnannounced) {
+        if shards.is_empty() {
             return;
         }
+        marks::hit!(backlog_fetch_announced);
         for owner in cx.topology.others(scope).iter().filter(|owner| owner.is_local) {
             cx.send(owner.node, Message::FarFetch { shards: shards.clone() });
         }
@@ -522,9 +523,10 @@ impl LogFetch {
 
     /// Goes after a page that is overdue; returns false if there is nothing to ask for any more.
     fn ask_again(&mut self, cx: &mut Context, (scope, peer): (u16, NodeId)) -> bool {
-        if cx.topology.is_near(peer) || cx.is_mutated(Mutation::SlowPageAskedAgain) {
+        if cx.topology.is_near(peer) {
             return self.ask(cx, (scope, peer));
         }
+        marks::hit!(overdue_page_probed);
         self.asked_at = cx.now;
         let request = *self.probe.get_or_insert_with(|| cx.new_request());
         let is_asked = cx.is_reachable(peer);
@@ -561,9 +563,7 @@ impl LogFetch {
 impl Awaited {
     fn end(self, cx: &mut Context) {
         let (fetch, count) = (self.fetch, self.dots.dot_count());
-        let is_here =
-            is_here(cx, fetch.shard, &self.dots) || cx.is_mutated(Mutation::RefusalForgotten);
-        let (fetched, count) = match is_here {
+        let (fetched, count) = match is_here(cx, fetch.shard, &self.dots) {
             true => (Fetched::Completely { was_empty: false }, count),
             // A snapshot sync has begun meanwhile. The next request is for cells.
             false if !cx.takes_in_order(fetch.shard) => (Fetched::Partly, 0),
@@ -608,9 +608,7 @@ fn apply_pages(
         && !cx.topology.is_near(peer)
         && primaries.own_term(scope).is_some()
     {
-        if cx.is_mutated(Mutation::PassedOnWithoutCauses) {
-            after.clear();
-        }
+        marks::hit!(page_passed_on);
         for part in &mut parts {
             (part.request, part.after) = (cx.new_request(), std::mem::take(&mut after));
         }
@@ -626,19 +624,18 @@ fn may_be_deposed(cx: &Context, primaries: &Primaries, scope: u16) -> bool {
     let is_exposed = |shard| {
         !primaries.leads(cx.now, shard) && cx.replicas.get(shard).is_some_and(Replica::is_ahead)
     };
-    cx.scope(scope).any(is_exposed) && !cx.is_mutated(Mutation::PageTakenWithoutLease)
+    let has_exposed_tail = cx.scope(scope).any(is_exposed);
+    if has_exposed_tail {
+        marks::hit!(page_refused_without_lease);
+    }
+    has_exposed_tail
 }
 
 /// Applies the operations of a page on one shard; returns whether that left none out.
 fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) -> bool {
     let (shard, time, mut is_whole) = (part.shard.0, cx.time(), true);
-    let refuses_frozen = refuses_frozen(cx);
     let Some(replica) = cx.replicas.get_mut(shard) else { return false };
     for op in part.ops.iter() {
-        if refuses_frozen && replica.is_frozen(op.dot) {
-            is_whole = false;
-            continue;
-        }
         match replica.apply_log_entry(&mut cx.store, time, &op) {
             Ok(Applied::Now) => {
                 counts.applied += 1;

@@ -45,12 +45,7 @@ impl Merge<'_> {
     fn advance(&mut self, cx: &Context, index: usize) -> bool {
         let shard = self.streams[index].shard;
         let Some(dot) = self.streams[index].dots.next() else { return false };
-        let position = if cx.is_mutated(Mutation::FloorHidesEntries) {
-            cx.replicas[shard].log_position(&cx.store, dot)
-        } else {
-            cx.replicas[shard].kept_position(&cx.store, dot)
-        };
-        let Some(position) = position else {
+        let Some(position) = cx.replicas[shard].kept_position(&cx.store, dot) else {
             self.skip(index, dot);
             return false;
         };
@@ -118,7 +113,11 @@ fn is_one_scope(cx: &Context, queries: &[ShardQuery]) -> bool {
     let is_ordered = |one: &ShardQuery| {
         cx.replicas.contains(one.shard.0) && cx.scope(queries[0].shard.0).contains(&one.shard.0)
     };
-    queries.iter().all(is_ordered) || cx.is_mutated(Mutation::PageWiderThanScope)
+    let is_one = queries.iter().all(is_ordered);
+    if !is_one {
+        marks::hit!(page_wider_than_scope);
+    }
+    is_one
 }
 
 /// Reads operations up to the first mark after the budget. A page is applied in one turn, so the

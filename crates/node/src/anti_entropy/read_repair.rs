@@ -27,7 +27,6 @@ use crate::event::KeyOf;
 use crate::fetch::{Fetch, Fetched, fetch_keys};
 use crate::ledger::sample::{Question, Sample};
 use crate::ledger::tracking::note_covered;
-use crate::mutation::Mutation;
 
 /// The most concurrent repairs; the rest is left to the exchange.
 const REPAIRS_MAX: usize = 1_024;
@@ -119,9 +118,7 @@ impl ReadRepairs {
         let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };
         let has_ops = matches!(response, OpsResponse::Groups { .. } | OpsResponse::Dots { .. });
         let is_behind = has_ops && asked.repair != Repair::No && replica.is_behind(query, keys);
-        // The repair would bring a group's record too, and so hide the second of these.
-        let rules = [Mutation::RepairedLater, Mutation::CheckOverlapsWrite];
-        let is_first = asked.repair == Repair::First && !rules.iter().any(|it| cx.is_mutated(*it));
+        let is_first = asked.repair == Repair::First;
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
             return rpc.send_ops(cx, response);
         }
@@ -130,6 +127,7 @@ impl ReadRepairs {
         }
         self.counts.behind += 1;
         let owed = if is_first {
+            marks::hit!(repaired_before_answering);
             Some((rpc, response))
         } else {
             rpc.send_ops(cx, response);

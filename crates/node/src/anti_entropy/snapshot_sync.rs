@@ -115,10 +115,8 @@ impl SnapshotSync {
     /// waste the window, so past the estimate their number only doubles with each round trip.
     fn room(&self, cx: &Context) -> Option<(usize, Instant)> {
         let Step::Copying { next, in_flight } = &self.step else { return None };
-        let pages_expected =
-            if cx.is_mutated(Mutation::SnapshotSizeIgnored) { 0 } else { self.pages_expected };
         let number = *next + in_flight.len() as u64;
-        let is_likely = number < pages_expected || number <= 2 * *next;
+        let is_likely = number < self.pages_expected || number <= 2 * *next;
         let may_ask = is_likely && cx.is_reachable(self.source);
         may_ask.then_some((in_flight.len(), self.asked_at))
     }
@@ -156,9 +154,11 @@ impl SnapshotSyncs {
             cx.topology.is_near(source)
                 && !cx.topology.is_near(open.source)
                 && !matches!(open.step, Step::Finishing)
-                && !cx.is_mutated(Mutation::FarSourceKept)
         };
         if self.open.get(&shard).is_none_or(gives_way) && may_be_source(cx, shard, source) {
+            if self.open.contains_key(&shard) {
+                marks::hit!(remote_snapshot_source_replaced);
+            }
             self.abort(cx, shard, None);
             let source = self.neighbours.take_source(cx, shard).unwrap_or(source);
             let chosen = self.waiting.entry(shard).or_insert(source);
@@ -209,9 +209,7 @@ impl SnapshotSyncs {
         let far_count = self.open.values().filter(|sync| !cx.topology.is_near(sync.source)).count();
         let is_left = |shard| {
             self.neighbours.is_copying(cx, shard)
-                || self.neighbours.are_expected(cx)
-                    && !primaries.followers(cx, shard).is_empty()
-                    && !cx.is_mutated(Mutation::PrimaryInstallsFirst)
+                || self.neighbours.are_expected(cx) && !primaries.followers(cx, shard).is_empty()
         };
         let rank = |(&shard, &source): (&u16, &NodeId)| {
             if self.open.contains_key(&shard) {
@@ -340,7 +338,8 @@ impl SnapshotSyncs {
             }
             // The window would take the round trip of the hashes for time in a queue, and close.
             let asked = (*next..).zip(in_flight).find(|(it, _)| *it == number);
-            if let Some((_, asked)) = asked.filter(|_| !cx.is_mutated(Mutation::BothTripsTimed)) {
+            if let Some((_, asked)) = asked {
+                marks::hit!(compared_page_timed_anew);
                 asked.at = cx.now;
             }
         }
@@ -454,9 +453,8 @@ impl SnapshotSyncs {
                     cx.transfers.end_sync(shard, cx.replicas[shard].summary().element_count);
                     cx.unstable.insert(shard);
                     cx.note_unordered();
-                    if !cx.is_mutated(Mutation::CausesForgottenAtSnapshot) {
-                        cx.renew_causes();
-                    }
+                    marks::hit!(snapshot_installed);
+                    cx.renew_causes();
                     cx.emit(Effect::Applied { shard });
                     self.close(cx, shard, FarSync::Installed);
                 }
@@ -579,12 +577,12 @@ impl SnapshotSync {
         let has_majority = meet_level(Level::LocalQuorum, cx.write_sets(shard), has_it);
         if followers.iter().copied().all(has_it)
             || held_ms >= if has_majority { ALL_FOLLOWERS_MS } else { MAJORITY_MS }
-            || cx.is_mutated(Mutation::PrimaryInstallsFirst)
         {
             self.brought = None;
             return false;
         }
         if self.held_since.is_none() {
+            marks::hit!(snapshot_held_for_followers);
             self.held_since = Some(cx.now);
             // They may be waiting to copy it from this node.
             announce(cx, shard, self.source, FarSync::Abandoned);
@@ -605,10 +603,11 @@ impl SnapshotSync {
 /// node may not know which actors have been retired since. A new owner will do: it may have the
 /// last copy, and the bootstrap may be waiting for a term that cannot open without that.
 fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
-    let is_new_owner = cx.topology.final_owners(shard).contains(&source)
-        && !cx.is_mutated(Mutation::NewOwnerIsNoSource);
-    !cx.transfers.is_bootstrapping(shard)
+    let is_source = !cx.transfers.is_bootstrapping(shard)
         || sources(cx, shard).contains(&source)
-        || is_new_owner
-        || cx.is_mutated(Mutation::BootstrapFromAnyNode)
+        || cx.topology.final_owners(shard).contains(&source);
+    if !is_source {
+        marks::hit!(snapshot_source_refused);
+    }
+    is_source
 }

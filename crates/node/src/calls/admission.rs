@@ -127,7 +127,10 @@ pub(crate) fn need_of(cx: &Context, shard: u16, level: Level) -> Need {
     // A majority of two is both, so a read of either must show the write. Unlike a read of
     // several, that does not wait for the proposals that it finds.
     let is_pair = |set: &Owners| set.iter().filter(|owner| owner.is_local).count() == 2;
-    let needs_all = sets.iter().any(is_pair) && !cx.is_mutated(Mutation::PairOnlyHolds);
+    let needs_all = sets.iter().any(is_pair);
+    if is_majority && needs_all {
+        marks::hit!(majority_is_both_owners);
+    }
     if is_majority && !needs_all { Need::Held } else { Need::Applied }
 }
 

@@ -22,12 +22,11 @@ pub(crate) fn fallback_nodes(cx: &Context, shard: u16) -> Vec<FallbackNode> {
             continue;
         }
         let mut nodes = cx.topology.successors(shard, owner.node).into_iter();
-        let is_for_all = cx.is_mutated(Mutation::OneFallbackForAll);
-        let is_free = |node: &NodeId| {
-            is_for_all || found.iter().all(|fallback_node| fallback_node.node != *node)
-        };
+        let is_free = |node: &NodeId| found.iter().all(|fallback_node| fallback_node.node != *node);
         if let Some(node) = nodes.find(|node| is_free(node) && is_healthy(cx, *node)) {
             found.push(FallbackNode { node, owner: owner.node });
+        } else {
+            marks::hit!(no_fallback_node_left);
         }
     }
     found

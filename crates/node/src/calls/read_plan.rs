@@ -32,7 +32,6 @@ use crate::cluster::liveness::Liveness;
 use crate::config::ReadRepair;
 use crate::context::Context;
 use crate::fetch::{Fetch, fetch_keys, fetch_shard};
-use crate::mutation::Mutation;
 
 /// The most keys requested individually; a batch with more fetches the whole shard.
 pub(crate) const KEYS_MAX: usize = 64;
@@ -121,11 +120,10 @@ impl Calls {
 
     /// Hedges the reads whose first owners are slower than usual.
     pub(crate) fn hedge_reads(&mut self, cx: &mut Context) {
-        let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::ReadNeverHedged), last_resort_ms(cx));
+        let wait_ms = last_resort_ms(cx);
         while let Some((due, request)) = self.next_hedge().filter(|(due, _)| *due <= cx.now) {
-            if is_mutated {
-                self.take_reserve(request);
-            } else if self.budget.take() || !self.postpone_hedge(request, due, wait_ms) {
+            if self.budget.take() || !self.postpone_hedge(request, due, wait_ms) {
+                marks::hit!(read_hedged);
                 self.request_from_reserve(cx, request);
             }
         }
@@ -140,9 +138,12 @@ impl Calls {
 }
 
 /// Decides whether a call fetches its keys or the whole shard.
-pub(crate) fn scope_of(cx: &Context, call: &Call, is_session_ahead: bool) -> Scope {
-    let is_of_keys = !is_session_ahead || cx.is_mutated(Mutation::SessionFetchesKeysOnly);
-    if is_of_keys && keys_of(call).is_some() { Scope::Keys } else { Scope::Shard }
+pub(crate) fn scope_of(call: &Call, is_session_ahead: bool) -> Scope {
+    if is_session_ahead {
+        marks::hit!(read_widened_to_shard);
+        return Scope::Shard;
+    }
+    if keys_of(call).is_some() { Scope::Keys } else { Scope::Shard }
 }
 
 /// The local hash of the tree leaves that hold a call's keys.

@@ -8,7 +8,6 @@ use causality::{Millis, NodeId};
 
 use super::views::send_view;
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// A link that is back within this time costs no checkpoint and no announcement.
 const BRIEF_MS: u64 = 5_000;
@@ -52,7 +51,7 @@ pub(crate) fn cut_off_since(cx: &Context, shard: u16) -> Option<Millis> {
     let owners = cx.topology.everyone(shard);
     let mut since = None;
     for owner in owners.iter().filter(|owner| cx.is_reachable(**owner)) {
-        let peer = cx.peers.get(owner).filter(|_| !cx.is_mutated(Mutation::CutOffByOwnLinks));
+        let peer = cx.peers.get(owner);
         let unlinked = peer.map_or(&cx.membership.unlinked, |peer| &peer.standing.unlinked);
         for absent in owners.iter().filter(|owner| !cx.is_reachable(**owner)) {
             since = since.max(Some(*unlinked.get(absent)?));

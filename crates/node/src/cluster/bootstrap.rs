@@ -21,7 +21,7 @@ use super::contacts::watch_owners;
 use super::ranks::{announce_ranks, earned, has_lost_quorum, note_ranked};
 use super::roster::incarnation_of;
 use super::transfers::{Bootstrap, Lack, Transfers};
-use crate::config::{Config, Origin};
+use crate::config::Config;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::error::OpenError;
@@ -79,10 +79,7 @@ pub(crate) fn resume_transfers(
 /// Marks the shards that this node keeps while they lose copies, and those that rank only `Local`.
 fn begin_catching_up(cx: &mut Context) {
     let me = cx.config.me;
-    let is_kept = |shard: u16| {
-        cx.topology.keepers(shard).any(|node| node == me)
-            && !cx.is_mutated(Mutation::ShrunkWithoutCatchingUp)
-    };
+    let is_kept = |shard: u16| cx.topology.keepers(shard).any(|node| node == me);
     let is_rising =
         |shard: u16| cx.ranks.of(shard) == Rank::Local && cx.topology.is_owner(shard, me);
     let behind = cx.replicas.shards().filter(|shard| is_kept(*shard) || is_rising(*shard));
@@ -215,8 +212,7 @@ fn latest_term(cx: &Context, bootstrap: &Bootstrap) -> (u64, NodeId) {
 
 /// The rank with which a bootstrap may end now; `None` if it must go on.
 fn rank_after(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
-    let is_mutated = cx.is_mutated(Mutation::ServedBeforeReady) || trusts_an_empty_store(cx);
-    if is_mutated {
+    if cx.is_mutated(Mutation::ServedBeforeReady) {
         return Rank::Whole;
     }
     let Some(replica) = cx.replicas.get(shard) else { return Rank::None };
@@ -238,7 +234,6 @@ fn rank_after(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
         rank if bootstrap.lack == Lack::Unlogged => rank.max(cx.ranks.of(shard)),
         // A new owner is of no use before the change is complete.
         Rank::Local if !cx.topology.is_reader(shard, cx.config.me) => Rank::None,
-        Rank::Local if cx.is_mutated(Mutation::LocalWaitsForWhole) => Rank::None,
         rank => rank,
     }
 }
@@ -251,13 +246,6 @@ fn is_asked(cx: &Context, shard: u16, node: NodeId) -> bool {
 
 pub(super) fn is_leaving(cx: &Context, shard: u16, node: NodeId) -> bool {
     cx.topology.is_reader(shard, node) && !cx.topology.final_owners(shard).contains(&node)
-}
-
-/// A known-wrong rule: see [`Mutation::DiskLossIgnored`].
-fn trusts_an_empty_store(cx: &Context) -> bool {
-    cx.is_mutated(Mutation::DiskLossIgnored)
-        && cx.membership.is_new
-        && matches!(cx.config.gossip.origin, Origin::Founder)
 }
 
 /// The other members that may have data of a shard: its owners in the base view, and those before

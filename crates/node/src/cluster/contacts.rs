@@ -18,7 +18,6 @@ use super::ranks::spread_ranks;
 use super::views::send_view;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::mutation::Mutation;
 use crate::timing::WATCH_MS;
 
 /// Watches the peers that are needed now, lets go of those that are not, and moves the visit on.
@@ -131,7 +130,6 @@ impl Context {
     pub(crate) fn heard_at(&self, node: NodeId) -> Instant {
         let Some(peer) = self.peers.get(&node) else { return Instant(0) };
         match peer.watch {
-            _ if self.is_mutated(Mutation::UnwatchedTakenForSilent) => peer.last_heard,
             Some(watch) => peer.last_heard.max(watch.since),
             None if self.liveness(node) == Liveness::Up => self.now,
             None => peer.last_heard,

@@ -8,7 +8,6 @@ use sorted::{VecMap, VecSet};
 
 use super::liveness::Liveness;
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// Between the name of a datacenter and the time of its loss.
 const SEPARATOR: &str = " since ";
@@ -62,8 +61,11 @@ impl Datacenters {
 fn account_of(cx: &Context, datacenter: &str, shard: u16) -> String {
     let losses = cx.membership.roster.past.losses.get(datacenter);
     let lost_at = losses.and_then(|shards| shards.get(&shard));
-    match lost_at.filter(|_| !cx.is_mutated(Mutation::AccountKeptAfterLoss)) {
-        Some(time) => format!("{datacenter}{SEPARATOR}{}", time.0),
+    match lost_at {
+        Some(time) => {
+            marks::hit!(account_replaced_after_loss);
+            format!("{datacenter}{SEPARATOR}{}", time.0)
+        }
         None => datacenter.to_owned(),
     }
 }

@@ -8,7 +8,6 @@ use sorted::{VecMap, VecSet};
 use wire::Fitness;
 
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// For how long a difference must last before anybody gives way. Nodes notice the loss of a
 /// datacenter at different times, and that must move nothing.
@@ -16,9 +15,7 @@ pub(crate) const LASTING_MS: u64 = 2_000;
 
 pub(crate) fn measure_fitness(cx: &mut Context) {
     let far = cx.other_members().filter(|peer| !cx.topology.is_near(*peer));
-    let is_heard =
-        |peer: &NodeId| cx.is_responsive(*peer) && !cx.is_mutated(Mutation::UnfitLeaderStays);
-    let heard: Vec<NodeId> = far.filter(is_heard).collect();
+    let heard: Vec<NodeId> = far.filter(|peer| cx.is_responsive(*peer)).collect();
     // Gossip takes many seconds to suspect all nodes of a datacenter.
     let watched = heard.iter().filter(|peer| cx.is_watched(**peer));
     let datacenters: VecSet<&str> = watched.filter_map(|peer| cx.datacenter_of(*peer)).collect();

@@ -12,7 +12,6 @@ use wire::{ControlMessage, Rank, RosterHash, ShardId};
 use super::membership::{LOAD_KEY, start_gossip};
 use super::roster::SavedMembership;
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// After this many gossip rounds a view is settled even if a live member has not confirmed it.
 pub(super) const SETTLE_ROUNDS: u64 = 30;
@@ -44,7 +43,6 @@ pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
     let dropped = cx.transfers.given_up.keys().filter(|shard| cx.replicas.contains(**shard));
     let mut ranks = cx.ranks.own.clone();
     ranks.extend(dropped.map(|shard| (ShardId(*shard), Rank::None)));
-    ranks.retain(|_, _| !cx.is_mutated(Mutation::RankUnsaved));
     SavedMembership {
         ranks,
         roster: cx.membership.roster.clone(),
@@ -140,9 +138,6 @@ pub(super) fn is_stable(cx: &Context) -> bool {
 /// A peer that has restarted or was away cannot ask the members that have left meanwhile, and
 /// depends on this. It must not wait for the current change to end, which may need that very peer.
 fn has_outlived_earlier(cx: &Context) -> bool {
-    if cx.is_mutated(Mutation::EarlierViewsEndAtRest) {
-        return is_stable(cx);
-    }
     let view = &cx.membership.roster.view;
     cx.topology.is_settled() && (view.is_at_rest() || cx.membership.base != *view)
 }
@@ -150,7 +145,7 @@ fn has_outlived_earlier(cx: &Context) -> bool {
 /// Whether every reachable member has adopted this node's view, or the wait has timed out.
 pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
     let age = now.since(cx.membership.since);
-    if age >= cx.rounds_ms(SETTLE_ROUNDS) || cx.is_mutated(Mutation::ViewSettledEarly) {
+    if age >= cx.rounds_ms(SETTLE_ROUNDS) {
         return true;
     }
     let grace = cx.rounds_ms(GRACE_ROUNDS);

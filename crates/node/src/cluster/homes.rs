@@ -136,8 +136,8 @@ impl Context {
     #[cold]
     fn find_sole_place(&self, call: &Call) -> Place<'_> {
         match self.find_place(call) {
-            place if self.is_mutated(Mutation::TypeKeptAnywhere) => place,
             Place::Anywhere => {
+                marks::hit!(call_sent_to_first_datacenter);
                 self.datacenter_names().into_iter().next().map_or(Place::Here, Place::First)
             }
             Place::Afar(home, _) => Place::Afar(home, Away::Refuse),
@@ -215,8 +215,12 @@ impl Context {
         let is_asked =
             |record: &HomeRecord, node| record.steps.get(&node) == Some(&MoveStep::Asked);
         let mut records = self.membership.roster.homes.values();
-        records.any(|it| it.may_skip_absent && is_asked(it, node) && !is_asked(it, self.config.me))
-            && !self.is_mutated(Mutation::LatecomerElected)
+        let is_late = records
+            .any(|it| it.may_skip_absent && is_asked(it, node) && !is_asked(it, self.config.me));
+        if is_late {
+            marks::hit!(member_late_for_home_move);
+        }
+        is_late
     }
 
     /// The datacenters that have members, by name.

@@ -30,7 +30,6 @@ use super::transfers::Bootstrap;
 use super::views::send_view;
 use crate::context::{Context, PATIENCE_MS};
 use crate::effect::Effect;
-use crate::mutation::Mutation;
 use crate::notice::Notice;
 
 /// For how long it is passed on that a node has forgotten: no write stays open for as long.
@@ -173,18 +172,13 @@ impl Context {
         let Some(first) = self.membership.roster.past.ranked.get(&node) else { return false };
         // The roster may come through a third node, ahead of the announcement of that first rank.
         // A node that forgets begins a new incarnation.
-        let has_said_so_since = |peer: &Peer| {
-            peer.standing.forgetful.get(&node) > Some(first)
-                || self.is_mutated(Mutation::OldStandingTakenForLoss)
-        };
+        let has_said_so_since = |peer: &Peer| peer.standing.forgetful.get(&node) > Some(first);
         !self.is_witness(node, shard, Level::One)
             && self.peers.get(&node).is_none_or(has_said_so_since)
     }
 
     fn rank_for(&self, level: Level) -> Rank {
         match level {
-            _ if self.is_mutated(Mutation::AnswerOfNoWitnessCounts) => Rank::None,
-            _ if self.is_mutated(Mutation::LocalCountsForQuorum) => Rank::Local,
             Level::Two | Level::Three | Level::Quorum => Rank::Whole,
             Level::Any | Level::One | Level::LocalOne => Rank::Local,
             Level::LocalQuorum | Level::EachQuorum | Level::All => Rank::Local,
@@ -226,16 +220,22 @@ pub(super) fn earned(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Rank {
         covers(&present, rank) && (covers(&base, rank) || present.iter().any(is_heir))
     };
     let has_source = match find_source(cx, shard, bootstrap) {
-        _ if cx.is_mutated(Mutation::NoSourceNeeded) => true,
         Source::Found => true,
-        Source::Unknown => false,
+        Source::Unknown => {
+            marks::hit!(bootstrap_source_unknown);
+            false
+        }
         Source::Nowhere => may_begin_empty(cx, shard, bootstrap),
     };
     if !has_source || !covers_both(Rank::Local) {
+        if has_source {
+            marks::hit!(bootstrap_lacks_witnesses);
+        }
         Rank::None
     } else if covers_both(Rank::Whole) {
         Rank::Whole
     } else {
+        marks::hit!(only_local_rank_earned);
         Rank::Local
     }
 }
@@ -248,13 +248,8 @@ fn has_reported(
     rank: Rank,
 ) -> bool {
     match bootstrap.reports.get(&node) {
-        Some(_) if cx.is_mutated(Mutation::ForgetfulSourceCounts) => true,
-        Some(report) if cx.is_mutated(Mutation::LocalSourceIsWhole) => report.rank >= Rank::Local,
         Some(report) => report.rank >= rank,
-        None => {
-            node == cx.config.me
-                && (cx.ranks.of(shard) >= rank || cx.is_mutated(Mutation::OwnWitness))
-        }
+        None => node == cx.config.me && cx.ranks.of(shard) >= rank,
     }
 }
 
@@ -290,19 +285,20 @@ fn find_source(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> Source {
 /// Whether a replica may make do with what the owners have, although none of them has a rank.
 fn may_begin_empty(cx: &Context, shard: u16, bootstrap: &Bootstrap) -> bool {
     // The permission to found ends with a node's first ranks, however long its process lives.
-    let is_founding = cx.membership.may_found
-        && (!cx.membership.roster.past.ranked.contains_key(&cx.config.me)
-            || cx.is_mutated(Mutation::FoundedAgain));
-    if is_founding || cx.is_mutated(Mutation::FoundedUnasked) {
+    let is_founding =
+        cx.membership.may_found && !cx.membership.roster.past.ranked.contains_key(&cx.config.me);
+    if is_founding {
         return true;
     }
     // An old copy has no rank, but it is not empty: the others then fetch from it.
     let is_old_copy = bootstrap.is_refill || cx.config.is_old_copy;
-    let has_served = || {
-        cx.topology.owners(shard).iter().any(|owner| cx.has_forgotten(owner.node, shard))
-            && !cx.is_mutated(Mutation::LostShardBeginsEmpty)
-    };
-    cx.was_founded() && (is_old_copy || bootstrap.is_given_up || !has_served())
+    let has_served =
+        || cx.topology.owners(shard).iter().any(|owner| cx.has_forgotten(owner.node, shard));
+    let may_begin = cx.was_founded() && (is_old_copy || bootstrap.is_given_up || !has_served());
+    if !may_begin {
+        marks::hit!(empty_shard_awaits_operator);
+    }
+    may_begin
 }
 
 /// Whether a write that a majority of this datacenter has acknowledged may be on no disk any more.

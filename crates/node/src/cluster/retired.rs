@@ -8,7 +8,6 @@ use crate::context::Context;
 use crate::fallbacks::late::late_dot;
 use crate::fetch::UNAWAITED;
 use crate::ledger::tracking::{note_covered, track};
-use crate::mutation::Mutation;
 use crate::notice::Notice;
 
 /// Learns which actors a peer knows to be retired. Local operations that the seals exclude, as
@@ -25,9 +24,10 @@ pub(crate) fn learn_sealed(cx: &mut Context, from: NodeId, shard: u16, sealed: &
 fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
     let Some(replica) = cx.replicas.get(shard).filter(|_| cx.is_writable(shard)) else { return };
     let uncounted = replica.uncounted(sealed);
-    if uncounted.dot_count() == 0 || cx.is_mutated(Mutation::RemintSkipped) {
+    if uncounted.dot_count() == 0 {
         return;
     }
+    marks::hit!(sealed_operations_reminted);
     if cx.transfers.is_bootstrapping(shard) {
         // Some of this node's earlier dots in the shard may be missing here.
         begin_incarnation_for(cx, shard);

@@ -42,7 +42,6 @@ pub(crate) fn request_reports(cx: &mut Context, questions: VecMap<NodeId, Vec<Sh
 /// owners of this datacenter hold them for each other, and no other must depend on its majority.
 pub(crate) fn awaits_proposals(cx: &Context, peer: NodeId, shard: u16) -> bool {
     cx.topology.is_near(peer) && cx.may_accept_terms(shard)
-        || cx.is_mutated(Mutation::BootstrapAwaitsPrimary)
 }
 
 /// Reports on some shards, if both nodes use the same view. A shard without a `term_of` is left

@@ -91,7 +91,7 @@ pub(crate) fn on_views(
 /// Records at once that a node has this node's view. It may be stopped a moment later, as after it
 /// has left, and would then count for ever as one that may serve reads under an earlier view.
 fn note_adopted(cx: &mut Context, node: NodeId) {
-    if has_view(cx, node) && !cx.is_mutated(Mutation::AdoptionForgotten) {
+    if has_view(cx, node) {
         cx.topology.note_adopted(node);
     }
 }
@@ -141,8 +141,7 @@ fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
     let is_old_copy = cx.membership.skipped.contains(&roster::incarnation_of(theirs, me));
     let is_unknown =
         |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
-    (is_other_disk || is_old_copy || cx.is_mutated(Mutation::MissedJoinTakenForLoss))
-        && theirs.view.members().any(is_unknown)
+    (is_other_disk || is_old_copy) && theirs.view.members().any(is_unknown)
 }
 
 /// Rejoins the cluster, as if this node had started with the peers' roster.
@@ -245,8 +244,9 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
     let gone = next.members().filter(|member| !member.state.owns_in_future());
     let mut owned = cx.topology.shards_of(me);
     match gone.map(known).min() {
-        _ if cx.is_mutated(Mutation::RejoinSkipsBootstrap) => owned.clear(),
-        Some(None) => {}
+        Some(None) => {
+            marks::hit!(removed_member_never_seen);
+        }
         Some(Some(MemberState::Joining)) => {
             owned.retain(|shard| !cx.topology.final_owners(*shard).contains(&me));
         }
@@ -273,9 +273,6 @@ fn apply_view(cx: &mut Context) {
     }
     let gone = view.members().filter(|member| member.state.is_out());
     gone.for_each(|member| cx.emit(Effect::MemberRemoved(member.id)));
-    if cx.is_mutated(Mutation::ViewSettledEarly) {
-        let _ = cx.topology.forget_earlier(&view);
-    }
     shards_changed(cx);
     // The view is saved before any peer learns of it.
     cx.out.is_checkpoint_due = true;
@@ -316,7 +313,8 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     let knows_all = |node: &NodeId| {
         published(cx, *node).is_some_and(|it| it.has_outlived_earlier && it.view == mine)
     };
-    if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnreachableOwnerDropped) {
+    if cx.peers.keys().any(knows_all) {
+        marks::hit!(earlier_views_ended_by_peer);
         return cx.topology.forget_earlier(view);
     }
     let is_late = cx.now.since(cx.membership.since) >= cx.rounds_ms(SETTLE_ROUNDS);
@@ -327,6 +325,8 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
             heard.adopted.insert(node);
         } else if is_late || is_long_absent(cx, node) {
             heard.long_absent.insert(node);
+        } else {
+            marks::hit!(unaware_owner_still_counts);
         }
     }
     cx.topology.settle(view, heard)

@@ -11,7 +11,6 @@ use causality::{Instant, Millis, NodeId, SKEW_BOUND_MS};
 
 use super::Context;
 use crate::cluster::levels::meet_level;
-use crate::mutation::Mutation;
 
 /// After how long without progress the settled time is saved: an owner is away, and may stay so.
 const STALLED_MS: u64 = 5_000;
@@ -39,9 +38,7 @@ impl Context {
         let time = self.time();
         let [first, second, third] = self.settling.marks;
         let is_compared = |shard| self.complete_until(self.now, shard) > third.plus(SKEW_BOUND_MS);
-        if self.is_mutated(Mutation::SettledWhenStable) {
-            self.settling.until = time;
-        } else if self.clock.is_certain() && time < third.max(self.settling.until) {
+        if self.clock.is_certain() && time < third.max(self.settling.until) {
             // Cluster time was wrong.
             self.settling = Settling::default();
         } else if self.clock.is_certain() && self.replicas.shards().all(is_compared) {

@@ -141,9 +141,6 @@ impl Context {
         if actor == self.config.actor() {
             return false;
         }
-        if self.is_mutated(Mutation::RetiredTooEarly) {
-            return true;
-        }
         let is_past = !is_fallback_actor(actor) && incarnation < self.incarnation_of(node);
         is_past || is_late_actor(actor) || self.has_member(node) && !self.is_member(node)
     }

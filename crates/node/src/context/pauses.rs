@@ -12,7 +12,6 @@
 use causality::Instant;
 
 use super::{Context, PATIENCE_MS};
-use crate::mutation::Mutation;
 use crate::timing::DOUBT_MS;
 
 /// A longer pause is taken for a suspended machine, or a jump of its monotonic clock.
@@ -65,14 +64,13 @@ impl Pauses {
 impl Context {
     /// Notes that large data or a long command has delayed messages in this datacenter.
     pub(crate) fn note_busy(&mut self, since: Instant) {
-        if !self.is_mutated(Mutation::BusyIgnored) {
-            if self.pauses.busy_until <= since {
-                self.pauses.busy_since = since;
-            }
-            // What has queued up meanwhile is handled first, and grows with the delay.
-            let backlog_ms = self.now.since(self.pauses.busy_since).min(PATIENCE_MS) / 4;
-            self.pauses.busy_until = self.deadline().plus(backlog_ms);
+        marks::hit!(busy_period_noted);
+        if self.pauses.busy_until <= since {
+            self.pauses.busy_since = since;
         }
+        // What has queued up meanwhile is handled first, and grows with the delay.
+        let backlog_ms = self.now.since(self.pauses.busy_since).min(PATIENCE_MS) / 4;
+        self.pauses.busy_until = self.deadline().plus(backlog_ms);
     }
 
     /// Returns when a wait with this deadline ends: later, while a node is busy.
@@ -84,11 +82,14 @@ impl Context {
     pub(crate) fn time_left(&mut self, timeout_ms: u64) -> Option<u64> {
         // The peer has been told that this node is busy, and still waits.
         let is_excused = self.pauses.is_busy(self.now) && self.waited_ms < PATIENCE_MS;
-        if is_excused || self.is_mutated(Mutation::DeadlineIgnored) {
+        if is_excused {
             return Some(timeout_ms);
         }
         let left = timeout_ms.checked_sub(self.waited_ms).filter(|left| *left > 0);
-        self.counts.late_count += u64::from(left.is_none());
+        if left.is_none() {
+            marks::hit!(request_expired_in_queue);
+            self.counts.late_count += 1;
+        }
         left
     }
 }

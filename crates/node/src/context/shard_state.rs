@@ -3,7 +3,6 @@
 use replica::{Condition, Replica};
 
 use super::Context;
-use crate::mutation::Mutation;
 
 /// What a replica may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,8 @@ impl Context {
         let Some(condition) = self.replicas.get(shard).map(Replica::condition) else {
             return ShardState::Absent;
         };
-        if condition == Condition::Quarantined && !self.is_mutated(Mutation::DamagedServed) {
+        if condition == Condition::Quarantined {
+            marks::hit!(shard_quarantined);
             ShardState::Quarantined
         } else if condition == Condition::Broken {
             ShardState::Failed

@@ -8,7 +8,6 @@ use causality::Instant;
 use cells::Keyspace;
 
 use super::Context;
-use crate::mutation::Mutation;
 
 #[derive(Debug, Default)]
 pub(crate) struct WinningDeletes {
@@ -41,7 +40,8 @@ impl Context {
     #[inline]
     pub(crate) fn hear_winning_deletes(&mut self, theirs: Keyspaces) {
         let news = theirs.difference(self.winning_deletes.own);
-        if !news.is_empty() && !self.is_mutated(Mutation::WinningDeletesNotForwarded) {
+        if !news.is_empty() {
+            marks::hit!(winning_deletes_heard_from_caller);
             self.winning_deletes.heard = self.winning_deletes.heard(self.now).union(news);
             self.winning_deletes.heard_until = self.deadline();
         }

@@ -132,14 +132,12 @@ impl Coordinator {
     }
 
     /// Takes back what an owner has acknowledged of the open writes: it has lost data since.
-    pub(crate) fn discard_acknowledgements(&mut self, cx: &Context, owner: NodeId) {
-        if cx.is_mutated(Mutation::ForgottenAcknowledgementKept) {
-            return;
-        }
+    pub(crate) fn discard_acknowledgements(&mut self, owner: NodeId) {
         for request in self.calls.all() {
             if let Some(waiting) = self.calls.pending.get_mut(request)
                 && matches!(waiting.phase, Phase::Replicating(_))
             {
+                marks::hit!(acknowledgement_discarded);
                 waiting.requirement.unanswered(owner);
             }
         }
@@ -168,9 +166,12 @@ impl Coordinator {
 
 /// Whether a write that was let in without a primary, for want of a majority, now needs one.
 fn has_found_majority(cx: &Context, waiting: &PendingCall, call: &Call) -> bool {
-    waiting.reply_to.run_as == RunAs::StandIn
-        && needs_primary(cx, waiting.shard, call)
-        && !cx.is_mutated(Mutation::StandInAfterReading)
+    let has_found =
+        waiting.reply_to.run_as == RunAs::StandIn && needs_primary(cx, waiting.shard, call);
+    if has_found {
+        marks::hit!(majority_back_before_write);
+    }
+    has_found
 }
 
 /// Whether a call can proceed, counting only witnesses that use this node's view.

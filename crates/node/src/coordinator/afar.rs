@@ -13,7 +13,6 @@ use crate::context::Context;
 use crate::homes::arrivals::Arrival;
 use crate::homes::moves::Activity;
 use crate::homes::order_at_home;
-use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Takes a call for this datacenter as its keyspace's home, now or when its causes are here.
@@ -24,15 +23,13 @@ impl Coordinator {
         mut causes: Causes,
         incoming: IncomingCall,
     ) {
-        if cx.is_mutated(Mutation::HomeCallEarly) {
-            causes.clear();
-        }
         if !self.arrivals.must_wait(cx, from, &mut causes) {
             self.on_forward_as_primary(cx, incoming, from, role);
         } else if self.is_full(cx) {
             self.forwards.pin_sequence(cx, from, role, incoming.requester, None);
             self.fail(incoming.requester, CallError::Busy);
         } else {
+            marks::hit!(home_call_awaits_causes);
             let id = self.calls.queue(cx, incoming, WaitingFor::Causes { from, role });
             self.arrivals.push(cx, from, causes, Arrival::Call(id));
         }
@@ -46,10 +43,8 @@ impl Coordinator {
         mut causes: Causes,
         arrival: Arrival,
     ) {
-        if matches!(arrival, Arrival::Answer(..)) && cx.is_mutated(Mutation::HomeAnswerEarly) {
-            causes.clear();
-        }
         if self.arrivals.must_wait(cx, from, &mut causes) {
+            marks::hit!(home_arrival_awaits_causes);
             self.arrivals.push(cx, from, causes, arrival);
         } else {
             self.take(cx, from, arrival);

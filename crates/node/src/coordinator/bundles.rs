@@ -32,7 +32,6 @@ use crate::calls::envelope::{ForwardedAnswer, Role};
 use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::{Bundle, ReplyTo, RequestId, Requester};
-use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 use crate::shard_set::ShardSet;
 
@@ -119,12 +118,14 @@ impl Coordinator {
         };
         let segment = std::mem::take(segment);
         let member = Member { request, session };
-        let is_covered = self.sessions.is_covered_by(session, primary)
-            || cx.is_mutated(Mutation::BundleWithoutNeeds);
+        let is_covered = self.sessions.is_covered_by(session, primary);
         let shard = segment.shard.filter(|_| !is_covered);
         let seen = match shard.map(|shard| self.sessions.needs_of(cx, call.session, shard, false)) {
             None | Some(Needs::Nothing) => Clock::new(),
-            Some(Needs::Clock(clock)) => clock,
+            Some(Needs::Clock(clock)) => {
+                marks::hit!(bundle_carries_session_clock);
+                clock
+            }
             Some(_) => return self.fail(Requester::Client(request), CallError::SessionAhead),
         };
         if is_covered || segment.shard.is_some() {
@@ -173,7 +174,6 @@ impl Coordinator {
     /// `primary` is `None` if the answer is from a receipt.
     pub(super) fn split_answer(
         &mut self,
-        cx: &Context,
         first: RequestId,
         primary: Option<NodeId>,
         answer: ForwardedAnswer,
@@ -187,9 +187,7 @@ impl Coordinator {
                 self.fail(Requester::Client(request), CallError::Unanswered);
                 continue;
             };
-            if !cx.is_mutated(Mutation::BundleNotSeen) {
-                self.sessions.ran_at(session, primary, &used, &answer.written);
-            }
+            self.sessions.ran_at(session, primary, &used, &answer.written);
             self.reply(Requester::Client(request), Outcome::Value(replies.to_vec()), false);
         }
     }
@@ -235,7 +233,7 @@ impl Coordinator {
     pub(crate) fn begin_bundle(&mut self, cx: &Context, bundle: &Bundle) -> Option<Answer> {
         if !self.turn.is_open
             || bundle.shard.is_none() && !are_shards_united(cx)
-            || self.is_abandoned(cx, bundle.reply_to.requester, routing_shard(bundle.shard))
+            || self.is_abandoned(bundle.reply_to.requester, routing_shard(bundle.shard))
         {
             self.fail(bundle.reply_to.requester, CallError::NoPrimary);
             return None;
@@ -268,7 +266,7 @@ impl Coordinator {
         }
         let id = self.transactions.new_id();
         let units_count = self.turn.await_since(begun, Requester::Transaction(id));
-        if units_count == 0 || cx.is_mutated(Mutation::BundleAheadOfUnit) {
+        if units_count == 0 {
             self.reply(requester, outcome, false);
         } else {
             let reply = Queued { requester, outcome, is_sloppy: false };

@@ -113,7 +113,7 @@ impl Coordinator {
             let IncomingCall { call, needs, .. } = incoming;
             // A transaction may read more than the key that it is routed by.
             let is_atomic = matches!(call.operation, Operation::Atomic { .. });
-            let scope = scope_of(cx, &call, is_atomic || has_forgotten || until.is_some());
+            let scope = scope_of(&call, is_atomic || has_forgotten || until.is_some());
             let level = asked_level(cx, level);
             let requirement = Requirement::new(level, &cx.topology.owners(shard));
             let size = call.key.len();
@@ -169,8 +169,7 @@ impl Coordinator {
             }
             plan.local_hash = leaf_hash(cx, shard, call);
             // Equal versions say nothing about one that arrives before the call runs.
-            plan.is_exact = matches!(waiting.reply_to.requester, Requester::Gathering(_))
-                && !cx.is_mutated(Mutation::ChangedKeyNotReread);
+            plan.is_exact = matches!(waiting.reply_to.requester, Requester::Gathering(_));
         }
         let shards = [wire::ShardId(shard)];
         waiting.is_undecided =
@@ -219,9 +218,10 @@ impl Coordinator {
         };
         let equal = std::mem::take(&mut plan.equal);
         let is_same = equal.is_empty() || plan.local_hash == leaf_hash(cx, shard, call);
-        if is_same || cx.is_mutated(Mutation::ChangedKeyNotReread) {
+        if is_same {
             return Some(waiting);
         }
+        marks::hit!(changed_key_read_again);
         let others = cx.topology.other_readers(shard).into_iter();
         let is_left = |node: &NodeId| !waiting.requirement.is_answered_by(*node);
         let reserve: Nodes = others.filter(is_left).collect();
@@ -279,11 +279,7 @@ pub(super) fn read_phase_level(cx: &Context, shard: u16, call: &Call, run_as: Ru
     let level = read_level(cx, shard, call);
     let primary_meets = |level| is_met_by_primary(cx, shard, level);
     let is_write = call.operation.is_write();
-    let is_alone = cx.is_mutated(Mutation::PrimaryReadsAlone);
-    if run_as == RunAs::Primary
-        && (is_one(level) || is_alone)
-        && (!is_write || primary_meets(call.write))
-    {
+    if run_as == RunAs::Primary && is_one(level) && (!is_write || primary_meets(call.write)) {
         return Level::One;
     }
     if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalReadsLocalOnly) {
@@ -365,7 +361,6 @@ pub(super) fn may_settle(cx: &Context, shard: u16, call: &Call) -> bool {
         && call.write.needs_a_majority()
         && is_implied(call.read)
         && (!call.operation.is_write() || is_implied(call.write))
-        && !cx.is_mutated(Mutation::BoundAwaitsAllOwners)
 }
 
 /// Whether a primary meets a call's levels without reading other owners.

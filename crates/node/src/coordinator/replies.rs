@@ -11,7 +11,6 @@ use crate::calls::call::IncomingCall;
 use crate::calls::envelope::{ForwardedAnswer, Role, had_no_effect};
 use crate::context::Context;
 use crate::event::{Reply, Requester};
-use crate::mutation::Mutation;
 use crate::primaries::has_one_primary;
 
 impl Coordinator {
@@ -37,7 +36,7 @@ impl Coordinator {
             cx.replicas.shards().for_each(|shard| self.sessions.used(incoming.call.session, shard));
         }
         if let Requester::Bundle(first) = incoming.requester {
-            return self.split_answer(cx, first, from.map(|(node, _)| node), answer);
+            return self.split_answer(first, from.map(|(node, _)| node), answer);
         }
         let ForwardedAnswer { outcome, seen, written, read, is_sloppy, .. } = answer;
         let IncomingCall { requester, call, .. } = incoming;
@@ -90,7 +89,7 @@ impl Coordinator {
             !self.primaries.leads(cx.now, shard)
                 || cx.replicas.get(shard).is_some_and(replica::Replica::is_ahead)
         };
-        let is_one_scope = has_one_primary(cx) || cx.is_mutated(Mutation::EventsOfOtherScopes);
+        let is_one_scope = has_one_primary(cx);
         let scope_of = |key: &[u8]| if is_one_scope { 0 } else { cx.topology.shard_of(key) };
         cx.changes.answer(requester, &outcome, scope_of, is_in_doubt, &mut cx.out);
         match requester {

@@ -64,8 +64,7 @@ impl Coordinator {
     fn start_or_hold(&mut self, cx: &mut Context, incoming: IncomingCall) {
         let IncomingCall { requester, shard, .. } = incoming;
         let route = self.route(cx, &incoming);
-        let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
-        let Some(session) = session else {
+        let Some(session) = incoming.call.session else {
             self.dispatch(cx, incoming, route, None);
             return;
         };
@@ -97,7 +96,8 @@ impl Coordinator {
                 self.fail(incoming.requester, CallError::AfterUnanswered);
                 continue;
             }
-            if held.is_overtaken && !cx.is_mutated(Mutation::OvertakenCallRetried) {
+            if held.is_overtaken {
+                marks::hit!(overtaken_call_failed);
                 self.pipelines.cancel_after(position);
                 self.fail(incoming.requester, CallError::Unanswered);
                 continue;
@@ -153,7 +153,7 @@ impl Coordinator {
 
     /// Returns where a call on a shard runs.
     pub(super) fn route(&self, cx: &Context, incoming: &IncomingCall) -> Route {
-        if self.is_abandoned(cx, incoming.requester, incoming.shard) {
+        if self.is_abandoned(incoming.requester, incoming.shard) {
             // A peer's call for a primary never takes this route: it is sent back.
             return Route::Near;
         }
@@ -176,9 +176,9 @@ impl Coordinator {
     }
 
     #[inline]
-    pub(super) fn is_abandoned(&self, cx: &Context, requester: Requester, shard: u16) -> bool {
+    pub(super) fn is_abandoned(&self, requester: Requester, shard: u16) -> bool {
         matches!(requester, Requester::Peer(_))
-            && self.forwards.is_abandoned(cx, requester, self.primaries.term_of(shard))
+            && self.forwards.is_abandoned(requester, self.primaries.term_of(shard))
     }
 
     /// Whether a write must wait until a majority takes this primary's proposals. If none is in
@@ -278,10 +278,8 @@ impl Coordinator {
             {
                 self.calls.queue_as(id, incoming, WaitingFor::Primary);
                 self.parked.push(Parked { id, since });
-            } else if route == Route::Near
-                && self.forwards.is_for_primary(incoming.requester)
-                && !cx.is_mutated(Mutation::ParkedRunUnordered)
-            {
+            } else if route == Route::Near && self.forwards.is_for_primary(incoming.requester) {
+                marks::hit!(parked_call_lost_majority);
                 // This node has lost its majority. The sender may still find the primary.
                 self.fail(incoming.requester, CallError::NoPrimary);
             } else {
@@ -409,9 +407,9 @@ impl Coordinator {
         role: Role,
     ) {
         let sender = role.sequence().map(|_| Sender::Peer(from, role));
-        let sender = sender.filter(|_| !cx.is_mutated(Mutation::SequenceNotHeld));
         match sender.map(|sender| self.pipelines.next_position(sender)) {
             Some(position) if self.pipelines.must_hold(position, Access::ALONE) => {
+                marks::hit!(forwarded_call_held_in_sequence);
                 if self.is_full(cx) {
                     self.forwards.pin_sequence(cx, from, role, incoming.requester, None);
                     return self.fail(incoming.requester, CallError::Busy);
@@ -439,9 +437,8 @@ impl Coordinator {
         // Should two sequences get the same id, calls are only refused and retried.
         let own_id = |id: u64| id ^ u64::from(from.0) << 32;
         match route {
-            _ if self.forwards.could_overtake(from, role, route)
-                && !cx.is_mutated(Mutation::SequenceContinued) =>
-            {
+            _ if self.forwards.could_overtake(from, role, route) => {
+                marks::hit!(rest_of_sequence_refused);
                 self.fail(requester, CallError::NoPrimary);
             }
             Route::Here => {
@@ -450,7 +447,7 @@ impl Coordinator {
                 // The driver runs a transaction after this event, and it may wait for the disk or
                 // take long. What its client has sent behind it waits, and is not told `BUSY`.
                 if let Some(position) = position
-                    && (!has_run || is_atomic && !cx.is_mutated(Mutation::AttemptOvertaken))
+                    && (!has_run || is_atomic)
                 {
                     self.pipelines.begin(requester, position, Access::ALONE, false);
                 }

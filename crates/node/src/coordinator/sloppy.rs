@@ -18,7 +18,6 @@ use crate::execute::execute;
 use crate::execute::outcomes::{Executed, replica_error};
 use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::homes::{may_run_here, routing_error};
-use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Runs a call on a fallback replica, if its level or the quorum mode allows that.
@@ -35,7 +34,7 @@ impl Coordinator {
             return self.fail(requester, routing_error(cx, shard, call));
         }
         // A blind write is accepted: it becomes a sibling of what its session has seen.
-        if depends_on_data(cx, &call.operation) && !fallback_has(cx, shard, &incoming.needs) {
+        if depends_on_data(&call.operation) && !fallback_has(cx, shard, &incoming.needs) {
             self.fail(requester, CallError::SessionAhead);
             return;
         }
@@ -99,9 +98,8 @@ impl Coordinator {
 
 /// Whether the reply or the effect of an operation depends on what it finds: a read, a pop, a
 /// removal, a condition, a script.
-fn depends_on_data(cx: &Context, operation: &Operation) -> bool {
-    !operation.is_write()
-        || !operation.is_blind() && !cx.is_mutated(Mutation::FallbackWriteReadsLess)
+fn depends_on_data(operation: &Operation) -> bool {
+    !operation.is_write() || !operation.is_blind()
 }
 
 /// Returns whether a shard's fallback replica has all that a session has seen of it.
@@ -122,7 +120,8 @@ fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
 fn open_fallback(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
     admit(cx, call, Target::Fallback(shard))?;
     if call.operation.is_write() {
-        if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackActorReused) {
+        if cx.fallbacks.is_actor_spent(shard) {
+            marks::hit!(fallback_actor_spent);
             advance_incarnation(cx);
             cx.fallbacks.delay_sealing(cx.now);
         }

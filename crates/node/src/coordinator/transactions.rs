@@ -387,11 +387,10 @@ impl Coordinator {
     #[cold]
     pub(crate) fn abort_running(&mut self, cx: &mut Context, error: CallError) {
         let running = self.transactions.admitted.front_mut().expect("a transaction is running");
-        if running.aborted.is_some()
-            || cx.is_mutated(Mutation::AbortKeepsWrites) && error != CallError::NoPrimary
-        {
+        if running.aborted.is_some() {
             return;
         }
+        marks::hit!(transaction_aborted);
         running.group.inspect(|id| self.groups.refuse_running(*id, error.clone()));
         running.aborted = Some(error);
         running.attempt = None;

@@ -27,7 +27,7 @@ use crate::execute::outcomes::Executed;
 use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::ledger::tracking::{track, track_unreplicated};
 use crate::mutation::Mutation;
-use crate::mutation::calls::{answered_level, promised_level};
+use crate::mutation::calls::promised_level;
 use crate::primaries::{Primaries, has_one_primary};
 use crate::proposals::may_leave_unlogged;
 
@@ -82,7 +82,7 @@ impl Coordinator {
         if self.rights.hold(cx, &mut self.calls, reply_to, (shard, call), &outcome) {
             return Ok(false);
         }
-        let mut ran = Ran::on(shard, ReplicaKind::Owned, answered_level(cx, call), ops);
+        let mut ran = Ran::on(shard, ReplicaKind::Owned, call.write, ops);
         ran.rests_on = (!is_changed && has_seen_proposal(cx, shard, call)).then_some(shard);
         if self.turn.is_joining && reply_to.run_as == RunAs::Primary && is_changed {
             self.finish_in_turn(cx, reply_to, ran, outcome);

@@ -83,7 +83,6 @@ pub(super) fn run(
     }
     let own = datacenters.own.as_str();
     let mut counter = Bounded::read(cells)?;
-    flaw.misread(cells, &mut counter, own)?;
     let value = |counter: &Bounded| counter.value(|name| datacenters.is_present(name));
     match operation {
         BoundedOperation::Add { amount, expiry } => {
@@ -92,7 +91,7 @@ pub(super) fn run(
             said.push(ChangeKind::BoundedAdd);
             let (rights, share) = rights_and_share(&counter, datacenters);
             *is_uneven = rights > share + share / 4;
-            Ok(flaw.shown(&counter, value(&counter)))
+            Ok(Outcome::Integer(value(&counter).cast_signed()))
         }
         BoundedOperation::Take { amount, .. } => {
             if counter.take(cells, (own, *amount), draft)? {
@@ -107,7 +106,7 @@ pub(super) fn run(
             if is_elsewhere { Err(CallError::NoRights) } else { Ok(integer(false)) }
         }
         BoundedOperation::Get | BoundedOperation::Info if !counter.exists() => Ok(Outcome::Nothing),
-        BoundedOperation::Get => Ok(flaw.shown(&counter, value(&counter))),
+        BoundedOperation::Get => Ok(Outcome::Integer(value(&counter).cast_signed())),
         BoundedOperation::Info => {
             let datacenters = holdings(&counter, datacenters);
             Ok(Outcome::Bounded(BoundedInfo { value: value(&counter), datacenters }))
@@ -125,7 +124,7 @@ pub(super) fn run(
         }
         BoundedOperation::Give { generation, to, amount, .. } => {
             let gift = counter.give(cells, *generation, (own, to), *amount, draft)?;
-            Ok(gift.map_or(Outcome::Nothing, |gift| count(flaw.told(gift))))
+            Ok(gift.map_or(Outcome::Nothing, |gift| count(gift.total())))
         }
         BoundedOperation::Receive { generation, from, total, .. } => {
             let total = flaw.received(&counter, *generation, (from, own), *total);

@@ -23,7 +23,6 @@ use crate::cluster::homes::Place;
 use crate::cluster::levels::Nodes;
 use crate::context::Context;
 use crate::event::Requester;
-use crate::mutation::Mutation;
 use crate::timing::{AFAR_MS, SEARCH_MS, UNANSWERED_MS, VERDICT_MS};
 
 /// The least time for which a receipt is looked for.
@@ -246,15 +245,13 @@ impl Forwarder<'_> {
 
     /// Whether a receipt is true; `None` if this node cannot tell yet.
     fn verdict(&self, cx: &Context, former: NodeId, basis: &Basis) -> Option<bool> {
-        if cx.is_mutated(Mutation::ReceiptTrusted) {
-            return Some(true);
-        }
         for ((shard, clock), term) in basis.written.iter().zip(&basis.terms) {
             // Only the link to the asking node has failed, and no other primary is coming.
             if self.primaries.still_follows(cx, *shard, former) {
                 return Some(false);
             }
             if !self.primaries.has_inherited(cx, *shard, (former, *term), clock)? {
+                marks::hit!(receipt_disproved);
                 return Some(false);
             }
         }

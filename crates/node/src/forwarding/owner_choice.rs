@@ -14,7 +14,6 @@ use crate::cluster::levels::Owner;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::ledger::histogram::Micros;
-use crate::mutation::Mutation;
 
 /// After how long without an answer the next calls are forwarded to other owners.
 const SILENT_AFTER_MS: u64 = 50;
@@ -42,8 +41,7 @@ impl Forwards {
     ) -> Option<NodeId> {
         let owners = cx.topology.owners(incoming.shard);
         let is_local = matches!(level_of(&incoming.call), Level::LocalOne | Level::LocalQuorum)
-            && owners.iter().any(|owner| owner.is_local)
-            && !cx.is_mutated(Mutation::LocalMetElsewhere);
+            && owners.iter().any(|owner| owner.is_local);
         let candidates = (0u64..).zip(owners.iter()).filter(|(_, owner)| {
             owner.node != cx.config.me
                 && cx.is_reachable(owner.node)

@@ -40,7 +40,8 @@ impl Forwarder<'_> {
         // Every node polls the users and settings, which would make all follow the same few.
         let is_poll =
             incoming.call.keyspace == Keyspace::OWN && incoming.call.order == CallOrder::Near;
-        if !is_owner && !is_poll && !cx.is_mutated(Mutation::PrimaryUnwatched) {
+        if !is_owner && !is_poll {
+            marks::hit!(primary_followed_by_caller);
             cx.follow(to);
         }
         let request = cx.new_request();
@@ -53,8 +54,7 @@ impl Forwarder<'_> {
         let bytes = self.forwards.envelope(cx, &incoming, addressing);
         let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
-        let is_hedged = !role.is_ordered()
-            && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
+        let is_hedged = !role.is_ordered() && !incoming.call.operation.is_write();
         let usual_ms = || self.forwards.latencies.p99_ms(to).unwrap_or(u64::MAX);
         let hedge_at = is_hedged.then(|| cx.now.plus(usual_ms().min(last_resort_ms(cx))));
         self.forwards.budget.asked();
@@ -211,8 +211,8 @@ impl Forwarder<'_> {
             && (cx.topology.is_near(*to) || matches!(forwarded.role, Role::Home(_)))
             && forwarded.incoming.call.operation.is_write()
             && !cx.out.resets.contains(to)
-            && !cx.is_mutated(Mutation::StuckLinkKept)
         {
+            marks::hit!(stuck_link_reset);
             cx.out.resets.push(*to);
         }
         self.calls.fail(forwarded.incoming.requester, CallError::Unanswered);
@@ -290,10 +290,10 @@ impl Forwarder<'_> {
                 continue;
             }
             let outcome = Outcome::Failed(CallError::Unanswered);
-            let is_write = forwarded.incoming.call.operation.is_write();
-            let may_have_run = is_write && !cx.is_mutated(Mutation::LostWriteRetried);
+            let may_have_run = forwarded.incoming.call.operation.is_write();
             // A repeated read could see a write that its session sent after it.
             if may_have_run || is_before_write(forwarded.incoming.requester) {
+                marks::hit!(forwarded_call_in_doubt);
                 self.doubt(cx, (owner, request), forwarded);
             } else {
                 self.forward_to_next(cx, forwarded, outcome);
@@ -309,6 +309,6 @@ fn may_be_stuck(cx: &Context, to: NodeId, request: wire::RequestId) -> bool {
     // overloaded goes on answering earlier calls, and a reset would add to its load.
     let has_arrived = request.0 <= peer.answered_request;
     let is_answering = cx.now < peer.answered_at.plus(DOUBT_MS);
-    let is_one_way = !has_arrived && !is_answering && !cx.is_mutated(Mutation::HeardLinkKept);
+    let is_one_way = !has_arrived && !is_answering;
     is_one_way || !cx.is_heard_within(to, SILENT_MS)
 }

@@ -20,7 +20,6 @@ use crate::calls::envelope::{ForwardedAnswer, note_taken};
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::mutation::Mutation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
 
 #[derive(Debug, Default)]
@@ -128,13 +127,10 @@ impl Arrivals {
         let mut requirement = Requirement::new(Level::LocalQuorum, &owners);
         requirement.answered(cx.config.me);
         let causes = std::mem::take(&mut answer.causes);
-        let is_mutated = [Mutation::HomeAnswerEarly, Mutation::HomeAnswerUnconfirmed];
-        if requirement.is_met()
-            || causes.is_empty()
-            || is_mutated.iter().any(|it| cx.is_mutated(*it))
-        {
+        if requirement.is_met() || causes.is_empty() {
             return Some(answer);
         }
+        marks::hit!(home_answer_awaits_majority);
         let message = Message::from(ControlMessage::CausesRequest { request: request.0, causes });
         let me = cx.config.me;
         for owner in owners.iter().filter(|owner| owner.is_local && owner.node != me) {

@@ -11,7 +11,6 @@ use crate::calls::next::Next;
 use crate::cluster::homes::{awaited, fence, take_step};
 use crate::cluster::levels::{Requirement, meet_level};
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 use crate::shard_set::ShardSet;
 use crate::timing::UNANSWERED_MS;
@@ -133,10 +132,7 @@ impl Moves {
         if absent.is_empty() || !record.may_skip_absent || step_of(me) == Some(MoveStep::Asked) {
             return None;
         }
-        if cx.is_mutated(Mutation::FencedByAnyOwner) {
-            let all = (0..cx.topology.shard_count()).collect();
-            fence(cx, keyspace, &absent, &all);
-        }
+        marks::hit!(absent_member_delays_home_move);
         let leased = primaries.leased(cx.now);
         match fencing {
             Some((_, since)) if cx.now < since.plus(UNANSWERED_MS) => fencing,
@@ -171,9 +167,10 @@ impl Moves {
                 // A write whose client has got an error still takes effect if the next primary has
                 // it. A forced change does not wait for a datacenter that may never have one.
                 proposals.retain(|(shard, dot)| is_undecided(cx, *shard, *dot));
-                let is_decided = proposals.is_empty()
-                    || record.choice.is_forced
-                    || cx.is_mutated(Mutation::StoppedWithProposal);
+                let is_decided = proposals.is_empty() || record.choice.is_forced;
+                if !is_decided {
+                    marks::hit!(home_move_awaits_proposals);
+                }
                 if is_decided && activity.calls.oldest().is_none_or(|oldest| last < oldest) {
                     take_step(cx, keyspace, MoveStep::Stopped);
                 }
@@ -200,7 +197,7 @@ impl Moves {
     fn catch_up(cx: &mut Context, record: &HomeRecord, left: &mut VecMap<u16, Read>) {
         let is_forced = record.choice.is_forced;
         let has_caught_up = |node| record.steps.get(&node) == Some(&MoveStep::CaughtUp);
-        left.retain(|shard, _| cx.serves(*shard) && !cx.is_mutated(Mutation::HomeNotCaughtUp));
+        left.retain(|shard, _| cx.serves(*shard));
         for (shard, read) in left {
             let levels = if is_forced {
                 &LEVELS[..]
@@ -218,7 +215,10 @@ impl Moves {
             let is_met = |level: &&Level| Requirement::new(**level, &owners).can_be_met(answers);
             let (due, may_ask_all) = match *read {
                 Read::Due(due) => (due, true),
-                Read::DueAtQuorum(due) => (due, cx.is_mutated(Mutation::HomeAwaitsAllOwners)),
+                Read::DueAtQuorum(due) => {
+                    marks::hit!(new_home_falls_back_to_quorum);
+                    (due, false)
+                }
                 Read::Begun(..) => continue,
             };
             let mut levels = levels.iter().filter(|level| may_ask_all || **level != Level::All);

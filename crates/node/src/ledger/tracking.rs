@@ -10,14 +10,10 @@ use super::histogram::Micros;
 use super::open::Minted;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// Tracks a request's operations, whose dots are consecutive.
 pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &OpList) {
     let (Some(first), Some(last)) = (ops.first(), ops.last_dot()) else { return };
-    if cx.is_mutated(Mutation::WritesUnwatched) {
-        return;
-    }
     let owners = cx.topology.others(shard);
     let owners = owners.iter().map(|owner| owner.node);
     let (first, last, at) = (first.dot, last.counter, cx.steady_time());
@@ -30,9 +26,7 @@ pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &OpLi
 pub(crate) fn track_unreplicated(cx: &mut Context, shard: u16, count: usize) {
     let is_ahead = cx.replicas.get(shard).is_some_and(Replica::is_ahead);
     assert!(!is_ahead, "no write is answered before its commit");
-    if !cx.is_mutated(Mutation::WritesUnwatched) {
-        cx.ledger.minted_alone(count as u64);
-    }
+    cx.ledger.minted_alone(count as u64);
 }
 
 /// Tracks what earlier incarnations of this node have minted and not seen converge.

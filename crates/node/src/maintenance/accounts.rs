@@ -20,7 +20,6 @@ use super::leftovers::mint_unawaited;
 use crate::cluster::datacenters::Datacenters;
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 
 /// The most generations per shard that one walk notes.
@@ -45,7 +44,6 @@ impl DeadGenerations {
         shard: u16,
         key: KeyAddress<'_>,
     ) -> usize {
-        let is_careless = cx.is_mutated(Mutation::AccountsSweptEarly);
         let Some(replica) = cx.replicas.get(shard) else { return 0 };
         let is_everywhere = replica.is_stable(&self.clock, cx.topology.everyone(shard));
         let has_deletions = |node| {
@@ -57,7 +55,7 @@ impl DeadGenerations {
         let own = is_inherited.then(|| Datacenters::of(cx, shard).own.into_bytes());
         let is_settled = |birth, account: &[u8]| {
             let is_safe = is_everywhere || own.as_deref() == Some(account);
-            is_careless || is_safe && self.known.contains(&birth)
+            is_safe && self.known.contains(&birth)
         };
         let mut draft = Draft::new(replica.next_dot());
         let Ok(mut stored) = replica.stored_reader(&mut cx.store, key) else { return 0 };

@@ -17,7 +17,6 @@ use json::Id;
 use super::leftovers::mint_unawaited;
 use crate::anti_entropy::verification::Verification;
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// The most ids per shard that one walk notes.
 const NOTED_MAX: usize = 16_384;
@@ -41,9 +40,10 @@ impl DroppedEdits {
     pub(super) fn begin_walk(&mut self, cx: &Context, verification: &Verification, shard: u16) {
         // The answer to a comparison may have been on its way.
         let since = self.since.plus(cx.config.request_timeout_ms);
-        let may_remove = self.known.is_empty()
-            || verification.is_equal_since(cx, shard, since)
-            || cx.is_mutated(Mutation::DocumentsSweptUnverified);
+        let may_remove = self.known.is_empty() || verification.is_equal_since(cx, shard, since);
+        if !may_remove {
+            marks::hit!(sweep_awaits_verification);
+        }
         self.next = (may_remove && self.due <= cx.now).then(BTreeSet::new);
     }
 

@@ -91,7 +91,7 @@ struct Heard {
 impl Heard {
     fn of(cx: &Context, shard: u16) -> Self {
         let now = expiry_time(cx);
-        if cx.is_mutated(Mutation::ReapedByClock) || cx.is_mutated(Mutation::ExpiredEarly) {
+        if cx.is_mutated(Mutation::ExpiredEarly) {
             return Self { in_reach: now, everyone: now };
         }
         let others = cx.topology.other_owners(shard).into_iter();
@@ -220,7 +220,7 @@ impl Reaper {
             return None;
         }
         let since = cut_off_since(cx, shard)?;
-        let since = if cx.is_mutated(Mutation::ReapedInOutage) { Millis(0) } else { since };
+        marks::hit!(reaping_limited_by_outage);
         Some(known.filter(|it| it.since == since).unwrap_or(Outage { since, ..Outage::default() }))
     }
 }

@@ -11,7 +11,6 @@ use sorted::VecSet;
 use crate::cluster::levels::Nodes;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::mutation::calls::expiry_time;
 use crate::notice::Notice;
 
@@ -26,7 +25,6 @@ impl Pruning {
     pub(crate) fn expire_and_prune(&mut self, cx: &mut Context) {
         let (time, expired_by) = (cx.time(), expiry_time(cx));
         let (may_expire, is_too_large) = (cx.may_remove_by_time(), cx.store.is_log_too_large());
-        let is_mutated = cx.is_mutated(Mutation::TruncatedMeansReplicated);
         self.skipped.retain(|owner| cx.liveness(*owner) == Liveness::Down);
         for shard in cx.replicas.shards().collect::<Vec<_>>() {
             let is_unstable = cx.unstable.contains(shard);
@@ -41,7 +39,9 @@ impl Pruning {
             replica.forget_recent(time);
             let owners = cx.topology.everyone(shard);
             let awaited = awaited.as_deref().unwrap_or(owners);
-            let owners = if is_mutated { awaited } else { owners };
+            if awaited.len() < owners.len() {
+                marks::hit!(log_truncated_past_absent_owner);
+            }
             let pruned = replica.prune_log(&mut cx.store, owners, awaited);
             if pruned.is_ok() && replica.is_log_pruned() {
                 cx.unstable.remove(shard);

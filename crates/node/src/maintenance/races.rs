@@ -8,7 +8,6 @@ use cells::OwnedBody;
 
 use super::leftovers::broadcast;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::observations::RemovalCause;
 
 /// Settles the races that a shard's replica has found.
@@ -22,7 +21,7 @@ pub(crate) fn settle_races(cx: &mut Context, shard: u16) {
 #[cold]
 fn settle(cx: &mut Context, shard: u16) {
     // What a bootstrap has found is mostly settled by the time it ends.
-    if !cx.is_complete(shard) || cx.is_mutated(Mutation::NoFloors) {
+    if !cx.is_complete(shard) {
         return;
     }
     loop {
@@ -37,6 +36,7 @@ fn settle(cx: &mut Context, shard: u16) {
             marks::hit!(spent_entry_removed);
             cx.observe_removal(op.cell.borrow().key, RemovalCause::Spent { is_ordered });
         }
+        marks::hit!(counter_floor_minted);
         broadcast(cx, shard, minted.into_iter().collect());
     }
 }

@@ -19,7 +19,6 @@ use super::sealing::SealingRounds;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::gossiping::{keeps_retired_ops, peers_keep_no_retired_ops};
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// The most shards scanned per round.
 const SHARDS_PER_ROUND: usize = 128;
@@ -42,9 +41,6 @@ impl Retiring {
         snapshot_syncs: &SnapshotSyncs,
         rounds: &mut SealingRounds,
     ) {
-        if cx.is_mutated(Mutation::ActorsNeverRetired) {
-            return;
-        }
         let shards = self.shards_to_look_at(cx);
         let is_last = shards.len() < SHARDS_PER_ROUND;
         for shard in shards {
@@ -54,8 +50,10 @@ impl Retiring {
             self.next = shard + 1;
             if let Some(actor) = actor_to_retire(cx, snapshot_syncs, shard) {
                 if !are_retired_ops_delivered(cx) {
+                    marks::hit!(retirement_awaits_hints);
                     return;
                 }
+                marks::hit!(actor_retirement_begun);
                 rounds.start_sealing(cx, shard, actor);
             }
         }
@@ -86,7 +84,6 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
         };
         counters.highest() <= replica.confirmed_through(*actor)
             || cx.topology.other_owners(shard).iter().all(is_reported)
-            || cx.is_mutated(Mutation::RefusalForgotten)
     };
     let is_over = |actor| cx.is_over(actor) || cx.is_past_fallback(actor);
     let mut over = replica.clock().iter().filter(|(actor, _)| is_over(*actor));
@@ -95,6 +92,5 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
 
 /// Whether no member holds operations of past incarnations for other owners.
 fn are_retired_ops_delivered(cx: &Context) -> bool {
-    let is_here = keeps_retired_ops(cx);
-    (!is_here && peers_keep_no_retired_ops(cx)) || cx.is_mutated(Mutation::RetiredDespiteHints)
+    !keeps_retired_ops(cx) && peers_keep_no_retired_ops(cx)
 }

@@ -1,11 +1,7 @@
 //! The known-wrong rules that alter calls and the operations sent or received; without the feature,
 //! these functions change nothing.
 
-use api::bounded::BoundedOperation;
-use api::{
-    Bytes, Call, ChangeKind, Level, Lifetime, ListOperation, Operation, SetCondition,
-    StringOperation,
-};
+use api::{Bytes, Call, ChangeKind, Level, Lifetime, ListOperation, Operation, StringOperation};
 use causality::Millis;
 use cells::OwnedBody;
 use wire::Ops;
@@ -22,12 +18,6 @@ pub(crate) fn asked_level(cx: &Context, level: Level) -> Level {
 /// The level that a write is answered at.
 pub(crate) fn promised_level(cx: &Context, level: Level) -> Level {
     if cx.is_mutated(Mutation::WriteAnsweredEarly) { Level::One } else { weakened(cx, level) }
-}
-
-/// The level that a call's writes wait for.
-pub(crate) fn answered_level(cx: &Context, call: &Call) -> Level {
-    let is_gift = || matches!(call.operation.on_bounded(), Some(BoundedOperation::Give { .. }));
-    if cx.is_mutated(Mutation::GiftToldEarly) && is_gift() { Level::One } else { call.write }
 }
 
 fn weakened(cx: &Context, level: Level) -> Level {
@@ -83,21 +73,16 @@ pub(crate) fn taken_parts(cx: &Context, mut parts: wire::Parts) -> wire::Parts {
 /// Returns the call to execute in place of this one.
 #[inline]
 pub(crate) fn mutated_call<B: Bytes>(cx: &Context, call: &Call<B>) -> Option<Call> {
-    let condition = SetCondition::Always;
-    let operation = match &call.operation {
-        Operation::Set { value, lifetime: Lifetime::Until(_), condition }
-            if cx.is_mutated(Mutation::ExpiryForgotten) =>
-        {
-            let (value, lifetime, condition) = (value.to_vec(), Lifetime::Forever, *condition);
-            Operation::Set { value, lifetime, condition }
-        }
-        Operation::String(StringOperation::Resolve { value, lifetime, .. })
-            if cx.is_mutated(Mutation::ContextIgnored) =>
-        {
-            let (value, lifetime) = (value.clone().unwrap_or_default(), *lifetime);
-            Operation::Set { value, lifetime, condition }
-        }
-        _ => return None,
+    let Operation::Set { value, lifetime: Lifetime::Until(_), condition } = &call.operation else {
+        return None;
+    };
+    if !cx.is_mutated(Mutation::ExpiryForgotten) {
+        return None;
+    }
+    let operation = Operation::Set {
+        value: value.to_vec(),
+        lifetime: Lifetime::Forever,
+        condition: *condition,
     };
     Some(Call { operation, ..B::owned(call).into_owned() })
 }
@@ -163,8 +148,3 @@ pub(crate) fn mutate_replica(cx: &mut Context, shard: u16) {
 
 #[cfg(not(feature = "mutation"))]
 pub(crate) const fn mutate_replica(_: &mut Context, _: u16) {}
-
-/// Whether a frozen replica refuses the actor's operations even from the log of an owner.
-pub(crate) fn refuses_frozen(cx: &Context) -> bool {
-    cx.is_mutated(Mutation::FrozenRefusesLog) || cx.is_mutated(Mutation::RefusalForgotten)
-}

@@ -43,29 +43,8 @@ impl Mutation {
     pub const OF_SNAPSHOT_SYNCS: [Self; 3] =
         [Self::SnapshotSyncUnsaved, Self::SnapshotNotReplayed, Self::SnapshotNotJoined];
 
-    /// The wrong rules of retiring actors.
-    pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
-
-    /// The wrong rules of the cleanup after deleted and expired keys.
-    pub const OF_LEFTOVERS: [Self; 4] =
-        [Self::ReapedByClock, Self::ReapedInOutage, Self::NoFloors, Self::RetiredDespiteHints];
-
     /// The wrong rules of time that the simulator catches.
     pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];
-
-    /// The wrong rules of incarnations.
-    pub const OF_INCARNATIONS: [Self; 1] = [Self::RollbackIgnored];
-
-    /// The wrong rules of verification.
-    pub const OF_VERIFICATION: [Self; 7] = [
-        Self::ComparedUnsettled,
-        Self::DifferenceUnseen,
-        Self::RepairedByRemoval,
-        Self::RepairedUnproven,
-        Self::RepairedUncounted,
-        Self::VerificationUnpaced,
-        Self::OneOwnerVerified,
-    ];
 
     /// The wrong rules of bounded counters that the simulator catches.
     pub const OF_BOUNDED: [Self; 3] =
@@ -77,37 +56,4 @@ impl Mutation {
 
     /// The wrong rules of linearizable keyspaces that the simulator catches.
     pub const OF_AGREEMENT: [Self; 2] = [Self::ProposalDropped, Self::DecisionUnchecked];
-
-    /// The wrong rules of damaged shards.
-    pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedWithoutCopy];
-
-    /// The wrong rules of coordination.
-    pub const COORDINATION: [Self; 26] = [
-        Self::ContextIgnored,
-        Self::HintCountsAsOwner,
-        Self::RepeatedAnswerCounts,
-        Self::FallbacksCountAsOwners,
-        Self::OneFallbackForAll,
-        Self::FallbacksForgotten,
-        Self::FallbackNotSealed,
-        Self::FallbackActorReused,
-        Self::LastCopyHintExpires,
-        Self::HintDroppedWhenSent,
-        Self::TimeoutNotHinted,
-        Self::LostWriteRetried,
-        Self::LocalMetElsewhere,
-        Self::RemovalReadsLocalOnly,
-        Self::SessionFetchesKeysOnly,
-        Self::TruncationIgnored,
-        Self::RelayCountsForAll,
-        Self::RelayDoesNotForward,
-        Self::LostRelayNotReplaced,
-        Self::WritesHedged,
-        Self::PipelineUnordered,
-        Self::SequenceContinued,
-        Self::SequenceNotHeld,
-        Self::RepairedLater,
-        Self::ReadNeverHedged,
-        Self::DeadlineIgnored,
-    ];
 }

@@ -8,12 +8,8 @@ use crate::mutation::Mutation;
 
 impl Node<dyn Store> {
     /// Breaks one rule.
-    pub fn mutate(&mut self, mutation: Option<Mutation>) {
+    pub const fn mutate(&mut self, mutation: Option<Mutation>) {
         self.cx.mutation = mutation;
-        // The simulator comes here right after each start.
-        if mutation == Some(Mutation::CausesForgottenAtStart) {
-            self.cx.order.forget_news();
-        }
     }
 
     /// Begins a new incarnation, as after a clock correction or a rebuilt shard.

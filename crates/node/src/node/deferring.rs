@@ -11,7 +11,6 @@ use storage::Store;
 use wire::{ControlMessage, Message};
 
 use super::Node;
-use crate::mutation::Mutation;
 
 /// The most bytes of messages that wait. Others are dropped, as by an overloaded link.
 const SIZE_MAX: usize = 64 << 20;
@@ -63,9 +62,10 @@ impl Node<dyn Store> {
             }
         };
         let Self { deferred, cx, .. } = self;
-        if !must_wait || cx.is_mutated(Mutation::ServedInTransaction) {
+        if !must_wait {
             return Some(message);
         }
+        marks::hit!(message_deferred);
         if deferred.size < SIZE_MAX {
             deferred.size += size_of_message(&message);
             deferred.messages.push((from, message, cx.now.minus(cx.waited_ms)));

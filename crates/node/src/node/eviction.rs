@@ -19,7 +19,6 @@ use crate::cache::victims::{Search, Sources, Victims};
 use crate::cache::{Lookups, data_size, key_count};
 use crate::event::KeyOf;
 use crate::maintenance::expiry::{Patience, awaits_backlog};
-use crate::mutation::Mutation;
 use crate::observations::{Observation, RemovalCause};
 use crate::primaries::has_one_primary;
 use crate::primaries::route::Route;
@@ -230,7 +229,8 @@ impl Node<dyn Store> {
             evictor.awaits_backlog = awaits_backlog(cx);
             evictor.datacenter_count = cx.topology.datacenter_count();
         }
-        if evictor.awaits_backlog && !cx.is_mutated(Mutation::BacklogEvicts) {
+        if evictor.awaits_backlog {
+            marks::hit!(memory_limit_raised_for_backlog);
             bytes_max.saturating_mul(2 * evictor.datacenter_count.max(1) - 1)
         } else {
             bytes_max
@@ -247,9 +247,12 @@ impl Node<dyn Store> {
                 first.is_ok_and(|first| !first.is_empty())
             });
             if has_expired {
-                let is_exhausted =
-                    self.evictor.awaits_backlog && !self.cx.is_mutated(Mutation::ExpiredKeysKept);
-                let patience = if is_exhausted { Patience::Exhausted } else { Patience::Waits };
+                let patience = if self.evictor.awaits_backlog {
+                    marks::hit!(expired_keys_reaped_despite_backlog);
+                    Patience::Exhausted
+                } else {
+                    Patience::Waits
+                };
                 let target = bytes_max - bytes_max / ROOM_PART;
                 self.maintenance.reaper.make_room(&self.cx, target, patience);
             }

@@ -6,7 +6,6 @@ use sorted::VecMap;
 use storage::Store;
 
 use super::Node;
-use crate::mutation::Mutation;
 
 /// About the memory of one key's use.
 const ENTRY_SIZE: usize = 24;
@@ -31,12 +30,13 @@ impl Node<dyn Store> {
 
     /// Takes a peer's reports.
     pub fn merge_use_reports(&mut self, reports: &[(u16, Vec<u8>)]) {
-        if self.cx.is_starting() || self.cx.is_mutated(Mutation::UsesNotShared) {
+        if self.cx.is_starting() {
             return;
         }
         let time = self.cx.time();
         for (shard, report) in reports {
             if let Some(replica) = self.cx.replicas.get_mut(*shard) {
+                marks::hit!(use_report_merged);
                 replica.uses.merge(report, time, self.cx.cache.rules);
             }
         }

@@ -17,7 +17,6 @@ use super::{
 };
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::mutation::Mutation;
 use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
 use crate::timing::SILENT_MS;
@@ -82,7 +81,7 @@ impl Primaries {
                 shards.insert(shard);
             }
         }
-        self.next_turn = next_turn.filter(|_| !cx.is_mutated(Mutation::TurnAwaitsTick));
+        self.next_turn = next_turn;
         if shards.is_empty() || !has_one_primary(cx) {
             return shards;
         }
@@ -142,13 +141,12 @@ impl Primaries {
     /// Ends the elections that have timed out. A winner that has too much to fetch gives way.
     fn time_out_elections(&mut self, cx: &mut Context) {
         let now = cx.now;
-        let gives_way = self.lag.is_fetching_much(now) && !cx.is_mutated(Mutation::LaggardStands);
+        let gives_way = self.lag.is_fetching_much(now);
         let mut given_up: VecMap<u64, ShardSet> = VecMap::new();
         // Back off, or no election would finish on a slow network or slow disks.
         let timeout_ms = VOTES_TIMEOUT_MS << self.slow_elections_count.min(3);
         // Opening takes two round trips, which unlike votes wait behind data and for flushes.
-        let is_patient = !gives_way && !cx.is_mutated(Mutation::OpeningCutShort);
-        let doublings = self.slow_elections_count.min(if is_patient { 6 } else { 3 });
+        let doublings = self.slow_elections_count.min(if gives_way { 3 } else { 6 });
         let opening_ms = ANSWERS_TIMEOUT_MS.max((2 * VOTES_TIMEOUT_MS) << doublings);
         let mut is_slow = false;
         for shard in self.stood_in.iter() {
@@ -338,19 +336,26 @@ impl Primaries {
 /// Whether this node may ask for votes. One that cannot serve yet does so last, and only to have
 /// its proposals decided: bootstraps wait for that, so otherwise no owner might ever serve.
 fn may_stand(cx: &Context, shard: u16) -> bool {
-    cx.serves(shard)
-        || cx.may_accept_terms(shard)
-            && cx.replicas[shard].has_undecided()
-            && !cx.is_mutated(Mutation::BootstrapAwaitsPrimary)
+    if cx.serves(shard) {
+        return true;
+    }
+    let has_proposals = cx.may_accept_terms(shard) && cx.replicas[shard].has_undecided();
+    if has_proposals {
+        marks::hit!(bootstrapping_owner_may_stand);
+    }
+    has_proposals
 }
 
 /// Whether this node has stood at the same moment as a rival, and ranks before it. If both gave
 /// way, they would start over together, and could meet again in every round.
 fn wins_tie(cx: &Context, state: &ShardPrimary, shard: u16, rival: Term) -> bool {
     let mut earlier = cx.topology.candidates(shard).iter().take_while(|node| **node != rival.node);
-    matches!(state.role, Role::Candidate { count, .. } if count == rival.count)
-        && earlier.any(|node| *node == cx.config.me)
-        && !cx.is_mutated(Mutation::RivalsBothGiveWay)
+    let wins = matches!(state.role, Role::Candidate { count, .. } if count == rival.count)
+        && earlier.any(|node| *node == cx.config.me);
+    if wins {
+        marks::hit!(election_tie_won);
+    }
+    wins
 }
 
 /// Whether the winner of a tie needs a higher count. The rival's term is the later one, so a third
@@ -361,9 +366,11 @@ fn must_outbid(cx: &Context, shard: u16, rival: NodeId) -> bool {
             && cx.is_reachable(*node)
             && cx.is_heard_within(*node, SILENT_MS)
     };
-    rival > cx.config.me
-        && cx.topology.candidates(shard).iter().any(is_third)
-        && !cx.is_mutated(Mutation::TieWonBelowRival)
+    let is_outranked = rival > cx.config.me && cx.topology.candidates(shard).iter().any(is_third);
+    if is_outranked {
+        marks::hit!(rival_outbid);
+    }
+    is_outranked
 }
 
 fn request_votes(cx: &mut Context, count: u64, shards: &ShardSet) {

@@ -70,11 +70,9 @@ impl Primaries {
     pub(crate) fn discount_pause(&mut self, cx: &Context, pause_ms: u64) {
         // Nor does it give up on their answers.
         self.last_tick = cx.now;
-        if cx.is_mutated(Mutation::PauseTakenForSilence) {
-            return;
-        }
         for state in &mut self.shards {
             if state.vacancy == Vacancy::No && state.term.node != cx.config.me {
+                marks::hit!(own_pause_discounted);
                 state.heard = state.heard.plus(pause_ms).min(cx.now);
             }
         }
@@ -84,12 +82,10 @@ impl Primaries {
     /// link to them may have failed, and a proxy can reach them.
     fn give_up_on_silent(&mut self, cx: &mut Context) {
         let last_tick = std::mem::replace(&mut self.last_tick, cx.now);
-        if cx.is_mutated(Mutation::SilentPrimaryAwaited) {
-            return;
-        }
         for (shard, state) in self.numbered() {
             let (former, end) = (state.term.node, state.heard.plus(UNANSWERED_MS));
             if last_tick < end && end <= cx.now && state.term.count > 0 && former != cx.config.me {
+                marks::hit!(silent_primary_given_up);
                 cx.emit(Effect::PrimaryReplaced { former, shard });
             }
         }

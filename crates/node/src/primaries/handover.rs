@@ -64,15 +64,14 @@ impl Primaries {
     /// healthy for [`FAILBACK_MS`] by `now`.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
         let (me, is_urgent) = (cx.config.me, now == AT_ONCE);
-        let is_mutated = cx.is_mutated(Mutation::HandedToLaggard);
-        let is_behind = |node: &NodeId| self.lag.behind.contains(node) && !is_mutated;
+        let is_behind = |node: &NodeId| self.lag.behind.contains(node);
         if !cx.topology.is_reader(shard, me) {
             // It cannot keep the shard, whether or not another owner is ready.
             let candidates = cx.topology.candidates(shard).iter().copied();
             return Some(candidates.min_by_key(is_behind).unwrap_or(NO_NODE));
         }
         let wanted = self.wanted(cx.now).filter(|_| has_one_primary(cx));
-        let is_choosy = has_one_primary(cx) && !is_urgent && !is_mutated;
+        let is_choosy = has_one_primary(cx) && !is_urgent;
         if is_choosy && wanted.is_none() && !self.rivals.has_fitter(cx.now) {
             return None;
         }
@@ -83,8 +82,7 @@ impl Primaries {
                 return !self.is_leaving && cx.serves(shard) && !is_catching_up;
             }
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
-            let degraded_at = self.degraded_at.get(node).filter(|_| !is_mutated);
-            let degraded_at = degraded_at.copied().unwrap_or_default();
+            let degraded_at = self.degraded_at.get(node).copied().unwrap_or_default();
             peer.is_some_and(|peer| peer.linked_since.max(degraded_at).plus(FAILBACK_MS) <= now)
                 && self.is_in_sync(*node, shard)
                 && !is_behind(node)
@@ -184,8 +182,8 @@ impl Primaries {
         let now = cx.now;
         // It may have asked to take over a moment ago, and be stopping now. Its successor would
         // hand the shards straight back, and the calls that follow them would end with its process.
-        if !cx.is_mutated(Mutation::WantedAfterRelease) {
-            self.wanted.take_if(|(node, _)| *node == term.node);
+        if self.wanted.take_if(|(node, _)| *node == term.node).is_some() {
+            marks::hit!(takeover_request_withdrawn);
         }
         for shard in shards.iter() {
             // The release of an earlier term may arrive after its holder has won another.

@@ -14,7 +14,6 @@ use wire::RequestId;
 use super::{Primaries, ShardPrimary, near_contacts};
 use crate::context::Context;
 use crate::fetch::Fetched;
-use crate::mutation::Mutation;
 
 /// An owner that has not answered a probe for this long does not keep up.
 const LAG_MS: u64 = 500;
@@ -126,6 +125,9 @@ impl Primaries {
         let verdict = self.lag.verdicts.get(&state.term.node).filter(|_| state.term.node != owner);
         let is_behind = verdict.is_some_and(|(_, behind)| behind.contains(&owner))
             || owner == cx.config.me && self.lag.is_fetching_much(cx.now);
-        is_behind && !cx.is_mutated(Mutation::LaggardStands)
+        if is_behind {
+            marks::hit!(lagging_owner_stands_late);
+        }
+        is_behind
     }
 }

@@ -142,7 +142,7 @@ pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
     if !is_ordered || !operation.is_write() {
         return false;
     }
-    if cx.is_mutated(Mutation::AnsweredWithoutPrimary) || cx.is_mutated(Mutation::PrimaryBypassed) {
+    if cx.is_mutated(Mutation::PrimaryBypassed) {
         return false;
     }
     let owners = cx.topology.owners(shard);

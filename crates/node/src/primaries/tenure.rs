@@ -18,7 +18,7 @@ impl Primaries {
     /// Handles a peer's word that it is busy. If it is primary, that stands for its claims, but
     /// renews no lease.
     pub(crate) fn on_busy(&mut self, cx: &mut Context, peer: NodeId) {
-        if !cx.topology.is_near(peer) || cx.is_mutated(Mutation::BusyIgnored) {
+        if !cx.topology.is_near(peer) {
             return;
         }
         cx.note_busy(cx.now);
@@ -50,9 +50,9 @@ impl Primaries {
             if cx.now < confirmed.plus(tenure_ms(cx)) {
                 continue;
             }
-            let is_new = self.state(shard).is_some_and(|it| cx.now < it.opened.plus(CLAIM_MS))
-                && !cx.is_mutated(Mutation::TenureSpentOnOpening);
+            let is_new = self.state(shard).is_some_and(|it| cx.now < it.opened.plus(CLAIM_MS));
             if (is_new || cx.now < cx.due(confirmed)) && remember_votes(cx, shard, confirmed) {
+                marks::hit!(tenure_prolonged);
                 is_prolonged = true;
             } else {
                 self.leave(cx, shard, RoleChange::Unconfirmed);
@@ -85,10 +85,12 @@ const fn confirmed(state: &ShardPrimary) -> Option<Instant> {
 
 /// Whether no owner can have restarted since a claim was confirmed.
 fn remember_votes(cx: &Context, shard: u16, confirmed: Instant) -> bool {
-    let remembers_votes = |owner| {
-        linked_since(cx, owner) <= confirmed || cx.is_mutated(Mutation::BusyOutlastsRestart)
-    };
-    near(cx.topology.all_owners(shard)).all(remembers_votes)
+    let remembers_votes = |owner| linked_since(cx, owner) <= confirmed;
+    let are_votes_kept = near(cx.topology.all_owners(shard)).all(remembers_votes);
+    if !are_votes_kept {
+        marks::hit!(tenure_ended_by_new_link);
+    }
+    are_votes_kept
 }
 
 fn linked_since(cx: &Context, node: NodeId) -> Instant {

@@ -315,13 +315,12 @@ impl Proposals {
             }
             _ => false,
         };
-        if is_known || !self.admits(cx, scope, term) || !self.vacate(cx, scope, term) {
+        if is_known || !self.admits(cx, scope, term) || !self.vacate(scope, term) {
             return;
         }
         self.terms.promise(cx, scope, term);
-        if scope.shards().len() < cx.scope(scope.first).len()
-            && !cx.is_mutated(Mutation::TermNarrowerThanScope)
-        {
+        if scope.shards().len() < cx.scope(scope.first).len() {
+            marks::hit!(term_narrower_than_scope);
             // The cluster has been sharded, and this node has not heard of it yet.
             cx.note_unordered();
         }
@@ -361,13 +360,13 @@ impl Proposals {
                 clocks.iter().filter(|(it, _)| !following.progress.lacking.contains(*it))
             {
                 // Within one term a tail only grows, and this `Accept` may be an old one.
-                if self.terms.has_accepted(cx, *shard, following.term, opening)
+                if self.terms.has_accepted(*shard, following.term, opening)
                     || replace_held(cx, *shard, following.queue.iter().take(count).flatten())
                 {
                     self.terms.accept(cx, *shard, following.term, opening);
                 }
             }
-            let is_accepted = |shard| self.terms.has_accepted(cx, shard, following.term, opening);
+            let is_accepted = |shard| self.terms.has_accepted(shard, following.term, opening);
             let unaccepted = following.scope.shards().filter(|shard| !is_accepted(*shard));
             following.progress.lacking.extend(unaccepted);
             (0..count).for_each(|_| following.hold_first(cx));

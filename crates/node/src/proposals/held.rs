@@ -13,7 +13,6 @@ use crate::context::Context;
 use crate::effect::{Effect, Waiter};
 use crate::fetch::UNAWAITED;
 use crate::ledger::tracking::track_again;
-use crate::mutation::Mutation;
 use crate::replication::apply::apply_committed;
 
 /// About how many bytes a part has that is read from the log.
@@ -63,11 +62,12 @@ impl Proposals {
             let replica = cx.replicas.get(*shard);
             replica.is_some_and(|it| it.has_undecided() && !it.is_ahead()) && !is_own(*shard)
         };
-        shards.iter().any(holds) && !cx.is_mutated(Mutation::HeldIgnoredByReads)
+        shards.iter().any(holds)
     }
 
     /// Keeps a read until the proposals that some shards hold now are decided.
     pub(crate) fn await_held(&mut self, cx: &mut Context, shards: &[ShardId], waiter: Waiter) {
+        marks::hit!(read_awaits_held_proposals);
         let mut lasts = Vec::new();
         for ShardId(shard) in shards {
             let held = cx.replicas.get(*shard).map(replica::Replica::held).unwrap_or_default();
@@ -175,12 +175,9 @@ pub(super) fn replace_held<'a>(
     parts: impl Iterator<Item = &'a ShardOps> + Clone,
 ) -> bool {
     commit_applied(cx, shard);
-    let keeps_all = cx.is_mutated(Mutation::DroppedProposalsKept);
     let Some(replica) = cx.replicas.get_mut(shard) else { return false };
     let mut parts = parts.filter(|part| part.shard.0 == shard);
     let kept: Clock = parts.clone().flat_map(|part| part.ops.dots()).collect();
-    if !keeps_all {
-        replica.drop_held_except(&mut cx.store, &kept);
-    }
+    replica.drop_held_except(&mut cx.store, &kept);
     parts.all(|part| replica.hold(&mut cx.store, &part.ops).is_ok())
 }

@@ -122,10 +122,10 @@ impl Follower {
         let due = match &self.state {
             State::Accepted(progress) if progress.applied >= last => {
                 let is_owned = |shard| cx.topology.is_owner(shard, self.node);
-                if !progress.lacking.iter().any(is_owned) || cx.is_mutated(Mutation::LackingUnasked)
-                {
+                if !progress.lacking.iter().any(is_owned) {
                     return None;
                 }
+                marks::hit!(follower_left_shard_out);
                 // It asks for another `Accept` by itself, but that message may be lost.
                 self.heard_at.plus(2 * LACKING_MS)
             }
@@ -193,8 +193,12 @@ impl Leading {
 
     /// Whether a later term simply takes its place. One that has not opened has nothing to rewind,
     /// and may be left over from an attempt that has timed out.
-    pub(super) fn gives_way_to(&self, cx: &Context, term: Term) -> bool {
-        !self.is_open && self.term < term && !cx.is_mutated(Mutation::OldOpeningBlocksNext)
+    pub(super) fn gives_way_to(&self, term: Term) -> bool {
+        let is_stale = !self.is_open && self.term < term;
+        if is_stale {
+            marks::hit!(unopened_term_replaced);
+        }
+        is_stale
     }
 
     /// The time of the oldest proposal.
@@ -322,7 +326,8 @@ impl Leading {
     /// them proposals again, which this node does not show until a majority is back.
     fn record_commits(&mut self, cx: &mut Context) {
         self.record_at = cx.has_unfinished_writes().then(|| cx.now.plus(RECORD_MS));
-        if self.record_at.is_none() && !cx.is_mutated(Mutation::IdleCommitUnlogged) {
+        if self.record_at.is_none() {
+            marks::hit!(idle_commits_logged);
             cx.store.log_commits();
         }
     }
@@ -343,8 +348,7 @@ impl Leading {
                 replica.commit(&mut cx.store, last);
             }
         }
-        let is_merging = !proposal.is_ordered() && !cx.is_mutated(Mutation::MergingCommitUnlogged);
-        if is_merging || proposal.counts_applied() {
+        if !proposal.is_ordered() || proposal.counts_applied() {
             // After a crash this node must show it without asking a majority.
             cx.store.log_commits();
         }
@@ -735,8 +739,7 @@ impl Proposals {
     pub(crate) fn writer_at(&self, cx: &Context, shard: u16, level: Level) -> Option<SharedWriter> {
         let Some(Role::Primary(leading)) = self.role_of(shard) else { return None };
         // In a sloppy quorum, fallback nodes may stand in for the majority.
-        let needs_majority = need_of(cx, shard, level) != Need::Nothing && !cx.is_sloppy()
-            || cx.is_mutated(Mutation::MergingWriteShared);
+        let needs_majority = need_of(cx, shard, level) != Need::Nothing && !cx.is_sloppy();
         // A replica that has lost data may lack the last increments of this very term.
         let is_shared = leading.is_open && needs_majority && self.terms.is_whole(shard);
         is_shared.then_some(leading.lineage?.writer)

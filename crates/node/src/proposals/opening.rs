@@ -59,10 +59,13 @@ impl Promise {
     /// Whether no transaction in the tail lacks a part, as one may if a shard was damaged.
     fn is_whole(&self, cx: &Context, scope: Scope, owner: NodeId) -> bool {
         let mut owned = scope.shards().filter(|shard| cx.topology.is_reader(*shard, owner));
-        self.held.is_empty()
+        let is_whole = self.held.is_empty()
             || scope.shards().len() == 1
-            || owned.all(|shard| self.reports.get(&shard).is_some_and(|report| report.is_whole))
-            || cx.is_mutated(Mutation::PartialTailInherited)
+            || owned.all(|shard| self.reports.get(&shard).is_some_and(|report| report.is_whole));
+        if !is_whole {
+            marks::hit!(partial_tail_passed_over);
+        }
+        is_whole
     }
 
     fn parts_of(&self, shard: u16) -> impl Iterator<Item = &ShardOps> {
@@ -119,7 +122,8 @@ impl Candidacy {
         let are_all = || self.scope.followers(cx).iter().all(|node| confirmed.contains(node));
         let is_sure = confirmed.contains(&cx.config.me)
             && (self.scope.shards().all(is_majority) || are_all());
-        if !is_sure && !cx.is_mutated(Mutation::LineageInheritedInDoubt) {
+        if !is_sure {
+            marks::hit!(lineage_not_inherited);
             return None;
         }
         let reports = quorum.iter().flat_map(|node| self.promises[node].reports.values());
@@ -183,7 +187,7 @@ impl Proposals {
         if term < promised {
             return primaries.outbid(cx, scope.shards(), promised.count);
         }
-        if !self.vacate(cx, scope, term) {
+        if !self.vacate(scope, term) {
             return;
         }
         if primaries.own_term(scope.first).is_some() {
@@ -210,8 +214,7 @@ impl Proposals {
             return refusal.send(cx, from, Parts::new());
         }
         // A repeated request must not end what has followed its first answer.
-        if term > promised && !cx.is_mutated(Mutation::OldTermHeld) && !self.vacate(cx, scope, term)
-        {
+        if term > promised && !cx.is_mutated(Mutation::OldTermHeld) && !self.vacate(scope, term) {
             return;
         }
         let Promise { reports, held, .. } = self.promise(cx, scope, term);

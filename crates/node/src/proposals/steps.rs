@@ -10,7 +10,6 @@ use super::lineage::{Assurance, Lineage};
 use super::terms::Opening;
 use super::{Scope, encode};
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::primaries::{Term, is_valid_term};
 use crate::shard_set::ShardSet;
 
@@ -75,9 +74,13 @@ impl Cut {
         let is_uneven = scope.shards().len() > 1
             && (is_damaged
                 || cx.order.unordered_at().is_some()
-                || scope != Scope::of(cx, scope.first))
-            && !cx.is_mutated(Mutation::UnevenClocksTrusted);
-        if is_uneven { Self::Uneven } else { Self::Consistent }
+                || scope != Scope::of(cx, scope.first));
+        if is_uneven {
+            marks::hit!(uneven_clocks_reported);
+            Self::Uneven
+        } else {
+            Self::Consistent
+        }
     }
 }
 

@@ -120,15 +120,13 @@ impl Terms {
 
     /// Whether it has accepted this very term. A node that starts from an old copy of its disk
     /// can win the same number again, from a majority that has forgotten it too.
-    pub(super) fn has_accepted(
-        &self,
-        cx: &Context,
-        shard: u16,
-        term: Term,
-        opening: Opening,
-    ) -> bool {
+    pub(super) fn has_accepted(&self, shard: u16, term: Term, opening: Opening) -> bool {
+        let is_same_term = self.accepted(shard) == term;
         let is_same_process = self.of(shard).opening.process == opening.process;
-        self.accepted(shard) == term && (is_same_process || cx.is_mutated(Mutation::ReusedTermKept))
+        if is_same_term && !is_same_process {
+            marks::hit!(term_number_reused);
+        }
+        is_same_term && is_same_process
     }
 
     /// The latest term that it has accepted, or that its sources have.

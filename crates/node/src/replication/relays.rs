@@ -20,7 +20,6 @@ use super::hints::Hints;
 use crate::cluster::levels::Owner;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::requests::Deadlines;
 
 /// A relay times out after the request timeout divided by this.
@@ -87,12 +86,6 @@ impl Relays {
         }
     }
 
-    /// The targets of a relay for a write.
-    pub(crate) fn behind(&self, relay: NodeId, request: RequestId) -> Vec<NodeId> {
-        let groups = self.open.get(&request).into_iter().flat_map(|relayed| &relayed.groups);
-        groups.filter(|group| group.relay == relay).flat_map(|group| group.others.clone()).collect()
-    }
-
     /// Sends a write to reachable owners: directly to local ones, and once per remote datacenter.
     pub(super) fn send_to_owners(
         &mut self,
@@ -115,10 +108,7 @@ impl Relays {
         let Some(&ShardOps { shard, request, .. }) = parts.last() else { return };
         let mut groups = Vec::new();
         for mut others in by_datacenter.into_values() {
-            let relay = match cx.is_mutated(Mutation::RelaysRotate) {
-                true => others[usize::from(shard.0) % others.len()],
-                false => self.relay_of(cx, shard.0, &others),
-            };
+            let relay = self.relay_of(cx, shard.0, &others);
             others.retain(|node| *node != relay);
             self.counts.saved += others.len() as u64;
             let unit = Unit { origin: None, targets: others.clone(), parts: parts.clone() };
@@ -167,7 +157,8 @@ impl Relays {
                 self.note_role(cx.scope(parts[0].shard.0).start, relay, false);
             }
             for owner in others.into_iter().filter(|to| lacking.contains(to)) {
-                if cx.is_reachable(owner) && !cx.is_mutated(Mutation::LostRelayNotReplaced) {
+                if cx.is_reachable(owner) {
+                    marks::hit!(relay_bypassed);
                     self.counts.resent += 1;
                     send_directly(cx, owner, parts.clone());
                 }
@@ -178,8 +169,8 @@ impl Relays {
 
 /// Passes a unit on to its targets, as their relay.
 pub(super) fn relay(cx: &mut Context, origin: NodeId, unit: &Unit) {
-    let is_mutated = cx.is_mutated(Mutation::RelayDoesNotForward);
-    for target in unit.targets.iter().filter(|to| **to != origin && !is_mutated) {
+    for target in unit.targets.iter().filter(|to| **to != origin) {
+        marks::hit!(unit_relayed);
         let unit = Unit { origin: Some(origin), ..Unit::direct(unit.parts.clone()) };
         cx.send(*target, Message::Unit(unit));
     }

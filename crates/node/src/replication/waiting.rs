@@ -113,10 +113,8 @@ impl WaitingUnits {
         for ((_, origin), queue) in &mut self.queues {
             while let Some(first) = queue.pop_front_if(|first| cx.due(first.deadline) <= cx.now) {
                 self.size -= first.size;
-                match cx.is_mutated(Mutation::AppliedWhenOverdue) {
-                    true => take(cx, *origin, &first.unit),
-                    false => refuse(cx, *origin, &first.unit),
-                }
+                marks::hit!(unit_without_causes_refused);
+                refuse(cx, *origin, &first.unit);
             }
         }
         self.apply_ready(cx);

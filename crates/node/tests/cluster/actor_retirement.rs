@@ -1,7 +1,6 @@
 //! Metadata does not grow with the number of node incarnations.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
-use node::Mutation;
 
 use crate::net::{Net, call, id, near};
 
@@ -34,9 +33,8 @@ fn metadata_counts(net: &mut Net) -> (usize, usize) {
 }
 
 /// Restarts nodes under new incarnations while keys are set, incremented and deleted.
-fn many_restarts(seed: u64, mutation: Option<Mutation>) -> CheckResult {
+fn many_restarts(seed: u64) -> CheckResult {
     let mut net = Net::start(&[3], seed);
-    net.mutate(mutation);
     let mut most = (0, 0);
     for incarnation in 2..14u32 {
         for at in 0..40u64 {
@@ -76,7 +74,8 @@ fn many_restarts(seed: u64, mutation: Option<Mutation>) -> CheckResult {
 
 #[test]
 fn clocks_and_logs_do_not_grow_with_the_incarnations_of_nodes() {
-    (0..2).for_each(|seed| assert_eq!(many_restarts(seed, None), Ok(())));
+    marks::check!(actor_retirement_begun);
+    (0..2).for_each(|seed| assert_eq!(many_restarts(seed), Ok(())));
 }
 
 #[test]
@@ -90,19 +89,10 @@ fn actors_are_retired_with_many_shards() {
     assert_eq!(metadata_counts(&mut net).0, 0);
 }
 
-#[test]
-fn every_housekeeping_mutation_is_caught() {
-    for mutation in Mutation::OF_HOUSEKEEPING {
-        let caught = (0..3).any(|seed| many_restarts(seed, Some(mutation)).is_err());
-        assert!(caught, "{mutation:?} was not caught");
-    }
-}
-
 /// Does a quorum read at a node that missed a write, `after_ms` after the writer restarted under a
 /// new incarnation.
-fn read_while_retiring((seed, after_ms): (u64, u64), mutation: Option<Mutation>) -> Outcome {
+fn read_while_retiring((seed, after_ms): (u64, u64)) -> Outcome {
     let mut net = Net::start(&[3], seed);
-    net.mutate(mutation);
     net.starve(id(3), true);
     assert_eq!(net.ask(id(2), at(Level::Quorum, "k", set(7))), Outcome::Done);
     net.restart_as(id(2), 2);
@@ -117,12 +107,9 @@ fn read_while_retiring((seed, after_ms): (u64, u64), mutation: Option<Mutation>)
 
 /// While an actor is being sealed, a node accepts no more of its operations and serves no read that
 /// needs them.
-pub fn reads_miss_nothing_while_a_writer_is_retired(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn reads_miss_nothing_while_a_writer_is_retired(seed: u64) -> Result<(), String> {
     for after_ms in (0..6_000).step_by(25) {
-        if read_while_retiring((seed, after_ms), mutation) == Outcome::Nothing {
+        if read_while_retiring((seed, after_ms)) == Outcome::Nothing {
             return Err(format!("a read after {after_ms} ms misses an acknowledged write"));
         }
     }

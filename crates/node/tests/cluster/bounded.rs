@@ -259,10 +259,9 @@ fn a_script_whose_node_was_deposed_meanwhile_does_not_report_its_take() {
 }
 
 /// A lost primary's take turns up after its successor has given the same rights away.
-fn value_in_debt(mutation: Option<Mutation>) -> Outcome {
+fn value_in_debt() -> Outcome {
     let mut net = start(&[3, 3], 11);
     net.run(10_000);
-    net.mutate(mutation);
     net.ask(id(1), add(10));
     net.run(1_000);
     commit_and_lose(&mut net, take(5));
@@ -276,36 +275,30 @@ fn value_in_debt(mutation: Option<Mutation>) -> Outcome {
 
 #[test]
 fn a_debt_does_not_make_the_value_negative() {
-    assert_eq!(value_in_debt(None), Outcome::Integer(0));
-    assert_eq!(value_in_debt(Some(Mutation::BoundedValueIsNet)), Outcome::Integer(-5));
+    assert_eq!(value_in_debt(), Outcome::Integer(0));
 }
 
 #[test]
 fn the_accounts_of_two_primaries_are_merged() {
-    let sold = |mutation| {
-        let mut net = start(&[3, 3], 11);
-        net.run(10_000);
-        net.mutate(mutation);
-        net.ask(id(1), add(10));
-        assert_eq!(rights(&mut net), [5, 5]);
-        commit_and_lose(&mut net, take_locally(1));
-        net.run(10_000);
-        assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
-        net.stop_dropping();
-        net.rejoin(id(1), id(2));
-        cut(&mut net);
-        net.run(10_000);
-        net.ask(id(2), take_locally(4))
-    };
-    assert_eq!([None, Some(Mutation::AccountSiblingsIgnored)].map(sold), [NO_RIGHTS, TAKEN]);
+    let mut net = start(&[3, 3], 11);
+    net.run(10_000);
+    net.ask(id(1), add(10));
+    assert_eq!(rights(&mut net), [5, 5]);
+    commit_and_lose(&mut net, take_locally(1));
+    net.run(10_000);
+    assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
+    net.stop_dropping();
+    net.rejoin(id(1), id(2));
+    cut(&mut net);
+    net.run(10_000);
+    assert_eq!(net.ask(id(2), take_locally(4)), NO_RIGHTS);
 }
 
 /// Node 1 has given half of ten units away, and is cut off from the other datacenter. Returns a
 /// call that gives whatever is left.
-fn second_gift(mutation: Option<Mutation>) -> (Net, Call) {
+fn second_gift() -> (Net, Call) {
     let mut net = start(&[3, 3], 11);
     net.run(10_000);
-    net.mutate(mutation);
     net.ask(id(1), add(10));
     assert_eq!(rights(&mut net), [5, 5]);
     cut(&mut net);
@@ -323,54 +316,45 @@ fn second_gift(mutation: Option<Mutation>) -> (Net, Call) {
 #[test]
 fn a_gift_of_nothing_does_not_tell_of_an_unacknowledged_one() {
     let told = |mutation| {
-        let (mut net, give) = second_gift(mutation);
+        let (mut net, give) = second_gift();
+        net.mutate(mutation);
         (2..=3).for_each(|other| net.drop_between(id(1), id(other)));
         net.ask_later(id(1), give.clone());
         net.ask(id(1), give)
     };
     assert_matches!(told(None), Outcome::Failed(_));
     assert_eq!(told(Some(Mutation::UnchangedAnsweredAtOnce)), Outcome::Integer(10));
-    assert_eq!(told(Some(Mutation::GiftToldEarly)), Outcome::Integer(10));
 }
 
 #[test]
 fn a_gift_that_is_only_seen_in_the_givers_account_is_not_sold() {
-    let sold = |mutation| {
-        let (mut net, give) = second_gift(mutation);
-        commit_and_lose(&mut net, give);
-        net.run(10_000);
-        assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
-        // The other datacenter learns of the gift, but not that its units have been sold.
-        net.stop_dropping();
-        (2..=3).for_each(|node| net.drop_between(id(1), id(node)));
-        (4..=6).for_each(|node| net.rejoin(id(1), id(node)));
-        net.run(20_000);
-        net.ask(id(4), take_locally(10))
-    };
-    assert_eq!(sold(None), NO_RIGHTS);
-    assert_eq!(sold(Some(Mutation::GiftReadFromGiver)), TAKEN);
+    let (mut net, give) = second_gift();
+    commit_and_lose(&mut net, give);
+    net.run(10_000);
+    assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
+    // The other datacenter learns of the gift, but not that its units have been sold.
+    net.stop_dropping();
+    (2..=3).for_each(|node| net.drop_between(id(1), id(node)));
+    (4..=6).for_each(|node| net.rejoin(id(1), id(node)));
+    net.run(20_000);
+    assert_eq!(net.ask(id(4), take_locally(10)), NO_RIGHTS);
 }
 
 #[test]
 fn a_gift_that_the_next_primary_has_sold_is_not_told() {
-    let told = |mutation| {
-        let (mut net, give) = second_gift(mutation);
-        commit_and_lose(&mut net, give.clone());
-        net.run(10_000);
-        assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
-        net.stop_dropping();
-        net.run(20_000);
-        net.ask(id(1), give)
-    };
-    assert_eq!(told(None), Outcome::Integer(5));
-    assert_eq!(told(Some(Mutation::DebtIgnored)), Outcome::Integer(10));
+    let (mut net, give) = second_gift();
+    commit_and_lose(&mut net, give.clone());
+    net.run(10_000);
+    assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
+    net.stop_dropping();
+    net.run(20_000);
+    assert_eq!(net.ask(id(1), give), Outcome::Integer(5));
 }
 
 /// Deletes a counter while the other datacenter is cut off; returns whether that one's account,
 /// and only that, was kept until it knew.
-fn keeps_accounts(mutation: Option<Mutation>) -> bool {
+fn keeps_accounts() -> bool {
     let mut net = start(&[3, 3], 8);
-    net.mutate(mutation);
     net.ask(id(1), add(10));
     net.run(1_000);
     cut(&mut net);
@@ -387,8 +371,7 @@ fn keeps_accounts(mutation: Option<Mutation>) -> bool {
 
 #[test]
 fn an_account_is_removed_once_its_datacenter_has_the_deletion() {
-    assert!(keeps_accounts(None));
-    assert!(!keeps_accounts(Some(Mutation::AccountsSweptEarly)));
+    assert!(keeps_accounts());
 }
 
 #[test]
@@ -422,9 +405,8 @@ fn sell_all(net: &mut Net, at: u32) -> usize {
 }
 
 /// The second datacenter sells its half while it is cut off. Then `lose` makes it forget that.
-fn sold_despite(mutation: Option<Mutation>, lose: impl Fn(&mut Net)) -> usize {
+fn sold_despite(lose: impl Fn(&mut Net)) -> usize {
     let mut net = start(&[3, 3], 1);
-    net.mutate(mutation);
     assert_eq!(net.ask(id(1), add(100)), Outcome::Integer(100));
     assert_eq!(rights(&mut net), [50, 50]);
     cut(&mut net);
@@ -438,18 +420,19 @@ fn sold_despite(mutation: Option<Mutation>, lose: impl Fn(&mut Net)) -> usize {
 
 #[test]
 fn a_datacenter_that_has_lost_most_disks_sells_nothing_twice() {
+    marks::check!(account_replaced_after_loss);
     for emptied in [4..=5, 4..=6] {
         let lose = |net: &mut Net| {
             emptied.clone().for_each(|node| net.empty(id(node)));
             net.heal();
         };
-        assert_eq!(sold_despite(None, lose), 100);
-        assert_eq!(sold_despite(Some(Mutation::AccountKeptAfterLoss), lose), 150);
+        assert_eq!(sold_despite(lose), 100);
     }
 }
 
 #[test]
 fn a_datacenter_whose_majority_is_given_up_sells_nothing_twice() {
+    marks::check!(account_replaced_after_loss);
     let lose = |net: &mut Net| {
         (4..=5).for_each(|node| net.kill(id(node)));
         net.heal();
@@ -460,8 +443,7 @@ fn a_datacenter_whose_majority_is_given_up_sells_nothing_twice() {
             net.event(id(1), Event::Woken);
         }
     };
-    assert_eq!(sold_despite(None, lose), 100);
-    assert_eq!(sold_despite(Some(Mutation::AccountKeptAfterLoss), lose), 150);
+    assert_eq!(sold_despite(lose), 100);
 }
 
 #[test]

@@ -1,15 +1,14 @@
 //! Long commands: nodes that are busy are neither replaced nor given up.
 
 use api::{Operation, Outcome};
-use node::{Event, Liveness, Mutation, Notice, RoleChange, RoleNotice};
+use node::{Event, Liveness, Notice, RoleChange, RoleNotice};
 use wire::Message;
 
 use crate::net::{Net, call, id};
 
 /// Three nodes, of which the first is primary.
-fn start(mutation: Option<Mutation>) -> Net {
+fn start() -> Net {
     let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
-    net.mutate(mutation);
     net.run(3_000);
     net
 }
@@ -37,7 +36,7 @@ fn take_changes(net: &mut Net) -> Vec<(u32, RoleChange)> {
 
 #[test]
 fn an_election_is_logged_with_its_reason() {
-    let mut net = start(None);
+    let mut net = start();
     assert_eq!(take_changes(&mut net), [(1, RoleChange::Elected)]);
     [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
     net.run(3_000);
@@ -47,8 +46,8 @@ fn an_election_is_logged_with_its_reason() {
 }
 
 /// Both followers apply a large write, and go on a moment before they read the primary's claims.
-fn changes_after_followers_pause(mutation: Option<Mutation>) -> Vec<(u32, RoleChange)> {
-    let mut net = start(mutation);
+fn changes_after_followers_pause() -> Vec<(u32, RoleChange)> {
+    let mut net = start();
     take_changes(&mut net);
     for follower in [2, 3].map(id) {
         net.freeze(follower);
@@ -67,13 +66,13 @@ fn changes_after_followers_pause(mutation: Option<Mutation>) -> Vec<(u32, RoleCh
 
 #[test]
 fn followers_do_not_blame_the_primary_for_their_own_pause() {
-    assert_eq!(changes_after_followers_pause(None), []);
-    assert_ne!(changes_after_followers_pause(Some(Mutation::PauseTakenForSilence)), []);
+    marks::check!(own_pause_discounted);
+    assert_eq!(changes_after_followers_pause(), []);
 }
 
 #[test]
 fn followers_that_pause_again_and_again_still_replace_a_silent_primary() {
-    let mut net = start(None);
+    let mut net = start();
     take_changes(&mut net);
     [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
     for _ in 0..4 {
@@ -91,7 +90,7 @@ fn followers_that_pause_again_and_again_still_replace_a_silent_primary() {
 
 #[test]
 fn a_call_waits_for_the_backlog_of_a_long_delay_and_not_for_ever() {
-    let mut net = start(None);
+    let mut net = start();
     [2, 3].into_iter().for_each(|follower| net.starve(id(follower), true));
     let write = call("key", Operation::Increment { by: 1 });
     let request = net.ask_later(id(2), write);
@@ -105,7 +104,7 @@ fn a_call_waits_for_the_backlog_of_a_long_delay_and_not_for_ever() {
 
 #[test]
 fn a_node_is_not_down_while_it_says_that_it_is_busy() {
-    let mut net = start(None);
+    let mut net = start();
     let liveness = |net: &Net| net.nodes[&id(1)].liveness(id(3));
     net.freeze(id(3));
     run_busy(&mut net, 3, &[1, 2], 20_000);

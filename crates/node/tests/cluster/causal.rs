@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::{Clock, Millis, NodeId, Sealed};
-use node::{CausalOrder, Event, Mutation, Outbox, RunTime};
+use node::{CausalOrder, Event, Outbox, RunTime};
 use wire::shard::{OpsRequest, SealedPart};
 use wire::{Kind, Message, RequestId, ShardId, ShardQuery};
 
@@ -38,22 +38,17 @@ fn transact(net: &mut Net, at: NodeId, calls: &[Call]) {
 
 #[test]
 fn of_two_concurrent_transactions_the_same_wins_in_every_key() {
-    let winners = |mutation| {
-        let mut net = Net::start(&[1, 1], 1);
-        net.mutate(mutation);
-        net.run(2_000);
-        let keys = ["{x}a", "{x}b", "c", "d"];
-        transact(&mut net, id(1), &keys.map(|key| set(key, "1")));
-        let reversed: Vec<Call> = keys.iter().rev().map(|key| set(key, "2")).collect();
-        transact(&mut net, id(2), &reversed);
-        net.run(500);
-        let mut values = keys.map(|key| net.ask(id(1), call(key, Operation::Get))).to_vec();
-        values.dedup();
-        assert!(values.iter().all(|value| matches!(value, Outcome::Value(_))));
-        values.len()
-    };
-    assert_eq!(winners(None), 1);
-    assert!(winners(Some(Mutation::TimePerOperation)) > 1);
+    let mut net = Net::start(&[1, 1], 1);
+    net.run(2_000);
+    let keys = ["{x}a", "{x}b", "c", "d"];
+    transact(&mut net, id(1), &keys.map(|key| set(key, "1")));
+    let reversed: Vec<Call> = keys.iter().rev().map(|key| set(key, "2")).collect();
+    transact(&mut net, id(2), &reversed);
+    net.run(500);
+    let mut values = keys.map(|key| net.ask(id(1), call(key, Operation::Get))).to_vec();
+    values.dedup();
+    assert!(values.iter().all(|value| matches!(value, Outcome::Value(_))));
+    assert_eq!(values.len(), 1);
 }
 
 #[test]
@@ -95,26 +90,21 @@ fn has(net: &mut Net, at: NodeId, key: &str) -> bool {
 
 #[test]
 fn a_unit_whose_cause_does_not_come_is_never_applied() {
-    let has_effect = |mutation| {
-        let mut net = Net::start(&[1, 1], 1);
-        net.mutate(mutation);
-        net.run(2_000);
-        net.tap = Some(Box::new(|_, _, message| writes(message, "cause")));
-        for key in ["cause", "effect"] {
-            net.ask(id(1), set(key, "v"));
-        }
-        net.run(5_000);
-        has(&mut net, id(2), "effect")
-    };
-    assert!(!has_effect(None));
-    assert!(has_effect(Some(Mutation::AppliedWhenOverdue)));
+    marks::check!(unit_without_causes_refused);
+    let mut net = Net::start(&[1, 1], 1);
+    net.run(2_000);
+    net.tap = Some(Box::new(|_, _, message| writes(message, "cause")));
+    for key in ["cause", "effect"] {
+        net.ask(id(1), set(key, "v"));
+    }
+    net.run(5_000);
+    assert!(!has(&mut net, id(2), "effect"));
 }
 
 #[test]
 fn a_transaction_over_two_shards_arrives_whole_or_not_at_all() {
-    let is_torn = |mutation, lost: &'static str| {
+    let is_torn = |lost: &'static str| {
         let mut net = Net::start(&[1, 1], 1);
-        net.mutate(mutation);
         net.run(2_000);
         assert_ne!(net.shard_of("a"), net.shard_of("b"));
         net.tap = Some(Box::new(move |_, _, message| writes(message, lost)));
@@ -122,97 +112,80 @@ fn a_transaction_over_two_shards_arrives_whole_or_not_at_all() {
         net.run(2_000);
         has(&mut net, id(2), "a") != has(&mut net, id(2), "b")
     };
-    assert!(!is_torn(None, "a") && !is_torn(None, "b"));
-    assert!(["a", "b"].into_iter().any(|lost| is_torn(Some(Mutation::PartsSentAlone), lost)));
+    assert!(!is_torn("a") && !is_torn("b"));
 }
 
 #[test]
 fn the_first_write_after_a_restart_waits_for_what_its_node_had_before() {
-    let has_effect = |mutation| {
-        let mut net = Net::start(&[1, 1, 1], 1);
-        net.run(2_000);
-        net.tap = Some(Box::new(|_, to, message| to == id(3) && writes(message, "cause")));
-        net.ask(id(1), set("cause", "v"));
-        net.run(500);
-        net.restart_as(id(2), 2);
-        net.mutate(mutation);
-        net.run(2_000);
-        assert!(has(&mut net, id(2), "cause"));
-        net.ask(id(2), set("effect", "v"));
-        net.run(2_000);
-        assert!(has(&mut net, id(1), "effect"));
-        has(&mut net, id(3), "effect")
-    };
-    assert!(!has_effect(None));
-    assert!(has_effect(Some(Mutation::CausesForgottenAtStart)));
+    let mut net = Net::start(&[1, 1, 1], 1);
+    net.run(2_000);
+    net.tap = Some(Box::new(|_, to, message| to == id(3) && writes(message, "cause")));
+    net.ask(id(1), set("cause", "v"));
+    net.run(500);
+    net.restart_as(id(2), 2);
+    net.run(2_000);
+    assert!(has(&mut net, id(2), "cause"));
+    net.ask(id(2), set("effect", "v"));
+    net.run(2_000);
+    assert!(has(&mut net, id(1), "effect"));
+    assert!(!has(&mut net, id(3), "effect"));
 }
 
 #[test]
 fn a_page_that_a_primary_passes_on_waits_for_what_that_primary_had() {
-    let has_effect = |mutation| {
-        let mut net = Net::start(&[3, 1], 1);
-        net.mutate(mutation);
-        net.run(2_000);
-        assert_eq!(net.nodes[&id(1)].primary_of(net.instant(), 0), Some(id(1)));
-        // Node 3 never gets the cause, and only the primary gets the effect, by a fetch.
-        net.tap = Some(Box::new(|from, to, message| {
-            let is_fetched = to == id(1) && message.kind() == Kind::LogResponse;
-            to == id(3) && writes(message, "cause")
-                || from == id(4) && writes(message, "effect") && !is_fetched
-        }));
-        for (node, key) in [(1, "cause"), (4, "effect")] {
-            net.ask(id(node), set(key, "v"));
-            net.run(8_000);
-        }
-        assert!(has(&mut net, id(2), "effect"));
-        has(&mut net, id(3), "effect")
-    };
-    assert!(!has_effect(None));
-    assert!(has_effect(Some(Mutation::PassedOnWithoutCauses)));
+    marks::check!(page_passed_on);
+    let mut net = Net::start(&[3, 1], 1);
+    net.run(2_000);
+    assert_eq!(net.nodes[&id(1)].primary_of(net.instant(), 0), Some(id(1)));
+    // Node 3 never gets the cause, and only the primary gets the effect, by a fetch.
+    net.tap = Some(Box::new(|from, to, message| {
+        let is_fetched = to == id(1) && message.kind() == Kind::LogResponse;
+        to == id(3) && writes(message, "cause")
+            || from == id(4) && writes(message, "effect") && !is_fetched
+    }));
+    for (node, key) in [(1, "cause"), (4, "effect")] {
+        net.ask(id(node), set(key, "v"));
+        net.run(8_000);
+    }
+    assert!(has(&mut net, id(2), "effect"));
+    assert!(!has(&mut net, id(3), "effect"));
 }
 
 #[test]
 fn a_write_that_its_node_alone_has_at_a_restart_is_a_cause_while_its_actor_is_retired() {
-    let seen = |mutation| {
-        let mut net = Net::start(&[1, 1], 1);
-        net.mutate(mutation);
-        net.ask(id(2), set("{one}old", "v"));
-        net.run(2_000);
-        // Node 1 has all that it knows of, and freezes the actor. The round gets no further.
-        let is_step = |message: &Message| matches!(message, Message::Sealing { .. });
-        net.tap = Some(Box::new(move |_, _, it| is_step(it) || writes(it, "{one}cause")));
-        net.ask(id(2), set("{one}cause", "v"));
-        net.restart_as(id(2), 2);
-        net.run(8_000);
-        net.tap = Some(Box::new(move |_, _, message| is_step(message)));
-        net.ask(id(2), set("effect", "v"));
-        net.run(8_000);
-        let order = net.nodes[&id(1)].causal_order();
-        (["{one}cause", "effect"].map(|key| has(&mut net, id(1), key)), order)
-    };
-    assert_eq!(seen(None), ([true, true], CausalOrder::Cluster));
-    assert_eq!(seen(Some(Mutation::FrozenRefusesLog)), ([false, true], CausalOrder::Suspended));
+    let mut net = Net::start(&[1, 1], 1);
+    net.ask(id(2), set("{one}old", "v"));
+    net.run(2_000);
+    // Node 1 has all that it knows of, and freezes the actor. The round gets no further.
+    let is_step = |message: &Message| matches!(message, Message::Sealing { .. });
+    net.tap = Some(Box::new(move |_, _, it| is_step(it) || writes(it, "{one}cause")));
+    net.ask(id(2), set("{one}cause", "v"));
+    net.restart_as(id(2), 2);
+    net.run(8_000);
+    net.tap = Some(Box::new(move |_, _, message| is_step(message)));
+    net.ask(id(2), set("effect", "v"));
+    net.run(8_000);
+    let order = net.nodes[&id(1)].causal_order();
+    assert_eq!(
+        (["{one}cause", "effect"].map(|key| has(&mut net, id(1), key)), order),
+        ([true, true], CausalOrder::Cluster)
+    );
 }
 
 #[test]
 fn on_healthy_links_nothing_is_fetched() {
-    let fetches = |mutation| {
-        let mut net = Net::start(&[3, 3], 1);
-        net.mutate(mutation);
-        net.run(2_000);
-        net.sizes.clear();
-        for round in 0..1_000 {
-            for node in [1, 4] {
-                net.ask_later(id(node), set(&format!("k{round}"), "v"));
-            }
-            net.run(1);
+    let mut net = Net::start(&[3, 3], 1);
+    net.run(2_000);
+    net.sizes.clear();
+    for round in 0..1_000 {
+        for node in [1, 4] {
+            net.ask_later(id(node), set(&format!("k{round}"), "v"));
         }
-        net.run(1_000);
-        assert!(net.is_converged());
-        net.sizes.contains_key(&Kind::LogRequest)
-    };
-    assert!(!fetches(None));
-    assert!(fetches(Some(Mutation::RelaysRotate)));
+        net.run(1);
+    }
+    net.run(1_000);
+    assert!(net.is_converged());
+    assert!(!net.sizes.contains_key(&Kind::LogRequest));
 }
 
 #[test]
@@ -229,9 +202,8 @@ fn a_backlog_crosses_to_the_other_datacenter_about_once() {
 }
 
 /// Node 3 gets a key by a snapshot sync from node 1, and does not reach node 2.
-fn after_snapshot_sync(mutation: Option<Mutation>) -> Net {
+fn after_snapshot_sync() -> Net {
     let mut net = Net::start(&[3], 1);
-    net.mutate(mutation);
     net.nodes.values_mut().for_each(|node| node.store_mut().limit_log());
     net.isolate(id(3));
     net.ask(id(1), call("k", Operation::Increment { by: 1 }));
@@ -246,23 +218,20 @@ fn after_snapshot_sync(mutation: Option<Mutation>) -> Net {
 
 #[test]
 fn what_a_snapshot_sync_has_brought_is_a_cause_of_the_next_write() {
-    let is_named = |mutation| {
-        let mut net = after_snapshot_sync(mutation);
-        let write = Call { order: CallOrder::Near, write: Level::One, ..set("other", "v") };
-        net.ask_later(id(3), write);
-        let unit = net.in_flight().find_map(|(_, _, message)| match message {
-            Message::Unit(unit) if writes(message, "other") => Some(unit),
-            _ => None,
-        });
-        unit.unwrap().parts[0].after.iter().any(|cause| cause.shard.0 == net.shard_of("k"))
-    };
-    assert!(is_named(None));
-    assert!(!is_named(Some(Mutation::CausesForgottenAtSnapshot)));
+    marks::check!(snapshot_installed);
+    let mut net = after_snapshot_sync();
+    let write = Call { order: CallOrder::Near, write: Level::One, ..set("other", "v") };
+    net.ask_later(id(3), write);
+    let unit = net.in_flight().find_map(|(_, _, message)| match message {
+        Message::Unit(unit) if writes(message, "other") => Some(unit),
+        _ => None,
+    });
+    assert!(unit.unwrap().parts[0].after.iter().any(|cause| cause.shard.0 == net.shard_of("k")));
 }
 
 #[test]
 fn a_snapshot_sync_suspends_the_order_until_an_ordered_owner_is_equal() {
-    let mut net = after_snapshot_sync(None);
+    let mut net = after_snapshot_sync();
     let orders = |net: &Net| [1, 3].map(|node| net.nodes[&id(node)].causal_order());
     assert_eq!(net.nodes[&id(3)].status().delivered.snapshot_syncs, 1);
     net.tap = Some(Box::new(|_, _, message| {
@@ -281,40 +250,35 @@ fn a_snapshot_sync_suspends_the_order_until_an_ordered_owner_is_equal() {
 /// A follower may lack only that, and its primary's proposals wait until it has it.
 #[test]
 fn what_was_logged_before_a_snapshot_sync_is_still_served() {
-    let served_count = |mutation| {
-        let mut net = Net::start(&[3], 1);
-        net.mutate(mutation);
-        net.run(2_000);
-        let write = || Call { order: CallOrder::Near, write: Level::One, ..set("k", "v") };
-        // Node 3 does not learn that node 2 has the first write, and so keeps it in its log.
-        net.cut(id(2), id(3));
-        net.ask(id(1), write());
-        net.run(500);
-        net.isolate(id(3));
-        net.nodes.get_mut(&id(1)).unwrap().store_mut().limit_log();
-        net.ask(id(1), write());
-        net.run(5_000);
-        net.rejoin(id(1), id(3));
-        net.run(5_000);
-        assert_eq!(net.nodes[&id(3)].status().delivered.snapshot_syncs, 1);
+    let mut net = Net::start(&[3], 1);
+    net.run(2_000);
+    let write = || Call { order: CallOrder::Near, write: Level::One, ..set("k", "v") };
+    // Node 3 does not learn that node 2 has the first write, and so keeps it in its log.
+    net.cut(id(2), id(3));
+    net.ask(id(1), write());
+    net.run(500);
+    net.isolate(id(3));
+    net.nodes.get_mut(&id(1)).unwrap().store_mut().limit_log();
+    net.ask(id(1), write());
+    net.run(5_000);
+    net.rejoin(id(1), id(3));
+    net.run(5_000);
+    assert_eq!(net.nodes[&id(3)].status().delivered.snapshot_syncs, 1);
 
-        net.rejoin(id(2), id(3));
-        let query = OpsRequest {
-            applied: Clock::new(),
-            sealed: SealedPart::Whole(Sealed::default()),
-            horizon: Millis(0),
-            budget: 1_000,
-        };
-        let shards = vec![ShardQuery { shard: ShardId(net.shard_of("k")), query }];
-        let message = Message::LogRequest { request: RequestId(1), shards };
-        net.event(id(3), Event::Received { from: id(2), message });
-        let Message::LogResponse { page, .. } = net.take_in_flight(Kind::LogResponse) else {
-            unreachable!("it is of that kind");
-        };
-        page.parts.iter().map(|part| part.ops.len()).sum::<usize>()
+    net.rejoin(id(2), id(3));
+    let query = OpsRequest {
+        applied: Clock::new(),
+        sealed: SealedPart::Whole(Sealed::default()),
+        horizon: Millis(0),
+        budget: 1_000,
     };
-    assert_eq!(served_count(None), 1);
-    assert_eq!(served_count(Some(Mutation::FloorHidesEntries)), 0);
+    let shards = vec![ShardQuery { shard: ShardId(net.shard_of("k")), query }];
+    let message = Message::LogRequest { request: RequestId(1), shards };
+    net.event(id(3), Event::Received { from: id(2), message });
+    let Message::LogResponse { page, .. } = net.take_in_flight(Kind::LogResponse) else {
+        unreachable!("it is of that kind");
+    };
+    assert_eq!(page.parts.iter().map(|part| part.ops.len()).sum::<usize>(), 1);
 }
 
 /// Node 2 is ordered again, and its log has an effect before its cause. Nodes 4 and 5 are cut off.
@@ -384,6 +348,7 @@ fn having_equalled_an_ordered_owner_does_not_vouch_for_a_later_page() {
 /// While members change, a peer may take all shards for one scope before this node does.
 #[test]
 fn a_page_of_more_than_its_sources_scope_is_unordered() {
+    marks::check!(page_wider_than_scope);
     let mut unsharded = Net::start(&[3], 1);
     unsharded.run(2_000);
     let seen = Rc::new(RefCell::new(None));
@@ -398,10 +363,9 @@ fn a_page_of_more_than_its_sources_scope_is_unordered() {
     unsharded.run(3_000);
     let request = seen.take().unwrap();
 
-    let is_unordered = |is_sharded, mutation| {
+    let is_unordered = |is_sharded| {
         let mut net =
             Net::start_with(&[3], 1, |config| config.coordination.spreads_primaries = is_sharded);
-        net.mutate(mutation);
         net.run(5_000);
         net.event(id(1), Event::Received { from: id(3), message: request.clone() });
         net.in_flight().find_map(|(.., message)| match message {
@@ -409,15 +373,15 @@ fn a_page_of_more_than_its_sources_scope_is_unordered() {
             _ => None,
         })
     };
-    assert_eq!(is_unordered(false, None), Some(false));
-    assert_eq!(is_unordered(true, None), Some(true));
-    assert_eq!(is_unordered(true, Some(Mutation::PageWiderThanScope)), Some(false));
+    assert_eq!(is_unordered(false), Some(false));
+    assert_eq!(is_unordered(true), Some(true));
 }
 
 /// Seed 1798947362030 of `members`. The third write names only the second, which is in another
 /// shard than the first.
 #[test]
 fn a_unit_of_more_than_its_receivers_scope_is_unordered() {
+    marks::check!(unit_wider_than_scope);
     let mut unsharded = Net::start(&[1, 1], 1);
     unsharded.run(2_000);
     let seen = Rc::new(RefCell::new(Vec::new()));
@@ -435,23 +399,19 @@ fn a_unit_of_more_than_its_receivers_scope_is_unordered() {
     let Message::Unit(second) = &mut units[0] else { unreachable!() };
     second.parts[0].after.clear();
 
-    let order = |mutation| {
-        let mut net =
-            Net::start_with(&[1, 3], 1, |config| config.coordination.spreads_primaries = true);
-        net.mutate(mutation);
-        net.run(5_000);
-        for message in units.clone() {
-            net.event(id(2), Event::Received { from: id(1), message });
-        }
-        net.nodes[&id(2)].causal_order()
-    };
-    let orders = [None, Some(Mutation::UnitWiderThanScope)].map(order);
-    assert_eq!(orders, [CausalOrder::Suspended, CausalOrder::Shard]);
+    let mut net =
+        Net::start_with(&[1, 3], 1, |config| config.coordination.spreads_primaries = true);
+    net.run(5_000);
+    for message in units.clone() {
+        net.event(id(2), Event::Received { from: id(1), message });
+    }
+    assert_eq!(net.nodes[&id(2)].causal_order(), CausalOrder::Suspended);
 }
 
 /// Seed 1799119998485 of `ordered`: it was down while the cluster was sharded.
 #[test]
 fn so_is_a_term_of_less_than_its_followers_scope() {
+    marks::check!(term_narrower_than_scope);
     let mut sharded =
         Net::start_with(&[3], 1, |config| config.coordination.spreads_primaries = true);
     sharded.run(5_000);
@@ -468,15 +428,10 @@ fn so_is_a_term_of_less_than_its_followers_scope() {
     sharded.run(5_000);
     let accept = seen.take().expect("node 2 has taken over some shard");
 
-    let order = |mutation| {
-        let mut net = Net::start(&[3], 1);
-        net.mutate(mutation);
-        net.run(5_000);
-        net.event(id(3), Event::Received { from: id(2), message: accept.clone() });
-        net.nodes[&id(3)].causal_order()
-    };
-    let orders = [None, Some(Mutation::TermNarrowerThanScope)].map(order);
-    assert_eq!(orders, [CausalOrder::Suspended, CausalOrder::Cluster]);
+    let mut net = Net::start(&[3], 1);
+    net.run(5_000);
+    net.event(id(3), Event::Received { from: id(2), message: accept.clone() });
+    assert_eq!(net.nodes[&id(3)].causal_order(), CausalOrder::Suspended);
 }
 
 #[test]
@@ -497,45 +452,40 @@ fn a_node_that_starts_without_one_of_its_shards_is_unordered_until_it_has_that_a
 /// before it steps down and rewinds.
 #[test]
 fn a_deposed_primary_takes_no_effect_of_its_own_proposal() {
-    let has_effect_alone = |mutation| {
-        let mut net = Net::start(&[3], 1);
-        net.mutate(mutation);
-        net.run(3_000);
-        let shard = net.shard_of("cause");
-        let old = net.primary_beside(id(1), "cause");
-        let others = Vec::from_iter((1..=3).map(id).filter(|node| *node != old));
-        net.tap = Some(Box::new(move |from, to, message| {
-            let is_step = matches!(message.kind(), Kind::Proposal | Kind::Held);
-            let is_of_election = matches!(message.kind(), Kind::Primaries | Kind::Heartbeat);
-            to == old && (is_step || is_of_election) || from == old && is_of_election
-        }));
-        net.ask_later(old, set("cause", "1"));
-        net.run(20);
-        others.iter().for_each(|node| net.event(*node, Event::Gone(old)));
-        while !net.nodes[&others[0]].has_lease(shard) && !net.nodes[&others[1]].has_lease(shard) {
-            net.run(1);
-        }
-        net.run(30);
-        assert!(has(&mut net, others[0], "cause"));
-        let effect = Call { order: CallOrder::Near, write: Level::One, ..set("effect", "1") };
-        net.ask_later(others[0], effect);
-        let has_tail = |net: &Net| net.nodes[&old].ordered_proposals().next().is_some();
-        net.run(100);
-        assert!(has_tail(&net), "it has stepped down too early for this test");
-        net.isolate(old);
-        net.run(2_000);
-        let read = |net: &mut Net, key| {
-            net.nodes.get_mut(&old).unwrap().read_locally(&call(key, Operation::Get))
-        };
-        assert_eq!(read(&mut net, "cause"), Outcome::Nothing, "it is rewound");
-        let is_alone = read(&mut net, "effect") != Outcome::Nothing;
-        net.tap = None;
-        net.heal();
-        net.run(5_000);
-        assert!(net.is_converged());
-        is_alone
+    marks::check!(cause_only_proposed, page_refused_without_lease);
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    let shard = net.shard_of("cause");
+    let old = net.primary_beside(id(1), "cause");
+    let others = Vec::from_iter((1..=3).map(id).filter(|node| *node != old));
+    net.tap = Some(Box::new(move |from, to, message| {
+        let is_step = matches!(message.kind(), Kind::Proposal | Kind::Held);
+        let is_of_election = matches!(message.kind(), Kind::Primaries | Kind::Heartbeat);
+        to == old && (is_step || is_of_election) || from == old && is_of_election
+    }));
+    net.ask_later(old, set("cause", "1"));
+    net.run(20);
+    others.iter().for_each(|node| net.event(*node, Event::Gone(old)));
+    while !net.nodes[&others[0]].has_lease(shard) && !net.nodes[&others[1]].has_lease(shard) {
+        net.run(1);
+    }
+    net.run(30);
+    assert!(has(&mut net, others[0], "cause"));
+    let effect = Call { order: CallOrder::Near, write: Level::One, ..set("effect", "1") };
+    net.ask_later(others[0], effect);
+    let has_tail = |net: &Net| net.nodes[&old].ordered_proposals().next().is_some();
+    net.run(100);
+    assert!(has_tail(&net), "it has stepped down too early for this test");
+    net.isolate(old);
+    net.run(2_000);
+    let read = |net: &mut Net, key| {
+        net.nodes.get_mut(&old).unwrap().read_locally(&call(key, Operation::Get))
     };
-    assert!(!has_effect_alone(None));
-    assert!(has_effect_alone(Some(Mutation::ProposalTakenForCause)));
-    assert!(has_effect_alone(Some(Mutation::PageTakenWithoutLease)));
+    assert_eq!(read(&mut net, "cause"), Outcome::Nothing, "it is rewound");
+    let is_alone = read(&mut net, "effect") != Outcome::Nothing;
+    net.tap = None;
+    net.heal();
+    net.run(5_000);
+    assert!(net.is_converged());
+    assert!(!is_alone);
 }

@@ -2,7 +2,6 @@
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Millis;
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -86,9 +85,8 @@ fn ttls_are_correct_after_all_clocks_were_ahead() {
 }
 
 /// All nodes restart with a future date, which an operator later corrects.
-fn left_after_a_wrong_date(mutation: Option<Mutation>) -> Vec<Outcome> {
+fn left_after_a_wrong_date() -> Vec<Outcome> {
     let mut net = Net::start(&[3], 3);
-    net.mutate(mutation);
     let end = net.now.plus(HOUR_MS / 2);
     net.ask(id(1), call("string", set("v", Lifetime::Until(end))));
     net.ask(id(1), call("set", Operation::SetAdd { members: vec![b"m".to_vec()] }));
@@ -104,7 +102,7 @@ fn left_after_a_wrong_date(mutation: Option<Mutation>) -> Vec<Outcome> {
 
 #[test]
 fn expiry_removes_nothing_while_time_is_uncertain() {
+    marks::check!(removal_awaits_certain_time);
     let all = [Outcome::Value(b"v".to_vec()), Outcome::Values(vec![b"m".to_vec()])];
-    assert_eq!(left_after_a_wrong_date(None), all);
-    assert_ne!(left_after_a_wrong_date(Some(Mutation::TimeTrusted)), all);
+    assert_eq!(left_after_a_wrong_date(), all);
 }

@@ -22,21 +22,20 @@ pub fn set(key: &str, value: &str) -> Call {
 }
 
 /// A cluster whose first node is primary, and has 100 in `a`.
-pub fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
-    start_with_owners(datacenters, 3, mutation)
+pub fn start(datacenters: &[u32]) -> Net {
+    start_with_owners(datacenters, 3)
 }
 
 /// The same with five nodes that all own everything.
-pub fn start_five(mutation: Option<Mutation>) -> Net {
-    start_with_owners(&[5], 5, mutation)
+pub fn start_five() -> Net {
+    start_with_owners(&[5], 5)
 }
 
-fn start_with_owners(datacenters: &[u32], count: u8, mutation: Option<Mutation>) -> Net {
+fn start_with_owners(datacenters: &[u32], count: u8) -> Net {
     let mut net = Net::start_with(datacenters, 1, |config| {
         config.replication = count;
         (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 500);
     });
-    net.mutate(mutation);
     net.run(2_000);
     assert_eq!(net.nodes[&id(1)].primary_of(net.instant(), 0), Some(id(1)));
     assert_eq!(net.ask(id(1), add("a", 100)), Outcome::Integer(100));
@@ -136,7 +135,8 @@ const WRONG: [&str; 3] = ["0", "100", "100"];
 #[test]
 fn a_failed_transfer_does_not_come_after_the_next_primarys() {
     let balances = |datacenters: &[u32], mutation| {
-        let mut net = start(datacenters, mutation);
+        let mut net = start(datacenters);
+        net.mutate(mutation);
         silence(&mut net);
         let stalled = transfer(&mut net);
         fail_over(&mut net);
@@ -152,7 +152,7 @@ fn a_failed_transfer_does_not_come_after_the_next_primarys() {
 
 #[test]
 fn nor_if_its_primary_crashes() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     silence(&mut net);
     transfer(&mut net);
     net.restart(id(1));
@@ -162,7 +162,7 @@ fn nor_if_its_primary_crashes() {
 
 #[test]
 fn nor_if_another_datacenter_increments_its_counter() {
-    let mut net = start(&[3, 3], None);
+    let mut net = start(&[3, 3]);
     silence(&mut net);
     transfer(&mut net);
     assert_eq!(net.ask(id(4), add("b", 1)), Outcome::Integer(1));
@@ -172,7 +172,7 @@ fn nor_if_another_datacenter_increments_its_counter() {
 
 #[test]
 fn a_failed_clear_of_a_whole_keyspace_takes_nothing() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     silence(&mut net);
     let (shard, operation) =
         (net.shard_of("a"), api::ShardOperation::Clear { keyspaces: vec![cells::Keyspace(1)] });
@@ -185,7 +185,8 @@ fn a_failed_clear_of_a_whole_keyspace_takes_nothing() {
 #[test]
 fn a_failed_transfer_stays_away_if_the_follower_that_has_it_misses_the_election() {
     let balances = |mutation| {
-        let mut net = start_five(mutation);
+        let mut net = start_five();
+        net.mutate(mutation);
         split(&mut net, &[1, 2], &[3, 4, 5]);
         transfer(&mut net);
         fail_over(&mut net);
@@ -200,7 +201,8 @@ fn a_failed_transfer_stays_away_if_the_follower_that_has_it_misses_the_election(
 #[test]
 fn a_dropped_write_does_not_win_a_later_election() {
     let balances = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         silence(&mut net);
         transfer(&mut net);
         fail_over(&mut net);
@@ -220,7 +222,8 @@ fn a_dropped_write_does_not_win_a_later_election() {
 #[test]
 fn nor_through_an_owner_that_was_emptied_and_has_accepted_no_term_since() {
     let balances = |mutation| {
-        let mut net = start_five(mutation);
+        let mut net = start_five();
+        net.mutate(mutation);
         split(&mut net, &[1, 2], &[3, 4, 5]);
         transfer(&mut net);
         fail_over(&mut net);
@@ -253,7 +256,8 @@ fn nor_through_an_owner_that_was_emptied_and_has_accepted_no_term_since() {
 #[test]
 fn a_committed_write_survives_the_loss_of_its_primarys_disk() {
     let value = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         net.drop_between(id(1), id(2));
         net.tap = Some(Box::new(|from, _, it| {
             from == id(1) && matches!(it, Message::Proposal { .. }) && it.ops().next().is_none()
@@ -275,53 +279,49 @@ fn a_committed_write_survives_the_loss_of_its_primarys_disk() {
 /// Of the owners that elect, only node 2 has heard of the transfer, and it has lost the debit.
 #[test]
 fn a_follower_that_has_lost_a_shard_passes_on_no_half_of_a_transaction() {
-    let sum = |mutation| {
-        let mut net = start_five(mutation);
-        split(&mut net, &[1], &[3, 4, 5]);
-        transfer(&mut net);
-        net.run(20);
-        net.isolate(id(1));
-        net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Proposal { .. })));
-        net.restart_emptied(id(2), net.shard_of("a"));
-        net.run(5_000);
-        net.tap = None;
-        net.isolate(id(5));
-        net.run(5_000);
-        let balances = heal(&mut net, &["a", "b"]);
-        balances.iter().map(|it| it.parse().unwrap_or(0)).sum::<i64>()
-    };
-    assert_eq!([None, Some(Mutation::PartialTailInherited)].map(sum), [100, 200]);
+    marks::check!(partial_tail_passed_over);
+    let mut net = start_five();
+    split(&mut net, &[1], &[3, 4, 5]);
+    transfer(&mut net);
+    net.run(20);
+    net.isolate(id(1));
+    net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Proposal { .. })));
+    net.restart_emptied(id(2), net.shard_of("a"));
+    net.run(5_000);
+    net.tap = None;
+    net.isolate(id(5));
+    net.run(5_000);
+    let balances = heal(&mut net, &["a", "b"]);
+    assert_eq!(balances.iter().map(|it| it.parse().unwrap_or(0)).sum::<i64>(), 100);
 }
 
 /// Seed 1799105366021 of `narrow`. The follower's old disk holds a proposal of a shard that it must
 /// fetch first. Meanwhile its requests for another `Accept` are lost, and nobody writes any more.
 #[test]
 fn a_follower_that_has_left_a_shard_out_gets_its_proposals_decided() {
-    let has_undecided = |mutation| {
-        let mut net = start(&[3], mutation);
-        net.ask_later(id(1), add("a", 1));
-        while !net.nodes[&id(3)].has_undecided() {
-            net.run(1);
-        }
-        let backup = net.backup(id(3));
-        net.run(100);
-        // No clock proves the proposal once its actor is retired.
-        [1, 3].into_iter().for_each(|node| net.restart_as(id(node), 5));
-        net.run(30_000);
-        net.ask(id(1), add("a", 1));
-        net.run(100);
-        net.stalled_fetch = Some((id(3), net.shard_of("a")));
-        net.starve(id(3), true);
-        net.restore(id(3), backup);
-        net.run(2_000);
-        net.tap = Some(Box::new(|from, _, it| from == id(3) && matches!(it, Message::Held(_))));
-        net.run(1_000);
-        (net.tap, net.stalled_fetch) = (None, None);
-        net.starve(id(3), false);
-        net.run(30_000);
-        net.nodes[&id(3)].has_undecided()
-    };
-    assert_eq!([None, Some(Mutation::LackingUnasked)].map(has_undecided), [false, true]);
+    marks::check!(follower_left_shard_out);
+    let mut net = start(&[3]);
+    net.ask_later(id(1), add("a", 1));
+    while !net.nodes[&id(3)].has_undecided() {
+        net.run(1);
+    }
+    let backup = net.backup(id(3));
+    net.run(100);
+    // No clock proves the proposal once its actor is retired.
+    [1, 3].into_iter().for_each(|node| net.restart_as(id(node), 5));
+    net.run(30_000);
+    net.ask(id(1), add("a", 1));
+    net.run(100);
+    net.stalled_fetch = Some((id(3), net.shard_of("a")));
+    net.starve(id(3), true);
+    net.restore(id(3), backup);
+    net.run(2_000);
+    net.tap = Some(Box::new(|from, _, it| from == id(3) && matches!(it, Message::Held(_))));
+    net.run(1_000);
+    (net.tap, net.stalled_fetch) = (None, None);
+    net.starve(id(3), false);
+    net.run(30_000);
+    assert!(!net.nodes[&id(3)].has_undecided());
 }
 
 /// Commits a write with node 3 alone, which is not told of that before the primary falls silent.
@@ -334,7 +334,8 @@ fn commit_and_fall_silent(net: &mut Net) {
 #[test]
 fn the_next_primary_begins_with_a_write_that_one_follower_only_holds() {
     let read = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         commit_and_fall_silent(&mut net);
         net.run(2_500);
         net.ask(id(2), call("b", Operation::Get))
@@ -345,7 +346,7 @@ fn the_next_primary_begins_with_a_write_that_one_follower_only_holds() {
 
 #[test]
 fn and_does_so_although_it_has_frozen_the_actor_of_that_write() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     commit_and_fall_silent(&mut net);
     let shard = net.shard_of("b");
     let actor = net.config_mut(id(1)).actor();
@@ -360,7 +361,8 @@ fn and_does_so_although_it_has_frozen_the_actor_of_that_write() {
 #[test]
 fn and_with_one_that_a_voter_has_applied() {
     let read = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         net.starve(id(2), true);
         assert_eq!(net.ask(id(1), add("b", 1)), Outcome::Integer(1));
         net.run(50);
@@ -387,7 +389,8 @@ fn is_candidacy(message: &Message) -> bool {
 #[test]
 fn an_owner_accepts_a_term_only_with_all_that_was_committed_before() {
     let read = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         commit_and_fall_silent(&mut net);
         net.starve(id(2), true);
         net.stop_dropping();
@@ -415,7 +418,8 @@ fn lose_accepts(net: &mut Net) {
 #[test]
 fn an_owner_that_has_promised_holds_nothing_for_the_old_term() {
     let is_refused = |mutation, restarts: bool| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         silence(&mut net);
         let stalled = transfer(&mut net);
         lose_accepts(&mut net);
@@ -442,7 +446,8 @@ fn an_owner_that_has_promised_holds_nothing_for_the_old_term() {
 #[test]
 fn a_term_that_no_majority_has_accepted_answers_nothing() {
     let seen = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         silence(&mut net);
         transfer(&mut net);
         lose_accepts(&mut net);
@@ -457,23 +462,21 @@ fn a_term_that_no_majority_has_accepted_answers_nothing() {
 
 #[test]
 fn a_former_primary_drops_what_the_next_term_begins_without() {
-    let holds = |mutation| {
-        let mut net = start(&[3], mutation);
-        silence(&mut net);
-        transfer(&mut net);
-        fail_over(&mut net);
-        net.stop_dropping();
-        net.run(1_000);
-        net.nodes[&id(1)].has_undecided()
-    };
-    assert_eq!([None, Some(Mutation::DroppedProposalsKept)].map(holds), [false, true]);
+    let mut net = start(&[3]);
+    silence(&mut net);
+    transfer(&mut net);
+    fail_over(&mut net);
+    net.stop_dropping();
+    net.run(1_000);
+    assert!(!net.nodes[&id(1)].has_undecided());
 }
 
 /// Its own disk and one follower's are a majority only once both have the write.
 #[test]
 fn a_primary_counts_itself_once_its_log_is_flushed() {
     let is_answered = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         net.drop_between(id(1), id(2));
         net.nodes.get_mut(&id(1)).unwrap().store_mut().stall_flushes(true);
         let request = net.ask_later(id(1), add("b", 1));
@@ -485,21 +488,22 @@ fn a_primary_counts_itself_once_its_log_is_flushed() {
 
 #[test]
 fn a_quorum_of_followers_shows_a_write_that_they_only_hold() {
-    let read = |mutation, at| {
-        let mut net = start(&[3], mutation);
+    marks::check!(read_awaits_held_proposals);
+    let read = |at| {
+        let mut net = start(&[3]);
         commit_and_fall_silent(&mut net);
         net.ask(id(at), Call { read: Level::Quorum, ..near("b", Operation::Get) })
     };
     for at in [2, 3] {
-        assert_eq!(read(None, at), Outcome::Value(b"1".into()), "at node {at}");
-        assert_eq!(read(Some(Mutation::HeldIgnoredByReads), at), Outcome::Nothing, "at node {at}");
+        assert_eq!(read(at), Outcome::Value(b"1".into()), "at node {at}");
     }
 }
 
 #[test]
 fn a_failed_transfer_does_not_leave_with_the_answer_to_a_read() {
     let answer = |mutation| {
-        let mut net = start(&[3, 3], mutation);
+        let mut net = start(&[3, 3]);
+        net.mutate(mutation);
         silence(&mut net);
         transfer(&mut net);
         net.ask_later(id(4), Call { read: Level::All, ..call("b", Operation::Get) });
@@ -518,7 +522,7 @@ fn a_failed_transfer_does_not_leave_with_the_answer_to_a_read() {
 
 #[test]
 fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     let members = ["x", "y"].map(Into::into).into();
     net.ask(id(1), set("text", "old"));
     net.ask(id(1), call("set", Operation::SetAdd { members }));
@@ -542,7 +546,8 @@ fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
 #[test]
 fn a_write_at_a_lower_level_needs_no_majority_but_shares_the_fate_of_the_proposals_before_it() {
     let values = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         silence(&mut net);
         let weak = |call| Call { write: Level::One, ..call };
         assert_eq!(net.ask(id(1), weak(add("c", 1))), Outcome::Integer(1));
@@ -564,7 +569,8 @@ fn a_write_at_a_lower_level_needs_no_majority_but_shares_the_fate_of_the_proposa
 #[test]
 fn a_call_that_changes_nothing_waits_for_the_proposals_on_its_key_only() {
     let answered = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         silence(&mut net);
         (0..2).for_each(|_| _ = net.ask_later(id(1), call("a", Operation::Delete)));
         for key in ["a", "other"] {
@@ -581,7 +587,7 @@ fn a_call_that_changes_nothing_waits_for_the_proposals_on_its_key_only() {
 
 #[test]
 fn a_running_transaction_is_aborted_when_its_primary_is_deposed() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     silence(&mut net);
     let (command, mut out) = (begin(&mut net, &[add("a", -100)]), Outbox::default());
     net.nodes.get_mut(&id(1)).unwrap().suspend_transaction(RunTime::Long, &mut out);
@@ -597,8 +603,9 @@ fn a_running_transaction_is_aborted_when_its_primary_is_deposed() {
 
 #[test]
 fn an_aborted_transaction_leaves_nothing_and_spares_the_proposals_before_it() {
-    let values = |datacenters: &[u32], mutation| {
-        let mut net = start(datacenters, mutation);
+    marks::check!(transaction_aborted);
+    let values = |datacenters: &[u32]| {
+        let mut net = start(datacenters);
         net.ask_later(id(1), add("a", 1));
         let (command, mut out) =
             (begin(&mut net, &[add("a", -100), add("b", 100)]), Outbox::default());
@@ -608,14 +615,13 @@ fn an_aborted_transaction_leaves_nothing_and_spares_the_proposals_before_it() {
         net.ask(id(1), add("a", 1));
         heal(&mut net, &["a", "b"])
     };
-    assert_eq!(values(&[1], None), ["102", "-"]);
-    assert_eq!(values(&[3, 3], None), ["102", "-"]);
-    assert_eq!(values(&[3], Some(Mutation::AbortKeepsWrites)), ["2", "100"]);
+    assert_eq!(values(&[1]), ["102", "-"]);
+    assert_eq!(values(&[3, 3]), ["102", "-"]);
 }
 
 #[test]
 fn a_new_link_brings_the_tail_again() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     silence(&mut net);
     transfer(&mut net);
     net.stop_dropping();
@@ -629,7 +635,7 @@ fn a_new_link_brings_the_tail_again() {
 #[test]
 fn a_killed_script_is_not_run_again_at_the_next_primary() {
     let is_run_again = |is_killed| {
-        let mut net = start(&[3], None);
+        let mut net = start(&[3]);
         net.ask_later(id(2), transaction());
         net.run(10);
         let (_, mut command) = net.commands.pop().unwrap();
@@ -649,20 +655,18 @@ fn a_killed_script_is_not_run_again_at_the_next_primary() {
 /// Seed 5006 of `ordeal`: the answer was stale, although the client's node had given up no order.
 #[test]
 fn a_deposed_primary_does_not_answer_a_forwarded_read_by_itself() {
-    let unordered_count = |mutation| {
-        let mut net = start(&[3], mutation);
-        net.ask_later(id(2), call("a", Operation::Get));
-        let forward = net.take_in_flight(wire::Kind::Forward);
-        silence(&mut net);
-        while net.nodes[&id(1)].has_lease(0) {
-            net.run(1);
-        }
-        net.event(id(1), Event::Received { from: id(2), message: forward });
-        net.isolate(id(1));
-        net.run(1_400);
-        net.nodes[&id(1)].primary_counts().unordered
-    };
-    assert_eq!([None, Some(Mutation::ParkedRunUnordered)].map(unordered_count), [0, 1]);
+    marks::check!(parked_call_lost_majority);
+    let mut net = start(&[3]);
+    net.ask_later(id(2), call("a", Operation::Get));
+    let forward = net.take_in_flight(wire::Kind::Forward);
+    silence(&mut net);
+    while net.nodes[&id(1)].has_lease(0) {
+        net.run(1);
+    }
+    net.event(id(1), Event::Received { from: id(2), message: forward });
+    net.isolate(id(1));
+    net.run(1_400);
+    assert_eq!(net.nodes[&id(1)].primary_counts().unordered, 0);
 }
 
 /// Lets a write of node 2 reach the primary just after its lease has run out, so that it waits.
@@ -687,27 +691,22 @@ fn await_doubt(net: &mut Net) {
 
 #[test]
 fn a_deposed_primary_does_not_pass_on_a_write_that_was_given_up() {
-    let value = |mutation| {
-        let mut net = start(&[3], mutation);
-        park_a_forwarded_write(&mut net);
-        await_doubt(&mut net);
-        heal(&mut net, &["a"]).remove(0)
-    };
-    assert_eq!([None, Some(Mutation::CallOutlivesTerm)].map(value), ["100", "101"]);
+    marks::check!(call_outlived_term);
+    let mut net = start(&[3]);
+    park_a_forwarded_write(&mut net);
+    await_doubt(&mut net);
+    assert_eq!(heal(&mut net, &["a"]).remove(0), "100");
 }
 
 #[test]
 fn a_waiting_write_does_not_run_once_its_link_has_broken() {
-    let value = |mutation| {
-        let mut net = start(&[3], mutation);
-        park_a_forwarded_write(&mut net);
-        net.kill(id(2));
-        net.stop_dropping();
-        net.run(1_000);
-        net.ask(id(1), call("a", Operation::Get))
-    };
-    let expected = ["100", "101"].map(|text| Outcome::Value(text.into()));
-    assert_eq!([None, Some(Mutation::CallOutlivesLink)].map(value), expected);
+    marks::check!(call_outlived_link);
+    let mut net = start(&[3]);
+    park_a_forwarded_write(&mut net);
+    net.kill(id(2));
+    net.stop_dropping();
+    net.run(1_000);
+    assert_eq!(net.ask(id(1), call("a", Operation::Get)), Outcome::Value("100".into()));
 }
 
 #[test]
@@ -716,7 +715,7 @@ fn status_says_what_calls_wait_for() {
         let all = net.nodes[&id(at)].status().waiting.by_reason();
         Vec::from_iter(all.into_iter().filter(|(_, count)| *count > 0))
     };
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     silence(&mut net);
     net.ask_later(id(1), add("a", 1));
     net.ask_later(id(2), add("a", 1));
@@ -731,7 +730,7 @@ fn status_says_what_calls_wait_for() {
 #[test]
 fn a_transactions_messages_leave_only_when_it_is_committed() {
     let published_count = |fault: fn(&mut Net)| {
-        let mut net = start(&[3], None);
+        let mut net = start(&[3]);
         let command = begin(&mut net, &[add("a", -100)]);
         let kind = api::ChannelKind::Channel;
         let message = api::Publication { kind, channel: "paid".into(), payload: "100".into() };
@@ -752,34 +751,30 @@ fn a_transactions_messages_leave_only_when_it_is_committed() {
 
 #[test]
 fn a_commit_in_one_shard_publishes_no_event_of_a_failed_write_in_another() {
-    let events_count = |mutation| {
-        let mut net = Net::start_with(&[4], 1, |config| config.request_timeout_ms = 2_000);
-        net.mutate(mutation);
-        net.run(3_000);
-        let keys = (0..100).map(|number| format!("k{number}"));
-        let mut own = keys.filter(|key| net.nodes[&id(1)].has_lease(net.shard_of(key)));
-        let lost = own.next().unwrap();
-        let shard = net.shard_of(&lost);
-        let written = own.find(|key| net.shard_of(key) != shard).unwrap();
-        let now = net.instant();
-        let listeners = api::Listeners { has_subscribers: true, has_readers: false };
-        net.nodes.get_mut(&id(1)).unwrap().listen(now, listeners);
-        net.tap = Some(Box::new(move |_, _, it| it.ops().any(|(of, _)| of.0 == shard)));
-        net.ask_later(id(1), set(&lost, "1"));
-        net.ask(id(1), set(&written, "2"));
-        net.isolate(id(1));
-        fail_over(&mut net);
-        net.tap = None;
-        assert_eq!(heal(&mut net, &[&lost, &written]), ["-", "2"]);
-        net.changes.iter().filter(|change| change.kind == api::ChangeKind::Set).count()
-    };
-    assert_eq!([None, Some(Mutation::EventsOfOtherScopes)].map(events_count), [1, 2]);
+    let mut net = Net::start_with(&[4], 1, |config| config.request_timeout_ms = 2_000);
+    net.run(3_000);
+    let keys = (0..100).map(|number| format!("k{number}"));
+    let mut own = keys.filter(|key| net.nodes[&id(1)].has_lease(net.shard_of(key)));
+    let lost = own.next().unwrap();
+    let shard = net.shard_of(&lost);
+    let written = own.find(|key| net.shard_of(key) != shard).unwrap();
+    let now = net.instant();
+    let listeners = api::Listeners { has_subscribers: true, has_readers: false };
+    net.nodes.get_mut(&id(1)).unwrap().listen(now, listeners);
+    net.tap = Some(Box::new(move |_, _, it| it.ops().any(|(of, _)| of.0 == shard)));
+    net.ask_later(id(1), set(&lost, "1"));
+    net.ask(id(1), set(&written, "2"));
+    net.isolate(id(1));
+    fail_over(&mut net);
+    net.tap = None;
+    assert_eq!(heal(&mut net, &[&lost, &written]), ["-", "2"]);
+    assert_eq!(net.changes.iter().filter(|change| change.kind == api::ChangeKind::Set).count(), 1);
 }
 
 /// A process that resumes takes all that it reads at first for as old as its stall.
 #[test]
 fn a_forwarded_call_that_only_seems_late_is_sent_again() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     net.ask_later(id(2), add("a", 1));
     let message = net.take_in_flight(wire::Kind::Forward);
     net.nodes.get_mut(&id(1)).unwrap().set_waited(3_000);
@@ -791,73 +786,67 @@ fn a_forwarded_call_that_only_seems_late_is_sent_again() {
 /// Seed 500031 of `small`: each waited for the reports of the others, and those for a primary.
 #[test]
 fn owners_that_are_all_restored_decide_the_proposals_on_their_disks() {
-    let is_served = |mutation| {
-        let mut net = start(&[3], mutation);
-        net.nodes.get_mut(&id(1)).unwrap().save_states().unwrap();
-        net.ask_later(id(1), add("b", 1));
-        net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Held(_))));
-        net.run(100);
-        net.tap = None;
-        for node in [1, 2, 3].map(id) {
-            net.config_mut(node).is_old_copy = true;
-            net.restart_as(node, net.incarnation_of(node) + 1);
-        }
-        net.run(10_000);
-        net.ask(id(2), add("b", 1)) == Outcome::Integer(2)
-    };
-    assert_eq!([None, Some(Mutation::BootstrapAwaitsPrimary)].map(is_served), [true, false]);
+    marks::check!(bootstrapping_owner_may_stand);
+    let mut net = start(&[3]);
+    net.nodes.get_mut(&id(1)).unwrap().save_states().unwrap();
+    net.ask_later(id(1), add("b", 1));
+    net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Held(_))));
+    net.run(100);
+    net.tap = None;
+    for node in [1, 2, 3].map(id) {
+        net.config_mut(node).is_old_copy = true;
+        net.restart_as(node, net.incarnation_of(node) + 1);
+    }
+    net.run(10_000);
+    assert_eq!(net.ask(id(2), add("b", 1)), Outcome::Integer(2));
 }
 
 #[test]
 fn a_datacenter_that_never_decides_its_proposals_holds_up_no_bootstrap_in_another() {
-    let is_served = |mutation| {
-        let mut net = start(&[3, 3], mutation);
-        silence(&mut net);
-        transfer(&mut net);
-        [2, 3].into_iter().for_each(|node| net.kill(id(node)));
-        net.run(2_000);
-        net.empty(id(5));
-        net.run(10_000);
-        net.nodes[&id(5)].serves(net.shard_of("a"))
-    };
-    assert_eq!([None, Some(Mutation::BootstrapAwaitsPrimary)].map(is_served), [true, false]);
+    let mut net = start(&[3, 3]);
+    silence(&mut net);
+    transfer(&mut net);
+    [2, 3].into_iter().for_each(|node| net.kill(id(node)));
+    net.run(2_000);
+    net.empty(id(5));
+    net.run(10_000);
+    assert!(net.nodes[&id(5)].serves(net.shard_of("a")));
 }
 
 /// Seed 1798836196045 of `narrow`. Node 3 is emptied, and gets the credit before the debit.
 #[test]
 fn an_owner_that_applies_half_of_a_held_transaction_says_that_it_is_unordered() {
-    let is_honest = |mutation| {
-        let mut net = start(&[3], mutation);
-        let sent = transfer(&mut net);
-        let dots = Vec::from_iter(sent[&id(2)].ops().map(|(shard, op)| (shard.0, op.dot)));
-        net.tap = Some(Box::new(|_, to, it| {
-            to == id(2) && matches!(it, Message::Proposal { step, .. } if step[0] != 1)
-        }));
-        net.starve(id(2), true);
-        net.run(50);
-        net.stalled_fetch = Some((id(3), net.shard_of("a")));
-        net.empty(id(3));
-        net.run(3_000);
-        net.kill(id(1));
-        let mut has_had_half = false;
-        let is_honest = (0..5_000).all(|_| {
-            net.run(1);
-            let node = &net.nodes[&id(2)];
-            let count = dots.iter().filter(|(shard, dot)| node.has_applied(*shard, *dot)).count();
-            has_had_half |= count == 1;
-            count != 1 || node.is_unordered()
-        });
-        assert!(has_had_half);
-        is_honest
-    };
-    assert_eq!([None, Some(Mutation::UnevenClocksTrusted)].map(is_honest), [true, false]);
+    marks::check!(uneven_clocks_reported);
+    let mut net = start(&[3]);
+    let sent = transfer(&mut net);
+    let dots = Vec::from_iter(sent[&id(2)].ops().map(|(shard, op)| (shard.0, op.dot)));
+    net.tap = Some(Box::new(|_, to, it| {
+        to == id(2) && matches!(it, Message::Proposal { step, .. } if step[0] != 1)
+    }));
+    net.starve(id(2), true);
+    net.run(50);
+    net.stalled_fetch = Some((id(3), net.shard_of("a")));
+    net.empty(id(3));
+    net.run(3_000);
+    net.kill(id(1));
+    let mut has_had_half = false;
+    let is_honest = (0..5_000).all(|_| {
+        net.run(1);
+        let node = &net.nodes[&id(2)];
+        let count = dots.iter().filter(|(shard, dot)| node.has_applied(*shard, *dot)).count();
+        has_had_half |= count == 1;
+        count != 1 || node.is_unordered()
+    });
+    assert!(has_had_half);
+    assert!(is_honest);
 }
 
 /// Seed 1798836196525 of `small`. It learns of the commit from an `Accept`, which names no causes.
 #[test]
 fn so_does_one_that_holds_a_write_without_its_cause() {
     let is_unordered = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
         let copy = net.backup(id(3));
         net.ask(id(1), add("a", 1));
         net.run(100);
@@ -882,24 +871,21 @@ fn so_does_one_that_holds_a_write_without_its_cause() {
 /// Seed 1798836196566 of `small`: it was acknowledged by two followers, and the primary lacked it.
 #[test]
 fn a_write_that_has_waited_for_its_session_goes_to_the_primary_once_a_majority_is_back() {
-    let read = |mutation| {
-        let mut net = start(&[3], mutation);
-        let in_session = |call| Call { session: Some(api::SessionId(1)), ..call };
-        net.starve(id(3), true);
-        net.ask(id(3), in_session(set("k", "first")));
-        net.isolate(id(3));
-        net.starve(id(3), false);
-        net.run(100);
-        let request = net.ask_later(id(3), in_session(set("k", "second")));
-        net.rejoin(id(2), id(3));
-        while !net.has_reply(request) {
-            net.run(1);
-        }
-        assert_matches!(net.take_replies()[..], [(_, Outcome::Done, _)]);
-        net.ask(id(1), call("k", Operation::Get))
-    };
-    assert_eq!(read(None), Outcome::Value(b"second".into()));
-    assert_eq!(read(Some(Mutation::StandInAfterReading)), Outcome::Value(b"first".into()));
+    marks::check!(majority_back_before_write);
+    let mut net = start(&[3]);
+    let in_session = |call| Call { session: Some(api::SessionId(1)), ..call };
+    net.starve(id(3), true);
+    net.ask(id(3), in_session(set("k", "first")));
+    net.isolate(id(3));
+    net.starve(id(3), false);
+    net.run(100);
+    let request = net.ask_later(id(3), in_session(set("k", "second")));
+    net.rejoin(id(2), id(3));
+    while !net.has_reply(request) {
+        net.run(1);
+    }
+    assert_matches!(net.take_replies()[..], [(_, Outcome::Done, _)]);
+    assert_eq!(net.ask(id(1), call("k", Operation::Get)), Outcome::Value(b"second".into()));
 }
 
 #[test]
@@ -920,7 +906,7 @@ fn a_watch_notices_a_key_that_came_and_went_although_its_count_is_lost() {
         call("k", Operation::Batch(api::Batch { checks, parts, idempotency_key: None }))
     };
     for lose_count in [fail_over, restart_all, watch_others] {
-        let mut net = start(&[3], None);
+        let mut net = start(&[3]);
         let execution = watch(&mut net);
         net.ask(id(3), set("k", "7"));
         net.ask(id(3), call("k", Operation::Delete));
@@ -936,8 +922,9 @@ fn a_watch_notices_a_key_that_came_and_went_although_its_count_is_lost() {
 /// Where the owners that a write needs are all of them, any one of them must show it.
 #[test]
 fn a_write_that_needs_every_owner_is_read_at_one_after_a_crash() {
-    let is_read = |count, level, mutation| {
-        let mut net = start(&[count], mutation);
+    marks::check!(majority_is_both_owners);
+    let is_read = |count, level| {
+        let mut net = start(&[count]);
         let request = net.ask_later(id(1), Call { write: level, ..set("a", "new") });
         while !net.has_reply(request) {
             net.run(1);
@@ -948,15 +935,14 @@ fn a_write_that_needs_every_owner_is_read_at_one_after_a_crash() {
         read == Outcome::Value(b"new".into())
     };
     for (count, level) in [(2, Level::LocalQuorum), (2, Level::Quorum), (3, Level::All)] {
-        assert!(is_read(count, level, None), "{level:?} of {count}");
+        assert!(is_read(count, level), "{level:?} of {count}");
     }
-    assert!(!is_read(2, Level::LocalQuorum, Some(Mutation::PairOnlyHolds)));
 }
 
 /// Seed 1798947362076 of `linearizable`.
 #[test]
 fn a_long_tail_is_committed_over_a_link_that_loses_some_messages() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     net.isolate(id(3));
     let mut sent_count = 0;
     net.tap = Some(Box::new(move |_, _, message| {

@@ -5,13 +5,11 @@ use std::rc::Rc;
 
 use api::{Call, Operation, Outcome};
 use causality::NodeId;
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
-fn start(node_count: u32, shard_count: u16, mutation: Option<Mutation>) -> Net {
+fn start(node_count: u32, shard_count: u16) -> Net {
     let mut net = Net::start_with(&[node_count], 1, |config| config.shard_count = shard_count);
-    net.mutate(mutation);
     net.run(10_000);
     net
 }
@@ -47,7 +45,7 @@ fn primary_and_stranger(net: &Net) -> (NodeId, NodeId) {
 #[test]
 fn an_idle_node_sends_no_more_in_a_larger_cluster() {
     let [small, large] = [(20, 8), (80, 32)].map(|(nodes, shards)| {
-        let mut net = start(nodes, shards, None);
+        let mut net = start(nodes, shards);
         // Until then the founders pass each other's addresses on.
         net.run(20_000);
         idle_count(&mut net)
@@ -57,7 +55,7 @@ fn an_idle_node_sends_no_more_in_a_larger_cluster() {
 
 #[test]
 fn a_node_stops_watching_the_primary_that_it_has_called() {
-    let mut net = start(12, 1, None);
+    let mut net = start(12, 1);
     let before = idle_count(&mut net);
     for node in 1..=12 {
         assert_eq!(net.ask(id(node), increment()), Outcome::Integer(node.into()));
@@ -69,33 +67,30 @@ fn a_node_stops_watching_the_primary_that_it_has_called() {
 
 #[test]
 fn a_stranger_calls_the_primary_at_once_and_follows_a_failover() {
-    let scene = |mutation| {
-        let mut net = start(12, 1, mutation);
-        let (primary, stranger) = primary_and_stranger(&net);
-        let mut is_direct = true;
-        for sum in 1..=20 {
-            // Before some calls, the pause is longer than a watch.
-            for _ in 0..if sum % 10 == 1 { 200 } else { 3 } {
-                net.run(100);
-                is_direct &= net.nodes[&stranger].shards_without_primary(net.instant(), &[]) == 0;
-            }
-            let count = net.forwards_sent_to(primary);
-            let asked = net.now;
-            is_direct &= net.ask(stranger, increment()) == Outcome::Integer(sum)
-                && net.forwards_sent_to(primary) == count + 1
-                && net.now.0 < asked.0 + 50;
+    let mut net = start(12, 1);
+    let (primary, stranger) = primary_and_stranger(&net);
+    let mut is_direct = true;
+    for sum in 1..=20 {
+        // Before some calls, the pause is longer than a watch.
+        for _ in 0..if sum % 10 == 1 { 200 } else { 3 } {
+            net.run(100);
+            is_direct &= net.nodes[&stranger].shards_without_primary(net.instant(), &[]) == 0;
         }
-        net.freeze(primary);
-        net.run(2_000);
-        is_direct && net.ask(stranger, increment()) == Outcome::Integer(21)
-    };
-    assert!(scene(None));
-    assert!(!scene(Some(Mutation::UnwatchedTakenForSilent)));
+        let count = net.forwards_sent_to(primary);
+        let asked = net.now;
+        is_direct &= net.ask(stranger, increment()) == Outcome::Integer(sum)
+            && net.forwards_sent_to(primary) == count + 1
+            && net.now.0 < asked.0 + 50;
+    }
+    net.freeze(primary);
+    net.run(2_000);
+    assert!(is_direct);
+    assert_eq!(net.ask(stranger, increment()), Outcome::Integer(21));
 }
 
 #[test]
 fn a_stranger_that_has_missed_a_failover_finds_the_next_primary() {
-    let mut net = start(12, 1, None);
+    let mut net = start(12, 1);
     let (primary, stranger) = primary_and_stranger(&net);
     for owner in owners(&net) {
         net.drop_between(stranger, owner);
@@ -111,15 +106,12 @@ fn a_stranger_that_has_missed_a_failover_finds_the_next_primary() {
 
 #[test]
 fn a_node_that_calls_a_primary_notices_its_silence_without_gossip() {
-    let scene = |mutation| {
-        let mut net = start(12, 1, mutation);
-        let (primary, stranger) = primary_and_stranger(&net);
-        assert_eq!(net.ask(stranger, increment()), Outcome::Integer(1));
-        // Gossip reaches the primary through others, and never suspects it.
-        net.drop_between(stranger, primary);
-        net.run(1_500);
-        net.ask(stranger, increment()) == Outcome::Integer(2)
-    };
-    assert!(scene(None));
-    assert!(!scene(Some(Mutation::PrimaryUnwatched)));
+    marks::check!(primary_followed_by_caller);
+    let mut net = start(12, 1);
+    let (primary, stranger) = primary_and_stranger(&net);
+    assert_eq!(net.ask(stranger, increment()), Outcome::Integer(1));
+    // Gossip reaches the primary through others, and never suspects it.
+    net.drop_between(stranger, primary);
+    net.run(1_500);
+    assert_eq!(net.ask(stranger, increment()), Outcome::Integer(2));
 }

@@ -6,7 +6,6 @@ use api::{
     Call, CallError, Level, Lifetime, Operation, Outcome, SealedContext, SetCondition, Siblings,
     StringOperation,
 };
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -64,17 +63,15 @@ fn heal_and_converge(net: &mut Net) {
 }
 
 /// A client reads two of three siblings and overwrites them.
-pub fn unread_siblings_survive(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn unread_siblings_survive(seed: u64) -> Result<(), String> {
     let mut net = partitioned(seed);
-    net.mutate(mutation);
     net.rejoin(id(1), id(2));
     net.run(3_000);
     let shown = siblings(&mut net, 1);
     assert_eq!(shown.versions.len(), 2, "seed {seed}");
     heal_and_converge(&mut net);
     let done = net.ask(id(2), at_one(resolve(Some("merged"), &shown.context)));
-    // The mutation makes it a plain write, which returns no context.
-    assert_matches!(done, Outcome::Value(_) | Outcome::Done);
+    assert_matches!(done, Outcome::Value(_));
     heal_and_converge(&mut net);
     for node in 1..=3 {
         let values = values(&mut net, node);

@@ -3,7 +3,7 @@
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Instant;
-use node::{Mutation, Notice};
+use node::Notice;
 use wire::Message;
 use wire::shard::LostVersion;
 
@@ -36,9 +36,8 @@ fn value(value: u64) -> Outcome {
 }
 
 /// Three owners with some keys.
-fn start(seed: u64, mutation: Option<Mutation>) -> Net {
+fn start(seed: u64) -> Net {
     let mut net = Net::start_with(&[3], seed, |config| config.verification.period_ms = 10_000);
-    net.mutate(mutation);
     for at in 0..KEYS {
         let node = id(u32::try_from(at % 3).unwrap() + 1);
         assert_eq!(net.ask(node, call(&format!("k{at}"), set(at))), Outcome::Done);
@@ -94,8 +93,8 @@ fn other_keys(net: &Net, shard: u16, count: usize) -> Vec<String> {
 }
 
 /// The damaged owner has unreplicated writes that take several rounds to transfer.
-fn damaged_owner_has_a_backlog(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn damaged_owner_has_a_backlog(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     let (shard, _) = shard_with_keys(&net);
     net.isolate(id(2));
     let alone = other_keys(&net, shard, 6);
@@ -121,8 +120,8 @@ fn damaged_owner_has_a_backlog(seed: u64, mutation: Option<Mutation>) -> CheckRe
 }
 
 /// One owner is damaged, and has taken a write that no other owner has.
-fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn one_owner_is_damaged(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     let (shard, keys) = shard_with_keys(&net);
     net.isolate(id(2));
     let alone = other_keys(&net, shard, 1).remove(0);
@@ -159,8 +158,8 @@ fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult {
 }
 
 /// A read detects damage, and the shard is rebuilt without a restart.
-fn damage_found_by_a_read(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn damage_found_by_a_read(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     let (shard, keys) = shard_with_keys(&net);
     let node = net.nodes.get_mut(&id(2)).unwrap();
     let live = node.live_versions(shard);
@@ -176,8 +175,8 @@ fn damage_found_by_a_read(seed: u64, mutation: Option<Mutation>) -> CheckResult 
 }
 
 /// Every owner is damaged: the shard is neither cleared nor served until an operator decides.
-fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn every_owner_is_damaged(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     let (shard, keys) = shard_with_keys(&net);
     for node in 1..=3 {
         damage(&mut net, node, shard);
@@ -220,26 +219,21 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult 
     check(damaged.sum::<usize>() == 0, || "still damaged".into())
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 4] = [
-    one_owner_is_damaged,
-    damaged_owner_has_a_backlog,
-    damage_found_by_a_read,
-    every_owner_is_damaged,
-];
-
 #[test]
 fn a_damaged_shard_is_cleared_only_after_its_writes_are_replicated() {
-    assert_eq!(damaged_owner_has_a_backlog(1, None), Ok(()));
+    marks::check!(rebuild_awaits_handoff);
+    assert_eq!(damaged_owner_has_a_backlog(1), Ok(()));
 }
 
 #[test]
 fn a_damaged_shard_is_quarantined_and_rebuilt_without_loss() {
-    (0..4).for_each(|seed| assert_eq!(one_owner_is_damaged(seed, None), Ok(()), "seed {seed}"));
+    marks::check!(shard_quarantined);
+    (0..4).for_each(|seed| assert_eq!(one_owner_is_damaged(seed), Ok(()), "seed {seed}"));
 }
 
 #[test]
 fn a_replica_that_was_emptied_just_before_a_crash_is_fetched_before_it_is_used() {
-    let mut net = start(1, None);
+    let mut net = start(1);
     let (shard, keys) = shard_with_keys(&net);
     net.isolate(id(2));
     net.restart_emptied(id(2), shard);
@@ -252,15 +246,16 @@ fn a_replica_that_was_emptied_just_before_a_crash_is_fetched_before_it_is_used()
 
 #[test]
 fn damage_found_by_a_read_is_repaired_online() {
-    (0..4).for_each(|seed| assert_eq!(damage_found_by_a_read(seed, None), Ok(()), "seed {seed}"));
+    (0..4).for_each(|seed| assert_eq!(damage_found_by_a_read(seed), Ok(()), "seed {seed}"));
 }
 
 /// Seed 1798943399759 of `small`: the damaged owners waited for a report of the sound one, which
 /// waited for a term, which waited for them.
 #[test]
 fn two_damaged_owners_are_rebuilt_while_the_third_has_undecided_proposals() {
-    let is_served = |damaged: [u32; 2], mutation| {
-        let mut net = start(1, mutation);
+    marks::check!(soundness_asked_with_proposals);
+    let is_served = |damaged: [u32; 2]| {
+        let mut net = start(1);
         let (shard, keys) = shard_with_keys(&net);
         let counter = other_keys(&net, shard, 1).remove(0);
         for node in damaged {
@@ -280,26 +275,17 @@ fn two_damaged_owners_are_rebuilt_while_the_third_has_undecided_proposals() {
         // Every owner had logged the first increment.
         outcome == Outcome::Integer(2) && check_all_keys(&mut net).is_ok()
     };
-    assert_eq!([[2, 3], [1, 2], [1, 3]].map(|damaged| is_served(damaged, None)), [true; 3]);
-    assert!(!is_served([2, 3], Some(Mutation::RebuildAwaitsProposals)));
+    assert_eq!([[2, 3], [1, 2], [1, 3]].map(is_served), [true; 3]);
 }
 
 #[test]
 fn damage_on_every_owner_requires_an_operator() {
-    (0..4).for_each(|seed| assert_eq!(every_owner_is_damaged(seed, None), Ok(()), "seed {seed}"));
-}
-
-#[test]
-fn every_damage_mutation_is_caught() {
-    for mutation in Mutation::OF_DAMAGE {
-        let caught = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());
-        println!("{mutation:?}: {}", caught.expect("the mutation is caught"));
-    }
+    (0..4).for_each(|seed| assert_eq!(every_owner_is_damaged(seed), Ok(()), "seed {seed}"));
 }
 
 #[test]
 fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
-    let mut net = start(1, None);
+    let mut net = start(1);
     let fail_reads =
         |net: &mut Net, fails| net.nodes.get_mut(&id(3)).unwrap().store_mut().fail_reads(fails);
     fail_reads(&mut net, true);

@@ -2,16 +2,14 @@
 
 use api::{Call, JsonAction, JsonOperator, Operation, Outcome, SetCondition, StringOperation};
 use cells::Family;
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
 const PERIOD_MS: u64 = 10_000;
 
-fn start(datacenters: &[u32], mutation: Option<Mutation>) -> Net {
+fn start(datacenters: &[u32]) -> Net {
     let mut net =
         Net::start_with(datacenters, 1, |config| config.verification.period_ms = PERIOD_MS);
-    net.mutate(mutation);
     net.run(2_000);
     net
 }
@@ -37,7 +35,7 @@ fn versions_count(net: &Net) -> u64 {
 
 #[test]
 fn dropped_edits_wait_for_every_owner_and_then_leave_nothing() {
-    let mut net = start(&[1, 1, 1], None);
+    let mut net = start(&[1, 1, 1]);
     let document = r#"{"n":1,"o":{"a":2}}"#;
     net.ask(id(1), set("replaced", "$", document));
     let of_one_document = versions_count(&net);
@@ -82,18 +80,16 @@ fn lose_while_cut_off(net: &mut Net, family: Family) {
 
 #[test]
 fn the_contents_of_a_lost_root_are_not_swept() {
-    let shown = |mutation| {
-        let mut net = start(&[1, 1], mutation);
-        net.ask(id(1), set("k", "$", "[1,2]"));
-        lose_while_cut_off(&mut net, Family::JsonRoot);
-        get(&mut net, "k")
-    };
-    assert_eq!([None, Some(Mutation::DocumentsSweptUnverified)].map(shown), ["[1,2]", "[]"]);
+    marks::check!(sweep_awaits_verification);
+    let mut net = start(&[1, 1]);
+    net.ask(id(1), set("k", "$", "[1,2]"));
+    lose_while_cut_off(&mut net, Family::JsonRoot);
+    assert_eq!(get(&mut net, "k"), "[1,2]");
 }
 
 #[test]
 fn failovers_add_no_sum_to_a_number() {
-    let mut net = crate::commits::start(&[3], None);
+    let mut net = crate::commits::start(&[3]);
     net.ask(id(1), set("k", "$", "0"));
     net.ask(id(1), increment("k", "$"));
     let before = versions_count(&net);
@@ -111,7 +107,7 @@ fn edit_string(offset: u64) -> Call {
 
 #[test]
 fn the_patches_of_a_deleted_string_leave_nothing() {
-    let mut net = start(&[1, 1], None);
+    let mut net = start(&[1, 1]);
     net.ask(id(1), edit_string(20_000));
     net.run(1_000);
     net.isolate(id(2));
@@ -127,13 +123,13 @@ fn the_patches_of_a_deleted_string_leave_nothing() {
 
 #[test]
 fn the_patches_of_a_lost_string_are_not_swept() {
-    let length = |mutation| {
-        let mut net = start(&[1, 1], mutation);
-        net.ask(id(1), edit_string(19_999));
-        net.ask(id(1), edit_string(20_000));
-        lose_while_cut_off(&mut net, Family::Register);
-        net.ask(id(1), call("k", Operation::String(StringOperation::Length)))
-    };
-    let lengths = [None, Some(Mutation::DocumentsSweptUnverified)].map(length);
-    assert_eq!(lengths, [20_001, 20_000].map(Outcome::Integer));
+    marks::check!(sweep_awaits_verification);
+    let mut net = start(&[1, 1]);
+    net.ask(id(1), edit_string(19_999));
+    net.ask(id(1), edit_string(20_000));
+    lose_while_cut_off(&mut net, Family::Register);
+    assert_eq!(
+        net.ask(id(1), call("k", Operation::String(StringOperation::Length))),
+        Outcome::Integer(20_001)
+    );
 }

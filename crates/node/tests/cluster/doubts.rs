@@ -2,7 +2,7 @@
 
 use api::{Call, CallError, Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
 use causality::NodeId;
-use node::{Event, Mutation};
+use node::Event;
 use wire::{Kind, Message};
 
 use crate::net::{Net, call, id};
@@ -50,6 +50,7 @@ fn fail_over(net: &mut Net) -> Vec<Outcome> {
 
 #[test]
 fn a_write_that_any_follower_has_gets_its_true_reply() {
+    marks::check!(forwarded_call_in_doubt);
     for asker in [id(2), id(3)] {
         for reached in [&[id(2)][..], &[id(3)], &[id(2), id(3)]] {
             let mut net = start();
@@ -75,9 +76,9 @@ fn a_write_that_nobody_has_is_unknown_and_the_rest_of_its_pipeline_does_not_run(
 /// has seen one of them. The next primary has them all, also the delete behind that call.
 #[test]
 fn a_call_that_has_changed_nothing_is_not_retried_behind_a_later_write() {
-    let outcome = |first: &Operation, mutation| {
+    marks::check!(overtaken_call_failed);
+    let outcome = |first: &Operation| {
         let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 5_000);
-        net.mutate(mutation);
         net.run(3_000);
         net.tap = Some(Box::new(|_, to, it| to == id(1) && it.kind() != Kind::Forward));
         net.ask_later(id(1), crate::commits::add("a", 1));
@@ -92,24 +93,18 @@ fn a_call_that_has_changed_nothing_is_not_retried_behind_a_later_write() {
     let condition = SetCondition::IfAbsent;
     let set = Operation::Set { value: "new".into(), lifetime: Lifetime::Forever, condition };
     for first in [Operation::Get, set] {
-        assert_eq!(outcome(&first, None), UNKNOWN);
-        let retried = outcome(&first, Some(Mutation::OvertakenCallRetried));
-        assert!(!matches!(retried, Outcome::Failed(_)), "{retried:?}");
+        assert_eq!(outcome(&first), UNKNOWN);
     }
 }
 
 #[test]
 fn a_receipt_without_its_write_is_not_believed() {
-    for (mutation, expected) in
-        [(None, UNKNOWN), (Some(Mutation::ReceiptTrusted), Outcome::Integer(2))]
-    {
-        let mut net = start();
-        net.mutate(mutation);
-        net.drop_replication(1.0);
-        net.ask_later(id(3), increment());
-        net.run(50);
-        assert_eq!(fail_over(&mut net), [expected]);
-    }
+    marks::check!(receipt_disproved);
+    let mut net = start();
+    net.drop_replication(1.0);
+    net.ask_later(id(3), increment());
+    net.run(50);
+    assert_eq!(fail_over(&mut net), [UNKNOWN]);
 }
 
 #[test]

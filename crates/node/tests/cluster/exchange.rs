@@ -1,7 +1,7 @@
 //! The exchange under load and when idle: duplicates, cost per round, and time to repair.
 
 use api::{CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
-use node::{ExchangeCounts, Mutation};
+use node::ExchangeCounts;
 
 use crate::net::{Net, call, id, near};
 
@@ -191,17 +191,13 @@ fn a_quorum_waits_for_a_required_owner_to_finish_its_snapshot_sync() {
 }
 
 /// On a long link, a node without data copies shards of several pages each.
-pub fn a_small_snapshot_is_asked_for_at_once(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn a_small_snapshot_is_asked_for_at_once(seed: u64) -> Result<(), String> {
     let mut net = Net::start_without_elections(&[3], seed, |config| {
         config.shard_count = 64;
         config.coordination.spreads_primaries = false;
         config.coordination.ops_given_max = 0;
         config.coordination.page_size = 96;
     });
-    net.mutate(mutation);
     net.isolate(id(3));
     for round in 0..5 {
         for key in (0..600).map(|number| format!("k{number}")) {
@@ -221,16 +217,13 @@ pub fn a_small_snapshot_is_asked_for_at_once(
 }
 
 /// On a long link without a queue, a node copies some shards whole and then compares the others.
-pub fn comparing_pages_leaves_the_window_open(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn comparing_pages_leaves_the_window_open(seed: u64) -> Result<(), String> {
+    marks::check!(compared_page_timed_anew);
     let mut net = Net::start_without_elections(&[3], seed, |config| {
         config.shard_count = 64;
         config.coordination.spreads_primaries = false;
         config.coordination.ops_given_max = 0;
     });
-    net.mutate(mutation);
     let write = |net: &mut Net, first_shard: u16, rounds_count: u64| {
         for round in 0..rounds_count {
             for key in (0..400).map(|number| format!("k{number}")) {

@@ -2,7 +2,6 @@
 
 use api::{Call, Level, Operation, Outcome};
 use causality::NodeId;
-use node::Mutation;
 
 use crate::net::{Net, near};
 
@@ -13,9 +12,8 @@ fn at_one(operation: Operation) -> Call {
 }
 
 /// Returns a cluster, a non-owner of the key that has latency samples, and the owners.
-fn warm(seed: u64, mutation: Option<Mutation>) -> (Net, NodeId, Vec<NodeId>) {
+fn warm(seed: u64) -> (Net, NodeId, Vec<NodeId>) {
     let mut net = Net::start(&[6], seed);
-    net.mutate(mutation);
     net.run(2_000);
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
@@ -32,7 +30,7 @@ fn hedges(net: &Net, node: NodeId) -> node::HedgeCounts {
 #[test]
 fn a_read_does_not_wait_for_a_frozen_owner() {
     for seed in 0..6 {
-        let (mut net, other, owners) = warm(seed, None);
+        let (mut net, other, owners) = warm(seed);
         let before = hedges(&net, other);
         net.freeze(owners[0]);
         for _ in 0..6 {
@@ -50,7 +48,7 @@ fn a_read_does_not_wait_for_a_frozen_owner() {
 #[test]
 fn no_read_fails_for_one_frozen_owner() {
     for is_warm in [false, true] {
-        let (mut net, other, owners) = warm(1, None);
+        let (mut net, other, owners) = warm(1);
         if !is_warm {
             net.run(25_000);
         }
@@ -65,7 +63,7 @@ fn no_read_fails_for_one_frozen_owner() {
 #[test]
 fn few_writes_wait_for_a_frozen_owner() {
     for seed in 0..6 {
-        let (mut net, other, owners) = warm(seed, None);
+        let (mut net, other, owners) = warm(seed);
         net.freeze(owners[0]);
         let mut waited = 0;
         for _ in 0..30 {
@@ -85,7 +83,7 @@ fn few_writes_wait_for_a_frozen_owner() {
 
 #[test]
 fn at_most_five_percent_of_reads_are_hedged() {
-    let (net, other, _) = warm(1, None);
+    let (net, other, _) = warm(1);
     let asked = hedges(&net, other).asked;
     assert!(asked * 20 <= 150, "{asked} of 150");
 }
@@ -116,8 +114,8 @@ fn calls_avoid_a_slow_owner_until_it_recovers() {
 }
 
 /// The owner that executes a write freezes for a while.
-pub fn a_slow_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let (mut net, other, owners) = warm(seed, mutation);
+pub fn a_slow_write_runs_once(seed: u64) -> Result<(), String> {
+    let (mut net, other, owners) = warm(seed);
     let slow = owners[usize::try_from(seed % 3).unwrap()];
     net.freeze(slow);
     for _ in 0..3 {
@@ -132,8 +130,9 @@ pub fn a_slow_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<(
 }
 
 /// The owners stay frozen until the call has timed out.
-pub fn a_timed_out_call_is_not_run(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let (mut net, other, owners) = warm(seed, mutation);
+pub fn a_timed_out_call_is_not_run(seed: u64) -> Result<(), String> {
+    marks::check!(request_expired_in_queue);
+    let (mut net, other, owners) = warm(seed);
     owners.iter().for_each(|owner| net.freeze(*owner));
     let outcome = net.ask(other, at_one(Operation::Increment { by: 1 }));
     if outcome != Outcome::Failed(api::CallError::Unanswered) {

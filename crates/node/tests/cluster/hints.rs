@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Incarnation, NodeId};
-use node::{Config, HandoffStatus, HintCounts, Mutation, QuorumMode};
+use node::{Config, HandoffStatus, HintCounts, QuorumMode};
 use storage::MemoryStore;
 
 use crate::net::{Net, call, id, near};
@@ -227,12 +227,8 @@ fn a_fallback_write_does_not_expire_until_an_owner_has_it() {
 
 /// Only a fallback node and one owner have a write. The owner dies just before the hint expires,
 /// and returns without its disk.
-pub fn a_hint_outlives_an_owner_that_dies(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn a_hint_outlives_an_owner_that_dies(seed: u64) -> Result<(), String> {
     let mut net = Net::start_with(&[6], seed, short_hint_ttl);
-    net.mutate(mutation);
     let (owners, others) = split(&net, "k");
     owners.iter().for_each(|owner| net.isolate(*owner));
     assert_eq!(net.ask(others[0], at(Level::Any, "k", set("v"))), Outcome::Done);

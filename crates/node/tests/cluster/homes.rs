@@ -8,7 +8,7 @@ use api::bounded::BoundedOperation;
 use api::{Away, Call, CallError, Home, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
-use node::{Event, HomeError, Mutation, Outbox, RunTime};
+use node::{Event, HomeError, Outbox, RunTime};
 use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id, near};
@@ -61,95 +61,74 @@ fn only_the_home_runs_a_transaction_that_also_uses_a_keyspace_without_one() {
 
 #[test]
 fn an_answer_from_the_home_waits_for_a_majority_that_has_its_causes() {
-    let is_answered = |mutation| {
-        let mut net = start(&[1, 3], 1, false);
-        net.mutate(mutation);
-        let (now, shard) = (net.instant(), net.shard_of("k"));
-        let primary = net.nodes[&id(2)].primary_of(now, shard).unwrap();
-        let followers = || (2..=4).map(id).filter(|node| *node != primary);
-        followers().for_each(|node| net.starve(node, true));
-        net.ask(id(1), set("k", "job", Lifetime::Forever));
-        let request = net.ask_later(primary, call("k", Operation::Get));
-        net.run(200);
-        let is_answered = net.has_reply(request);
-        followers().for_each(|node| net.starve(node, false));
-        net.run(1_000);
-        assert!(net.has_reply(request));
-        is_answered
-    };
-    assert!(!is_answered(None));
-    assert!(is_answered(Some(Mutation::HomeAnswerUnconfirmed)));
+    marks::check!(home_answer_awaits_majority);
+    let mut net = start(&[1, 3], 1, false);
+    let (now, shard) = (net.instant(), net.shard_of("k"));
+    let primary = net.nodes[&id(2)].primary_of(now, shard).unwrap();
+    let followers = || (2..=4).map(id).filter(|node| *node != primary);
+    followers().for_each(|node| net.starve(node, true));
+    net.ask(id(1), set("k", "job", Lifetime::Forever));
+    let request = net.ask_later(primary, call("k", Operation::Get));
+    net.run(200);
+    let is_answered = net.has_reply(request);
+    followers().for_each(|node| net.starve(node, false));
+    net.run(1_000);
+    assert!(net.has_reply(request));
+    assert!(!is_answered);
 }
 
 #[test]
 fn a_new_home_answers_only_when_it_has_the_writes_of_the_old_one() {
-    let is_stale = |mutation| {
-        let mut net = start(&[1, 1], 1, false);
-        net.mutate(mutation);
-        net.tap =
-            Some(Box::new(|_, _, message| message.ops().any(|(_, op)| op.cell.key.key == b"k")));
-        net.ask(id(1), set("k", "job", Lifetime::Forever));
-        let datacenter = net.datacenter_of(id(2));
-        let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
-        let now = net.instant();
-        net.nodes.get_mut(&id(1)).unwrap().change_home(now, KEYSPACE, Some(home), false).unwrap();
-        net.event(id(1), Event::Woken);
-        net.run(5_000);
-        let early = get(&mut net, id(2));
-        net.tap = None;
-        net.run(10_000);
-        assert_eq!(get(&mut net, id(2)), Outcome::Value("job".into()));
-        early == Outcome::Nothing
-    };
-    assert!(!is_stale(None));
-    assert!(is_stale(Some(Mutation::HomeNotCaughtUp)));
+    let mut net = start(&[1, 1], 1, false);
+    net.tap = Some(Box::new(|_, _, message| message.ops().any(|(_, op)| op.cell.key.key == b"k")));
+    net.ask(id(1), set("k", "job", Lifetime::Forever));
+    let datacenter = net.datacenter_of(id(2));
+    let home = Home { datacenter, away: Away::Refuse, is_linearizable: false };
+    let now = net.instant();
+    net.nodes.get_mut(&id(1)).unwrap().change_home(now, KEYSPACE, Some(home), false).unwrap();
+    net.event(id(1), Event::Woken);
+    net.run(5_000);
+    let early = get(&mut net, id(2));
+    net.tap = None;
+    net.run(10_000);
+    assert_eq!(get(&mut net, id(2)), Outcome::Value("job".into()));
+    assert_ne!(early, Outcome::Nothing);
 }
 
 #[test]
 fn a_job_does_not_reach_its_home_before_its_data() {
-    let is_early = |mutation| {
-        let mut net = start(&[1, 1], 1, false);
-        net.mutate(mutation);
-        net.starve(id(1), true);
-        let data = |call| Call { keyspace: Keyspace(2), ..call };
-        net.ask_later(id(2), data(set("k", "data", Lifetime::Forever)));
-        net.ask_later(id(2), set("k", "job", Lifetime::Forever));
-        net.run(200);
-        assert_eq!(net.ask(id(1), data(call("k", Operation::Get))), Outcome::Nothing);
-        get(&mut net, id(1)) != Outcome::Nothing
-    };
-    assert!(!is_early(None));
-    assert!(is_early(Some(Mutation::HomeCallEarly)));
+    marks::check!(home_call_awaits_causes);
+    let mut net = start(&[1, 1], 1, false);
+    net.starve(id(1), true);
+    let data = |call| Call { keyspace: Keyspace(2), ..call };
+    net.ask_later(id(2), data(set("k", "data", Lifetime::Forever)));
+    net.ask_later(id(2), set("k", "job", Lifetime::Forever));
+    net.run(200);
+    assert_eq!(net.ask(id(1), data(call("k", Operation::Get))), Outcome::Nothing);
+    assert_eq!(get(&mut net, id(1)), Outcome::Nothing);
 }
 
 #[test]
 fn a_client_finds_what_its_home_has_answered_in_its_own_datacenter() {
-    let is_stale = |mutation| {
-        let mut net = start(&[1, 1], 1, false);
-        net.mutate(mutation);
-        net.starve(id(2), true);
-        let request = net.ask_later(id(2), set("k", "v", Lifetime::Forever));
-        net.run(200);
-        net.has_reply(request) && net.ask(id(2), near("k", Operation::Get)) == Outcome::Nothing
-    };
-    assert!(!is_stale(None));
-    assert!(is_stale(Some(Mutation::HomeAnswerEarly)));
+    marks::check!(home_arrival_awaits_causes);
+    let mut net = start(&[1, 1], 1, false);
+    net.starve(id(2), true);
+    let request = net.ask_later(id(2), set("k", "v", Lifetime::Forever));
+    net.run(200);
+    assert!(
+        !(net.has_reply(request) && net.ask(id(2), near("k", Operation::Get)) == Outcome::Nothing)
+    );
 }
 
 #[test]
 fn a_leader_that_is_cut_off_answers_no_read() {
-    let is_stale = |mutation| {
-        let mut net = start(&[1, 1, 1], 1, true);
-        net.ask(id(1), set("k", "old", Lifetime::Forever));
-        net.run(100);
-        net.mutate(mutation);
-        [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
-        net.run(2_000);
-        assert_eq!(net.ask(id(2), set("k", "new", Lifetime::Forever)), Outcome::Done);
-        get(&mut net, id(1)) == Outcome::Value("old".into())
-    };
-    assert!(!is_stale(None));
-    assert!(is_stale(Some(Mutation::AgreedReadUnchecked)));
+    let mut net = start(&[1, 1, 1], 1, true);
+    net.ask(id(1), set("k", "old", Lifetime::Forever));
+    net.run(100);
+    [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
+    net.run(2_000);
+    assert_eq!(net.ask(id(2), set("k", "new", Lifetime::Forever)), Outcome::Done);
+    assert_ne!(get(&mut net, id(1)), Outcome::Value("old".into()));
 }
 
 #[test]
@@ -198,30 +177,24 @@ fn a_write_takes_two_round_trips_and_a_read_one() {
 
 #[test]
 fn an_owner_flushes_what_it_agrees_to() {
-    let flushes_count = |mutation| {
-        let mut net = start(&[1, 1, 1], 1, true);
-        net.mutate(mutation);
-        let count =
-            |net: &mut Net| net.nodes.get_mut(&id(2)).unwrap().store_mut().required_flushes_count();
-        let before = count(&mut net);
-        net.ask(id(1), set("k", "v", Lifetime::Forever));
-        net.run(100);
-        count(&mut net) - before
-    };
-    assert_eq!(flushes_count(None), 2, "the record, and the decided operation");
-    assert_eq!(flushes_count(Some(Mutation::AgreementUnflushed)), 0);
+    marks::check!(agreement_record_flushed);
+    let mut net = start(&[1, 1, 1], 1, true);
+    let count =
+        |net: &mut Net| net.nodes.get_mut(&id(2)).unwrap().store_mut().required_flushes_count();
+    let before = count(&mut net);
+    net.ask(id(1), set("k", "v", Lifetime::Forever));
+    net.run(100);
+    assert_eq!(count(&mut net) - before, 2, "the record, and the decided operation");
 }
 
 #[test]
 fn a_batch_is_checked_only_when_a_majority_has_it() {
-    let outcome = |mutation| {
-        let mut net = start(&[1, 1, 1], 1, true);
-        net.mutate(mutation);
-        [2, 3].into_iter().for_each(|node| net.starve(id(node), true));
-        net.ask(id(1), set("k", "v", Lifetime::Forever))
-    };
-    assert_eq!(outcome(None), Outcome::Failed(CallError::Unanswered));
-    assert_eq!(outcome(Some(Mutation::CheckOverlapsWrite)), Outcome::Done);
+    let mut net = start(&[1, 1, 1], 1, true);
+    [2, 3].into_iter().for_each(|node| net.starve(id(node), true));
+    assert_eq!(
+        net.ask(id(1), set("k", "v", Lifetime::Forever)),
+        Outcome::Failed(CallError::Unanswered)
+    );
 }
 
 /// Loses the operations of decided batches.
@@ -236,9 +209,8 @@ fn deliver_only_records(net: &mut Net) {
 }
 
 /// Reads a counter after its leader is lost, whose last increments are only in the records.
-fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Outcome {
+fn count_after_takeover(increments_count: i64) -> Outcome {
     let mut net = start(&[1, 1, 1], 1, true);
-    net.mutate(mutation);
     deliver_only_records(&mut net);
     for count in 1..=increments_count {
         let outcome = net.ask(id(1), call("k", Operation::Increment { by: 1 }));
@@ -251,39 +223,32 @@ fn count_after_takeover(increments_count: i64, mutation: Option<Mutation>) -> Ou
 
 #[test]
 fn a_new_leader_answers_no_read_before_it_has_decided_what_it_found() {
-    assert_eq!(count_after_takeover(1, None), Outcome::Value("1".into()));
-    assert_eq!(count_after_takeover(1, Some(Mutation::ReadBeforeTakeover)), Outcome::Nothing);
+    marks::check!(batch_inherited);
+    assert_eq!(count_after_takeover(1), Outcome::Value("1".into()));
 }
 
 #[test]
 fn a_batch_stays_in_the_record_until_a_majority_has_its_operations() {
-    assert_eq!(count_after_takeover(2, None), Outcome::Value("2".into()));
-    let lost = count_after_takeover(2, Some(Mutation::BatchForgottenEarly));
-    assert_matches!(lost, Outcome::Failed(_));
+    marks::check!(unconfirmed_batch_proposed_again);
+    assert_eq!(count_after_takeover(2), Outcome::Value("2".into()));
 }
 
 /// Node 1 proposes three operations to nobody. Node 2 has one decided in their place, and dies.
 #[test]
 fn a_proposal_that_was_never_decided_yields_to_a_later_one() {
-    let count = |mutation| {
-        let mut net = start(&[1, 1, 1], 1, true);
-        net.mutate(mutation);
-        [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
-        let fields = ["a", "b", "c"].map(|name| (name.into(), Vec::new())).into();
-        net.ask_later(id(1), call("k", Operation::MapSet { fields }));
-        net.run(4_000);
-        deliver_only_records(&mut net);
-        assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1));
-        net.kill(id(2));
-        net.tap = None;
-        net.stop_dropping();
-        net.run(5_000);
-        get(&mut net, id(1))
-    };
-    assert_eq!(count(None), Outcome::Value("1".into()));
-    assert_eq!(count(Some(Mutation::LongestProposalWins)), Outcome::Failed(CallError::WrongType));
-    // Node 1 then has operations that the order does not, and can never lead again.
-    assert_eq!(count(Some(Mutation::AppliedUndecided)), Outcome::Failed(CallError::NoMajority));
+    marks::check!(batch_inherited);
+    let mut net = start(&[1, 1, 1], 1, true);
+    [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
+    let fields = ["a", "b", "c"].map(|name| (name.into(), Vec::new())).into();
+    net.ask_later(id(1), call("k", Operation::MapSet { fields }));
+    net.run(4_000);
+    deliver_only_records(&mut net);
+    assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1));
+    net.kill(id(2));
+    net.tap = None;
+    net.stop_dropping();
+    net.run(5_000);
+    assert_eq!(get(&mut net, id(1)), Outcome::Value("1".into()));
 }
 
 /// Makes an answer to a probe say that its sender would follow the requester.
@@ -333,36 +298,31 @@ fn two_leaders_give_no_number_twice() {
 /// increment decided, answers it, and dies before its operation is sent.
 #[test]
 fn a_new_leader_writes_its_promise_before_it_reads() {
-    let next_number = |mutation| {
-        let mut net = start(&[1, 1, 1], 1, true);
-        net.mutate(mutation);
-        let increment = || call("k", Operation::Increment { by: 1 });
-        assert_eq!(net.ask(id(1), increment()), Outcome::Integer(1));
-        net.tap = Some(Box::new(|_, _, message| {
-            hide_other_leaders(message);
-            false
-        }));
-        net.run(2_000);
-        let delayed = Rc::new(RefCell::new(Vec::new()));
-        let kept = Rc::clone(&delayed);
-        net.tap = Some(Box::new(move |from, _, message| {
-            hide_other_leaders(message);
-            let is_delayed = from == id(2) && message.ops().next().is_some();
-            kept.borrow_mut().extend(is_delayed.then(|| message.clone()));
-            is_delayed || message.ops().any(|(_, op)| op.cell.key.key == b"k")
-        }));
-        net.cut(id(1), id(2));
-        net.run(300);
-        assert_eq!(net.ask(id(1), increment()), Outcome::Integer(2));
-        net.kill(id(1));
-        net.tap = None;
-        for message in delayed.take() {
-            net.event(id(3), Event::Received { from: id(2), message });
-        }
-        net.ask(id(2), increment())
-    };
-    assert_eq!(next_number(None), Outcome::Integer(3));
-    assert_eq!(next_number(Some(Mutation::PromiseUnwritten)), Outcome::Integer(2));
+    let mut net = start(&[1, 1, 1], 1, true);
+    let increment = || call("k", Operation::Increment { by: 1 });
+    assert_eq!(net.ask(id(1), increment()), Outcome::Integer(1));
+    net.tap = Some(Box::new(|_, _, message| {
+        hide_other_leaders(message);
+        false
+    }));
+    net.run(2_000);
+    let delayed = Rc::new(RefCell::new(Vec::new()));
+    let kept = Rc::clone(&delayed);
+    net.tap = Some(Box::new(move |from, _, message| {
+        hide_other_leaders(message);
+        let is_delayed = from == id(2) && message.ops().next().is_some();
+        kept.borrow_mut().extend(is_delayed.then(|| message.clone()));
+        is_delayed || message.ops().any(|(_, op)| op.cell.key.key == b"k")
+    }));
+    net.cut(id(1), id(2));
+    net.run(300);
+    assert_eq!(net.ask(id(1), increment()), Outcome::Integer(2));
+    net.kill(id(1));
+    net.tap = None;
+    for message in delayed.take() {
+        net.event(id(3), Event::Received { from: id(2), message });
+    }
+    assert_eq!(net.ask(id(2), increment()), Outcome::Integer(3));
 }
 
 fn begin_move(net: &mut Net, by: u32, to: u32) -> Result<(), HomeError> {
@@ -421,42 +381,34 @@ fn a_move_does_not_wait_for_a_node_that_hangs() {
 /// The old primary still reaches the new home, but cannot learn what has become of its last write.
 #[test]
 fn a_move_does_not_wait_for_an_owner_that_holds_a_proposal() {
-    let has_moved = |mutation| {
-        let mut net = start(&[3, 1], 1, false);
-        net.mutate(mutation);
-        assert_eq!(increment(&mut net, id(4)), Outcome::Integer(1));
-        let old = net.primary_beside(id(1), "k");
-        net.ask_later(old, call("k", Operation::Increment { by: 10 }));
-        net.isolate_within_datacenter(old);
-        net.run(5_000);
-        begin_move(&mut net, 4, 4).unwrap();
-        net.run(8_000);
-        increment(&mut net, id(4)) == Outcome::Integer(2)
-    };
-    assert!(has_moved(None));
-    assert!(!has_moved(Some(Mutation::HomeAwaitsAllOwners)));
+    marks::check!(new_home_falls_back_to_quorum);
+    let mut net = start(&[3, 1], 1, false);
+    assert_eq!(increment(&mut net, id(4)), Outcome::Integer(1));
+    let old = net.primary_beside(id(1), "k");
+    net.ask_later(old, call("k", Operation::Increment { by: 10 }));
+    net.isolate_within_datacenter(old);
+    net.run(5_000);
+    begin_move(&mut net, 4, 4).unwrap();
+    net.run(8_000);
+    assert_eq!(increment(&mut net, id(4)), Outcome::Integer(2));
 }
 
 /// The old home has no primary. Its next one may commit the last write of the previous one.
 #[test]
 fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
-    let has_moved_early = |mutation| {
-        let mut net = start(&[3, 1], 1, false);
-        net.mutate(mutation);
-        let old = net.primary_beside(id(1), "k");
-        net.ask_later(old, call("k", Operation::Increment { by: 10 }));
-        (1..=3).for_each(|node| net.isolate_within_datacenter(id(node)));
-        net.run(5_000);
-        begin_move(&mut net, 4, 4).unwrap();
-        net.run(8_000);
-        let early = increment(&mut net, id(4));
-        net.heal();
-        net.run(8_000);
-        assert_matches!(increment(&mut net, id(4)), Outcome::Integer(_));
-        matches!(early, Outcome::Integer(_))
-    };
-    assert!(!has_moved_early(None));
-    assert!(has_moved_early(Some(Mutation::StoppedWithProposal)));
+    marks::check!(home_move_awaits_proposals);
+    let mut net = start(&[3, 1], 1, false);
+    let old = net.primary_beside(id(1), "k");
+    net.ask_later(old, call("k", Operation::Increment { by: 10 }));
+    (1..=3).for_each(|node| net.isolate_within_datacenter(id(node)));
+    net.run(5_000);
+    begin_move(&mut net, 4, 4).unwrap();
+    net.run(8_000);
+    let early = increment(&mut net, id(4));
+    net.heal();
+    net.run(8_000);
+    assert_matches!(increment(&mut net, id(4)), Outcome::Integer(_));
+    assert!(!matches!(early, Outcome::Integer(_)));
 }
 
 #[test]
@@ -489,86 +441,65 @@ fn has_two_orders(net: &mut Net, old: NodeId) -> bool {
 /// The old primary is cut off from one follower, keeps its lease by the other, and hears no news.
 #[test]
 fn a_primary_is_not_left_out_of_a_move_while_it_has_its_lease() {
-    let scene = |mutation| {
-        let mut net = start(&[3, 1], 1, false);
-        net.mutate(mutation);
-        let old = net.primary_beside(id(1), "k");
-        let follower = (1..=3).find(|node| id(*node) != old).unwrap();
-        keep_ignorant(&mut net, old);
-        net.cut(old, id(follower));
-        begin_move(&mut net, follower, 4).unwrap();
-        net.run(5_000);
-        has_two_orders(&mut net, old)
-    };
-    assert!(!scene(None));
-    assert!(scene(Some(Mutation::FencedByAnyOwner)));
+    marks::check!(absent_member_delays_home_move);
+    let mut net = start(&[3, 1], 1, false);
+    let old = net.primary_beside(id(1), "k");
+    let follower = (1..=3).find(|node| id(*node) != old).unwrap();
+    keep_ignorant(&mut net, old);
+    net.cut(old, id(follower));
+    begin_move(&mut net, follower, 4).unwrap();
+    net.run(5_000);
+    assert!(!has_two_orders(&mut net, old));
 }
 
 #[test]
 fn a_node_that_has_missed_a_move_is_not_elected_before_it_has_stopped() {
-    let scene = |mutation| {
-        let mut net = start(&[3, 1], 1, false);
-        net.mutate(mutation);
-        net.isolate(id(1));
-        begin_move(&mut net, 2, 4).unwrap();
-        net.run(5_000);
-        keep_ignorant(&mut net, id(1));
-        net.heal();
-        net.run(2_000);
-        let now = net.instant();
-        net.nodes.get_mut(&id(1)).unwrap().take_over(now);
-        net.run(3_000);
-        has_two_orders(&mut net, id(1))
-    };
-    assert!(!scene(None));
-    assert!(scene(Some(Mutation::LatecomerElected)));
+    marks::check!(member_late_for_home_move);
+    let mut net = start(&[3, 1], 1, false);
+    net.isolate(id(1));
+    begin_move(&mut net, 2, 4).unwrap();
+    net.run(5_000);
+    keep_ignorant(&mut net, id(1));
+    net.heal();
+    net.run(2_000);
+    let now = net.instant();
+    net.nodes.get_mut(&id(1)).unwrap().take_over(now);
+    net.run(3_000);
+    assert!(!has_two_orders(&mut net, id(1)));
 }
 
 #[test]
 fn a_home_stays_in_reach_when_only_the_link_between_the_primaries_fails() {
-    let is_reached = |mutation| {
-        let mut net = start(&[3, 3], 1, false);
-        net.mutate(mutation);
-        net.cut(net.primary_beside(id(1), "k"), net.primary_beside(id(4), "k"));
-        net.run(5_000);
-        increment(&mut net, id(5)) == Outcome::Integer(1)
-    };
-    assert!(is_reached(None));
-    assert!(!is_reached(Some(Mutation::UnfitLeaderStays)));
+    let mut net = start(&[3, 3], 1, false);
+    net.cut(net.primary_beside(id(1), "k"), net.primary_beside(id(4), "k"));
+    net.run(5_000);
+    assert_eq!(increment(&mut net, id(5)), Outcome::Integer(1));
 }
 
 /// Nodes 1 and 2 are equally fit, and each reaches a majority.
 #[test]
 fn only_one_of_two_datacenters_leads_that_do_not_reach_each_other() {
-    let served = |mutation| {
-        let mut net = start(&[1, 1, 1, 1], 1, true);
-        net.mutate(mutation);
-        net.cut(id(1), id(2));
-        net.cut(id(3), id(4));
-        net.run(5_000);
-        let is_served = |node: &u32| matches!(increment(&mut net, id(*node)), Outcome::Integer(_));
-        (1..=4).filter(is_served).collect::<Vec<_>>()
-    };
-    assert_eq!(served(None), [1, 3, 4]);
-    assert!(served(Some(Mutation::OutvotedLeads)).contains(&2));
+    marks::check!(leader_outvoted);
+    let mut net = start(&[1, 1, 1, 1], 1, true);
+    net.cut(id(1), id(2));
+    net.cut(id(3), id(4));
+    net.run(5_000);
+    let is_served = |node: &u32| matches!(increment(&mut net, id(*node)), Outcome::Integer(_));
+    assert_eq!((1..=4).filter(is_served).collect::<Vec<_>>(), [1, 3, 4]);
 }
 
 #[test]
 fn no_write_ends_in_doubt_when_one_link_of_three_breaks() {
-    let doubts_count = |mutation| {
-        let mut net = start(&[1, 1, 1], 1, true);
-        net.mutate(mutation);
-        net.cut(id(1), id(2));
-        for round in 0..150 {
-            net.ask_later(id(1 + round % 2), call("k", Operation::Increment { by: 1 }));
-            net.run(10);
-        }
-        net.run(4_000);
-        let is_in_doubt = |it: &Outcome| matches!(it, Outcome::Failed(it) if it.is_in_doubt());
-        net.take_replies().iter().filter(|(_, outcome, _)| is_in_doubt(outcome)).count()
-    };
-    assert_eq!(doubts_count(None), 0);
-    assert!(doubts_count(Some(Mutation::OutvotedLeads)) > 0);
+    marks::check!(leader_outvoted);
+    let mut net = start(&[1, 1, 1], 1, true);
+    net.cut(id(1), id(2));
+    for round in 0..150 {
+        net.ask_later(id(1 + round % 2), call("k", Operation::Increment { by: 1 }));
+        net.run(10);
+    }
+    net.run(4_000);
+    let is_in_doubt = |it: &Outcome| matches!(it, Outcome::Failed(it) if it.is_in_doubt());
+    assert_eq!(net.take_replies().iter().filter(|(_, outcome, _)| is_in_doubt(outcome)).count(), 0);
 }
 
 /// Node 2 is restored where no peer can notice it, and decides a position again with node 3.

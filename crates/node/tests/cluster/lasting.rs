@@ -5,7 +5,6 @@ use std::assert_matches;
 use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
 use api::{Call, Outcome};
 use causality::NodeId;
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -15,17 +14,12 @@ fn primary(net: &Net) -> NodeId {
 
 #[test]
 fn a_primary_that_has_lost_the_other_datacenter_hands_over() {
-    let hands_over = |mutation| {
-        let mut net = Net::start(&[3, 1], 1);
-        net.mutate(mutation);
-        net.run(3_000);
-        let first = primary(&net);
-        net.cut(first, id(4));
-        net.run(4_000);
-        primary(&net) != first
-    };
-    assert!(hands_over(None));
-    assert!(!hands_over(Some(Mutation::UnfitLeaderStays)));
+    let mut net = Net::start(&[3, 1], 1);
+    net.run(3_000);
+    let first = primary(&net);
+    net.cut(first, id(4));
+    net.run(4_000);
+    assert_ne!(primary(&net), first);
 }
 
 #[test]
@@ -159,20 +153,15 @@ fn old_entries_of_a_stream_stay_readable_while_a_datacenter_is_away() {
 /// The second datacenter has entry 2 and says so, but its own entry 1 never gets out.
 #[test]
 fn an_entry_that_every_owner_has_is_held_back_until_their_earlier_ones_are_here() {
-    let read = |mutation| {
-        let mut net = Net::start(&[1, 1], 1);
-        net.mutate(mutation);
-        net.run(15_000);
-        net.starve(id(1), true);
-        append(&mut net, 2, 1);
-        append(&mut net, 1, 2);
-        append(&mut net, 2, 3);
-        net.run(15_000);
-        net.kill(id(2));
-        readable(&mut net)
-    };
-    assert_eq!(read(None), [0; 0]);
-    assert_eq!(read(Some(Mutation::SettledWhenStable)), [2]);
+    let mut net = Net::start(&[1, 1], 1);
+    net.run(15_000);
+    net.starve(id(1), true);
+    append(&mut net, 2, 1);
+    append(&mut net, 1, 2);
+    append(&mut net, 2, 3);
+    net.run(15_000);
+    net.kill(id(2));
+    assert_eq!(readable(&mut net), [0; 0]);
 }
 
 /// One follower gets the primary's writes only by the exchange with the other. Whether their clocks

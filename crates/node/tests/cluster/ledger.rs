@@ -2,7 +2,7 @@
 
 use api::{CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
-use node::{Introspection, LedgerReport, Mutation};
+use node::{Introspection, LedgerReport};
 
 use crate::commits;
 use crate::net::{Net, call, id};
@@ -66,16 +66,11 @@ fn check(net: &Net, seed: u64) {
 }
 
 #[test]
-fn the_unwatched_writes_mutation_is_caught() {
-    let ask = |mutation| {
-        let mut net = Net::start(&[3], 1);
-        net.mutate(mutation);
-        net.ask(id(1), call("k", set(1)));
-        let minted: u64 = ledgers(&net).iter().map(|ledger| ledger.minted).sum();
-        minted == net.nodes.keys().map(|node| truth(&net, *node).0).sum::<u64>()
-    };
-    assert!(ask(None));
-    assert!(!ask(Some(Mutation::WritesUnwatched)));
+fn every_minted_operation_is_counted() {
+    let mut net = Net::start(&[3], 1);
+    net.ask(id(1), call("k", set(1)));
+    let minted: u64 = ledgers(&net).iter().map(|ledger| ledger.minted).sum();
+    assert_eq!(minted, net.nodes.keys().map(|node| truth(&net, *node).0).sum::<u64>());
 }
 
 /// Writes at every node under message loss and changing partitions.
@@ -321,9 +316,8 @@ fn writes_are_not_counted_or_timed_again_after_a_restart() {
 }
 
 /// Node 1 writes while some nodes are cut off and all logs are too large, and then restarts.
-fn with_logs_too_large(absent: &[u32], mutation: Option<Mutation>) -> Net {
+fn with_logs_too_large(absent: &[u32]) -> Net {
     let mut net = Net::start(&[3], 1);
-    net.mutate(mutation);
     net.nodes.values_mut().for_each(|node| node.store_mut().limit_log());
     absent.iter().for_each(|node| net.isolate(id(*node)));
     (0..5).for_each(|_| write(&mut net, 1, "k"));
@@ -340,21 +334,19 @@ fn logged_count(net: &mut Net) -> usize {
 
 #[test]
 fn writes_truncated_from_the_log_stay_open_until_every_owner_has_them() {
-    let mut net = with_logs_too_large(&[3], None);
+    marks::check!(log_truncated_past_absent_owner);
+    let mut net = with_logs_too_large(&[3]);
     assert_eq!(logged_count(&mut net), 0);
     assert_eq!(net.nodes[&id(1)].writes_behind(id(3)), 5);
     net.heal();
     net.run(5_000);
     assert!(net.is_converged());
     assert_eq!(net.nodes[&id(1)].open_writes(), 0);
-
-    let net = with_logs_too_large(&[3], Some(Mutation::TruncatedMeansReplicated));
-    assert_eq!(net.nodes[&id(1)].writes_behind(id(3)), 0, "the mutation forgets them");
 }
 
 #[test]
 fn a_minority_keeps_a_log_that_is_too_large() {
-    assert_eq!(logged_count(&mut with_logs_too_large(&[2, 3], None)), 5);
+    assert_eq!(logged_count(&mut with_logs_too_large(&[2, 3])), 5);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use api::{FieldAction, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Instant, NodeId};
-use node::{Loss, MemberChange, Mutation, QuorumMode};
+use node::{Loss, MemberChange, QuorumMode};
 use storage::{MemoryStore, ScanControl, Store as _};
 
 use crate::net::{Net, call, id, near};
@@ -52,18 +52,16 @@ fn rows(net: &mut Net) -> usize {
 }
 
 /// Starts a cluster with long exchange and gossip intervals, so that days are cheap to simulate.
-fn slow(seed: u64, mutation: Option<Mutation>) -> Net {
-    slow_in(&[3], seed, mutation)
+fn slow(seed: u64) -> Net {
+    slow_in(&[3], seed)
 }
 
-fn slow_in(datacenters: &[u32], seed: u64, mutation: Option<Mutation>) -> Net {
-    let mut net = Net::start_with(datacenters, seed, |config| {
+fn slow_in(datacenters: &[u32], seed: u64) -> Net {
+    Net::start_with(datacenters, seed, |config| {
         config.exchange_interval_ms = 30 * SECOND_MS;
         config.gossip.interval_ms = 30 * SECOND_MS;
         config.verification.period_ms = 0;
-    });
-    net.mutate(mutation);
-    net
+    })
 }
 
 fn members(net: &mut Net, node: NodeId, key: &str) -> usize {
@@ -81,8 +79,8 @@ fn number(net: &mut Net, node: NodeId, key: &str) -> Option<i64> {
 }
 
 /// Sets, strings and counters expire, are deleted and are recreated.
-fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = slow(seed, mutation);
+fn all_leftovers_are_removed(seed: u64) -> CheckResult {
+    let mut net = slow(seed);
     for at in 0..60u64 {
         let node = id(u32::try_from(net.random(0..3)).unwrap() + 1);
         let key = format!("k{}", at % 20);
@@ -181,8 +179,8 @@ fn rows_of_short_lived_keys_are_removed_promptly() {
 }
 
 /// A key expires in one datacenter, after its expiry was extended in another that is cut off.
-fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = slow_in(&[2, 1], seed, mutation);
+fn extend_expiry_during_partition(seed: u64) -> CheckResult {
+    let mut net = slow_in(&[2, 1], seed);
     let owners = [1, 2, 3].map(id);
     let end = net.now.plus(120 * SECOND_MS);
     for key in ["a", "b"] {
@@ -209,9 +207,8 @@ fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> Chec
 
 /// Two datacenters with a session, which the second renews after they are cut apart. The first
 /// writes another key then. Both keys have expired there when this returns.
-fn renewed_beyond_a_cut(mutation: Option<Mutation>) -> Net {
+fn renewed_beyond_a_cut() -> Net {
     let mut net = Net::start_with(&[2, 2], 1, |config| config.verification.period_ms = 0);
-    net.mutate(mutation);
     let write = |net: &mut Net, key| {
         net.ask(id(1), call(key, set("x")));
         net.ask(id(1), call(key, Operation::ExpireAt { at: net.now.plus(60 * SECOND_MS) }));
@@ -235,8 +232,8 @@ fn has_session_after_healing(mut net: Net) -> bool {
     net.ask(id(1), call("session", Operation::Exists)) == Outcome::Integer(1)
 }
 
-fn only_new_keys_are_reaped_in_a_cut(_: u64, mutation: Option<Mutation>) -> CheckResult {
-    let net = renewed_beyond_a_cut(mutation);
+fn only_new_keys_are_reaped_in_a_cut() -> CheckResult {
+    let net = renewed_beyond_a_cut();
     let count = net.nodes[&id(1)].data_size().key_count;
     check(has_session_after_healing(net), || "the renewed session is lost".into())?;
     check(count == 1, || format!("{count} keys were stored in the cut"))
@@ -244,7 +241,8 @@ fn only_new_keys_are_reaped_in_a_cut(_: u64, mutation: Option<Mutation>) -> Chec
 
 #[test]
 fn a_cut_keeps_the_expired_keys_that_the_other_side_has() {
-    assert_eq!(only_new_keys_are_reaped_in_a_cut(1, None), Ok(()));
+    marks::check!(reaping_limited_by_outage);
+    assert_eq!(only_new_keys_are_reaped_in_a_cut(), Ok(()));
 }
 
 /// Writes keys in all shards, which expire in a minute.
@@ -259,7 +257,7 @@ fn write_sessions(net: &mut Net) -> Vec<String> {
 
 #[test]
 fn restarts_in_a_cut_keep_no_further_keys() {
-    let mut net = renewed_beyond_a_cut(None);
+    let mut net = renewed_beyond_a_cut();
     write_sessions(&mut net);
     net.restart_as(id(1), 9);
     net.restart_as(id(2), 9);
@@ -270,30 +268,27 @@ fn restarts_in_a_cut_keep_no_further_keys() {
 
 #[test]
 fn a_datacenter_is_cut_off_only_when_its_last_link_breaks() {
-    let are_kept = |mutation| {
-        let mut net = Net::start_with(&[2, 1], 1, |config| config.verification.period_ms = 0);
-        net.mutate(mutation);
-        net.run(2 * SECOND_MS);
-        net.cut(id(1), id(3));
-        net.run(20 * SECOND_MS);
-        let keys = write_sessions(&mut net);
-        net.run(20 * SECOND_MS);
-        net.cut(id(2), id(3));
-        for key in &keys {
-            assert_eq!(net.ask(id(3), call(key, Operation::Persist)), Outcome::Integer(1));
-        }
-        net.run(120 * SECOND_MS);
-        net.heal();
-        net.run(30 * SECOND_MS);
+    let mut net = Net::start_with(&[2, 1], 1, |config| config.verification.period_ms = 0);
+    net.run(2 * SECOND_MS);
+    net.cut(id(1), id(3));
+    net.run(20 * SECOND_MS);
+    let keys = write_sessions(&mut net);
+    net.run(20 * SECOND_MS);
+    net.cut(id(2), id(3));
+    for key in &keys {
+        assert_eq!(net.ask(id(3), call(key, Operation::Persist)), Outcome::Integer(1));
+    }
+    net.run(120 * SECOND_MS);
+    net.heal();
+    net.run(30 * SECOND_MS);
+    assert!(
         keys.iter().all(|key| net.ask(id(1), call(key, Operation::Exists)) == Outcome::Integer(1))
-    };
-    assert!(are_kept(None));
-    assert!(!are_kept(Some(Mutation::CutOffByOwnLinks)));
+    );
 }
 
 #[test]
 fn a_node_without_room_gives_up_a_renewal_and_counts_that() {
-    let mut net = renewed_beyond_a_cut(None);
+    let mut net = renewed_beyond_a_cut();
     net.nodes.get_mut(&id(1)).unwrap().make_room(0);
     net.run(SECOND_MS);
     let node = &net.nodes[&id(1)];
@@ -338,13 +333,11 @@ fn a_renewal_that_a_minority_has_kept_for_too_long_is_counted() {
 fn an_increment_outlives_its_owner(
     key: &str,
     (gone, fallback): (usize, usize),
-    mutation: Option<Mutation>,
 ) -> Result<Option<()>, String> {
     let mut net = Net::start_with(&[5], 1, |config| {
         config.coordination.quorum = QuorumMode::Sloppy;
         config.verification.period_ms = 0;
     });
-    net.mutate(mutation);
     net.run(3_000);
     let owners = net.owners(key);
     let gone = owners[gone];
@@ -397,10 +390,10 @@ fn an_increment_outlives_its_owner(
 }
 
 /// Tries keys and roles until the placement fits.
-fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> CheckResult {
+fn any_increment_outlives_its_owner() -> CheckResult {
     for at in 0..6 {
         for roles in [(0, 0), (1, 1), (2, 0), (0, 1), (1, 0), (2, 1)] {
-            if an_increment_outlives_its_owner(&format!("c{at}"), roles, mutation)?.is_some() {
+            if an_increment_outlives_its_owner(&format!("c{at}"), roles)?.is_some() {
                 return Ok(());
             }
         }
@@ -408,41 +401,26 @@ fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> Check
     Err("no placement fits".into())
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 4] = [
-    extend_expiry_during_partition,
-    only_new_keys_are_reaped_in_a_cut,
-    any_increment_outlives_its_owner,
-    all_leftovers_are_removed,
-];
-
 #[test]
 fn expired_and_reset_keys_leave_no_rows() {
-    assert_eq!(all_leftovers_are_removed(1, None), Ok(()));
+    assert_eq!(all_leftovers_are_removed(1), Ok(()));
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn an_expiry_extended_during_a_partition_holds() {
-    (0..3).for_each(|seed| assert_eq!(extend_expiry_during_partition(seed, None), Ok(())));
+    (0..3).for_each(|seed| assert_eq!(extend_expiry_during_partition(seed), Ok(())));
 }
 
 #[test]
 fn an_increment_survives_the_removal_of_its_owner() {
-    assert_eq!(any_increment_outlives_its_owner(0, None), Ok(()));
-}
-
-#[test]
-#[ignore = "runs in CI"]
-fn every_leftover_mutation_is_caught() {
-    for mutation in Mutation::OF_LEFTOVERS {
-        let caught = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());
-        println!("{mutation:?}: {}", caught.expect("the mutation is caught"));
-    }
+    marks::check!(retirement_awaits_hints, counter_floor_minted);
+    assert_eq!(any_increment_outlives_its_owner(), Ok(()));
 }
 
 #[test]
 fn a_deleted_hash_of_many_counters_leaves_no_rows() {
-    let mut net = slow(1, None);
+    let mut net = slow(1);
     for field in 0..9_000 {
         let increment = Operation::MapIncrement { field: field.to_string().into(), by: 1 };
         net.ask(id(1), at(Level::One, "h", increment));
@@ -454,7 +432,7 @@ fn a_deleted_hash_of_many_counters_leaves_no_rows() {
 
 #[test]
 fn each_expired_key_is_counted_once_in_a_datacenter() {
-    let mut net = slow(1, None);
+    let mut net = slow(1);
     let many: Vec<String> = (0..800).map(|at| at.to_string()).collect();
     let (many, increment) =
         (Vec::from_iter(many.iter().map(String::as_str)), |by| Operation::Increment { by });

@@ -9,7 +9,7 @@ use api::{Call, CallOrder, Level, Operation, Outcome};
 use causality::{Actor, ContextKey, Dot, Incarnation, Instant, Millis, NodeId};
 use cells::{Keyspace, OwnedOp};
 use node::{Clocks, Config, Event, MemberConfig, Mutation, Node, Notice, Outbox, RequestId};
-use storage::{MemoryStore, Proposal, Store};
+use storage::{EntryRange, MemoryStore, Proposal, Store};
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
 
 /// Orders in-flight messages by arrival time, then by send order.
@@ -553,7 +553,7 @@ impl Net {
     pub fn holds_member(&mut self, node: NodeId, key: &str, member: &[u8]) -> bool {
         let shard = self.shard_of(key);
         let store = self.nodes.get_mut(&node).unwrap().store_mut();
-        store.undecided(shard).ranges(Proposal::Held).flat_map(|range| range.ids()).any(|entry| {
+        store.undecided(shard).ranges(Proposal::Held).flat_map(EntryRange::ids).any(|entry| {
             let dot = Dot::new(Actor::from_bits(entry.actor), entry.counter);
             let cell = self.ops_by_dot[&(ShardId(shard), dot)].cell.borrow();
             cell.key.key == key.as_bytes() && cell.column[1..] == *member

@@ -5,7 +5,6 @@ use std::assert_matches;
 use api::{
     Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
 };
-use node::Mutation;
 
 use crate::net::{Net, call, id, near};
 
@@ -94,7 +93,8 @@ fn check(
     }
 }
 
-pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn calls_keep_their_order(seed: u64) -> Result<(), String> {
+    marks::check!(forwarded_call_held_in_sequence, rest_of_sequence_refused);
     let usual = (CallOrder::Primary, Level::LocalOne, Level::LocalQuorum);
     let reading = (CallOrder::Primary, Level::LocalQuorum, Level::LocalQuorum);
     let nearest = (CallOrder::Near, Level::One, Level::LocalQuorum);
@@ -115,7 +115,6 @@ pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(
     for (case, (datacenters, nodes, consistency, fault)) in cases.into_iter().enumerate() {
         for node in nodes {
             let mut net = start(datacenters, seed);
-            net.mutate(mutation);
             check(&mut net, node, consistency, fault)
                 .map_err(|found| format!("seed {seed}, case {case}, node {node}: {found}"))?;
         }

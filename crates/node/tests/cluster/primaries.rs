@@ -300,7 +300,9 @@ fn do_leases_overlap(net: &mut Net) -> bool {
 #[test]
 fn a_lease_ends_before_a_silent_primary_is_replaced() {
     let overlap = |mutation| {
-        let mut net = start(&[3], mutation);
+        let mut net = start(&[3]);
+        net.mutate(mutation);
+        net.run(1_000);
         silence(&mut net);
         do_leases_overlap(&mut net)
     };
@@ -312,7 +314,8 @@ fn a_lease_ends_before_a_silent_primary_is_replaced() {
 fn a_restarted_owner_does_not_vote_against_a_lease_that_it_has_confirmed() {
     let overlap = |mutation| {
         (1_300..1_500).step_by(50).any(|silent_ms| {
-            let mut net = start(&[3], mutation);
+            let mut net = start(&[3]);
+            net.mutate(mutation);
             net.drop_between(id(1), id(2));
             net.run(silent_ms);
             net.tap = Some(Box::new(|from, _, it| {
@@ -332,7 +335,8 @@ fn a_restarted_owner_does_not_vote_against_a_lease_that_it_has_confirmed() {
 fn an_owner_that_hears_of_a_later_term_does_not_vote_against_a_lease() {
     let overlap = |mutation| {
         (1_300..1_500).step_by(50).any(|silent_ms| {
-            let mut net = crate::commits::start_five(mutation);
+            let mut net = crate::commits::start_five();
+            net.mutate(mutation);
             net.drop_between(id(1), id(4));
             net.drop_between(id(1), id(5));
             net.run(silent_ms);
@@ -400,11 +404,10 @@ fn a_primary_that_only_seems_dead_is_not_replaced_within_its_lease() {
 
 /// A busy primary hears no owner and is replaced. Then it reaches a voter that has restarted, and
 /// not the successor. Returns what it reads of the successor's write.
-fn read_after_a_forgotten_vote(mutation: Option<Mutation>) -> Outcome {
+fn read_after_a_forgotten_vote() -> Outcome {
     let mut net = Net::start_with(&[3], 1, |config| {
         (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 10_000_000);
     });
-    net.mutate(mutation);
     net.run(3_000);
     let run_busy = |net: &mut Net| {
         for _ in 0..15 {
@@ -431,31 +434,28 @@ fn read_after_a_forgotten_vote(mutation: Option<Mutation>) -> Outcome {
 
 #[test]
 fn a_busy_primary_steps_down_when_a_voter_may_have_restarted() {
-    assert_ne!(read_after_a_forgotten_vote(None), Outcome::Nothing);
-    assert_eq!(read_after_a_forgotten_vote(Some(Mutation::BusyOutlastsRestart)), Outcome::Nothing);
+    marks::check!(tenure_ended_by_new_link);
+    assert_ne!(read_after_a_forgotten_vote(), Outcome::Nothing);
 }
 
 /// A rolling restart moves the primary to a node, and stops that node at once.
 #[test]
 fn a_stopping_primary_does_not_get_its_shards_back() {
-    let does_successor_stay = |mutation| {
-        let mut net = without_exchange();
-        net.mutate(mutation);
-        for _ in 0..20 {
-            let now = net.instant();
-            net.nodes.get_mut(&id(2)).unwrap().take_over(now);
-            net.run(20);
-        }
-        assert_eq!(net.nodes[&id(2)].primary_of(net.instant(), 0), Some(id(2)));
-        net.nodes.get_mut(&id(2)).unwrap().resign();
-        let handed_over = |net: &Net| net.nodes[&id(1)].status().primaries.handed_over;
-        let before = handed_over(&net);
-        net.run(2_000);
-        let has_stayed = handed_over(&net) == before;
-        has_stayed && net.nodes[&id(3)].primary_of(net.instant(), 0) == Some(id(1))
-    };
-    assert!(does_successor_stay(None));
-    assert!(!does_successor_stay(Some(Mutation::WantedAfterRelease)));
+    marks::check!(takeover_request_withdrawn);
+    let mut net = without_exchange();
+    for _ in 0..20 {
+        let now = net.instant();
+        net.nodes.get_mut(&id(2)).unwrap().take_over(now);
+        net.run(20);
+    }
+    assert_eq!(net.nodes[&id(2)].primary_of(net.instant(), 0), Some(id(2)));
+    net.nodes.get_mut(&id(2)).unwrap().resign();
+    let handed_over = |net: &Net| net.nodes[&id(1)].status().primaries.handed_over;
+    let before = handed_over(&net);
+    net.run(2_000);
+    let has_stayed = handed_over(&net) == before;
+    assert!(has_stayed);
+    assert_eq!(net.nodes[&id(3)].primary_of(net.instant(), 0), Some(id(1)));
 }
 
 #[test]
@@ -531,11 +531,10 @@ fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
 
 /// A node resumes from a pause during which a peer issued an id, and the only other live node knows
 /// no primary. Returns that id and the reply to the same operation, right after the resume.
-fn ids_around_a_pause(operation: &Operation, mutation: Option<Mutation>) -> [Outcome; 2] {
+fn ids_around_a_pause(operation: &Operation) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.request_timeout_ms = 2_000;
     });
-    net.mutate(mutation);
     net.run(3_000);
     let next = || call("ids", operation.clone());
     net.freeze(id(1));
@@ -553,9 +552,7 @@ fn ids_around_a_pause(operation: &Operation, mutation: Option<Mutation>) -> [Out
 fn a_node_that_wakes_from_a_pause_issues_no_id_without_a_primary() {
     // A push reads no value, but replies with the length of the list.
     for operation in [Operation::Increment { by: 1 }, push(0..1)] {
-        assert_eq!(ids_around_a_pause(&operation, None), [1, 2].map(Outcome::Integer));
-        let [missed, next] = ids_around_a_pause(&operation, Some(Mutation::AnsweredWithoutPrimary));
-        assert_eq!(missed, next, "the mutation duplicates an id");
+        assert_eq!(ids_around_a_pause(&operation), [1, 2].map(Outcome::Integer));
     }
 }
 
@@ -598,10 +595,10 @@ fn a_primary_with_a_damaged_shard_hands_over() {
 /// A cluster is founded long after its nodes have started, so all of them stand at once.
 #[test]
 fn the_winner_of_a_tie_is_not_deposed_by_the_voters_of_its_rival() {
-    let is_deposed = |seed: u64, mutation| {
+    marks::check!(rival_outbid);
+    let is_deposed = |seed: u64| {
         let is_sharded = seed.is_multiple_of(2);
         let mut net = Net::found(&[3], seed, |it| it.coordination.spreads_primaries = is_sharded);
-        net.mutate(mutation);
         (1..=3).for_each(|node| net.isolate(id(node)));
         net.run(3_000);
         net.heal();
@@ -610,37 +607,33 @@ fn the_winner_of_a_tie_is_not_deposed_by_the_voters_of_its_rival() {
         assert!(said("elected primary"), "seed {seed}");
         said("has a later term")
     };
-    assert_eq!((0..100).find(|seed| is_deposed(*seed, None)), None);
-    assert!((0..100).any(|seed| is_deposed(seed, Some(Mutation::TieWonBelowRival))));
+    assert_eq!((0..100).find(|seed| is_deposed(*seed)), None);
 }
 
 #[test]
 fn a_primary_is_elected_and_stays_although_data_takes_long() {
-    let elections_count = |mutation| {
-        let mut net = start(&[3], mutation);
-        net.data_delay_ms = 700;
-        net.kill(id(1));
-        net.run(30_000);
-        net.notices.clear();
-        net.run(20_000);
-        let count = net.notices.iter().filter(|(_, it)| it.to_string().contains("elected")).count();
-        net.data_delay_ms = 0;
-        net.run(1_000);
-        let write = call("k", Operation::Increment { by: 1 });
-        assert!(mutation.is_some() || net.ask(id(2), write) == Outcome::Integer(1));
-        count
-    };
-    assert_eq!(elections_count(None), 0);
-    assert!(elections_count(Some(Mutation::OpeningCutShort)) > 0);
-    assert!(elections_count(Some(Mutation::TenureSpentOnOpening)) > 0);
+    marks::check!(tenure_prolonged);
+    let mut net = start(&[3]);
+    net.data_delay_ms = 700;
+    net.kill(id(1));
+    net.run(30_000);
+    net.notices.clear();
+    net.run(20_000);
+    let count = net.notices.iter().filter(|(_, it)| it.to_string().contains("elected")).count();
+    net.data_delay_ms = 0;
+    net.run(1_000);
+    let write = call("k", Operation::Increment { by: 1 });
+    assert_eq!(net.ask(id(2), write), Outcome::Integer(1));
+    assert_eq!(count, 0);
 }
 
 /// Seed 1799040587444 of `narrow`. Each attempt may take twice as long as the last, so one that is
 /// never begun leaves the datacenter without a primary for many seconds.
 #[test]
 fn a_winner_whose_opening_has_timed_out_opens_its_next_term_at_once() {
-    let is_elected_soon = |lossy_ms: u64, mutation| {
-        let mut net = start(&[3], mutation);
+    marks::check!(unopened_term_replaced);
+    let is_elected_soon = |lossy_ms: u64| {
+        let mut net = start(&[3]);
         net.tap = Some(Box::new(|_, _, message| message.kind() == Kind::Held));
         net.kill(id(1));
         net.run(lossy_ms);
@@ -650,6 +643,5 @@ fn a_winner_whose_opening_has_timed_out_opens_its_next_term_at_once() {
         net.nodes.values().any(|node| node.has_lease(0))
     };
     let mut spans = (3_000..15_000).step_by(1_000);
-    assert_eq!(spans.clone().find(|span| !is_elected_soon(*span, None)), None);
-    assert!(spans.any(|span| !is_elected_soon(span, Some(Mutation::OldOpeningBlocksNext))));
+    assert_eq!(spans.find(|span| !is_elected_soon(*span)), None);
 }

@@ -1,7 +1,6 @@
 //! Reads of several owners fetch nothing unless their keys differ, and then the causes too.
 
 use api::{Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
-use node::Mutation;
 
 use crate::net::{Net, id, near};
 
@@ -17,9 +16,8 @@ fn set(value: &[u8]) -> Operation {
 }
 
 /// Three owners without a periodic exchange.
-fn without_exchange(seed: u64, mutation: Option<Mutation>) -> Net {
+fn without_exchange(seed: u64) -> Net {
     let mut net = Net::start_with(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
-    net.mutate(mutation);
     net.run(100);
     net
 }
@@ -41,7 +39,7 @@ fn write_without_node_3(net: &mut Net, count: usize) {
 #[test]
 fn a_read_fetches_only_if_its_key_differs_and_then_in_order() {
     for count in [100, 6_000] {
-        let mut net = without_exchange(count, None);
+        let mut net = without_exchange(count);
         write_without_node_3(&mut net, usize::try_from(count).unwrap());
         let nothing = net.ask(id(3), at(Level::Quorum, "{shard}none", Operation::Get));
         assert_eq!((nothing, taken(&net, 3)), (Outcome::Nothing, 0));
@@ -68,7 +66,7 @@ fn the_exchange_repairs_keys_that_a_read_skipped() {
 
 #[test]
 fn a_delete_fetches_its_key() {
-    let mut net = without_exchange(3, None);
+    let mut net = without_exchange(3);
     write_without_node_3(&mut net, 200);
     let removed = net.ask(id(3), at(Level::Quorum, "{shard}7", Operation::Delete));
     assert_eq!(removed, Outcome::Integer(1));
@@ -76,7 +74,7 @@ fn a_delete_fetches_its_key() {
 
 #[test]
 fn a_shard_scan_fetches_the_whole_shard() {
-    let mut net = without_exchange(4, None);
+    let mut net = without_exchange(4);
     write_without_node_3(&mut net, 200);
     let shard = net.shard_of("{shard}0");
     let operation = api::ShardOperation::Count;
@@ -88,13 +86,10 @@ fn a_shard_scan_fetches_the_whole_shard() {
 }
 
 /// A session writes two keys of a shard, then moves to an owner that has neither.
-pub fn a_moved_session_reads_all_its_writes(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn a_moved_session_reads_all_its_writes(seed: u64) -> Result<(), String> {
+    marks::check!(read_widened_to_shard);
     let mut net =
         Net::start_without_elections(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
-    net.mutate(mutation);
     net.run(100);
     let session = SessionId(1);
     net.mute(id(3));
@@ -123,8 +118,9 @@ pub fn a_moved_session_reads_all_its_writes(
 }
 
 /// Two owners agree on the first page of a key; only one has a member beyond it.
-pub fn a_large_key_is_read_to_its_end(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let mut net = without_exchange(seed, mutation);
+pub fn a_large_key_is_read_to_its_end(seed: u64) -> Result<(), String> {
+    marks::check!(next_log_page_fetched);
+    let mut net = without_exchange(seed);
     let add = |members| at(Level::One, "large", Operation::SetAdd { members });
     net.mute(id(1));
     let members = (0..1_000).map(|number| format!("{number:0500}").into_bytes()).collect();

@@ -7,9 +7,8 @@ use node::Mutation;
 use crate::net::{Net, call, id};
 
 /// Two datacenters without a periodic exchange, so only replication delivers writes.
-fn two_datacenters(seed: u64, mutation: Option<Mutation>) -> Net {
+fn two_datacenters(seed: u64) -> Net {
     let mut net = Net::start_with(&[3, 3], seed, |config| config.exchange_interval_ms = 10_000_000);
-    net.mutate(mutation);
     net.run(2_000);
     net
 }
@@ -36,7 +35,7 @@ const REMOTE: [NodeId; 3] = [id(4), id(5), id(6)];
 fn a_write_crosses_datacenters_once_and_meets_its_level() {
     let levels = [Level::LocalOne, Level::Quorum, Level::EachQuorum, Level::All];
     for (seed, level) in (0..).zip(levels) {
-        let mut net = two_datacenters(seed, None);
+        let mut net = two_datacenters(seed);
         for member in 0..30 {
             let far_before = net.cross_datacenter_batches;
             assert_eq!(net.ask(id(1), add(level, member)), Outcome::Integer(1));
@@ -62,7 +61,7 @@ fn a_write_crosses_datacenters_once_and_meets_its_level() {
 #[test]
 fn a_frozen_relay_is_replaced_before_the_call_fails() {
     for seed in 0..8 {
-        let mut net = two_datacenters(seed, None);
+        let mut net = two_datacenters(seed);
         net.freeze(id(4));
         for member in 0..6 {
             let outcome = net.ask(id(1), add(Level::EachQuorum, member));
@@ -82,11 +81,8 @@ fn an_owner_alone_in_its_datacenter_is_sent_its_own_copy() {
 }
 
 /// Relayed messages are lost: in the remote datacenter only the relay has the write.
-pub fn a_relay_acknowledges_only_for_itself(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
-    let mut net = two_datacenters(seed, mutation);
+pub fn a_relay_acknowledges_only_for_itself(seed: u64) -> Result<(), String> {
+    let mut net = two_datacenters(seed);
     for left in REMOTE {
         for right in REMOTE.into_iter().filter(|right| left < *right) {
             net.drop_between(left, right);
@@ -102,8 +98,9 @@ pub fn a_relay_acknowledges_only_for_itself(
 }
 
 /// Nothing fails, and no write waits for the relay timeout.
-pub fn a_relay_forwards_the_write(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let mut net = two_datacenters(seed, mutation);
+pub fn a_relay_forwards_the_write(seed: u64) -> Result<(), String> {
+    marks::check!(unit_relayed);
+    let mut net = two_datacenters(seed);
     let started = net.now;
     let outcome = net.ask(id(1), add(Level::All, 1));
     let took = net.now.0 - started.0;
@@ -114,11 +111,9 @@ pub fn a_relay_forwards_the_write(seed: u64, mutation: Option<Mutation>) -> Resu
 }
 
 /// The link to the relay breaks while the write is in flight.
-pub fn a_lost_relay_is_replaced_at_once(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
-    let mut net = two_datacenters(seed, mutation);
+pub fn a_lost_relay_is_replaced_at_once(seed: u64) -> Result<(), String> {
+    marks::check!(relay_bypassed);
+    let mut net = two_datacenters(seed);
     let request = net.ask_later(id(1), add(Level::EachQuorum, 1));
     let relay = net.await_relay();
     net.cut(id(1), relay);
@@ -143,7 +138,8 @@ pub fn a_write_waits_for_its_dependencies(
         let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
         call("k", Operation::Set { value: value.into(), lifetime, condition })
     };
-    let mut net = two_datacenters(seed, mutation);
+    let mut net = two_datacenters(seed);
+    net.mutate(mutation);
     net.ask(id(1), set("first"));
     net.run(100);
     net.ask_later(id(1), set("second"));

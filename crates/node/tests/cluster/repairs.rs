@@ -1,7 +1,7 @@
 //! Read repair: what stale owners do, and which owners a read asks.
 
 use api::{Call, Level, Lifetime, Operation, Outcome, SetCondition};
-use node::{Mutation, ReadRepair};
+use node::ReadRepair;
 
 use crate::net::{Net, call, id, near};
 
@@ -137,9 +137,9 @@ fn a_key_fetch_request_fits_in_64_bytes() {
 }
 
 /// A quorum read returns a write that only one owner has; that owner is then isolated.
-pub fn quorum_reads_are_monotonic(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn quorum_reads_are_monotonic(seed: u64) -> Result<(), String> {
+    marks::check!(repaired_before_answering);
     let mut net = ahead(seed, ReadRepair::Blocking, 0);
-    net.mutate(mutation);
     let shown = net.ask(id(1), at(Level::Quorum, Operation::Get));
     if shown != value("new") {
         return Err(format!("{shown:?}"));
@@ -150,12 +150,9 @@ pub fn quorum_reads_are_monotonic(seed: u64, mutation: Option<Mutation>) -> Resu
 }
 
 /// One of the two other owners is frozen; either is enough for the quorum.
-pub fn a_frozen_owner_does_not_block_a_read(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn a_frozen_owner_does_not_block_a_read(seed: u64) -> Result<(), String> {
+    marks::check!(read_hedged);
     let mut net = Net::start(&[3], seed);
-    net.mutate(mutation);
     net.run(2_000);
     net.freeze(id(2));
     for _ in 0..4 {
@@ -171,13 +168,10 @@ pub fn a_frozen_owner_does_not_block_a_read(
 
 /// Two owners had a string, and one has deleted it. The reader missed both writes, so it matches
 /// the deleting owner until it fetches the string from the other.
-pub fn a_matching_owner_is_reread_after_a_fetch(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn a_matching_owner_is_reread_after_a_fetch(seed: u64) -> Result<(), String> {
+    marks::check!(changed_key_read_again);
     let mut net = Net::start_with(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
     net.run(100);
-    net.mutate(mutation);
     net.mute(id(3));
     net.ask(id(2), at(Level::Two, set("removed")));
     net.mute(id(2));

@@ -1,48 +1,60 @@
-//! Scripted scenarios, each of which catches a coordination mutation.
+//! Scripted scenarios of coordination, which random runs rarely reach.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{Mutation, QuorumMode};
 use wire::Kind;
 
 use crate::net::{Net, call, near};
-use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, views};
+use crate::relays;
 
-/// The error describes the violation.
-type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
+/// Makes a test of each scenario, which runs one seed, and one test for CI that runs five more.
+macro_rules! scenarios {
+    ($($module:ident::$name:ident,)*) => {
+        mod first_seed {
+            $(#[test]
+            fn $name() {
+                assert_eq!(crate::$module::$name(0), Ok(()));
+            })*
+        }
 
-/// Mutations that random runs rarely expose, each with a scenario that does.
-pub const SCENARIOS: [(Mutation, Scenario); 30] = [
-    (Mutation::OneFallbackForAll, a_fallback_counts_for_one_owner),
-    (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
-    (Mutation::LostWriteRetried, a_forwarded_write_runs_once),
-    (Mutation::HintDroppedWhenSent, hints_are_kept_until_they_are_acknowledged),
-    (Mutation::TimeoutNotHinted, a_timed_out_write_is_hinted),
-    (Mutation::FallbackActorReused, fallback_actors_are_not_reused),
-    (Mutation::RemovalReadsLocalOnly, a_quorum_delete_reads_a_quorum),
-    (Mutation::SessionFetchesKeysOnly, reads::a_moved_session_reads_all_its_writes),
-    (Mutation::TruncationIgnored, reads::a_large_key_is_read_to_its_end),
-    (Mutation::RelayCountsForAll, relays::a_relay_acknowledges_only_for_itself),
-    (Mutation::RelayDoesNotForward, relays::a_relay_forwards_the_write),
-    (Mutation::RepairedLater, repairs::quorum_reads_are_monotonic),
-    (Mutation::ReadNeverHedged, repairs::a_frozen_owner_does_not_block_a_read),
-    (Mutation::DeadlineIgnored, hedges::a_timed_out_call_is_not_run),
-    (Mutation::PipelineUnordered, crate::pipelines::calls_keep_their_order),
-    (Mutation::SequenceNotHeld, crate::pipelines::calls_keep_their_order),
-    (Mutation::SequenceContinued, crate::pipelines::calls_keep_their_order),
-    (Mutation::WritesHedged, hedges::a_slow_write_runs_once),
-    (Mutation::ContextIgnored, contexts::unread_siblings_survive),
-    (Mutation::LostRelayNotReplaced, relays::a_lost_relay_is_replaced_at_once),
-    (Mutation::ChangedKeyNotReread, repairs::a_matching_owner_is_reread_after_a_fetch),
-    (Mutation::DependenciesIgnored, relays::a_write_waits_for_its_dependencies),
-    (Mutation::HolderPresumed, hints::a_hint_outlives_an_owner_that_dies),
-    (Mutation::RefusalForgotten, actor_retirement::reads_miss_nothing_while_a_writer_is_retired),
-    (Mutation::ViewSettledEarly, views::a_view_is_acted_on_when_all_have_it),
-    (Mutation::UnreachableOwnerDropped, views::partitioned_old_owners_still_count),
-    (Mutation::BootstrapFromAnyNode, views::bootstrap_ignores_removed_members),
-    (Mutation::NewOwnerIsNoSource, views::a_new_owner_gives_the_last_copy),
-    (Mutation::BothTripsTimed, crate::exchange::comparing_pages_leaves_the_window_open),
-    (Mutation::SnapshotSizeIgnored, crate::exchange::a_small_snapshot_is_asked_for_at_once),
-];
+        #[test]
+        #[ignore = "runs in CI"]
+        fn every_scenario_passes_with_more_seeds() {
+            for seed in 1..=5 {
+                $(let result = crate::$module::$name(seed);
+                assert_eq!(result, Ok(()), "seed {seed} of {}", stringify!($name));)*
+            }
+        }
+    };
+}
+
+scenarios! {
+    actor_retirement::reads_miss_nothing_while_a_writer_is_retired,
+    contexts::unread_siblings_survive,
+    exchange::a_small_snapshot_is_asked_for_at_once,
+    exchange::comparing_pages_leaves_the_window_open,
+    hedges::a_slow_write_runs_once,
+    hedges::a_timed_out_call_is_not_run,
+    hints::a_hint_outlives_an_owner_that_dies,
+    pipelines::calls_keep_their_order,
+    reads::a_large_key_is_read_to_its_end,
+    reads::a_moved_session_reads_all_its_writes,
+    relays::a_lost_relay_is_replaced_at_once,
+    relays::a_relay_acknowledges_only_for_itself,
+    relays::a_relay_forwards_the_write,
+    repairs::a_frozen_owner_does_not_block_a_read,
+    repairs::a_matching_owner_is_reread_after_a_fetch,
+    repairs::quorum_reads_are_monotonic,
+    scenarios::a_fallback_counts_for_one_owner,
+    scenarios::a_forwarded_write_runs_once,
+    scenarios::a_timed_out_write_is_hinted,
+    scenarios::fallback_actors_are_not_reused,
+    scenarios::hints_are_kept_until_they_are_acknowledged,
+    scenarios::local_levels_stay_in_their_datacenter,
+    views::a_new_owner_gives_the_last_copy,
+    views::a_view_is_acted_on_when_all_have_it,
+    views::partitioned_old_owners_still_count,
+}
 
 fn at(level: Level, operation: Operation) -> api::Call {
     let mut call = call("k", operation);
@@ -75,10 +87,10 @@ fn refused(outcome: Outcome) -> Result<(), String> {
 }
 
 /// Two of three owners are down; the one fallback node must not count for both.
-fn a_fallback_counts_for_one_owner(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn a_fallback_counts_for_one_owner(seed: u64) -> Result<(), String> {
+    marks::check!(no_fallback_node_left);
     let sloppy = |config: &mut node::Config| config.coordination.quorum = QuorumMode::Sloppy;
     let mut net = Net::start_with(&[4], seed, sloppy);
-    net.mutate(mutation);
     let owners = net.owners("k");
     net.isolate(owners[0]);
     net.isolate(owners[1]);
@@ -86,12 +98,8 @@ fn a_fallback_counts_for_one_owner(seed: u64, mutation: Option<Mutation>) -> Res
 }
 
 /// Only the owners in the remote datacenter are reachable.
-fn local_levels_stay_in_their_datacenter(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn local_levels_stay_in_their_datacenter(seed: u64) -> Result<(), String> {
     let mut net = Net::start(&[4, 4], seed);
-    net.mutate(mutation);
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
     net.isolate_within_datacenter(other);
@@ -100,9 +108,8 @@ fn local_levels_stay_in_their_datacenter(
 }
 
 /// The link to an owner breaks while it executes a forwarded call.
-fn a_forwarded_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn a_forwarded_write_runs_once(seed: u64) -> Result<(), String> {
     let mut net = Net::start(&[6], seed);
-    net.mutate(mutation);
     net.run(2_000);
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
@@ -118,12 +125,8 @@ fn a_forwarded_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<
 }
 
 /// Messages to the owners are dropped just when their hints are replayed.
-fn hints_are_kept_until_they_are_acknowledged(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn hints_are_kept_until_they_are_acknowledged(seed: u64) -> Result<(), String> {
     let mut net = Net::start(&[6], seed);
-    net.mutate(mutation);
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
     owners.iter().for_each(|owner| net.isolate(*owner));
@@ -139,10 +142,10 @@ fn hints_are_kept_until_they_are_acknowledged(
 }
 
 /// Messages to an owner are dropped while its links stay up and no exchange runs.
-fn a_timed_out_write_is_hinted(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn a_timed_out_write_is_hinted(seed: u64) -> Result<(), String> {
+    marks::check!(overdue_write_hinted);
     let mut net =
         Net::start_without_elections(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
-    net.mutate(mutation);
     let owners = net.owners("k");
     net.mute(owners[2]);
     expect(&net.ask(owners[0], near_at(Level::Quorum, set())), &Outcome::Done)?;
@@ -153,9 +156,9 @@ fn a_timed_out_write_is_hinted(seed: u64, mutation: Option<Mutation>) -> Result<
 }
 
 /// The same node is a fallback node of the same shard again and again.
-fn fallback_actors_are_not_reused(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+pub fn fallback_actors_are_not_reused(seed: u64) -> Result<(), String> {
+    marks::check!(fallback_actor_spent);
     let mut net = Net::start(&[6], seed);
-    net.mutate(mutation);
     let owners = net.owners("k");
     let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
     for round in 1..=3u8 {
@@ -184,36 +187,20 @@ fn a_quorum_delete_reads_a_quorum(seed: u64, mutation: Option<Mutation>) -> Resu
     expect(&net.ask(owners[1], near_at(Level::All, Operation::Get)), &Outcome::Nothing)
 }
 
-#[test]
-fn every_scenario_passes() {
-    check_scenarios(&[0]);
+/// Checks that a scenario passes, and that it fails with a wrong rule.
+fn check(scenario: fn(u64, Option<Mutation>) -> Result<(), String>, wrong: Mutation) {
+    (0..6).for_each(|seed| assert_eq!(scenario(seed, None), Ok(()), "seed {seed}"));
+    assert!((0..20).any(|seed| scenario(seed, Some(wrong)).is_err()), "{wrong:?} was not caught");
 }
 
 #[test]
-#[ignore = "runs in CI"]
-fn every_scenario_passes_with_more_seeds() {
-    check_scenarios(&[1, 2, 3, 4, 5]);
-}
-
-fn check_scenarios(seeds: &[u64]) {
-    // One scenario may serve several mutations in a row.
-    let mut scenarios = SCENARIOS.to_vec();
-    scenarios.dedup_by(|(_, one), (_, other)| std::ptr::fn_addr_eq(*one, *other));
-    for (mutation, scenario) in scenarios {
-        for &seed in seeds {
-            if let Err(broken) = scenario(seed, None) {
-                panic!("seed {seed} of the scenario for {mutation:?}: {broken}");
-            }
-        }
-    }
+fn a_delete_removes_the_versions_of_a_quorum() {
+    check(a_quorum_delete_reads_a_quorum, Mutation::RemovalReadsLocalOnly);
 }
 
 #[test]
-fn every_scenario_catches_its_mutation() {
-    for (mutation, scenario) in SCENARIOS {
-        let is_caught = (0..20).any(|seed| scenario(seed, Some(mutation)).is_err());
-        assert!(is_caught, "{mutation:?} was not caught");
-    }
+fn a_missed_write_makes_no_sibling() {
+    check(relays::a_write_waits_for_its_dependencies, Mutation::DependenciesIgnored);
 }
 
 /// Regression: a restored fallback node reused dots. Owners discarded those writes as duplicates,
@@ -272,31 +259,27 @@ fn a_fallback_actor_whose_seal_is_forgotten_is_retired_after_its_nodes_next_star
 /// Seed 1799102517043 of `wilder`: clocks that differ only in what is sealed have equal hashes.
 #[test]
 fn an_owner_learns_of_seals_from_a_peer_that_fetches() {
-    let is_learnt = |mutation| {
-        let mut net = Net::start(&[3], 1);
-        net.mutate(mutation);
-        let [first, restored] = [1, 3].map(crate::net::id);
-        let tracks_first = |net: &Net| {
-            let shard = usize::from(net.shard_of("k"));
-            net.nodes[&restored].open_clocks()[shard].1.iter().any(|it| it.0.node() == first)
-        };
-        net.ask(first, at(Level::All, add()));
-        net.run(5_000);
-        let backup = net.backup(restored);
-        net.restart_as(first, net.incarnation_of(first) + 1);
-        net.run(30_000);
-        assert!(!tracks_first(&net));
-        net.tap = Some(Box::new(move |from, _, it| {
-            from == restored && matches!(it.kind(), Kind::OpsRequest | Kind::LogRequest)
-        }));
-        net.restore(restored, backup);
-        net.run(5_000);
-        net.drop_replication(1.0);
-        net.ask(restored, near_at(Level::One, add()));
-        net.run(10_000);
-        !tracks_first(&net)
+    let mut net = Net::start(&[3], 1);
+    let [first, restored] = [1, 3].map(crate::net::id);
+    let tracks_first = |net: &Net| {
+        let shard = usize::from(net.shard_of("k"));
+        net.nodes[&restored].open_clocks()[shard].1.iter().any(|it| it.0.node() == first)
     };
-    assert_eq!([None, Some(Mutation::SealsOnlyFetched)].map(is_learnt), [true, false]);
+    net.ask(first, at(Level::All, add()));
+    net.run(5_000);
+    let backup = net.backup(restored);
+    net.restart_as(first, net.incarnation_of(first) + 1);
+    net.run(30_000);
+    assert!(!tracks_first(&net));
+    net.tap = Some(Box::new(move |from, _, it| {
+        from == restored && matches!(it.kind(), Kind::OpsRequest | Kind::LogRequest)
+    }));
+    net.restore(restored, backup);
+    net.run(5_000);
+    net.drop_replication(1.0);
+    net.ask(restored, near_at(Level::One, add()));
+    net.run(10_000);
+    assert!(!tracks_first(&net));
 }
 
 /// Regression: with a limit of `usize::MAX` the read budget saturated, the difference was counted

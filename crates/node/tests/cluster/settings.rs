@@ -2,7 +2,7 @@
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
-use node::{ChangeError, MemberChange, Mutation};
+use node::{ChangeError, MemberChange};
 use placement::{ClusterSettings, PrimaryMode, Setting};
 
 use crate::net::{Net, call};
@@ -25,12 +25,11 @@ fn set(net: &mut Net, by: NodeId, settings: ClusterSettings) -> Result<(), Chang
 }
 
 /// Five copies become three, while two of those three lack a write that the other nodes have.
-fn read_after_shrinking(mutation: Option<Mutation>) -> Outcome {
+fn read_after_shrinking() -> Outcome {
     let mut sharded = Net::start(&[5], 1);
     sharded.run(1_000);
     let [kept, stale, other] = owners(&sharded).try_into().unwrap();
     let mut net = Net::start_with(&[5], 1, |config| config.stated = vec![Setting::Primaries]);
-    net.mutate(mutation);
     net.run(5_000);
     assert_eq!(owners(&net).len(), 5);
     [stale, other].into_iter().for_each(|node| net.starve(node, true));
@@ -55,8 +54,7 @@ fn read_after_shrinking(mutation: Option<Mutation>) -> Outcome {
 
 #[test]
 fn copies_go_only_when_those_that_stay_have_caught_up() {
-    assert_eq!(read_after_shrinking(None), Outcome::Value(b"v".to_vec()));
-    assert_eq!(read_after_shrinking(Some(Mutation::ShrunkWithoutCatchingUp)), Outcome::Nothing);
+    assert_eq!(read_after_shrinking(), Outcome::Value(b"v".to_vec()));
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::assert_matches;
 
 use api::{Call, CallError, Level, Operation, Outcome, Staleness};
 use causality::Millis;
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -155,33 +154,28 @@ fn a_bound_never_lowers_the_level_of_a_read() {
 /// A former primary reaches the reader, but cannot learn what has become of its last write.
 #[test]
 fn an_owner_that_holds_a_proposal_delays_only_the_first_read() {
-    let first_read = |mutation| {
-        let mut net = Net::start(&[3, 1], 1);
-        net.mutate(mutation);
-        net.run(5_000);
-        let ordered = |by| call("n", Operation::Increment { by });
-        assert_eq!(net.ask(id(1), ordered(1)), Outcome::Integer(1));
-        let old = net.primary_beside(id(1), "n");
-        net.ask_later(old, ordered(10));
-        net.isolate_within_datacenter(old);
-        net.run(20_000);
-        let first = number(&read(&mut net, 4, 50))?;
-        let asked = net.now;
-        assert_eq!(number(&read(&mut net, 4, 50)), Some(first));
-        assert!(net.now < asked.plus(500), "it is not waited for again");
+    let mut net = Net::start(&[3, 1], 1);
+    net.run(5_000);
+    let ordered = |by| call("n", Operation::Increment { by });
+    assert_eq!(net.ask(id(1), ordered(1)), Outcome::Integer(1));
+    let old = net.primary_beside(id(1), "n");
+    net.ask_later(old, ordered(10));
+    net.isolate_within_datacenter(old);
+    net.run(20_000);
+    let first = number(&read(&mut net, 4, 50)).expect("it is answered");
+    let asked = net.now;
+    assert_eq!(number(&read(&mut net, 4, 50)), Some(first));
+    assert!(net.now < asked.plus(500), "it is not waited for again");
 
-        // Once it has been caught up with, a write that it alone has is read again.
-        net.heal();
-        net.run(30_000);
-        net.drop_replication(1.0);
-        let alone = Call { write: Level::One, ..call("n", Operation::Increment { by: 100 }) };
-        let Outcome::Integer(sum) = net.ask(old, alone) else { panic!("it is an owner") };
-        net.run(60);
-        assert_eq!(number(&read(&mut net, 4, 50)), usize::try_from(sum).ok());
-        Some(first)
-    };
-    assert_eq!(first_read(None), Some(1));
-    assert_eq!(first_read(Some(Mutation::BoundAwaitsAllOwners)), None);
+    // Once it has been caught up with, a write that it alone has is read again.
+    net.heal();
+    net.run(30_000);
+    net.drop_replication(1.0);
+    let alone = Call { write: Level::One, ..call("n", Operation::Increment { by: 100 }) };
+    let Outcome::Integer(sum) = net.ask(old, alone) else { panic!("it is an owner") };
+    net.run(60);
+    assert_eq!(number(&read(&mut net, 4, 50)), usize::try_from(sum).ok());
+    assert_eq!(first, 1);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::assert_matches;
 use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
-use node::{AtomicCommand, Mutation, Outbox, QuorumMode, RequestId, RunTime};
+use node::{AtomicCommand, Outbox, QuorumMode, RequestId, RunTime};
 
 use crate::net::{Net, call, id, near};
 
@@ -163,24 +163,21 @@ fn without_owners(has_written: bool) -> (Net, NodeId, impl Fn(Call) -> Call) {
 
 #[test]
 fn a_fallback_node_shows_a_session_no_less_in_a_write_than_in_a_read() {
-    for mutation in [None, Some(Mutation::FallbackWriteReadsLess)] {
-        let (mut net, other, in_session) = without_owners(true);
-        net.nodes.values_mut().for_each(|node| node.mutate(mutation));
-        let refused = Outcome::Failed(CallError::SessionAhead);
-        let (lifetime, condition) = (Lifetime::Forever, SetCondition::IfAbsent);
-        let lock = Operation::Set { value: b"1".to_vec(), lifetime, condition };
-        for operation in [Operation::String(api::StringOperation::Take), Operation::Delete, lock] {
-            let outcome = net.ask(other, in_session(call("a", operation)));
-            assert_eq!(outcome == refused, mutation.is_none());
-        }
-        net.ask(other, in_session(call("a", Operation::Delete)));
-        assert_eq!(net.ask(other, in_session(call("a", INCREMENT))), Outcome::Integer(1));
-        net.ask_later(other, in_session(unit("a", CallOrder::Near, Level::One, Reads::Shard)));
-        net.run(400);
-        let outcomes: Vec<_> = net.take_replies().into_iter().map(|reply| reply.1).collect();
-        assert_eq!(outcomes == [refused], mutation.is_none(), "{outcomes:?}");
-        assert_eq!(net.commands.is_empty(), mutation.is_none());
+    let (mut net, other, in_session) = without_owners(true);
+    let refused = Outcome::Failed(CallError::SessionAhead);
+    let (lifetime, condition) = (Lifetime::Forever, SetCondition::IfAbsent);
+    let lock = Operation::Set { value: b"1".to_vec(), lifetime, condition };
+    for operation in [Operation::String(api::StringOperation::Take), Operation::Delete, lock] {
+        let outcome = net.ask(other, in_session(call("a", operation)));
+        assert_eq!(outcome, refused);
     }
+    net.ask(other, in_session(call("a", Operation::Delete)));
+    assert_eq!(net.ask(other, in_session(call("a", INCREMENT))), Outcome::Integer(1));
+    net.ask_later(other, in_session(unit("a", CallOrder::Near, Level::One, Reads::Shard)));
+    net.run(400);
+    let outcomes: Vec<_> = net.take_replies().into_iter().map(|reply| reply.1).collect();
+    assert_eq!(outcomes, [refused]);
+    assert!(net.commands.is_empty());
 }
 
 #[test]
@@ -192,21 +189,17 @@ fn a_fallback_node_runs_a_script_whatever_its_session_has_seen_of_other_shards()
 
 #[test]
 fn a_transaction_sees_what_its_session_wrote_in_another_shard() {
-    let seen = |mutation| {
-        let mut net = Net::start(&[3], 1);
-        net.run(3_000);
-        net.mutate(mutation);
-        assert_ne!(net.shard_of("a"), net.shard_of("b"));
-        let session = Some(api::SessionId(1));
-        net.drop_replication(1.0);
-        net.ask(id(2), Call { session, write: Level::One, ..near("b", INCREMENT) });
-        let atomic = unit("a", CallOrder::Primary, Level::One, Reads::All);
-        net.ask_later(id(2), Call { session, ..atomic });
-        let (node, _) = admitted(&mut net);
-        run(&mut net, node, &call("b", Operation::Get))
-    };
-    assert_eq!(seen(None), Outcome::Value(b"1".into()));
-    assert_eq!(seen(Some(Mutation::SessionOfFirstShard)), Outcome::Nothing);
+    marks::check!(session_needs_other_shards);
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    assert_ne!(net.shard_of("a"), net.shard_of("b"));
+    let session = Some(api::SessionId(1));
+    net.drop_replication(1.0);
+    net.ask(id(2), Call { session, write: Level::One, ..near("b", INCREMENT) });
+    let atomic = unit("a", CallOrder::Primary, Level::One, Reads::All);
+    net.ask_later(id(2), Call { session, ..atomic });
+    let (node, _) = admitted(&mut net);
+    assert_eq!(run(&mut net, node, &call("b", Operation::Get)), Outcome::Value(b"1".into()));
 }
 
 /// Begins a transaction at the primary, and has it write to a key.
@@ -223,21 +216,19 @@ fn near_get(key: &str) -> Call {
 
 #[test]
 fn peers_get_nothing_of_an_open_transaction_and_their_writes_wait_for_it() {
-    for mutation in [None, Some(Mutation::ServedInTransaction)] {
-        let mut net = Net::start(&[3], 1);
-        net.run(3_000);
-        net.mutate(mutation);
-        let (node, command) = begin_writing(&mut net, "a");
-        suspend(&mut net, node);
-        net.ask(id(2), Call { order: CallOrder::Near, write: Level::One, ..call("b", INCREMENT) });
-        net.run(5_000);
-        assert_eq!(net.ask(id(2), near_get("a")), Outcome::Nothing);
-        let seen = run(&mut net, node, &call("b", Operation::Get));
-        assert_eq!(seen == Outcome::Nothing, mutation.is_none(), "{seen:?}");
-        let replies = commit(&mut net, (node, command));
-        assert_eq!(replies[0].1, Outcome::Value(Vec::new()), "it is still primary");
-        assert_eq!(net.ask(node, near_get("b")), Outcome::Value(b"1".into()));
-    }
+    marks::check!(message_deferred);
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    let (node, command) = begin_writing(&mut net, "a");
+    suspend(&mut net, node);
+    net.ask(id(2), Call { order: CallOrder::Near, write: Level::One, ..call("b", INCREMENT) });
+    net.run(5_000);
+    assert_eq!(net.ask(id(2), near_get("a")), Outcome::Nothing);
+    let seen = run(&mut net, node, &call("b", Operation::Get));
+    assert_eq!(seen, Outcome::Nothing);
+    let replies = commit(&mut net, (node, command));
+    assert_eq!(replies[0].1, Outcome::Value(Vec::new()), "it is still primary");
+    assert_eq!(net.ask(node, near_get("b")), Outcome::Value(b"1".into()));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The writes of a turn are replicated as one unit, and share its fate.
 
 use api::{Call, Level, Lifetime, Listeners, Operation, Outcome, SessionId, SetCondition};
-use node::{Event, Mutation, Node, Notice, Outbox, RequestId, RunTime, UnitId};
+use node::{Event, Node, Notice, Outbox, RequestId, RunTime, UnitId};
 use storage::MemoryStore;
 use wire::{Kind, Message};
 
@@ -31,7 +31,7 @@ fn endings(net: &Net) -> Vec<bool> {
 
 #[test]
 fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     for number in 0..100 {
         write(&mut net, add(&format!("key{number}"), 1)).unwrap();
     }
@@ -57,7 +57,7 @@ fn a_turn_is_one_message_and_one_acknowledgement_for_each_follower() {
 #[test]
 fn a_failed_turn_is_rewound_whole_and_fails_what_rests_on_it() {
     for datacenters in [&[3][..], &[3, 3]] {
-        let mut net = start(datacenters, None);
+        let mut net = start(datacenters);
         silence(&mut net);
         assert_eq!(write(&mut net, add("a", -100)), write(&mut net, add("b", 100)));
         net.end_turn(id(1));
@@ -73,7 +73,7 @@ fn a_failed_turn_is_rewound_whole_and_fails_what_rests_on_it() {
 
 #[test]
 fn writes_of_another_level_or_beyond_the_size_begin_another_unit() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     let large = "v".repeat(2 << 20);
     let calls =
         [add("a", 1), set("b", &large), add("a", 1), Call { write: Level::One, ..add("c", 1) }];
@@ -87,22 +87,20 @@ fn writes_of_another_level_or_beyond_the_size_begin_another_unit() {
 
 #[test]
 fn an_owner_counts_only_if_it_has_taken_every_part() {
-    let is_confirmed = |mutation| {
-        let mut net = start_five(mutation);
-        net.tap = Some(Box::new(|_, _, message| {
-            if let Message::Unit(unit) = message {
-                unit.parts[0].shard = wire::ShardId(999);
-            }
-            false
-        }));
-        for key in ["a", "b"] {
-            write(&mut net, Call { write: Level::Two, ..set(key, "v") }).unwrap();
+    marks::check!(unit_part_not_applied);
+    let mut net = start_five();
+    net.tap = Some(Box::new(|_, _, message| {
+        if let Message::Unit(unit) = message {
+            unit.parts[0].shard = wire::ShardId(999);
         }
-        net.end_turn(id(1));
-        net.run(50);
-        endings(&net) == [true]
-    };
-    assert_eq!([None, Some(Mutation::LastPartAcknowledged)].map(is_confirmed), [false, true]);
+        false
+    }));
+    for key in ["a", "b"] {
+        write(&mut net, Call { write: Level::Two, ..set(key, "v") }).unwrap();
+    }
+    net.end_turn(id(1));
+    net.run(50);
+    assert_ne!(endings(&net), [true]);
 }
 
 #[test]
@@ -122,37 +120,31 @@ fn a_bulk_clear_is_dropped_with_the_rest_of_its_turn() {
 
 #[test]
 fn changes_leave_with_the_confirmation() {
-    let are_held = |mutation| {
-        let mut net = start(&[3], mutation);
-        let now = net.instant();
-        primary(&mut net).listen(now, Listeners { has_subscribers: true, has_readers: true });
-        write(&mut net, add("a", 1)).unwrap();
-        let mut out = Outbox::default();
-        primary(&mut net).end_turn(&mut out);
-        out.changes.is_empty()
-    };
-    assert_eq!([None, Some(Mutation::ChangesAheadOfUnit)].map(are_held), [true, false]);
+    let mut net = start(&[3]);
+    let now = net.instant();
+    primary(&mut net).listen(now, Listeners { has_subscribers: true, has_readers: true });
+    write(&mut net, add("a", 1)).unwrap();
+    let mut out = Outbox::default();
+    primary(&mut net).end_turn(&mut out);
+    assert!(out.changes.is_empty());
 }
 
 #[test]
 fn each_shard_of_a_sharded_cluster_has_its_own_unit() {
-    let is_replicated = |mutation| {
-        let mut net = Net::start(&[5], 1);
-        net.mutate(mutation);
-        net.run(3_000);
-        let units = (0..100).filter_map(|number| write(&mut net, add(&format!("key{number}"), 1)));
-        let writes_count = units.count();
-        net.end_turn(id(1));
-        net.run(20);
-        assert!(endings(&net).len() < writes_count);
-        net.is_converged() && primary(&mut net).pending_calls().next().is_none()
-    };
-    assert_eq!([None, Some(Mutation::UnitAcrossScopes)].map(is_replicated), [true, false]);
+    let mut net = Net::start(&[5], 1);
+    net.run(3_000);
+    let units = (0..100).filter_map(|number| write(&mut net, add(&format!("key{number}"), 1)));
+    let writes_count = units.count();
+    net.end_turn(id(1));
+    net.run(20);
+    assert!(endings(&net).len() < writes_count);
+    assert!(net.is_converged());
+    assert!(primary(&mut net).pending_calls().next().is_none());
 }
 
 #[test]
 fn a_transaction_joins_the_turn_and_one_that_is_suspended_holds_nothing_up() {
-    let mut net = start(&[3], None);
+    let mut net = start(&[3]);
     let first = write(&mut net, add("a", 1));
     let quick = begin(&mut net, &[add("a", -50), add("b", 50)]);
     assert!(finish(&mut net, quick).sends.is_empty());
@@ -173,48 +165,36 @@ fn a_transaction_joins_the_turn_and_one_that_is_suspended_holds_nothing_up() {
 
 #[test]
 fn a_turn_leaves_before_a_call_that_asks_other_owners() {
-    let sent_count = |mutation| {
-        let mut net = start(&[3], mutation);
-        write(&mut net, add("a", 1)).unwrap();
-        net.ask_later(id(1), Call { read: Level::Quorum, ..call("a", Operation::Get) });
-        in_flight(&net, Kind::Proposal)
-    };
-    assert_eq!([None, Some(Mutation::CallBeforeSeal)].map(sent_count), [2, 0]);
+    marks::check!(turn_sealed_by_call);
+    let mut net = start(&[3]);
+    write(&mut net, add("a", 1)).unwrap();
+    net.ask_later(id(1), Call { read: Level::Quorum, ..call("a", Operation::Get) });
+    assert_eq!(in_flight(&net, Kind::Proposal), 2);
 }
 
 /// What the event brings may rest on the turn's writes, so it must not become one of their causes.
 #[test]
 fn a_turn_leaves_before_an_event_that_is_no_call() {
-    let sent_count = |mutation| {
-        let mut net = start(&[3], mutation);
-        write(&mut net, add("a", 1)).unwrap();
-        net.event(id(1), Event::Woken);
-        in_flight(&net, Kind::Proposal)
-    };
-    assert_eq!([None, Some(Mutation::EventBeforeSeal)].map(sent_count), [2, 0]);
+    let mut net = start(&[3]);
+    write(&mut net, add("a", 1)).unwrap();
+    net.event(id(1), Event::Woken);
+    assert_eq!(in_flight(&net, Kind::Proposal), 2);
 }
 
 #[test]
 fn a_primary_that_is_paused_in_a_turn_writes_no_more_and_rewinds_the_rest() {
-    let run = |mutation| {
-        let mut net = start(&[3], mutation);
-        silence(&mut net);
-        write(&mut net, add("a", 1)).unwrap();
-        net.freeze(id(1));
-        net.run(3_000);
-        let has_written = write(&mut net, add("b", 1)).is_some();
-        net.stop_dropping();
-        net.run(500);
-        silence(&mut net);
-        net.thaw(id(1));
-        net.run(1);
-        net.end_turn(id(1));
-        let is_rewound = net.notices.iter().any(|it| matches!(it.1, Notice::Rewound { .. }));
-        if is_rewound {
-            assert_eq!(heal(&mut net, &["a"]), ["100"]);
-        }
-        (has_written, is_rewound)
-    };
-    assert_eq!(run(None), (false, true));
-    assert_eq!(run(Some(Mutation::LeaseOfTurn)), (true, true));
+    let mut net = start(&[3]);
+    silence(&mut net);
+    write(&mut net, add("a", 1)).unwrap();
+    net.freeze(id(1));
+    net.run(3_000);
+    assert_eq!(write(&mut net, add("b", 1)), None);
+    net.stop_dropping();
+    net.run(500);
+    silence(&mut net);
+    net.thaw(id(1));
+    net.run(1);
+    net.end_turn(id(1));
+    assert!(net.notices.iter().any(|it| matches!(it.1, Notice::Rewound { .. })));
+    assert_eq!(heal(&mut net, &["a"]), ["100"]);
 }

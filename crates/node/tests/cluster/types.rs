@@ -6,7 +6,6 @@ use api::{
     ListEnd, ListOperation, Operation, Order, Outcome, Part, Presence, PushRule, Score, ScoreRule,
     SetCondition, Splice, StringOperation, TextError, TextOperation, ZsetOperation, ZsetRange,
 };
-use node::Mutation;
 
 use crate::net::{Net, call, id};
 
@@ -254,9 +253,8 @@ fn an_edit_whose_context_is_ahead_succeeds_once_when_retried_with_its_idempotenc
 }
 
 /// Only the node that the client speaks to has heard that deletes win.
-fn session_after_logout(mutation: Option<Mutation>) -> Outcome {
+fn session_after_logout() -> Outcome {
     let mut net = Net::start(&[3, 3], 0);
-    net.mutate(mutation);
     net.run(3_000);
     let shard = net.shard_of("session");
     let follower = (1..=3).map(id).find(|node| net.nodes[node].own_term(shard).is_none()).unwrap();
@@ -272,6 +270,6 @@ fn session_after_logout(mutation: Option<Mutation>) -> Outcome {
 
 #[test]
 fn a_logout_wins_although_the_primary_has_not_heard_of_the_setting() {
-    assert_eq!(session_after_logout(None), Outcome::Nothing);
-    assert_eq!(session_after_logout(Some(Mutation::WinningDeletesNotForwarded)), value("saved"));
+    marks::check!(winning_deletes_heard_from_caller);
+    assert_eq!(session_after_logout(), Outcome::Nothing);
 }

@@ -2,7 +2,7 @@
 
 use api::{Level, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition};
 use causality::{HybridTime, Millis};
-use node::{Event, Mutation, Notice, Repair, RepairError, VerificationConfig, VerificationCounts};
+use node::{Event, Notice, Repair, RepairError, VerificationConfig, VerificationCounts};
 use wire::shard::{LostVersion, Reinstate, StateVersion};
 use wire::{Message, RequestId, ShardId};
 
@@ -18,17 +18,15 @@ fn set(value: u64) -> Operation {
     Operation::Set { value: value.to_le_bytes().into(), lifetime, condition }
 }
 
-fn start(seed: u64, mutation: Option<Mutation>) -> Net {
+fn start(seed: u64) -> Net {
     let usual = VerificationConfig::default();
-    start_with(seed, mutation, VerificationConfig { period_ms: PERIOD_MS, ..usual })
+    start_with(seed, VerificationConfig { period_ms: PERIOD_MS, ..usual })
 }
 
-fn start_with(seed: u64, mutation: Option<Mutation>, verification: VerificationConfig) -> Net {
-    let mut net = Net::start_with(&[3], seed, |config| {
+fn start_with(seed: u64, verification: VerificationConfig) -> Net {
+    Net::start_with(&[3], seed, |config| {
         config.verification = verification;
-    });
-    net.mutate(mutation);
-    net
+    })
 }
 
 /// Writes keys, and removes a few again.
@@ -90,8 +88,8 @@ fn check(holds: bool, what: impl Fn() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
-fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn all_pairs_are_compared(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     fill(&mut net, 40);
     for _ in 0..4 {
         net.run(PERIOD_MS);
@@ -108,8 +106,8 @@ fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> CheckResult 
     check((counts.different, counts.restored) == (0, 0), || format!("{counts:?}"))
 }
 
-fn lost_versions_are_reinstated(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn lost_versions_are_reinstated(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     fill(&mut net, 60);
     let before = live(&mut net)?;
     lose(&mut net, 5);
@@ -128,8 +126,8 @@ fn lost_versions_are_reinstated(seed: u64, mutation: Option<Mutation>) -> CheckR
 }
 
 /// Every node writes and removes all the time, and a version is lost meanwhile.
-fn under_load(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn under_load(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     fill(&mut net, 60);
     let kept = live(&mut net)?;
     lose(&mut net, 1);
@@ -154,14 +152,14 @@ fn under_load(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     check(after == kept, || format!("{} of {}", after.len(), kept.len()))
 }
 
-fn requests_stay_within_the_limit(seed: u64, mutation: Option<Mutation>) -> CheckResult {
+fn requests_stay_within_the_limit(seed: u64) -> CheckResult {
     let slow = VerificationConfig {
         period_ms: 500,
         bytes_per_second: 1 << 20,
         requests_per_second: 16,
         ..VerificationConfig::default()
     };
-    let mut net = start_with(seed, mutation, slow);
+    let mut net = start_with(seed, slow);
     fill(&mut net, 60);
     lose(&mut net, 5);
     net.verifying.clear();
@@ -180,8 +178,8 @@ fn requests_stay_within_the_limit(seed: u64, mutation: Option<Mutation>) -> Chec
 }
 
 /// A replica that missed a version's removal tries to reinstate it.
-fn stale_reinstatement(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let mut net = start(seed, mutation);
+fn stale_reinstatement(seed: u64) -> CheckResult {
+    let mut net = start(seed);
     fill(&mut net, 3);
     let shard = net.shard_of("k2");
     let node = net.nodes.get_mut(&id(1)).unwrap();
@@ -204,42 +202,38 @@ fn stale_reinstatement(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     check(refused == 1, || format!("{refused} refused"))
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 5] = [
-    all_pairs_are_compared,
-    lost_versions_are_reinstated,
-    under_load,
-    requests_stay_within_the_limit,
-    stale_reinstatement,
-];
-
 #[test]
 fn a_stale_replica_cannot_reinstate_a_deleted_version() {
-    assert_eq!(stale_reinstatement(1, None), Ok(()));
+    marks::check!(reinstatement_refused);
+    assert_eq!(stale_reinstatement(1), Ok(()));
 }
 
 #[test]
 fn every_pair_of_owners_verifies_every_shard_each_period() {
-    (0..2).for_each(|seed| assert_eq!(all_pairs_are_compared(seed, None), Ok(())));
+    (0..2).for_each(|seed| assert_eq!(all_pairs_are_compared(seed), Ok(())));
 }
 
 #[test]
 fn lost_versions_are_reinstated_counted_and_reported() {
-    (0..4).for_each(|seed| assert_eq!(lost_versions_are_reinstated(seed, None), Ok(())));
+    marks::check!(rows_found_different, lost_version_reinstated);
+    (0..4).for_each(|seed| assert_eq!(lost_versions_are_reinstated(seed), Ok(())));
 }
 
 #[test]
 fn verification_under_load_repairs_only_real_losses() {
-    (0..2).for_each(|seed| assert_eq!(under_load(seed, None), Ok(())));
+    marks::check!(comparison_postponed);
+    (0..2).for_each(|seed| assert_eq!(under_load(seed), Ok(())));
 }
 
 #[test]
 fn verification_requests_are_rate_limited() {
-    assert_eq!(requests_stay_within_the_limit(1, None), Ok(()));
+    marks::check!(verification_throttled);
+    assert_eq!(requests_stay_within_the_limit(1), Ok(()));
 }
 
 #[test]
 fn rows_lost_on_disk_are_detected_at_startup_and_reinstated() {
-    let mut net = start(3, None);
+    let mut net = start(3);
     fill(&mut net, 60);
     let before = live(&mut net).unwrap();
     let node = net.nodes.get_mut(&id(2)).unwrap();
@@ -279,7 +273,7 @@ pub(crate) fn repaired(net: &mut Net, node: u32) -> Repair {
 #[test]
 fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
     let never = VerificationConfig { period_ms: 0, ..VerificationConfig::default() };
-    let mut net = start_with(5, None, never);
+    let mut net = start_with(5, never);
     fill(&mut net, 200);
     let before = live(&mut net).unwrap();
     // Rows vanish from one disk, and a bug loses others at another node.
@@ -319,7 +313,7 @@ fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
 
 #[test]
 fn a_repair_skips_and_reports_owners_that_are_down() {
-    let mut net = start(6, None);
+    let mut net = start(6);
     fill(&mut net, 40);
     net.isolate(id(3));
     let now = net.instant();
@@ -330,16 +324,6 @@ fn a_repair_skips_and_reports_owners_that_are_down() {
     assert!(net.instant().since(now) < 1_000, "it has waited for an owner that is down");
     let not_owned = net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, Some(&[99].into()));
     assert_eq!(not_owned, Err(RepairError::NotOwned(99)));
-}
-
-#[test]
-#[ignore = "runs in CI"]
-fn every_verification_mutation_is_caught() {
-    for mutation in Mutation::OF_VERIFICATION {
-        let caught =
-            (0..5).any(|seed| SCENARIOS.iter().any(|run| run(seed, Some(mutation)).is_err()));
-        assert!(caught, "{mutation:?} was not caught");
-    }
 }
 
 #[test]

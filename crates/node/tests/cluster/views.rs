@@ -3,7 +3,7 @@
 
 use api::{Call, CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
-use node::{Loss, MemberChange, Mutation};
+use node::{Loss, MemberChange};
 
 use crate::net::{Net, call, near};
 
@@ -16,12 +16,11 @@ struct Sides {
 
 /// A member leaves. The first owner to learn that it has left is partitioned, with the new owner,
 /// from the two old owners that do not know yet.
-fn cut_while_a_member_leaves(seed: u64, mutation: Option<Mutation>) -> Sides {
+fn cut_while_a_member_leaves(seed: u64) -> Sides {
     // Staggered intervals make the nodes see the change at different times.
     let mut net = Net::start_with(&[4], seed, |config| {
         config.exchange_interval_ms = 1_000 + 150 * u64::from(config.me.0);
     });
-    net.mutate(mutation);
     net.run(5_000);
     let owners = net.owners("k");
     let newest = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
@@ -52,11 +51,8 @@ fn write(Sides { net, aware, .. }: &mut Sides) -> Outcome {
 }
 
 /// Right after the partition, the unaware side still reads from the old owners.
-pub fn a_view_is_acted_on_when_all_have_it(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
-    let mut sides = cut_while_a_member_leaves(seed, mutation);
+pub fn a_view_is_acted_on_when_all_have_it(seed: u64) -> Result<(), String> {
+    let mut sides = cut_while_a_member_leaves(seed);
     let written = write(&mut sides);
     let mut read = near("k", Operation::Get);
     read.read = Level::Quorum;
@@ -67,11 +63,9 @@ pub fn a_view_is_acted_on_when_all_have_it(
 }
 
 /// Owners unaware of the change still count during a short partition.
-pub fn partitioned_old_owners_still_count(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
-    let mut sides = cut_while_a_member_leaves(seed, mutation);
+pub fn partitioned_old_owners_still_count(seed: u64) -> Result<(), String> {
+    marks::check!(unaware_owner_still_counts);
+    let mut sides = cut_while_a_member_leaves(seed);
     sides.net.run(10_000);
     match write(&mut sides) {
         Outcome::Failed(CallError::NotEnoughReplicas { .. }) => Ok(()),
@@ -81,12 +75,8 @@ pub fn partitioned_old_owners_still_count(
 
 /// A member is removed while isolated, and reconnects while the new owner is fetching its shards.
 /// The new owner must not request a snapshot from it.
-pub fn bootstrap_ignores_removed_members(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+fn bootstrap_ignores_removed_members(seed: u64) -> Result<(), String> {
     let mut net = Net::start(&[4], seed);
-    net.mutate(mutation);
     let owners = net.owners("k");
     let newest = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
     let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
@@ -119,13 +109,16 @@ pub fn bootstrap_ignores_removed_members(
     }
 }
 
+#[test]
+fn a_new_owner_takes_no_snapshot_of_a_removed_member() {
+    marks::check!(snapshot_source_refused);
+    // Few seeds reorder the right messages.
+    (0..20).for_each(|seed| assert_eq!(bootstrap_ignores_removed_members(seed), Ok(())));
+}
+
 /// A new owner has copied a shard. Before the change is complete, all earlier owners lose it.
-pub fn a_new_owner_gives_the_last_copy(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+pub fn a_new_owner_gives_the_last_copy(seed: u64) -> Result<(), String> {
     let mut net = Net::start_with(&[4], seed, |config| config.coordination.ops_given_max = 0);
-    net.mutate(mutation);
     let owners = net.owners("k");
     let newest = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
     let [leaving, one, other] = owners.try_into().unwrap();

@@ -10,7 +10,6 @@ use storage::Crash;
 use crate::actions::{self, Action, Place};
 use crate::history::Record;
 use crate::machine::SimStore;
-use crate::mutation::Mutation;
 use crate::setup::Setup;
 use crate::trace::Trace;
 use crate::world::{Due, World};
@@ -43,8 +42,8 @@ fn ask(world: &mut World<'_>, at: usize, action: &Action) -> Option<Outcome> {
 
 /// Whether the restarted third node serves any shard right after it learns from one peer that a
 /// member it never knew was forcibly removed.
-fn serves_immediately(mutation: Option<node::Mutation>) -> bool {
-    let mut setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+fn serves_immediately() -> bool {
+    let mut setup = setup(3);
     setup.coordination.spreads_primaries = true;
     let world = &mut World::start(1, &setup, Trace::new(None));
     run(world, 5_000);
@@ -67,13 +66,13 @@ fn serves_immediately(mutation: Option<node::Mutation>) -> bool {
 
 #[test]
 fn a_node_that_missed_a_member_catches_up_before_serving() {
-    assert!(!serves_immediately(None));
-    assert!(serves_immediately(Some(node::Mutation::RejoinSkipsBootstrap)), "it was not caught");
+    marks::check!(removed_member_never_seen);
+    assert!(!serves_immediately());
 }
 
 /// Whether a follower that was down during a join ever lacks its rank when it is back.
-fn forgets_after_a_join(mutation: Option<node::Mutation>) -> bool {
-    let setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+fn forgets_after_a_join() -> bool {
+    let setup = setup(3);
     let world = &mut World::start(1, &setup, Trace::new(None));
     run(world, 5_000);
     world.crash(2, Crash::Process);
@@ -88,14 +87,13 @@ fn forgets_after_a_join(mutation: Option<node::Mutation>) -> bool {
 
 #[test]
 fn a_node_that_missed_a_join_keeps_its_rank() {
-    assert!(!forgets_after_a_join(None));
-    assert!(forgets_after_a_join(Some(node::Mutation::MissedJoinTakenForLoss)));
+    assert!(!forgets_after_a_join());
 }
 
 /// Whether a write succeeds after one founder was replaced, and the next was lost and removed right
 /// after that. The two were a majority of the first owners.
-fn writes_after_two_losses(seed: u64, mutation: Option<node::Mutation>) -> bool {
-    let setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+fn writes_after_two_losses(seed: u64) -> bool {
+    let setup = setup(3);
     let world = &mut World::start(seed, &setup, Trace::new(None));
     run(world, 5_000);
     world.lose(2);
@@ -123,15 +121,13 @@ fn writes_after_two_losses(seed: u64, mutation: Option<node::Mutation>) -> bool 
 
 #[test]
 fn a_node_that_stops_right_after_a_change_is_known_to_have_adopted_it() {
-    assert!((0..4).all(|seed| writes_after_two_losses(seed, None)));
-    let wrong = Some(node::Mutation::AdoptionForgotten);
-    assert!(!(0..4).all(|seed| writes_after_two_losses(seed, wrong)), "it was not caught");
+    assert!((0..4).all(|seed| writes_after_two_losses(seed)));
 }
 
 /// Whether a restarted node still waits for a member that has left and is switched off, while the
 /// next change is under way. That change may in turn wait for the node.
-fn waits_for_former_member(seed: u64, mutation: Option<node::Mutation>) -> bool {
-    let mut setup = Setup { mutation: mutation.map(Mutation::Node), replication: 1, ..setup(3) };
+fn waits_for_former_member(seed: u64) -> bool {
+    let mut setup = Setup { replication: 1, ..setup(3) };
     setup.coordination.spreads_primaries = true;
     let world = &mut World::start(seed, &setup, Trace::new(None));
     run(world, 5_000);
@@ -159,9 +155,8 @@ fn waits_for_former_member(seed: u64, mutation: Option<node::Mutation>) -> bool 
 
 #[test]
 fn a_restarted_node_learns_during_a_change_that_former_owners_are_gone() {
-    assert!(!(0..4).any(|seed| waits_for_former_member(seed, None)));
-    let wrong = Some(node::Mutation::EarlierViewsEndAtRest);
-    assert!((0..4).any(|seed| waits_for_former_member(seed, wrong)), "it was not caught");
+    marks::check!(earlier_views_ended_by_peer);
+    assert!(!(0..4).any(|seed| waits_for_former_member(seed)));
 }
 
 #[test]

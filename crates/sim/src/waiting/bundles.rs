@@ -2,13 +2,11 @@
 
 use std::collections::VecDeque;
 
-use node::Mutation as M;
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
-use crate::mutation::Mutation;
 use crate::operator::Change;
 use crate::setup::Setup;
 
@@ -95,8 +93,8 @@ impl Appender {
 }
 
 /// The primary fails, is cut off or runs out of disk, or a node joins, under overlapping pipelines.
-fn pipelines(way: Way, seed: u64, mutation: Option<Mutation>) -> Checked {
-    let mut setup = Setup { mutation, ..few_shards(if seed % 5 == 2 { 5 } else { 3 }, None) };
+fn pipelines(way: Way, seed: u64) -> Checked {
+    let mut setup = few_shards(if seed % 5 == 2 { 5 } else { 3 });
     setup.faults.extend((seed % 5 == 4).then_some("members"));
     match way {
         Way::Bundles => {}
@@ -139,8 +137,8 @@ fn pipelines(way: Way, seed: u64, mutation: Option<Mutation>) -> Checked {
 }
 
 /// A session moves from a follower to one in a datacenter that lacks what it has written or read.
-fn moving_session(is_sharded: bool, seed: u64, mutation: Option<M>) -> Checked {
-    let mut setup = Setup { datacenters: vec![3, 3], ..few_shards(3, mutation) };
+fn moving_session(is_sharded: bool, seed: u64) -> Checked {
+    let mut setup = Setup { datacenters: vec![3, 3], ..few_shards(3) };
     setup.coordination.spreads_primaries = is_sharded;
     let mut load = Load::start(seed, &setup);
     let key = load.tag_led_by(0);
@@ -168,26 +166,21 @@ fn moving_session(is_sharded: bool, seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn each_command_of_a_pipeline_runs_once_and_in_order_through_a_failover() {
-    let mutations = [
-        Mutation::Host(host::Mutation::SegmentOvertakes),
-        Mutation::Host(host::Mutation::SegmentInDoubtRepeated),
-        Mutation::Node(M::BundleAheadOfUnit),
-    ];
+    marks::check!(segment_out_of_order, segment_in_doubt);
     for way in [Way::Bundles, Way::ShardedBundles] {
-        check(|seed, mutation| pipelines(way, seed, mutation), 15, &mutations);
+        check(|seed| pipelines(way, seed), 15);
     }
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn each_script_of_a_pipeline_runs_once_and_in_order_whether_or_not_it_pauses() {
-    let mutations = [Mutation::Node(M::TransactionAheadOfUnit)];
-    check(|seed, mutation| pipelines(Way::InPlace, seed, mutation), 15, &mutations);
+    check(|seed| pipelines(Way::InPlace, seed), 15);
 }
 
 #[test]
 fn a_pipeline_that_is_not_plain_to_its_end_starts_however_short_a_slice_is() {
-    let setup = Setup { work_divisor: 1_000, ..few_shards(3, None) };
+    let setup = Setup { work_divisor: 1_000, ..few_shards(3) };
     let mut load = Load::start(0, &setup);
     let mut client = load.connect(1).connection;
     load.world.send(&client, &["INCR n", "INCR n", "INCR n", "PING"]);
@@ -198,15 +191,14 @@ fn a_pipeline_that_is_not_plain_to_its_end_starts_however_short_a_slice_is() {
 
 #[test]
 fn a_session_keeps_its_guarantees_in_a_bundle() {
-    let mutations = [M::BundleWithoutNeeds, M::BundleNotSeen];
-    check(|seed, mutation| moving_session(false, seed, mutation), 2, &mutations);
+    check(|seed| moving_session(false, seed), 2);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_session_keeps_its_guarantees_in_a_bundle_of_one_shard() {
-    let mutations = [M::BundleWithoutNeeds, M::BundleNotSeen];
-    check(|seed, mutation| moving_session(true, seed, mutation), 2, &mutations);
+    marks::check!(bundle_carries_session_clock);
+    check(|seed| moving_session(true, seed), 2);
 }
 
 #[test]
@@ -221,7 +213,7 @@ fn a_message_that_waits_for_a_write_is_not_overtaken_by_its_own_connection() {
         &["MULTI", "INCR k", "PUBLISH c #", "EXEC"],
     ];
     for (datacenters, at) in [(vec![1], 0), (vec![1, 1], 0), (vec![3], 0), (vec![3], 1)] {
-        let setup = Setup { datacenters, ..few_shards(3, None) };
+        let setup = Setup { datacenters, ..few_shards(3) };
         let mut load = Load::start(0, &setup);
         let [mut listener, mut client] = [at, at].map(|at| load.connect(at).connection);
         ask(&mut load, &mut listener, "SUBSCRIBE c");

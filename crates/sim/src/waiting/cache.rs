@@ -1,6 +1,5 @@
 //! A cache at its limit: what stays, what is refused, and what a failover or a cut changes.
 
-use node::Mutation as M;
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
@@ -47,13 +46,13 @@ fn expect(load: &mut Load<'_>, client: &mut Connection, steps: &[(&str, &str)]) 
 }
 
 /// The oldest keys are read all the time, while three times the limit passes through.
-fn hot_keys(seed: u64, mutation: Option<M>) -> Checked {
+fn hot_keys(seed: u64) -> Checked {
     let (datacenters, reading_at) = match seed % 3 {
         0 => (vec![3, 3], 4),
         1 => (vec![3], 1),
         _ => (vec![4], 1),
     };
-    let setup = Setup { datacenters, ..few_shards(3, mutation) };
+    let setup = Setup { datacenters, ..few_shards(3) };
     let mut load = Load::start(seed, &setup);
     let [mut writer, mut reader] = [2, reading_at].map(|at| load.connect(at).connection);
     let policies = ["allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"];
@@ -76,14 +75,14 @@ fn hot_keys(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn hot_keys_stay_across_datacenters_through_a_failover_and_when_sharded() {
-    check(hot_keys, 12, &[M::UsesNotShared]);
-    assert!(hot_keys(4, Some(M::UsesNotShared)).is_err(), "the failover needs the reports too");
+    marks::check!(use_report_merged);
+    check(hot_keys, 12);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn both_sides_of_a_cut_keep_to_the_limit_and_so_does_their_union() {
-    let setup = Setup { datacenters: vec![3, 3], ..few_shards(3, None) };
+    let setup = Setup { datacenters: vec![3, 3], ..few_shards(3) };
     let mut load = Load::start(0, &setup);
     let [mut here, mut there] = [0, 4].map(|at| load.connect(at).connection);
     limit(&mut load, &mut here, "allkeys-lru");
@@ -105,7 +104,7 @@ fn keys_are_evicted_at_their_home_by_agreement_and_without_a_primary() {
         (vec![3], "STARLING KEYSPACE db0 LINEARIZABLE all"),
         (vec![3], "STARLING ORDER near"),
     ] {
-        let setup = Setup { datacenters, ..few_shards(3, None) };
+        let setup = Setup { datacenters, ..few_shards(3) };
         let mut load = Load::start(0, &setup);
         let mut client = load.connect(1).connection;
         limit(&mut load, &mut client, "allkeys-random");
@@ -125,7 +124,7 @@ fn keys_are_evicted_at_their_home_by_agreement_and_without_a_primary() {
 #[ignore = "runs in CI"]
 fn writes_are_refused_at_the_limit_if_nothing_may_be_evicted() {
     for (at, policy) in [(0, "noeviction"), (1, "noeviction"), (1, "volatile-lru")] {
-        let setup = few_shards(3, None);
+        let setup = few_shards(3);
         let mut load = Load::start(0, &setup);
         let client = &mut load.connect(at).connection;
         expect(&mut load, client, &[("RPUSH list a b", "2")]);
@@ -153,7 +152,7 @@ fn writes_are_refused_at_the_limit_if_nothing_may_be_evicted() {
 #[test]
 #[ignore = "runs in CI"]
 fn the_same_commands_count_as_uses_as_in_redis() {
-    let setup = few_shards(3, None);
+    let setup = few_shards(3);
     let mut load = Load::start(0, &setup);
     let client = &mut load.connect(1).connection;
     expect(&mut load, client, &[("SET k v", "OK"), ("RPUSH l a", "1"), ("HSET h f v", "1")]);
@@ -188,8 +187,8 @@ fn the_same_commands_count_as_uses_as_in_redis() {
 }
 
 /// One shard is filled to the limit. Then a node that lacks it is written to, which has room.
-fn full_followers(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = Setup { datacenters: vec![4], ..few_shards(3, mutation) };
+fn full_followers(seed: u64) -> Checked {
+    let setup = Setup { datacenters: vec![4], ..few_shards(3) };
     let mut load = Load::start(seed, &setup);
     let full_tag = load.tag_led_by(0);
     let client = &mut load.connect(0).connection;
@@ -214,13 +213,14 @@ fn full_followers(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_primary_refuses_writes_for_its_full_followers() {
-    check(full_followers, 2, &[M::FullFollowerIgnored]);
+    marks::check!(follower_reported_full);
+    check(full_followers, 2);
 }
 
 /// The counts are those of Redis 8.8.
 #[test]
 fn hits_and_misses_go_by_the_key_and_not_by_the_reply() {
-    let setup = few_shards(3, None);
+    let setup = few_shards(3);
     let mut load = Load::start(0, &setup);
     let [primary, follower] = &mut [0, 1].map(|at| load.connect(at).connection);
     expect(&mut load, primary, &[("SET k v", "OK"), ("HSET h f v", "1"), ("SET old v PX 1", "OK")]);
@@ -251,7 +251,7 @@ fn hits_and_misses_go_by_the_key_and_not_by_the_reply() {
 #[ignore = "runs in CI"]
 fn a_congested_node_answers_all_of_a_pipeline() {
     for at in [0, 1] {
-        let setup = Setup { near: Delay::between(20, 25), ..few_shards(3, None) };
+        let setup = Setup { near: Delay::between(20, 25), ..few_shards(3) };
         let mut load = Load::start(0, &setup);
         let client = &mut load.connect(at).connection;
         limit(&mut load, client, "allkeys-lru");

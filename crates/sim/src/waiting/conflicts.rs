@@ -3,7 +3,6 @@
 use api::CallError::FirstAway;
 use api::{Call, CallOrder, KeyType, Level, Operation, Outcome};
 use cells::Keyspace;
-use node::Mutation as M;
 use storage::Crash;
 
 use super::{Checked, Load, ask, check, few_shards};
@@ -88,14 +87,14 @@ fn keep_type(kind: KeyType) -> Call {
 }
 
 /// The first datacenter has four nodes, so that one may have to forward.
-fn setup(mutation: Option<M>) -> Setup {
-    Setup { datacenters: vec![4, 3], near: Delay::between(1, 8), ..few_shards(3, mutation) }
+fn setup() -> Setup {
+    Setup { datacenters: vec![4, 3], near: Delay::between(1, 8), ..few_shards(3) }
 }
 
 /// The primary loses power at some moment of resolving. A conflict is then resolved wholly or not
 /// at all, and wholly if that was answered.
-fn during_a_failover(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = setup(mutation);
+fn during_a_failover(seed: u64) -> Checked {
+    let setup = setup();
     let mut load = Load::start(seed, &setup);
     diverge(&mut load)?;
     let is_of_types = seed.is_multiple_of(2);
@@ -132,8 +131,8 @@ fn during_a_failover(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// The other datacenter writes to what is being discarded. Its write is not lost.
-fn during_a_cut(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = setup(mutation);
+fn during_a_cut(seed: u64) -> Checked {
+    let setup = setup();
     let mut load = Load::start(seed, &setup);
     diverge(&mut load)?;
     cut(&mut load);
@@ -156,8 +155,8 @@ fn during_a_cut(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// Both datacenters keep their own type at once, every other time in a cut. One of them succeeds.
-fn in_both_datacenters(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = setup(mutation);
+fn in_both_datacenters(seed: u64) -> Checked {
+    let setup = setup();
     let mut load = Load::start(seed, &setup);
     diverge(&mut load)?;
     if seed.is_multiple_of(2) {
@@ -182,17 +181,18 @@ fn in_both_datacenters(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn of_two_datacenters_that_keep_different_types_one_succeeds() {
-    check(in_both_datacenters, 12, &[M::TypeKeptAnywhere]);
+    marks::check!(call_sent_to_first_datacenter);
+    check(in_both_datacenters, 12);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_conflict_is_resolved_wholly_or_not_at_all() {
-    check(during_a_failover, 16, &[]);
+    check(during_a_failover, 16);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn a_write_that_is_concurrent_with_resolving_becomes_a_new_conflict() {
-    check(during_a_cut, 4, &[]);
+    check(during_a_cut, 4);
 }

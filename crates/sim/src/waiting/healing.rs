@@ -1,6 +1,5 @@
 //! The end of a long partition: both datacenters go on serving while they catch up.
 
-use node::Mutation as M;
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, setup};
@@ -17,9 +16,9 @@ const KEYS_COUNT: usize = 400;
 type Sides = [Connection; 2];
 
 /// Pages have their real size, so that links limit the catch-up, and not round trips.
-fn two_datacenters(mutation: Option<M>) -> Setup {
+fn two_datacenters() -> Setup {
     let datacenters = vec![3, 3];
-    Setup { datacenters, shards: 32, is_scaled: false, notice_ms: 500, ..setup(3, mutation) }
+    Setup { datacenters, shards: 32, is_scaled: false, notice_ms: 500, ..setup(3) }
 }
 
 fn partition(load: &mut Load<'_>) -> Result<Sides, String> {
@@ -80,8 +79,8 @@ fn serve_until_converged(load: &mut Load<'_>) -> Checked {
 }
 
 /// Neither side keeps its log. In odd seeds only one node lacks it, since it gets a new disk.
-fn without_logs(seed: u64, mutation: Option<M>) -> Setup {
-    let setup = two_datacenters(mutation);
+fn without_logs(seed: u64) -> Setup {
+    let setup = two_datacenters();
     if seed % 2 == 1 { setup } else { Setup { log_bytes_max: 1 << 20, ..setup } }
 }
 
@@ -98,8 +97,8 @@ fn heal_by_snapshots(seed: u64, setup: &Setup) -> Result<Load<'_>, String> {
     Ok(load)
 }
 
-fn by_snapshots(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = without_logs(seed, mutation);
+fn by_snapshots(seed: u64) -> Checked {
+    let setup = without_logs(seed);
     let mut load = heal_by_snapshots(seed, &setup)?;
     serve_until_converged(&mut load)?;
     let counts = load.world.processes().map(|node| node.status().delivered.snapshot_syncs);
@@ -109,8 +108,8 @@ fn by_snapshots(seed: u64, mutation: Option<M>) -> Checked {
 }
 
 /// The node with the new disk sends its snapshots very slowly, while the others send their logs.
-fn beside_slow_snapshots(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = without_logs(2 * seed + 1, mutation);
+fn beside_slow_snapshots(seed: u64) -> Checked {
+    let setup = without_logs(2 * seed + 1);
     let mut load = heal_by_snapshots(2 * seed + 1, &setup)?;
     load.world.network.limit(2..3, 3..6, 20);
     serve(&mut load, 10_000).map(drop)
@@ -119,26 +118,27 @@ fn beside_slow_snapshots(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn no_write_waits_while_datacenters_catch_up_by_snapshots() {
-    check(by_snapshots, 2, &[M::PrimaryInstallsFirst]);
+    marks::check!(snapshot_held_for_followers);
+    check(by_snapshots, 2);
 }
 
 #[test]
 #[ignore = "runs in CI"]
 fn no_write_waits_for_a_followers_slow_snapshot() {
-    check(beside_slow_snapshots, 1, &[M::ProposalAwaitsSnapshot]);
+    check(beside_slow_snapshots, 1);
 }
 
 /// The primary of dc2 dies in the midst of it, when each follower has shards that the other lacks.
-fn failover_between_snapshots(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = without_logs(seed, mutation);
+fn failover_between_snapshots(seed: u64) -> Checked {
+    let setup = without_logs(seed);
     let mut load = heal_by_snapshots(seed, &setup)?;
     load.run_for(2_500)?;
     fail_over(&mut load)
 }
 
 /// The followers do not hear each other at first, so both copy from afar, and one very slowly.
-fn failover_beside_a_slow_copy(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = Setup { shards: 4, ..without_logs(2 * seed, mutation) };
+fn failover_beside_a_slow_copy(seed: u64) -> Checked {
+    let setup = Setup { shards: 4, ..without_logs(2 * seed) };
     let mut load = heal_by_snapshots(2 * seed, &setup)?;
     load.world.network.limit(0..3, 5..6, 10);
     load.world.inject(Fault::Cut { ways: vec![(4, 5), (5, 4)], span_ms: 6_000 }.into());
@@ -163,13 +163,14 @@ fn fail_over(load: &mut Load<'_>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_failover_does_not_wait_for_the_whole_backlog() {
-    check(failover_between_snapshots, 2, &[]);
-    check(failover_beside_a_slow_copy, 1, &[M::FarSourceKept]);
+    marks::check!(remote_snapshot_source_replaced);
+    check(failover_between_snapshots, 2);
+    check(failover_beside_a_slow_copy, 1);
 }
 
 /// The primaries can take the other side's log much faster than their followers.
-fn by_log(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = two_datacenters(mutation);
+fn by_log(seed: u64) -> Checked {
+    let setup = two_datacenters();
     let mut load = Load::start(seed, &setup);
     let mut sides = partition(&mut load)?;
     write_backlog(&mut load, &mut sides, 60_000);
@@ -182,7 +183,8 @@ fn by_log(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_primary_reads_a_backlog_no_faster_than_its_followers() {
-    check(by_log, 1, &[M::FollowersOutrun]);
+    marks::check!(backlog_paused_for_followers);
+    check(by_log, 1);
 }
 
 /// What else happens while a backlog is read over slow links.
@@ -200,9 +202,9 @@ enum Trouble {
 }
 
 /// Each side lacks 8 MB. Beyond that, each pair of nodes may send its first page, of 5 %.
-fn crosses_once(trouble: Trouble, seed: u64, mutation: Option<M>) -> Checked {
+fn crosses_once(trouble: Trouble, seed: u64) -> Checked {
     const VALUE_SIZE: usize = 20_000;
-    let setup = two_datacenters(mutation);
+    let setup = two_datacenters();
     let mut load = Load::start(seed, &setup);
     let mut sides = partition(&mut load)?;
     write_backlog(&mut load, &mut sides, VALUE_SIZE);
@@ -236,8 +238,8 @@ fn crosses_once(trouble: Trouble, seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_backlog_crosses_a_slow_link_once() {
-    let mutations = [M::BacklogUnannounced, M::SlowPageAskedAgain, M::RivalFetchKept];
-    check(|seed, mutation| crosses_once(Trouble::None, seed, mutation), 2, &mutations);
+    marks::check!(backlog_fetch_announced, overdue_page_probed, rival_backlog_fetch_dropped);
+    check(|seed| crosses_once(Trouble::None, seed), 2);
 }
 
 #[test]
@@ -245,14 +247,14 @@ fn a_backlog_crosses_a_slow_link_once() {
 fn a_backlog_crosses_once_also_through_faults() {
     for trouble in [Trouble::NewDisk, Trouble::Failover, Trouble::PrimaryCutOff, Trouble::SecondCut]
     {
-        check(|seed, mutation| crosses_once(trouble, seed, mutation), 1, &[]);
+        check(|seed| crosses_once(trouble, seed), 1);
     }
 }
 
 /// Both sides keep a full cache beside a few sessions, and one session lives by its renewals. In
 /// odd seeds the limit is lowered at the heal, so that the backlog cannot be given room.
-fn with_full_caches(seed: u64, mutation: Option<M>) -> Checked {
-    let setup = Setup { shards: 8, is_scaled: true, ..two_datacenters(mutation) };
+fn with_full_caches(seed: u64) -> Checked {
+    let setup = Setup { shards: 8, is_scaled: true, ..two_datacenters() };
     let mut load = Load::start(seed, &setup);
     let operator = &mut load.connect(0).connection;
     let line = "CONFIG SET maxmemory 200000 maxmemory-policy volatile-ttl";
@@ -286,5 +288,6 @@ fn with_full_caches(seed: u64, mutation: Option<M>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn the_expired_keys_of_a_backlog_evict_no_session() {
-    check(with_full_caches, 2, &[M::BacklogEvicts, M::ExpiredKeysKept]);
+    marks::check!(memory_limit_raised_for_backlog, expired_keys_reaped_despite_backlog);
+    check(with_full_caches, 2);
 }

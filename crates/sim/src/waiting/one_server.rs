@@ -1,18 +1,17 @@
 //! Clients at different nodes, which take them all for one Redis.
 
-use host::{Host, Mutation as H};
+use host::Host;
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::Fault;
-use crate::mutation::Mutation;
 use crate::setup::{Delay, Setup};
 
 /// Three nodes, four, or two datacenters.
-fn setup(seed: u64, mutation: Option<H>) -> Setup {
+fn setup(seed: u64) -> Setup {
     let datacenters = [&[3][..], &[4], &[3, 3]][(seed % 3) as usize].to_vec();
-    Setup { datacenters, mutation: mutation.map(Mutation::Host), ..few_shards(3, None) }
+    Setup { datacenters, ..few_shards(3) }
 }
 
 fn expect(load: &mut Load<'_>, client: &mut Connection, line: &str, expected: &str) -> Checked {
@@ -20,8 +19,8 @@ fn expect(load: &mut Load<'_>, client: &mut Connection, line: &str, expected: &s
     if reply == expected { Ok(()) } else { Err(format!("`{line}` gives {reply}, not {expected}")) }
 }
 
-fn subscribers(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn subscribers(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut Load::start(seed, &setup);
     let last = load.world.machines.len() - 1;
     let [asking, near, far] = &mut [0, 1, last].map(|at| load.connect(at).connection);
@@ -64,15 +63,16 @@ fn subscribers(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn every_node_counts_the_subscribers_of_all_that_it_reaches() {
-    check(subscribers, 9, &[H::SubscribedBeforePeersKnow, H::SubscriberGapIgnored]);
+    marks::check!(subscription_awaits_peer, subscribers_resent_after_gap);
+    check(subscribers, 9);
 }
 
 fn next_reply(client: &mut Connection) -> Option<String> {
     client.reply().as_ref().map(show)
 }
 
-fn clients(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn clients(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut Load::start(seed, &setup);
     let last = load.world.machines.len() - 1;
     let [admin, near, far] = &mut [0, 1, last].map(|at| load.connect(at).connection);
@@ -112,11 +112,11 @@ fn clients(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn client_commands_reach_the_connections_of_all_nodes() {
-    check(clients, 3, &[]);
+    check(clients, 3);
 }
 
-fn own_writes(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn own_writes(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut Load::start(seed, &setup);
     let client = &mut load.connect(load.world.machines.len() - 1).connection;
     if seed % 6 == 2 {
@@ -149,11 +149,12 @@ fn own_writes(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn an_invalidation_is_not_later_than_the_reply_to_its_write() {
-    check(own_writes, 6, &[H::InvalidatedAfterAllReplies]);
+    marks::check!(invalidation_queued_behind_write);
+    check(own_writes, 6);
 }
 
-fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = Setup { near: Delay::between(1, 2), ..setup(0, mutation) };
+fn pipelined_pop(seed: u64) -> Checked {
+    let setup = Setup { near: Delay::between(1, 2), ..setup(0) };
     let load = &mut Load::start(seed, &setup);
     let [first, second] =
         &mut [(seed % 2) as usize, (seed / 2 % 3) as usize].map(|at| load.connect(at).connection);
@@ -181,12 +182,12 @@ fn pipelined_pop(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_pop_behind_its_own_push_does_not_overtake_a_waiter() {
-    check(pipelined_pop, 12, &[]);
+    check(pipelined_pop, 12);
 }
 
 /// A client sends two pops at once, and another one then waits too.
-fn two_pops(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = Setup { near: Delay::between(1, 2), ..setup(0, mutation) };
+fn two_pops(seed: u64) -> Checked {
+    let setup = Setup { near: Delay::between(1, 2), ..setup(0) };
     let load = &mut Load::start(seed, &setup);
     let [first, second, pusher] = &mut [(seed % 3) as usize, (seed / 3 % 3) as usize, 0]
         .map(|at| load.connect(at).connection);
@@ -207,11 +208,11 @@ fn two_pops(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_pop_behind_a_pop_does_not_overtake_a_waiter() {
-    check(two_pops, 9, &[]);
+    check(two_pops, 9);
 }
 
-fn watched_members(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn watched_members(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut Load::start(seed, &setup);
     let [watcher, writer] = &mut [0, 1].map(|at| load.connect(at).connection);
     for (key, writes, expected) in [
@@ -232,5 +233,5 @@ fn watched_members(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn adding_a_member_as_it_is_aborts_no_transaction() {
-    check(watched_members, 3, &[]);
+    check(watched_members, 3);
 }

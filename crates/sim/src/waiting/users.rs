@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use host::platform::Directory as _;
-use host::{Host, Mutation as H, RESET_FILE, hash_password};
+use host::{Host, RESET_FILE, hash_password};
 use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::{Connection, show};
 use crate::faults::{FREE_BYTES_MIN, Fault};
-use crate::mutation::Mutation;
 use crate::setup::{Delay, Setup};
 
 /// The password of `default` in every node's configuration, and the one that replaces it.
@@ -22,7 +21,7 @@ const STEP_MS: u64 = 20;
 const RECOVERY_MS: u64 = 3_000;
 
 /// Three nodes, four, or two datacenters.
-fn setup(seed: u64, mutation: Option<H>) -> Setup {
+fn setup(seed: u64) -> Setup {
     Setup {
         datacenters: [&[3][..], &[4], &[3, 3]][(seed % 3) as usize].to_vec(),
         far: Delay::between(20, 40),
@@ -30,8 +29,7 @@ fn setup(seed: u64, mutation: Option<H>) -> Setup {
         password: Some(CONFIGURED),
         announces_restores: true,
         faults: vec!["cut", "cut", "cut", "crash", "pause", "slow", "clog", "low"],
-        mutation: mutation.map(Mutation::Host),
-        ..few_shards(3, None)
+        ..few_shards(3)
     }
 }
 
@@ -238,8 +236,8 @@ impl Traffic {
     }
 }
 
-fn under_faults(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn under_faults(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut Load::start(seed, &setup);
     let node = load.rng.usize(..setup.node_count());
     // The copy is from before the configured password is replaced.
@@ -270,12 +268,13 @@ fn under_faults(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_revoked_password_stays_revoked_under_faults() {
-    check(under_faults, 24, &[H::RevokedStaysConnected, H::LastChangeOfUserWins]);
+    marks::check!(revoked_connection_closed);
+    check(under_faults, 24);
 }
 
 /// A node comes back with an empty disk, and reaches nobody.
-fn forgetful_and_alone(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn forgetful_and_alone(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut start(seed, &setup)?;
     change_settings(load)?;
     load.run_for(500)?;
@@ -298,7 +297,8 @@ fn forgetful_and_alone(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn a_node_that_cannot_know_the_users_lets_nobody_in() {
-    check(forgetful_and_alone, 2, &[H::UnknownUsersAssumed]);
+    marks::check!(users_unknown);
+    check(forgetful_and_alone, 2);
 }
 
 /// The same, and the operator resets the admin password there, to `reset`.
@@ -328,8 +328,8 @@ fn reset(load: &mut Load<'_>, at: usize) -> Result<Connection, String> {
 }
 
 /// The node may restart before it reaches one peer, and then all.
-fn reset_and_back(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn reset_and_back(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut reset_while_alone(seed, &setup)?;
     if seed % 2 == 1 {
         load.crash(&[1], Crash::Process, 100);
@@ -350,12 +350,12 @@ fn reset_and_back(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn a_reset_lets_the_operator_in_and_invents_no_settings() {
-    check(reset_and_back, 2, &[H::ResetAssumesDefaults, H::ResetMerges]);
+    check(reset_and_back, 2);
 }
 
 /// Meanwhile the other side replaces the password.
-fn reset_and_replaced(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn reset_and_replaced(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut reset_while_alone(seed, &setup)?;
     order(load, 0, "ACL SETUSER default resetpass >later", "OK")?;
     load.world.end_faults();
@@ -365,13 +365,13 @@ fn reset_and_replaced(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn a_later_revocation_wins_over_a_reset() {
-    check(reset_and_replaced, 3, &[]);
+    check(reset_and_replaced, 3);
 }
 
 /// Before the sides meet, one of them changes `default` again. The cluster's first password has
 /// been replaced, which the emptied node does not know.
-fn reset_and_changed(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn reset_and_changed(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut reset_while_alone(seed, &setup)?;
     let (change, dry_run) = match seed % 2 {
         0 => ("ACL SETUSER default -flushall", "User"),
@@ -390,12 +390,12 @@ fn reset_and_changed(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn a_later_change_does_not_revive_a_revocation_that_a_reset_has_overruled() {
-    check(reset_and_changed, 2, &[H::ResetMerges]);
+    check(reset_and_changed, 2);
 }
 
 /// A node has missed a change of the password. The operator resets it there, and goes on working.
-fn reset_and_own_change(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn reset_and_own_change(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut start(seed, &setup)?;
     load.run_for(500)?;
     load.world.inject(Fault::cut_off(&[1], &setup, 1_000_000).into());
@@ -420,7 +420,7 @@ fn reset_and_own_change(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn a_change_on_top_of_a_reset_overrules_what_the_reset_overruled() {
-    check(reset_and_own_change, 2, &[H::ResetMerges]);
+    check(reset_and_own_change, 2);
 }
 
 fn change_settings(load: &mut Load<'_>) -> Checked {
@@ -439,8 +439,8 @@ fn expect_settings(load: &mut Load<'_>, client: &mut Connection, password: &str)
 
 /// A node starts with an empty disk, with an old copy, or with settings that have been changed
 /// while it was down. A client is waiting for it.
-fn first_client(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn first_client(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut start(seed, &setup)?;
     load.run_for(500)?;
     let backup = load.world.machines[1].backup().into();
@@ -464,12 +464,12 @@ fn first_client(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn a_node_has_the_settings_of_the_cluster_before_its_first_client() {
-    check(first_client, 9, &[H::SettingsNotAwaited]);
+    check(first_client, 9);
 }
 
 /// Each side of a cut changes a user, and the side that only adds does so last.
-fn across_a_cut(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = Setup { datacenters: vec![3, 3], ..setup(seed, mutation) };
+fn across_a_cut(seed: u64) -> Checked {
+    let setup = Setup { datacenters: vec![3, 3], ..setup(seed) };
     let load = &mut start(seed, &setup)?;
     for user in ["deleted", "off", "narrowed", "both"] {
         order(load, 0, &format!("ACL SETUSER {user} on >old ~* +@all"), "OK")?;
@@ -505,12 +505,12 @@ fn across_a_cut(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_revocation_wins_over_a_change_in_another_datacenter() {
-    check(across_a_cut, 1, &[H::LastChangeOfUserWins]);
+    check(across_a_cut, 1);
 }
 
 /// Somebody with the replaced password gets in at a node that is cut off, and restricts the user.
-fn intruder(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed, mutation);
+fn intruder(seed: u64) -> Checked {
+    let setup = setup(seed);
     let load = &mut start(seed, &setup)?;
     let earlier = &mut load.connect(1).connection;
     expect(load, earlier, &format!("AUTH {ADMIN}"), "OK")?;
@@ -534,12 +534,12 @@ fn intruder(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_revocation_of_its_own_neither_keeps_an_intruder_in_nor_others_out() {
-    check(intruder, 2, &[]);
+    check(intruder, 2);
 }
 
 /// Without a configured password, an emptied founder is open until it hears of the cluster.
-fn open_and_alone(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = Setup { password: None, ..setup(seed, mutation) };
+fn open_and_alone(seed: u64) -> Checked {
+    let setup = Setup { password: None, ..setup(seed) };
     let load = &mut Load::start(seed, &setup);
     let admin = &mut load.connect(0).connection;
     expect(load, admin, &format!("ACL SETUSER default >{ADMIN}"), "OK")?;
@@ -562,12 +562,12 @@ fn open_and_alone(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_node_that_knows_no_cluster_changes_no_user() {
-    check(open_and_alone, 1, &[]);
+    check(open_and_alone, 1);
 }
 
 /// Every node changes one user at once.
-fn together(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(seed % 2, mutation);
+fn together(seed: u64) -> Checked {
+    let setup = setup(seed % 2);
     let load = &mut start(seed, &setup)?;
     order(load, 0, "ACL SETUSER app on +@all", "OK")?;
     let commands = ["get", "set", "del", "incr", "type", "ttl"];
@@ -592,12 +592,13 @@ fn together(seed: u64, mutation: Option<H>) -> Checked {
 
 #[test]
 fn concurrent_changes_in_a_datacenter_all_apply() {
-    check(together, 2, &[H::UserChangeUnchecked]);
+    marks::check!(record_changed_since_read);
+    check(together, 2);
 }
 
 /// No store has room for a revocation, and the node that took it loses its disk later.
-fn on_full_disks(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = setup(0, mutation);
+fn on_full_disks(seed: u64) -> Checked {
+    let setup = setup(0);
     let load = &mut start(seed, &setup)?;
     order(load, 0, "ACL SETUSER app on >old", "OK")?;
     for node in 0..3 {
@@ -627,12 +628,13 @@ fn on_full_disks(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_revocation_needs_no_room_in_the_store() {
-    check(on_full_disks, 1, &[H::RevocationNotKept]);
+    marks::check!(held_revocation_written);
+    check(on_full_disks, 1);
 }
 
 /// Users come and go, and one is changed in a datacenter that misses its deletion for minutes.
-fn forgetting(seed: u64, mutation: Option<H>) -> Checked {
-    let setup = Setup { datacenters: vec![1, 1], ..setup(seed, mutation) };
+fn forgetting(seed: u64) -> Checked {
+    let setup = Setup { datacenters: vec![1, 1], ..setup(seed) };
     let load = &mut start(seed, &setup)?;
     let sizes = |load: &Load<'_>| {
         Vec::from_iter(load.world.machines.iter().map(|machine| machine.files.users_size()))
@@ -662,5 +664,6 @@ fn forgetting(seed: u64, mutation: Option<H>) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn deleted_users_are_forgotten_once_every_member_knows_of_them() {
-    check(forgetting, 1, &[H::DeletionForgottenEarly]);
+    marks::check!(tombstones_kept_for_absent_member);
+    check(forgetting, 1);
 }

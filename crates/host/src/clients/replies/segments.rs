@@ -11,7 +11,6 @@ use smallvec::SmallVec;
 
 use super::{OPEN_CALLS_COUNT_MAX, OUTPUT_SIZE_MAX, Replies, Ticket};
 use crate::clients::span::Span;
-use crate::mutation::Mutation;
 
 /// The segments in flight, oldest first.
 #[derive(Debug, Default)]
@@ -111,11 +110,11 @@ impl Replies {
             segment.outcome = Some((outcome, work));
         }
         while let Some(Segment { outcome: Some(_), .. }) = self.segments.sent.front() {
-            let has_write = self.segments.sent.iter().any(|one| one.is_write)
-                && !self.platform.is_mutated(Mutation::SegmentInDoubtRepeated);
+            let has_write = self.segments.sent.iter().any(|one| one.is_write);
             let first = self.pop_segment().expect("it is the front");
             let answered_size = match &first.outcome {
                 Some((Outcome::Failed(error), work)) if error.is_in_doubt() && has_write => {
+                    marks::hit!(segment_in_doubt);
                     self.lose_segments(first.commands, *work);
                     break;
                 }

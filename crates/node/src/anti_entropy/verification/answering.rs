@@ -10,7 +10,6 @@ use crate::anti_entropy::Rpc;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
-use crate::mutation::Mutation;
 
 /// The most bytes of version listings in one response.
 const LIST_BUDGET_MAX: u32 = 1 << 20;
@@ -82,20 +81,22 @@ fn compare(
     if !snapshot_syncs.is_comparable(cx, shard) {
         return Comparison::Unable;
     }
-    let is_unsettled = cx.is_mutated(Mutation::ComparedUnsettled);
-    let is_blind = cx.is_mutated(Mutation::DifferenceUnseen);
     let time = cx.time();
     let Some(replica) = cx.replicas.get_mut(shard) else { return Comparison::Unable };
     // A horizon in this node's future is not adopted, and the horizons then differ.
     let _ = replica.adopt_horizon(&mut cx.store, time, theirs.horizon);
     let mine = replica.summary();
     let is_apart = (&mine.clock, mine.horizon) != (&theirs.clock, theirs.horizon);
-    if is_apart && !is_unsettled {
+    if is_apart {
+        marks::hit!(comparison_postponed);
         return Comparison::ClocksDiffer { horizon: mine.horizon };
     }
     let is_equal = (mine.digest, mine.element_count) == (theirs.digest, theirs.element_count);
-    match (is_equal || is_blind, replica.has_losses()) {
-        (false, _) => Comparison::Different,
+    match (is_equal, replica.has_losses()) {
+        (false, _) => {
+            marks::hit!(rows_found_different);
+            Comparison::Different
+        }
         (true, true) => Comparison::EqualWithLosses,
         (true, false) => Comparison::Equal,
     }

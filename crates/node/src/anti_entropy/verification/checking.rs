@@ -14,7 +14,6 @@ use crate::anti_entropy::Rpc;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::notice::Notice;
 
 /// The most shards compared at once.
@@ -81,7 +80,7 @@ impl Verification {
         let open = self.open.iter().filter(|(_, check)| due(check));
         let due: Vec<u16> = open.map(|(shard, _)| *shard).collect();
         for shard in due {
-            if !self.may_ask(cx) {
+            if !self.rate_limit.may_ask() {
                 break;
             }
             self.ask_next_step(cx, snapshot_syncs, shard);
@@ -90,14 +89,11 @@ impl Verification {
         self.wake = self.verification_wake(cx);
     }
 
-    fn may_ask(&self, cx: &Context) -> bool {
-        self.rate_limit.may_ask() || cx.is_mutated(Mutation::VerificationUnpaced)
-    }
-
     fn verification_wake(&self, cx: &Context) -> Instant {
-        let ready = if self.may_ask(cx) {
+        let ready = if self.rate_limit.may_ask() {
             cx.now.plus(1)
         } else {
+            marks::hit!(verification_throttled);
             self.rate_limit.ready_at(cx.now, &cx.config.verification)
         };
         let at = |check: &Check| match check.at {
@@ -119,9 +115,7 @@ impl Verification {
         // With a period of 0, shards are compared only on demand.
         let is_off = cx.config.verification.period_ms == 0;
         for shard in owned.filter(|_| !is_off) {
-            let others = cx.topology.other_owners(shard).into_iter();
-            let is_mutated = cx.is_mutated(Mutation::OneOwnerVerified);
-            pairs.extend(others.take(if is_mutated { 1 } else { usize::MAX }).map(|o| (shard, o)));
+            pairs.extend(cx.topology.other_owners(shard).into_iter().map(|owner| (shard, owner)));
         }
         cx.diverged.retain(|(shard, peer)| cx.topology.is_owner(*shard, *peer));
         let replicas = &cx.replicas;

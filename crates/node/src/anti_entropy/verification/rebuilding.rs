@@ -25,7 +25,6 @@ use crate::cluster::shard_reports::SHARDS_PER_REQUEST;
 use crate::cluster::transfers::Lack;
 use crate::context::Context;
 use crate::context::shard_state::ReplicaHealth;
-use crate::mutation::Mutation;
 use crate::notice::Notice;
 
 /// The shortest time between two scrubs of a suspect shard.
@@ -63,8 +62,10 @@ pub(super) struct Rebuilding {
 pub(crate) fn on_sound_request(cx: &mut Context, from: NodeId, shards: &[ShardId]) {
     let sound = |shard: &ShardId| {
         let replica = cx.replicas.get(shard.0)?;
-        let waits = cx.is_mutated(Mutation::RebuildAwaitsProposals) && replica.has_undecided();
-        let is_sound = cx.health(shard.0) == Some(ReplicaHealth::Healthy) && !waits;
+        if replica.has_undecided() {
+            marks::hit!(soundness_asked_with_proposals);
+        }
+        let is_sound = cx.health(shard.0) == Some(ReplicaHealth::Healthy);
         is_sound.then(|| (*shard, cx.finished_clock(shard.0, replica)))
     };
     let clocks = shards.iter().take(SHARDS_PER_REQUEST).filter_map(sound).collect();
@@ -76,7 +77,11 @@ pub(crate) fn on_sound_request(cx: &mut Context, from: NodeId, shards: &[ShardId
 fn may_rebuild(cx: &Context, shard: u16, sound: &VecMap<NodeId, Clock>) -> bool {
     let Some(replica) = cx.replicas.get(shard) else { return false };
     let here = replica.whole_clock();
-    sound.values().any(|clock| clock.covers(&here) || cx.is_mutated(Mutation::EmptiedWithoutCopy))
+    let has_copy = sound.values().any(|clock| clock.covers(&here));
+    if !has_copy && !sound.is_empty() {
+        marks::hit!(rebuild_awaits_handoff);
+    }
+    has_copy
 }
 
 impl Verification {

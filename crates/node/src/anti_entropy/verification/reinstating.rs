@@ -9,7 +9,6 @@ use super::checking::{clock_size, list_request};
 use super::{CheckState, Step, Verdict, Verification};
 use crate::anti_entropy::Rpc;
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::notice::Notice;
 
 /// The most versions asked for in one message.
@@ -36,16 +35,8 @@ impl Verification {
             self.end_check(cx, shard.0, Verdict::Unknown);
             return;
         };
-        if cx.is_mutated(Mutation::RepairedByRemoval) {
-            #[cfg(feature = "mutation")]
-            for lost in &found.lost_there {
-                let replica = cx.replicas.get_mut(shard.0).expect("it was found above");
-                replica.lose_unnoticed(&mut cx.store, lost.cell.borrow(), lost.dot);
-            }
-        } else {
-            for lost in &found.lost_there {
-                self.offer_version(cx, rpc, lost);
-            }
+        for lost in &found.lost_there {
+            self.offer_version(cx, rpc, lost);
         }
         for versions in found.lost_here.chunks(LOST_COUNT_MAX) {
             let versions = versions.to_vec();
@@ -85,20 +76,18 @@ impl Verification {
         shard: u16,
         offered: &Reinstate,
     ) {
-        let is_uncounted = cx.is_mutated(Mutation::RepairedUncounted);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if cx.mutation == Some(Mutation::RepairedUnproven) {
-            #[cfg(feature = "mutation")]
-            replica.mutate(Some(replica::Mutation::ReinstatedUnproven));
-        }
         match replica.reinstate(&mut cx.store, offered) {
-            Ok(()) if is_uncounted => {}
             Ok(()) => {
+                marks::hit!(lost_version_reinstated);
                 self.counts.restored += 1;
                 *self.restored.entry((shard, from)).or_default() += 1;
                 self.wake = cx.now;
             }
-            Err(ReplicaError::NotReinstated { .. }) => self.counts.refused += 1,
+            Err(ReplicaError::NotReinstated { .. }) => {
+                marks::hit!(reinstatement_refused);
+                self.counts.refused += 1;
+            }
             // The replica accepts no changes now; a later comparison offers the version again.
             Err(_) => {}
         }

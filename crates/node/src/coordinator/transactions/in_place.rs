@@ -17,7 +17,6 @@ use crate::coordinator::turn::{consistency_of, is_local_transaction};
 use crate::coordinator::writes::are_shards_united;
 use crate::event::{AtomicCommand, ReplyTo, RequestId, Requester, UnitId};
 use crate::fallbacks::ReplicaKind;
-use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 
 impl Coordinator {
@@ -73,8 +72,7 @@ impl Coordinator {
     /// Returns the unit that the reply must wait for.
     pub(crate) fn commit_in_place(&mut self, cx: &mut Context, call: &Call) -> Option<UnitId> {
         let ended = self.take_running(cx, call.session);
-        let unit = self.finish_in_place(cx, ended.into_ran());
-        if cx.is_mutated(Mutation::TransactionAheadOfUnit) { None } else { unit }
+        self.finish_in_place(cx, ended.into_ran())
     }
 
     #[cold]

@@ -61,8 +61,8 @@ impl Hints {
     /// Turns writes that were not acknowledged in time into hints, and replays the due hints.
     pub(crate) fn replay_hints(&mut self, cx: &mut Context) {
         for (op_refs, owners) in self.overdue(cx.now) {
-            let is_mutated = cx.is_mutated(Mutation::TimeoutNotHinted);
-            for owner in owners.into_iter().filter(|_| !is_mutated) {
+            for owner in owners {
+                marks::hit!(overdue_write_hinted);
                 op_refs.iter().for_each(|op_ref| self.hint(cx, owner, *op_ref));
             }
         }
@@ -154,10 +154,6 @@ impl Hints {
         }
         let rate = cx.config.coordination.hint_bytes_per_second.max(1);
 
-        if cx.is_mutated(Mutation::HintDroppedWhenSent) {
-            self.end_hints(cx, owner, count, &VecSet::new());
-            return;
-        }
         let Some(queue) = self.queues.get_mut(&owner) else { return };
         queue.not_before = cx.now.plus(size * 1_000 / rate);
         if requests.is_empty() {
@@ -235,9 +231,7 @@ fn replay_action(cx: &Context, owner: NodeId, hint: &Hint) -> ReplayAction {
 /// before that, and one that is down may have lost its disk.
 fn may_expire(cx: &Context, Hint { op_ref, since }: &Hint) -> bool {
     let end = since.plus(cx.config.coordination.hint_ttl_ms);
-    let is_presumed = cx.is_mutated(Mutation::HolderPresumed);
-    let has_lived =
-        |node| is_presumed || cx.peers.get(&node).is_some_and(|peer| end <= peer.lived_until);
+    let has_lived = |node| cx.peers.get(&node).is_some_and(|peer| end <= peer.lived_until);
     let is_there = |(node, incarnation)| {
         cx.incarnation_of(node) == incarnation
             && cx.liveness(node) == Liveness::Up
