@@ -33,6 +33,7 @@ use crate::workload::Workload;
 use crate::world::World;
 use jobs::Job;
 use promises::Promises;
+use users::UserJob;
 
 const CHECKER: &str = "application invariants";
 
@@ -99,6 +100,12 @@ impl World<'_> {
     /// Starts a job at a node, unless the client has one.
     pub(crate) fn run_application(&mut self, client: u32, at: usize, rng: &mut Rng) {
         if !self.applications.running.contains_key(&client) {
+            // If all disks that knew of the home are lost, the operator has to set it again.
+            if self.setup.has_homes && self.data_loss_count > 0 {
+                let keyspace = Workload::Applications.keyspace();
+                let is_known = self.processes().any(|node| node.roster().homes.contains_key(&keyspace));
+                self.applications.promises.homes.is_set &= is_known;
+            }
             let place = (self.machines[at].datacenter, at);
             let job = Job::draw(rng, client, place, &mut self.applications.promises, self.setup);
             self.begin_job(client, at, job);
@@ -158,6 +165,14 @@ impl World<'_> {
         self.applications.promises.has_lost_disks = self.data_loss_count > 0;
         self.applications.promises.has_lost_rows = self.orders.has_accepted_damage;
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
+        self.read_until_done();
+        if let Err(text) = self.applications.promises.users.check_connections(self) {
+            self.fail(CHECKER, text);
+        }
+    }
+
+    /// Runs the jobs that are left at one member after the other, until all have succeeded.
+    fn read_until_done(&mut self) {
         for at in self.members().into_iter().cycle().take(LAST_READS_COUNT as usize) {
             let left = self.applications.promises.left(self);
             if left.is_empty() || self.violation.is_some() {
@@ -170,7 +185,13 @@ impl World<'_> {
                     self.begin_job(client, at, job);
                 }
             }
-            self.run_for(500);
+            // A read that finds nothing new may have to wait for a watermark.
+            for _ in 0..10 {
+                self.run_for(50);
+                if self.applications.promises.left(self).is_empty() {
+                    return;
+                }
+            }
         }
         if let Some((_, _, text)) = self.applications.promises.left(self).pop() {
             self.fail(CHECKER, text);
@@ -243,6 +264,9 @@ impl World<'_> {
             words: &words[words.len() - 1],
             is_last: self.applications.promises.is_over,
         };
+        if let (Job::User(UserJob::Login(password)), true) = (job, answer.is("OK")) {
+            self.applications.promises.users.keep(password, connection);
+        }
         if let Err(finding) = self.with_promises(|all, world| all.check(world, job, &answer)) {
             self.report(CHECKER, finding);
         }

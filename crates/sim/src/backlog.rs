@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use causality::{Clock, Dot};
 use fastrand::Rng;
+use storage::Crash;
 
 use crate::check::Observed;
 use crate::defects::{Defect, Finding};
@@ -51,6 +52,7 @@ impl Setup {
             && self.resources.wan_bytes_per_ms.is_some()
             && self.resources.memory.is_none()
             && !self.has_changes()
+            && !self.has_homed_caches
     }
 }
 
@@ -82,47 +84,51 @@ impl World<'_> {
         self.end_faults();
         self.machines.iter_mut().for_each(crate::machine::Machine::disarm);
         self.network.end_stalls();
-        let carried_before = self.network.limited_size;
         let repeated_before = self.crossings.repeated_size;
-        let begun = self.now;
-        let has_drained = self.write_until_drained(rng);
-        if self.violation.is_some() || self.data_loss_count > 0 {
-            return;
+        match self.write_until_drained(rng) {
+            Ok(()) => marks::hit!(backlog_drained_under_load),
+            Err(_) if self.data_loss_count > 0 => {}
+            Err(text) => {
+                let repeated_size = self.crossings.repeated_size - repeated_before;
+                let is_resent = 4 * repeated_size > self.crossings.first_size;
+                let defect = is_resent.then_some(Defect::WritesResent);
+                self.report(CHECKER, Finding { text, defect });
+                // What is queued would only make the rest of the run long.
+                self.wan_bytes_per_ms = None;
+                (0..self.machines.len()).for_each(|at| self.power_cut(at, Crash::Process));
+            }
         }
-        let span_ms = self.now.0 - begun.0;
-        let carried_size = self.network.limited_size - carried_before;
-        let written_size = self.written_size();
-        let link_count = self.machines.len().pow(2) as u64;
-        let text = if !has_drained {
-            format!("the lag is over {LAG_MS} ms, {span_ms} ms after the last fault")
-        } else if carried_size > written_size * 3 / 2 + CONTROL_BYTES_PER_MS * link_count * span_ms
-        {
-            format!("{carried_size} bytes were sent for {written_size} that were written")
-        } else {
-            return marks::hit!(backlog_drained_under_load);
-        };
-        let repeated_size = self.crossings.repeated_size - repeated_before;
-        let is_resent = 4 * repeated_size > self.crossings.first_size;
-        self.report(CHECKER, Finding { text, defect: is_resent.then_some(Defect::WritesResent) });
     }
 
-    /// Keeps writing; returns whether the lag has ended in time.
-    fn write_until_drained(&mut self, rng: &mut Rng) -> bool {
+    /// Keeps writing until the lag has ended, or a bound is exceeded.
+    fn write_until_drained(&mut self, rng: &mut Rng) -> Result<(), String> {
         let setup = self.setup;
         let load = setup.cached_value_size as u64 / Workload::CACHE_EVERY_MS;
         let spare = setup.resources.wan_bytes_per_ms.map_or(u64::MAX, |all| all - load);
         // At worst, nothing has crossed so far.
-        let end = self.now.plus(self.written_size() * 5 / 4 / spare + GRACE_MS);
+        let span_ms_max = self.written_size() * 5 / 4 / spare + GRACE_MS;
+        let control_bytes_per_ms = CONTROL_BYTES_PER_MS * self.machines.len().pow(2) as u64;
+        let carried_before = self.network.limited_size;
+        let mut span_ms = 0;
         let mut level_count = 0;
-        while level_count < 2 && self.now < end && self.violation.is_none() {
+        while level_count < 2 && self.violation.is_none() {
+            if span_ms >= span_ms_max {
+                return Err(format!("the lag is over {LAG_MS} ms, {span_ms} ms after the faults"));
+            }
             let clocks = Vec::from_iter(self.processes().flat_map(|node| node.open_clocks()));
             for _ in 0..LAG_MS / Workload::CACHE_EVERY_MS {
                 self.ask(rng.u32(setup.clients_of(Workload::Cache)), rng);
                 self.run_for(Workload::CACHE_EVERY_MS);
             }
+            span_ms += LAG_MS;
             level_count = if self.have_all(&clocks) { level_count + 1 } else { 0 };
+            let carried_size = self.network.limited_size - carried_before;
+            let written_size = self.written_size();
+            if carried_size > written_size * 3 / 2 + control_bytes_per_ms * span_ms {
+                return Err(format!("{carried_size} bytes were sent, {written_size} written"));
+            }
         }
-        level_count == 2
+        Ok(())
     }
 
     /// The bytes that have to cross cables: each write once, to each other datacenter.

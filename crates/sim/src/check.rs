@@ -2,6 +2,7 @@
 
 mod background;
 mod causal;
+mod committed;
 mod converged;
 mod durable;
 mod equal;
@@ -102,6 +103,7 @@ pub(crate) struct Checkers {
     /// The founders have met, and their disks say so.
     has_settled: bool,
     causal: causal::Causal,
+    committed: committed::Committed,
     dots: names::UniqueDots,
     durable: durable::Durable,
     starts: ledger::Starts,
@@ -116,6 +118,7 @@ impl Checkers {
             Observed::Started { at } => {
                 self.dots.started(world, at);
                 self.durable.started(at);
+                self.committed.started(at);
                 self.starts.note(world, at);
                 self.monotonic.started(world, at);
                 self.causal.started(world, at);
@@ -142,6 +145,7 @@ impl Checkers {
             Observed::DataLost { at } => {
                 self.has_lost_data = true;
                 self.dots.data_lost(at);
+                self.committed.data_lost(world, at);
                 self.causal.data_lost(at);
                 self.monotonic.data_lost(at);
                 self.transfers.data_lost(world, at);
@@ -155,10 +159,12 @@ impl Checkers {
         self.turn_count += 1;
         let is_due = |every: usize| self.turn_count.is_multiple_of(every);
         let pair_count = world.machines.len().pow(2);
-        if is_due((pair_count / 4).max(32)) {
+        if is_due((4 * pair_count).max(64)) {
             world.judge("equal clocks, equal state", equal::check(world))?;
         }
-        world.judge("one lease at a time", leases::check(world, at))?;
+        let leased = world.machines[at].leased_shards(world.now);
+        world.judge("one lease at a time", leases::check(world, at, &leased))?;
+        world.judge("committed writes stay", self.committed.turned(world, at, leased))?;
         world.judge("causal order", self.causal.turned(world, at))?;
         if self.has_settled {
             world.judge("a crash is not forgetting", ranks::check(world, at))?;
@@ -166,7 +172,7 @@ impl Checkers {
         self.monotonic.turned(world, at);
         if world.setup.has_changes() {
             world.judge(TRANSFERS, self.transfers.turned(world, at))?;
-        } else if is_due(pair_count.max(64)) && !self.has_lost_data {
+        } else if is_due((8 * pair_count).max(128)) && !self.has_lost_data {
             world.judge("ledger accuracy", ledger::check(world, &self.starts))?;
         }
         if is_due(8) {

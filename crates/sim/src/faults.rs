@@ -1,6 +1,7 @@
 //! How each fault is drawn, begins and ends. Faults may overlap, even two of a kind on one node.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use fastrand::Rng;
 use storage::Crash;
@@ -9,7 +10,7 @@ use crate::aimed::Aim;
 use crate::machine::Backup;
 use crate::operator::Change;
 use crate::setup::Setup;
-use crate::world::{Due, RESTART_MS, STARTUP, World};
+use crate::world::{Due, RESTART_MS, START, STARTUP, World};
 
 /// The faults that are enabled by default.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
@@ -80,6 +81,10 @@ pub(crate) enum Fault {
     Misdirect { node: usize, offset: u64 },
     /// A disk's `fsync` returns success and does nothing. The power fails when the fault ends.
     Lie { node: usize, span_ms: u64 },
+    /// A fault, and when that ends, others. Faults that are drawn one by one seldom line up so.
+    Chain { first: Rc<Self>, next: Vec<Rc<Self>> },
+    /// Nothing happens, as a step of a chain.
+    Wait { span_ms: u64 },
     /// Whichever node is primary then gets a fault, after a delay.
     Aimed { aim: Aim, seed: u64, span_ms: u64 },
     /// A node joins, leaves, is replaced or removed.
@@ -102,7 +107,8 @@ impl Fault {
             2..5 if setup.has_outages => rng.u64(5_000..15_000),
             _ => rng.u64(50..4_000),
         };
-        match setup.faults[rng.usize(0..setup.faults.len())] {
+        let name = setup.faults[rng.usize(0..setup.faults.len())];
+        match name {
             "cut" => Self::Cut { ways: draw_cut(rng, setup), span_ms: span(rng) },
             "split" => Self::Split {
                 datacenter: rng.usize(..setup.datacenters.len()),
@@ -124,6 +130,7 @@ impl Fault {
             "kill" => {
                 Self::Crash { nodes: one_or_all(rng, 4), kind: Crash::Process, span_ms: span(rng) }
             }
+            "flap" | "amnesia" | "brownout" => draw_chain(name, rng, setup),
             "stop" => Self::Stop { node: node(rng), span_ms: span(rng) },
             "reboot" => draw_reboot(span(rng), rng, setup),
             "stall" => Self::Stall { node: node(rng), span_ms: span(rng) },
@@ -164,7 +171,7 @@ impl Fault {
                 Self::Members { change, seed: rng.u64(..) }
             }
             "primary" => Self::Aimed { aim: Aim::draw(rng), seed: rng.u64(..), span_ms: 0 },
-            name => panic!("unknown fault `{name}`"),
+            _ => panic!("unknown fault `{name}`"),
         }
     }
 
@@ -173,14 +180,20 @@ impl Fault {
         Self::Cut { ways: both_ways(links_out_of(nodes, setup)), span_ms }
     }
 
-    pub(crate) const fn span_ms(&self) -> u64 {
+    fn then(self, next: impl IntoIterator<Item = Self>) -> Self {
+        Self::Chain { first: Rc::new(self), next: next.into_iter().map(Rc::new).collect() }
+    }
+
+    pub(crate) fn span_ms(&self) -> u64 {
         match *self {
+            Self::Chain { ref first, .. } => first.span_ms(),
             Self::Cut { span_ms, .. }
             | Self::Split { span_ms, .. }
             | Self::Slow { span_ms, .. }
             | Self::Clog { span_ms, .. }
             | Self::Crash { span_ms, .. }
             | Self::Stop { span_ms, .. }
+ | Self::Wait { span_ms }
             | Self::Reboot { span_ms, .. }
             | Self::Stall { span_ms, .. }
             | Self::Unreadable { span_ms, .. }
@@ -269,7 +282,8 @@ impl Fault {
             }
             Self::Misdirect { node, offset } => world.machines[node].misdirect(offset),
             Self::Lie { node, .. } => world.machines[node].lie(),
-            Self::Aimed { .. } => {}
+            Self::Chain { ref first, .. } => first.inject(world),
+            Self::Aimed { .. } | Self::Wait { .. } => {}
             Self::Members { change, seed } => {
                 world.begin_change(change, &mut Rng::with_seed(seed));
             }
@@ -319,6 +333,12 @@ impl Fault {
                 }
             }
             Self::Rot { node, .. } | Self::Stop { node, .. } => world.release(node),
+            Self::Chain { ref first, ref next } => {
+                first.end(world);
+                if world.now < START.plus(world.setup.duration_ms) {
+                    next.iter().for_each(|fault| world.inject(Rc::clone(fault)));
+                }
+            }
             Self::Reboot { wrong, .. } => world.machines[wrong].clock.jump(0),
             Self::Lie { node, .. } => {
                 world.power_cut(node, Crash::Power);
@@ -330,6 +350,7 @@ impl Fault {
             }
             Self::Tear { .. }
             | Self::Stall { .. }
+ | Self::Wait { .. }
             | Self::Misdirect { .. }
             | Self::Move { .. }
             | Self::Double { .. }
@@ -376,6 +397,35 @@ fn may_wipe(world: &World<'_>, node: usize) -> bool {
     let mut others = world.machines.iter().enumerate().filter(|(at, _)| *at != node);
     others.any(|(_, machine)| machine.knows_time())
         || !world.machines.iter().any(|machine| machine.clock.is_set_wrong())
+}
+
+/// Draws faults that follow each other.
+fn draw_chain(name: &str, rng: &mut Rng, setup: &Setup) -> Fault {
+    let mut nodes = Vec::from_iter(setup.nodes_of(rng.usize(..setup.datacenters.len())));
+    rng.shuffle(&mut nodes);
+    let node = |index: usize| nodes[index % nodes.len()];
+    match name {
+        // A link is down for long enough to be noticed as an outage, comes back, and fails again.
+        "flap" => {
+            let ways = draw_cut(rng, setup);
+            let again = Fault::Cut { ways: ways.clone(), span_ms: rng.u64(4_000..8_000) };
+            let pause = Fault::Wait { span_ms: rng.u64(200..2_500) }.then([again]);
+            Fault::Cut { ways, span_ms: rng.u64(4_000..9_000) }.then([pause])
+        }
+        // One replica falls behind. Of those that are ahead, one loses its disk and one goes down.
+        "amnesia" => {
+            let wipe = Fault::Wipe { node: node(1), span_ms: 50, is_under_way: Cell::new(false) };
+            let span_ms = rng.u64(1..6_000);
+            let kill = Fault::Crash { nodes: vec![node(2)], kind: Crash::Process, span_ms };
+            Fault::cut_off(&[node(0)], setup, rng.u64(300..2_000)).then([wipe, kill])
+        }
+        // A disk is full, and its machine is switched off and on again.
+        _ => {
+            let crash = Fault::Crash { nodes: vec![node(0)], kind: Crash::Power, span_ms: 50 };
+            let room = rng.u64(..8_000);
+            Fault::Full { node: node(0), room, span_ms: rng.u64(200..3_000) }.then([crash])
+        }
+    }
 }
 
 /// Draws the reboot of a machine of the first datacenter, or of all its machines.

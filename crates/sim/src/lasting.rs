@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use api::{Away, Call, CallOrder, Home, Keyspaces, Level, Operation, Outcome, Staleness};
+use causality::Dot;
 use cells::Keyspace;
 use fastrand::Rng;
 use node::{Event, RequestId};
-use storage::{Crash, Store as _};
+use storage::{Crash, EntryId, Store as _};
 
 use crate::faults::{FREE_BYTES_MIN, Fault};
 use crate::run::Violation;
@@ -24,8 +25,14 @@ const CHECKER: &str = "liveness";
 /// How soon after a disturbance a demand must be met.
 const WITHIN_MS: u64 = 10_000;
 
+/// How soon a log is truncated past an absent owner, which must first be taken for down.
+const TRUNCATED_WITHIN_MS: u64 = 30_000;
+
 /// How often a demand that was refused is made again. The workload goes on at the same pace.
 const POLL_MS: u64 = 100;
+
+/// For how long the workload runs before the fault, which then meets keys that are in use.
+const LEAD_MS: u64 = 1_000;
 
 const DISTURBANCES_COUNT: usize = 3;
 
@@ -126,13 +133,19 @@ impl Lasting {
         demands
     }
 
+    /// Whether the machines outside are down, or cut off from all others.
+    fn is_away(&self, setup: &Setup) -> bool {
+        let links_count = self.outside.len() * (setup.node_count() - self.outside.len());
+        match &self.fault {
+            Fault::Cut { ways, .. } => ways.len() == 2 * links_count,
+            fault => matches!(fault, Fault::Crash { .. }),
+        }
+    }
+
     /// The machines that run, but reach no majority of their datacenter even through others.
     fn unable(&self, setup: &Setup) -> Vec<usize> {
         let is_down = matches!(self.fault, Fault::Crash { .. });
-        let links_count = self.outside.len() * (setup.node_count() - self.outside.len());
-        let is_cut_off =
-            matches!(&self.fault, Fault::Cut { ways, .. } if ways.len() == 2 * links_count);
-        if !is_down && !is_cut_off {
+        if !self.is_away(setup) {
             return Vec::new();
         }
         let is_unable = |datacenter: usize, at: usize| {
@@ -185,6 +198,8 @@ impl World<'_> {
         let after_emptying = lasting.demands(setup, 1);
         let mut cause = format!("{:?}", lasting.fault);
         let is_low_disk = matches!(lasting.fault, Fault::Full { .. });
+        let is_away = lasting.is_away(setup);
+        self.work_for(rng, LEAD_MS)?;
         self.inject(lasting.fault.into());
         if is_low_disk {
             self.work_until_disk_is_low(rng, lasting.outside[0])?;
@@ -201,6 +216,9 @@ impl World<'_> {
             self.demand(rng, &[mover], &[Demand::Move], &cause)?;
         }
         self.demand(rng, &able, &demands, &cause)?;
+        if is_away && setup.log_bytes_max == 0 && setup.owns_all() {
+            self.check_log_is_truncated(rng, &able, &cause)?;
+        }
         let mut has_emptied = false;
         for _ in 0..DISTURBANCES_COUNT {
             let node = self.primary_or_any(rng, &able);
@@ -339,6 +357,31 @@ impl World<'_> {
             }
             _ => None,
         }
+    }
+
+    /// Checks that a log without room is not kept for the owners that stay away: a node that is
+    /// able to write drops what it has now.
+    fn check_log_is_truncated(
+        &mut self,
+        rng: &mut Rng,
+        able: &[usize],
+        cause: &str,
+    ) -> Result<(), Violation> {
+        let at = able[rng.usize(..able.len())];
+        let clocks = self.machines[at].node().map(|node| node.open_clocks()).unwrap_or_default();
+        for _ in 0..TRUNCATED_WITHIN_MS / POLL_MS {
+            self.work_for(rng, POLL_MS)?;
+            let Some(process) = self.machines[at].awake(self.now) else { continue };
+            let mut node = process.host.node_mut();
+            let mut is_logged = |shard: u16, dot: Dot| {
+                let id = EntryId { actor: dot.actor.bits(), counter: dot.counter };
+                node.store_mut().entry(shard, id, &mut Vec::new()).unwrap_or(true)
+            };
+            if !clocks.iter().any(|(shard, clock)| clock.lasts().any(|dot| is_logged(*shard, dot))) {
+                return Ok(());
+            }
+        }
+        Err(self.violation(CHECKER, format!("n{} keeps its log after {cause}", at + 1)))
     }
 
     /// How many elections the running processes of some machines have won.

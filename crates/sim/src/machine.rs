@@ -22,7 +22,6 @@ use crate::faults::FREE_BYTES_MIN;
 use crate::mutation::Mutation;
 use crate::process::{Files, Output, Process};
 use crate::setup::Setup;
-use crate::workload::Workload;
 
 /// The store that simulated nodes run on.
 pub(crate) type SimStore = DurableStore;
@@ -73,6 +72,9 @@ pub(crate) struct Machine {
     /// The disk completes nothing until then. The process's jobs read how long that still is.
     stalled_until: Millis,
     stall_ms: Rc<Cell<u64>>,
+    /// The bytes that were not synced after the last run, and those whose time is not charged yet.
+    unsynced_size: u64,
+    uncharged_size: u64,
     /// Whether its disk has ever been low or full.
     pub(crate) has_lacked_space: bool,
     disk_faults: DiskFaults,
@@ -120,6 +122,8 @@ impl Machine {
             busy_micros: 0,
             stalled_until: Millis(0),
             stall_ms: Rc::default(),
+ unsynced_size: 0,
+ uncharged_size: 0,
             has_lacked_space: false,
             disk_faults: DiskFaults::default(),
             disk: SimDisk::new(seed),
@@ -192,13 +196,10 @@ impl Machine {
 
     /// A platform whose jobs take as long as this machine's disk does.
     fn platform(&self, setup: &Setup) -> Rc<SimPlatform> {
-        let disk = self.disk.process();
         let stall_ms = Rc::clone(&self.stall_ms);
         let flush_ms_max = setup.flush_ms_max;
-        let bytes_per_ms = setup.resources.disk_bytes_per_ms;
         let job_time = move |rng: &mut fastrand::Rng| {
-            let writing_ms = bytes_per_ms.map_or(0, |speed| disk.unsynced_size() / speed);
-            Duration::from_millis(stall_ms.get() + rng.u64(..=flush_ms_max) + writing_ms)
+            Duration::from_millis(stall_ms.get() + rng.u64(..=flush_ms_max))
         };
         SimPlatform::with_job_time(self.seed ^ self.opened << 32, Box::new(job_time))
     }
@@ -222,10 +223,12 @@ impl Machine {
         if !setup.is_scaled {
             return usual;
         }
+        let values_size = u32::try_from(8 * setup.cached_value_size).expect("values are small");
+        let segment_size = values_size.max(4 << 10);
         Options {
-            segment_bytes: 4 << 10,
+            segment_bytes: segment_size,
             free_bytes_min: if setup.refuses_at_low_disks() { FREE_BYTES_MIN } else { 0 },
-            replay_bytes_max: 32 << 10,
+            replay_bytes_max: 8 * u64::from(segment_size),
             load_bytes_min: self.scaled(setup, usual.load_bytes_min, 0),
             ..usual
         }
@@ -495,11 +498,23 @@ impl Machine {
         self.busy_micros += setup.resources.micros_for(output.events_count, output.work_spent);
         self.busy_until = self.busy_until.max(now).plus(self.busy_micros / 1_000);
         self.busy_micros %= 1_000;
+        if let Some(bytes_per_ms) = setup.resources.disk_bytes_per_ms {
+            self.charge_writes(now, bytes_per_ms);
+        }
         if output.failure.is_some() {
             self.disk_faults.is_ruined =
                 self.disk_faults.is_rotten && self.disk_faults.refuses == 0;
         }
         Some(output)
+    }
+
+    /// Has later flushes and reads wait until the disk has written what the last run has added.
+    fn charge_writes(&mut self, now: Millis, bytes_per_ms: u64) {
+        let unsynced_size = self.disk.unsynced_size();
+        self.uncharged_size += unsynced_size.saturating_sub(self.unsynced_size);
+        self.unsynced_size = unsynced_size;
+        self.stalled_until = self.stalled_until.max(now).plus(self.uncharged_size / bytes_per_ms);
+        self.uncharged_size %= bytes_per_ms;
     }
 
     /// Until when the processor is at work on what the process has done so far.
@@ -529,6 +544,16 @@ impl Machine {
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
         let time = self.node().map_or(now, |node| node.time(self.clock.monotonic(now)));
         time.0.wrapping_sub(now.0).cast_signed()
+    }
+
+    /// The shards whose lease its node has, by its own clock.
+    pub(crate) fn leased_shards(&self, now: Millis) -> Vec<u16> {
+        self.node().map(|node| node.leased_shards(self.clock.monotonic(now))).unwrap_or_default()
+    }
+
+    /// Whether no process has started on its disk yet.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.incarnation.get() == 0
     }
 
     /// Distinguishes this process from earlier ones.
@@ -582,9 +607,6 @@ impl Machine {
         let contact = |id: NodeId| (id, address(id), address(id));
         let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);
         let verification = node::VerificationConfig::default();
-        // A page has a value or two.
-        let small_page_size =
-            if setup.has(Workload::Cache) { 2 * setup.cached_value_size } else { 96 };
         Config {
             me: self.id,
             incarnation: Incarnation(self.files.incarnation.get()),
@@ -612,7 +634,7 @@ impl Machine {
                 ..GossipConfig::default()
             },
             coordination: node::CoordinationConfig {
-                page_size: self.scaled(setup, setup.coordination.page_size, small_page_size),
+                page_size: self.scaled(setup, setup.coordination.page_size, setup.small_page_size),
                 bulk_clear_min: self.scaled(setup, setup.coordination.bulk_clear_min, 5),
                 ..setup.coordination
             },

@@ -11,6 +11,7 @@ mod returning;
 
 use std::collections::BTreeSet;
 
+use api::{Away, Home};
 use causality::{Clock as Known, Incarnation, NodeId};
 use fastrand::Rng;
 use node::{Admission, Event, Loss, MemberChange, ReplicaHealth};
@@ -57,6 +58,7 @@ pub(crate) struct Orders {
     switched_off: BTreeSet<usize>,
     /// Whether a node was asked to make every member an owner of everything.
     has_united: bool,
+    has_homed_caches: bool,
     /// Whether rows were given up because every copy of their shard was damaged.
     pub(crate) has_accepted_damage: bool,
 }
@@ -112,6 +114,23 @@ impl World<'_> {
                 self.boot(at);
             }
         }
+    }
+
+    /// Gives the keyspaces of the renewals and of the cache their home, until a node has accepted.
+    pub(crate) fn give_caches_a_home(&mut self) {
+        if !self.setup.has_homed_caches || self.orders.has_homed_caches {
+            return;
+        }
+        let Some(&by) = self.present().first() else { return };
+        let machine = &self.machines[by];
+        let process = machine.awake(self.now).expect("it is present");
+        let home = Home { datacenter: "dc0".into(), away: Away::Refuse, is_linearizable: false };
+        self.orders.has_homed_caches = [Workload::Renewals, Workload::Cache].iter().all(|workload| {
+            let now = machine.clock.monotonic(self.now);
+            let mut node = process.host.node_mut();
+            node.change_home(now, workload.keyspace(), Some(home.clone()), false).is_ok()
+        });
+        self.event(by, Event::Woken);
     }
 
     /// Whether the nodes that knew of a departure have lost their disks. They then wait for that

@@ -67,6 +67,10 @@ impl Plan {
     pub fn draw(seed: u64, setup: Setup) -> Self {
         let mut steps = commands(&mut fastrand::Rng::with_seed(seed), &setup);
         steps.extend(fault_steps(&mut fastrand::Rng::with_seed(!seed), &setup));
+        if setup.has_bursts {
+            let bursts = bursts(&mut fastrand::Rng::with_seed(seed.swap_bytes()), &setup, &steps);
+            steps.extend(bursts);
+        }
         if setup.has_churn {
             steps.extend(disturbances(
                 &mut fastrand::Rng::with_seed(!seed.swap_bytes() ^ 1),
@@ -173,6 +177,22 @@ fn commands(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
         }
     }
     steps
+}
+
+/// Commands just before some of the faults, so that those strike while several are under way.
+fn bursts(rng: &mut fastrand::Rng, setup: &Setup, steps: &[Step]) -> Vec<Step> {
+    const BURSTS_COUNT_MAX: usize = 8;
+    let faults = steps.iter().filter(|step| matches!(step.act, Act::Inject(_)));
+    let span_ms = 2 * (setup.near.usual_ms + setup.flush_ms_max);
+    let mut bursts = Vec::new();
+    for fault in rng.choose_multiple(faults, BURSTS_COUNT_MAX) {
+        let workload = setup.workloads[rng.usize(..setup.workloads.len())];
+        for _ in 0..rng.u8(4..16) {
+            let act = Act::Ask { client: rng.u32(setup.clients_of(workload)), seed: rng.u64(..) };
+            bursts.push(Step { at_ms: fault.at_ms.saturating_sub(rng.u64(1..=span_ms)), act });
+        }
+    }
+    bursts
 }
 
 fn fault_steps(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {

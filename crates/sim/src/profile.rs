@@ -49,6 +49,9 @@ impl Profile {
     pub fn setup(&self, seed: u64) -> Setup {
         let mut rng = generator(seed);
         let mut features = Features::of(self.feature.as_slice());
+        if seed % 16 == 3 {
+            features.add(Feature::Sloppy);
+        }
         features.add_random(&mut rng);
         let variant = draw(&features, &mut rng);
         match seed % 8 {
@@ -87,7 +90,6 @@ fn draw(features: &Features, rng: &mut Rng) -> Setup {
     if features.has(Feature::Churn) {
         // Every call is at quorum, and every missing write shows.
         setup.levels = vec![(Level::Quorum, Level::Quorum)];
-        setup.coordination.quorum = QuorumMode::Strict;
         setup.flush = FlushPolicy::Always;
         setup.sessions = 0;
     }
@@ -115,6 +117,7 @@ fn draw_cluster(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         || features.has(Feature::Homes) && !features.has(Feature::Linearizable);
     let fits = |shape: &[u32]| {
         (shape.len() > 1 || !needs_wan)
+ && (shape[0] >= 4 || !features.has(Feature::Sloppy))
             && (shape[0] >= 3 || !features.has(Feature::Reboots))
             && !(shape.contains(&1) && features.has(Feature::Members))
     };
@@ -122,6 +125,9 @@ fn draw_cluster(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     let weighted = fitting.flat_map(|(shape, weight)| std::iter::repeat_n(shape, weight));
     setup.datacenters = pick(rng, &Vec::from_iter(weighted)).to_vec();
     setup.has_homes = features.has(Feature::Homes);
+    setup.has_homed_caches = setup.datacenters.len() > 1
+ && features.has_any(&[Feature::FullMemory, Feature::Eviction])
+ && rng.bool();
     setup.is_linearizable = features.has(Feature::Linearizable);
     setup.has_archive = features.has(Feature::Backups);
     setup.is_watched = features.has(Feature::Watched);
@@ -159,15 +165,16 @@ fn draw_faults(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     const BY_FEATURE: [(Feature, &[&str]); 9] = [
         (Feature::Noise, &["jump", "slow", "clog"]),
         (Feature::Failovers, &["primary", "primary", "primary", "split", "move", "work"]),
-        (Feature::Outages, &["cut", "cut", "cut"]),
-        (Feature::LostDisks, &["wipe", "wipe", "restore", "restore", "rot", "misdirect", "lie"]),
-        (Feature::DiskErrors, &["full", "flush", "unreadable"]),
+        (Feature::Outages, &["cut", "cut", "flap"]),
+        (Feature::LostDisks, &["wipe", "amnesia", "amnesia", "restore", "rot", "misdirect", "lie"]),
+        (Feature::DiskErrors, &["full", "full", "brownout", "flush", "unreadable"]),
         (Feature::LowDisks, &["low"]),
         (Feature::WrongDates, &["date"]),
         (Feature::Reboots, &["reboot"]),
         (Feature::SlowDisks, &["stall", "crash"]),
     ];
     setup.has_outages = features.has(Feature::Outages);
+    setup.has_bursts = rng.u8(..3) > 0;
     setup.has_churn = features.has(Feature::Churn);
     setup.faults = swarm(rng, &ORDINARY);
     for (_, names) in BY_FEATURE.iter().filter(|(feature, _)| features.has(*feature)) {
@@ -177,25 +184,25 @@ fn draw_faults(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     }
     if features.has(Feature::WrongDates) {
         // After a reboot of all machines, only the wall clocks could tell the date.
-        setup.faults.retain(|name| !["crash", "lie", "jump"].contains(name));
+        setup.faults.retain(|name| !["crash", "lie", "brownout", "jump"].contains(name));
         setup.drift_ppm = pick(rng, &[0, 500, 10_000]);
     }
     let mut every_ms = pick(rng, &[300, 600, 1_000, 2_000]);
-    setup.duration_ms = rng.u64(5_000..=10_000);
+    setup.duration_ms = rng.u64(4_000..=8_000);
     if setup.has_outages {
         every_ms = pick(rng, &[1_000, 2_000, 3_000]);
-        setup.duration_ms = rng.u64(14_000..=22_000);
+        setup.duration_ms = rng.u64(10_000..=16_000);
     }
     if features.has(Feature::Members) {
         // About half of the faults are changes of members, which begin only if all are up.
         setup.faults.extend(vec!["members"; setup.faults.len()]);
         every_ms = pick(rng, &[1_000, 2_000, 3_000]);
-        setup.duration_ms = rng.u64(18_000..=36_000);
+        setup.duration_ms = rng.u64(10_000..=22_000);
     }
     if setup.has_churn {
         setup.faults = vec!["members"];
         every_ms = 5_000;
-        setup.duration_ms = rng.u64(30_000..=60_000);
+        setup.duration_ms = rng.u64(25_000..=45_000);
     }
     setup.fault_every_ms = (!features.has(Feature::Calm)).then_some(every_ms);
 }
@@ -204,9 +211,11 @@ fn draw_clients(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     let is_crowded = setup.has(Workload::Applications) || setup.has(Workload::Stock);
     setup.clients = pick(rng, if is_crowded { &[8, 24, 64] } else { &[4, 8, 16] });
     setup.sessions = pick(rng, &[0, 2, 8]);
-    let commands_count = pick(rng, &[250, 500, 1_000]) * if is_crowded { 2 } else { 1 };
-    let shares_count = setup.workloads.len().div_ceil(2) as u64;
-    setup.ask_every_ms = (setup.duration_ms * shares_count / commands_count).max(2);
+    // A command costs in proportion to the nodes, and some are many writes.
+    let has_heavy_jobs = [Workload::Stock, Workload::Large].iter().any(|it| setup.has(*it));
+    let effort = pick(rng, &[500, 1_000, 2_000]) / if has_heavy_jobs { 2 } else { 1 };
+    let shares_count = setup.node_count().max(3) * setup.workloads.len().div_ceil(2);
+    setup.ask_every_ms = (setup.duration_ms * shares_count as u64 / effort).clamp(4, 200);
     setup.scripts = rng.bool();
     setup.levels = levels(rng);
     if rng.u8(..4) == 0 {
@@ -251,7 +260,10 @@ fn draw_settings(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     // Applications take the guarantees of one Redis for granted, and no refusal for an answer.
     if setup.workloads == [Workload::Calls] {
         setup.replication = pick(rng, &[1, 2, 3, 3, 3]);
-        setup.coordination.quorum = pick(rng, &[QuorumMode::Strict, QuorumMode::Sloppy]);
+        if features.has(Feature::Sloppy) {
+            setup.coordination.quorum = QuorumMode::Sloppy;
+            setup.replication = pick(rng, &[1, 2, 3]);
+        }
         setup.coordination.calls_max = pick(rng, &[usual.calls_max, usual.calls_max, 3]);
         if !features.has_any(&[Feature::Calm, Feature::SlowDisks, Feature::Members]) {
             setup.request_timeout_ms = pick(rng, &[200, 400, 1_000, 2_000]);
@@ -272,21 +284,21 @@ fn draw_resources(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     setup.flush_ms_max = pick(rng, &[0, 1, 3, 10]);
     if features.has(Feature::SlowDisks) {
         setup.flush_ms_max = pick(rng, &[20, 50, 100, 200]);
-        resources.disk_bytes_per_ms = Some(pick(rng, &[300, 3_000, 200_000]));
+        resources.disk_bytes_per_ms = Some(pick(rng, &[1_000, 5_000, 200_000]));
     }
     if features.has(Feature::SlowProcessors) {
         resources.event_micros = pick(rng, &[100, 300, 1_000]);
     }
     if features.has(Feature::BusyWan) {
-        let bytes_per_ms = pick(rng, &[250, 500]);
+        let bytes_per_ms = pick(rng, &[150, 300]);
         let value_size = bytes_per_ms * Workload::CACHE_EVERY_MS * rng.u64(30..=80) / 100;
         setup.cached_value_size = usize::try_from(value_size).expect("it is some kilobytes");
         resources.wan_bytes_per_ms = Some(bytes_per_ms);
         resources.lan_bytes_per_ms = None;
-        resources.disk_bytes_per_ms = resources.disk_bytes_per_ms.max(Some(3_000));
+        resources.disk_bytes_per_ms = resources.disk_bytes_per_ms.max(Some(5_000));
     }
     // Room for some dozens of keys.
-    let bytes = rng.u64(12_000..40_000);
+    let bytes = rng.u64(8_000..24_000);
     if features.has(Feature::FullMemory) {
         resources.memory = Some(MemoryLimit { bytes, policy: "noeviction" });
     } else if features.has(Feature::Eviction) {
@@ -297,6 +309,10 @@ fn draw_resources(setup: &mut Setup, features: &Features, rng: &mut Rng) {
 
 /// Draws the sizes and times that no run would reach otherwise.
 fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
+    // A page has a row or two, or a dozen where each page costs a long round trip.
+    if setup.datacenters.len() > 1 || setup.has(Workload::Cache) {
+        setup.small_page_size = (2 * setup.cached_value_size).max(1_000);
+    }
     if features.has(Feature::Snapshots) {
         setup.coordination.ops_given_max = pick(rng, &[0, 0, 3, 10]);
     }

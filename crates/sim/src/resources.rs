@@ -9,7 +9,7 @@ pub struct Resources {
     pub lan_bytes_per_ms: Option<u64>,
     /// A link that has this many bytes waiting for bandwidth drops further messages.
     pub send_queue_size: u64,
-    /// How fast a flush writes, beyond its fixed time.
+    /// How fast a disk writes. Flushes and reads wait for what was written before them.
     pub disk_bytes_per_ms: Option<u64>,
     /// The processor time of one event. Counted work, such as commands, costs in proportion.
     pub event_micros: u64,

@@ -87,6 +87,8 @@ pub struct Setup {
     pub work_divisor: u64,
     /// Whether small limits make the few rows of a run meet what many rows meet.
     pub is_scaled: bool,
+    /// The size of the pages of snapshots and logs at the machines that are scaled.
+    pub small_page_size: usize,
     /// How many bytes of replies can be on their way to a client.
     pub window_size: usize,
     /// Above this size, logs are not kept for owners that are down.
@@ -97,6 +99,8 @@ pub struct Setup {
     pub exchange_interval_ms: u64,
     /// The names of the enabled faults.
     pub faults: Vec<&'static str>,
+    /// Whether some faults are preceded by a burst of commands.
+    pub has_bursts: bool,
     /// Whether some faults last for 5 to 15 seconds.
     pub has_outages: bool,
     /// Whether more faults are aimed at changes of members. All levels must then be `Quorum`, at
@@ -124,6 +128,8 @@ pub struct Setup {
     pub cached_value_size: usize,
     /// Whether applications use keyspaces with homes, which move.
     pub has_homes: bool,
+    /// Whether the keyspaces of the renewals and of the cache get the first datacenter as their home.
+    pub has_homed_caches: bool,
     /// Whether the keyspace that they share is linearizable.
     pub is_linearizable: bool,
     /// Whether archivers run beside the cluster.
@@ -236,7 +242,7 @@ impl Setup {
 
     /// Whether nodes refuse writes before their disk is full. The fault `full` needs them not to.
     pub(crate) fn refuses_at_low_disks(&self) -> bool {
-        self.faults.contains(&"low") || self.has_lasting_fault && !self.faults.contains(&"full")
+        self.faults.contains(&"low") || self.has_lasting_fault && !self.has_any_fault(&["full", "brownout"])
     }
 
     /// Whether the cluster is founded with one primary of everything in each datacenter.
@@ -367,11 +373,13 @@ impl Default for Setup {
             verification_period_ms: VerificationConfig::default().period_ms,
             work_divisor: 64,
             is_scaled: true,
+            small_page_size: 96,
             window_size: 1 << 16,
             log_bytes_max: store.log_bytes_max,
             request_timeout_ms: Config::REQUEST_TIMEOUT_MS,
             exchange_interval_ms: Config::EXCHANGE_INTERVAL_MS,
             faults: DEFAULT_FAULTS.into(),
+            has_bursts: false,
             has_outages: false,
             has_churn: false,
             has_zombies: false,
@@ -384,6 +392,7 @@ impl Default for Setup {
             workloads: vec![Workload::Calls],
             cached_value_size: 200,
             has_homes: false,
+            has_homed_caches: false,
             is_linearizable: false,
             has_archive: false,
             keeps_watch: false,

@@ -35,7 +35,7 @@ impl Workload {
     pub(crate) const CLIENTS_MAX: u32 = 1 << 20;
 
     /// The mean time between two writes of [`Self::Cache`].
-    pub(crate) const CACHE_EVERY_MS: u64 = 50;
+    pub(crate) const CACHE_EVERY_MS: u64 = 80;
 
     /// The database of the keys of which something is promised. `Applications` and `Connections`
     /// share databases 0 to 2, and so never meet. The demands of a lasting fault use 8 and 9.

@@ -98,6 +98,8 @@ pub(crate) struct World<'a> {
     pub(crate) violation: Option<Violation>,
     /// The known defects that have shown, each with its first violation.
     pub(crate) defects: BTreeMap<Defect, Violation>,
+    /// The bandwidth between datacenters.
+    pub(crate) wan_bytes_per_ms: Option<u64>,
     /// The limit that processes run with.
     pub(crate) memory_limit: Option<MemoryLimit>,
     /// Whether a node has acted on a date that was wrong since its boot.
@@ -148,6 +150,7 @@ impl<'a> World<'a> {
             meter: None,
             violation: None,
             defects: BTreeMap::new(),
+            wan_bytes_per_ms: setup.resources.wan_bytes_per_ms,
             memory_limit: setup.resources.memory,
             has_trusted_wrong_date: false,
             faults_end: START,
@@ -426,6 +429,7 @@ impl<'a> World<'a> {
             Due::Sample => self.sample(),
             Due::Survey => {
                 self.switch_off_departed();
+                self.give_caches_a_home();
                 self.survey();
                 self.machines.iter().for_each(|machine| machine.drop_caches(self.setup));
                 self.after(SURVEY_MS.max(self.setup.exchange_interval_ms), Due::Survey);
@@ -519,7 +523,7 @@ impl<'a> World<'a> {
             Route { delay: *near, cable, bytes_per_ms: resources.lan_bytes_per_ms }
         } else {
             let cable = CableId::Wan { from: here, to: there };
-            Route { delay: *far, cable, bytes_per_ms: resources.wan_bytes_per_ms }
+            Route { delay: *far, cable, bytes_per_ms: self.wan_bytes_per_ms }
         }
     }
 

@@ -196,8 +196,12 @@ impl Sim {
                 return output::line(format!("seed {seed}: all checks passed"));
             }
             Ok(report) => {
-                let describe = |(defect, violation)| format!("seed {seed}: known defect, {defect}: {violation}");
-                return output::line(Vec::from_iter(report.defects.iter().map(describe)).join("\n"));
+                let describe = |(defect, violation)| {
+                    format!("seed {seed}: known defect, {defect}: {violation}")
+                };
+                return output::line(
+                    Vec::from_iter(report.defects.iter().map(describe)).join("\n"),
+                );
             }
             Err(violation) => violation,
         };

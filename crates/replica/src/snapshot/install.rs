@@ -144,7 +144,10 @@ impl Replica {
                     staged.state.applied.insert(dot);
                 }
                 Some(op) => staged.apply_logged(store, now, &op)?,
-                None => return Ok(Replayed::Unlogged),
+                None => {
+                    marks::hit!(snapshot_needs_a_join);
+                    return Ok(Replayed::Unlogged);
+                }
             }
             match count.checked_sub(1) {
                 Some(left) => count = left,

@@ -29,7 +29,7 @@ pub(super) enum HomeJob {
 #[derive(Debug, Default)]
 pub(super) struct Homes {
     /// Whether `db0` has got its first home.
-    is_set: bool,
+    pub(super) is_set: bool,
     pub(super) is_renewed: bool,
     /// The jobs that were queued after their data was stored, and those that were found without it.
     stored: BTreeSet<String>,

@@ -25,7 +25,7 @@ use crate::workload::Workload;
 use crate::world::World;
 
 /// The replies that clients have received.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Promises {
     pub(super) begun_counts: BTreeMap<Workload, usize>,
     pub(super) done_count: usize,

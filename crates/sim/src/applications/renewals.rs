@@ -204,8 +204,11 @@ impl Renewals {
                 if life.takes_count == 0 && life.must_live(world, |_| true) =>
             {
                 let lacks_room = world.setup.resources.memory.is_some() || machine.has_lacked_space;
+                // A lack of room is no reason to delete what another datacenter orders.
+                let is_foreign = machine.datacenter > 0
+ && machine.node().is_some_and(|node| node.home_choice(removal.keyspace).is_some());
                 let defect = match grounds {
-                    ReapingGrounds::NoRoom if lacks_room => Some(Defect::ReapedForRoom),
+                    ReapingGrounds::NoRoom if lacks_room && !is_foreign => Some(Defect::ReapedForRoom),
                     ReapingGrounds::WrittenInOutage if life.is_saved => {
                         Some(Defect::ReapedAfterSave)
                     }

@@ -6,11 +6,15 @@
 //! - the node that has acknowledged the revocation;
 //! - every node, soon after a revocation that met no fault;
 //! - every node, in the end.
+//!
+//! Users stay connected. In the end no connection rests on a password that was revoked by switching
+//! its user off or deleting it.
 
 use causality::Millis;
 use fastrand::Rng;
 
 use super::Answer;
+use crate::connections::connection::Connection;
 use crate::world::World;
 
 const USERS: [&str; 3] = ["ann", "bob", "eve"];
@@ -47,8 +51,9 @@ pub(super) struct Password {
 }
 
 /// The acknowledged changes.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Users {
+    connections: Vec<(Password, Connection)>,
     grants: Vec<Grant>,
     revocations: Vec<Revocation>,
     last_logins: Vec<UserJob>,
@@ -66,6 +71,7 @@ struct Revocation {
     at: usize,
     begun: Millis,
     answered: Millis,
+    ends_connections: bool,
 }
 
 impl UserJob {
@@ -110,7 +116,8 @@ impl Users {
     ) -> Result<(), String> {
         let Answer { at, begun, .. } = *answer;
         let answered = world.now;
-        let revocation = |user| Revocation { user, at, begun, answered };
+        let ends_connections = !matches!(job, UserJob::Replace(_));
+        let revocation = |user| Revocation { user, at, begun, answered, ends_connections };
         match job {
             UserJob::Grant(password) => self.grants.push(Grant { password, answered }),
             UserJob::Replace(password) => {
@@ -133,6 +140,26 @@ impl Users {
                 if answer.is("OK") && self.revocations_of(world, password).any(is_known) {
                     return Err(format!("n{} takes the revoked {password:?}", at + 1));
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the connection of a login that has succeeded.
+    pub(super) fn keep(&mut self, password: Password, connection: Connection) {
+        self.connections.retain(|(_, connection)| !connection.is_closed());
+        self.connections.push((password, connection));
+    }
+
+    /// Checks the open connections, once every node knows of every revocation.
+    pub(super) fn check_connections(&self, world: &World<'_>) -> Result<(), String> {
+        let members = world.members();
+        for (password, connection) in &self.connections {
+            if !connection.is_closed()
+                && members.contains(&connection.at)
+                && self.revocations_of(world, *password).any(|it| it.ends_connections)
+            {
+                return Err(format!("n{} keeps {password:?} connected", connection.at + 1));
             }
         }
         Ok(())

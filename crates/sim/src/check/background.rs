@@ -48,7 +48,7 @@ impl World<'_> {
             && machine.time_ahead_ms(self.now).unsigned_abs() > WRONG_DATE_MS
             && let Some(node) = machine.node()
         {
-            let has_lease = !node.leased_shards(machine.clock.monotonic(self.now)).is_empty();
+            let has_lease = !machine.leased_shards(self.now).is_empty();
             self.has_trusted_wrong_date |= has_lease || node.clock_status().is_certain;
         }
     }

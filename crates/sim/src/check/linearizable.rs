@@ -132,7 +132,7 @@ impl World<'_> {
         let is_near = |other: &&usize| self.machines[**other].datacenter == datacenter;
         let owner_count = setup.owner_counts().nth(datacenter).unwrap_or(0) as usize;
         // A linearizable keyspace flushes under every policy.
-        let loses_flushed = setup.has_any_fault(&["wipe", "restore", "members"])
+        let loses_flushed = setup.has_any_fault(&["wipe", "amnesia", "restore", "members"])
             || setup.has_any_fault(&DAMAGING_FAULTS);
         if setup.is_linearizable && !loses_flushed {
             return false;

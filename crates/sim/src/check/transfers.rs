@@ -17,6 +17,8 @@ pub(super) struct Transfers {
     held: BTreeMap<usize, BTreeMap<u16, Clock>>,
     /// The clocks of the shards that each node has dropped or lost and not held since.
     former_clocks: BTreeMap<(usize, u16), Clock>,
+    /// The open clocks that each node had when `held` was last updated.
+    open_clocks: BTreeMap<usize, Vec<(u16, Clock)>>,
     /// Each node's view at the end of its last turn.
     views: BTreeMap<usize, (ViewHash, View)>,
 }
@@ -33,6 +35,18 @@ impl Transfers {
 
     pub(super) fn turned(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
         let Some(process) = &world.machines[at].node() else { return Ok(()) };
+        let hash = process.view_hash();
+        let is_same = |known: &Vec<(u16, Clock)>| {
+            process.clocks().eq(known.iter().map(|(shard, clock)| (*shard, clock)))
+        };
+        // Most turns change nothing that is judged here.
+        if self.open_clocks.get(&at).is_some_and(is_same)
+            && self.views.get(&at).is_some_and(|(known, _)| *known == hash)
+            && self.held.get(&at).is_some_and(|held| held.len() == process.clocks().count())
+        {
+            return Ok(());
+        }
+        self.open_clocks.insert(at, process.open_clocks());
         let before = self.held.remove(&at).unwrap_or_default();
         let now = process.shard_summaries().into_iter();
         // A node that regains a shard is responsible for it once it has fetched it; until
@@ -50,7 +64,6 @@ impl Transfers {
             self.former_clocks.insert((at, shard), clock);
         }
         self.held.insert(at, now);
-        let hash = process.view_hash();
         if self.views.get(&at).is_none_or(|(known, _)| *known != hash) {
             check_removals(world, process)?;
             self.views.insert(at, (hash, process.roster().view));

@@ -55,6 +55,8 @@ pub enum Feature {
     Snapshots,
     /// Logs are too small to be kept for a replica that is down.
     Truncation,
+    /// Quorums are sloppy. That is not the default, so only the variants of the configuration are.
+    Sloppy,
     /// Internal limits and timers shrink.
     SmallLimits,
 }
@@ -62,7 +64,7 @@ pub enum Feature {
 use Feature::{
     Backups, BusyWan, Calm, Churn, DiskErrors, Eviction, Failovers, FullMemory, Homes,
     Linearizable, LostDisks, LowDisks, Members, Noise, Outages, Reboots, SlowDisks, SlowProcessors,
-    SmallLimits, Snapshots, Truncation, Watched, Workload, WrongDates,
+    Sloppy, SmallLimits, Snapshots, Truncation, Watched, Workload, WrongDates,
 };
 
 /// Every feature, with its name and its chance in percent. Conflicts make most of them rarer.
@@ -75,32 +77,32 @@ pub(super) const FEATURES: [(Feature, &str, u8); 35] = [
     (Workload(W::Editors), "editors", 7),
     (Workload(W::Large), "large", 7),
     (Workload(W::Documents), "documents", 7),
-    (Workload(W::Renewals), "renewals", 35),
-    (Workload(W::Counters), "counters", 25),
-    (Workload(W::Users), "users", 20),
+    (Workload(W::Renewals), "renewals", 45),
+    (Workload(W::Counters), "counters", 35),
+    (Workload(W::Users), "users", 25),
     (Workload(W::Cache), "cache", 5),
     (Homes, "homes", 6),
     (Linearizable, "linearizable", 5),
     (Backups, "backups", 9),
-    (Watched, "watched", 10),
-    (Calm, "calm", 10),
+    (Watched, "watched", 8),
+    (Calm, "calm", 7),
     (Noise, "noise", 40),
     (Failovers, "failovers", 35),
     (Outages, "outages", 40),
     (Members, "members", 18),
-    (Churn, "churn", 10),
-    (LostDisks, "lost_disks", 30),
-    (DiskErrors, "disk_errors", 20),
+    (Churn, "churn", 7),
+    (LostDisks, "lost_disks", 35),
+    (DiskErrors, "disk_errors", 25),
     (LowDisks, "low_disks", 15),
     (WrongDates, "wrong_dates", 8),
     (Reboots, "reboots", 15),
     (SlowDisks, "slow_disks", 30),
     (SlowProcessors, "slow_processors", 20),
-    (BusyWan, "busy_wan", 10),
-    (FullMemory, "full_memory", 10),
+    (BusyWan, "busy_wan", 8),
+    (FullMemory, "full_memory", 14),
     (Eviction, "eviction", 22),
     (Snapshots, "snapshots", 25),
-    (Truncation, "truncation", 18),
+    (Truncation, "truncation", 25),
     (SmallLimits, "small_limits", 65),
 ];
 
@@ -122,10 +124,17 @@ impl Features {
         let mut all = FEATURES;
         rng.shuffle(&mut all);
         for (feature, _, percent) in all {
-            let joined = Self(self.0.iter().copied().chain(feature.with_implied()).collect());
-            if rng.u8(..100) < percent && joined.is_consistent() {
-                *self = joined;
+            if rng.u8(..100) < percent {
+                self.add(feature);
             }
+        }
+    }
+
+    /// Adds a feature with what it implies, unless that conflicts with those that are there.
+    pub(super) fn add(&mut self, feature: Feature) {
+        let joined = Self(self.0.iter().copied().chain(feature.with_implied()).collect());
+        if joined.is_consistent() {
+            *self = joined;
         }
     }
 
@@ -190,7 +199,7 @@ impl Feature {
             // Each node is asked for its problems once, and must have none.
             | (Watched, Noise | WrongDates | Reboots | SlowDisks | BusyWan | FullMemory | Eviction)
             // Churn draws its own faults, and holds that no lost machine costs a write at quorum.
-            | (Churn, LostDisks | Failovers | Eviction | BusyWan | Reboots)
+            | (Churn, Sloppy | LostDisks | Failovers | Eviction | BusyWan | Reboots)
             // A cable of known load has values of one size, and one datacenter has one policy.
             | (BusyWan, FullMemory | Eviction)
             | (FullMemory, Eviction)
@@ -204,8 +213,8 @@ impl Feature {
             (Reboots, Workload(workload)) => {
                 matches!(workload, W::Calls | W::Renewals | W::Counters | W::Cache)
             }
-            // The others cause problems that are rightly listed, or use other levels than quorum.
-            (Watched | Churn, Workload(workload)) => matches!(workload, W::Calls),
+            // The others cause problems that are rightly listed, or need strict quorums.
+            (Watched | Churn | Sloppy, Workload(workload)) => matches!(workload, W::Calls),
             _ => true,
         }
     }

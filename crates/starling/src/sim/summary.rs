@@ -45,8 +45,8 @@ impl Summary {
         match outcome {
             Ok(report) => {
                 for defect in report.defects.keys() {
- self.defects.entry(*defect).or_default().push(seed);
- }
+                    self.defects.entry(*defect).or_default().push(seed);
+                }
                 self.attempted += report.attempted_count;
                 self.promised += report.promised_count;
                 self.events += report.event_count;
@@ -83,7 +83,9 @@ impl Summary {
         let bytes: u64 = measures.sent.values().map(|sent| sent.bytes).sum();
         let seed_count = self.seeds.len();
         let promises = match &self.violations[..] {
-            [] if !self.defects.is_empty() => format!("passed but for known defects, over {seed_count} seed(s)"),
+            [] if !self.defects.is_empty() => {
+                format!("passed but for known defects, over {seed_count} seed(s)")
+            }
             [] => format!("all passed, over {seed_count} seed(s)"),
             broken => format!("FAILED at {} of {seed_count} seed(s)", broken.len()),
         };
@@ -126,8 +128,8 @@ impl Summary {
         let broken = self.violations.iter();
         let failures = broken.map(|(seed, violation)| format!("seed {seed}: {violation}"));
         let defects = self.defects.iter().map(|(defect, seeds)| {
- format!("known defect in {} seed(s), first {}: {defect}", seeds.len(), seeds[0])
- });
+            format!("known defect in {} seed(s), first {}: {defect}", seeds.len(), seeds[0])
+        });
         lines.splice(2..2, failures.chain(defects).map(|line| format!("{:<20}{line}", "")));
         if !self.measures.failures.is_empty() {
             let mut table = Table::new(&["failed", "because"]);
@@ -155,7 +157,10 @@ impl Summary {
                 "text": violation.text,
             })
         });
-        let defects = self.defects.iter().map(|(defect, seeds)| json!({ "defect": defect.to_string(), "seeds": seeds }));
+        let defects = self
+            .defects
+            .iter()
+            .map(|(defect, seeds)| json!({ "defect": defect.to_string(), "seeds": seeds }));
         json!({
             "known_defects": Vec::from_iter(defects),
             "cluster": self.what,

@@ -128,7 +128,11 @@ impl SimDisk {
         let copy = Self::new(seed);
         let state = self.state();
         let mut target = copy.state();
-        target.files.clone_from(&state.files);
+        // A removed file is kept only for the tasks that still read it.
+        let keep = |(number, file): (usize, &File)| {
+            if state.has_name_for(number) { file.clone() } else { File::default() }
+        };
+        target.files = state.files.iter().enumerate().map(keep).collect();
         target.names.clone_from(&state.names);
         target.names_durable.clone_from(&state.names_durable);
         target.names_pending.clone_from(&state.names_pending);
@@ -151,6 +155,11 @@ impl SimDisk {
             }
             names_pending.clear();
             names.clone_from(names_durable);
+        }
+        for number in 0..state.files.len() {
+            if !state.has_name_for(number) {
+                state.files[number] = File::default();
+            }
         }
         state.locked_by = None;
         state.dies_at = None;
@@ -346,6 +355,13 @@ impl State {
 
     fn file(&self, name: &str) -> io::Result<usize> {
         self.names.get(name).copied().ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))
+    }
+
+    /// Whether a file has a name, or may have one again after a power failure.
+    fn has_name_for(&self, number: usize) -> bool {
+        let links = |change: &NameChange| matches!(change, NameChange::Link { file, .. } if *file == number);
+        self.names.values().chain(self.names_durable.values()).any(|file| *file == number)
+            || self.names_pending.iter().any(links)
     }
 
     fn used(&self) -> u64 {

@@ -13,6 +13,7 @@ impl DurableStore {
             let _ = self.work(usize::MAX);
         }
         if self.checkpointing.is_some() {
+            marks::hit!(checkpoint_aborted_by_rewind);
             self.abort_checkpoint();
         }
         let position = self.manifest.log.position;
