@@ -88,6 +88,8 @@ pub(crate) struct Log {
     unlogged_commits: Vec<u8>,
     /// In the order of their records.
     voids: Vec<Void>,
+    /// The ends of the holes that recovery has reported. A replay passes over these only.
+    known_holes: Vec<Position>,
     notes: VecMap<u16, Vec<u8>>,
     /// The disk had no room for a part of a transaction, which stays in the buffer.
     is_full: bool,
@@ -335,7 +337,9 @@ impl Log {
         };
         let skipped = self.shards.iter().map(|(shard, held)| (shard, from(shard, held))).collect();
         let ends = self.segments.iter().map(|(number, held)| (*number, held.end)).collect();
-        Replay::new(position, ends, skipped, &self.voids, Vec::new()).followed_by(&self.buffer)
+        Replay::new(position, ends, skipped, &self.voids, Vec::new())
+            .passing(&self.known_holes)
+            .followed_by(&self.buffer)
     }
 
     /// Counts the bytes of all segments.

@@ -66,6 +66,8 @@ struct Scan<'a> {
     gaps: VecSet<u16>,
     /// Indexes of the reported damage that is not yet attributed to specific shards.
     holes: Vec<usize>,
+    /// The ends of all holes.
+    known_holes: Vec<Position>,
     /// Unused segment numbers: after a restore, numbering continues past the lost log's.
     skipped: BTreeSet<u32>,
     /// Half-open ranges of missing segments, and the shards they affect.
@@ -151,6 +153,7 @@ impl Log {
             history,
             unlogged_commits: Vec::new(),
             voids: scan.voids,
+            known_holes: scan.known_holes,
             notes: scan.notes,
             is_full: false,
             is_failed: false,
@@ -176,6 +179,7 @@ impl<'a> Scan<'a> {
             dropped_segments: BTreeSet::new(),
             gaps: VecSet::new(),
             holes: Vec::new(),
+            known_holes: Vec::new(),
             skipped: BTreeSet::new(),
             absent: Vec::new(),
             end: Position::default(),
@@ -275,6 +279,7 @@ impl<'a> Scan<'a> {
             self.mark.take_if(|mark| *mark < Position::new(number, hole.end));
             self.is_unordered |= self.mark.is_none();
             self.holes.push(report.damage.len());
+            self.known_holes.push(Position::new(number, hole.end));
             report.damage.push(Damage {
                 what: format!("{} bytes {}..{}", file_name(number), hole.start, hole.end),
                 affected: Affected::All,
@@ -469,6 +474,7 @@ impl<'a> Scan<'a> {
         let (ends, dropped) = (ends.collect(), marks.collect());
         let buffer = std::mem::take(&mut self.buffer);
         Replay::new(self.checkpoint.position, ends, dropped, &self.voids, buffer)
+            .passing(&self.known_holes)
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct Replay {
     ends: VecMap<u32, u32>,
     dropped: VecMap<u16, Position>,
     voids: Voids,
+    /// The ends of the holes that recovery has reported.
+    known_holes: Vec<Position>,
     /// The records that follow the last segment's, and are not on disk yet.
     unwritten: Vec<u8>,
     /// The bytes of a segment.
@@ -39,7 +41,11 @@ impl Replay {
         buffer: Vec<u8>,
     ) -> Self {
         let voids = Voids::since(voids, next);
-        Self { next, ends, dropped, voids, unwritten: Vec::new(), buffer, loaded: None }
+        Self { next, ends, dropped, voids, buffer, ..Self::default() }
+    }
+
+    pub(super) fn passing(self, known_holes: &[Position]) -> Self {
+        Self { known_holes: known_holes.to_vec(), ..self }
     }
 
     pub(super) fn followed_by(self, unwritten: &[u8]) -> Self {
@@ -68,6 +74,16 @@ impl Replay {
                 self.loaded = Some(segment);
             }
             let (parsed, next) = parse_some(&self.buffer, segment, from, PART_BYTES);
+            let is_known = |end| self.known_holes.contains(&Position::new(segment, end));
+            if let Some(hole) = parsed.holes.iter().find(|hole| !is_known(hole.end)) {
+                // Rows that are rebuilt without these entries would lack writes, and not show it.
+                marks::hit!(replay_met_new_damage);
+                let replayed = self.dropped.iter().find(|(_, from)| **from != Position(u64::MAX));
+                return Err(StoreError::Damaged {
+                    shard: replayed.map_or(0, |(shard, _)| *shard),
+                    what: format!("{} bytes {}..{}", file_name(segment), hole.start, hole.end),
+                });
+            }
             self.next = next.unwrap_or(Position::new(segment + 1, 0));
             for (offset, record) in parsed.records {
                 let dropped = self.dropped.get(&record.shard).copied().unwrap_or_default();

@@ -123,6 +123,27 @@ fn a_rewind_replays_what_is_committed_and_leaves_other_shards_alone() {
 }
 
 #[test]
+fn a_rewind_reports_damage_that_has_come_since_the_start() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk).unwrap();
+    // The later entries show that the first was durable, and is no torn tail.
+    for at in 1..=8 {
+        store.append(SHARD, id(at), &[7; 60]).unwrap();
+        store.commit_turn(Millis(0)).unwrap();
+    }
+    assert!(disk.flip("log-00000001", 130, 1));
+    store.rewind(&[SHARD]);
+    assert_matches!(store.replay(&mut Vec::new()), Err(StoreError::Damaged { shard: SHARD, .. }));
+
+    // After a start the damage is reported once, and what is left is replayed as often as needed.
+    drop(store);
+    let mut store = open(&disk).unwrap();
+    let left = replayed(&mut store);
+    store.rewind(&[SHARD]);
+    assert_eq!((left.len(), replayed(&mut store)), (7, left));
+}
+
+#[test]
 fn a_large_held_proposal_does_not_cause_one_checkpoint_after_another() {
     let mut store = open(&SimDisk::new(1)).unwrap();
     store.propose(SHARD, id(1), &[7; 5_000], Proposal::Held).unwrap();
