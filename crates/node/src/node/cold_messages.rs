@@ -21,6 +21,9 @@ const SIZE_MAX: usize = 16 << 20;
 /// Nor does one that has waited so long.
 const WAIT_MS_MAX: u64 = 200;
 
+/// Nor does one that has asked for reads so often. A block that cannot be read never comes.
+const READS_COUNT_MAX: u8 = 12;
+
 /// The most messages that are handled in one event.
 const STEP_COUNT_MAX: usize = 256;
 
@@ -34,6 +37,9 @@ pub(super) struct ColdMessages {
     size: usize,
     /// What the first one waits for.
     awaited: Option<ReadId>,
+    /// How many reads it has waited for that were begun after it had asked before.
+    reads_count: u8,
+    newest: Option<ReadId>,
 }
 
 impl ColdMessages {
@@ -74,7 +80,13 @@ impl Node<dyn Store> {
             let Some((_, message, arrived)) = cold.queue.front() else { return };
             if cx.now < arrived.plus(WAIT_MS_MAX) {
                 cold.awaited = cold.awaited.or_else(|| read_ahead(cx, message));
-                if cold.awaited.is_some() {
+                if cold.awaited > cold.newest {
+                    cold.newest = cold.awaited;
+                    cold.reads_count += 1;
+                }
+                if cold.reads_count > READS_COUNT_MAX {
+                    marks::hit!(message_stopped_waiting_for_reads);
+                } else if cold.awaited.is_some() {
                     return;
                 }
             }
@@ -94,6 +106,7 @@ impl Node<dyn Store> {
         let Some((from, message, arrived)) = cold.queue.pop_front() else { return };
         cold.size -= size_of_message(&message);
         cold.awaited = None;
+        cold.reads_count = 0;
         let waited_ms = std::mem::replace(&mut cx.waited_ms, cx.now.since(arrived));
         self.receive(from, message);
         self.cx.waited_ms = waited_ms;
