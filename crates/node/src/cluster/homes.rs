@@ -212,11 +212,11 @@ impl Context {
 
     /// Whether a member may still run a keyspace that this node has stopped for a change of home.
     pub(crate) fn is_late_for_a_move(&self, node: NodeId) -> bool {
-        let is_asked =
-            |record: &HomeRecord, node| record.steps.get(&node) == Some(&MoveStep::Asked);
-        let mut records = self.membership.roster.homes.values();
-        let is_late = records
-            .any(|it| it.may_skip_absent && is_asked(it, node) && !is_asked(it, self.config.me));
+        let is_late = self.membership.roster.homes.values().any(|record| {
+            record.may_skip_absent
+                && record.steps.get(&node) == Some(&MoveStep::Asked)
+                && record.steps.get(&self.config.me).is_none_or(|step| *step >= MoveStep::Stopped)
+        });
         if is_late {
             marks::hit!(member_late_for_home_move);
         }

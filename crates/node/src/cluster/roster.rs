@@ -211,7 +211,7 @@ mod tests {
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };
             let _ = put_contact(&mut roster, NodeId(rng.u32(1..6)), &contact);
             let choice = HomeChoice { revision: rng.u64(1..3), home: None, is_forced: rng.bool() };
-            let steps = [(NodeId(id), MoveStep::from_bytes(&[rng.u8(..3)]).unwrap())].into();
+            let steps = [(NodeId(id), MoveStep::from_bytes(&[rng.u8(..4)]).unwrap())].into();
             let known = roster.homes.entry(cells::Keyspace(rng.u32(1..3))).or_default();
             let fenced = [(NodeId(id), [rng.u16(..3)].into())].into();
             let record = HomeRecord { choice, steps, may_skip_absent: rng.bool(), fenced };

@@ -129,7 +129,10 @@ impl Moves {
         let awaited = awaited(&cx.membership.roster, record, me).map(|(node, _)| node);
         let absent: Vec<NodeId> = awaited.filter(is_absent).collect();
         let step_of = |node| record.steps.get(&node).copied();
-        if absent.is_empty() || !record.may_skip_absent || step_of(me) == Some(MoveStep::Asked) {
+        if absent.is_empty()
+            || !record.may_skip_absent
+            || step_of(me).is_some_and(|step| step < MoveStep::Stopped)
+        {
             return None;
         }
         marks::hit!(absent_member_delays_home_move);
@@ -163,7 +166,10 @@ impl Moves {
             awaited(&cx.membership.roster, record, cx.config.me).collect();
         let have_all_stopped = left.values().all(|step| *step == MoveStep::Stopped);
         match (left.get(&cx.config.me), stage) {
-            (Some(MoveStep::Asked), Stage::Draining(last, mut proposals)) => {
+            (
+                Some(step @ (MoveStep::Asked | MoveStep::Draining)),
+                Stage::Draining(last, mut proposals),
+            ) => {
                 // A write whose client has got an error still takes effect if the next primary has
                 // it. A forced change does not wait for a datacenter that may never have one.
                 proposals.retain(|(shard, dot)| is_undecided(cx, *shard, *dot));
@@ -171,12 +177,17 @@ impl Moves {
                 if !is_decided {
                     marks::hit!(home_move_awaits_proposals);
                 }
-                if is_decided && activity.calls.oldest().is_none_or(|oldest| last < oldest) {
+                let have_calls_ended = activity.calls.oldest().is_none_or(|oldest| last < oldest);
+                if have_calls_ended && is_decided {
                     take_step(cx, keyspace, MoveStep::Stopped);
+                } else if have_calls_ended && *step == MoveStep::Asked {
+                    // This node may be the only one that is fit to be primary and decide them, and
+                    // members that have stopped vote for none that may not have heard of the move.
+                    take_step(cx, keyspace, MoveStep::Draining);
                 }
                 Stage::Draining(last, proposals)
             }
-            (Some(MoveStep::Asked), _) if !(activity.may_write)(keyspace) => {
+            (Some(MoveStep::Asked | MoveStep::Draining), _) if !(activity.may_write)(keyspace) => {
                 Stage::Draining(cx.new_request(), last_proposals(cx))
             }
             (Some(MoveStep::Stopped), Stage::Reading(mut left)) => {

@@ -111,8 +111,9 @@ impl Node<dyn Store> {
             let left: Vec<(NodeId, MoveStep)> =
                 record.flat_map(|it| awaited(roster, it, cx.config.me)).collect();
             // The new home waits for those that have not stopped.
-            let first = left.iter().map(|(_, step)| *step).min();
-            let awaited = left.iter().filter(|(_, step)| Some(*step) == first);
+            let have_all_stopped = left.iter().all(|(_, step)| *step >= MoveStep::Stopped);
+            let awaited =
+                left.iter().filter(|(_, step)| have_all_stopped || *step < MoveStep::Stopped);
             KeyspaceStatus {
                 keyspace,
                 home: home.cloned(),

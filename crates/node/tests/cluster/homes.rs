@@ -411,6 +411,25 @@ fn a_move_waits_until_the_writes_of_the_old_home_are_decided() {
     assert!(!matches!(early, Outcome::Integer(_)));
 }
 
+/// Its proposal needs a primary, and no other node of the old home is fit to be one.
+#[test]
+fn a_member_that_waits_for_its_proposals_is_elected_during_a_move() {
+    marks::check!(home_move_awaits_proposals);
+    let mut net = start(&[3, 1], 1, false);
+    assert_eq!(increment(&mut net, id(4)), Outcome::Integer(1));
+    let old = net.primary_beside(id(1), "k");
+    net.ask_later(old, call("k", Operation::Increment { by: 10 }));
+    net.isolate_within_datacenter(old);
+    net.run(100);
+    (1..=3).map(id).filter(|node| *node != old).for_each(|node| net.empty(node));
+    net.run(5_000);
+    begin_move(&mut net, 4, 4).unwrap();
+    net.run(8_000);
+    net.heal();
+    net.run(30_000);
+    assert_matches!(increment(&mut net, id(4)), Outcome::Integer(2 | 12));
+}
+
 #[test]
 fn a_move_that_cannot_fence_the_absent_is_refused() {
     let mut net = start(&[3, 3], 1, false);

@@ -31,14 +31,36 @@ pub struct HomeChoice {
 
 numbered! {
     /// How far a member has got with a change of home. The numbers are part of the format.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum MoveStep {
         /// It may not have heard of it.
         Asked = 0,
+        /// It runs no new call on the keyspace, and waits for a primary to decide its proposals.
+        /// Most members skip this step.
+        Draining = 3,
         /// It runs no call on the keyspace, and those that it ran have ended.
         Stopped = 1,
         /// It may run calls under the new choice, and has fetched what the others wrote.
         CaughtUp = 2,
+    }
+}
+
+impl Ord for MoveStep {
+    /// The order in which a member makes the steps.
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let rank = |step: &Self| match step {
+            Self::Asked => 0,
+            Self::Draining => 1,
+            Self::Stopped => 2,
+            Self::CaughtUp => 3,
+        };
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for MoveStep {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
     }
 }
 
