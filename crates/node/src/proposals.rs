@@ -179,7 +179,7 @@ impl Proposals {
             Step::Accept { .. } | Step::Propose { .. } | Step::Commit { .. } => {
                 self.follow(cx, primaries, from, step, parts);
             }
-            Step::Piece | Step::Last { .. } => {}
+            Step::Piece { .. } | Step::Last { .. } => {}
         }
     }
 

@@ -43,7 +43,7 @@ pub(super) enum Step {
     /// The same without a new proposal. It is always answered.
     Commit { scope: Scope, count: u64, position: Position },
     /// The parts belong to the next [`Step::Last`] of the series.
-    Piece,
+    Piece { index: u64 },
     /// An encoded step whose parts have come in so many pieces.
     Last { pieces_count: u64, step: Vec<u8> },
 }
@@ -54,7 +54,7 @@ coded_enum!(Step {
     3 => Accept { scope, count, position, clocks, cut, opening, lengths },
     4 => Propose { scope, count, position },
     5 => Commit { scope, count, position },
-    6 => Piece,
+    6 => Piece { index },
     7 => Last { pieces_count, step },
 });
 
@@ -160,7 +160,7 @@ impl Step {
             | Self::Commit { scope, count, position } => {
                 is_valid(cx, *scope, *count) && position.committed <= position.last
             }
-            Self::Piece | Self::Last { .. } => true,
+            Self::Piece { .. } | Self::Last { .. } => true,
         };
         (is_valid && from != cx.config.me && cx.topology.is_near(from)).then_some(step)
     }
@@ -177,11 +177,9 @@ impl Step {
         marks::hit!(proposal_sent_in_pieces);
         let series = cx.new_request();
         let last = Self::Last { pieces_count: parts.len() as u64, step: step.into() };
-        for part in parts {
-            cx.send(
-                to,
-                Message::Proposal { step: encode(&Self::Piece), series, parts: [part].into() },
-            );
+        for (index, part) in (0..).zip(parts) {
+            let step = encode(&Self::Piece { index });
+            cx.send(to, Message::Proposal { step, series, parts: [part].into() });
         }
         cx.send(to, Message::Proposal { step: encode(&last), series, parts: Parts::new() });
     }
@@ -199,12 +197,17 @@ impl Pieces {
         parts: Parts,
     ) -> Option<Arrived> {
         match Step::decode(cx, from, step)? {
-            Step::Piece => {
+            Step::Piece { index } => {
                 let earlier = self.0.remove(&from).filter(|earlier| earlier.series == series);
                 let mut all =
                     earlier.unwrap_or(Collected { series, count: 0, parts: Parts::new() });
-                all.count += 1;
-                all.parts.extend(parts);
+                // A piece that comes twice must not stand in for one that is lost.
+                if index == all.count {
+                    all.count += 1;
+                    all.parts.extend(parts);
+                } else {
+                    marks::hit!(piece_out_of_turn);
+                }
                 self.0.insert(from, all);
                 None
             }
