@@ -98,7 +98,13 @@ impl Terms {
     fn set(&mut self, cx: &mut Context, shard: u16, terms: ShardTerms) {
         let known = &mut self.saved[usize::from(shard)];
         assert!(known.promised <= terms.promised, "a promise is kept");
-        if std::mem::replace(known, terms) != terms && cx.replicas.contains(shard) {
+        let is_changed = std::mem::replace(known, terms) != terms;
+        // What was promised before this node had the shard is not on disk.
+        let is_unsaved = || terms != ShardTerms::default() && cx.store.note(shard).is_empty();
+        if cx.replicas.contains(shard) && (is_changed || is_unsaved()) {
+            if !is_changed {
+                marks::hit!(promise_saved_for_gained_shard);
+            }
             let is_mutated = cx.is_mutated(Mutation::PromiseForgotten);
             let promised = if is_mutated { terms.accepted } else { terms.promised };
             cx.store.set_note(shard, &ShardTerms { promised, ..terms }.to_bytes());
