@@ -115,9 +115,7 @@ impl<S: Store + 'static> Node<S> {
             store,
         };
         let mut node = Self::around(cx);
-        for (owner, op_ref) in left_over {
-            node.replication.hints.hint(&node.cx, owner, op_ref);
-        }
+        left_over.into_iter().for_each(|(to, op)| node.replication.hints.hint(&node.cx, to, op));
         node.resume(&incomplete, saved.map(|saved| saved.ranks));
         Ok(node)
     }

@@ -358,6 +358,22 @@ fn and_does_so_although_it_has_frozen_the_actor_of_that_write() {
     assert_eq!(net.ask(id(2), add("b", 1)), Outcome::Integer(2));
 }
 
+/// The follower could never apply the write, so it must not be committed on that follower's word.
+#[test]
+fn a_follower_holds_no_new_write_of_an_actor_that_it_has_frozen() {
+    let write = |mutation| {
+        let mut net = start(&[3]);
+        net.mutate(mutation);
+        net.drop_between(id(1), id(3));
+        let shard = ShardId(net.shard_of("b"));
+        let sealing = Sealing::Freeze { actor: net.config_mut(id(1)).actor(), ballot: 1 };
+        receive(&mut net, id(2), Message::Sealing { shard, request: RequestId(0), sealing });
+        net.ask(id(1), add("b", 1))
+    };
+    assert_ne!(write(None), Outcome::Integer(1));
+    assert_eq!(write(Some(Mutation::HeldAfterFreeze)), Outcome::Integer(1));
+}
+
 #[test]
 fn and_with_one_that_a_voter_has_applied() {
     let read = |mutation| {

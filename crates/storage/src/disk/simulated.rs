@@ -359,7 +359,8 @@ impl State {
 
     /// Whether a file has a name, or may have one again after a power failure.
     fn has_name_for(&self, number: usize) -> bool {
-        let links = |change: &NameChange| matches!(change, NameChange::Link { file, .. } if *file == number);
+        let links =
+            |it: &NameChange| matches!(it, NameChange::Link { file, .. } if *file == number);
         self.names.values().chain(self.names_durable.values()).any(|file| *file == number)
             || self.names_pending.iter().any(links)
     }
