@@ -28,11 +28,14 @@ pub(crate) enum Aim {
     /// A firewall rejects connections to it, so that the others take it for dead. All but one
     /// reach it again at once.
     Reject,
+    /// What is sent to it becomes slow, and a moment later nobody hears it any more.
+    Strand,
 }
 
 impl Aim {
     pub(crate) fn draw(rng: &mut Rng) -> Self {
-        [Self::Kill, Self::Pause, Self::Estrange, Self::Oversleep, Self::Reject][rng.usize(0..5)]
+        use Aim::{Estrange, Kill, Oversleep, Pause, Reject, Strand};
+        [Kill, Pause, Estrange, Oversleep, Reject, Strand][rng.usize(0..6)]
     }
 }
 
@@ -77,6 +80,14 @@ impl World<'_> {
                 ways: vec![(primary, follower), (follower, primary)],
                 span_ms: long_ms,
             },
+            Aim::Strand => {
+                let ways = others.iter().map(|other| (*other, primary)).collect();
+                self.inject(
+                    Fault::Slow { ways, by_ms: rng.i64(300..1_500), span_ms: long_ms }.into(),
+                );
+                let ways = others.iter().map(|other| (primary, *other)).collect();
+                Fault::Wait { span_ms: 5 * moment_ms }.then([Fault::Cut { ways, span_ms: long_ms }])
+            }
             Aim::RestartFollower => {
                 let in_reach = others.iter().find(|at| !self.network.is_cut(primary, **at));
                 kill(in_reach.copied().unwrap_or(follower), moment_ms)

@@ -103,7 +103,8 @@ impl World<'_> {
             // If all disks that knew of the home are lost, the operator has to set it again.
             if self.setup.has_homes && self.data_loss_count > 0 {
                 let keyspace = Workload::Applications.keyspace();
-                let is_known = self.processes().any(|node| node.roster().homes.contains_key(&keyspace));
+                let is_known =
+                    self.processes().any(|node| node.roster().homes.contains_key(&keyspace));
                 self.applications.promises.homes.is_set &= is_known;
             }
             let place = (self.machines[at].datacenter, at);
@@ -166,6 +167,9 @@ impl World<'_> {
         self.applications.promises.has_lost_rows = self.orders.has_accepted_damage;
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
         self.read_until_done();
+        if self.applications.promises.users.check_connections(self).is_err() {
+            self.run_for(users::RELOAD_MS);
+        }
         if let Err(text) = self.applications.promises.users.check_connections(self) {
             self.fail(CHECKER, text);
         }

@@ -8,8 +8,11 @@
 use std::collections::BTreeSet;
 
 use causality::{Clock, Dot};
+use cells::OwnedBody;
 use fastrand::Rng;
 use storage::Crash;
+use wire::shard::OpsResponse;
+use wire::{Message, ShardId};
 
 use crate::check::Observed;
 use crate::defects::{Defect, Finding};
@@ -52,7 +55,7 @@ impl Setup {
             && self.resources.wan_bytes_per_ms.is_some()
             && self.resources.memory.is_none()
             && !self.has_changes()
-            && !self.has_homed_caches
+            && self.homed_cache.is_none()
     }
 }
 
@@ -66,14 +69,24 @@ impl World<'_> {
         {
             return;
         }
-        let crossings = &mut self.crossings;
+        let mut cross = |shard: &ShardId, dot, size: usize| {
+            let crossings = &mut self.crossings;
+            if crossings.seen.insert(Crossing { to_datacenter, shard: shard.0, dot }) {
+                crossings.first_size += size as u64;
+            } else {
+                crossings.repeated_size += size as u64;
+            }
+        };
         for (shard, ops) in message.op_lists() {
-            for run in ops.runs() {
-                let crossing = Crossing { to_datacenter, shard: shard.0, dot: run.head().dot };
-                if crossings.seen.insert(crossing) {
-                    crossings.first_size += run.size() as u64;
-                } else {
-                    crossings.repeated_size += run.size() as u64;
+            ops.runs().iter().for_each(|run| cross(&shard, run.head().dot, run.size()));
+        }
+        if let Message::OpsResponse {
+            shard, response: OpsResponse::Groups { groups, .. }, ..
+        } = message
+        {
+            for member in groups.iter().flat_map(|group| &group.members) {
+                if let OwnedBody::Insert { payload, .. } = &member.body {
+                    cross(shard, member.dot, payload.len());
                 }
             }
         }
@@ -87,10 +100,13 @@ impl World<'_> {
         let repeated_before = self.crossings.repeated_size;
         match self.write_until_drained(rng) {
             Ok(()) => marks::hit!(backlog_drained_under_load),
-            Err(_) if self.data_loss_count > 0 => {}
+            Err(_)
+                if self.data_loss_count > 0
+                    || self.machines.iter().any(|it| !it.has_honest_disk()) => {}
             Err(text) => {
                 let repeated_size = self.crossings.repeated_size - repeated_before;
-                let is_resent = 4 * repeated_size > self.crossings.first_size;
+                // At the highest load, the cable has room to repeat only a quarter of the writes.
+                let is_resent = 10 * repeated_size > self.crossings.first_size;
                 let defect = is_resent.then_some(Defect::WritesResent);
                 self.report(CHECKER, Finding { text, defect });
                 // What is queued would only make the rest of the run long.
@@ -144,7 +160,11 @@ impl World<'_> {
         self.machines.iter().all(|machine| {
             let Some(node) = machine.node() else { return false };
             node.open_clocks().iter().all(|(shard, own)| {
-                clocks.iter().all(|(of, clock)| of != shard || own.covers(clock))
+                let mut wanted = clocks.iter().filter(|(of, _)| of == shard);
+                // An actor that has been retired since is in no open clock.
+                wanted.all(|(_, clock)| {
+                    clock.difference(own).iter().all(|(actor, _)| node.has_retired(*shard, actor))
+                })
             })
         })
     }

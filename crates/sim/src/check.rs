@@ -211,6 +211,10 @@ pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
     if world.setup.has_changes() {
         world.judge(TRANSFERS, transfers::check_ownership(world))?;
     }
+    if world.setup.has_churn {
+        // Its reads at quorum must succeed at the first try.
+        world.network.end_stalls();
+    }
     for at in members {
         let found = quotas::check_none_pending(world, at);
         world.judge("no pending calls", found)?;

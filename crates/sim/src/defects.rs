@@ -10,11 +10,13 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Defect {
     /// A replica that is out of causal order removes a counter's floor before the entry that the
-    /// floor cancels has arrived. The deleted count comes back.
+    /// floor cancels has arrived; or the two sides meet without their logs. The deleted count comes
+    /// back, and no node counts it.
     ResetUndone,
     /// A node without memory or disk space deletes an expired key that was renewed elsewhere.
     ReapedForRoom,
-    /// A node boots with a wrong date and acts on it, which ends live keys.
+    /// A node boots with a wrong date and acts on it. That ends live keys, and its writes from the
+    /// future keep causal order suspended.
     WrongDateTrusted,
     /// A key that was overwritten whole during an outage looks new, and is deleted although the
     /// datacenter that is away has renewed it.
@@ -42,7 +44,7 @@ impl fmt::Display for Defect {
         f.write_str(match self {
             Self::ResetUndone => "a deleted counter came back",
             Self::ReapedForRoom => "a renewed key was deleted for lack of room",
-            Self::WrongDateTrusted => "a wrong date after a reboot ended a live key",
+            Self::WrongDateTrusted => "a node acted on a wrong date after a reboot",
             Self::ReapedAfterSave => "a renewed key was deleted after it was saved elsewhere",
             Self::EditCancelsRenewal => "an edit cancelled a concurrent renewal",
             Self::WritesResent => "writes were sent again and again over a busy link",

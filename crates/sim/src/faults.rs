@@ -133,12 +133,6 @@ impl Fault {
             "flap" | "amnesia" | "brownout" => draw_chain(name, rng, setup),
             "stop" => Self::Stop { node: node(rng), span_ms: span(rng) },
             "reboot" => draw_reboot(span(rng), rng, setup),
-            "stall" => Self::Stall { node: node(rng), span_ms: span(rng) },
-            "unreadable" => {
-                Self::Unreadable { node: node(rng), seed: rng.u64(..), span_ms: span(rng) }
-            }
-            "misdirect" => Self::Misdirect { node: node(rng), offset: rng.u64(..2_000) },
-            "lie" => Self::Lie { node: node(rng), span_ms: span(rng) },
             "tear" => Self::Tear { node: node(rng), changes: rng.u64(1..40) },
             "pause" => Self::Pause { node: node(rng), span_ms: span(rng) },
             "work" => Self::Work { node: node(rng), span_ms: rng.u64(200..3_000) },
@@ -153,6 +147,29 @@ impl Fault {
                 by_ms: rng.i64(-DATE_OFF_MS_MAX..=DATE_OFF_MS_MAX),
                 span_ms: span(rng),
             },
+            "members" => {
+                use Change::{Join, Leave, Remove, Replace, Reshard};
+                let change = [Join, Join, Leave, Leave, Replace, Remove, Reshard][rng.usize(0..7)];
+                Self::Members { change, seed: rng.u64(..) }
+            }
+            "primary" => Self::Aimed { aim: Aim::draw(rng), seed: rng.u64(..), span_ms: 0 },
+            _ => Self::draw_of_disk(name, rng, node, span),
+        }
+    }
+
+    fn draw_of_disk(
+        name: &str,
+        rng: &mut Rng,
+        node: impl Fn(&mut Rng) -> usize,
+        span: impl Fn(&mut Rng) -> u64,
+    ) -> Self {
+        match name {
+            "stall" => Self::Stall { node: node(rng), span_ms: span(rng) },
+            "unreadable" => {
+                Self::Unreadable { node: node(rng), seed: rng.u64(..), span_ms: span(rng) }
+            }
+            "misdirect" => Self::Misdirect { node: node(rng), offset: rng.u64(..2_000) },
+            "lie" => Self::Lie { node: node(rng), span_ms: span(rng) },
             "wipe" => {
                 Self::Wipe { node: node(rng), span_ms: span(rng), is_under_way: Cell::new(false) }
             }
@@ -165,12 +182,6 @@ impl Fault {
                 Self::Full { node: node(rng), room: FREE_BYTES_MIN * 5 / 8, span_ms: span(rng) }
             }
             "flush" => Self::Flush { node: node(rng), span_ms: span(rng) },
-            "members" => {
-                use Change::{Join, Leave, Remove, Replace, Reshard};
-                let change = [Join, Join, Leave, Leave, Replace, Remove, Reshard][rng.usize(0..7)];
-                Self::Members { change, seed: rng.u64(..) }
-            }
-            "primary" => Self::Aimed { aim: Aim::draw(rng), seed: rng.u64(..), span_ms: 0 },
             _ => panic!("unknown fault `{name}`"),
         }
     }
@@ -180,7 +191,8 @@ impl Fault {
         Self::Cut { ways: both_ways(links_out_of(nodes, setup)), span_ms }
     }
 
-    fn then(self, next: impl IntoIterator<Item = Self>) -> Self {
+    /// This fault, and others that begin when it ends.
+    pub(crate) fn then(self, next: impl IntoIterator<Item = Self>) -> Self {
         Self::Chain { first: Rc::new(self), next: next.into_iter().map(Rc::new).collect() }
     }
 
@@ -193,7 +205,7 @@ impl Fault {
             | Self::Clog { span_ms, .. }
             | Self::Crash { span_ms, .. }
             | Self::Stop { span_ms, .. }
- | Self::Wait { span_ms }
+            | Self::Wait { span_ms }
             | Self::Reboot { span_ms, .. }
             | Self::Stall { span_ms, .. }
             | Self::Unreadable { span_ms, .. }
@@ -243,12 +255,7 @@ impl Fault {
                 world.keep_busy(node, world.now.plus(span_ms));
             }
             Self::Move { node } => world.machines[node].take_over(world.now),
-            Self::Double { node } => {
-                let machine = &world.machines[node];
-                if machine.is_up() && machine.starts_twice(world.setup) {
-                    world.fail(STARTUP, format!("n{} was started twice", node + 1));
-                }
-            }
+            Self::Double { node } => world.start_twice(node),
             Self::Jump { node, by_ms, .. } => {
                 world.machines[node].clock.jump(by_ms);
                 world.reschedule_wake(node);
@@ -276,7 +283,7 @@ impl Fault {
             }
             Self::Full { node, room, .. } => world.machines[node].fill(room),
             Self::Flush { node, .. } => world.machines[node].stop_flushing(),
-            Self::Stall { node, span_ms } => world.machines[node].stall(world.now.plus(span_ms)),
+            Self::Stall { node, span_ms } => world.stall(node, span_ms),
             Self::Unreadable { node, seed, .. } => {
                 world.machines[node].fail_reads(&mut Rng::with_seed(seed));
             }
@@ -346,11 +353,11 @@ impl Fault {
             }
             Self::Aimed { aim, seed, .. } => world.aim(aim, &mut Rng::with_seed(seed)),
             Self::Full { node, .. } | Self::Flush { node, .. } | Self::Unreadable { node, .. } => {
-                world.machines[node].heal()
+                world.machines[node].heal();
             }
             Self::Tear { .. }
             | Self::Stall { .. }
- | Self::Wait { .. }
+            | Self::Wait { .. }
             | Self::Misdirect { .. }
             | Self::Move { .. }
             | Self::Double { .. }
@@ -379,6 +386,19 @@ impl World<'_> {
         nodes.iter().for_each(|at| self.power_cut(*at, Crash::Power));
     }
 
+    fn stall(&mut self, at: usize, span_ms: u64) {
+        // A job that has begun to wait cannot be woken when the faults end.
+        let end = START.plus(self.setup.duration_ms);
+        self.machines[at].stall(self.now.plus(span_ms).min(end));
+    }
+
+    fn start_twice(&mut self, at: usize) {
+        let machine = &self.machines[at];
+        if machine.is_up() && machine.starts_twice(self.setup) {
+            self.fail(STARTUP, format!("n{} was started twice", at + 1));
+        }
+    }
+
     /// Has a process stop in good order. It does not start again before it is released.
     fn stop(&mut self, at: usize) {
         self.machines[at].held += 1;
@@ -392,11 +412,11 @@ impl World<'_> {
     }
 }
 
-/// A wipe is skipped if only wrong wall clocks would be left to restore cluster time from.
+/// A wipe is skipped if wrong wall clocks could outvote the nodes that are left to tell the time.
 fn may_wipe(world: &World<'_>, node: usize) -> bool {
-    let mut others = world.machines.iter().enumerate().filter(|(at, _)| *at != node);
-    others.any(|(_, machine)| machine.knows_time())
-        || !world.machines.iter().any(|machine| machine.clock.is_set_wrong())
+    let mut others = world.machines.iter().enumerate().filter(|(at, _)| *at != node).peekable();
+    !world.setup.faults.contains(&"date")
+        || others.peek().is_some() && others.all(|(_, machine)| machine.knows_time())
 }
 
 /// Draws faults that follow each other.
@@ -430,9 +450,12 @@ fn draw_chain(name: &str, rng: &mut Rng, setup: &Setup) -> Fault {
 
 /// Draws the reboot of a machine of the first datacenter, or of all its machines.
 fn draw_reboot(span_ms: u64, rng: &mut Rng, setup: &Setup) -> Fault {
-    let wrong = rng.usize(setup.nodes_of(0));
-    let nodes = if rng.bool() { setup.nodes_of(0).collect() } else { vec![wrong] };
-    Fault::Reboot { nodes, wrong, by_ms: rng.i64(-DATE_OFF_MS_MAX..=DATE_OFF_MS_MAX), span_ms }
+    // The first machine is the likeliest to be elected.
+    let wrong = if rng.bool() { 0 } else { rng.usize(setup.nodes_of(0)) };
+    let nodes = if rng.u8(..3) > 0 { setup.nodes_of(0).collect() } else { vec![wrong] };
+    // A clock that is ahead does more harm than one that is behind.
+    let by_ms = rng.i64(-DATE_OFF_MS_MAX / 4..=DATE_OFF_MS_MAX);
+    Fault::Reboot { nodes, wrong, by_ms, span_ms }
 }
 
 /// Draws a cut around a node, around a datacenter, anywhere, or between two nodes; in one direction
@@ -482,8 +505,8 @@ mod tests {
         let setup = Setup { datacenters: vec![1], ..Setup::default() };
         let wipe = Fault::Wipe { node: 0, span_ms: 1, is_under_way: Cell::new(false) };
         wipe.inject(&mut World::start(1, &setup, Trace::new(None)));
+        let setup = Setup { faults: vec!["date"], ..setup };
         let mut world = World::start(1, &setup, Trace::new(None));
-        world.machines[0].clock.jump(1);
         wipe.inject(&mut world);
         wipe.end(&mut world);
         assert_eq!(world.data_loss_count, 0);

@@ -189,6 +189,8 @@ impl World<'_> {
     pub(crate) fn outlast_a_fault(&mut self, rng: &mut Rng) -> Result<(), Violation> {
         let setup = self.setup;
         self.network.end_stalls();
+        // The time allowed does not provide for a narrow cable.
+        self.wan_bytes_per_ms = None;
         let lasting = Lasting::draw(self, rng);
         let able = lasting.able(setup);
         let unable = lasting.unable(setup);
@@ -377,7 +379,8 @@ impl World<'_> {
                 let id = EntryId { actor: dot.actor.bits(), counter: dot.counter };
                 node.store_mut().entry(shard, id, &mut Vec::new()).unwrap_or(true)
             };
-            if !clocks.iter().any(|(shard, clock)| clock.lasts().any(|dot| is_logged(*shard, dot))) {
+            if !clocks.iter().any(|(shard, clock)| clock.lasts().any(|dot| is_logged(*shard, dot)))
+            {
                 return Ok(());
             }
         }

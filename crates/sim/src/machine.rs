@@ -122,8 +122,8 @@ impl Machine {
             busy_micros: 0,
             stalled_until: Millis(0),
             stall_ms: Rc::default(),
- unsynced_size: 0,
- uncharged_size: 0,
+            unsynced_size: 0,
+            uncharged_size: 0,
             has_lacked_space: false,
             disk_faults: DiskFaults::default(),
             disk: SimDisk::new(seed),
@@ -546,9 +546,13 @@ impl Machine {
         time.0.wrapping_sub(now.0).cast_signed()
     }
 
-    /// The shards whose lease its node has, by its own clock.
+    /// The shards that its node serves under a lease, by its own clock. A sole founder that has
+    /// lost its disk elects itself before it learns of the others, and then serves nothing.
     pub(crate) fn leased_shards(&self, now: Millis) -> Vec<u16> {
-        self.node().map(|node| node.leased_shards(self.clock.monotonic(now))).unwrap_or_default()
+        let Some(node) = self.node().filter(|node| !node.is_starting()) else { return Vec::new() };
+        let mut leased = node.leased_shards(self.clock.monotonic(now));
+        leased.retain(|shard| node.serves(*shard));
+        leased
     }
 
     /// Whether no process has started on its disk yet.
@@ -636,6 +640,11 @@ impl Machine {
             coordination: node::CoordinationConfig {
                 page_size: self.scaled(setup, setup.coordination.page_size, setup.small_page_size),
                 bulk_clear_min: self.scaled(setup, setup.coordination.bulk_clear_min, 5),
+                ops_given_max: if setup.has_one_sided_snapshots && self.datacenter > 0 {
+                    node::CoordinationConfig::default().ops_given_max
+                } else {
+                    setup.coordination.ops_given_max
+                },
                 ..setup.coordination
             },
             verification: node::VerificationConfig {

@@ -58,7 +58,7 @@ pub(crate) struct Orders {
     switched_off: BTreeSet<usize>,
     /// Whether a node was asked to make every member an owner of everything.
     has_united: bool,
-    has_homed_caches: bool,
+    has_homed_cache: bool,
     /// Whether rows were given up because every copy of their shard was damaged.
     pub(crate) has_accepted_damage: bool,
 }
@@ -116,20 +116,19 @@ impl World<'_> {
         }
     }
 
-    /// Gives the keyspaces of the renewals and of the cache their home, until a node has accepted.
+    /// Gives the keyspace of the renewals or of the cache its home, until a node has accepted.
     pub(crate) fn give_caches_a_home(&mut self) {
-        if !self.setup.has_homed_caches || self.orders.has_homed_caches {
+        let Some(workload) = self.setup.homed_cache.filter(|_| !self.orders.has_homed_cache) else {
             return;
-        }
+        };
         let Some(&by) = self.present().first() else { return };
         let machine = &self.machines[by];
         let process = machine.awake(self.now).expect("it is present");
         let home = Home { datacenter: "dc0".into(), away: Away::Refuse, is_linearizable: false };
-        self.orders.has_homed_caches = [Workload::Renewals, Workload::Cache].iter().all(|workload| {
-            let now = machine.clock.monotonic(self.now);
-            let mut node = process.host.node_mut();
-            node.change_home(now, workload.keyspace(), Some(home.clone()), false).is_ok()
-        });
+        let now = machine.clock.monotonic(self.now);
+        let changed =
+            process.host.node_mut().change_home(now, workload.keyspace(), Some(home), false);
+        self.orders.has_homed_cache = changed.is_ok();
         self.event(by, Event::Woken);
     }
 
@@ -166,13 +165,16 @@ impl World<'_> {
     /// Whether something holds for every number of owners, by datacenter, that a shard can have had
     /// besides the first. Beyond two more, only the greatest makes a difference to levels.
     pub(crate) fn holds_as_copies_grow(&self, holds: impl Fn(&[u32]) -> bool) -> bool {
-        if !self.setup.has_changes() || !self.setup.has_one_primary() && !self.orders.has_united {
+        if !self.setup.has_changes() {
             return true;
         }
+        // Unless every node has every shard, a datacenter grows only up to the replication factor.
+        let owns_all = self.setup.has_one_primary() || self.orders.has_united;
+        let count_max = if owns_all { u32::MAX } else { self.setup.replication.into() };
         let mut all = vec![Vec::new()];
         for (datacenter, first) in self.setup.owner_counts().enumerate() {
             let machines = self.machines.iter().filter(|one| one.datacenter == datacenter);
-            let most = machines.map(|_| 1).sum();
+            let most = count_max.min(machines.map(|_| 1).sum());
             let counts = || (first..=most).filter(|count| *count <= first + 2 || *count == most);
             let longer = |known: &Vec<u32>| {
                 counts().map(|count| [known, &[count][..]].concat()).collect::<Vec<_>>()

@@ -67,6 +67,9 @@ impl Plan {
     pub fn draw(seed: u64, setup: Setup) -> Self {
         let mut steps = commands(&mut fastrand::Rng::with_seed(seed), &setup);
         steps.extend(fault_steps(&mut fastrand::Rng::with_seed(!seed), &setup));
+        if setup.has_partition {
+            steps.push(partition(&mut fastrand::Rng::with_seed(seed.reverse_bits()), &setup));
+        }
         if setup.has_bursts {
             let bursts = bursts(&mut fastrand::Rng::with_seed(seed.swap_bytes()), &setup, &steps);
             steps.extend(bursts);
@@ -202,6 +205,20 @@ fn fault_steps(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     let moments = moments(rng, every_ms, setup.duration_ms);
     let inject = |at_ms| Step { at_ms, act: Act::Inject(Rc::new(Fault::draw(rng, setup))) };
     moments.into_iter().map(inject).collect()
+}
+
+/// Cuts off the last datacenter, or one node if there is no other datacenter.
+fn partition(rng: &mut fastrand::Rng, setup: &Setup) -> Step {
+    let nodes = match setup.datacenters.len() {
+        1 => vec![rng.usize(setup.nodes_of(0))],
+        count => setup.nodes_of(count - 1).collect(),
+    };
+    let mut fault = Fault::cut_off(&nodes, setup, setup.duration_ms);
+    if setup.duration_ms >= Setup::TWO_PARTITIONS_MS {
+        let pause = Fault::Wait { span_ms: rng.u64(1_500..3_000) }.then([fault]);
+        fault = Fault::cut_off(&nodes, setup, 6_500).then([pause]);
+    }
+    Step { at_ms: rng.u64(2_500..4_000), act: Act::Inject(Rc::new(fault)) }
 }
 
 fn disturbances(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {

@@ -113,11 +113,13 @@ fn draw_cluster(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         (&[1, 2, 1], 1),
         (&[3, 2, 2], 1),
     ];
+    let lacks_room = features.has_any(&[Feature::FullMemory, Feature::Eviction]);
     let needs_wan = features.has(Feature::BusyWan)
+        || features.has(Feature::Partition) && !lacks_room
         || features.has(Feature::Homes) && !features.has(Feature::Linearizable);
     let fits = |shape: &[u32]| {
         (shape.len() > 1 || !needs_wan)
- && (shape[0] >= 4 || !features.has(Feature::Sloppy))
+            && (shape[0] >= 4 || !features.has(Feature::Sloppy))
             && (shape[0] >= 3 || !features.has(Feature::Reboots))
             && !(shape.contains(&1) && features.has(Feature::Members))
     };
@@ -125,9 +127,11 @@ fn draw_cluster(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     let weighted = fitting.flat_map(|(shape, weight)| std::iter::repeat_n(shape, weight));
     setup.datacenters = pick(rng, &Vec::from_iter(weighted)).to_vec();
     setup.has_homes = features.has(Feature::Homes);
-    setup.has_homed_caches = setup.datacenters.len() > 1
- && features.has_any(&[Feature::FullMemory, Feature::Eviction])
- && rng.bool();
+    if setup.datacenters.len() > 1 && (lacks_room || features.has(Feature::LowDisks)) {
+        // The keyspace without a home goes on filling a datacenter that is cut off.
+        let homed = pick(rng, &[None, Some(Workload::Renewals), Some(Workload::Cache)]);
+        setup.homed_cache = homed.filter(|workload| setup.has(*workload));
+    }
     setup.is_linearizable = features.has(Feature::Linearizable);
     setup.has_archive = features.has(Feature::Backups);
     setup.is_watched = features.has(Feature::Watched);
@@ -154,6 +158,11 @@ fn draw_network(setup: &mut Setup, features: &Features, rng: &mut Rng) {
             doubled_permille: pick(rng, &[0, 0, 50, 300]),
             overtaking_permille: pick(rng, &[0, 0, 100]),
         };
+        // A link of the product neither repeats nor reorders. The model of one server counts on the
+        // order of a pipeline, and the bound on the backlog on each message crossing once.
+        if features.has_any(&[Feature::Workload(Workload::Connections), Feature::BusyWan]) {
+            setup.noise = Noise { lost_permille: setup.noise.lost_permille, ..Noise::default() };
+        }
         setup.skew_ms = pick(rng, &[0, 20, 200, 2_000]);
         setup.drift_ppm = pick(rng, &[0, 200]);
     }
@@ -170,7 +179,7 @@ fn draw_faults(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         (Feature::DiskErrors, &["full", "full", "brownout", "flush", "unreadable"]),
         (Feature::LowDisks, &["low"]),
         (Feature::WrongDates, &["date"]),
-        (Feature::Reboots, &["reboot"]),
+        (Feature::Reboots, &["reboot", "reboot", "reboot", "reboot"]),
         (Feature::SlowDisks, &["stall", "crash"]),
     ];
     setup.has_outages = features.has(Feature::Outages);
@@ -193,6 +202,11 @@ fn draw_faults(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         every_ms = pick(rng, &[1_000, 2_000, 3_000]);
         setup.duration_ms = rng.u64(10_000..=16_000);
     }
+    setup.has_partition = features.has(Feature::Partition);
+    if setup.has_partition {
+        every_ms = pick(rng, &[1_500, 3_000]);
+        setup.duration_ms = pick(rng, &[9_000, 11_000, 13_000, Setup::TWO_PARTITIONS_MS]);
+    }
     if features.has(Feature::Members) {
         // About half of the faults are changes of members, which begin only if all are up.
         setup.faults.extend(vec!["members"; setup.faults.len()]);
@@ -213,7 +227,8 @@ fn draw_clients(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     setup.sessions = pick(rng, &[0, 2, 8]);
     // A command costs in proportion to the nodes, and some are many writes.
     let has_heavy_jobs = [Workload::Stock, Workload::Large].iter().any(|it| setup.has(*it));
-    let effort = pick(rng, &[500, 1_000, 2_000]) / if has_heavy_jobs { 2 } else { 1 };
+    let effort = pick(rng, &[500, 1_000, 1_500]) / if has_heavy_jobs { 2 } else { 1 };
+    let effort = if setup.has_partition { effort + 500 } else { effort };
     let shares_count = setup.node_count().max(3) * setup.workloads.len().div_ceil(2);
     setup.ask_every_ms = (setup.duration_ms * shares_count as u64 / effort).clamp(4, 200);
     setup.scripts = rng.bool();
@@ -264,7 +279,9 @@ fn draw_settings(setup: &mut Setup, features: &Features, rng: &mut Rng) {
             setup.coordination.quorum = QuorumMode::Sloppy;
             setup.replication = pick(rng, &[1, 2, 3]);
         }
-        setup.coordination.calls_max = pick(rng, &[usual.calls_max, usual.calls_max, 3]);
+        if !setup.is_watched {
+            setup.coordination.calls_max = pick(rng, &[usual.calls_max, usual.calls_max, 3]);
+        }
         if !features.has_any(&[Feature::Calm, Feature::SlowDisks, Feature::Members]) {
             setup.request_timeout_ms = pick(rng, &[200, 400, 1_000, 2_000]);
         }
@@ -315,6 +332,7 @@ fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     }
     if features.has(Feature::Snapshots) {
         setup.coordination.ops_given_max = pick(rng, &[0, 0, 3, 10]);
+        setup.has_one_sided_snapshots = rng.bool();
     }
     if features.has(Feature::Truncation) {
         setup.log_bytes_max = pick(rng, &[0, 0, 16 << 10]);
@@ -327,6 +345,11 @@ fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     if setup.has(Workload::Documents) {
         setup.verification_period_ms = 4_000;
     }
+    // With a margin within the skew of the clocks, a node would always seem far behind.
+    let margin_ms = |short_ms: u64| short_ms.max(2 * setup.skew_ms);
+    if setup.has_partition {
+        setup.limits.reaping_margin_ms = margin_ms(1_000);
+    }
     if !features.has(Feature::SmallLimits) {
         return;
     }
@@ -338,7 +361,7 @@ fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         queued_proposals_size_max: pick(rng, &[usual.queued_proposals_size_max, 500]),
         waiting_units_count_max: pick(rng, &[usual.waiting_units_count_max, 3]),
         reaped_keys_per_turn: pick(rng, &[usual.reaped_keys_per_turn, 1]),
-        reaping_margin_ms: pick(rng, &[1_000, 2_000]),
+        reaping_margin_ms: margin_ms(pick(rng, &[1_000, 2_000])),
         date_doubt_ms: pick(rng, &[usual.date_doubt_ms, 3_000, 8_000]),
     };
     setup.work_divisor = pick(rng, &[1, 64, 1_000]);

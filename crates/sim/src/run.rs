@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::check;
-use crate::defects::Defect;
+use crate::defects::{Defect, Finding};
 use crate::measures::Measures;
 use crate::operator::Change;
 use crate::plan::Plan;
@@ -207,5 +207,10 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
     }
     let left = left.unwrap_or_default();
     let text = format!("{left}, {timeout_ms} ms after the last fault");
+    if world.has_trusted_wrong_date && check::is_only_unordered(world) {
+        // Writes that are stamped hours ahead keep digests from matching until that time.
+        world.report("convergence", Finding { text, defect: Some(Defect::WrongDateTrusted) });
+        return Ok(timeout_ms);
+    }
     Err(world.violation("convergence", text))
 }

@@ -103,6 +103,8 @@ pub struct Setup {
     pub has_bursts: bool,
     /// Whether some faults last for 5 to 15 seconds.
     pub has_outages: bool,
+    /// Whether a datacenter or a node is cut off from early in the run until its end.
+    pub has_partition: bool,
     /// Whether more faults are aimed at changes of members. All levels must then be `Quorum`, at
     /// which a lost machine excuses no missing write.
     pub has_churn: bool,
@@ -128,8 +130,8 @@ pub struct Setup {
     pub cached_value_size: usize,
     /// Whether applications use keyspaces with homes, which move.
     pub has_homes: bool,
-    /// Whether the keyspaces of the renewals and of the cache get the first datacenter as their home.
-    pub has_homed_caches: bool,
+    /// The workload whose keyspace gets its home in the first datacenter.
+    pub homed_cache: Option<Workload>,
     /// Whether the keyspace that they share is linearizable.
     pub is_linearizable: bool,
     /// Whether archivers run beside the cluster.
@@ -150,6 +152,8 @@ pub struct Setup {
     pub staleness: Vec<Option<Staleness>>,
     /// The nodes' coordination settings.
     pub coordination: CoordinationConfig,
+    /// Whether `ops_given_max` holds only in the first datacenter, as if that had written more.
+    pub has_one_sided_snapshots: bool,
     /// How long the cluster has to converge once all faults have ended.
     pub timeout_ms: u64,
     /// How often nodes gossip.
@@ -176,6 +180,9 @@ impl Delay {
 }
 
 impl Setup {
+    /// In a run of this length, a partition heals for a moment.
+    pub(crate) const TWO_PARTITIONS_MS: u64 = 19_000;
+
     /// Returns the same world with the configuration that ships: every setting is the default, and
     /// the default levels are among those of the calls.
     ///
@@ -242,7 +249,8 @@ impl Setup {
 
     /// Whether nodes refuse writes before their disk is full. The fault `full` needs them not to.
     pub(crate) fn refuses_at_low_disks(&self) -> bool {
-        self.faults.contains(&"low") || self.has_lasting_fault && !self.has_any_fault(&["full", "brownout"])
+        self.faults.contains(&"low")
+            || self.has_lasting_fault && !self.has_any_fault(&["full", "brownout"])
     }
 
     /// Whether the cluster is founded with one primary of everything in each datacenter.
@@ -381,6 +389,7 @@ impl Default for Setup {
             faults: DEFAULT_FAULTS.into(),
             has_bursts: false,
             has_outages: false,
+            has_partition: false,
             has_churn: false,
             has_zombies: false,
             restarts_at_the_end: true,
@@ -392,7 +401,7 @@ impl Default for Setup {
             workloads: vec![Workload::Calls],
             cached_value_size: 200,
             has_homes: false,
-            has_homed_caches: false,
+            homed_cache: None,
             is_linearizable: false,
             has_archive: false,
             keeps_watch: false,
@@ -403,6 +412,7 @@ impl Default for Setup {
             order: consistency.order,
             staleness: Vec::new(),
             coordination: CoordinationConfig::default(),
+            has_one_sided_snapshots: false,
             timeout_ms: 60_000,
             gossip_interval_ms: GossipConfig::default().interval_ms,
             #[cfg(test)]

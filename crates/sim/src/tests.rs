@@ -4,6 +4,7 @@
 
 mod aims;
 pub(crate) mod budget;
+mod defects;
 mod fresh;
 mod growth;
 mod mutations;

@@ -14,13 +14,13 @@ use node::RemovalCause;
 use super::Answer;
 use crate::check::Removal;
 use crate::defects::{Defect, Finding};
-use crate::world::World;
+use crate::world::{START, World};
 
 const PREFIX: &str = "tally";
 
 /// A new counter begins after so many jobs, and so many counters are in use at a time.
 const JOBS_PER_COUNTER: usize = 12;
-const IN_USE_COUNT: usize = 5;
+const IN_USE_COUNT: usize = 12;
 
 /// The greatest increment.
 const INCREMENT_MAX: u64 = 1 << 60;
@@ -126,7 +126,10 @@ impl Counters {
                 }
             }
         };
-        let is_undone = wrong.contains("again") && counter.is_swept_out_of_order;
+        let has_met_without_logs =
+            world.setup.log_bytes_max < u64::MAX && world.was_unordered_since(START);
+        let is_undone =
+            wrong.contains("again") && (counter.is_swept_out_of_order || has_met_without_logs);
         Err(Finding {
             text: format!("{PREFIX}{} {wrong}: {:?}, with {counter:?}", job.counter, answer.words),
             defect: is_undone.then_some(Defect::ResetUndone),

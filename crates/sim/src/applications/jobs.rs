@@ -106,6 +106,8 @@ impl Job {
         match self {
             Self::Ordered(job) => job.datacenter() == datacenter,
             Self::User(UserJob::LastLogin { at, .. }) => at == machine,
+            // On slow links, datacenters that took turns would only pass the rights around.
+            Self::Stock(StockJob::Drain(..)) => datacenter == 0,
             _ => true,
         }
     }

@@ -4,7 +4,8 @@
 //! holds, unless the key is evicted or a client has replaced it where it had expired.
 //!
 //! - The reaper deletes no key before that deadline.
-//! - No client takes a key by `SET NX` before a deadline that its own datacenter has promised.
+//! - No client misses a key, or takes it by `SET NX`, before a deadline that its own datacenter has
+//!   promised.
 //! - A key with a long life is there in the end.
 //! - A `volatile` policy evicts no key at the primary of a datacenter that has persisted it.
 
@@ -20,8 +21,8 @@ use crate::world::World;
 pub(super) const PREFIX: &str = "lease";
 
 /// A new key is created after so many jobs, and so many keys are in use at a time.
-const JOBS_PER_KEY: usize = 6;
-const IN_USE_COUNT: usize = 12;
+const JOBS_PER_KEY: usize = 8;
+const IN_USE_COUNT: usize = 8;
 
 const SHORT_MS: std::ops::Range<u64> = 1_000..4_000;
 /// Longer than any run.
@@ -52,7 +53,7 @@ enum Action {
     Edit,
     /// Replaces the key if it has expired, as the next holder of a lock does.
     Take,
-    /// Looks for the key at the end.
+    /// Looks for the key.
     Look,
 }
 
@@ -112,8 +113,8 @@ impl RenewalJob {
             (Action::Renew { ttl_ms }, _) => format!("PEXPIRE {key} {ttl_ms} GT"),
             (Action::Persist, _) => format!("PERSIST {key}"),
             (Action::Save { ttl_ms }, _) => format!(
-                "EVAL {unless_expired}{write};return(redis.call('PEXPIRE',KEYS[1],{ttl_ms},'GT'))end \
-                 1 {key}"
+                "EVAL {unless_expired}{write};return(redis.call('PEXPIRE',KEYS[1],{ttl_ms},'GT'))\
+                 end 1 {key}"
             ),
             (Action::Edit, _) => format!("EVAL {unless_expired}{write}end 1 {key}"),
             (Action::Take, _) => format!("SET {key} next NX PX {}", SHORT_MS.start),
@@ -130,7 +131,8 @@ impl Renewals {
             self.0.push(Life::default());
             return RenewalJob { key: self.0.len() - 1, action: Action::Create { ttl_ms } };
         }
-        let key = (self.0.len() - 1).saturating_sub(rng.usize(..IN_USE_COUNT));
+        let back_max = if rng.u8(..3) == 0 { 3 * IN_USE_COUNT } else { IN_USE_COUNT };
+        let key = (self.0.len() - 1).saturating_sub(rng.usize(..back_max));
         let renewal = RenewalJob { key, action: Action::Renew { ttl_ms } };
         let life = &mut self.0[key];
         // A creation that is still on its way would replace the key, and end its promises.
@@ -139,9 +141,10 @@ impl Renewals {
             _ if !is_created => Action::Look,
             (0, _) => Action::Renew { ttl_ms: LONG_MS },
             (1, _) => Action::Persist,
+            (8.., _) => Action::Look,
             (2..6, Kind::Hash | Kind::Set) => Action::Save { ttl_ms: ttl_ms.max(3_000) },
             (2..4, Kind::EditedString) => Action::Edit,
-            (2..5, Kind::Lock) => Action::Take,
+            (2..6, Kind::Lock) => Action::Take,
             _ => renewal.action,
         };
         life.is_saved |= matches!(action, Action::Save { .. });
@@ -161,6 +164,9 @@ impl Renewals {
         let is_done = answer.is("1") || answer.is("OK");
         let datacenter = world.machines[answer.at].datacenter;
         let promise = |until| Promise { datacenter, answered: world.now, until };
+        let is_known =
+            |promise: &Promise| promise.datacenter == datacenter && promise.answered < answer.begun;
+        let is_ordered = !world.may_be_unordered(answer.begun);
         match job.action {
             Action::Create { ttl_ms } | Action::Renew { ttl_ms } | Action::Save { ttl_ms } => {
                 life.promises.extend(is_done.then(|| promise(answer.begun.plus(ttl_ms))));
@@ -169,10 +175,6 @@ impl Renewals {
             Action::Edit => {}
             Action::Take if !is_done => life.takes_count -= 1,
             Action::Take => {
-                let is_known = |promise: &Promise| {
-                    promise.datacenter == datacenter && promise.answered < answer.begun
-                };
-                let is_ordered = !world.may_be_unordered(answer.begun);
                 if life.takes_count == 1 && is_ordered && life.must_live(world, is_known) {
                     let text = format!("n{} gives {PREFIX}{} away", answer.at + 1, job.key);
                     return Err(life.report(world, text, None));
@@ -184,7 +186,13 @@ impl Renewals {
                 }
                 life.is_closed = true;
             }
-            Action::Look => {}
+            Action::Look if is_done || !is_ordered || life.takes_count > 0 => {}
+            Action::Look => {
+                if life.must_live(world, is_known) {
+                    let text = format!("n{} misses {PREFIX}{}", answer.at + 1, job.key);
+                    return Err(life.report(world, text, None));
+                }
+            }
         }
         Ok(())
     }
@@ -205,10 +213,13 @@ impl Renewals {
             {
                 let lacks_room = world.setup.resources.memory.is_some() || machine.has_lacked_space;
                 // A lack of room is no reason to delete what another datacenter orders.
-                let is_foreign = machine.datacenter > 0
- && machine.node().is_some_and(|node| node.home_choice(removal.keyspace).is_some());
+                let choice = machine.node().and_then(|node| node.home_choice(removal.keyspace));
+                let is_foreign =
+                    machine.datacenter > 0 && choice.is_some_and(|choice| choice.home.is_some());
                 let defect = match grounds {
-                    ReapingGrounds::NoRoom if lacks_room && !is_foreign => Some(Defect::ReapedForRoom),
+                    ReapingGrounds::NoRoom if lacks_room && !is_foreign => {
+                        Some(Defect::ReapedForRoom)
+                    }
                     ReapingGrounds::WrittenInOutage if life.is_saved => {
                         Some(Defect::ReapedAfterSave)
                     }

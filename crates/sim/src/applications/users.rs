@@ -22,6 +22,9 @@ const USERS: [&str; 3] = ["ann", "bob", "eve"];
 /// How long a cluster takes to notice that a fault has ended, or to spread a revocation.
 const SETTLING_MS: u64 = 3_000;
 
+/// A little more than the interval at which a node reloads the users unasked.
+pub(super) const RELOAD_MS: u64 = 6_000;
+
 /// How many of the revoked passwords are tried at every node in the end. More would be throttled.
 const LAST_TRIED_COUNT: usize = 3;
 
@@ -98,7 +101,7 @@ impl Users {
         let password = Password { user, number };
         // Most logins try a recent password, which may still be valid.
         let back_max = if rng.u8(..4) == 0 { 30 } else { 4 };
-        match (rng.u8(..24), self.grants.iter().rev().nth(rng.usize(..back_max))) {
+        match (rng.u8(..16), self.grants.iter().rev().nth(rng.usize(..back_max))) {
             (0, _) => UserJob::Replace(password),
             (1, _) => UserJob::Disable { user },
             (2, _) => UserJob::Delete { user },
@@ -128,14 +131,15 @@ impl Users {
             UserJob::Delete { user } => {
                 self.revocations.extend(answer.is("1").then(|| revocation(user)));
             }
-            UserJob::Login(password) | UserJob::LastLogin { password, .. } => {
-                self.last_logins.extend(answer.is_last.then_some(job));
+            // A node that has missed the news of a change finds it when it next reloads the users.
+            UserJob::LastLogin { .. } => self.last_logins.extend((!answer.is("OK")).then_some(job)),
+            UserJob::Login(password) => {
                 let is_known = |revocation: &Revocation| {
                     let has_spread = world.has_reliable_links()
                         && world.faults_end.plus(SETTLING_MS) < revocation.begun
                         && revocation.answered.plus(SETTLING_MS) < begun;
                     let is_own = revocation.at == at && revocation.answered < begun;
-                    answer.is_last || has_spread || is_own
+                    has_spread || is_own
                 };
                 if answer.is("OK") && self.revocations_of(world, password).any(is_known) {
                     return Err(format!("n{} takes the revoked {password:?}", at + 1));

@@ -55,7 +55,8 @@ impl Committed {
         let committed = self.committed.entry(machine.datacenter).or_default();
         let proposed = self.proposed.entry(at).or_default();
         for (shard, dot) in proposed.drain(..) {
-            if node.has_applied(shard, dot) && !node.is_proposed(shard, dot) {
+            // A replica whose rewind has failed still shows its proposals, and serves no more.
+            if node.serves(shard) && node.has_applied(shard, dot) && !node.is_proposed(shard, dot) {
                 let last = committed.entry(shard).or_default().entry(dot.actor).or_default();
                 *last = dot.counter.max(*last);
             }

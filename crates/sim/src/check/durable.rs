@@ -76,8 +76,14 @@ impl Durable {
         promise: &SentPromise,
     ) -> Result<(), String> {
         let verified = self.verified.entry(at).or_default();
+        // A node that has handed a shard off since then has dropped its promise with it.
+        let is_owner = |shard: u16| {
+            let node = world.machines[at].node();
+            node.is_some_and(|node| node.open_clocks().iter().any(|(open, _)| *open == shard))
+        };
         let unverified = |verified: &BTreeMap<u16, u64>| {
-            let is_lacking = |shard: &&u16| verified.get(shard) < Some(&promise.term);
+            let is_lacking =
+                |shard: &&u16| verified.get(shard) < Some(&promise.term) && is_owner(**shard);
             promise.shards.iter().find(is_lacking).copied()
         };
         if unverified(verified).is_none() {

@@ -12,7 +12,8 @@ pub(super) fn check(world: &World<'_>, at: usize, leased: &[u16]) -> Result<(), 
     for (other, machine) in world.machines.iter().enumerate() {
         if other != at
             && machine.datacenter == datacenter
-            && let Some(shard) = machine.leased_shards(world.now).iter().find(|it| leased.contains(it))
+            && let Some(shard) =
+                machine.leased_shards(world.now).iter().find(|it| leased.contains(it))
         {
             return Err(format!("n{} and n{} have the lease of shard {shard}", at + 1, other + 1));
         }

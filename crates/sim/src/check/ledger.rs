@@ -37,17 +37,20 @@ impl Starts {
 pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
     let up: Vec<NodeClocks<'_>> =
         world.processes().map(|process| (Ref::clone(&process), process.open_clocks())).collect();
+    let has_unreadable_disks = world.setup.faults.contains(&"unreadable");
     for mine in &up {
         let me = mine.0.id();
-        let is_untracked = |shard, dot| starts.is_forgotten(shard, dot);
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
+            // A replica that cannot be read is emptied, and fetched again.
+            let is_rebuilt = |shard| has_unreadable_disks && theirs.0.is_fetching(shard);
+            let is_untracked = |shard, dot| starts.is_forgotten(shard, dot) || is_rebuilt(shard);
             let peer = theirs.0.id();
             let (lacking, behind) =
                 (lacking(mine, theirs, &is_untracked), mine.0.writes_behind(peer));
-            if lacking > behind {
+            if lacking.len() as u64 > behind {
                 let (me, peer) = (me.0, peer.0);
                 return Err(format!(
-                    "n{peer} lacks {lacking} writes of n{me}, which reports {behind}"
+                    "n{me} reports {behind} writes that n{peer} lacks, of {lacking:?}"
                 ));
             }
         }
@@ -55,14 +58,14 @@ pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
     Ok(())
 }
 
-/// Counts the node's own operations that a peer lacks, in the shards that both own.
+/// The node's own operations that a peer lacks, in the shards that both own.
 fn lacking(
     (process, mine): &NodeClocks<'_>,
     (peer, theirs): &NodeClocks<'_>,
     is_untracked: &dyn Fn(u16, Dot) -> bool,
-) -> u64 {
+) -> Vec<(u16, Dot)> {
     let me: NodeId = process.id();
-    let mut count = 0;
+    let mut lacking = Vec::new();
     for (shard, clock) in mine {
         let Ok(at) = theirs.binary_search_by_key(shard, |(shard, _)| *shard) else { continue };
         for (actor, counters) in clock.difference(&theirs[at].1).iter() {
@@ -73,10 +76,11 @@ fn lacking(
             let dots = counters.iter().map(|counter| Dot::new(actor, counter));
             let dots = dots.filter(|dot| !process.is_unfinished(*shard, *dot));
             let dots = dots.filter(|dot| !is_untracked(*shard, *dot));
-            count += dots.filter(|dot| !peer.has_applied(*shard, *dot)).count() as u64;
+            let dots = dots.filter(|dot| !peer.has_applied(*shard, *dot));
+            lacking.extend(dots.map(|dot| (*shard, dot)));
         }
     }
-    count
+    lacking
 }
 
 /// Writes that a node has not reported; `None` when all are.

@@ -123,8 +123,13 @@ impl World<'_> {
     }
 
     /// Whether so many disks have lost data that writes at `local_quorum` may be gone.
-    pub(crate) const fn may_have_lost_writes(&self) -> bool {
-        !self.order.history.losses.is_empty() || self.orders.has_accepted_damage
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        // The history notes only the losses of its own keyspace, which may flush more than others.
+        let has_lost_unflushed =
+            self.setup.flush != FlushPolicy::Always && self.data_loss_count > 0;
+        !self.order.history.losses.is_empty()
+            || self.orders.has_accepted_damage
+            || has_lost_unflushed
     }
 
     fn may_lose_writes_with(&self, at: usize) -> bool {

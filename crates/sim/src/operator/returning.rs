@@ -37,6 +37,7 @@ fn ask(world: &mut World<'_>, at: usize, action: &Action) -> Option<Outcome> {
     let call = actions::command(action, (Level::LocalOne, Level::LocalQuorum), None);
     let asked = world.now;
     let outcome = world.look(at, Call { order: CallOrder::Near, ..call });
+    assert_eq!(world.violation, None);
     outcome.filter(|_| world.now <= asked.plus(2_000))
 }
 
@@ -121,7 +122,7 @@ fn writes_after_two_losses(seed: u64) -> bool {
 
 #[test]
 fn a_node_that_stops_right_after_a_change_is_known_to_have_adopted_it() {
-    assert!((0..4).all(|seed| writes_after_two_losses(seed)));
+    assert!((0..4).all(writes_after_two_losses));
 }
 
 /// Whether a restarted node still waits for a member that has left and is switched off, while the
@@ -156,7 +157,7 @@ fn waits_for_former_member(seed: u64) -> bool {
 #[test]
 fn a_restarted_node_learns_during_a_change_that_former_owners_are_gone() {
     marks::check!(earlier_views_ended_by_peer);
-    assert!(!(0..4).any(|seed| waits_for_former_member(seed)));
+    assert!(!(0..4).any(waits_for_former_member));
 }
 
 #[test]

@@ -27,6 +27,9 @@ pub enum Feature {
     Failovers,
     /// Some faults, most often cuts between datacenters, last for 5 to 15 seconds.
     Outages,
+    /// A datacenter or a node is cut off for most of the run, while keys are renewed and counted
+    /// on both sides.
+    Partition,
     /// Nodes join, leave, are replaced and are removed.
     Members,
     /// The same at quorum, with faults that are aimed at the changes.
@@ -63,12 +66,12 @@ pub enum Feature {
 
 use Feature::{
     Backups, BusyWan, Calm, Churn, DiskErrors, Eviction, Failovers, FullMemory, Homes,
-    Linearizable, LostDisks, LowDisks, Members, Noise, Outages, Reboots, SlowDisks, SlowProcessors,
-    Sloppy, SmallLimits, Snapshots, Truncation, Watched, Workload, WrongDates,
+    Linearizable, LostDisks, LowDisks, Members, Noise, Outages, Partition, Reboots, Sloppy,
+    SlowDisks, SlowProcessors, SmallLimits, Snapshots, Truncation, Watched, Workload, WrongDates,
 };
 
 /// Every feature, with its name and its chance in percent. Conflicts make most of them rarer.
-pub(super) const FEATURES: [(Feature, &str, u8); 35] = [
+pub(super) const FEATURES: [(Feature, &str, u8); 36] = [
     (Workload(W::Calls), "calls", 50),
     (Workload(W::Applications), "applications", 30),
     (Workload(W::Connections), "connections", 20),
@@ -79,7 +82,7 @@ pub(super) const FEATURES: [(Feature, &str, u8); 35] = [
     (Workload(W::Documents), "documents", 7),
     (Workload(W::Renewals), "renewals", 45),
     (Workload(W::Counters), "counters", 35),
-    (Workload(W::Users), "users", 25),
+    (Workload(W::Users), "users", 40),
     (Workload(W::Cache), "cache", 5),
     (Homes, "homes", 6),
     (Linearizable, "linearizable", 5),
@@ -88,7 +91,8 @@ pub(super) const FEATURES: [(Feature, &str, u8); 35] = [
     (Calm, "calm", 7),
     (Noise, "noise", 40),
     (Failovers, "failovers", 35),
-    (Outages, "outages", 40),
+    (Outages, "outages", 25),
+    (Partition, "partition", 14),
     (Members, "members", 18),
     (Churn, "churn", 7),
     (LostDisks, "lost_disks", 35),
@@ -99,12 +103,16 @@ pub(super) const FEATURES: [(Feature, &str, u8); 35] = [
     (SlowDisks, "slow_disks", 30),
     (SlowProcessors, "slow_processors", 20),
     (BusyWan, "busy_wan", 8),
-    (FullMemory, "full_memory", 14),
+    (FullMemory, "full_memory", 18),
     (Eviction, "eviction", 22),
     (Snapshots, "snapshots", 25),
     (Truncation, "truncation", 25),
     (SmallLimits, "small_limits", 65),
 ];
+
+/// What makes a node decide without the other side of a partition. Each partition has one at least.
+const PARTITION_COMPANIONS: [Feature; 6] =
+    [Snapshots, FullMemory, Eviction, LowDisks, Reboots, Failovers];
 
 /// More workloads would leave too few commands to each.
 const WORKLOADS_COUNT_MAX: usize = 4;
@@ -123,9 +131,14 @@ impl Features {
     pub(super) fn add_random(&mut self, rng: &mut Rng) {
         let mut all = FEATURES;
         rng.shuffle(&mut all);
+        // It is drawn first, so that conflicts do not make its companions rare.
+        all.sort_by_key(|(feature, ..)| *feature != Partition);
         for (feature, _, percent) in all {
             if rng.u8(..100) < percent {
                 self.add(feature);
+            }
+            if feature == Partition && self.has(Partition) {
+                self.add(PARTITION_COMPANIONS[rng.usize(..PARTITION_COMPANIONS.len())]);
             }
         }
     }
@@ -172,6 +185,7 @@ impl Feature {
         let implied: &[Self] = match self {
             Homes => &[Workload(W::Applications)],
             Linearizable => &[Homes, Workload(W::Applications)],
+            Partition => &[Workload(W::Renewals), Workload(W::Counters)],
             Churn => &[Members, Workload(W::Calls)],
             BusyWan | FullMemory | Eviction => &[Workload(W::Cache)],
             _ => &[],
@@ -192,16 +206,21 @@ impl Feature {
             // These say that nothing is lost or late only because there are no faults or limits.
             | (
                 Calm,
-                Noise | Failovers | Outages | Members | LostDisks | DiskErrors | LowDisks
-                | WrongDates | Reboots | SlowDisks | SlowProcessors | BusyWan | FullMemory
-                | Eviction,
+                Noise | Failovers | Outages | Partition | Members | LostDisks | DiskErrors
+                | LowDisks | WrongDates | Reboots | SlowDisks | SlowProcessors | BusyWan
+                | FullMemory | Eviction,
             )
-            // Each node is asked for its problems once, and must have none.
-            | (Watched, Noise | WrongDates | Reboots | SlowDisks | BusyWan | FullMemory | Eviction)
+            // Each node is asked for its problems once, and must have none. A read stands in for a
+            // write, which needs fewer owners if quorums are sloppy.
+            | (Watched, Noise | Sloppy | WrongDates | Reboots | SlowDisks)
+            | (Watched, BusyWan | FullMemory | Eviction)
             // Churn draws its own faults, and holds that no lost machine costs a write at quorum.
             | (Churn, Sloppy | LostDisks | Failovers | Eviction | BusyWan | Reboots)
-            // A cable of known load has values of one size, and one datacenter has one policy.
-            | (BusyWan, FullMemory | Eviction)
+            // Members change only while all are in touch, and the rest would excuse every loss.
+            | (Partition, Members | LostDisks | BusyWan)
+            // A cable of known load has values of one size, and one datacenter has one policy. If a
+            // few missed writes call for a snapshot, a steady load calls for one after the other.
+            | (BusyWan, FullMemory | Eviction | Snapshots)
             | (FullMemory, Eviction)
             // Only a majority of right clocks can outvote a wrong one.
             | (Reboots, WrongDates | Members | LostDisks | Backups) => false,

@@ -89,6 +89,16 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             fault_every_ms: Some(1_500),
             ..linearizable(seed)
         },
+        // Leaders in several datacenters compete, and their clients are busy.
+        M::DecisionUnchecked => Setup {
+            datacenters: vec![1, 1, 1],
+            faults: vec!["cut", "cut", "pause", "slow", "clog"],
+            fault_every_ms: Some(1_000),
+            clients: 64,
+            duration_ms: 20_000,
+            ask_every_ms: 10,
+            ..linearizable(seed)
+        },
         M::SoleOwnerSkipsCommit => with_sole_owners(seed),
         M::ForwardedTwice | M::AnswerToAnyCall => small(seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),

@@ -98,8 +98,8 @@ impl Tally {
         let seeds = Vec::from_iter(self.failures.keys());
         assert!(
             seeds.is_empty(),
-            "these seeds fail: {seeds:?}\n  replay: STARLING_PROFILE={} STARLING_SEED=... cargo test \
-             -p starling-sim environment -- --nocapture",
+            "these seeds fail: {seeds:?}\n  replay: STARLING_PROFILE={} STARLING_SEED=... \
+             cargo test -p starling-sim environment -- --nocapture",
             profile.name
         );
     }
@@ -148,6 +148,7 @@ fn marks_are_unique_and_those_called_staged_exist() {
 
 /// Does nothing unless it is given a number of seeds or of minutes.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "real time decides only how many seeds run")]
 fn fresh_seeds() {
     let (count, minutes) = (number("STARLING_SEEDS"), number("STARLING_MINUTES"));
     if count.is_none() && minutes.is_none() {

@@ -63,10 +63,9 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("applications", ANY, &[M::PrimaryBypassed, M::WatermarkIgnored, M::FencedLocally]);
     add("failover", ANY, &[M::NothingRewound, M::UnfinishedReplayed]);
 
-    // These test the search for an order, so neither another checker nor an assertion counts.
-    let no_order = "linearizability: no order";
-    add("failover", no_order, &[M::PrimaryBypassed]);
-    add("failover", no_order, &[M::LeaseTooLong, M::RefusalEndsLease]);
+    // These test one checker each, so no other counts.
+    add("failover", "linearizability: no order", &[M::PrimaryBypassed]);
+    add("failover", "one lease at a time", &[M::LeaseTooLong, M::RefusalEndsLease]);
 
     // All these rules converge, so only the named check counts.
     let causal = "causal order";

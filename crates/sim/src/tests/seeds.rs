@@ -12,7 +12,10 @@ use node::{Config, CoordinationConfig, MemberConfig};
 use super::aims::{failover, with_sole_owners};
 use super::fresh::Tally;
 use super::{budget, number, profile};
-use crate::{Change, Plan, Profile, Report, Setup, Violation, replay, run_plan, shrink};
+use crate::{
+    Change, Feature, Noise, Plan, Profile, Report, Setup, Violation, Workload, replay, run_plan,
+    shrink,
+};
 
 /// Shrinks a failure, prints it and panics. `environment` chooses its profile for a replay.
 fn fail(environment: &str, failed: &Plan, found: &Violation) -> ! {
@@ -23,8 +26,7 @@ fn fail(environment: &str, failed: &Plan, found: &Violation) -> ! {
     let outcome = replay(&plan, |line| lines.push(line.to_owned()));
     println!("{violation}");
     assert_eq!(outcome.err(), Some(violation), "a smaller plan fails as it did before");
-    let skipped = if number("STARLING_TRACE").is_some() { 0 } else { lines.len().max(60) - 60 };
-    lines.iter().skip(skipped).for_each(|line| println!("{line}"));
+    lines.iter().skip(lines.len().saturating_sub(60)).for_each(|line| println!("{line}"));
     let replay = format!("{environment} STARLING_SEED={}", failed.seed);
     panic!("{found}\n  replay: {replay} cargo test -p starling-sim environment -- --nocapture");
 }
@@ -120,10 +122,11 @@ fn seed_from_the_environment() {
     let name = std::env::var("STARLING_PROFILE").unwrap_or_else(|_| Profile::MIXED.name.into());
     let plan = Plan::draw(seed, profile(&name).setup(seed));
     println!("{:?}", plan.setup);
-    println!("{:#?}", pass_plan(&name, &plan));
     if number("STARLING_TRACE").is_some() {
-        replay(&plan, |line| println!("{line}")).expect("it has just passed");
+        // It comes first, since an assertion of the product would leave nothing to shrink.
+        _ = replay(&plan, |line| println!("{line}"));
     }
+    println!("{:#?}", pass_plan(&name, &plan));
 }
 
 /// Applications use keys of any slots together.
@@ -197,5 +200,18 @@ fn a_node_comes_back_after_thirty_days() {
     for seed in 0..number("STARLING_SEEDS").unwrap_or(4).div_ceil(20) {
         let report = pass_plan("away", &Plan::away(seed));
         assert!(report.promised_count * 3 > report.attempted_count);
+    }
+}
+
+/// A follower once counted the pieces of a proposal, and took a repeated one for one that was lost.
+#[test]
+fn proposals_in_pieces_cross_links_that_lose_and_repeat() {
+    marks::check!(piece_out_of_turn);
+    for seed in 0..2 {
+        let mut setup = Setup::with_only(&[Feature::Workload(Workload::Applications)], seed);
+        setup = Setup { datacenters: vec![3], fault_every_ms: None, ..setup.shipped() };
+        setup.noise = Noise { lost_permille: 50, doubled_permille: 300, ..Noise::default() };
+        setup.limits.message_size_max = 64;
+        pass_plan("mixed", &Plan::draw(seed, setup));
     }
 }
