@@ -315,11 +315,15 @@ impl Log {
         let oldest_kept = self.history.oldest().unwrap_or(oldest).min(oldest);
         self.voids.retain(|void| void.before.segment() >= oldest_kept);
         let marks = self.shards.iter().map(|(shard, held)| (shard, held.marks.since(oldest)));
+        // Held proposals are about to be carried over. If the record that voids their old places
+        // were damaged, they would pass for committed entries that the rows have.
+        let held = self.proposals(Proposal::Held);
+        let carried = held.map(|(shard, range)| Void { shard, range, before: self.end() });
         Checkpoint {
             position: self.end(),
             segments: self.segments.keys().copied().collect(),
             shards: marks.filter(|(_, marks)| *marks != ShardMarks::default()).collect(),
-            voids: self.voids.clone(),
+            voids: self.voids.iter().copied().chain(carried).collect(),
             notes: self.notes.clone(),
         }
     }
@@ -337,8 +341,7 @@ impl Log {
         };
         let skipped = self.shards.iter().map(|(shard, held)| (shard, from(shard, held))).collect();
         let ends = self.segments.iter().map(|(number, held)| (*number, held.end)).collect();
-        Replay::new(position, ends, skipped, &self.voids, Vec::new())
-            .passing(&self.known_holes)
+        Replay::new(position, ends, skipped, &self.voids, &self.known_holes, Vec::new())
             .followed_by(&self.buffer)
     }
 

@@ -473,8 +473,7 @@ impl<'a> Scan<'a> {
         let ends = self.segments.iter().map(|(number, held)| (*number, held.end));
         let (ends, dropped) = (ends.collect(), marks.collect());
         let buffer = std::mem::take(&mut self.buffer);
-        Replay::new(self.checkpoint.position, ends, dropped, &self.voids, buffer)
-            .passing(&self.known_holes)
+        Replay::new(self.checkpoint.position, ends, dropped, &self.voids, &self.known_holes, buffer)
     }
 }
 

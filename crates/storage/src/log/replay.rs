@@ -38,14 +38,12 @@ impl Replay {
         ends: VecMap<u32, u32>,
         dropped: VecMap<u16, Position>,
         voids: &[Void],
+        known_holes: &[Position],
         buffer: Vec<u8>,
     ) -> Self {
         let voids = Voids::since(voids, next);
-        Self { next, ends, dropped, voids, buffer, ..Self::default() }
-    }
-
-    pub(super) fn passing(self, known_holes: &[Position]) -> Self {
-        Self { known_holes: known_holes.to_vec(), ..self }
+        let known_holes = known_holes.to_vec();
+        Self { next, ends, dropped, voids, known_holes, buffer, ..Self::default() }
     }
 
     pub(super) fn followed_by(self, unwritten: &[u8]) -> Self {

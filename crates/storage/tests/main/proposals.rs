@@ -152,3 +152,26 @@ fn a_large_held_proposal_does_not_cause_one_checkpoint_after_another() {
     store.checkpoint().unwrap();
     assert!(!store.is_checkpoint_due());
 }
+
+/// A checkpoint voids the held proposals at their old places, and writes them again.
+#[test]
+fn no_damage_makes_a_held_proposal_pass_for_committed() {
+    for offset in 0..400 {
+        let disk = SimDisk::new(1);
+        let mut store = open(&disk).unwrap();
+        store.propose(SHARD, id(1), b"undecided", Proposal::Held).unwrap();
+        store.commit_turn(Millis(0)).unwrap();
+        store.checkpoint().unwrap();
+        store.void(SHARD, EntryRange { actor: 1, first: 1, last: 1 });
+        for at in 1..=8 {
+            store.append(SHARD + 1, id(at), &[7; 60]).unwrap();
+            store.commit_turn(Millis(0)).unwrap();
+        }
+        drop(store);
+        disk.flip("log-00000001", offset, 1);
+        let Ok(mut store) = open(&disk) else { continue };
+        while store.replay(&mut Vec::new()).unwrap_or(false) {}
+        let is_logged = store.entry(SHARD, id(1), &mut Vec::new()).unwrap_or(false);
+        assert!(!is_logged || held(&store) == [1], "damage at {offset}");
+    }
+}
