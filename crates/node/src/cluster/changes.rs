@@ -161,6 +161,9 @@ pub struct Forecast {
     pub lost_homes: Vec<(Keyspace, String)>,
 }
 
+/// Tells whether a member can hand nothing over.
+type IsAbsent<'a> = &'a dyn Fn(NodeId) -> bool;
+
 /// Predicts the effect of a change.
 pub(crate) fn forecast(
     cx: &Context,
@@ -169,7 +172,11 @@ pub(crate) fn forecast(
 ) -> Result<Forecast, ChangeError> {
     let after = roster_after(cx, now, change)?;
     let transition = cx.topology.change_to(&after.view).map_err(ChangeError::Placement)?;
-    let forecast = forecast_of(cx, &transition);
+    // A node that is only suspected can be removed too. It must not count as a source of data.
+    let is_absent = |node| {
+        is_down(cx, node) || matches!(change, MemberChange::Remove(gone, _) if *gone == node)
+    };
+    let forecast = forecast_of(cx, &transition, &is_absent);
     let grows = |copies: &&Copies| copies.after > copies.before.max(COPIES_MAX.into());
     match forecast.copies_in.values().find(grows) {
         Some(copies) => Err(ChangeError::TooManyCopies(copies.after)),
@@ -357,7 +364,7 @@ fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<()
     }
 }
 
-fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
+fn forecast_of(cx: &Context, transition: &Transition, is_absent: IsAbsent<'_>) -> Forecast {
     let plan = transition.plan();
     let going = plan.tallies().keys().filter(|id| transition.new.datacenter_of(**id).is_none());
     let empty = plan.tallies().iter().filter(|(_, tally)| tally.after == 0).map(|(id, _)| *id);
@@ -366,7 +373,7 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
         tallies: plan.tallies().clone(),
         copies: plan.fetch_count(),
         elements: plan.fetch_count() * elements_per_shard(cx),
-        absent: going.copied().filter(|id| is_down(cx, *id)).collect(),
+        absent: going.copied().filter(|id| is_absent(*id)).collect(),
         idle: empty.filter(|id| transition.new.datacenter_of(*id).is_some()).collect(),
         lost_homes: lost_homes(cx, transition),
         ..Forecast::default()
@@ -375,10 +382,10 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
     witnesses.retain(|id| may_be_last_of_quorum(cx, *id));
     for moved in plan.moves() {
         let loses_witness = moved.losses.iter().any(|id| witnesses.contains(id));
-        if loses_witness || has_too_few_up(cx, transition, moved) {
+        if loses_witness || has_too_few_up(cx, transition, moved, is_absent) {
             forecast.endangered.push(moved.shard.0);
         }
-        if transition.old.owners(moved.shard).all(|id| is_down(cx, id)) {
+        if transition.old.owners(moved.shard).all(is_absent) {
             forecast.lost.push(moved.shard.0);
         }
     }
@@ -390,12 +397,17 @@ fn is_down(cx: &Context, node: NodeId) -> bool {
 }
 
 /// Whether a quorum of a shard's present owners may have a write that the next ones do not get.
-fn has_too_few_up(cx: &Context, Transition { old, new }: &Transition, moved: &Move) -> bool {
+fn has_too_few_up(
+    cx: &Context,
+    Transition { old, new }: &Transition,
+    moved: &Move,
+    is_absent: IsAbsent<'_>,
+) -> bool {
     // An owner that has lost its data cannot catch up with one that is down.
-    let has_absent = old.owners(moved.shard).any(|id| is_down(cx, id));
+    let has_absent = old.owners(moved.shard).any(is_absent);
     let has_data = |id: NodeId| !has_absent || cx.is_witness(id, moved.shard.0, Level::LocalQuorum);
     let up_count =
-        |owners: &[NodeId]| owners.iter().filter(|id| !is_down(cx, **id) && has_data(**id)).count();
+        |owners: &[NodeId]| owners.iter().filter(|id| !is_absent(**id) && has_data(**id)).count();
     // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
     let all: Vec<NodeId> = old.owners(moved.shard).collect();
     let growing = moved.gains.iter().filter_map(|id| new.datacenter_of(*id));

@@ -2,7 +2,7 @@
 
 use api::{Operation, Outcome};
 use causality::NodeId;
-use node::Liveness;
+use node::{Liveness, Loss, MemberChange};
 
 use crate::net::{Net, call, id};
 
@@ -66,4 +66,20 @@ fn the_same_seed_gives_the_same_run() {
     };
     assert_eq!(trace(5), trace(5));
     assert_ne!(trace(5), trace(6));
+}
+
+#[test]
+fn the_plan_for_a_suspected_node_is_the_plan_for_a_dead_one() {
+    let mut net = Net::start(&[2, 1], 1);
+    net.run(10_000);
+    net.freeze(id(3));
+    let removal = MemberChange::Remove(id(3), Loss::Refused);
+    let plans = [Liveness::Suspect, Liveness::Down].map(|liveness| {
+        while net.nodes[&id(1)].liveness(id(3)) != liveness {
+            net.run(10);
+        }
+        net.nodes[&id(1)].forecast(net.instant(), &removal).unwrap()
+    });
+    assert!(!plans[0].endangered.is_empty());
+    assert_eq!(plans[0], plans[1]);
 }
