@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{Check, Operation, Outcome};
+use api::{CallOrder, Check, Operation, Outcome};
 
 use crate::args::owned;
 use crate::command::{Command, Flag};
@@ -128,6 +128,14 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     request.session.transaction.charge_watched(keys)?;
     let keys = owned(keys);
+    if request.session.consistency().order == CallOrder::Near {
+        // A client that pipelines its transaction sees the error too late, so `EXEC` aborts.
+        let unread = keys.into_iter().map(|key| Check { keyspace, key, version: NO_VERSION });
+        watched.borrow_mut().extend(unread);
+        return Err(Refusal::text(
+            "ERR WATCH needs ORDER primary: with ORDER near it would miss writes at other replicas",
+        ));
+    }
     let operations = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
     // No later command may begin before the versions are known, so this is a round of its own.
     let then = Then::next_any(move |outcomes, writer| {
