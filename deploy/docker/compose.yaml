@@ -1,5 +1,5 @@
 # Three containers on one machine: for evaluation, not for production.
-#   docker load -i starling-0.2.0-amd64.docker.tar.gz
+#   docker load -i starling-0.3.0-dev-amd64.docker.tar.gz
 #   openssl rand -hex 32 > deploy/docker/secret
 #   openssl rand -hex 32 > deploy/docker/password
 #   docker compose -f deploy/docker/compose.yaml up
@@ -7,7 +7,7 @@
 name: starling
 
 x-node: &node
-  image: starling:0.2.0
+  image: starling:0.3.0-dev
   pull_policy: never
   command: [serve]
   restart: unless-stopped

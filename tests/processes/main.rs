@@ -36,6 +36,7 @@ mod plans;
 mod problems;
 mod races;
 mod reloading;
+mod removals;
 mod returning;
 mod revoking;
 mod rolling;

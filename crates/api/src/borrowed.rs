@@ -68,7 +68,7 @@ impl Operation<&[u8]> {
             Get, Increment { by }, Delete, Evict, Use(operation), Exists, Type, Version, Watch,
             ExpireAt { at }, ExpireIf { at, presence, comparison }, Persist, ExpiryOf,
             SetMembers, SetCount, SetReplace { members }, SetPick { pick }, SetPop { limit, seed },
-            MapAll, MapCount, MapPick { pick }, Page { of, after, limit },
+            MapAll, MapVersions, MapCount, MapPick { pick }, Page { of, after, limit },
             String(operation), Fields(operation), Stream(operation), Text(operation),
             Json(operation), Bounded(operation),
             SketchAdd { elements }, SketchGet, SketchMerge { sketches },

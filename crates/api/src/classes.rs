@@ -138,6 +138,7 @@ fn class<B>(operation: &Operation<B>) -> Class {
         | O::SetPick { .. }
         | O::MapGet { .. }
         | O::MapAll
+        | O::MapVersions
         | O::MapPick { .. }
         | O::SketchGet => (Read, Content),
         O::Exists

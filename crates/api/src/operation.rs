@@ -128,6 +128,9 @@ pub enum Operation<B = Vec<u8>> {
     },
     /// Returns all fields and values as `Pairs`.
     MapAll,
+    /// Returns all written fields as `Pairs`. Each value follows its version and a space. Versions
+    /// are text, and sort as concurrent writes are ranked.
+    MapVersions,
     /// Removes fields. Returns the number removed as `Integer`.
     MapRemove {
         /// The fields.
@@ -284,6 +287,7 @@ coded_enum!(Operation {
     43 => KeepType(kind),
     48 => Text(operation),
     49 => Json(operation),
+    50 => MapVersions,
     200 => OnShard { shard, operation },
     201 => Batch(batch),
     202 => Version,

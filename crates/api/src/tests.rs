@@ -69,6 +69,7 @@ fn operations() -> Vec<Operation> {
         }
         .on(Vec::new()),
         Operation::MapAll,
+        Operation::MapVersions,
         Operation::MapRemove { fields: members },
         Operation::MapCount,
         Operation::MapIncrement { field: bytes("f"), by: -3 },

@@ -28,7 +28,9 @@ use crate::series::runs_of;
 
 const LABEL: &str = LABELS[0];
 const MAGIC: &[u8] = b"starling archive";
-const FORMAT: u8 = 4;
+/// The format of new archives, and the oldest that is read. They differ only in their values.
+const FORMAT: u8 = 5;
+const OLDEST_FORMAT: u8 = 4;
 const SALT_SIZE: usize = 16;
 /// LZ4 expands nothing by more than this factor.
 const RATIO_MAX: usize = 255;
@@ -371,11 +373,11 @@ fn find_label(bucket: &dyn Bucket, name: &str) -> Result<Label, Error> {
     let checked = bytes.split_last_chunk().filter(|(it, sum)| xxh3_64(it).to_le_bytes() == **sum);
     let (bytes, _) = checked.ok_or_else(|| damaged("its checksum does not match"))?;
     match bytes.strip_prefix(MAGIC) {
-        Some([FORMAT, label @ ..]) => {
+        Some([OLDEST_FORMAT..=FORMAT, label @ ..]) => {
             Label::from_bytes(label).map_err(|_| damaged("it is malformed"))
         }
         Some(&[found, ..]) if found > FORMAT => Err(Error::Newer { found, known: FORMAT }),
-        Some(&[found, ..]) if found > 0 => Err(Error::Older { found, known: FORMAT }),
+        Some(&[found, ..]) if found > 0 => Err(Error::Older { found, known: OLDEST_FORMAT }),
         _ => Err(damaged("it is not the label of an archive")),
     }
 }

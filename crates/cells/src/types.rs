@@ -15,6 +15,7 @@ mod kind;
 mod number;
 mod position;
 
+pub mod birth;
 pub mod bitmap;
 pub mod bounded;
 pub mod counter;

@@ -2,6 +2,8 @@
 
 pub(crate) mod member;
 
+use std::time::Duration;
+
 use std::num::NonZeroU32;
 
 use causality::{ContextKey, NodeId};
@@ -49,6 +51,8 @@ pub struct Config {
     /// Turns do this many times less work than they could. The simulator raises it, so that short
     /// runs meet what a loaded node meets.
     pub work_divisor: u64,
+    /// Added to the hashing of each password. The simulator's cheap hashes take no time otherwise.
+    pub hashing_delay: Duration,
 }
 
 impl Config {
@@ -80,6 +84,7 @@ impl Config {
             disk_free_min: 256 << 20,
             log_history_size: Self::LOG_HISTORY_SIZE,
             work_divisor: 1,
+            hashing_delay: Duration::ZERO,
         }
     }
 

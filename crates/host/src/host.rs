@@ -94,6 +94,7 @@ impl Host {
             backups: Backups::open(&*directory),
             admissions: Throttle::new("cluster secret in a request to join", &platform),
             owes_checkpoint: Cell::new(false),
+            flush_due: Cell::new(None),
             profile: Profile::default(),
             space: FreeSpace::default(),
             config,

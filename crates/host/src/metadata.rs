@@ -11,7 +11,10 @@
 //!
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
-//! later wins. Invariant: a node that cannot reload keeps its last known records, and one that
+//! later wins. Settings are also announced, each with the version of its write, so that no node
+//! goes back to an older value.
+//!
+//! Invariant: a node that cannot reload keeps its last known records, and one that
 //! lacks any of them serves no client. It would acknowledge writes at the wrong level. There are
 //! two exceptions, in [`Knowledge`]: while no cluster is known, and for an operator after a reset.
 //!
@@ -26,7 +29,7 @@ pub(crate) mod local_copy;
 pub(crate) mod logins;
 mod parameters;
 pub(crate) mod passwords;
-mod record;
+pub(crate) mod record;
 pub(crate) mod user_changes;
 mod user_versions;
 
@@ -46,7 +49,7 @@ use accounts::{Accounts, Knowledge};
 use keyspaces::Keyspaces;
 use local_copy::{LocalCopy, Pairs, World};
 use parameters::Parameters;
-use record::{Record, Settings as _};
+use record::{Record, Settings as _, Versioned};
 
 /// The reload interval. It is shorter after a failure, since a node that has been cut off must
 /// learn of revocations before it serves for long; and shorter still before the first success.
@@ -159,6 +162,16 @@ impl Metadata {
         self.accounts.merge_copy(users);
         self.keyspaces.take(keyspaces);
         self.parameters.take(parameters);
+    }
+
+    /// Takes the parameters that another node has just set.
+    pub(crate) fn hear_parameters(&self, fields: &[Versioned]) {
+        self.parameters.hear(fields);
+    }
+
+    /// Takes the defaults of keyspaces that another node has just set.
+    pub(crate) fn hear_keyspaces(&self, fields: &[Versioned]) {
+        self.keyspaces.hear(fields);
     }
 
     /// Triggers a reload, because another node has changed a record.

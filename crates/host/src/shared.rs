@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use causality::{Instant, Millis};
-use node::Node;
+use node::{Micros, Node};
 use redis::{ClientHub, MemoryBudget, Now};
 use storage::{DurableStore, Usage};
 
@@ -66,6 +66,8 @@ pub(crate) struct Shared {
     pub(crate) admissions: Rc<Throttle>,
     /// Held output depends on a checkpoint that is not written yet. Written only by the turns.
     pub(crate) owes_checkpoint: Cell<bool>,
+    /// Until when its size explains the flush that is under way.
+    pub(crate) flush_due: Cell<Option<Micros>>,
     /// Written only by the turns.
     pub(crate) profile: Profile,
     /// Written only by [`crate::space::watch`].
@@ -73,6 +75,13 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// For how long a flush has been overdue, if that is longer than any healthy disk takes.
+    pub(crate) fn hung_flush_ms(&self) -> Option<u64> {
+        const HUNG_MS: u64 = 5_000;
+        let overdue_ms = self.platform.now().since(self.flush_due.get()?.instant());
+        (overdue_ms >= HUNG_MS).then_some(overdue_ms)
+    }
+
     /// Returns the current time for a command.
     pub(crate) fn now(&self) -> Now {
         now_of(&self.node.borrow(), self.platform.now())

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{JsonAction, JsonError, JsonOperation, JsonOperator, Outcome, SetCondition};
-use cells::types::{AnswerSize, History, key};
+use cells::types::{AnswerSize, key};
 use cells::{Draft, ReadCells};
 
 use crate::Result;
@@ -221,7 +221,7 @@ impl<'t, R: ReadCells> Command<'_, '_, 't, R> {
         // Redis 8 deletes a document with its last member. That would drop the members that another
         // datacenter is adding, so there the root stays.
         let is_emptied = outermost_count > 0
-            && draft.history() != History::Remote
+            && !draft.history().has_namesakes()
             && outermost_count == self.edits.document.count(root)?;
         if is_emptied || found.first().is_some_and(Value::is_root) {
             key::delete(self.edits.document.cells, draft)?;

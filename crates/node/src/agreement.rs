@@ -20,11 +20,10 @@ mod record;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, Home, Level, Outcome};
-use causality::{Actor, Counters, HybridTime, Incarnation, Instant, Millis, NodeId, Tag};
+use causality::{Actor, Counters, HybridTime, Instant, Millis};
 use cells::types::deadline::NEVER;
 use cells::types::string;
 use cells::{KeyAddress, Keyspace, OwnedOp};
-use codec::Coded;
 use replica::describe_record;
 use sorted::VecMap;
 use wire::{HomeChoice, RequestId};
@@ -37,7 +36,7 @@ use crate::event::{ReplyTo, Requester};
 use crate::homes::Homing;
 use crate::primaries::Primaries;
 use crate::primaries::route::Route;
-use crate::trial::RECORD_PREFIX;
+use crate::trial::{RECORD_PREFIX, group_actor};
 use batches::Batch;
 use record::{Ballot, Proposal, Record};
 
@@ -137,16 +136,13 @@ impl Group {
     fn new(cx: &Context, id @ (keyspace, shard): GroupId) -> Self {
         let choice = cx.membership.roster.homes[&keyspace].choice.clone();
         let is_everywhere = choice.home.as_ref().is_some_and(Home::is_everywhere);
-        // Two choices that were forced on both sides of a cut may have the same revision.
-        let [low, high, ..] = xxhash_rust::xxh3::xxh3_64(&choice.to_bytes()).to_le_bytes();
-        let revision = u32::try_from(choice.revision % (1 << 24)).expect("it has 24 bits");
-        let actor = Actor::new(NodeId::GROUP, Incarnation(keyspace.0 << 24 | revision));
+        let actor = group_actor(keyspace, &choice);
         let mut keys = (0_u32..).map(|salt| format!("{RECORD_PREFIX}{}:{salt}", keyspace.0));
         let key = keys.find(|key| cx.topology.shard_of(key.as_bytes()) == shard);
         Self {
             id,
             choice,
-            actor: actor.with_tag(Tag(u16::from_le_bytes([low, high]))),
+            actor,
             level: if is_everywhere { Level::Quorum } else { Level::LocalQuorum },
             key: key.expect("some key is in every shard").into_bytes(),
             waiting: VecDeque::new(),

@@ -4,7 +4,8 @@ pub(crate) mod victims;
 
 use api::{Bytes, CacheSettings, Call, EvictionPolicy, Exemptions, Operation, StringOperation};
 use causality::{Instant, Millis, NodeId};
-use cells::Keyspace;
+use cells::types::key;
+use cells::{Keyspace, ReadCells, TypeError};
 use replica::{Frequencies, Replica, UseRules};
 use sorted::VecMap;
 
@@ -17,6 +18,9 @@ const KEY_SIZE: u64 = 256;
 /// For how long a follower's word that it is full holds, so that a dead one refuses nothing.
 const FULL_MS: u64 = 1_000;
 
+/// For how long after a write without a primary a node goes on evicting for it.
+const STANDING_IN_MS: u64 = 1_000;
+
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
     pub(crate) settings: CacheSettings,
@@ -28,6 +32,7 @@ pub(crate) struct Cache {
     pub(crate) is_full: bool,
     /// Until when each follower counts as full. Those have shards that this node lacks.
     pub(crate) full_followers: VecMap<NodeId, Instant>,
+    stands_in_until: Instant,
 }
 
 /// The reads of clients' keys.
@@ -60,6 +65,19 @@ impl Cache {
         self.rules = UseRules { frequencies, is_reported };
         self.settings = settings;
         self.full_followers.clear();
+    }
+
+    /// Notes that a client's write is for this node to run, although it is not the primary.
+    pub(crate) const fn note_standing_in(&mut self, now: Instant) {
+        self.stands_in_until = now.plus(STANDING_IN_MS);
+    }
+
+    /// Whether the policy lets a key be evicted. The node that has chosen the key may not have seen
+    /// its last write.
+    pub(crate) fn may_evict(&self, cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+        Ok(self.settings.policy.is_some()
+            && key::exists(cells)?
+            && (!self.settings.is_volatile || key::expiry(cells)?.is_some()))
     }
 
     /// Notes a call that has run, with the hash of its key if that exists.
@@ -97,12 +115,22 @@ pub(crate) fn key_count(replica: &Replica) -> u64 {
     replica.key_count() - replica.key_count_of(Keyspace::OWN)
 }
 
-/// The size of the clients' data in a replica.
+/// The size of the clients' data in a replica, without what is known to have expired.
 pub(crate) fn data_size(replica: &Replica) -> u64 {
-    replica.client_bytes() + KEY_SIZE * key_count(replica)
+    (replica.client_bytes() + KEY_SIZE * key_count(replica)).saturating_sub(expired_size(replica))
+}
+
+pub(crate) const fn expired_size(replica: &Replica) -> u64 {
+    let size = replica.expired_size();
+    size.bytes + KEY_SIZE * size.key_count
 }
 
 impl Context {
+    /// Whether this node has lately had writes to run that no primary has ordered.
+    pub(crate) fn stands_in(&self) -> bool {
+        self.now < self.cache.stands_in_until
+    }
+
     /// What is compared with the limit.
     pub(crate) fn data_size(&self) -> u64 {
         self.replicas.values().map(data_size).sum()

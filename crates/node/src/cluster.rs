@@ -24,6 +24,7 @@ pub(crate) mod retired;
 pub(crate) mod roster;
 pub(crate) mod settings;
 pub(crate) mod shard_reports;
+pub(crate) mod superseded;
 pub(crate) mod topology;
 pub(crate) mod transfers;
 pub(crate) mod views;

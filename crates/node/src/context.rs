@@ -19,6 +19,7 @@ use crate::changes::Changes;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::ranks::Ranks;
+use crate::cluster::superseded::Superseded;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
 use crate::config::Config;
@@ -28,6 +29,7 @@ use crate::fallbacks::Fallbacks;
 use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
+use crate::losses::Losses;
 use crate::mutation::Mutation;
 use crate::observations::Observation;
 use crate::order::Order;
@@ -68,6 +70,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) transfers: Transfers,
     pub(crate) ranks: Ranks,
     pub(crate) settling: Settling,
+    /// Whether a majority of some datacenter was out of reach in the last round.
+    pub(crate) is_apart: bool,
     /// The shards with the owners from whose rows they differ, although their clocks are equal.
     pub(crate) diverged: VecSet<(u16, NodeId)>,
     /// This node's, as of the last round.
@@ -83,6 +87,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) handouts: Handouts,
     pub(crate) rewrites: Rewrites,
     pub(crate) ledger: Ledger,
+    pub(crate) losses: Losses,
+    pub(crate) superseded: Superseded,
     /// By shard, the time of its oldest undecided proposal, as of the last comparison of clocks.
     pub(crate) undecided_since: VecMap<u16, Millis>,
     /// The followers that have said that their disks are too low for clients' writes.
@@ -140,10 +146,6 @@ pub struct LeftoverCounts {
     pub removed: u64,
     /// Expired keys that this node has deleted.
     pub expired: u64,
-    /// Expired keys and fields that it has deleted for room before it had heard every datacenter.
-    pub unconfirmed: u64,
-    /// Renewals that it has discarded, because their key or field was deleted before they arrived.
-    pub late_renewals: u64,
     /// Values of documents with dropped edits, which wait until all owners have been found equal.
     pub dropped_edits: u64,
 }

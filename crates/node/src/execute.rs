@@ -29,16 +29,18 @@ use std::hint::cold_path;
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{
-    Bytes, Call, CallError, CallOrder, ChangeKind, Operation, Outcome, StringOperation,
-    UseOperation,
+    Bytes, Call, CallError, CallOrder, ChangeKind, Operation, Outcome, SetCondition,
+    StringOperation, UseOperation,
 };
 use causality::Millis;
+use cells::types::birth::{self, Replaced};
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, OpList, TypeError};
+use cells::{KeyAddress, OpList, ReadCells as _, TypeError};
 use replica::{OpenKey, Reader, Replica};
 use storage::ByShard;
 
+use crate::cache::Cache;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{Fallbacks, ReplicaKind};
@@ -201,7 +203,8 @@ impl<'a> Inputs<'a> {
         if operation.adds_or_removes() {
             key::delete_expired(cells, draft)?;
         }
-        match self {
+        let replaces_expired = !draft.is_empty();
+        let outcome = match self {
             Self::None => run(cells, operation, draft, said, contexts),
             Self::Stream(one, replication) => streams::run(cells, one, *replication, draft, said),
             Self::Bounded(one, mut accounting) => {
@@ -210,7 +213,12 @@ impl<'a> Inputs<'a> {
                 *is_uneven = accounting.is_uneven;
                 outcome
             }
+        };
+        // A write whose condition fails, such as `SET XX`, must not cost a renewal elsewhere.
+        if replaces_expired && said.is_empty() && operation.needs_room() {
+            draft.undo_lone_delete();
         }
+        outcome
     }
 }
 
@@ -246,11 +254,15 @@ fn execute_on_key(
     reader.set_budget(elements_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
-    let outcome = inputs.run(&mut is_uneven, &mut reader, (call, contexts), &mut draft, &mut said);
+    let outcome = if is_refused_eviction(&cx.cache, &call.operation, &mut reader) {
+        Ok(Outcome::Integer(0))
+    } else {
+        inputs.run(&mut is_uneven, &mut reader, (call, contexts), &mut draft, &mut said)
+    };
+    let replaced = replaced_by(&mut reader, call, &draft);
     let written = draft.change_count();
     let ended = if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft) };
-    let read = budget - reader.budget_left().unwrap_or(0);
-    cx.counts.elements += read + written as u64;
+    cx.counts.elements += budget - reader.budget_left().unwrap_or(0) + written as u64;
     cx.counts.written += written as u64;
     check_limits(&reader, &draft, call, elements_max)?;
     let outcome = outcome?;
@@ -268,12 +280,10 @@ fn execute_on_key(
         unearned_event(cx, &call.operation).inspect(|kind| cx.changes.say(key, *kind));
         return Ok((outcome, OpList::new()));
     }
-    if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
-        cold_path();
-        cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.to_vec())));
-    }
+    note_trim(cx, call, &draft);
     let is_rewrite = said.is_empty() && may_rewrite(cx, &call.operation);
     let mut ops = commit(cx, primaries, (shard, kind), (key, open), draft, said)?;
+    note_ended_life(cx, call, replaced.as_ref());
     is_rewrite.then(|| cx.rewrites.note(cx.now, &ops));
     if may_be_emptied {
         // If that fails, the reaper finds them.
@@ -282,6 +292,59 @@ fn execute_on_key(
     note_handouts(cx, shard, call, &outcome, &ops);
     let is_resolved = matches!(call.operation, Operation::String(StringOperation::Resolve { .. }));
     Ok((if is_resolved { next_context(cx, shard, key, &ops, outcome) } else { outcome }, ops))
+}
+
+/// Has the entries that a stream's mark has trimmed removed in the background.
+#[inline]
+fn note_trim(cx: &mut Context, call: &Call<impl Bytes>, draft: &Draft) {
+    if call.operation.on_stream().is_some() && leaves_trimmed(draft) {
+        cold_path();
+        cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.to_vec())));
+    }
+}
+
+/// The key or the policy may have changed since the key was chosen, possibly by another node.
+#[inline]
+fn is_refused_eviction(
+    cache: &Cache,
+    operation: &Operation<impl Bytes>,
+    cells: &mut Reader<'_>,
+) -> bool {
+    let is_refused = matches!(operation, Operation::Evict) && cache.may_evict(cells) != Ok(true);
+    if is_refused {
+        marks::hit!(eviction_refused_by_policy);
+    }
+    is_refused
+}
+
+/// Remembers a key that a write has ended for its TTL, in case a renewal is still on its way.
+#[inline]
+fn note_ended_life(cx: &mut Context, call: &Call<impl Bytes>, replaced: Option<&Replaced>) {
+    if let Some(replaced) = replaced {
+        cx.note_replaced(call.address(), replaced);
+    } else if matches!(call.operation, Operation::Evict) && cx.cache.settings.is_volatile {
+        cx.losses.unconfirmed.insert(call.address());
+    }
+}
+
+/// Returns the expired key or field that a write replaces only because it has expired. `SET` and
+/// `DEL` would have replaced a live one too.
+#[inline]
+fn replaced_by(cells: &mut Reader<'_>, call: &Call<impl Bytes>, draft: &Draft) -> Option<Replaced> {
+    if !cells.expiry_hints().hides || draft.is_empty() {
+        return None;
+    }
+    match &call.operation {
+        Operation::Set { condition: SetCondition::Always, .. } | Operation::Delete => None,
+        Operation::MapIncrement { .. }
+        | Operation::MapIncrementDecimal { .. }
+        | Operation::MapSetAbsent { .. }
+            if cells.has_found_key() =>
+        {
+            birth::replaced_field(cells, draft).ok()?
+        }
+        _ => birth::replaced_key(cells, draft).ok()?,
+    }
 }
 
 /// From how many removals on a clear takes their place. One that spares what a replica has kept
@@ -444,6 +507,7 @@ fn run(
         Operation::MapSet { .. }
         | Operation::MapGet { .. }
         | Operation::MapAll
+        | Operation::MapVersions
         | Operation::MapRemove { .. }
         | Operation::MapCount
         | Operation::MapSetAbsent { .. }
@@ -458,9 +522,7 @@ fn run(
             sketches::run(cells, operation, draft, said)
         }
         Operation::Text(operation) => texts::run(cells, operation, draft, said, contexts),
-        Operation::Json(operation) => {
-            documents::run(cells, operation, draft, said, contexts.config)
-        }
+        Operation::Json(edit) => documents::run(cells, edit, draft, said, contexts.config),
         Operation::Zset(operation) => zsets::run(cells, operation, draft, said),
     }
 }

@@ -22,6 +22,8 @@ pub struct Limits {
     pub reaped_keys_per_turn: usize,
     /// How long after its deadline a key is deleted: a generous bound on clock skew.
     pub reaping_margin_ms: u64,
+    /// How long the reaper waits for an owner that is in reach, and that it needs for no majority.
+    pub reaping_patience_ms: u64,
     /// How long the date is doubted when all nodes come up after their machines were down: the
     /// time that an operator has to correct the clocks before expired data is removed.
     pub date_doubt_ms: u64,
@@ -37,6 +39,7 @@ impl Limits {
         waiting_units_count_max: 4_096,
         reaped_keys_per_turn: 256,
         reaping_margin_ms: 10_000,
+        reaping_patience_ms: 30_000,
         date_doubt_ms: 600_000,
     };
 

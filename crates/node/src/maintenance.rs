@@ -2,6 +2,7 @@
 
 mod accounts;
 mod dropped_edits;
+pub(crate) mod evidence;
 pub(crate) mod expiry;
 mod leftovers;
 mod pruning;
@@ -49,8 +50,7 @@ impl Maintenance {
         self.retiring.retire_actors(cx, &anti_entropy.snapshot_syncs, &mut self.sealing);
         self.walk.remove_leftovers(cx, primaries, anti_entropy);
         // What was put off, and what the walk or the replay of the log has found.
-        let raced = cx.replicas.iter().filter(|(_, replica)| replica.has_races());
-        for shard in raced.map(|(shard, _)| shard).collect::<Vec<_>>() {
+        for shard in Vec::from_iter(cx.replicas.shards()) {
             races::settle_races(cx, shard);
         }
     }

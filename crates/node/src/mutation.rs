@@ -117,6 +117,10 @@ pub enum Mutation {
     TimeStandsStill,
     /// Expired versions are dropped by a clock that is an hour ahead.
     ExpiredEarly,
+    /// The reaper takes the owners that are out of reach for cleared.
+    SilenceIsConsent,
+    /// A replica that is out of causal order removes spent entries.
+    SpentAnywhere,
     /// A snapshot sync is installed after its first page.
     SnapshotSyncEarly,
     /// A snapshot replaces the rows without what was logged here meanwhile.

@@ -7,6 +7,7 @@ use std::fmt;
 use causality::{Incarnation, NodeId};
 
 use crate::cluster::notice::ClusterNotice;
+use crate::event::KeyOf;
 use crate::time::notice::ClockNotice;
 use roles::{RoleChange, RoleNotice};
 
@@ -112,6 +113,11 @@ pub enum Notice {
         /// The later incarnation.
         reported: Incarnation,
     },
+    /// A write of a former home has arrived after a forced move.
+    Superseded {
+        /// Its key; empty if it has come in a snapshot, or has cleared the keyspace.
+        key: KeyOf,
+    },
     /// A notice about this node's place in the cluster.
     Cluster(ClusterNotice),
     /// A notice about clocks.
@@ -157,6 +163,7 @@ impl Notice {
             Self::Damaged { shard, .. } => named("shard_damaged").shard(shard),
             Self::Emptied { shard } => named("shard_emptied").shard(shard),
             Self::SyncFailed { shard, peer, .. } => named("sync_failed").shard(shard).peer(peer),
+            Self::Superseded { .. } => named("write_superseded"),
             Self::LogNotKept { owner } => named("log_not_kept").peer(owner),
             Self::IncarnationRenewed { shard } => named("incarnation_renewed").shard(shard),
             Self::RolledBack { shard, peer, .. } | Self::IncarnationRetired { shard, peer } => {
@@ -181,6 +188,7 @@ impl Notice {
 }
 
 const OLD: &str = "the data here is an old copy";
+const FETCHED: &str = "is being fetched from other replicas";
 const REFETCH: &str =
     "The node starts a new incarnation, and fetches every shard before serving reads from it";
 
@@ -210,12 +218,11 @@ impl fmt::Display for Notice {
                 "starting a new incarnation, because this node's own writes to shard {shard} are \
                  being fetched from other nodes"
             ),
-            Self::Emptied { shard } => {
-                write!(f, "shard {shard} was emptied, and is being fetched from other replicas")
-            }
+            Self::Emptied { shard } => write!(f, "shard {shard} was emptied, and {FETCHED}"),
             Self::SyncFailed { shard, peer: NodeId(peer), why } => {
                 write!(f, "shard {shard} was not fetched from node {peer}; retrying: {why}")
             }
+            Self::Superseded { key } => describe_superseded(f, key),
             Self::LogNotKept { owner } => write!(
                 f,
                 "node {} is down, and the log is larger than `log_size_max` or the free disk \
@@ -255,4 +262,14 @@ impl fmt::Display for Notice {
             Self::Role(notice) => notice.fmt(f),
         }
     }
+}
+
+fn describe_superseded(f: &mut fmt::Formatter<'_>, (keyspace, key): &KeyOf) -> fmt::Result {
+    let name = api::keyspace_name(*keyspace);
+    if key.is_empty() {
+        write!(f, "keys of {name} that cannot be named may have been written")?;
+    } else {
+        write!(f, "the key \"{}\" of {name} was written", key.escape_ascii())?;
+    }
+    f.write_str(" by the former home during a forced move, outside the new order")
 }

@@ -3,10 +3,12 @@
 //! A node records them only after [`Node::record_observations`](crate::Node::record_observations),
 //! and never reads them.
 
-use causality::Millis;
+use causality::{Dot, Millis, NodeId};
 use cells::{KeyAddress, Keyspace};
 
 use crate::context::Context;
+use crate::event::KeyOf;
+use crate::losses::LossKind;
 
 /// One decision of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +29,22 @@ pub enum Observation {
         /// Why the node has removed it.
         cause: RemovalCause,
     },
+    /// The node has dropped a hint, because its owner has acknowledged the replay.
+    HintSettled {
+        /// The owner.
+        owner: NodeId,
+        /// The shard of the operation.
+        shard: u16,
+        /// The operation.
+        dot: Dot,
+    },
+    /// The node has counted a loss.
+    Lost {
+        /// Its kind.
+        kind: LossKind,
+        /// The key; empty if it cannot be named.
+        key: KeyOf,
+    },
 }
 
 /// Why background work has removed something.
@@ -44,22 +62,17 @@ pub enum RemovalCause {
         /// The size of its data, in bytes.
         data_size: u64,
     },
-    /// A counter's entry or floor counts nothing any more.
-    Spent {
-        /// Whether the replica had every operation that precedes those it has.
-        is_ordered: bool,
-    },
 }
 
 /// Why the reaper rules out a renewal that it has not seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReapingGrounds {
-    /// It has the writes of every datacenter up to the deadline.
-    EveryoneHeard,
-    /// The key was written after the datacenters that are away were cut off.
-    WrittenInOutage,
-    /// It does not: the node lacks memory or disk space.
-    NoRoom,
+    /// It has the writes of a majority of each datacenter up to the deadline.
+    MajoritiesHeard,
+    /// The key was born after the owners that are away were cut off.
+    BornInOutage,
+    /// It does not: a disk is low, and the user has set an eviction policy.
+    LowDisk,
 }
 
 impl Context {

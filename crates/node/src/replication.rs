@@ -16,9 +16,10 @@ use wire::{Message, Parts, ShardOps};
 use crate::cluster::levels::{FallbackNode, Owner};
 use crate::context::Context;
 use crate::effect::Write;
-use crate::fallbacks::OpRef;
+use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 use crate::mutation::calls::sent_ops;
+use crate::observations::Observation;
 use hints::replay::{note_held, settle};
 use hints::{Hints, OpRefs};
 use pieces::Pieces;
@@ -125,6 +126,19 @@ impl Replication {
         for op_ref in &acknowledged {
             note_held(cx, owner, *op_ref);
             settle(cx, owner, *op_ref);
+            // An owner gets by a snapshot what the log has dropped.
+            let is_pruned = || {
+                let replica = cx.replicas.get(op_ref.shard);
+                op_ref.kind == ReplicaKind::Owned
+                    && replica.and_then(|it| it.log_position(&cx.store, op_ref.dot)).is_none()
+            };
+            if !is_write && !is_pruned() {
+                cx.observe(|_| Observation::HintSettled {
+                    owner,
+                    shard: op_ref.shard,
+                    dot: op_ref.dot,
+                });
+            }
         }
         self.relays.settled(&self.hints, request);
         let parts = acknowledged.chunk_by(|one, next| one.shard == next.shard);

@@ -21,6 +21,7 @@ use causality::{Actor, Clock, Incarnation, Instant, NodeId};
 use sorted::VecSet;
 use wire::{ControlMessage, Message, MintedIn, Rank, ShardId};
 
+use crate::cluster::clock_sync::sync_time;
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::cluster::transfers::Lack;
 use crate::cluster::views::announce_start;
@@ -31,6 +32,7 @@ use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
 use crate::replication::waiting::WaitingUnits;
+use crate::time::cluster_clock::Trust;
 
 /// How often members that have not answered are asked: a link may drop messages.
 const ASK_EVERY_MS: u64 = 250;
@@ -138,11 +140,15 @@ impl Startup {
         if !cx.is_starting() {
             return false;
         }
+        let is_due = cx.now >= self.next_ask;
+        // Rounds may be far apart, and a sole owner serves as soon as this check ends.
+        if is_due && cx.clock.trust() == Trust::Own {
+            sync_time(cx);
+        }
         let awaited = self.awaited.filter(|peer| self.is_unheard(cx, *peer));
         self.awaited = awaited.or_else(|| self.unheard(cx).next());
         let has_heard_all = self.awaited.is_none();
         let is_answered = has_heard_all && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
-        let is_due = cx.now >= self.next_ask;
         if !(is_answered || is_due && self.asks_left == 0) {
             if is_due {
                 self.next_ask = cx.now.plus(ASK_EVERY_MS);

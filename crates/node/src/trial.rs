@@ -6,10 +6,12 @@
 
 use std::ops::{Deref, DerefMut};
 
-use causality::{Actor, HybridTime, Millis, NodeId};
+use causality::{Actor, HybridTime, Incarnation, Millis, NodeId, Tag};
 use cells::{Keyspace, OwnedOp};
+use codec::Coded as _;
 use replica::Replica;
 use storage::{Overlaid, Overlay, Store};
+use wire::HomeChoice;
 
 use crate::context::Context;
 
@@ -94,6 +96,15 @@ impl DerefMut for Rows<'_> {
             Self::Tried(store) => store,
         }
     }
+}
+
+/// Returns the actor that mints for a keyspace's groups under one choice of its home.
+pub(crate) fn group_actor(keyspace: Keyspace, choice: &HomeChoice) -> Actor {
+    // Two choices that were forced on both sides of a cut may have the same revision.
+    let [low, high, ..] = xxhash_rust::xxh3::xxh3_64(&choice.to_bytes()).to_le_bytes();
+    let revision = u32::try_from(choice.revision % (1 << 24)).expect("it has 24 bits");
+    let actor = Actor::new(NodeId::GROUP, Incarnation(keyspace.0 << 24 | revision));
+    actor.with_tag(Tag(u16::from_le_bytes([low, high])))
 }
 
 /// Whether an actor mints for a group.

@@ -1,6 +1,7 @@
 //! Data derived from the cells. It is local: neither replicated nor part of the digest.
 
 pub(crate) mod conflicts;
+pub(crate) mod expired;
 pub(crate) mod expiry;
 pub(crate) mod field_ends;
 pub(crate) mod gaps;

@@ -101,7 +101,7 @@ impl Replica {
                 return Ok(None);
             }
             // A new collection needs a setting if it may have a namesake.
-            if history == History::Remote && item != Item::String && old.is_none() {
+            if history.has_namesakes() && item != Item::String && old.is_none() {
                 this.load_key(store, opened)?;
                 if opened.metadata.is_empty() {
                     return Ok(None);

@@ -28,7 +28,6 @@ use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
 
 use crate::check::{Removal, since_start};
 use crate::connections::connection::Connection;
-use crate::defects::Finding;
 use crate::workload::Workload;
 use crate::world::World;
 use jobs::Job;
@@ -132,24 +131,13 @@ impl World<'_> {
     }
 
     /// Has the workload that owns a key judge its removal by background work.
-    pub(crate) fn tell_applications_of(&mut self, removal: &Removal<'_>) -> Result<(), Finding> {
+    pub(crate) fn tell_applications_of(&mut self, removal: &Removal<'_>) -> Result<(), String> {
         if removal.keyspace == Workload::Renewals.keyspace() {
             self.with_promises(|promises, world| promises.renewals.check_removal(world, removal))
         } else if removal.keyspace == Workload::Counters.keyspace() {
-            Ok(self.applications.promises.counters.note_removal(removal)?)
+            self.applications.promises.counters.note_removal(removal)
         } else {
             Ok(())
-        }
-    }
-
-    /// Notes whether a process has counted resets that may be undone. The count ends with it.
-    pub(crate) fn note_unchecked_races(&mut self, at: usize) {
-        let machine = &self.machines[at];
-        if self.setup.has(Workload::Counters)
-            && let Some(node) = machine.node()
-        {
-            let count = node.introspect(machine.clock.monotonic(self.now)).unchecked_races;
-            self.applications.promises.counters.has_unchecked_races |= count > 0;
         }
     }
 
@@ -160,7 +148,6 @@ impl World<'_> {
         }
         // A stall that outlasts a primary's tenure deposes it, so progress needs them to end.
         self.network.end_stalls();
-        (0..self.machines.len()).for_each(|at| self.note_unchecked_races(at));
         self.applications.running.clear();
         self.applications.promises.is_over = true;
         self.applications.promises.has_lost_disks = self.data_loss_count > 0;
@@ -271,8 +258,8 @@ impl World<'_> {
         if let (Job::User(UserJob::Login(password)), true) = (job, answer.is("OK")) {
             self.applications.promises.users.keep(password, connection);
         }
-        if let Err(finding) = self.with_promises(|all, world| all.check(world, job, &answer)) {
-            self.report(CHECKER, finding);
+        if let Err(text) = self.with_promises(|all, world| all.check(world, job, &answer)) {
+            self.fail(CHECKER, text);
         }
     }
 }

@@ -7,6 +7,7 @@ mod converged;
 mod durable;
 mod equal;
 mod fallback_actors;
+mod hints;
 mod late;
 mod leases;
 mod ledger;
@@ -68,8 +69,6 @@ pub(crate) enum Observed<'a> {
     Turned { at: usize },
     /// A node's store has failed in a turn, and its process is about to end.
     Failed { at: usize },
-    /// A process is about to end, if there is one.
-    Ending { at: usize },
     /// A follower has made a `Held`, which rests on its log up to a position.
     Holds { at: usize, bytes: &'a [u8], log_end: u64 },
     /// A node sends a message.
@@ -125,7 +124,6 @@ impl Checkers {
             }
             Observed::Turned { at } => self.turned(world, at)?,
             Observed::Failed { at } => self.causal.failed(world, at),
-            Observed::Ending { .. } => {}
             Observed::Holds { at, bytes, log_end } => self.durable.holds(at, bytes, log_end),
             Observed::Sent { at, message, .. } => {
                 world.judge("persist before promise", self.durable.sent(world, at, message))?;

@@ -596,6 +596,7 @@ impl Machine {
             salt_key: Some(usual.node.secret.clone()),
             password_iterations: NonZeroU32::MIN,
             work_divisor,
+            hashing_delay: Duration::from_millis(setup.hashing_ms),
             log_history_size,
             ..usual
         }

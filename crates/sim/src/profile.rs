@@ -306,6 +306,9 @@ fn draw_resources(setup: &mut Setup, features: &Features, rng: &mut Rng) {
     if features.has(Feature::SlowProcessors) {
         resources.event_micros = pick(rng, &[100, 300, 1_000]);
     }
+    if setup.has(Workload::Users) {
+        setup.hashing_ms = pick(rng, &[0, 50, 300]);
+    }
     if features.has(Feature::BusyWan) {
         let bytes_per_ms = pick(rng, &[150, 300]);
         let value_size = bytes_per_ms * Workload::CACHE_EVERY_MS * rng.u64(30..=80) / 100;
@@ -362,6 +365,7 @@ fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         waiting_units_count_max: pick(rng, &[usual.waiting_units_count_max, 3]),
         reaped_keys_per_turn: pick(rng, &[usual.reaped_keys_per_turn, 1]),
         reaping_margin_ms: margin_ms(pick(rng, &[1_000, 2_000])),
+        reaping_patience_ms: pick(rng, &[usual.reaping_patience_ms, 0, 2_000]),
         date_doubt_ms: pick(rng, &[usual.date_doubt_ms, 3_000, 8_000]),
     };
     setup.work_divisor = pick(rng, &[1, 64, 1_000]);

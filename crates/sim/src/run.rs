@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::check;
-use crate::defects::{Defect, Finding};
+use crate::defects::Defect;
 use crate::measures::Measures;
 use crate::operator::Change;
 use crate::plan::Plan;
@@ -127,10 +127,12 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
         world.verdict()?;
     }
     world.collect_status();
-    if setup.resources.memory.is_some_and(|limit| !limit.evicts_any_key()) {
-        world.lift_memory_limit();
-    }
     let converged_after_ms = heal(world)?;
+    if world.processes().any(|node| node.is_out_of_memory()) {
+        // Most of the cache expires meanwhile, and then writes must be taken again.
+        world.run_for(Workload::CACHE_TTL_MS_MAX);
+        heal(world)?;
+    }
     // An eviction in the final reads would make them differ.
     world.lift_memory_limit();
     if setup.has_lasting_fault {
@@ -207,10 +209,5 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
     }
     let left = left.unwrap_or_default();
     let text = format!("{left}, {timeout_ms} ms after the last fault");
-    if world.has_trusted_wrong_date && check::is_only_unordered(world) {
-        // Writes that are stamped hours ahead keep digests from matching until that time.
-        world.report("convergence", Finding { text, defect: Some(Defect::WrongDateTrusted) });
-        return Ok(timeout_ms);
-    }
     Err(world.violation("convergence", text))
 }

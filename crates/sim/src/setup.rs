@@ -85,6 +85,8 @@ pub struct Setup {
     pub verification_period_ms: u64,
     /// Turns do this many times less work than in production.
     pub work_divisor: u64,
+    /// How long the hashing of a password takes.
+    pub hashing_ms: u64,
     /// Whether small limits make the few rows of a run meet what many rows meet.
     pub is_scaled: bool,
     /// The size of the pages of snapshots and logs at the machines that are scaled.
@@ -290,6 +292,11 @@ impl Setup {
         self.faults.contains(&"members")
     }
 
+    /// Whether a running node may find a replica unreadable, empty it, and fetch it again.
+    pub(crate) fn may_empty_replicas(&self) -> bool {
+        self.faults.iter().any(|name| ["unreadable", "misdirect"].contains(name))
+    }
+
     /// The minimum number of owners that have a write acknowledged at a level.
     pub(crate) fn copies(&self, level: Level) -> u32 {
         copies_among(level, self.owner_counts())
@@ -380,6 +387,7 @@ impl Default for Setup {
             limits: Limits::USUAL,
             verification_period_ms: VerificationConfig::default().period_ms,
             work_divisor: 64,
+            hashing_ms: 0,
             is_scaled: true,
             small_page_size: 96,
             window_size: 1 << 16,

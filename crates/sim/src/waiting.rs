@@ -625,3 +625,20 @@ fn a_change_of_members_that_was_answered_survives_a_crash() {
     marks::check!(operator_awaits_checkpoint);
     check(leave_before_a_crash, 2);
 }
+
+#[test]
+fn a_node_whose_flush_hangs_fails_its_health_check() {
+    let setup = few_shards(1);
+    let mut load = Load::start(0, &setup);
+    let client = &mut load.connect(0).connection;
+    let health_after = |load: &mut Load<'_>, span_ms| {
+        load.world.run_for(span_ms);
+        let host = &load.world.machines[0].awake(load.world.now).unwrap().host;
+        let is_listed = host.diagnose().problems.iter().any(|it| it.kind == "disk-hung");
+        (host.is_serving(api::Keyspaces::of(cells::Keyspace(1))), is_listed)
+    };
+    load.world.machines[0].stall(load.world.now.plus(10_000));
+    load.world.send(client, &["SET k v".to_owned()]);
+    let health = [3_000, 4_000, 5_000].map(|span_ms| health_after(&mut load, span_ms));
+    assert_eq!(health, [(true, false), (false, true), (true, false)]);
+}

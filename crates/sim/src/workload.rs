@@ -36,6 +36,8 @@ impl Workload {
 
     /// The mean time between two writes of [`Self::Cache`].
     pub(crate) const CACHE_EVERY_MS: u64 = 80;
+    /// The longest TTL of its short-lived keys.
+    pub(crate) const CACHE_TTL_MS_MAX: u64 = 3_000;
 
     /// The database of the keys of which something is promised. `Applications` and `Connections`
     /// share databases 0 to 2, and so never meet. The demands of a lasting fault use 8 and 9.

@@ -102,8 +102,10 @@ pub(crate) struct World<'a> {
     pub(crate) wan_bytes_per_ms: Option<u64>,
     /// The limit that processes run with.
     pub(crate) memory_limit: Option<MemoryLimit>,
-    /// Whether a node has acted on a date that was wrong since its boot.
-    pub(crate) has_trusted_wrong_date: bool,
+    /// Whether a primary has gone by a date that was behind, as the earlier of two clocks may be.
+    pub(crate) has_had_slow_date: bool,
+    /// The keys for which a node has counted a delete that may be undone.
+    pub(crate) unchecked_deletes: BTreeSet<(cells::Keyspace, Vec<u8>)>,
     /// When the faults so far will all have ended.
     pub(crate) faults_end: Millis,
     /// The nodes that have lost data.
@@ -152,7 +154,8 @@ impl<'a> World<'a> {
             defects: BTreeMap::new(),
             wan_bytes_per_ms: setup.resources.wan_bytes_per_ms,
             memory_limit: setup.resources.memory,
-            has_trusted_wrong_date: false,
+            has_had_slow_date: false,
+            unchecked_deletes: BTreeSet::new(),
             faults_end: START,
             with_data_loss: BTreeSet::new(),
             data_loss_count: 0,
@@ -294,7 +297,6 @@ impl<'a> World<'a> {
     /// Ends a machine's process; the fault that keeps it down restarts it.
     pub(crate) fn crash(&mut self, at: usize, crash: Crash) {
         let was_up = self.machines[at].is_up();
-        self.observe(Observed::Ending { at });
         self.machines[at].crash(crash);
         if crash != Crash::Process {
             self.machines[at].boot(self.now);
@@ -311,7 +313,6 @@ impl<'a> World<'a> {
     /// Ends a process that was asked to stop, and has answered its clients.
     fn close(&mut self, at: usize) {
         marks::hit!(stopped_gracefully);
-        self.observe(Observed::Ending { at });
         if let Err(text) = self.machines[at].close() {
             self.fail(STARTUP, format!("n{} does not close its store: {text}", at + 1));
         }
@@ -510,6 +511,15 @@ impl<'a> World<'a> {
                     let key = String::from_utf8_lossy(&key);
                     self.log(at, || format!("removes {key}: {cause:?}"));
                     self.judge_removal(&check::Removal { at, keyspace, key: &key, cause });
+                }
+                Observation::HintSettled { owner, shard, dot } => {
+                    self.judge_settled_hint(at, owner, shard, dot);
+                }
+                Observation::Lost { kind, key } => {
+                    self.log(at, || format!("counts {kind:?}: {}", key.1.escape_ascii()));
+                    if kind == node::LossKind::UncheckedDelete {
+                        self.unchecked_deletes.insert(key);
+                    }
                 }
             }
         }

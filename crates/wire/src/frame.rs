@@ -272,7 +272,7 @@ mod tests {
         let supported = ProtocolRange::SUPPORTED;
         let version = WireError::Version { found: ProtocolVersion(9), supported };
         check(&[50, 0, 0, 0, 9, Kind::Gossip as u8], version);
-        assert_eq!(version.to_string(), "a frame of protocol version 9: this node speaks 2 to 2");
+        assert_eq!(version.to_string(), "a frame of protocol version 9: this node speaks 3 to 3");
         // A browser or a Redis client that connects to the peer port.
         check(b"GET / HTTP", WireError::Length { found: 0x2054_4547, max: 100 });
     }

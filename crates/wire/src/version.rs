@@ -32,15 +32,22 @@ pub struct VersionError {
 
 impl ProtocolVersion {
     /// The version of this release.
-    pub const CURRENT: Self = Self(2);
+    pub const CURRENT: Self = Self(3);
 
     /// The oldest version from which a cluster can be upgraded while it serves.
-    const OLDEST: Self = Self(2);
+    const OLDEST: Self = Self(3);
+
+    /// The version of release 0.2, the first whose files later releases read.
+    const OF_0_2: Self = Self(2);
 }
 
 impl VersionError {
     fn advice(self) -> &'static str {
-        if self.ours.newest.min(self.theirs.newest) < ProtocolVersion::OLDEST {
+        let older = self.ours.newest.min(self.theirs.newest);
+        if older == ProtocolVersion::OF_0_2 {
+            "release 0.2 has no rolling upgrade; stop all nodes, and then start them all with the \
+             new release on the same data directories"
+        } else if older < ProtocolVersion::OLDEST {
             "the older release cannot be upgraded; move its data to a new cluster with \
              `starling export` of the old build and `starling import` of the new one"
         } else {
@@ -131,7 +138,8 @@ mod tests {
         check(1, 1, Some(1));
         check(1, 2, None);
         check(2, 2, Some(2));
-        check(2, 3, Some(2));
+        check(2, 3, None);
+        check(3, 4, Some(3));
         check(6, 7, Some(6));
         check(1, 3, None);
         check(5, 7, None);
@@ -146,6 +154,16 @@ mod tests {
         assert!(refusal.contains("4 to 5"), "{refusal}");
         assert!(refusal.contains("6 to 7"), "{refusal}");
         assert!(refusal.ends_with("upgrade one minor release at a time"), "{refusal}");
+    }
+
+    #[test]
+    fn a_node_of_release_0_2_is_told_to_stop_all_nodes() {
+        let theirs = ProtocolRange::of_release(ProtocolVersion::OF_0_2);
+        let refusal = ProtocolRange::SUPPORTED.agree(theirs).unwrap_err().to_string();
+        assert!(
+            refusal.contains("release 0.2 has no rolling upgrade; stop all nodes"),
+            "{refusal}"
+        );
     }
 
     #[test]

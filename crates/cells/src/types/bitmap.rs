@@ -16,6 +16,7 @@ use std::ops::Range;
 
 use causality::Dots;
 
+use super::birth::Birth;
 use super::key::{self, Kind};
 use super::{Draft, TypeError, patches, string};
 use crate::{Family, ReadCells, ReadControl};
@@ -239,7 +240,7 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         } else if key::exists(cells)? {
             let expiry = key::expiry(cells)?;
             key::delete(cells, draft)?;
-            draft.keep_deadline(expiry);
+            draft.keep_life(Birth::of_converted_key(cells)?, expiry);
             if let Some(origin) = patches::shown_origin(cells)? {
                 patches::inherit(origin, draft);
             }

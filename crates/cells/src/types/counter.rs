@@ -35,7 +35,7 @@ use crate::{Cell, Family, Version};
 use amounts::Amounts;
 
 pub use integer::{begin, grow};
-pub use races::{Increment, Observed, has_spent, hide_spent, settle};
+pub use races::{Increment, Observed, floors, has_spent, hide_spent, sweep};
 
 /// The first bytes of payloads.
 const ENTRY: u8 = 4;

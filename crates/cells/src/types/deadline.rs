@@ -5,8 +5,8 @@
 //! settings. Those of a string or a field are in its cell, those of a collection in a cell of their
 //! own.
 //!
-//! - A value ends with the latest setting that has seen it, or else with its stamp. A key that has
-//!   only values ends with the winner.
+//! - A value ends with the latest setting that names its [birth](super::birth), or else with its
+//!   stamp. A key that has only values ends with the winner.
 //! - Otherwise the *stated* deadline is the latest of the settings and values. An element or an
 //!   increment is *late* if nothing is stated, or if it was made after that and no setting has seen
 //!   it. The key ends with the latest of the stated deadline and the stamps of late writes.
@@ -15,20 +15,21 @@
 //! until it is deleted like anything else. Decision 0077.
 //!
 //! ```text
-//! setting: 6 | count varint | count x (time 8 B | checksum 4 B) of values | [clock]
+//! setting: 6 | count varint | count x birth 12 B | [clock]
 //! ```
 //!
 //! The deadline of a setting, and the key's stamp, are the version's expiry. A field has a stamp of
 //! its own too: its payload's first byte is then 8 higher, and is followed by 8 B, big-endian.
 
 use causality::format::{put_clock, read_clock};
-use causality::{Clock, Dots, Millis, SKEW_BOUND_MS};
+use causality::{Clock, Dots, HybridTime, Millis, SKEW_BOUND_MS};
 use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::birth::Birth;
 use super::counter::{self, Increment};
-use super::{Draft, TypeError, key};
+use super::{Draft, History, TypeError, key};
 use crate::{Cell, Change, Family, ReadCells, ReadControl, Version};
 
 /// The deadline of what does not expire.
@@ -80,8 +81,8 @@ pub(super) type Name = [u8; 12];
 #[derive(Debug, Default)]
 struct Stated {
     latest: Option<Millis>,
-    /// The values that settings have seen, each with that setting's deadline.
-    values: SmallVec<(Name, Millis), 2>,
+    /// The births that settings name, each with that setting's deadline.
+    births: SmallVec<(Birth, Millis), 2>,
     /// Writes that settings have seen, although their timestamps are after the deadline.
     ahead: Clock,
 }
@@ -112,17 +113,18 @@ impl Stated {
             let at = setting.expiry.unwrap_or(NEVER);
             self.latest = self.latest.max(Some(at));
             // A malformed one has seen nothing.
-            let _ = self.add_seen(&setting.payload[1..], at);
+            let _ = self.add_seen(setting.payload, at);
         }
     }
 
-    fn add_seen(&mut self, bytes: &[u8], at: Millis) -> Result<(), DecodeError> {
-        let mut reader = Reader::new(bytes);
-        for _ in 0..reader.varint()? {
-            self.values.push((reader.array()?, at));
+    fn add_seen(&mut self, payload: &[u8], at: Millis) -> Result<(), DecodeError> {
+        let (names, clock) = split_setting(payload)?;
+        self.births.extend(names.iter().map(|name| (Birth(*name), at)));
+        if names.is_empty() {
+            self.births.push((Birth::ANCIENT, at));
         }
-        if !reader.is_empty() {
-            self.ahead.union(&read_clock(&mut reader)?);
+        if !clock.is_empty() {
+            self.ahead.union(&read_clock(&mut Reader::new(clock))?);
         }
         Ok(())
     }
@@ -131,9 +133,9 @@ impl Stated {
     fn add_values(&mut self, family: Family, cell: &Cell<'_>) -> Option<Millis> {
         let mut winner = None;
         for value in cell.live.iter().filter(|version| counter::is_written(version.payload)) {
-            let name = name_of(value);
-            let given = self.values.iter().filter(|(seen, _)| *seen == name).map(|(_, at)| *at);
-            let at = given.max().unwrap_or_else(|| own_stamp(family, value));
+            let birth = Birth::of_value(value);
+            let given = self.births.iter().filter(|(named, _)| named.is_same_life(birth));
+            let at = given.map(|(_, at)| *at).max().unwrap_or_else(|| own_stamp(family, value));
             self.latest = self.latest.max(Some(at));
             winner = winner.max(Some((value.rank(), at)));
         }
@@ -197,7 +199,7 @@ fn is_decided_by(value: &Version<'_>, setting: &Version<'_>) -> bool {
         return value.time.millis() < setting.expiry.unwrap_or(NEVER);
     }
     counter::is_written(value.payload)
-        && matches!(setting.payload, [_, 1, name @ ..] if *name == name_of(value))
+        && matches!(setting.payload, [_, 1, name @ ..] if *name == Birth::of_value(value).0)
 }
 
 #[inline(never)]
@@ -353,14 +355,32 @@ pub(super) fn state(
 ) -> Result<(), TypeError> {
     let families = cells.families();
     let ahead = seen_ahead(cells, at);
+    let history = draft.history();
+    let mut birth = draft.kept_birth();
+    if birth.is_none() && history == History::Apart && (draft.is_deleted() || !key::exists(cells)?)
+    {
+        birth = Some(Birth::nameless(HybridTime::at(cells.now())));
+    }
     let is_kept = |family| !draft.is_deleted() && families.may_have(family);
+    let mut of_collection = Dots::new();
+    if is_kept(Family::KeyExpiry) {
+        cells.read(SETTINGS, |cell| {
+            of_collection = cell.dots();
+            if is_collection {
+                birth = birth.or_else(|| Birth::of_settings(cell));
+            }
+        })?;
+    }
     let of_string = if is_kept(Family::Register) {
-        cells.read(REGISTER, |cell| setting(REGISTER, cell, at, &ahead))?
+        cells.read(REGISTER, |cell| {
+            if !is_collection {
+                birth = birth.or_else(|| Birth::of_counter(cell, history));
+            }
+            setting(REGISTER, cell, birth, at, &ahead)
+        })?
     } else {
-        setting(REGISTER, &Cell::default(), at, &ahead)
+        setting(REGISTER, &Cell::default(), birth, at, &ahead)
     };
-    let of_collection =
-        if is_kept(Family::KeyExpiry) { cells.live_dots(SETTINGS)? } else { Dots::new() };
     let (stated, (column, removed)) = if is_collection {
         let Change { mut column, removed, insert } = of_string;
         column.copy_from_slice(SETTINGS);
@@ -381,9 +401,23 @@ pub(super) fn field_setting(
     cells: &mut impl ReadCells,
     column: &[u8],
     at: Millis,
+    history: History,
 ) -> Result<Change, TypeError> {
     let ahead = seen_ahead(cells, at);
-    cells.read(column, |cell| setting(column, cell, at, &ahead))
+    cells.read(column, |cell| setting(column, cell, Birth::of_counter(cell, history), at, &ahead))
+}
+
+/// Returns the payload of a setting that applies to one birth.
+pub(super) fn setting_for(birth: Birth) -> Vec<u8> {
+    [&[SETTING, 1][..], &birth.0].concat()
+}
+
+/// Splits the payload of a setting into its births and its clock.
+pub(super) fn split_setting(payload: &[u8]) -> Result<(&[Name], &[u8]), DecodeError> {
+    let mut reader = Reader::new(&payload[1..]);
+    let count = reader.count("births", payload.len())?;
+    let (names, _) = reader.take(count * size_of::<Name>())?.as_chunks();
+    Ok((names, reader.rest()))
 }
 
 /// The writes that would seem late for a deadline although they are here, as after a clock was
@@ -392,13 +426,23 @@ fn seen_ahead(cells: &impl ReadCells, at: Millis) -> Clock {
     finite(at).map(|at| cells.written_since(at.plus(AHEAD_MS))).unwrap_or_default()
 }
 
-fn setting(column: &[u8], cell: &Cell<'_>, at: Millis, ahead: &Clock) -> Change {
+/// `nameless` is the birth of the counter or the collection.
+fn setting(
+    column: &[u8],
+    cell: &Cell<'_>,
+    nameless: Option<Birth>,
+    at: Millis,
+    ahead: &Clock,
+) -> Change {
+    let nameless = nameless.filter(|birth| *birth != Birth::ANCIENT);
     let values = || cell.live.iter().filter(|version| counter::is_written(version.payload));
-    let count = values().count();
+    let count = values().count() + usize::from(nameless.is_some());
     let mut payload = Vec::with_capacity(2 + count * size_of::<Name>());
     payload.push(SETTING);
     put_varint(&mut payload, count as u64);
-    values().for_each(|value| payload.extend_from_slice(&name_of(value)));
+    for birth in values().map(Birth::of_value).chain(nameless) {
+        payload.extend_from_slice(&birth.0);
+    }
     if !ahead.is_empty() {
         put_clock(&mut payload, ahead);
     }

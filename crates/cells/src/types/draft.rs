@@ -7,6 +7,7 @@
 use causality::{Actor, Clock, Dot, Dots, Millis};
 use codec::Slices;
 
+use super::birth::Birth;
 use super::counter::SharedWriter;
 use super::key::part_of;
 use crate::{Change, Family, ReadCells, ReadControl, TypeError};
@@ -32,8 +33,9 @@ pub struct Draft {
     changes: Vec<Change>,
     /// Set if it writes a collection anew.
     packed: Option<Vec<Packed>>,
-    /// The deadline that the key keeps, although it is deleted and written anew.
+    /// The deadline and the birth that the key keeps, although it is deleted and written anew.
     kept_deadline: Option<Millis>,
+    kept_birth: Option<Birth>,
     /// The changes begin by deleting the key.
     is_deleted: bool,
 }
@@ -51,12 +53,23 @@ pub struct Packed {
 /// Whether another node may have changed or removed the visible data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
+    /// As `Remote`, and a majority of some datacenter is out of reach now. So a new key records its
+    /// [birth](super::birth), and need not be kept for that datacenter once it has expired.
+    Apart,
     /// As `Shared`, and another datacenter may create the same key without knowing of this one.
     Remote,
     /// Others may have, and their changes may still arrive.
     Shared,
     /// No other node ever had the key.
     Own,
+}
+
+impl History {
+    /// Whether another node may create the same key without knowing of this one.
+    #[must_use]
+    pub const fn has_namesakes(self) -> bool {
+        matches!(self, Self::Apart | Self::Remote)
+    }
 }
 
 /// Whether the key is cleared before the changes.
@@ -92,6 +105,7 @@ impl Draft {
             changes: Vec::new(),
             packed: None,
             kept_deadline: None,
+            kept_birth: None,
             is_deleted: false,
         }
     }
@@ -150,6 +164,14 @@ impl Draft {
         self.clear(Scope::WholeKey);
     }
 
+    /// Takes back the delete of the key, unless something has been written since. The draft is then
+    /// empty, and must stay so.
+    pub fn undo_lone_delete(&mut self) {
+        if self.is_deleted && self.changes.iter().all(|change| change.insert.is_none()) {
+            *self = Self::new(self.next);
+        }
+    }
+
     /// Records that the key is deleted, so that what the draft writes next makes a new key.
     pub(crate) const fn note_deleted(&mut self) {
         self.is_deleted = true;
@@ -159,9 +181,14 @@ impl Draft {
         self.is_deleted
     }
 
-    /// Gives the key that the draft writes anew the deadline of the one that it has deleted.
-    pub(crate) const fn keep_deadline(&mut self, deadline: Option<Millis>) {
+    /// Gives the key that the draft writes anew the life of the one that it has deleted.
+    pub(crate) const fn keep_life(&mut self, birth: Birth, deadline: Option<Millis>) {
+        self.kept_birth = Some(birth);
         self.kept_deadline = deadline;
+    }
+
+    pub(crate) const fn kept_birth(&self) -> Option<Birth> {
+        self.kept_birth
     }
 
     pub(crate) const fn kept_deadline(&self) -> Option<Millis> {

@@ -7,9 +7,8 @@
 use causality::{HybridTime, Millis};
 use smallvec::SmallVec;
 
-use super::counter::Increment;
 use super::deadline::{self, NEVER};
-use super::{Draft, History, TypeError, bounded, register};
+use super::{Draft, TypeError, birth, bounded, register};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 pub use super::kind::Kind;
@@ -232,7 +231,7 @@ pub fn finish(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
 }
 
 fn stamp(cells: &mut impl ReadCells, family: Family, draft: &mut Draft) -> Result<(), TypeError> {
-    let has_namesakes = draft.history() == History::Remote;
+    let has_namesakes = draft.history().has_namesakes();
     let (at, must_state) = if draft.is_deleted() || has_namesakes && !exists(cells)? {
         // Without a setting, the expiry of a namesake in another datacenter would end it.
         let kept = draft.kept_deadline();
@@ -258,8 +257,8 @@ fn stamp(cells: &mut impl ReadCells, family: Family, draft: &mut Draft) -> Resul
 pub struct ReapLimits {
     /// What had expired by this time may be deleted.
     pub until: Millis,
-    /// If there is one: only what was written entirely after this time.
-    pub written_after: Option<Millis>,
+    /// If there is one: only what was [born](birth) after this time.
+    pub born_after: Option<Millis>,
     /// No datacenter is missed, so a deadline that a race has left to stamps can be stated.
     pub may_state: bool,
 }
@@ -269,8 +268,8 @@ pub struct ReapLimits {
 pub enum Reaped {
     /// It has deleted the key, which had this deadline.
     Key(deadline::Deadline),
-    /// It has deleted a setting whose key or field was deleted concurrently.
-    LateRenewal,
+    /// It has deleted a field.
+    Field,
     /// Anything less.
     Less,
 }
@@ -286,7 +285,7 @@ pub fn reap(
     limits: ReapLimits,
     draft: &mut Draft,
 ) -> Result<Reaped, TypeError> {
-    let ReapLimits { until, written_after, may_state } = limits;
+    let ReapLimits { until, born_after, may_state } = limits;
     let found = deadline::of_stored(stored, until, NEVER)?;
     let is_due = match found {
         Some(found) => found.at <= until,
@@ -294,25 +293,27 @@ pub fn reap(
         None => stored.read(column, |cell| cell.newest().millis() <= until)?,
     };
     if is_due {
-        if !is_written_after(stored, &[], written_after)? {
+        if let Some(time) = born_after
+            && !birth::is_key_born_after(stored, time)?
+        {
             return Ok(Reaped::Less);
         }
         remove_all(stored, draft)?;
-        return Ok(found.map_or(Reaped::LateRenewal, Reaped::Key));
+        return Ok(found.map_or(Reaped::Less, Reaped::Key));
     }
     let family = Family::of_column(column);
     let mut reaped = Reaped::Less;
-    if family == Some(Family::MapField) {
-        let listed = stored.read(column, |cell| deadline::listed(family, cell))?;
-        if listed.is_some_and(|at| at <= until) && is_written_after(stored, column, written_after)?
-        {
-            if stored.read(column, |cell| deadline::of_cell(Family::MapField, cell).is_none())? {
-                reaped = Reaped::LateRenewal;
-            } else if is_absent_or_kind(stored, Kind::Map) && stored.count(Family::MapField)? == 1 {
-                return remove_all(stored, draft).map(|()| Reaped::Less);
+    if family == Some(Family::MapField)
+        && stored.read(column, |cell| deadline::listed(family, cell))?.is_some_and(|at| at <= until)
+        && born_after.map_or(Ok(true), |time| birth::is_field_born_after(stored, column, time))?
+    {
+        if stored.read(column, |cell| deadline::of_cell(Family::MapField, cell).is_some())? {
+            reaped = Reaped::Field;
+            if is_absent_or_kind(stored, Kind::Map) && stored.count(Family::MapField)? == 1 {
+                return remove_all(stored, draft).map(|()| reaped);
             }
-            draft.delete(stored, column.to_vec())?;
         }
+        draft.delete(stored, column.to_vec())?;
     }
     if let Some(found) = found.filter(|found| !found.is_listed && (may_state || !draft.is_empty()))
     {
@@ -320,26 +321,6 @@ pub fn reap(
         deadline::state(stored, found.at, is_collection, draft)?;
     }
     Ok(reaped)
-}
-
-/// Whether the cells with a prefix hold nothing from before a time.
-fn is_written_after(
-    stored: &mut impl ReadCells,
-    prefix: &[u8],
-    time: Option<Millis>,
-) -> Result<bool, TypeError> {
-    let Some(time) = time else { return Ok(true) };
-    let mut is_new = true;
-    let mut births = Vec::new();
-    stored.scan_prefix(prefix, |rest, cell| {
-        is_new = cell.live.iter().all(|version| version.time.millis() > time);
-        let family = Family::of_column(if prefix.is_empty() { rest } else { prefix });
-        let counted = cell.live.iter().filter(|_| family.is_some_and(Family::has_counters));
-        births.extend(counted.filter_map(|it| Some(Increment::of_payload(it.payload)?.birth)));
-        Ok(if is_new { ReadControl::Continue } else { ReadControl::Stop })
-    })?;
-    // An entry is as old as its first increment.
-    Ok(is_new && !births.into_iter().any(|birth| stored.is_stable(birth)))
 }
 
 /// The family of the element or increment that a change writes.

@@ -16,7 +16,7 @@ use causality::format::COUNTER_MAX;
 use causality::{Actor, Dot, Dots};
 use codec::{DecodeError, Reader, put_varint};
 
-use super::{Draft, TypeError};
+use super::{Draft, TypeError, register};
 use crate::{Cell, Change, Family, ReadCells};
 
 /// The first byte of a value that has logins.
@@ -28,13 +28,13 @@ const REGISTER: &[u8] = &[Family::Register as u8];
 #[must_use]
 #[inline]
 pub const fn has_logins(payload: &[u8]) -> bool {
-    matches!(payload, [WITH_LOGINS, ..])
+    matches!(register::without_birth(payload), [WITH_LOGINS, ..])
 }
 
 /// Returns the logins of a string's payload; none if it is malformed.
 #[must_use]
 pub fn of_payload(payload: &[u8]) -> Dots {
-    let rest = payload.strip_prefix(&[WITH_LOGINS]);
+    let rest = register::without_birth(payload).strip_prefix(&[WITH_LOGINS]);
     rest.and_then(|rest| split(rest).ok()).map(|(logins, _)| logins).unwrap_or_default()
 }
 

@@ -62,6 +62,23 @@ pub fn set_until(
     write(cells, field, value, expiry, draft).map(drop)
 }
 
+/// Writes a field, and keeps its TTL and birth.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn set_keeping_ttl(
+    cells: &mut impl ReadCells,
+    field: &[u8],
+    value: &[u8],
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    let subkey = name_subkey(field);
+    delete_expired(cells, &subkey, draft)?;
+    let old = address(&subkey).read(cells)?;
+    address(&subkey).replace(&old, value, draft);
+    Ok(())
+}
+
 fn write(
     cells: &mut impl ReadCells,
     field: &[u8],
@@ -114,7 +131,8 @@ pub fn expire(
         return remove(cells, field, draft).map(drop);
     }
     let column = address(&name_subkey(field)).column();
-    draft.push(deadline::field_setting(cells, &column, expiry.unwrap_or(deadline::NEVER))?);
+    let at = expiry.unwrap_or(deadline::NEVER);
+    draft.push(deadline::field_setting(cells, &column, at, draft.history())?);
     Ok(())
 }
 

@@ -6,8 +6,9 @@
 
 use causality::{Dots, Millis};
 
-use super::counter::Tally;
-use super::{Draft, Fixed, TypeError, deadline, float, logins, register};
+use super::birth::Birth;
+use super::counter::{self, Tally};
+use super::{Draft, Fixed, History, TypeError, deadline, float, logins, register};
 use crate::{Cell, Change, Family, ReadCells};
 
 /// The address of a register and its counter within a key.
@@ -20,7 +21,8 @@ pub(crate) struct ValueAddress<'a> {
 /// A register and its counter, as read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Number {
-    /// All versions of the cell.
+    /// The versions that a write supersedes. An edit leaves the settings standing: without them, a
+    /// concurrent shorter deadline would win.
     pub(crate) dots: Dots,
     pub(crate) written: Option<Vec<u8>>,
     /// The deadline of the string or the field.
@@ -30,6 +32,17 @@ pub(crate) struct Number {
     pub(crate) logins: Dots,
     /// States a field's deadline, if a race has left it to stamps.
     setting: Option<Box<Change>>,
+    /// What a write continues; `None` if it starts a new life.
+    pub(crate) life: Option<Life>,
+}
+
+/// The life of a string or a field that exists.
+#[derive(Clone, Debug)]
+pub(crate) struct Life {
+    pub(crate) birth: Birth,
+    /// If the deadline rests on versions that an edit removes, the edit states the deadline in
+    /// place of these settings.
+    pub(crate) restated: Option<Dots>,
 }
 
 impl ValueAddress<'_> {
@@ -39,27 +52,39 @@ impl ValueAddress<'_> {
             return Ok(Number::default());
         }
         let mut own = None;
+        let mut settings = Dots::new();
+        let mut has_entry = false;
+        let mut birth = None;
         let mut number = cells.read_in(self.family, self.subkey, |cell| {
             let written = register::winner(cell)?.map(|winner| winner.value.to_vec());
             own = self.is_field().then(|| deadline::of_cell(self.family, cell)).flatten();
-            let (dots, tally) = (cell.dots(), Tally::of(cell)?);
+            let mut dots = Dots::new();
+            for version in &cell.live {
+                let list =
+                    if deadline::is_setting(version.payload) { &mut settings } else { &mut dots };
+                list.push(version.dot);
+            }
+            has_entry = counter::has_entry(cell);
+            birth = (!dots.is_empty()).then(|| Birth::of_cell(cell));
             Ok::<_, TypeError>(Number {
                 dots,
                 written,
-                tally,
+                tally: Tally::of(cell)?,
                 logins: logins::of_cell(cell),
                 ..Number::default()
             })
         })??;
-        if let Some(own) = own {
-            number.expiry = own.finite();
-            if !own.is_stated {
-                let setting = deadline::field_setting(cells, &self.column(), own.at)?;
-                number.setting = Some(Box::new(setting));
-            }
-        } else if !self.is_field() && !number.dots.is_empty() {
-            number.expiry = deadline::of_key(cells)?.finite();
+        let Some(birth) = birth else { return Ok(number) };
+        let found = if self.is_field() { own } else { Some(deadline::of_key(cells)?) };
+        let Some(found) = found else { return Ok(number) };
+        number.expiry = found.finite();
+        if self.is_field() && !found.is_stated {
+            let setting =
+                deadline::field_setting(cells, &self.column(), found.at, History::Shared)?;
+            number.setting = Some(Box::new(setting));
         }
+        let must_restate = !found.is_stated || has_entry && !settings.is_empty();
+        number.life = Some(Life { birth, restated: must_restate.then_some(settings) });
         Ok(number)
     }
 
@@ -123,16 +148,35 @@ impl ValueAddress<'_> {
 
     /// Writes a value in place of all that was read, with the deadline of `number`.
     pub(crate) fn replace(self, number: &Number, value: &[u8], draft: &mut Draft) {
-        if !self.is_field() && (draft.deletes_win() || !number.logins.is_empty()) {
-            let payload = logins::payload(number.logins.clone(), value, draft);
-            return draft.insert(self.column(), number.dots.clone(), payload, number.expiry);
+        let has_logins = !self.is_field() && (draft.deletes_win() || !number.logins.is_empty());
+        let payload = if has_logins {
+            logins::payload(number.logins.clone(), value, draft)
+        } else {
+            register::write_payload(value)
+        };
+        self.write(number, payload, draft);
+    }
+
+    /// The same, given the value's payload.
+    pub(crate) fn write(self, number: &Number, mut payload: Vec<u8>, draft: &mut Draft) {
+        let has_logins = logins::has_logins(&payload);
+        if let Some(life) = &number.life {
+            register::carry_birth(&mut payload, life.birth);
         }
-        let mut payload = register::write_payload(value);
         if self.is_field() {
             deadline::stamp_field(&mut payload, number.expiry);
         }
         let expiry = number.expiry.filter(|_| !self.is_field());
-        draft.write(self.column(), number.dots.clone(), payload, expiry);
+        if has_logins {
+            // The change before it may be its login, which must keep a dot of its own.
+            draft.insert(self.column(), number.dots.clone(), payload, expiry);
+        } else {
+            draft.write(self.column(), number.dots.clone(), payload, expiry);
+        }
+        if let Some(Life { birth, restated: Some(settings) }) = &number.life {
+            let setting = deadline::setting_for(*birth);
+            draft.insert(self.column(), settings.clone(), setting, number.expiry);
+        }
     }
 
     fn add_float(

@@ -199,7 +199,7 @@ pub fn has_any(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
 
 /// Returns the origin of a value; `None` if it cannot have patches.
 pub(super) fn origin_of(value: &Version<'_>) -> Option<Name> {
-    match value.payload {
+    match register::without_birth(value.payload) {
         [register::WRITE, rest @ ..] => {
             (rest.len() >= PATCHED_SIZE_MIN).then(|| deadline::name_of(value))
         }

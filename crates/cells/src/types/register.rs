@@ -7,6 +7,7 @@
 //! ```text
 //! payload: 0 | value
 //!          2 | origin 12 B | value, into which patches have been folded
+//!          3 | birth 12 B | any other payload of a value, which has kept the TTL of an earlier one
 //! ```
 //!
 //! A string may also have [`logins`].
@@ -14,6 +15,8 @@
 use causality::{Dot, HybridTime};
 use smallvec::SmallVec;
 
+use super::birth::Birth;
+use super::deadline::Name;
 use super::logins::{self, WITH_LOGINS};
 use super::{TypeError, counter, deadline};
 use crate::{Cell, Family, Version};
@@ -26,6 +29,7 @@ pub(super) const VALUE_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
 pub(super) const WRITE: u8 = 0;
 pub(super) const WITH_ORIGIN: u8 = 2;
+const EDITED: u8 = 3;
 
 /// One live value of a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,12 +86,47 @@ pub fn winner<'a>(cell: &Cell<'a>) -> Result<Option<Sibling<'a>>, TypeError> {
 /// Returns the value of a version; `None` if it has none, or is malformed.
 #[inline]
 pub(crate) fn value_of<'a>(version: &Version<'a>) -> Option<&'a [u8]> {
-    let (tag, value) = deadline::without_stamp(version.payload).ok()?;
+    match deadline::without_stamp(version.payload).ok()? {
+        (WRITE, value) => Some(value),
+        (EDITED, rest) => {
+            let (tag, rest) = rest.get(size_of::<Name>()..)?.split_first()?;
+            value_after(*tag, rest)
+        }
+        (tag, rest) => value_after(tag, rest),
+    }
+}
+
+fn value_after(tag: u8, rest: &[u8]) -> Option<&[u8]> {
     match tag {
-        WRITE => Some(value),
-        WITH_ORIGIN => value.get(size_of::<deadline::Name>()..),
-        WITH_LOGINS => Some(logins::split(value).ok()?.1),
+        WRITE => Some(rest),
+        WITH_ORIGIN => rest.get(size_of::<Name>()..),
+        WITH_LOGINS => Some(logins::split(rest).ok()?.1),
         _ => None,
+    }
+}
+
+/// Makes a payload that of an edited value.
+pub(super) fn carry_birth(payload: &mut Vec<u8>, birth: Birth) {
+    payload.splice(..0, [EDITED].into_iter().chain(birth.0));
+}
+
+/// Returns the birth in the payload of an edited string or field.
+#[inline]
+pub(super) fn carried_birth(payload: &[u8]) -> Option<Name> {
+    match deadline::without_stamp(payload).ok()? {
+        (EDITED, rest) => rest.first_chunk().copied(),
+        _ => None,
+    }
+}
+
+/// Returns the payload of a string without the birth that it may carry.
+#[inline]
+pub(super) const fn without_birth(payload: &[u8]) -> &[u8] {
+    match payload {
+        [EDITED, rest @ ..] if rest.len() >= size_of::<Name>() => {
+            rest.split_at(size_of::<Name>()).1
+        }
+        _ => payload,
     }
 }
 

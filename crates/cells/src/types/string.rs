@@ -6,11 +6,13 @@
 
 use causality::{Clock, Dot, Dots, HybridTime, Millis};
 
+use super::birth::Birth;
 use super::counter::{Observed, Tally};
-use super::number::{self, Number, ValueAddress};
+use super::deadline::is_setting;
+use super::number::{self, Life, Number, ValueAddress};
 use super::patches::{self, Head, PATCHED_SIZE_MIN};
 use super::register::SIBLING_COUNT_MAX;
-use super::{Draft, TypeError, counter, logins, register};
+use super::{Draft, TypeError, counter, key, logins, register};
 use crate::{Cell, Family, ReadCells};
 
 /// The maximum string size.
@@ -153,6 +155,35 @@ pub fn set(
     Ok(())
 }
 
+/// Writes the string, and keeps the key's TTL and birth. The draft may have deleted the key because
+/// of its type.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn set_keeping_ttl(
+    cells: &mut impl ReadCells,
+    value: &[u8],
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    check_size(value.len())?;
+    patches::reset(cells, draft)?;
+    ADDRESS.replace(&continued(cells, draft)?, value, draft);
+    Ok(())
+}
+
+/// What a write that keeps the TTL replaces.
+fn continued(cells: &mut impl ReadCells, draft: &Draft) -> Result<Number, TypeError> {
+    let mut old = ADDRESS.read(cells)?;
+    if draft.is_deleted() && key::exists(cells)? {
+        // The settings have gone with the other type.
+        let has_settings = cells.families().may_have(Family::KeyExpiry);
+        let restated = has_settings.then(Dots::new);
+        old.life = Some(Life { birth: Birth::of_converted_key(cells)?, restated });
+        old.expiry = key::expiry(cells)?;
+    }
+    Ok(old)
+}
+
 /// The client's context for a string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
@@ -179,8 +210,8 @@ impl Seen {
         cells.read(&column, |cell| {
             let mut left = cell.clone();
             left.live.retain(|version| !self.dots.contains(&version.dot));
-            let changes = counter::settle(&column, &left, &self.added)?;
-            changes.into_iter().for_each(|change| draft.push(change));
+            let floors = counter::floors(&column, &left, &self.added)?;
+            floors.into_iter().for_each(|change| draft.push(change));
             Ok(())
         })?
     }
@@ -212,6 +243,36 @@ pub fn resolve(
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
+    let mut old = cells.read(&ADDRESS.column(), |cell| Number::replaced(cell, expiry))?;
+    old.dots = seen.sorted_dots();
+    overwrite_seen(cells, value, old, seen, draft)
+}
+
+/// As [`resolve`], and keeps the key's TTL and birth.
+///
+/// # Errors
+/// As for [`resolve`].
+pub fn resolve_keeping_ttl(
+    cells: &mut impl ReadCells,
+    value: &[u8],
+    seen: &Seen,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    let mut old = continued(cells, draft)?;
+    old.dots = seen.sorted_dots();
+    cells.read(&ADDRESS.column(), |cell| {
+        old.dots.retain(|dot| cell.version(*dot).is_none_or(|it| !is_setting(it.payload)));
+    })?;
+    overwrite_seen(cells, value, old, seen, draft)
+}
+
+fn overwrite_seen(
+    cells: &mut impl ReadCells,
+    value: &[u8],
+    mut old: Number,
+    seen: &Seen,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
     check_size(value.len())?;
     let count = cells.read(&ADDRESS.column(), |cell| {
         let written = cell.live.iter().filter(|version| counter::is_written(version.payload));
@@ -220,8 +281,6 @@ pub fn resolve(
     if count > SIBLING_COUNT_MAX {
         return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
     }
-    let mut old = cells.read(&ADDRESS.column(), |cell| Number::replaced(cell, expiry))?;
-    old.dots = seen.sorted_dots();
     patches::resolve(cells, &seen.patches, &mut old.dots, draft)?;
     ADDRESS.replace(&old, value, draft);
     seen.reset(cells, draft)
@@ -276,7 +335,7 @@ fn edit(
         && let Some(origin) = patches::shown_origin(cells)?
     {
         let payload = [&[register::WITH_ORIGIN][..], &origin, &value].concat();
-        draft.write(ADDRESS.column(), number.dots, payload, number.expiry);
+        ADDRESS.write(&number, payload, draft);
     } else {
         ADDRESS.replace(&number, &value, draft);
     }

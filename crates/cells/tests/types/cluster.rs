@@ -371,10 +371,15 @@ impl Cluster {
                 let raced = Increment::of(&op.borrow()).filter(|_| op.removed.iter().any(is_reset));
                 raced.inspect(|increment| reset.include_predecessor(*increment));
             }
-            let changes = counter::settle(column, &held.borrow(), &reset).unwrap();
+            let changes = counter::floors(column, &held.borrow(), &reset).unwrap();
             changes.into_iter().for_each(|change| draft.push(change));
         }
-        let ops = replica.mint(&draft);
+        let mut ops = replica.mint(&draft);
+        let mut draft = Draft::new(replica.next_dot());
+        let counters = replica.cells.iter().filter(|(column, _)| has_counter(column));
+        let sweeps = counters.filter_map(|(column, held)| counter::sweep(column, &held.borrow()));
+        sweeps.for_each(|change| draft.push(change));
+        ops.extend(replica.mint(&draft));
         self.minted.extend(ops.into_iter().map(|op| Minted { op, seen: Clock::new() }));
     }
 

@@ -15,7 +15,7 @@ fn settle(cluster: &mut Cluster) {
 fn reap(cluster: &mut Cluster, at: usize) {
     let replica = &cluster.replicas[at];
     let mut draft = Draft::new(replica.next_dot());
-    let limits = ReapLimits { until: replica.now, written_after: None, may_state: true };
+    let limits = ReapLimits { until: replica.now, born_after: None, may_state: true };
     let mut stored = replica.view_with(Visibility::Stored);
     key::reap(&mut stored, &[Family::KeyExpiry as u8], limits, &mut draft).unwrap();
     cluster.mint(at, &draft);

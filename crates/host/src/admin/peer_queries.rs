@@ -135,8 +135,8 @@ impl Shared {
 
     /// Sets parameters, and returns once the peers that answer in time have set them too.
     pub(crate) async fn set_parameters(&self, pairs: &[(String, String)]) -> Result<(), String> {
-        let pairs = self.metadata.parameters.set(pairs).await?;
-        self.ask_peers(&PeerQuery::Parameters { pairs }, REPORT_TIMEOUT).await;
+        let fields = self.metadata.parameters.set(pairs).await?;
+        self.ask_peers(&PeerQuery::Parameters { fields }, REPORT_TIMEOUT).await;
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::metadata::accounts::Tombstones;
 use crate::metadata::local_copy::Pairs;
+use crate::metadata::record::Versioned;
 use crate::problems::list::Word;
 use crate::requests::Rate;
 
@@ -36,8 +37,8 @@ pub(crate) enum PeerQuery {
     Convergence { buckets: Vec<(u64, u64)> },
     Events { events: Vec<Event> },
     Records,
-    Parameters { pairs: Vec<(String, String)> },
-    Keyspaces { fields: Vec<(String, String)> },
+    Parameters { fields: Vec<Versioned> },
+    Keyspaces { fields: Vec<Versioned> },
     Users { question: Question },
 
     // Orders.

@@ -15,7 +15,9 @@ impl Clients {
     pub(super) fn record_usage(&self) {
         self.shared.count_lookups();
         let node = self.shared.node.borrow();
-        self.hub.set_usage(node.key_counts(), node.data_size().bytes);
+        let size = node.data_size();
+        self.hub.set_usage(node.key_counts(), size.bytes);
+        self.hub.set_expired_size(size.expired_bytes);
         self.hub.set_expired_count(node.expired_count());
     }
 

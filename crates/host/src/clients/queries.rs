@@ -186,8 +186,8 @@ impl Clients {
             }
             PeerQuery::Events { events } => json!(shared.hear_events(events)),
             PeerQuery::Records => json!(shared.metadata.request_reload()),
-            PeerQuery::Parameters { pairs } => json!(shared.metadata.parameters.apply(&pairs)),
-            PeerQuery::Keyspaces { fields } => json!(shared.metadata.keyspaces.amend(&fields)),
+            PeerQuery::Parameters { fields } => json!(shared.metadata.hear_parameters(&fields)),
+            PeerQuery::Keyspaces { fields } => json!(shared.metadata.hear_keyspaces(&fields)),
             PeerQuery::Users { question } => shared.answer_about_users(question),
             PeerQuery::Clients { order, time } => {
                 self.run_for_peer(&order, time).unwrap_or_default()

@@ -181,7 +181,7 @@ fn command(operation: &Operation) -> &'static str {
         Operation::MapCount => "hlen",
         Operation::MapSet { .. } => "hset",
         Operation::MapRemove { .. } => "hdel",
-        Operation::MapAll => "hgetall",
+        Operation::MapAll | Operation::MapVersions => "hgetall",
         Operation::OnShard { .. } => "scan",
         Operation::List(ListOperation::Count) => "llen",
         Operation::List(ListOperation::Range { .. }) => "lrange",

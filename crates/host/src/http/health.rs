@@ -22,6 +22,9 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
     if is_closing {
         return Problem::not_ready("the node is about to stop").response();
     }
+    if let Some(ms) = shared.hung_flush_ms() {
+        return Problem::not_ready(&format!("a flush of the log has hung for {ms} ms")).response();
+    }
     let lag_max_ms = shared.config.ready_lag_max_ms;
     let behind = match shared.node.borrow().check_ready(shared.platform.now(), lag_max_ms) {
         Ok(behind) => behind,

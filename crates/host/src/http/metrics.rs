@@ -5,7 +5,9 @@
 
 use http::documents::operators::{ClusterProblem, Severity};
 use http::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
-use node::{ClockStatus, Coverage, Histogram, HomeState, Introspection, KeyspaceStatus, Status};
+use node::{
+    ClockStatus, Coverage, Histogram, HomeState, Introspection, KeyspaceStatus, LossKind, Status,
+};
 use sorted::VecMap;
 use storage::Usage;
 
@@ -162,11 +164,17 @@ families! { |it|
         "JSON values and strings whose dropped edits are kept until all replicas are compared."
         => count(it.status.leftovers.dropped_edits);
     Counter "starling_unconfirmed_expiries"
-        "Expired keys and fields deleted to free space, which may have been renewed elsewhere."
-        => count(it.status.leftovers.unconfirmed);
+        "Expired keys and fields evicted for a low disk, which may have been renewed elsewhere."
+        => count(it.seen.loss_count(LossKind::UnconfirmedExpiry));
     Counter "starling_late_renewals"
-        "Changes of a TTL that arrived after their key or field had been deleted or had expired."
-        => count(it.status.leftovers.late_renewals);
+        "Changes of a TTL that arrived after their key had been removed for its old TTL."
+        => count(it.seen.loss_count(LossKind::LateRenewal));
+    Counter "starling_doubted_expiries"
+        "Live keys that a write has replaced, because a wrong date made them look expired."
+        => count(it.seen.loss_count(LossKind::DoubtedExpiry));
+    Counter "starling_superseded_writes"
+        "Changes that a former home has made during a forced move, outside the new order."
+        => count(it.seen.loss_count(LossKind::SupersededWrite));
     Counter "starling_hedged_reads"
         "Reads sent to a second replica because the first was slow, and those it answered first."
         => by("step", [("sent", it.status.hedges.asked), ("won", it.status.hedges.won)]);
@@ -255,10 +263,10 @@ families! { |it|
         => count(it.seen.losers_removed);
     Counter "starling_unchecked_deletes"
         "Deletes of counters and sessions that may be undone: the racing write had left the logs."
-        => count(it.seen.unchecked_races);
+        => count(it.seen.loss_count(LossKind::UncheckedDelete));
     Counter "starling_presumed_logouts"
         "Sessions that were ended because their value was gone, and the log did not show why."
-        => count(it.seen.presumed_logouts);
+        => count(it.seen.loss_count(LossKind::PresumedLogout));
     Counter "starling_reads_compared" "Sampled reads that were compared with other replicas."
         => count(it.seen.ledger.reads.compared);
     Counter "starling_stale_reads" "Compared reads that missed a write made before them."

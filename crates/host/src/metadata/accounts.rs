@@ -89,7 +89,7 @@ impl Accounts {
         });
         let accounts = Self {
             guard: Rc::default(),
-            logins: Logins::new(&record.platform),
+            logins: Logins::new(&record.platform, config.hashing_delay),
             record,
             held,
             configured: RefCell::new(configured),

@@ -2,13 +2,12 @@
 
 use std::rc::Rc;
 
-use api::{Consistency, KeyspaceConsistency, keyspaces, parse_keyspace};
+use api::{Consistency, KeyspaceConsistency, Level, keyspaces, parse_keyspace};
 use cells::Keyspace;
-use sorted::VecMap;
 use tracing::warn;
 
 use super::local_copy::Pairs;
-use super::record::{Record, Settings, Stored, setting};
+use super::record::{Record, Settings, Stored, Versioned, setting};
 
 pub(crate) struct Keyspaces {
     record: Record,
@@ -39,7 +38,7 @@ impl Keyspaces {
         &self,
         keyspace: Keyspace,
         changes: &[(String, String)],
-    ) -> Result<Pairs, String> {
+    ) -> Result<Vec<Versioned>, String> {
         let name = keyspaces().find(|(one, _)| *one == keyspace).map(|(_, name)| name);
         let name = name.ok_or("ERR no such keyspace")?;
         let fields = changes.iter().map(|(what, value)| (format!("{name}.{what}"), value.clone()));
@@ -49,19 +48,10 @@ impl Keyspaces {
         if stored == Stored::ByMajority {
             self.reload().await?;
         } else {
-            self.amend(&fields);
+            let nearest = self.record.read_versions(Level::One).await;
+            self.hear(&nearest.map_err(|error| self.record.refusal(&error))?);
         }
-        Ok(fields)
-    }
-
-    /// Sets fields in the local copy, ahead of the next reload. Without a copy it does nothing: the
-    /// fields would pass for the whole record.
-    pub(crate) fn amend(&self, fields: &[(String, String)]) {
-        let Some(known) = self.copy() else { return };
-        let all: VecMap<String, String> = known.into_iter().chain(fields.iter().cloned()).collect();
-        if self.record.amend(all.into_iter().collect()) {
-            self.apply_record();
-        }
+        Ok(self.record.announcement_of(&fields))
     }
 }
 

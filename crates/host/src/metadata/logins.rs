@@ -28,6 +28,7 @@ pub(super) struct Logins {
     throttle: Rc<Throttle>,
     platform: Rc<dyn Platform>,
     hashing: Rc<Hashing>,
+    hashing_delay: Duration,
 }
 
 /// The hash that is being computed, and the results so far.
@@ -60,8 +61,9 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Logins {
-    pub(super) fn new(platform: &Rc<dyn Platform>) -> Self {
+    pub(super) fn new(platform: &Rc<dyn Platform>, hashing_delay: Duration) -> Self {
         Self {
+            hashing_delay,
             key: hmac::Key::new(hmac::HMAC_SHA256, &platform.random::<32>()),
             throttle: Throttle::new("password", platform),
             platform: Rc::clone(platform),
@@ -103,7 +105,7 @@ impl Logins {
         hashing.is_busy.set(true);
         let password = password.to_vec();
         let compare = move || passwords::find(&hashes, &password, refusal);
-        let compared = self.platform.compute(Duration::ZERO, compare);
+        let compared = self.platform.compute(self.hashing_delay, compare);
         let result = Rc::new(Cell::new(None));
         let written = Rc::clone(&result);
         // A task of its own, because the thread stays busy even if this future is dropped.
@@ -157,7 +159,7 @@ mod tests {
     fn the_cache_is_no_oracle_for_a_guesser_who_hangs_up() {
         let simulated = SimPlatform::new(0, 0);
         let platform = Rc::clone(&simulated) as Rc<dyn Platform>;
-        let logins = Logins::new(&platform);
+        let logins = Logins::new(&platform, Duration::ZERO);
         let (pooled, begun) = (LastLogin::default(), platform.steady());
         let at_once = async |last: &LastLogin, password| {
             platform.timeout(Duration::from_millis(1), check(&logins, last, password)).await

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use redis::{ClientHub, is_cluster_parameter, is_tuning_parameter};
 
 use super::local_copy::Pairs;
-use super::record::{Record, Settings};
+use super::record::{Record, Settings, Versioned};
 
 pub(crate) struct Parameters {
     record: Record,
@@ -45,26 +45,26 @@ impl Parameters {
         }
     }
 
-    /// Applies the record even if it is unchanged: a value that a peer has announced may have lost
-    /// to a concurrent one.
     pub(super) async fn reload(&self) -> Result<(), String> {
-        self.record.reload().await?;
-        self.apply_record();
+        if self.record.reload().await? {
+            self.apply_record();
+        }
         Ok(())
     }
 
-    /// Sets parameters here, and stores those that hold for the cluster. Returns the latter.
-    pub(crate) async fn set(&self, pairs: &[(String, String)]) -> Result<Pairs, String> {
-        let shared: Pairs =
-            pairs.iter().filter(|one| is_cluster_parameter(&one.0)).cloned().collect();
+    /// Sets parameters here, and stores those that hold for the cluster. Returns what peers must be
+    /// told of the latter, which may be a concurrent value that has won.
+    pub(crate) async fn set(&self, pairs: &[(String, String)]) -> Result<Vec<Versioned>, String> {
+        let (shared, own): (Pairs, Pairs) =
+            pairs.iter().cloned().partition(|(name, _)| is_cluster_parameter(name));
         self.record.set(shared.clone()).await?;
-        self.apply(pairs);
-        self.record.reload().await?;
-        Ok(shared)
+        self.apply(&own);
+        self.reload().await?;
+        Ok(self.record.announcement_of(&shared))
     }
 
     /// Sets parameters here. Invalid ones are skipped, since a later release may have written them.
-    pub(crate) fn apply(&self, pairs: &[(String, String)]) {
+    fn apply(&self, pairs: &[(String, String)]) {
         for (name, value) in pairs {
             self.hub.get().inspect(|hub| drop(hub.set(name, value)));
         }

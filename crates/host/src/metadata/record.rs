@@ -1,16 +1,39 @@
 //! One map of the system keyspace, and its copy in the data directory.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use api::{Batch, Call, CallError, CallOrder, Check, Level, Operation, Outcome, Part, UserTag};
+use causality::Instant;
 use cells::Keyspace;
+use serde::{Deserialize, Serialize};
+use sorted::VecMap;
 use tracing::warn;
 
 use super::local_copy::{LocalCopy, Pairs, World};
 use crate::platform::Platform;
 use crate::signal::Signal;
 use crate::turns::caller::Caller;
+
+/// For so long an announced value outranks an older one that a reload finds: its write may still be
+/// on its way here. After that the write counts as lost.
+const ANNOUNCED_MS: u64 = 60_000;
+
+/// A field's value, and the version of its write. Of two versions the greater one wins, as it does
+/// in the store.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct Versioned {
+    name: String,
+    version: String,
+    value: String,
+}
+
+/// The latest write of a field that this process knows.
+#[derive(Debug)]
+struct Known {
+    field: Versioned,
+    announced_at: Option<Instant>,
+}
 
 /// Names what the primary has of a map; it differs after every change.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +53,7 @@ pub(super) struct Record {
     caller: Rc<Caller>,
     pub(super) platform: Rc<dyn Platform>,
     pub(super) copy: LocalCopy,
+    known: RefCell<VecMap<String, Known>>,
     /// Counts reloads as they begin, and amendments.
     last_number: Cell<u64>,
     /// The last amendment, and the reload that began last among those that have ended.
@@ -51,6 +75,7 @@ impl Record {
             caller,
             platform: Rc::clone(world.0),
             copy: LocalCopy::open(name, world.1),
+            known: RefCell::default(),
             last_number: Cell::new(0),
             amended_at: Cell::new(0),
             loaded_at: Cell::new(0),
@@ -61,19 +86,62 @@ impl Record {
     /// Reloads the map from the cluster, and returns whether it has changed. A read that began
     /// before the copy's last update is dropped: it could bring back a user who was removed.
     pub(super) async fn reload(&self) -> Result<bool, String> {
-        let (number, pairs) = loop {
+        let (number, fields) = loop {
             let number = self.next_number();
-            let pairs = self.read(Level::LocalQuorum, CallOrder::Near).await;
-            let pairs = pairs.map_err(|error| self.refusal(&error))?;
+            let fields = self.read_versions(Level::LocalQuorum).await;
+            let fields = fields.map_err(|error| self.refusal(&error))?;
             if self.amended_at.get() < number {
-                break (number, pairs);
+                break (number, fields);
             }
         };
         if number < self.loaded_at.get() {
             return Ok(false);
         }
         self.loaded_at.set(number);
-        Ok(self.copy.keep(pairs))
+        let now = self.platform.now();
+        let mut known = self.known.borrow_mut();
+        known.retain(|_, it| it.announced_at.is_some_and(|at| now.since(at) < ANNOUNCED_MS));
+        for field in fields {
+            if known.get(&field.name).is_none_or(|it| it.field.version <= field.version) {
+                known.insert(field.name.clone(), Known { field, announced_at: None });
+            }
+        }
+        Ok(self.copy.keep(known.values().map(|it| it.field.pair()).collect()))
+    }
+
+    /// Takes the announced fields that are newer than those known here, ahead of the next reload.
+    /// Returns whether the copy has changed. Without a copy it does nothing: the fields would pass
+    /// for the whole record.
+    fn hear(&self, fields: &[Versioned]) -> bool {
+        let Some(pairs) = self.copy.get() else { return false };
+        let mut pairs = VecMap::from_iter(pairs);
+        let announced_at = Some(self.platform.now());
+        let mut known = self.known.borrow_mut();
+        for field in fields {
+            if known.get(&field.name).is_none_or(|it| it.field.version < field.version) {
+                known.insert(field.name.clone(), Known { field: field.clone(), announced_at });
+                pairs.extend([field.pair()]);
+            } else {
+                marks::hit!(older_announcement_ignored);
+            }
+        }
+        self.copy.keep(pairs.into_iter().collect())
+    }
+
+    /// Returns what is known of the fields that a change has set, for the peers.
+    pub(super) fn announcement_of(&self, changed: &[(String, String)]) -> Vec<Versioned> {
+        let known = self.known.borrow();
+        changed.iter().filter_map(|(name, _)| Some(known.get(name)?.field.clone())).collect()
+    }
+
+    /// Reads the map with the versions of its fields.
+    pub(super) async fn read_versions(&self, level: Level) -> Result<Vec<Versioned>, CallError> {
+        let pairs = self.read_as(level, CallOrder::Near, Operation::MapVersions).await?;
+        let split = |(name, text): (String, String)| {
+            let (version, value) = text.split_once(' ')?;
+            Some(Versioned { name, version: version.into(), value: value.into() })
+        };
+        pairs.into_iter().map(split).collect::<Option<_>>().ok_or(CallError::WrongType)
     }
 
     /// Reads the map at one replica, which may be behind.
@@ -167,7 +235,16 @@ impl Record {
     }
 
     async fn read(&self, level: Level, order: CallOrder) -> Result<Pairs, CallError> {
-        let outcome = self.call(level, order, Operation::MapAll).await?;
+        self.read_as(level, order, Operation::MapAll).await
+    }
+
+    async fn read_as(
+        &self,
+        level: Level,
+        order: CallOrder,
+        operation: Operation,
+    ) -> Result<Pairs, CallError> {
+        let outcome = self.call(level, order, operation).await?;
         let Outcome::Pairs(pairs) = outcome else { return Err(CallError::WrongType) };
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Ok(pairs.iter().map(|(name, value)| (text(name), text(value))).collect())
@@ -199,6 +276,12 @@ impl Record {
     }
 }
 
+impl Versioned {
+    fn pair(&self) -> (String, String) {
+        (self.name.clone(), self.value.clone())
+    }
+}
+
 /// Settings that follow a record as a whole. Users do not: their versions merge.
 pub(super) trait Settings {
     fn record(&self) -> &Record;
@@ -212,6 +295,13 @@ pub(super) trait Settings {
 
     fn copy(&self) -> Option<Pairs> {
         self.record().copy.get()
+    }
+
+    /// Takes the fields that a peer has announced, unless later writes of them are known.
+    fn hear(&self, fields: &[Versioned]) {
+        if self.record().hear(fields) {
+            self.apply_record();
+        }
     }
 
     /// Takes pairs of unknown age, if there is no copy.
@@ -276,22 +366,56 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_reload_that_was_under_way_does_not_bring_back_what_was_removed() {
-        let simulated = SimPlatform::new(1, 0);
-        let platform: Rc<dyn Platform> = Rc::<SimPlatform>::clone(&simulated);
+    /// A record, and a function that answers its next read with one field.
+    fn record_on(simulated: &Rc<SimPlatform>) -> (Record, impl Fn(&str, &str)) {
+        let platform: Rc<dyn Platform> = Rc::<SimPlatform>::clone(simulated);
         let directory: Rc<dyn Directory> = Rc::new(NoFiles);
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
         let record =
             Record::new("users", (&platform, &directory), Rc::clone(&caller), Rc::default());
-        let answer = |user: &str| {
+        let answer = move |name: &str, versioned: &str| {
             let mut events = Vec::new();
             inbox.take(1, &mut events);
             let Some((_, Event::Called { request, .. })) = events.pop() else { panic!("no read") };
-            let outcome = Outcome::Pairs(vec![(user.into(), "on".into())]);
+            let outcome = Outcome::Pairs(vec![(name.into(), versioned.into())]);
             caller.take(Reply { request, outcome, is_sloppy: false });
         };
+        (record, answer)
+    }
+
+    #[test]
+    fn an_older_value_replaces_no_newer_one_whether_it_is_announced_or_reloaded() {
+        marks::check!(older_announcement_ignored);
+        let simulated = SimPlatform::new(1, 0);
+        let (record, answer) = record_on(&simulated);
+        let reload = |versioned| {
+            let mut reload = pin!(record.reload());
+            assert_eq!(simulated.block_on(poll_once(&mut reload)), None);
+            answer("hz", versioned);
+            simulated.block_on(reload).unwrap()
+        };
+        let hear = |version: &str, value: &str| {
+            record.hear(&[Versioned {
+                name: "hz".into(),
+                version: version.into(),
+                value: value.into(),
+            }])
+        };
+        assert!(reload("2 20"));
+        assert!(!hear("1", "10"));
+        assert!(hear("4", "40"));
+        assert!(!hear("3", "30"));
+        assert!(!reload("3 30"), "the announced write is still on its way");
+        assert_eq!(record.copy.pairs(), [("hz".into(), "40".into())]);
+        assert!(reload("5 50"));
+    }
+
+    #[test]
+    fn a_reload_that_was_under_way_does_not_bring_back_what_was_removed() {
+        let simulated = SimPlatform::new(1, 0);
+        let (record, answer) = record_on(&simulated);
+        let answer = |user| answer(user, "1 on");
         let mut reload = pin!(record.reload());
         assert_eq!(simulated.block_on(poll_once(&mut reload)), None);
         answer("removed");

@@ -3,7 +3,7 @@
 use api::{Consistency, Level, Staleness, keyspaces};
 use causality::NodeId;
 use cells::Keyspace;
-use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, MemberStatus};
+use node::{CausalOrder, Introspection, KeyspaceStatus, Liveness, LossKind, MemberStatus};
 use placement::MemberState;
 use sorted::VecMap;
 
@@ -75,7 +75,24 @@ impl Shared {
             ..Facts::default()
         };
         self.add_trends(&mut facts, &seen);
+        self.add_storage(&mut facts, &seen);
         facts
+    }
+
+    /// Adds what the disk keeps and does, and what was lost.
+    fn add_storage(&self, facts: &mut Facts, seen: &Introspection) {
+        let (node, now) = (self.node.borrow(), self.platform.now());
+        if facts.disk_low.is_some() {
+            facts.expired_size = node.data_size().expired_bytes;
+            facts.awaited_datacenters = node.awaited_datacenters();
+        }
+        facts.hung_ms = self.hung_flush_ms();
+        for (kind, record) in &seen.losses {
+            let listed_ms = if *kind == LossKind::SupersededWrite { DAY_MS } else { HOUR_MS };
+            if now.since(record.last_at) < listed_ms {
+                facts.losses.push((*kind, record.clone()));
+            }
+        }
     }
 
     /// Whether it is a problem if this node cannot serve some keys.

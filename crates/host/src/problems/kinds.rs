@@ -52,6 +52,9 @@ kinds! {
     DISK_LOW "disk-low" Critical 0
         "The node accepts no new data, so writes that need it fail. Reads and deletes still work."
         "Free or add space.";
+    DISK_HUNG "disk-hung" Critical 0
+        "The node acknowledges nothing, and its clients get no replies."
+        "Check its disk. Stop the node if the disk does not recover: the others go on without it.";
     DATACENTER_DOWN "datacenter-down" Critical 0
         "Local consistency levels still work here, and writes are kept for that datacenter. In a \
          network partition, both sides accept writes and merge them later."
@@ -62,6 +65,10 @@ kinds! {
     HOME_MOVING "home-moving" Critical 2
         "Commands on the keyspace wait, and then fail."
         "Bring those nodes back, or repeat the command with FORCE.";
+    WRITES_SUPERSEDED "writes-superseded" Critical 0
+        "Those writes were merged, so a lock, an id or a guarded balance may have been used twice."
+        "Check those keys against your application's rules. The node's log names them all, in \
+         the events `write_superseded`.";
     SHARDS_DAMAGED "shards-damaged" Critical 0
         "Only intact replicas serve those shards."
         "Check the node's disk. It fetches the shards again if another replica is intact. If none \
@@ -109,6 +116,12 @@ kinds! {
         "Writes that no other node had are gone, and the datacenter's rights in bounded counters \
          are stranded."
         "Compare with a backup, and add the amount that is really left to bounded counters.";
+    KEYS_ENDED_EARLY "keys-ended-early" Warning 0
+        "Those keys are gone, although a client was told that they would live."
+        "Write them again if they matter. The runbook says how to avoid each cause.";
+    DELETES_UNDONE "deletes-undone" Warning 0
+        "A deleted counter may show its old value again, and a session may outlive its logout."
+        "Delete them again. Raise `log_size_max`, so that the logs outlast a partition.";
     ROWS_LOST "rows-lost" Warning 0
         "Reads served by that node alone may have missed those rows."
         "Check its disk and its log for the cause.";

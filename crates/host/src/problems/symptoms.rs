@@ -2,7 +2,7 @@
 
 use api::{Away, Level, keyspace_name};
 use causality::NodeId;
-use node::{ClockAgreement, HomeState, KeyspaceStatus};
+use node::{ClockAgreement, HomeState, KeyspaceStatus, LossKind, LossRecord};
 use sorted::{VecMap, VecSet};
 
 use super::kinds::{self, Kind};
@@ -57,6 +57,11 @@ pub(super) struct Facts {
     pub(super) keyspaces: Vec<KeyspaceStatus>,
     /// The free bytes, if they are too few.
     pub(super) disk_low: Option<u64>,
+    /// The size of the expired keys, and the datacenters that they wait for, if the disk is low.
+    pub(super) expired_size: u64,
+    pub(super) awaited_datacenters: Vec<String>,
+    /// For how long a flush has hung.
+    pub(super) hung_ms: Option<u64>,
     pub(super) disk_lasts_ms: Option<u64>,
     pub(super) damaged_count: usize,
     pub(super) fetching: Option<String>,
@@ -71,6 +76,8 @@ pub(super) struct Facts {
     pub(super) has_lost_rows: bool,
     /// The datacenters that may have lost acknowledged writes, each with its nodes.
     pub(super) lost_quorums: Vec<(String, Vec<u32>)>,
+    /// The kinds of losses that the node has counted lately.
+    pub(super) losses: Vec<(LossKind, LossRecord)>,
     pub(super) has_unrepaired: bool,
     /// Parts of wholes: refused requests, conflicting writes, stale reads.
     pub(super) refused: (u64, u64),
@@ -141,6 +148,7 @@ pub(super) fn of(facts: &Facts) -> Vec<Symptom> {
     found.members();
     found.replication();
     found.data();
+    found.losses();
     found.upkeep();
     found.traffic();
     facts.keyspaces.iter().for_each(|keyspace| found.home(keyspace));
@@ -305,11 +313,13 @@ impl Found<'_> {
     fn data(&mut self) {
         let Facts { me, damaged_count, .. } = self.0;
         if let Some(free) = self.0.disk_low {
-            let what = format!("The disk of node {me} is nearly full: {} MiB are free", free >> 20);
-            self.own(kinds::DISK_LOW, what);
+            self.low_disk(free);
         } else if let Some(ms) = self.0.disk_lasts_ms.filter(|ms| *ms < DAY_MS) {
             let what = format!("The disk of node {me} will be nearly full in {}", span(ms));
             self.own(kinds::DISK_FILLING, what);
+        }
+        if let Some(ms) = self.0.hung_ms {
+            self.own(kinds::DISK_HUNG, format!("A flush on node {me} has hung for {}", span(ms)));
         }
         if *damaged_count > 0 {
             let what = format!("Node {me} has {damaged_count} damaged shards");
@@ -327,6 +337,56 @@ impl Found<'_> {
         if self.0.has_lost_rows {
             let what = format!("Node {me} has lost rows, which are restored from other replicas");
             self.own(kinds::ROWS_LOST, what);
+        }
+    }
+
+    fn low_disk(&mut self, free: u64) {
+        let Facts { me, expired_size, awaited_datacenters, .. } = self.0;
+        let what = format!("The disk of node {me} is nearly full: {} MiB are free", free >> 20);
+        if *expired_size == 0 || awaited_datacenters.is_empty() {
+            return self.own(kinds::DISK_LOW, what);
+        }
+        let awaited = awaited_datacenters.join(" and ");
+        let size = expired_size.div_ceil(1 << 20);
+        let what = format!("{what}, and {size} MiB of expired keys are kept for {awaited}");
+        let action = Some(format!(
+            "Free or add space, or bring {awaited} back. After `CONFIG SET maxmemory-policy \
+             volatile-ttl` the expired keys are evicted, also those that {awaited} has renewed."
+        ));
+        let subject = format!("node {me}");
+        self.1.push(Symptom { kind: kinds::DISK_LOW, subject, nodes: vec![*me], what, action });
+    }
+
+    fn losses(&mut self) {
+        let me = self.0.me;
+        for (loss, LossRecord { count, keyspaces, keys, .. }) in &self.0.losses {
+            let place = Vec::from_iter(keyspaces.iter().map(keyspace_name)).join(", ");
+            let (kind, event) = match loss {
+                LossKind::LateRenewal => {
+                    (kinds::KEYS_ENDED_EARLY, "renewals that came after their key was removed")
+                }
+                LossKind::UnconfirmedExpiry => {
+                    (kinds::KEYS_ENDED_EARLY, "evictions of expired keys that may be renewed")
+                }
+                LossKind::DoubtedExpiry => {
+                    (kinds::KEYS_ENDED_EARLY, "live keys that a wrong date has ended")
+                }
+                LossKind::PresumedLogout => {
+                    (kinds::KEYS_ENDED_EARLY, "sessions that were taken for logged out")
+                }
+                LossKind::UncheckedDelete => {
+                    (kinds::DELETES_UNDONE, "deletes that a concurrent write may have undone")
+                }
+                LossKind::SupersededWrite => {
+                    (kinds::WRITES_SUPERSEDED, "writes of a former home that FORCE has superseded")
+                }
+            };
+            let mut what = format!("In {place}, node {me} has counted {event}: {count}");
+            if !keys.is_empty() {
+                let names = keys.iter().map(|(_, key)| format!("\"{}\"", short_name(key)));
+                what += &format!(". Their keys include {}", Vec::from_iter(names).join(", "));
+            }
+            self.add(kind, format!("{event} at node {me}"), vec![me], what);
         }
     }
 
@@ -444,6 +504,13 @@ impl Found<'_> {
         };
         self.1.push(Symptom { kind, subject, nodes: vec![*me], what, action });
     }
+}
+
+/// The start of a key, as printable text.
+fn short_name(key: &[u8]) -> String {
+    const SIZE_MAX: usize = 100;
+    let rest = if key.len() > SIZE_MAX { "..." } else { "" };
+    format!("{}{rest}", key[..key.len().min(SIZE_MAX)].escape_ascii())
 }
 
 fn part(count: usize, all: usize) -> String {

@@ -107,7 +107,7 @@ impl Stall {
 #[derive(Debug, Default)]
 pub(super) struct Delay {
     /// Until when its size explains the flush that is under way.
-    flush_due: Option<Micros>,
+    pub(super) flush_due: Option<Micros>,
     /// When to tell the peers, if the delay lasts.
     pub(super) report_at: Option<Micros>,
 }

@@ -642,6 +642,7 @@ fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) ->
                 cx.counts.delivered.by_exchange += 1;
                 cx.order.note(shard, op.dot);
                 cx.handouts.note_applied(&cx.topology, shard, &op);
+                cx.superseded.note_applied(&op);
             }
             Ok(Applied::Before) => counts.duplicates += 1,
             Err(_) => is_whole = false,

@@ -454,6 +454,7 @@ impl SnapshotSyncs {
                     cx.unstable.insert(shard);
                     cx.note_unordered();
                     marks::hit!(snapshot_installed);
+                    cx.note_snapshot_from(self.open[&shard].source);
                     cx.renew_causes();
                     cx.emit(Effect::Applied { shard });
                     self.close(cx, shard, FarSync::Installed);

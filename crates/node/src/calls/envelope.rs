@@ -166,19 +166,6 @@ mod tests {
     use cells::Keyspace;
 
     use super::*;
-    use crate::releases::check_carried;
-
-    #[test]
-    fn the_calls_and_answers_of_every_release_are_read() {
-        check_carried::<ForwardedCall>(|message| match message {
-            Message::Forward { bytes, .. } => Some(bytes),
-            _ => None,
-        });
-        check_carried::<ForwardedAnswer>(|message| match message {
-            Message::Forwarded { bytes, .. } if !bytes.is_empty() => Some(bytes),
-            _ => None,
-        });
-    }
 
     #[test]
     fn forwarded_calls_and_answers_round_trip_with_session_state() {

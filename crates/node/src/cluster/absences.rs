@@ -1,4 +1,4 @@
-//! Since when a member has got nothing: what was written later, it cannot have renewed.
+//! Since when a member has got nothing: what was born later, it cannot have renewed.
 //!
 //! Each node saves and announces since when it has had no link to a member. That holds across its
 //! restarts, because a node that is down sends nothing. Any owner passes writes on, so the latest
@@ -14,6 +14,7 @@ const BRIEF_MS: u64 = 5_000;
 
 /// Notes the watched members whose links have been down for a while.
 pub(crate) fn note_unlinked(cx: &mut Context) {
+    cx.is_apart = lacks_a_majority(cx);
     let time = cx.time();
     let mut unlinked = cx.membership.unlinked.clone();
     for (node, peer) in cx.peers.iter_mut().filter(|(_, peer)| !peer.is_linked) {
@@ -34,10 +35,32 @@ pub(crate) fn note_unlinked(cx: &mut Context) {
 /// the later times of the other owners still hold.
 pub(crate) fn note_linked(cx: &mut Context, node: NodeId) {
     cx.peers.entry(node).or_default().unlinked_since = None;
+    cx.is_apart = cx.is_apart && lacks_a_majority(cx);
     if cx.membership.unlinked.remove(&node).is_some() {
         cx.store.ask_for_checkpoint();
         tell_contacts(cx);
     }
+}
+
+/// Forgets the beginnings of all absences, after cluster time has stepped. Those that last are
+/// noted again, in the new time.
+pub(super) fn forget_absences(cx: &mut Context) {
+    if !std::mem::take(&mut cx.membership.unlinked).is_empty() {
+        cx.store.ask_for_checkpoint();
+        tell_contacts(cx);
+    }
+}
+
+/// Whether half of some datacenter's owners, or more, are out of reach.
+fn lacks_a_majority(cx: &Context) -> bool {
+    let lacks_in = |shard| {
+        let owners = cx.topology.all_owners(shard);
+        owners.iter().filter(|absent| !cx.is_reachable(absent.node)).any(|absent| {
+            let there = owners.iter().filter(|owner| owner.datacenter == absent.datacenter);
+            2 * there.clone().filter(|owner| cx.is_reachable(owner.node)).count() <= there.count()
+        })
+    };
+    cx.peers.values().any(|peer| !peer.is_linked) && cx.replicas.shards().any(lacks_in)
 }
 
 fn tell_contacts(cx: &mut Context) {

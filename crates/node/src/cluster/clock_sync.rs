@@ -3,6 +3,7 @@
 use causality::{Instant, NodeId};
 use wire::ControlMessage;
 
+use super::absences::forget_absences;
 use super::incarnations::{check_horizons, check_write_times, detect_twin};
 use crate::context::Context;
 use crate::notice::Notice;
@@ -75,6 +76,12 @@ fn agree_on_time(cx: &mut Context) {
     let near = Vec::from_iter(sources.iter().copied().filter(|node| cx.topology.is_near(*node)));
     if let Some(by_ms) = cx.clock.agree(cx.now, sources, &near) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
+        marks::hit!(cluster_time_stepped);
+        cx.forget_times();
+        forget_absences(cx);
+        if by_ms < 0 {
+            cx.count_doubted_expiries(by_ms.unsigned_abs());
+        }
     }
     cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);
     detect_twin(cx);

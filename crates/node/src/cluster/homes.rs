@@ -196,17 +196,21 @@ impl Context {
     /// Who else may write the keys of a keyspace.
     #[inline]
     pub(crate) fn history_of(&self, keyspace: Keyspace, kind: ReplicaKind) -> History {
-        match self.topology.history() {
-            // A fallback replica would take every key for a new one.
-            History::Remote
-                if kind == ReplicaKind::Fallback
-                    || keyspace == Keyspace::OWN
-                    || self.overlay.is_some()
-                    || self.is_only_writer(keyspace) =>
-            {
-                History::Shared
-            }
-            history => history,
+        let history = self.topology.history();
+        if history == History::Own || history == History::Shared && !self.is_apart {
+            return history;
+        }
+        // A fallback replica would take every key for a new one.
+        if kind == ReplicaKind::Fallback
+            || keyspace == Keyspace::OWN
+            || self.overlay.is_some()
+            || self.is_only_writer(keyspace)
+        {
+            History::Shared
+        } else if self.is_apart {
+            History::Apart
+        } else {
+            history
         }
     }
 
@@ -265,12 +269,16 @@ pub(crate) fn awaited<'a>(
     steps.filter(move |(node, _)| *node == me || !is_fenced(*node)).filter(|(node, step)| {
         // A roster that has a choice has the members in it.
         let Some(member) = roster.view.get(*node) else { return true };
-        let home = record.choice.home.as_ref();
-        let may_write = home.is_none_or(|home| {
-            home.datacenter == member.datacenter || home.away == Away::Merge || home.is_everywhere()
-        });
-        let last = if may_write { MoveStep::CaughtUp } else { MoveStep::Stopped };
+        let is_writer = may_write(record, &member.datacenter);
+        let last = if is_writer { MoveStep::CaughtUp } else { MoveStep::Stopped };
         !member.state.is_out() && *step < last
+    })
+}
+
+/// Whether a datacenter may run a keyspace's calls under its latest choice.
+pub(super) fn may_write(record: &HomeRecord, datacenter: &str) -> bool {
+    record.choice.home.as_ref().is_none_or(|home| {
+        home.datacenter == datacenter || home.away == Away::Merge || home.is_everywhere()
     })
 }
 
@@ -280,6 +288,7 @@ pub(crate) fn take_step(cx: &mut Context, keyspace: Keyspace, step: MoveStep) {
     roster.homes.get_mut(&keyspace).expect("it is moving").steps.insert(cx.config.me, step);
     cx.out.is_checkpoint_due = true;
     adopt_roster(cx, roster);
+    super::superseded::renew_watches(cx);
 }
 
 /// Notes that some members cannot be primary of these shards under the old choice.

@@ -23,6 +23,15 @@ impl Peer {
     pub(crate) fn note_withheld(&mut self, shard: u16, moment: Millis) {
         raise(&mut self.withheld_at, shard, moment);
     }
+
+    /// Forgets the comparisons and the peer's absences, after cluster time has stepped to `time`.
+    pub(crate) fn forget_times(&mut self, time: Millis) {
+        self.complete_until.clear();
+        self.caught_up_until.clear();
+        self.standing.unlinked.clear();
+        self.ranked_at = self.ranked_at.min(time);
+        self.withheld_at.iter_mut().for_each(|at| *at = time.min(*at));
+    }
 }
 
 /// What is known of a peer.

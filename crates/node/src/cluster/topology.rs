@@ -202,10 +202,6 @@ impl Topology {
         self.shards.shard_of_key(key).0
     }
 
-    pub(crate) fn datacenter_count(&self) -> u64 {
-        VecSet::from_iter(self.datacenters.values()).len() as u64
-    }
-
     pub(crate) const fn shard_count(&self) -> u16 {
         self.shards.get()
     }

@@ -8,9 +8,11 @@
 
 use api::Level;
 use causality::{Instant, Millis, NodeId, SKEW_BOUND_MS};
+use smallvec::SmallVec;
+use sorted::CompactSort as _;
 
 use super::Context;
-use crate::cluster::levels::meet_level;
+use crate::cluster::levels::{Owner, OwnerStatus, Owners};
 
 /// After how long without progress the settled time is saved: an owner is away, and may stay so.
 const STALLED_MS: u64 = 5_000;
@@ -69,18 +71,57 @@ impl Context {
     /// Returns the time up to which this replica has what a majority of each datacenter had, and so
     /// every write that was acknowledged at `local_quorum`.
     pub(crate) fn majorities_complete_until(&self, shard: u16) -> Millis {
-        let until = |node: NodeId| {
-            let Some(peer) = self.peers.get(&node) else { return self.time() };
-            let until = self.complete_from(node, shard);
-            // A comparison from before it had its rank says nothing of what it has fetched since.
-            let counts = self.is_witness(node, shard, Level::EachQuorum) && until > peer.ranked_at;
-            if counts { until } else { Millis(0) }
+        self.groups_complete_until(shard, |owner| owner.datacenter, |_| false)
+    }
+
+    /// The same for a majority of each group of owners. Owners that `is_cleared` accepts count at
+    /// any time.
+    pub(crate) fn groups_complete_until(
+        &self,
+        shard: u16,
+        group_of: impl Fn(&Owner) -> usize,
+        is_cleared: impl Fn(&Owner) -> bool,
+    ) -> Millis {
+        let time = self.time();
+        let until = |owner: &Owner| match (owner.status, self.peers.get(&owner.node)) {
+            _ if is_cleared(owner) => time,
+            (OwnerStatus::Unconfirmed, _) => Millis(0),
+            (OwnerStatus::Former, _) | (_, None) => time,
+            (OwnerStatus::Current, Some(peer)) => {
+                let until = self.complete_from(owner.node, shard);
+                // A comparison from before it had its rank says nothing of what it has fetched.
+                let is_ranked = self.is_witness(owner.node, shard, Level::EachQuorum);
+                if is_ranked && until > peer.ranked_at { until } else { Millis(0) }
+            }
         };
-        let is_met = |time: &Millis| {
-            meet_level(Level::EachQuorum, self.write_sets(shard), |node| until(node) >= *time)
+        let of_majority = |set: &Owners, member: &Owner| {
+            let group = set.iter().filter(|owner| group_of(owner) == group_of(member));
+            let mut times: SmallVec<Millis, 6> = group.map(until).collect();
+            times.compact_sort();
+            times[(times.len() - 1) / 2]
         };
-        let times = self.topology.everyone(shard).iter().map(|node| until(*node));
-        times.filter(is_met).max().unwrap_or_default()
+        let is_first = |set: &Owners, member: &Owner| {
+            set.iter().find(|owner| group_of(owner) == group_of(member)) == Some(member)
+        };
+        let mut earliest = time;
+        for set in self.write_sets(shard) {
+            for member in set.iter().filter(|member| is_first(set, member)) {
+                earliest = earliest.min(of_majority(set, member));
+            }
+        }
+        earliest
+    }
+
+    /// Forgets what was recorded in cluster time, after that has stepped. An old comparison would
+    /// otherwise vouch for hours that are still to come.
+    pub(crate) fn forget_times(&mut self) {
+        let time = self.time();
+        self.peers.values_mut().for_each(|peer| peer.forget_times(time));
+        self.undecided_since.values_mut().for_each(|since| *since = Millis(0));
+        for (_, replica) in self.replicas.iter_mut() {
+            replica.forget_recent(time);
+            replica.forget_expired_size();
+        }
     }
 
     /// Returns the time as of which this replica lacks nothing that a peer had; 0 if unknown.

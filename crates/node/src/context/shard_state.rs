@@ -1,5 +1,7 @@
 //! What this node's replica of a shard may do at the moment: it is decided here and nowhere else.
 
+use api::Level;
+use causality::NodeId;
 use replica::{Condition, Replica};
 
 use super::Context;
@@ -38,6 +40,9 @@ pub enum ReplicaHealth {
     /// Its rows are untrusted: it is not used.
     Damaged,
 }
+
+/// In so many rounds an owner is compared with each of the others, even if a few are lost.
+const STUCK_ROUNDS: u64 = 5;
 
 impl Context {
     /// Returns what the replica of a shard may do.
@@ -136,11 +141,27 @@ impl Context {
     }
 
     /// Whether this node is the one owner that maintains a shard. Two at once are harmless.
+    ///
+    /// That is an owner which serves, has room, and has the fewest dead links: behind one dead
+    /// link, only the third datacenter can compare itself with both others.
     pub(crate) fn maintains(&self, shard: u16) -> bool {
         let owners = self.topology.owners(shard);
+        // An owner that is never found equal has no evidence for a removal.
+        let stuck_ms = self.config.limits.reaping_patience_ms + self.rounds_ms(STUCK_ROUNDS);
+        let is_stuck = |node: NodeId| {
+            node != self.config.me && self.complete_from(node, shard).plus(stuck_ms) < self.time()
+        };
+        let rank = |node: &NodeId| {
+            let standing = self.peers.get(node).map(|peer| &peer.standing);
+            let is_starting = standing.map_or_else(|| self.is_starting(), |it| it.is_starting);
+            let serves = !is_starting && self.is_witness(*node, shard, Level::EachQuorum);
+            let unlinked = standing.map_or(&self.membership.unlinked, |it| &it.unlinked);
+            let dead_count = owners.iter().filter(|it| unlinked.contains_key(&it.node)).count();
+            // The choice varies by shard, to spread the work.
+            let spread = (node.0 ^ u32::from(shard)).wrapping_mul(0x9E37_79B1);
+            (!serves || is_stuck(*node), !self.fitness_of(*node).has_room, dead_count, spread)
+        };
         let able = owners.iter().map(|owner| owner.node).filter(|node| self.is_reachable(*node));
-        // The choice varies by shard, to spread the work.
-        able.min_by_key(|node| (node.0 ^ u32::from(shard)).wrapping_mul(0x9E37_79B1))
-            == Some(self.config.me)
+        able.min_by_key(rank) == Some(self.config.me)
     }
 }

@@ -7,7 +7,7 @@ use api::{
     BorrowedCall, Bytes, Call, CallOrder, ChangeKind, Consistency, Level, Outcome, PointOperation,
     PointResult, SessionId,
 };
-use cells::types::Item;
+use cells::types::{History, Item};
 use cells::{KeyAddress, Op, OpList};
 use replica::{Prefetch, prefetch};
 use smallvec::SmallVec;
@@ -330,6 +330,12 @@ fn mint_point(
             let done =
                 replica.overwrite(store, time, (key, item), (value, history), keep).ok()??;
             (PointResult::Written { is_new: done.is_new }, done.dot.is_some(), done.is_created)
+        }
+        // A new counter needs a setting that records its birth.
+        PointOperation::Add(_)
+            if history == History::Apart && replica.exists(store, key, time) != Ok(true) =>
+        {
+            return None;
         }
         PointOperation::Add(by) => {
             let (_, sum) = replica.add(store, time, key, (by, cx.shared_writer), keep).ok()??;

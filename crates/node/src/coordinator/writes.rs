@@ -5,7 +5,7 @@
 
 use api::{Bytes, Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
-use cells::{Family, KeyAddress, OpList};
+use cells::{Family, KeyAddress, Keyspace, OpList};
 use smallvec::SmallVec;
 use storage::ReadId;
 use wire::{After, Batch, Message, Ops, Parts, ShardId, ShardOps};
@@ -54,7 +54,15 @@ impl Coordinator {
             self.leader().join_group(cx, (keyspace, shard), reply_to, call);
             return Ok(false);
         }
-        if let Err(error) = admit(cx, call, Target::Owned(shard)) {
+        let admitted = admit(cx, call, Target::Owned(shard));
+        if reply_to.run_as != RunAs::Primary
+            && call.operation.is_write()
+            && call.keyspace != Keyspace::OWN
+            && !matches!(admitted, Err(CallError::NotEnoughReplicas { .. }))
+        {
+            cx.cache.note_standing_in(cx.now);
+        }
+        if let Err(error) = admitted {
             self.sessions.touch(call.session, shard, Touch::Read);
             self.fail(reply_to.requester, error);
             return Ok(true);

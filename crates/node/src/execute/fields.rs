@@ -102,7 +102,11 @@ fn set(
         writes.push((field, value, lifetime.after(before.flatten())));
     }
     for (field, value, expiry) in writes.into_iter().rev() {
-        map::set_until(cells, field, value, expiry, draft)?;
+        if lifetime == Lifetime::Keep {
+            map::set_keeping_ttl(cells, field, value, draft)?;
+        } else {
+            map::set_until(cells, field, value, expiry, draft)?;
+        }
     }
     said.push(ChangeKind::MapSet);
     if let Lifetime::Until(at) = lifetime {

@@ -69,6 +69,7 @@ pub(super) fn run(
             Ok(Outcome::Value(map::increment_decimal(cells, field, by, draft)?))
         }
         Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, *pick)?)),
+        Operation::MapVersions => Ok(Outcome::Pairs(all_with_versions(cells)?)),
         Operation::MapCount => Ok(count(map::count(cells)?)),
         _ => Ok(Outcome::Pairs(all_as_written(cells)?)),
     }
@@ -83,6 +84,16 @@ pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError>
         fields.sort_by_key(|field| (field.written.is_none(), field.written));
     }
     Ok(fields.into_iter().map(|field| (field.name, field.value)).collect())
+}
+
+/// Returns the written fields, as [`Operation::MapVersions`] describes them.
+fn all_with_versions(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
+    let with_version = |field: map::Field| {
+        let (time, dot) = field.written?;
+        let version = format!("{:016x}{:016x}{:016x} ", time.bits(), dot.actor.bits(), dot.counter);
+        Some((field.name, [version.into_bytes(), field.value].concat()))
+    };
+    Ok(map::fields(cells)?.into_iter().filter_map(with_version).collect())
 }
 
 fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {

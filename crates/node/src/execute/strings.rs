@@ -90,7 +90,11 @@ pub(super) fn resolve(
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
     match value.filter(|_| !has_ended) {
         Some(value) => {
-            string::resolve(cells, value, expiry, shown, draft)?;
+            if lifetime == Lifetime::Keep {
+                string::resolve_keeping_ttl(cells, value, shown, draft)?;
+            } else {
+                string::resolve(cells, value, expiry, shown, draft)?;
+            }
             say_set(lifetime, said);
         }
         // Siblings may remain, so whether that ends the key is seen afterwards.
@@ -143,6 +147,9 @@ fn write(
         said.push(ChangeKind::Expired);
     } else if expiry.is_some_and(|expiry| expiry <= cells.now()) {
         keys::delete(cells, draft, said)?;
+    } else if lifetime == Lifetime::Keep {
+        string::set_keeping_ttl(cells, value, draft)?;
+        say_set(lifetime, said);
     } else {
         string::set(cells, value, expiry, draft)?;
         say_set(lifetime, said);

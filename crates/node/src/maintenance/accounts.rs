@@ -11,14 +11,12 @@
 
 use std::collections::BTreeSet;
 
-use api::Level;
 use causality::{Clock, Dot};
 use cells::types::bounded::sweep;
 use cells::{Draft, KeyAddress};
 
-use super::leftovers::mint_unawaited;
+use super::evidence::{Evidence, remove};
 use crate::cluster::datacenters::Datacenters;
-use crate::cluster::levels::meet_level;
 use crate::context::Context;
 use crate::primaries::Primaries;
 
@@ -45,16 +43,11 @@ impl DeadGenerations {
         key: KeyAddress<'_>,
     ) -> usize {
         let Some(replica) = cx.replicas.get(shard) else { return 0 };
-        let is_everywhere = replica.is_stable(&self.clock, cx.topology.everyone(shard));
-        let has_deletions = |node| {
-            cx.counts_for(node, shard, Level::LocalQuorum)
-                && replica.is_stable(&self.clock, &[node])
-        };
-        let is_inherited = primaries.leads(cx.now, shard)
-            && meet_level(Level::LocalQuorum, cx.write_sets(shard), has_deletions);
-        let own = is_inherited.then(|| Datacenters::of(cx, shard).own.into_bytes());
+        let everywhere = Evidence::stable(cx, shard, &self.clock);
+        let inherited = Evidence::inherited(cx, primaries, shard, &self.clock);
+        let own = inherited.map(|_| Datacenters::of(cx, shard).own.into_bytes());
         let is_settled = |birth, account: &[u8]| {
-            let is_safe = is_everywhere || own.as_deref() == Some(account);
+            let is_safe = everywhere.is_some() || own.as_deref() == Some(account);
             is_safe && self.known.contains(&birth)
         };
         let mut draft = Draft::new(replica.next_dot());
@@ -68,7 +61,7 @@ impl DeadGenerations {
                 self.next.insert(birth);
             }
         }
-        mint_unawaited(cx, shard, key, draft)
+        everywhere.or(inherited).map_or(0, |evidence| remove(cx, evidence, key, draft))
     }
 
     /// Finishes a walk; returns whether no dead generation remains.

@@ -14,7 +14,7 @@ use cells::types::{key, patches};
 use cells::{Draft, Family, KeyAddress, ReadCells};
 use json::Id;
 
-use super::leftovers::mint_unawaited;
+use super::evidence::{Evidence, remove};
 use crate::anti_entropy::verification::Verification;
 use crate::context::Context;
 
@@ -34,13 +34,16 @@ pub(super) struct DroppedEdits {
     due: Instant,
     /// Those found by the current walk, if it does.
     next: Option<BTreeSet<Id>>,
+    /// That the known ones may be removed.
+    evidence: Option<Evidence>,
 }
 
 impl DroppedEdits {
     pub(super) fn begin_walk(&mut self, cx: &Context, verification: &Verification, shard: u16) {
         // The answer to a comparison may have been on its way.
         let since = self.since.plus(cx.config.request_timeout_ms);
-        let may_remove = self.known.is_empty() || verification.is_equal_since(cx, shard, since);
+        self.evidence = Evidence::verified(cx, verification, shard, since);
+        let may_remove = self.known.is_empty() || self.evidence.is_some();
         if !may_remove {
             marks::hit!(sweep_awaits_verification);
         }
@@ -62,7 +65,7 @@ impl DroppedEdits {
             next.extend((next.len() < NOTED_MAX).then_some(Id::of(first)));
         }
         if !draft.is_empty() || !cells.stored(has_document) {
-            return mint_unawaited(cx, shard, key, draft);
+            return self.remove(cx, key, draft);
         }
         let has_root = cells.stored(|it| it.families().may_have(Family::JsonRoot));
         let mut sweep = |cells: &mut replica::Reader<'_>| {
@@ -76,8 +79,11 @@ impl DroppedEdits {
             return 0;
         }
         let read_count = budget - cells.budget_left().unwrap_or(0);
-        usize::try_from(read_count / READ_FACTOR).unwrap_or(0)
-            + mint_unawaited(cx, shard, key, draft)
+        usize::try_from(read_count / READ_FACTOR).unwrap_or(0) + self.remove(cx, key, draft)
+    }
+
+    fn remove(&self, cx: &mut Context, key: KeyAddress<'_>, draft: Draft) -> usize {
+        self.evidence.map_or(0, |evidence| remove(cx, evidence, key, draft))
     }
 
     pub(super) fn end_walk(&mut self, cx: &Context) {

@@ -1,6 +1,6 @@
 //! Finds what races and crashes have left behind, which no index lists.
 //!
-//! - The spent entries of counters are removed in the turn that finds them. The walk finds those
+//! - The spent entries of counters are noted in the turn that makes them. The walk finds those
 //!   that have come with a snapshot, or that a crash has left.
 //! - The accounts of deleted bounded counters: [`super::accounts`].
 //! - The edits of documents that were dropped: [`super::dropped_edits`].
@@ -9,17 +9,15 @@
 //! over all keys repeats for ever, a few keys per round. It also notes the largest keys.
 
 use causality::Instant;
-use cells::{Draft, KeyAddress, OpList};
+use cells::KeyAddress;
 use replica::{LargestKeys, Leftover};
 use sorted::VecMap;
-use wire::ShardId;
 
 use super::accounts::DeadGenerations;
 use super::dropped_edits::DroppedEdits;
 use crate::anti_entropy::AntiEntropy;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::ledger::tracking::track;
 use crate::primaries::Primaries;
 
 /// The most keys scanned per round.
@@ -185,36 +183,4 @@ fn note_leftovers(cx: &mut Context, shard: u16, found: &Leftover) {
         // Unreadable rows are left to verification.
         let _ = replica.find_spent(&mut cx.store, key);
     }
-}
-
-/// Mints a background write and broadcasts it; returns the number of operations.
-pub(super) fn mint_unawaited(
-    cx: &mut Context,
-    shard: u16,
-    key: KeyAddress<'_>,
-    draft: Draft,
-) -> usize {
-    let time = cx.time();
-    let Some(replica) = cx.replicas.get_mut(shard).filter(|_| !draft.is_empty()) else {
-        return 0;
-    };
-    // On failure, a later scan retries.
-    let open = replica.open_key(key);
-    let Ok(ops) = replica.mint_draft(&mut cx.store, time, key, open, draft) else { return 0 };
-    let count = ops.len();
-    cx.counts.leftovers.removed += count as u64;
-    broadcast(cx, shard, ops);
-    count
-}
-
-/// Sends what this node has minted in the background to the other owners.
-pub(super) fn broadcast(cx: &mut Context, shard: u16, ops: OpList) {
-    cx.unstable.insert(shard);
-    let request = cx.new_request();
-    track(cx, shard, request, &ops);
-    let Some(last) = ops.last_dot() else { return };
-    let after = cx.take_causes(shard, last);
-    let batch = wire::Batch { shard: ShardId(shard), request };
-    let part = wire::ShardOps::new(batch, after, ops.into());
-    cx.emit(Effect::Replicate(crate::effect::Write::background([part].into())));
 }

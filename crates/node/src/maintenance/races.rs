@@ -1,19 +1,22 @@
-//! Mints what races call for: the floors of counters whose increments have raced a reset, the
-//! removal of spent entries, and that of strings which were overwritten beside a delete that wins.
+//! Mints what races call for: the floors of counters whose increments have raced a reset, and the
+//! removal of strings which were overwritten beside a delete that wins.
 //!
-//! It runs in the turn that applies the operation which reveals the race, so no client reads what
-//! was deleted. Every owner does so: none waits for another.
+//! That runs in the turn that applies the operation which reveals the race, so no client reads what
+//! was deleted. Every owner does so: none waits for another. Spent entries are hidden, and their
+//! removal can wait until the replica is in causal order.
 
-use cells::OwnedBody;
+use cells::OpList;
 
-use super::leftovers::broadcast;
+use super::evidence::{Evidence, broadcast, mint_removal};
 use crate::context::Context;
-use crate::observations::RemovalCause;
+
+/// The most cells that are swept at a time.
+const SWEPT_COUNT_MAX: usize = 1_024;
 
 /// Settles the races that a shard's replica has found.
 #[inline]
 pub(crate) fn settle_races(cx: &mut Context, shard: u16) {
-    if cx.replicas.get(shard).is_some_and(replica::Replica::has_races) {
+    if cx.replicas.get(shard).is_some_and(|it| it.has_races() || it.has_spent_entries()) {
         settle(cx, shard);
     }
 }
@@ -28,15 +31,31 @@ fn settle(cx: &mut Context, shard: u16) {
         let time = cx.time();
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         let minted = replica.settle_races(&mut cx.store, time);
-        if minted.is_empty() {
-            return;
+        for suspicion in replica.take_suspicions() {
+            cx.judge_suspicion(&suspicion);
         }
-        let is_ordered = cx.takes_in_order(shard) && cx.order.unordered_at().is_none();
-        for op in minted.iter().filter(|op| op.body == OwnedBody::Remove) {
-            marks::hit!(spent_entry_removed);
-            cx.observe_removal(op.cell.borrow().key, RemovalCause::Spent { is_ordered });
+        if minted.is_empty() {
+            return sweep_spent_entries(cx, shard);
         }
         marks::hit!(counter_floor_minted);
         broadcast(cx, shard, minted.into_iter().collect());
     }
+}
+
+fn sweep_spent_entries(cx: &mut Context, shard: u16) {
+    if !cx.replicas[shard].has_spent_entries() {
+        return;
+    }
+    let Some(evidence) = Evidence::ordered(cx, shard) else {
+        marks::hit!(spent_entry_awaits_order);
+        return;
+    };
+    let mut ops = OpList::new();
+    for _ in 0..SWEPT_COUNT_MAX {
+        let next = cx.replicas.get_mut(shard).and_then(|it| it.next_sweep(&mut cx.store));
+        let Some((address, draft)) = next else { break };
+        marks::hit!(spent_entry_removed);
+        ops.append(mint_removal(cx, evidence, address.borrow().key, None, draft));
+    }
+    broadcast(cx, shard, ops);
 }

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use causality::Instant;
-use cells::types::key::finish;
+use cells::types::key::{Kind, Kinds, finish, kinds};
 use cells::types::stream::{Stream, leaves_trimmed};
 use cells::{Draft, KeyAddress};
 
-use super::leftovers::mint_unawaited;
+use super::evidence::{Evidence, remove};
 use crate::context::Context;
 use crate::event::KeyOf;
 use crate::primaries::Primaries;
@@ -50,10 +50,14 @@ impl TrimmedStreams {
         let mut draft = Draft::new(replica.next_dot());
         // Unreadable rows are left to verification.
         let Ok(mut reader) = replica.reader(&mut cx.store, key, time) else { return };
+        let is_stream = |it: &Kinds| it.shown == Kind::Stream || it.hidden.contains(&Kind::Stream);
+        let has_stream = kinds(&mut reader).is_ok_and(|it| it.as_ref().is_some_and(is_stream));
         let reclaimed = Stream::open(&mut reader).and_then(|mut one| one.reclaim(&mut draft));
-        if reclaimed.and_then(|()| finish(&mut reader, &mut draft)).is_ok() {
+        if reclaimed.and_then(|()| finish(&mut reader, &mut draft)).is_ok()
+            && let Some(evidence) = Evidence::trimmed(cx, shard, has_stream)
+        {
             let is_more = leaves_trimmed(&draft);
-            if mint_unawaited(cx, shard, key, draft) > 0 && is_more {
+            if remove(cx, evidence, key, draft) > 0 && is_more {
                 self.insert((keyspace, key.key.to_vec()));
                 self.due = cx.now.plus(PAUSE_MS);
             }

@@ -2,23 +2,24 @@
 //!
 //! A shard's primary evicts at the end of each turn, in the unit of the turn's writes, and at least
 //! as much as those have added. So writers pay for their room, and other datacenters get both
-//! together. An eviction is an ordinary delete: no key vanishes silently. Expired keys go first.
+//! together. An eviction is an ordinary delete: no key vanishes silently. Without a primary, a
+//! node evicts only for the writes that it takes itself.
 //!
-//! After a partition, another datacenter's backlog brings keys that look expired, and whose deletes
-//! or renewals are still to come. They get room of their own until then.
+//! Expired keys do not count. They wait on disk for the reaper's evidence, as do the keys of
+//! another datacenter's backlog that look expired, and whose deletes or renewals are still to come.
 
 use api::{
     CacheSettings, Call, CallOrder, Exemptions, Keyspaces, Level, Operation, Outcome, SessionId,
 };
-use causality::{Instant, Millis, SKEW_BOUND_MS};
+use causality::{Instant, Millis};
 use cells::Keyspace;
 use storage::{ScanControl, Store};
 
 use super::Node;
 use crate::cache::victims::{Search, Sources, Victims};
-use crate::cache::{Lookups, data_size, key_count};
+use crate::cache::{Lookups, data_size, expired_size, key_count};
 use crate::event::KeyOf;
-use crate::maintenance::expiry::{Patience, awaits_backlog};
+use crate::maintenance::evidence::awaited_datacenters;
 use crate::observations::{Observation, RemovalCause};
 use crate::primaries::has_one_primary;
 use crate::primaries::route::Route;
@@ -35,8 +36,8 @@ const LAG_SIZE: u64 = 16 << 20;
 const PENDING_PART: u64 = 32;
 const PENDING_SIZE_MIN: u64 = 1 << 20;
 
-/// Expired keys are deleted until this part of the limit is free.
-const ROOM_PART: u64 = 64;
+/// How many expired keys a round measures while the disk is low.
+const MEASURED_PER_ROUND: usize = 16 * WORK;
 
 /// The pause between two searches for expired keys, or for victims where there were none.
 const PAUSE_MS: u64 = 100;
@@ -57,6 +58,9 @@ pub struct DataSize {
     pub key_count: u64,
     /// The bytes of names and values, and some for each key: what `maxmemory` limits.
     pub bytes: u64,
+    /// The same for the expired keys that are still stored. They are measured only while they
+    /// matter, above `maxmemory` or on a low disk, and count as live until then.
+    pub expired_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -64,12 +68,8 @@ pub(super) struct Evictor {
     victims: Victims,
     /// The least that the data has been since the limit was set, but no less than that.
     ceiling: Option<u64>,
-    reaping_due: Instant,
-    was_reaping: bool,
-    /// Whether expired keys wait for a peer's backlog, and when to look again.
-    awaits_backlog: bool,
-    datacenter_count: u64,
-    backlog_due: Instant,
+    /// When expired keys are measured again, if the data is above the limit.
+    measuring_due: Instant,
     /// Set while the policy finds no victim: when to look again.
     exhausted_until: Option<Instant>,
     /// It needs another turn at once.
@@ -86,7 +86,8 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn data_size(&self) -> DataSize {
         let key_count = self.cx.replicas.values().map(key_count).sum();
-        DataSize { key_count, bytes: self.cx.data_size() }
+        let expired_bytes = self.cx.replicas.values().map(expired_size).sum();
+        DataSize { key_count, bytes: self.cx.data_size(), expired_bytes }
     }
 
     /// Returns how many keys each shard holds of each keyspace, counted as in [`DataSize`].
@@ -113,16 +114,10 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Has expired keys deleted, also without having heard every datacenter, until the data has at
-    /// most this size.
-    pub fn make_room(&mut self, bytes_max: u64) {
-        self.maintenance.reaper.make_room(&self.cx, bytes_max, Patience::Waits);
-    }
-
-    /// Whether expired keys may be left that [`Self::make_room`] will delete.
+    /// Returns the datacenters for which expired keys are kept, because they may have renewed them.
     #[must_use]
-    pub const fn is_making_room(&self) -> bool {
-        self.maintenance.reaper.is_making_room()
+    pub fn awaited_datacenters(&self) -> Vec<String> {
+        awaited_datacenters(&self.cx)
     }
 
     /// Sets the limit and the policy.
@@ -173,6 +168,12 @@ impl Node<dyn Store> {
         std::mem::take(&mut self.evictor.calls)
     }
 
+    /// Returns how many of those calls have not ended.
+    #[must_use]
+    pub const fn evictions_under_way(&self) -> u64 {
+        self.evictor.calls_count
+    }
+
     /// Notes how such a call has ended.
     pub fn end_eviction(&mut self, outcome: &Outcome) {
         self.evictor.calls_count -= 1;
@@ -190,17 +191,21 @@ impl Node<dyn Store> {
             return;
         }
         let mut size = self.cx.data_size();
-        let bytes_max = self.limit_with_backlog(bytes_max, size);
+        let mut is_measuring = false;
+        if size > bytes_max && self.is_measuring_due() {
+            is_measuring = !self.measure_expired(WORK);
+            size = self.cx.data_size();
+            // While expired keys make the room, no live key is evicted without another look.
+            let is_enough = is_measuring || size <= bytes_max;
+            self.evictor.measuring_due = self.cx.now.plus(if is_enough { 0 } else { PAUSE_MS });
+        }
         let ceiling = self.evictor.ceiling.unwrap_or(size);
         let may_evict = self.cx.cache.settings.policy.is_some();
         let is_hopeless = if size <= bytes_max {
             self.evictor.exhausted_until = None;
-            // Expired keys were enough, so more of them may be left for the next time.
-            if std::mem::take(&mut self.evictor.was_reaping) {
-                self.evictor.reaping_due = self.cx.now;
-            }
             false
-        } else if self.is_reaping(bytes_max) {
+        } else if is_measuring {
+            self.evictor.is_behind = true;
             self.cx.cache.is_full
         } else {
             if may_evict && self.evictor.exhausted_until.is_none_or(|at| at <= self.cx.now) {
@@ -214,61 +219,35 @@ impl Node<dyn Store> {
         self.evictor.ceiling = Some(ceiling.min(size).max(bytes_max));
     }
 
-    /// Returns the limit for now. Every other datacenter has kept to the limit, so that much is
-    /// enough for its backlog. As much again is left for what is written while that is read.
-    fn limit_with_backlog(&mut self, bytes_max: u64, size: u64) -> u64 {
-        let Self { evictor, cx, .. } = self;
-        if size <= bytes_max || cx.cache.settings.policy.is_none() {
-            evictor.awaits_backlog = false;
-            return bytes_max;
-        }
-        // One page or snapshot may bring much, and must not be paid for with live keys.
-        let has_jumped = evictor.ceiling.is_some_and(|it| size > it + bytes_max / ROOM_PART);
-        if evictor.backlog_due <= cx.now || has_jumped && !evictor.awaits_backlog {
-            evictor.backlog_due = cx.now.plus(PAUSE_MS);
-            evictor.awaits_backlog = awaits_backlog(cx);
-            evictor.datacenter_count = cx.topology.datacenter_count();
-        }
-        if evictor.awaits_backlog {
-            marks::hit!(memory_limit_raised_for_backlog);
-            bytes_max.saturating_mul(2 * evictor.datacenter_count.max(1) - 1)
-        } else {
-            bytes_max
+    /// Measures expired keys while the disk is low, for the problem that names them.
+    pub(super) fn measure_kept_keys(&mut self) {
+        if self.cx.store.admit().is_err() {
+            self.measure_expired(MEASURED_PER_ROUND);
         }
     }
 
-    /// Has expired keys deleted; returns whether that is under way.
-    fn is_reaping(&mut self, bytes_max: u64) -> bool {
-        if !self.is_making_room() && self.evictor.reaping_due <= self.cx.now {
-            self.evictor.reaping_due = self.cx.now.plus(PAUSE_MS);
-            let past = (Millis(0), self.cx.time().minus(SKEW_BOUND_MS));
-            let has_expired = self.cx.replicas.values().any(|replica| {
-                let first = replica.expirations(&mut self.cx.store, None, past, 1);
-                first.is_ok_and(|first| !first.is_empty())
-            });
-            if has_expired {
-                let patience = if self.evictor.awaits_backlog {
-                    marks::hit!(expired_keys_reaped_despite_backlog);
-                    Patience::Exhausted
-                } else {
-                    Patience::Waits
-                };
-                let target = bytes_max - bytes_max / ROOM_PART;
-                self.maintenance.reaper.make_room(&self.cx, target, patience);
+    fn is_measuring_due(&self) -> bool {
+        self.evictor.measuring_due <= self.cx.now
+            || self.cx.replicas.values().any(replica::Replica::is_expired_size_stale)
+    }
+
+    /// Takes up to `left` expired keys out of the data's size; returns whether those were all.
+    fn measure_expired(&mut self, mut left: usize) -> bool {
+        let time = self.cx.time();
+        for (_, replica) in self.cx.replicas.iter_mut() {
+            // Unreadable rows count as live, and are left to verification.
+            let _ = replica.measure_expired(&mut self.cx.store, time, &mut left);
+            if left == 0 {
+                return false;
             }
         }
-        // If a whole pass does not free enough, eviction gets its turn.
-        self.evictor.was_reaping = self.is_making_room();
-        if self.evictor.was_reaping {
-            self.evictor.reaping_due = self.cx.now.plus(PAUSE_MS);
-        }
-        self.evictor.was_reaping
+        true
     }
 
     fn evict(&mut self, bytes_max: u64, ceiling: u64) {
         let sources = self.sources();
-        let DataSize { key_count, bytes } = self.data_size();
-        let mean_size = bytes / key_count.max(1);
+        let DataSize { key_count, bytes, expired_bytes } = self.data_size();
+        let mean_size = (bytes + expired_bytes) / key_count.max(1);
         let mut size = bytes.saturating_sub(self.evictor.calls_count * mean_size);
         let mut work = 0;
         while size > bytes_max
@@ -317,7 +296,7 @@ impl Node<dyn Store> {
         Some(before.saturating_sub(data_size(&self.cx.replicas[shard])))
     }
 
-    /// The shards that this node leads; and of those that have no primary, the ones it maintains.
+    /// The shards that this node leads; and those that have no primary, if it takes their writes.
     /// In a sharded cluster it may be the only owner that is full, so there it takes from all.
     fn sources(&self) -> Sources {
         let Self { cx, coordinator, evictor, .. } = self;
@@ -325,7 +304,7 @@ impl Node<dyn Store> {
         let is_own = |shard: &u16| match coordinator.primaries.route_to_primary(cx, *shard, &any) {
             Route::Here => true,
             Route::Primary(_) => cx.serves(*shard) && !has_one_primary(cx),
-            Route::Near => cx.serves(*shard) && cx.maintains(*shard),
+            Route::Near => cx.serves(*shard) && cx.stands_in(),
             _ => false,
         };
         let spares = cx.now < evictor.spared_until;

@@ -21,6 +21,7 @@ use crate::cluster::peer::Peer;
 use crate::cluster::ranks::Ranks;
 use crate::cluster::roster::SavedMembership;
 use crate::cluster::settings::is_blank;
+use crate::cluster::superseded::Superseded;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::{Lack, Transfers};
 use crate::config::{Config, Origin};
@@ -35,6 +36,7 @@ use crate::fallbacks::Fallbacks;
 use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::tracking::track_after_restart;
+use crate::losses::Losses;
 use crate::maintenance::Maintenance;
 use crate::mutation::Mutation;
 use crate::order::Order;
@@ -61,10 +63,7 @@ impl<S: Store + 'static> Node<S> {
         let mut replicas = open_replicas(&config, &mut store, held)?;
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, &config, at)?;
-        let is_founder = configured.gossip.origin == Origin::Founder;
-        let is_unused = is_founder && fallback.is_empty() && is_blank(view, &replicas);
-        if is_unused && view.settings().now != configured.settings() {
-            // The operator may have corrected the file of a founder that was refused.
+        if fallback.is_empty() && is_corrected_founder(&configured, view, &replicas) {
             SavedMembership::erase(&mut store, config.shard_count)?;
             return Self::open(configured, store, clocks);
         }
@@ -93,6 +92,7 @@ impl<S: Store + 'static> Node<S> {
             transfers: Transfers::default(),
             ranks: Ranks::default(),
             settling: Settling::resumed(saved.as_ref().map_or(Millis(0), |it| it.settled_until)),
+            is_apart: false,
             diverged: VecSet::new(),
             fitness: Fitness::default(),
             winning_deletes: WinningDeletes::default(),
@@ -105,6 +105,8 @@ impl<S: Store + 'static> Node<S> {
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),
+            losses: Losses::default(),
+            superseded: Superseded::default(),
             undecided_since: VecMap::new(),
             cramped_followers: VecSet::new(),
             changes: Changes::default(),
@@ -302,4 +304,11 @@ fn read_membership(
     let saved = SavedMembership::read(store).map_err(OpenError::Config)?;
     let membership = Membership::new(clocks.now, clocks.started(), config, saved.as_ref());
     Ok((saved, membership.map_err(OpenError::Config)?))
+}
+
+/// Whether the operator has corrected the file of a founder that was refused.
+fn is_corrected_founder(configured: &Config, view: &View, replicas: &ByShard<Replica>) -> bool {
+    configured.gossip.origin == Origin::Founder
+        && is_blank(view, replicas)
+        && view.settings().now != configured.settings()
 }

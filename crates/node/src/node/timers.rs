@@ -6,7 +6,9 @@ use storage::Store;
 use super::Node;
 use crate::agreement::agreed_until;
 use crate::calls::WaitingFor;
-use crate::cluster::{absences, clock_sync, contacts, fitness, gossiping, shard_reports, views};
+use crate::cluster::{
+    absences, clock_sync, contacts, fitness, gossiping, shard_reports, superseded, views,
+};
 use crate::event::Requester;
 use crate::handouts::review_handouts;
 use crate::ledger::tracking;
@@ -44,6 +46,9 @@ const EACH_ROUND: &[Task] = &[
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { maintenance, cx, .. }| maintenance.pruning.expire_and_prune(cx),
     Node::update_task_progress,
+    Node::measure_kept_keys,
+    |Node { cx, .. }| cx.review_losses(),
+    |Node { cx, .. }| superseded::review_forced_moves(cx),
     |Node { cx, .. }| absences::note_unlinked(cx),
     |Node { cx, .. }| views::advance_view(cx),
     |Node { cx, .. }| shard_reports::move_shards(cx),
@@ -68,7 +73,9 @@ const TIMERS: &[Timer] = &[
     Timer::new(Node::expiries_deadline, Node::say_expired),
     Timer::new(
         |node| Some(node.maintenance.reaper.next_deadline()),
-        |Node { maintenance, cx, .. }| maintenance.reaper.reap_expired(cx, agreed_until),
+        |Node { coordinator, maintenance, cx, .. }| {
+            maintenance.reaper.reap_expired(cx, &coordinator.primaries, agreed_until);
+        },
     ),
     Timer::new(
         |node| node.maintenance.trimmed.next_deadline(),

@@ -19,6 +19,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::notice::roles::RoleChange;
 use crate::shard_set::ShardSet;
+use crate::time::cluster_clock::Trust;
 use crate::timing::SILENT_MS;
 
 /// The stagger between candidates; nodes that start together are not ready at the same time.
@@ -42,6 +43,11 @@ impl Primaries {
         self.time_out_elections(cx);
         self.remind_voters(cx);
         if self.is_leaving || cx.is_starting() || !self.has_vote(cx.now) {
+            return;
+        }
+        // A primary decides what has expired. One clock that is ahead must not.
+        if cx.clock.trust() == Trust::Own {
+            marks::hit!(election_awaits_time);
             return;
         }
         let me = cx.config.me;

@@ -128,15 +128,6 @@ impl Coded for ShardSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::releases::check_carried;
-
-    #[test]
-    fn the_messages_of_every_release_are_read() {
-        check_carried::<PrimaryMessage>(|message| match message {
-            wire::Message::Primaries(bytes) | wire::Message::Heartbeat(bytes) => Some(bytes),
-            _ => None,
-        });
-    }
 
     #[test]
     fn messages_round_trip_and_truncation_is_an_error() {

@@ -265,21 +265,3 @@ pub(crate) fn may_leave_unlogged(step: &[u8]) -> bool {
         _ => false,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::releases::check_carried;
-
-    #[test]
-    fn the_steps_of_every_release_are_read() {
-        check_carried::<Step>(|message| match message {
-            Message::Proposal { step, .. } => Some(step),
-            _ => None,
-        });
-        check_carried::<Held>(|message| match message {
-            Message::Held(bytes) => Some(bytes),
-            _ => None,
-        });
-    }
-}

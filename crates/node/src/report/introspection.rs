@@ -1,11 +1,13 @@
 //! A node's status and measurements as plain data, which all surfaces read.
 
-use causality::{Instant, NodeId};
+use causality::{Dot, Instant, NodeId};
 use replica::KeySize;
+use sorted::VecMap;
 use storage::Store;
 
 use super::status::Status;
 use crate::ledger::report::LedgerReport;
+use crate::losses::{LossKind, LossRecord};
 use crate::node::Node;
 use crate::observations::Observation;
 
@@ -22,10 +24,16 @@ pub struct Introspection {
     pub conflicts: u64,
     /// Of those, the losers that a later write has removed.
     pub losers_removed: u64,
-    /// Deletes of counters and sessions that may be undone: the logs no longer showed their race.
-    pub unchecked_races: u64,
-    /// Sessions that were ended because their value was gone, and the log did not show why.
-    pub presumed_logouts: u64,
+    /// The acknowledged writes that this node has seen lost or undone.
+    pub losses: VecMap<LossKind, LossRecord>,
+}
+
+impl Introspection {
+    /// Returns how many losses of a kind the node has counted.
+    #[must_use]
+    pub fn loss_count(&self, kind: LossKind) -> u64 {
+        self.losses.get(&kind).map_or(0, |record| record.count)
+    }
 }
 
 impl Node<dyn Store> {
@@ -54,6 +62,12 @@ impl Node<dyn Store> {
         self.coordinator.primaries.leased(now).iter().collect()
     }
 
+    /// Returns whether this node's replica lacks an operation, and would take it under that dot.
+    #[must_use]
+    pub fn may_still_apply(&self, shard: u16, dot: Dot) -> bool {
+        self.cx.replicas.get(shard).is_some_and(|replica| replica.may_arrive(dot))
+    }
+
     /// Has the node record its [`Observation`]s from now on. The driver must take them.
     pub fn record_observations(&mut self) {
         self.cx.observations.get_or_insert_default();
@@ -79,16 +93,13 @@ impl Node<dyn Store> {
         let conflicts = self.cx.replicas.values().map(replica::Replica::conflicts);
         let (conflicts, losers_removed) =
             conflicts.fold((0, 0), |sum, one| (sum.0 + one.met, sum.1 + one.losers_removed));
-        let unchecked = self.cx.replicas.values().map(replica::Replica::unchecked_races_count);
-        let presumed = self.cx.replicas.values().map(replica::Replica::presumed_logouts_count);
         Introspection {
             status: self.status(),
             lag_ms: self.cx.ledger.lag.lag_ms(),
             ledger: self.cx.ledger.report(self.cx.steady_time_at(now), datacenter_of),
             conflicts,
             losers_removed,
-            unchecked_races: unchecked.sum(),
-            presumed_logouts: presumed.sum(),
+            losses: self.cx.losses.records.clone(),
         }
     }
 }

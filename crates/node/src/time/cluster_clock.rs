@@ -4,11 +4,13 @@
 //! jumps changes nothing. Nodes read each other's clocks ([`crate::cluster::clock_sync`]) and
 //! agree:
 //!
-//! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
-//!   majority of the members must show about the same time; the node first reads all members'
-//!   clocks, or waits briefly. After [`Limits::date_doubt_ms`] a majority of its datacenter is
-//!   enough, if no member in reach disagrees. Between two agreed times with as many nodes, wall
-//!   clocks decide.
+//! - A starting node adopts the time of most of the nodes that have already agreed. If none has, it
+//!   first reads all members' clocks, or waits briefly, and takes the time that a majority shows.
+//!   Failing that, it takes the latest time that a majority of its datacenter has reached: of three
+//!   clocks the middle one, of two the earlier. So no minority can move the time ahead. Between two
+//!   agreed times with as many nodes, wall clocks decide.
+//! - After all machines were down, the date is doubted for [`Limits::date_doubt_ms`]. A node that
+//!   has only its own clock does not stand for election.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
 //!   steps: when an operator sets the clocks, measured durations are off by at most
 //!   [`CALENDAR_PERCENT`]. Time never goes back by such a step: it stands still instead.
@@ -79,6 +81,14 @@ pub(crate) struct Reading {
     pub(crate) time: i64,
     pub(crate) wall: i64,
     pub(crate) trust: Trust,
+}
+
+/// The readings of some members' clocks.
+#[derive(Debug)]
+struct Voters {
+    readings: Vec<Reading>,
+    /// How many members there are, with this node and those that were not read.
+    count: usize,
 }
 
 /// How a node's wall clock compares with those of the other members.
@@ -254,13 +264,13 @@ impl ClusterClock {
         }
     }
 
-    /// Records a reading of a peer's clocks, unless its round trip took too long. An earlier, more
-    /// exact reading is kept for a while instead, unless the peer's clocks were set since.
+    /// Records a reading of a peer's clocks. An earlier, more exact reading is kept for a while
+    /// instead, unless the peer's clocks were set since.
     pub(crate) fn read(&mut self, peer: NodeId, reading: Reading) {
-        if signed(reading.error_ms) > ERROR_MS_MAX {
-            return;
-        }
         let is_kept = self.readings.get(&peer).is_some_and(|previous| {
+            if previous.is_exact() && !reading.is_exact() {
+                return reading.at.since(previous.at) <= self.known_ms;
+            }
             let is_same = |one: i64, other: i64| {
                 one.abs_diff(other) <= previous.error_ms + reading.error_ms + DRIFT_MS
             };
@@ -300,56 +310,49 @@ impl ClusterClock {
         let reading = |node: &NodeId| {
             self.readings.get(node).filter(|reading| now.since(reading.at) <= self.known_ms)
         };
-        let known: Vec<Reading> = others.iter().filter_map(reading).copied().collect();
-        let mut majority = others.len().div_ceil(2) + 1;
-        let has_near_majority = near.iter().filter_map(reading).count() >= near.len().div_ceil(2);
-        if self.trust != Trust::Agreed
-            && has_near_majority
-            && now.since(self.started) >= self.doubt_ms
-        {
-            // The others may never come back. All who are in reach must agree instead.
-            majority = majority.min(known.len() + 1);
-        }
+        let read = |nodes: &[NodeId]| Voters {
+            readings: nodes.iter().filter_map(reading).copied().collect(),
+            count: nodes.len() + 1,
+        };
+        let near = read(near);
+        let mut all = read(others);
+        all.readings.retain(Reading::is_exact);
         // Differences within the measurement error are ignored.
-        let errors = known.iter().map(|reading| signed(reading.error_ms));
+        let errors = all.readings.iter().map(|reading| signed(reading.error_ms));
         self.slack_ms = errors.max().unwrap_or(0);
-        let moved_ms = self.follow_peers(span_ms, &known, others.len() + 1, majority);
-        self.follow_calendar(now, span_ms, &known, majority).or(moved_ms)
+        let before = self.time;
+        let has_stepped = self.follow_peers(span_ms, &all, &near).is_some();
+        let has_stepped = self.follow_calendar(span_ms, &all, &near).is_some() || has_stepped;
+        has_stepped.then_some(self.time - before)
     }
 
     /// Steps or slews to the peers' time.
-    fn follow_peers(
-        &mut self,
-        span_ms: i64,
-        known: &[Reading],
-        member_count: usize,
-        majority: usize,
-    ) -> Option<i64> {
+    fn follow_peers(&mut self, span_ms: i64, all: &Voters, near: &Voters) -> Option<i64> {
         let own = (self.trust, self.time);
-        let all = known.iter().map(|reading| (reading.trust, reading.time)).chain([own]);
-        let all: Vec<(Trust, i64)> = all.collect();
+        let times = all.readings.iter().map(|reading| (reading.trust, reading.time)).chain([own]);
         // Nodes that have agreed have kept time since, and outweigh all that have not.
-        let best = all.iter().map(|(trust, _)| *trust).max()?;
-        let heard: Vec<i64> =
-            all.iter().filter(|(trust, _)| *trust == best).map(|(_, time)| *time).collect();
+        let best = times.clone().map(|(trust, _)| trust).max()?;
+        let heard = Vec::from_iter(times.filter(|(it, _)| *it == best).map(|(_, time)| time));
         let group = largest_group(&heard);
-        let is_awaited = all.len() < member_count && self.compared.since(self.started) < TIMEOUT_MS;
-        let is_enough = match best {
-            Trust::Own => group.len() >= majority && !is_awaited,
+        let is_awaited = !all.is_whole() && self.compared.since(self.started) < TIMEOUT_MS;
+        self.is_undisputed = match best {
+            Trust::Own => group.len() >= all.majority() && !is_awaited,
             Trust::Doubted | Trust::Agreed => group.len() * 2 > heard.len(),
         };
-        self.is_undisputed = is_enough;
-        if !is_enough && best != Trust::Own {
-            // Parts of the cluster have agreed on different times, and neither outvotes the other.
-            // Slewing could take them days, so the time nearest to most wall clocks wins.
-            let calendar = median(&self.agreeing_walls(known, majority)?);
-            let nearest = heard.into_iter().min_by_key(|time| (time.abs_diff(calendar), *time))?;
-            return ((nearest - self.time).abs() > BOUND_MS).then(|| self.step(nearest)).flatten();
-        }
-        if !is_enough {
-            // Without a majority, all nodes at least use the same time: the median.
-            let is_shared = all.len() == member_count;
-            return is_shared.then(|| self.step(median(&sorted(&heard)))).flatten();
+        if !self.is_undisputed {
+            if best != Trust::Own
+                && let Some(target) = self.settle_dispute(best, &heard, all)
+            {
+                return ((target - self.time).abs() > BOUND_MS).then(|| self.step(target))?;
+            }
+            if self.trust != Trust::Own || is_awaited {
+                return None;
+            }
+            let target = if all.is_whole() { all } else { near }.reached_by_majority(self.time)?;
+            marks::hit!(time_taken_from_majority);
+            self.trust = Trust::Doubted;
+            self.is_undisputed = best == Trust::Own;
+            return self.step(target);
         }
         let target = median(&group);
         let trust = match best {
@@ -373,28 +376,49 @@ impl ClusterClock {
         None
     }
 
+    /// Chooses between the times on which parts of the cluster have agreed, if neither outvotes the
+    /// other. Slewing could take them days, so the time nearest to most wall clocks wins. Without
+    /// such a majority, the earlier of two doubted times wins.
+    fn settle_dispute(&self, trust: Trust, heard: &[i64], all: &Voters) -> Option<i64> {
+        let Some(walls) = self.agreeing_walls(&all.readings, all.majority()) else {
+            return (trust == Trust::Doubted).then(|| median(&sorted(heard)));
+        };
+        let calendar = median(&walls);
+        heard.iter().copied().min_by_key(|time| (time.abs_diff(calendar), *time))
+    }
+
     /// Slews towards the majority of wall clocks. While the date is doubted it steps there at once,
     /// because data that seemed expired may not be.
-    fn follow_calendar(
-        &mut self,
-        now: Instant,
-        span_ms: i64,
-        known: &[Reading],
-        majority: usize,
-    ) -> Option<i64> {
-        let Some(group) = self.agreeing_walls(known, majority) else {
-            let has_enough = known.len() + 1 >= majority;
-            self.agreement =
-                if has_enough { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
+    ///
+    /// If most members are away, they may never come back. The clocks in reach then decide which is
+    /// wrong, and end the doubt, provided that they include a majority of this datacenter.
+    fn follow_calendar(&mut self, span_ms: i64, all: &Voters, near: &Voters) -> Option<i64> {
+        let read_count = all.readings.len() + 1;
+        let has_quorum = read_count >= all.majority();
+        let near_count = near.readings.iter().filter(|reading| reading.is_exact()).count() + 1;
+        let is_starting = self.compared.since(self.started) < TIMEOUT_MS;
+        if !has_quorum && (near_count < near.majority() || is_starting) {
+            self.agreement = ClockAgreement::Unknown;
+            return None;
+        }
+        let majority =
+            if has_quorum { all.majority() } else { near.majority().max(read_count / 2 + 1) };
+        let Some(group) = self.agreeing_walls(&all.readings, majority) else {
+            self.agreement = ClockAgreement::NoMajority;
             return None;
         };
-        (self.calendar, self.calendar_error_ms) = (median(&group), self.slack_ms);
-        let ahead_ms = self.wall - self.calendar;
+        let ahead_ms = self.wall - median(&group);
         let is_right = ahead_ms.abs() <= BOUND_MS;
         self.agreement =
             if is_right { ClockAgreement::Right } else { ClockAgreement::Wrong { ahead_ms } };
+        // A minority that followed its own wall clocks would drift away from the others.
+        if !has_quorum && self.trust != Trust::Doubted {
+            return None;
+        }
+        (self.calendar, self.calendar_error_ms) = (median(&group), self.slack_ms);
         if self.trust == Trust::Doubted {
-            if self.doubted_until.is_none_or(|until| until <= now) {
+            let alone_until = (!has_quorum).then(|| self.started.plus(self.doubt_ms));
+            if self.doubted_until.or(alone_until).is_none_or(|until| until <= self.compared) {
                 (self.trust, self.doubted_until) = (Trust::Agreed, None);
             }
             if (self.calendar - self.time).abs() > BOUND_MS {
@@ -428,6 +452,34 @@ impl ClusterClock {
     fn proven_distance_ms(&self, target: i64) -> i64 {
         let away_ms = target - self.time;
         away_ms.signum() * (away_ms.abs() - self.slack_ms).max(0)
+    }
+}
+
+impl Reading {
+    /// Whether it can tell if two clocks agree.
+    fn is_exact(&self) -> bool {
+        signed(self.error_ms) <= ERROR_MS_MAX
+    }
+}
+
+impl Voters {
+    const fn majority(&self) -> usize {
+        self.count / 2 + 1
+    }
+
+    const fn is_whole(&self) -> bool {
+        self.readings.len() + 1 == self.count
+    }
+
+    /// The latest time that a majority has reached; `None` if too few were read. A reading counts
+    /// only as far as it provably differs from the own time, so that a slow one is of use too.
+    fn reached_by_majority(&self, own: i64) -> Option<i64> {
+        let proven = |reading: &Reading| {
+            let error_ms = signed(reading.error_ms);
+            own.clamp(reading.time.saturating_sub(error_ms), reading.time.saturating_add(error_ms))
+        };
+        let times = sorted(&Vec::from_iter(self.readings.iter().map(proven).chain([own])));
+        Some(times[times.len().checked_sub(self.majority())?])
     }
 }
 

@@ -2,6 +2,7 @@
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Millis;
+use node::LossKind;
 
 use crate::net::{Net, call, id};
 
@@ -105,4 +106,73 @@ fn expiry_removes_nothing_while_time_is_uncertain() {
     marks::check!(removal_awaits_certain_time);
     let all = [Outcome::Value(b"v".to_vec()), Outcome::Values(vec![b"m".to_vec()])];
     assert_eq!(left_after_a_wrong_date(), all);
+}
+
+fn lock(net: &Net, holder: &str) -> api::Call {
+    let lifetime = Lifetime::Until(net.now.plus(HOUR_MS));
+    call(
+        "lock",
+        Operation::Set { value: holder.into(), lifetime, condition: SetCondition::IfAbsent },
+    )
+}
+
+#[test]
+fn one_wrong_clock_gives_no_lock_away_when_a_datacenter_reboots() {
+    marks::check!(time_taken_from_majority);
+    for (wrong, up_count) in [(1, 3), (2, 3), (3, 3), (1, 2), (2, 2)] {
+        let mut net = Net::start(&[3], 4);
+        assert_eq!(net.ask(id(1), lock(&net, "first")), Outcome::Done);
+        net.run(3_000);
+        (1..=3).for_each(|node| net.isolate(id(node)));
+        for node in 1..=3 {
+            net.restart_at(id(node), if node == wrong { 2 * HOUR_MS } else { 0 });
+        }
+        (up_count + 1..=3).for_each(|node| net.kill(id(node)));
+        net.heal();
+        net.run(3_000);
+        for node in 1..=up_count {
+            assert_eq!(net.ask(id(node), lock(&net, "second")), Outcome::Nothing, "{wrong}");
+            assert!(net.nodes[&id(node)].time(net.instant()).0.abs_diff(net.now.0) < 1_000);
+        }
+    }
+}
+
+#[test]
+fn a_live_key_that_is_replaced_under_a_wrong_date_is_counted() {
+    marks::check!(live_key_replaced_by_wrong_date);
+    let mut net = Net::start(&[3], 5);
+    assert_eq!(net.ask(id(1), lock(&net, "first")), Outcome::Done);
+    net.ask(id(1), call("dead", set("v", Lifetime::Until(net.now.plus(1_000)))));
+    net.run(3_000);
+    restart_all_at(&mut net, 2 * HOUR_MS);
+    net.run(5_000);
+    for key in ["lock", "dead"] {
+        net.ask(id(1), call(key, Operation::Increment { by: 1 }));
+    }
+    (1..=3).for_each(|node| net.set_wall_clock(id(node), 0));
+    net.run(10_000);
+    assert_eq!(net.loss_count(LossKind::DoubtedExpiry), 1);
+}
+
+/// The owners were found equal under a date that was ahead, which says nothing once it is correct.
+#[test]
+fn comparisons_under_a_wrong_date_clear_no_key_later() {
+    marks::check!(cluster_time_stepped);
+    let mut net = Net::start(&[1, 1], 6);
+    net.ask(id(1), call("n", Operation::Increment { by: 1 }));
+    net.run(3_000);
+    net.cut(id(1), id(2));
+    (1..=2).for_each(|node| net.restart_at(id(node), 2 * HOUR_MS));
+    net.heal();
+    net.run(20_000);
+    (1..=2).for_each(|node| net.set_wall_clock(id(node), 0));
+    net.run(HOUR_MS / 4);
+    net.ask(id(1), call("k", set("v", Lifetime::Until(net.now.plus(60_000)))));
+    net.run(5_000);
+    net.cut(id(1), id(2));
+    assert_eq!(net.ask(id(2), call("k", Operation::Persist)), Outcome::Integer(1));
+    net.run(180_000);
+    net.heal();
+    net.run(20_000);
+    assert_eq!(net.ask(id(1), call("k", Operation::Get)), Outcome::Value(b"v".to_vec()));
 }

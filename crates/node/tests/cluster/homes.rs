@@ -8,7 +8,7 @@ use api::bounded::BoundedOperation;
 use api::{Away, Call, CallError, Home, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
-use node::{Event, HomeError, Outbox, RunTime};
+use node::{Event, HomeError, LossKind, Outbox, RunTime};
 use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id, near};
@@ -438,6 +438,46 @@ fn a_move_that_cannot_fence_the_absent_is_refused() {
     let mut net = start(&[3, 3, 3], 1, true);
     net.kill(id(9));
     assert_matches!(begin_move(&mut net, 1, 4), Err(HomeError::MemberSilent(..)));
+}
+
+/// Returns the keys that the new home lists after a forced move in a cut.
+fn superseded_keys(is_linearizable: bool, has_old_home_written: bool) -> Vec<Vec<u8>> {
+    let mut net = start(&[1, 1], 1, false);
+    let force = |net: &mut Net, at: NodeId, is_forced| {
+        let home = Home { datacenter: net.datacenter_of(at), away: Away::Refuse, is_linearizable };
+        let now = net.instant();
+        net.nodes.get_mut(&at).unwrap().change_home(now, KEYSPACE, Some(home), is_forced).unwrap();
+        net.event(at, Event::Woken);
+        net.run(10_000);
+    };
+    if is_linearizable {
+        force(&mut net, id(1), false);
+    }
+    assert_eq!(net.ask(id(1), set("early", "a", Lifetime::Forever)), Outcome::Done);
+    net.run(2_000);
+    net.cut(id(1), id(2));
+    net.run(10_000);
+    force(&mut net, id(2), true);
+    assert_eq!(increment(&mut net, id(2)), Outcome::Integer(1));
+    if has_old_home_written {
+        assert_eq!(increment(&mut net, id(1)), Outcome::Integer(1));
+    }
+    net.heal();
+    net.run(30_000);
+    assert_eq!(net.ask(id(1), set("late", "a", Lifetime::Forever)), Outcome::Done);
+    net.run(2_000);
+    let mut losses = net.nodes[&id(2)].introspect(net.instant()).losses;
+    let record = losses.remove(&LossKind::SupersededWrite).unwrap_or_default();
+    record.keys.into_iter().map(|(_, key)| key).collect()
+}
+
+#[test]
+fn the_writes_that_a_forced_move_supersedes_are_listed() {
+    marks::check!(write_superseded_by_forced_move);
+    for is_linearizable in [false, true] {
+        assert_eq!(superseded_keys(is_linearizable, true), [b"k"], "{is_linearizable}");
+        assert!(superseded_keys(is_linearizable, false).is_empty(), "{is_linearizable}");
+    }
 }
 
 /// Keeps all news of the roster from a node.

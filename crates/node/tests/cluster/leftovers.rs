@@ -1,9 +1,10 @@
 //! Leftover rows of deleted and expired keys are removed without changing visible data.
 
-use api::{FieldAction, Level, Lifetime, Operation, Outcome, SetCondition};
+use api::{FieldAction, Level, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 use causality::{Instant, NodeId};
-use node::{Loss, MemberChange, QuorumMode};
+use node::{Loss, LossKind, MemberChange, QuorumMode};
 use storage::{MemoryStore, ScanControl, Store as _};
+use wire::Message;
 
 use crate::net::{Net, call, id, near};
 
@@ -256,6 +257,15 @@ fn write_sessions(net: &mut Net) -> Vec<String> {
 }
 
 #[test]
+fn a_write_whose_condition_fails_leaves_an_expired_key_alone() {
+    let mut net = renewed_beyond_a_cut();
+    let (lifetime, condition) = (Lifetime::Keep, SetCondition::IfPresent);
+    let write = Operation::Set { value: "y".into(), lifetime, condition };
+    assert_eq!(net.ask(id(1), call("session", write)), Outcome::Nothing);
+    assert!(has_session_after_healing(net));
+}
+
+#[test]
 fn restarts_in_a_cut_keep_no_further_keys() {
     let mut net = renewed_beyond_a_cut();
     write_sessions(&mut net);
@@ -286,19 +296,78 @@ fn a_datacenter_is_cut_off_only_when_its_last_link_breaks() {
     );
 }
 
+/// The second datacenter persists a key while the first, cut off, saves all of it again.
+fn survives_a_save_in_a_cut(save: &Operation, resave: &Operation, is_renewed: bool) -> bool {
+    let mut net = Net::start_with(&[1, 1], 1, |config| config.verification.period_ms = 0);
+    let expire = |net: &Net| Operation::ExpireAt { at: net.now.plus(60 * SECOND_MS) };
+    net.ask(id(1), call("session", save.clone()));
+    net.ask(id(1), call("session", expire(&net)));
+    net.run(5 * SECOND_MS);
+    net.cut(id(1), id(2));
+    assert_eq!(net.ask(id(2), call("session", Operation::Persist)), Outcome::Integer(1));
+    net.run(30 * SECOND_MS);
+    net.ask(id(1), call("session", resave.clone()));
+    if is_renewed {
+        net.ask(id(1), call("session", expire(&net)));
+    }
+    net.run(180 * SECOND_MS);
+    has_session_after_healing(net)
+}
+
 #[test]
-fn a_node_without_room_gives_up_a_renewal_and_counts_that() {
-    let mut net = renewed_beyond_a_cut();
-    net.nodes.get_mut(&id(1)).unwrap().make_room(0);
-    net.run(SECOND_MS);
-    let node = &net.nodes[&id(1)];
-    assert_eq!((node.is_making_room(), node.data_size().key_count), (false, 0));
-    assert_eq!(node.status().leftovers.unconfirmed, 1);
-    assert!(!has_session_after_healing(net));
+fn a_key_that_is_saved_again_keeps_its_birth() {
+    let values = vec!["x".into()];
+    let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
+    let hash = FieldAction::Set { values, lifetime, condition }.on(vec!["f".into()]);
+    for save in [hash, add(&["a"])] {
+        assert!(survives_a_save_in_a_cut(&save, &save, true), "{save:?}");
+    }
+}
+
+#[test]
+fn an_edit_cancels_no_concurrent_renewal() {
+    let (lifetime, condition) = (Lifetime::Keep, SetCondition::Always);
+    let keeping = Operation::Set { value: "y".into(), lifetime, condition };
+    for edit in [Operation::String(StringOperation::Append { bytes: "y".into() }), keeping] {
+        assert!(survives_a_save_in_a_cut(&set("x"), &edit, false), "{edit:?}");
+    }
+}
+
+fn key_counts(net: &Net) -> Vec<u64> {
+    net.nodes.values().map(|node| node.data_size().key_count).collect()
+}
+
+#[test]
+fn reaping_goes_on_behind_one_dead_link() {
+    let mut net = Net::start_with(&[1, 1, 1], 1, |config| config.verification.period_ms = 0);
+    write_sessions(&mut net);
+    net.cut(id(1), id(2));
+    net.run(150 * SECOND_MS);
+    assert_eq!(key_counts(&net), [0, 0, 0]);
+}
+
+#[test]
+fn one_owner_that_is_never_found_equal_only_delays_reaping() {
+    let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
+    write_sessions(&mut net);
+    net.tap = Some(Box::new(|from, to, message| {
+        [from, to].contains(&id(3))
+            && matches!(
+                message,
+                Message::RootDigest { .. }
+                    | Message::ShardDigests { .. }
+                    | Message::OpsRequest { .. }
+            )
+    }));
+    net.run(85 * SECOND_MS);
+    assert_eq!(key_counts(&net), [40, 40, 40]);
+    net.run(30 * SECOND_MS);
+    assert_eq!(key_counts(&net)[..2], [0, 0]);
 }
 
 #[test]
 fn a_renewal_that_a_minority_has_kept_for_too_long_is_counted() {
+    marks::check!(renewal_arrived_late);
     let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
     net.run(2 * SECOND_MS);
     let end = net.now.plus(10 * SECOND_MS);
@@ -320,8 +389,7 @@ fn a_renewal_that_a_minority_has_kept_for_too_long_is_counted() {
     net.run(60 * SECOND_MS);
     net.heal();
     net.run(60 * SECOND_MS);
-    let counts = net.nodes.values().map(|node| node.status().leftovers.late_renewals);
-    assert_eq!(counts.sum::<u64>(), 3);
+    assert_eq!(net.loss_count(LossKind::LateRenewal), 3);
     assert_eq!(net.ask(id(1), call("hash", Operation::MapCount)), Outcome::Integer(1));
 }
 

@@ -433,6 +433,11 @@ impl Net {
         }
     }
 
+    /// Sums what the nodes have counted of one kind of loss.
+    pub fn loss_count(&self, kind: node::LossKind) -> u64 {
+        self.nodes.values().map(|node| node.introspect(self.instant()).loss_count(kind)).sum()
+    }
+
     /// Takes a backup of a node's disk.
     pub fn backup(&mut self, node: NodeId) -> Backup {
         let held = self.nodes.get_mut(&node).unwrap();

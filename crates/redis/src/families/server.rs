@@ -251,6 +251,7 @@ fn memory_lines(request: &Request<'_, '_>) -> Lines {
         format!("used_memory_rss:{resident}"),
         format!("used_memory_rss_human:{}", human(resident)),
         format!("used_memory_dataset:{dataset}"),
+        format!("starling_expired_bytes:{}", hub.usage.expired_bytes.get()),
         format!("number_of_cached_scripts:{}", scripts.interpreter.scripts_count()),
         format!("used_memory_lua:{}", scripts.interpreter.heap_size()),
         format!("mem_fragmentation_ratio:{:.2}", resident as f64 / dataset.max(SMALL_SIZE) as f64),

@@ -28,6 +28,11 @@ impl ClientHub {
         self.usage.peak_bytes.update(|peak| peak.max(bytes));
     }
 
+    /// Records the size of the expired keys that the node still stores.
+    pub fn set_expired_size(&self, bytes: u64) {
+        self.usage.expired_bytes.set(bytes);
+    }
+
     /// Notes the totals from which `INFO` has its rates. It is due several times a second.
     pub fn sample_traffic(&self, now: Instant) {
         self.traffic.sample(now, self.commands_count.get());

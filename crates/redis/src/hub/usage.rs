@@ -40,6 +40,8 @@ pub(crate) struct Usage {
     pub(super) measured: Cell<Option<Instant>>,
     pub(super) cache: Cell<CacheSettings>,
     pub(crate) bytes: Cell<u64>,
+    /// The size of expired keys that are still stored, which `bytes` leaves out.
+    pub(crate) expired_bytes: Cell<u64>,
     pub(crate) peak_bytes: Cell<u64>,
     pub(crate) hit_count: Cell<u64>,
     pub(crate) miss_count: Cell<u64>,

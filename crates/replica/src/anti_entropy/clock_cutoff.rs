@@ -82,11 +82,10 @@ impl MintTimes {
         self.by_actor.values().any(is_since)
     }
 
-    fn forget_before(&mut self, moment: Millis) {
-        let step = moment.0 / CUT_GRID_MS;
+    fn keep_only(&mut self, from: Millis, until: Millis) {
+        let steps = from.0 / CUT_GRID_MS..=until.0 / CUT_GRID_MS;
         self.by_actor.retain(|_, slices| {
-            let old = slices.partition_point(|slice| slice.step < step);
-            slices.drain(..old);
+            slices.retain(|slice| steps.contains(&slice.step));
             !slices.is_empty()
         });
     }
@@ -149,8 +148,10 @@ impl Replica {
     }
 
     /// Periodic cleanup: drops mint times too old for any cutoff, and the key index if it is idle.
+    /// Those that a clock has recorded while it was far ahead go too, as no peer has them.
     pub fn forget_recent(&mut self, now: Millis) {
-        self.mint_times.forget_before(now.minus(CUT_GRID_MS * SLICES_MAX as u64));
+        let span_ms = CUT_GRID_MS * SLICES_MAX as u64;
+        self.mint_times.keep_only(now.minus(span_ms), now.plus(span_ms));
         self.age_index();
     }
 }
@@ -203,7 +204,9 @@ mod tests {
         let mut mint_times = noted(&ops);
         assert_eq!(mint_times.by_actor[&actor()].len(), SLICES_MAX);
         assert_eq!(mint_times.first_since(actor(), Millis(0)), Some(1_000 - SLICES_MAX as u64));
-        mint_times.forget_before(Millis(1_000 * CUT_GRID_MS));
+        mint_times.keep_only(Millis(999 * CUT_GRID_MS), Millis(2_000 * CUT_GRID_MS));
+        assert_eq!(mint_times.by_actor[&actor()].len(), 1);
+        mint_times.keep_only(Millis(0), Millis(998 * CUT_GRID_MS));
         assert!(mint_times.by_actor.is_empty());
     }
 }

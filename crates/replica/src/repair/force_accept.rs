@@ -31,6 +31,7 @@ impl Replica {
         self.resize = None;
         self.ranks.clear();
         self.totals = Totals::default();
+        self.forget_expired_size();
         (self.state.digest, self.state.element_count, self.state.gone_digest) = (0, 0, 0);
         let clock = self.whole_clock();
         for (actor, counters) in clock.iter() {

@@ -283,6 +283,9 @@ impl Replica {
     }
 
     fn take_sums(&mut self, digests: Digests, totals: Totals) {
+        if totals != self.totals {
+            self.forget_expired_size();
+        }
         (self.tree, self.totals) = (digests.tree, totals);
         (self.resize, self.is_unverified) = (None, false);
     }

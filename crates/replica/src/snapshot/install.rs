@@ -97,6 +97,7 @@ impl Replica {
         (self.rows, self.state, self.tree, self.totals) = (rows, state, tree, totals);
         self.ranks = ranks;
         self.gaps = Gaps::default();
+        self.forget_expired_size();
         (self.resize, self.is_unverified, self.cached_hash) = (None, false, None);
         self.races.extend(races);
         self.drop_index();

@@ -21,6 +21,7 @@ use crate::mutation::Mutation;
 use crate::repair::scrub::{Digests, Scrubbed};
 use crate::replica::Replica;
 use crate::state::DurableState;
+use crate::tracking::races::Suspected;
 
 /// The bytes of rows that count as one operation of a step.
 const OP_SIZE: u64 = 256;
@@ -76,8 +77,9 @@ impl Replica {
             joining.digests.add(&joining.local, address, key_hash, &local);
             let new = staged.join(address, &old, &local, &joining.local);
             for side in [(&old, &staged.state), (&local, &joining.local)] {
-                staged.races.unchecked_count +=
+                let count =
                     count_reset(address, &new, side) + count_logged_out(address, &new, side);
+                staged.races.suspect(Suspected::UncheckedDelete, key, count);
             }
             staged.replace_cell(store, address, &old, &new)?;
         }

@@ -12,6 +12,7 @@ use cells::types::logins;
 use cells::{Body, Cell, CellAddress, Op, OwnedCellAddress, OwnedOp};
 use storage::Store;
 
+use super::races::Suspected;
 use crate::error::ReplicaError;
 use crate::format::layout::REGISTER;
 use crate::mutation::Mutation;
@@ -206,7 +207,7 @@ impl Replica {
         let Some(removal) = logins::end(&cell, &ended) else { return Ok(None) };
         let is_presumed = logins::end(&cell, &ended[..known_count]).is_none();
         let minted = self.mint(store, now, address.key, removal)?;
-        self.races.presumed_count += u64::from(is_presumed);
+        self.races.suspect(Suspected::PresumedLogout, address.key, is_presumed.into());
         Ok(Some(minted))
     }
 }

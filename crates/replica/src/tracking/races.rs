@@ -10,12 +10,17 @@
 //! is needed, because an operation stays in it until all that is concurrent has arrived. Only where
 //! that does not hold is the absence of an entry evidence of its reset: otherwise one lost row
 //! would reset the counter everywhere.
+//!
+//! Spent entries are only noted here. Whether the replica may remove them is the node's decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
+use cells::types::birth::{self, Ties};
 use cells::types::counter::{self, Increment, Observed};
-use cells::{Body, Cell, CellAddress, Family, KeyAddress, Op, OwnedCellAddress, OwnedOp};
+use cells::{
+    Body, Cell, CellAddress, Draft, Family, KeyAddress, Keyspace, Op, OwnedCellAddress, OwnedOp,
+};
 use storage::{Row, ScanControl, Store};
 
 use super::logouts::Logouts;
@@ -29,18 +34,47 @@ use crate::replica::Replica;
 /// The most cells that one call settles.
 const SETTLED_COUNT_MAX: usize = 1_024;
 
+/// The most cells with spent entries that are remembered. The walk over all keys finds the others.
+const SPENT_COUNT_MAX: usize = 16_384;
+
+/// The most suspicions that wait with their keys. Further ones add to the count of an earlier one.
+const SUSPICIONS_COUNT_MAX: usize = 16_384;
+
+/// A sign that a race has cost a key an acknowledged write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Suspicion {
+    /// What may have happened.
+    pub kind: Suspected,
+    /// The keyspace of the key.
+    pub keyspace: Keyspace,
+    /// The key.
+    pub key: Vec<u8>,
+    /// How many times.
+    pub count: u64,
+}
+
+/// What a race may have done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Suspected {
+    /// A reset or a logout is undone: the race was found only after the logs were truncated.
+    UncheckedDelete,
+    /// A session was ended because its value was gone, and the log no longer showed why. It may
+    /// only have expired, or have been evicted.
+    PresumedLogout,
+    /// A setting has arrived, and these things that it names are gone.
+    LateSetting(Ties),
+}
+
 /// The races that have been found and not settled yet.
 #[derive(Debug, Default)]
 pub(crate) struct Races {
-    /// What resets have seen of each counter. Empty for one that only has a spent entry.
+    /// What resets have seen of each counter.
     reset: BTreeMap<OwnedCellAddress, Observed>,
     /// The log is searched for all of these at once.
     unexplained: Vec<Unexplained>,
     pub(crate) logouts: Logouts,
-    /// How many counters and sessions have survived a delete of which the log had lost one side.
-    pub(crate) unchecked_count: u64,
-    /// How many sessions were ended although the log did not show a logout.
-    pub(crate) presumed_count: u64,
+    spent: BTreeSet<OwnedCellAddress>,
+    suspicions: Vec<Suspicion>,
 }
 
 /// An increment whose predecessor was not live when it arrived.
@@ -55,12 +89,40 @@ struct Unexplained {
 impl Races {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.reset.is_empty() && self.unexplained.is_empty() && self.logouts.is_empty()
+        self.reset.is_empty()
+            && self.unexplained.is_empty()
+            && self.logouts.is_empty()
+            && self.suspicions.is_empty()
     }
 
     /// Notes a cell that needs to be settled.
-    pub(crate) fn note(&mut self, address: CellAddress<'_>) -> &mut Observed {
+    fn note(&mut self, address: CellAddress<'_>) -> &mut Observed {
         self.reset.entry(address.into()).or_default()
+    }
+
+    /// Notes a cell that has a spent entry.
+    pub(crate) fn note_spent(&mut self, address: CellAddress<'_>) {
+        if self.spent.len() < SPENT_COUNT_MAX {
+            self.spent.insert(address.into());
+        }
+    }
+
+    pub(crate) fn suspect(&mut self, kind: Suspected, key: KeyAddress<'_>, count: u64) {
+        if count == 0 {
+            return;
+        }
+        if self.suspicions.len() >= SUSPICIONS_COUNT_MAX
+            && let Some(alike) = self
+                .suspicions
+                .iter_mut()
+                .rev()
+                .find(|it| std::mem::discriminant(&it.kind) == std::mem::discriminant(&kind))
+        {
+            alike.count += count;
+            return;
+        }
+        let KeyAddress { keyspace, key } = key;
+        self.suspicions.push(Suspicion { kind, keyspace, key: key.to_vec(), count });
     }
 
     /// Takes over the races of a staged replica.
@@ -70,8 +132,8 @@ impl Races {
         }
         self.unexplained.extend(other.unexplained);
         self.logouts.extend(other.logouts);
-        self.unchecked_count += other.unchecked_count;
-        self.presumed_count += other.presumed_count;
+        self.spent.extend(other.spent);
+        self.suspicions.extend(other.suspicions);
     }
 }
 
@@ -97,23 +159,38 @@ impl Replica {
         !self.races.is_empty()
     }
 
-    /// Returns how many resets of counters, and logouts, may have been undone since the replica was
-    /// opened: it has learnt of their race only after the logs were truncated.
-    #[must_use]
-    pub const fn unchecked_races_count(&self) -> u64 {
-        self.races.unchecked_count
+    /// Returns what the races since the last call may have cost.
+    pub fn take_suspicions(&mut self) -> Vec<Suspicion> {
+        std::mem::take(&mut self.races.suspicions)
     }
 
-    /// Returns how many sessions were ended since the replica was opened because their value was
-    /// gone, and the log no longer showed why. It may only have expired, or have been evicted.
+    /// Whether [`Self::next_sweep`] has something to look at.
     #[must_use]
-    pub const fn presumed_logouts_count(&self) -> u64 {
-        self.races.presumed_count
+    #[inline]
+    pub fn has_spent_entries(&self) -> bool {
+        !self.races.spent.is_empty()
     }
 
-    /// Mints the floors for some races that were found, and removes spent entries and values that
-    /// were logged out. Call it in the turn that has applied operations, until it returns nothing.
-    /// What fails is tried again then.
+    /// Drafts the removal of the next cell's spent entries. It may be minted only while this
+    /// replica has the causes of all its operations. An unreadable row is left to verification.
+    pub fn next_sweep(&mut self, store: &mut dyn Store) -> Option<(OwnedCellAddress, Draft)> {
+        loop {
+            let address = self.races.spent.pop_first()?;
+            let Ok(row) = self.read_row(store, address.borrow()) else { continue };
+            let Ok(cell) = self.decode_row(&row) else { continue };
+            if let Some(removal) = counter::sweep(&address.column, &cell)
+                && !self.is_mutated(Mutation::SpentKept)
+            {
+                let mut draft = Draft::new(self.next_dot());
+                draft.push(removal);
+                return Some((address, draft));
+            }
+        }
+    }
+
+    /// Mints the floors for some races that were found, and removes values that were logged out.
+    /// Call it in the turn that has applied operations, until it returns nothing. What fails is
+    /// tried again then.
     pub fn settle_races(&mut self, store: &mut dyn Store, now: Millis) -> Vec<OwnedOp> {
         let mut minted = Vec::new();
         if self.check_serving().is_err() {
@@ -142,12 +219,10 @@ impl Replica {
         minted: &mut Vec<OwnedOp>,
     ) -> Result<(), ReplicaError> {
         let row = self.read_row(store, address)?;
-        let changes = counter::settle(address.column, &self.decode_row(&row)?, reset);
+        let floors = counter::floors(address.column, &self.decode_row(&row)?, reset);
         // A malformed counter is left to an operator.
-        for change in changes.unwrap_or_default() {
-            if change.insert.is_some() || !self.is_mutated(Mutation::SpentKept) {
-                minted.push(self.mint(store, now, address.key, change)?);
-            }
+        for floor in floors.unwrap_or_default() {
+            minted.push(self.mint(store, now, address.key, floor)?);
         }
         Ok(())
     }
@@ -166,7 +241,7 @@ impl Replica {
         Ok(store.scan_group(from, &mut |column, bytes| {
             let Some(family) = Family::of_column(column) else { return ScanControl::Stop };
             if decode_cell(bytes).is_ok_and(|cell| counter::has_spent(Some(family), &cell)) {
-                self.races.note(CellAddress { key, column });
+                self.races.note_spent(CellAddress { key, column });
             }
             ScanControl::Continue
         })?)
@@ -182,6 +257,11 @@ impl Replica {
             && op.removed.iter().all(|dot| cell.version(*dot).is_none())
         {
             self.note_increment(cell, op);
+        } else if op.dot.actor != self.me {
+            let ties = birth::loose_ties(cell, op);
+            if !ties.is_empty() {
+                self.races.suspect(Suspected::LateSetting(ties), op.cell.key, 1);
+            }
         }
     }
 
@@ -320,7 +400,7 @@ impl Replica {
         explained.sort_unstable();
         let raced = survivors.iter().filter(|birth| covered.contains(**birth));
         let unchecked = raced.filter(|birth| explained.binary_search(birth).is_err());
-        self.races.unchecked_count += unchecked.count() as u64;
+        self.races.suspect(Suspected::UncheckedDelete, key, unchecked.count() as u64);
         Ok(())
     }
 }

@@ -91,6 +91,7 @@ impl Replica {
         self.index_deadline(store, settings_of(key), metadata.raced_deadline(), None)?;
         if metadata.has_expiring_fields() {
             self.list_fields(store, key, Listing::of(&metadata), Listed::No)?;
+            self.forget_expired_size();
         }
         self.unlist_conflicts(store, key)?;
         let existence = metadata.existence();

@@ -171,6 +171,7 @@ impl Replica {
             drop_keys(store, self.rows, keyspace)?;
             self.unlist_expiries(store, keyspace)?;
         }
+        self.forget_expired_size();
         self.recompute_digests(store)?;
         for (address, bytes) in &accounts {
             let cell = self.decode_row(bytes)?;

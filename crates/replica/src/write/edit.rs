@@ -21,8 +21,9 @@ use crate::error::ReplicaError;
 use crate::format::encode_cell;
 use crate::format::layout::{Index, METADATA_COLUMN, REGISTER, put_expiry_column, put_gone_column};
 use crate::index::conflicts::is_conflict;
+use crate::index::expired::Expiring;
 use crate::index::expiry::settings_of;
-use crate::index::field_ends::{Listing, end_of};
+use crate::index::field_ends::{ALWAYS, Listing, end_of};
 use crate::index::key_metadata::{ElementSums, KeyMetadata, Traits};
 use crate::index::scores::score_of;
 use crate::index::totals::bytes_of;
@@ -58,7 +59,7 @@ pub(crate) struct CellSummary {
     /// The score of a sorted set's member.
     pub(crate) score: Option<f64>,
     /// The size of key, column and values; 0 without a live version.
-    bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 impl CellSummary {
@@ -84,6 +85,14 @@ impl CellSummary {
             }
         }
         summary
+    }
+
+    /// What the cell adds to the size of expired data, and from when. A field of which a race has
+    /// left only settings adds nothing: large and small maps list it under different times.
+    #[inline]
+    pub(crate) fn expiring(&self) -> Option<Expiring> {
+        let at = self.deadline?;
+        (self.field_end != Some(ALWAYS)).then_some(Expiring { at, bytes: self.bytes })
     }
 
     /// Whether the cell is live, and in no index but that by score.
@@ -198,11 +207,18 @@ impl Replica {
         } else if before.deadline != after.deadline {
             self.index_deadline(store, address, before.deadline, after.deadline)?;
         }
+        self.expired.note_edit(address.key, key.hash);
+        if let Some(cell) = before.expiring() {
+            self.expired.follow(address, cell, Listed::No);
+        }
+        if let Some(cell) = after.expiring() {
+            self.expired.follow(address, cell, Listed::Yes);
+        }
         if before.is_conflict != after.is_conflict {
             self.list_conflict(store, address, Listed::when(after.is_conflict))?;
         }
         if after.traits.has_spent() {
-            self.races.note(address);
+            self.races.note_spent(address);
         }
         if address.has_fixed_expiry() {
             self.index_expiries(store, address, edit.dropped, edit.inserted)?;

@@ -16,6 +16,7 @@ use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::encode_only;
+use crate::index::expired::Expiring;
 use crate::index::key_metadata::ElementSums;
 use crate::index::scores::score_of;
 use crate::open_key::Key;
@@ -95,8 +96,13 @@ impl Replica {
                 let before = score_of(address, &(*old).into());
                 self.move_score(store, key, address, before, score_of(address, &(*new).into()))?;
             }
-        } else if old.expiry != new.expiry {
+        } else if old.expiry.or(new.expiry).is_some() {
             self.index_deadline(store, address, old.expiry, new.expiry)?;
+            for (version, listed) in [(old, Listed::No), (new, Listed::Yes)] {
+                let Some(at) = version.expiry else { continue };
+                let size = address.key.key.len() + address.column.len() + version.payload.len();
+                self.expired.follow(address, Expiring { at, bytes: size as u64 }, listed);
+            }
         }
         if address.has_fixed_expiry() {
             self.index_expiries(store, address, &[*old], &[*new])?;

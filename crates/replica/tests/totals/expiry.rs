@@ -181,7 +181,7 @@ impl World {
     fn pull(&mut self, from: usize, to: usize) {
         let Ok([source, receiver]) = self.sides.get_disjoint_mut([from, to]) else { return };
         receiver.pull(self.now, source);
-        while !receiver.replica.settle_races(&mut receiver.store, self.now).is_empty() {}
+        receiver.settle_at(self.now);
         self.known[to] |= self.known[from];
     }
 
@@ -193,7 +193,7 @@ impl World {
             replica.find_expired(store, BUSY_KEY.keyspace, (&[], self.now), 9).unwrap();
         for expiration in listed {
             let side = &mut self.sides[at];
-            let limits = ReapLimits { until: self.now, written_after: None, may_state: true };
+            let limits = ReapLimits { until: self.now, born_after: None, may_state: true };
             let draft = side.reap(expiration.cell.borrow(), limits);
             let act = match draft.changes().iter().find_map(|change| change.insert.as_ref()) {
                 Some((_, at)) => Deed { act: Act::Setting, deadline: at.map_or(NEVER, |at| at.0) },

@@ -2,7 +2,7 @@
 
 use causality::Millis;
 use cells::types::{key, logins, string};
-use replica::{Mutation, Replica, Settings, SnapshotState, SyncProgress};
+use replica::{Mutation, Replica, Settings, SnapshotState, Suspected, SyncProgress};
 use storage::Store;
 
 use crate::{BUSY_KEY, Side};
@@ -100,7 +100,7 @@ fn an_eviction_is_no_logout_unless_the_log_is_lost() {
             other.truncate();
         }
         other.follow_log(&mut saver);
-        assert_eq!(other.replica.presumed_logouts_count(), u64::from(is_truncated));
+        assert_eq!(other.suspected_count(&Suspected::PresumedLogout), u64::from(is_truncated));
         other.is_logged_in()
     };
     assert_eq!([false, true].map(is_logged_in), [true, false]);
@@ -116,7 +116,7 @@ fn a_logout_is_found_beside_an_entry_that_the_log_has_lost() {
         let (first, last) = (lost.counter, lost.counter);
         other.store.void(0, storage::EntryRange { actor: lost.actor.bits(), first, last });
         other.follow_log(&mut saver);
-        assert_eq!(other.replica.presumed_logouts_count(), 0);
+        assert_eq!(other.suspected_count(&Suspected::PresumedLogout), 0);
         other.is_logged_in()
     };
     assert_eq!([None, Some(Mutation::GapEndsSearch)].map(is_logged_in), [false, true]);
@@ -134,7 +134,7 @@ fn a_logout_that_no_log_has_is_counted() {
         saver.truncate();
         other.truncate();
         other.sync_from(&mut saver);
-        other.replica.unchecked_races_count()
+        other.suspected_count(&Suspected::UncheckedDelete)
     };
     assert_eq!([false, true].map(counted), [0, 1]);
 }

@@ -14,7 +14,7 @@ use cells::types::key::ReapLimits;
 use cells::types::{Draft, History, TypeError, key, map, set, string, zset};
 use cells::{CellAddress, KeyAddress, Keyspace, ReadCells};
 use fastrand::Rng;
-use replica::{Ended, Ending, Replica, SealedDetail, Settings};
+use replica::{Ended, Ending, Replica, SealedDetail, Settings, Suspected};
 use storage::{MemoryStore, Row, ScanControl, Store as _};
 use wire::shard::OpsResponse;
 
@@ -54,8 +54,21 @@ impl Side {
         self.run(key, now, |cells, draft| write(cells, rng, draft));
         // Seldom, so that the counts are also checked while there are spent entries.
         if rng.u8(..4) == 0 {
-            self.replica.settle_races(&mut self.store, now);
+            self.settle_at(now);
         }
+    }
+
+    /// Settles races and sweeps spent entries, as a node in causal order does.
+    fn settle_at(&mut self, now: Millis) {
+        while !self.replica.settle_races(&mut self.store, now).is_empty() {}
+        while let Some((cell, draft)) = self.replica.next_sweep(&mut self.store) {
+            self.mint(cell.borrow().key, now, &draft);
+        }
+    }
+
+    /// Takes the suspicions, and counts those of one kind.
+    fn suspected_count(&mut self, kind: &Suspected) -> u64 {
+        self.replica.take_suspicions().iter().filter(|it| it.kind == *kind).map(|it| it.count).sum()
     }
 
     /// Runs a command that adds or removes.
@@ -98,7 +111,7 @@ impl Side {
 
     /// Deletes what had expired by a time, and states the deadlines that races have left to stamps.
     fn reap_all(&mut self, until: Millis) {
-        let limits = ReapLimits { until, written_after: None, may_state: true };
+        let limits = ReapLimits { until, born_after: None, may_state: true };
         let listed = self.replica.expirations(&mut self.store, None, (Millis(0), until), 999);
         listed.unwrap().iter().for_each(|one| _ = self.reap(one.cell.borrow(), limits));
     }
@@ -191,6 +204,45 @@ fn write<R: ReadCells>(cells: &mut R, rng: &mut Rng, draft: &mut Draft) -> Resul
         _ => _ = key::delete(cells, draft)?,
     }
     Ok(())
+}
+
+#[test]
+fn the_size_of_expired_data_matches_a_new_walk() {
+    let mut largest = 0;
+    for seed in 0..300 {
+        let mut rng = Rng::with_seed(seed);
+        let (mut left, mut right) = (Side::new(1), Side::new(2));
+        let mut now = Millis(1_000_000);
+        for _ in 0..80 {
+            now = now.plus(rng.u64(0..1_000));
+            // The other side's clock is behind, so it writes to keys that have expired here.
+            match rng.u8(0..16) {
+                0..=3 => left.act(now, &mut rng),
+                4..=8 => right.act(now.minus(3_000), &mut rng),
+                9..=10 => left.pull(now, &mut right),
+                11..=12 => right.pull(now.minus(3_000), &mut left),
+                13 => left.reap_all(now.minus(2_000)),
+                _ => left
+                    .replica
+                    .measure_expired(&mut left.store, now, &mut rng.usize(1..4))
+                    .unwrap(),
+            }
+        }
+        let mut measure = |replica: &mut Replica| {
+            replica.measure_expired(&mut left.store, now, &mut 999).unwrap();
+            replica.expired_size()
+        };
+        let followed = measure(&mut left.replica);
+        left.replica.forget_expired_size();
+        assert_eq!(followed.key_count, measure(&mut left.replica).key_count, "seed {seed}");
+        largest = largest.max(followed.key_count);
+        for (keyspace, key) in KEYSPACES.into_iter().flat_map(|it| KEYS.map(|key| (it, key))) {
+            let key = KeyAddress { keyspace, key };
+            left.run(key, now, |cells, draft| key::delete(cells, draft).map(drop));
+        }
+        assert_eq!(left.replica.expired_size(), replica::ExpiredSize::default(), "seed {seed}");
+    }
+    assert!(largest > 1);
 }
 
 #[test]

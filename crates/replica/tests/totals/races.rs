@@ -4,7 +4,7 @@ use causality::{Clock, Dot, Incarnation, Millis};
 use cells::types::{key, map, string, zset};
 use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use fastrand::Rng;
-use replica::Mutation;
+use replica::{Mutation, Suspected};
 
 use crate::{OWNERS, Side};
 
@@ -51,7 +51,7 @@ impl Side {
     }
 
     fn settle(&mut self) {
-        while !self.replica.settle_races(&mut self.store, NOW).is_empty() {}
+        self.settle_at(NOW);
     }
 
     /// Prunes the log, as if all other owners had reported the clock of `other`.
@@ -184,10 +184,10 @@ fn a_clear_that_meets_a_truncated_log_is_counted() {
     let [mut adder, mut resetter] = race(Reset::Clear, None);
     adder.truncate();
     adder.follow(&mut resetter);
-    assert_eq!((adder.value(), adder.replica.unchecked_races_count()), (7, 1));
+    assert_eq!((adder.value(), adder.suspected_count(&Suspected::UncheckedDelete)), (7, 1));
     let [mut adder, mut resetter] = race(Reset::Clear, None);
     adder.follow(&mut resetter);
-    assert_eq!((adder.value(), adder.replica.unchecked_races_count()), (2, 0));
+    assert_eq!((adder.value(), adder.suspected_count(&Suspected::UncheckedDelete)), (2, 0));
 }
 
 #[test]
@@ -311,9 +311,9 @@ fn every_replica_is_exact_after_every_step_and_a_delete_leaves_nothing() {
                 side.reset(Reset::Removal);
             }
         }
-        for side in &sides {
+        for side in &mut sides {
             assert_eq!(side.replica.summary().element_count, 0, "seed {seed}");
-            assert_eq!(side.replica.unchecked_races_count(), 0, "seed {seed}");
+            assert_eq!(side.suspected_count(&Suspected::UncheckedDelete), 0, "seed {seed}");
         }
     }
 }

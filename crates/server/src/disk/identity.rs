@@ -32,8 +32,10 @@ use config::Config;
 /// The file by which an unfinished restore is known.
 pub(crate) const RESTORING: &str = "restoring";
 
-/// The format of a data directory that this release writes, and the only one that it reads.
-const FORMAT: u32 = 5;
+/// The format of a data directory that this release writes, and the oldest that it reads. The
+/// first start marks an older directory with the new format, so that its release refuses it.
+const FORMAT: u32 = 6;
+const OLDEST_FORMAT: u32 = 5;
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
@@ -87,8 +89,8 @@ pub enum DirectoryError {
     /// It has a format that is no longer read.
     #[error(
         "{path} was written by an older release: it has format {found}, and this release reads \
-         only {FORMAT}. Move the data to a new cluster with `starling export` of the old build \
-         and `starling import` of this one; nothing was changed"
+         {OLDEST_FORMAT} to {FORMAT}. Move the data to a new cluster with `starling export` of \
+         the old build and `starling import` of this one; nothing was changed"
     )]
     Older {
         /// The identity file's path.
@@ -136,7 +138,8 @@ impl Record {
 
     fn expected_checksum(&self) -> String {
         let Self { cluster, node, incarnation, checked, .. } = self;
-        let text = format!("{FORMAT} {cluster} {node} {incarnation} {checked}");
+        let format = self.format.unwrap_or(FORMAT);
+        let text = format!("{format} {cluster} {node} {incarnation} {checked}");
         format!("{:016x}", xxh3_64(text.as_bytes()))
     }
 }
@@ -279,7 +282,7 @@ fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
     }
     let record: Record = toml::from_str(&text).map_err(|error| damaged(error.message()))?;
     let found = record.format.unwrap_or(1);
-    if found < FORMAT {
+    if found < OLDEST_FORMAT {
         return Err(DirectoryError::Older { path: path.into(), found });
     }
     if record.checksum != record.expected_checksum() {

@@ -6,6 +6,7 @@
 use fastrand::Rng;
 
 use crate::setup::Setup;
+use crate::workload::Workload;
 
 /// How many keys there are where memory is no limit.
 const KEYS_COUNT: usize = 64;
@@ -23,7 +24,7 @@ impl CacheJob {
         let ttl_ms = match rng.u8(..16) {
             0 => None,
             1 | 2 => Some(3_600_000),
-            _ => Some(rng.u64(300..3_000)),
+            _ => Some(rng.u64(300..Workload::CACHE_TTL_MS_MAX)),
         };
         Self { key, ttl_ms, value_size: setup.cached_value_size }
     }

@@ -4,8 +4,8 @@
 //! exactly which increments it has, and a reset which ones it has removed.
 //!
 //! - No value has an increment twice, or one that nobody has made.
-//! - In the end a counter has no increment that a reset has returned, unless a node says that its
-//!   log no longer showed the race.
+//! - In the end a counter has no increment that a reset has returned, unless a node has counted
+//!   for that counter that its log no longer showed the race.
 //! - It has every other acknowledged increment, unless a reset has an unknown end.
 
 use fastrand::Rng;
@@ -13,8 +13,8 @@ use node::RemovalCause;
 
 use super::Answer;
 use crate::check::Removal;
-use crate::defects::{Defect, Finding};
-use crate::world::{START, World};
+use crate::workload::Workload;
+use crate::world::World;
 
 const PREFIX: &str = "tally";
 
@@ -44,8 +44,6 @@ enum Action {
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     counters: Vec<Counter>,
-    /// Whether a node has counted a reset that may be undone because the logs were truncated.
-    pub(super) has_unchecked_races: bool,
 }
 
 /// Increments, each as its bit.
@@ -56,8 +54,6 @@ struct Counter {
     reset: u64,
     /// The resets that have no answer.
     open_resets_count: u32,
-    /// A replica that was out of causal order has removed a part of it.
-    is_swept_out_of_order: bool,
     /// It was evicted, or read at the end.
     is_closed: bool,
 }
@@ -96,7 +92,12 @@ impl Counters {
         world: &World<'_>,
         job: CounterJob,
         answer: &Answer<'_>,
-    ) -> Result<(), Finding> {
+    ) -> Result<(), String> {
+        let key = format!("{PREFIX}{}", job.counter);
+        let is_unchecked = || {
+            let key = (Workload::Counters.keyspace(), key.clone().into_bytes());
+            world.unchecked_deletes.contains(&key)
+        };
         let counter = &mut self.counters[job.counter];
         let value = answer.words.first().map_or(Some(0), |word| word.parse::<u64>().ok());
         let wrong = match (value, job.action) {
@@ -117,7 +118,7 @@ impl Counters {
                 let missing = counter.acknowledged & !counter.reset & !value;
                 if world.may_have_lost_writes() {
                     return Ok(());
-                } else if value & counter.reset != 0 && !self.has_unchecked_races {
+                } else if value & counter.reset != 0 && !is_unchecked() {
                     "has increments again that were reset"
                 } else if missing != 0 && counter.open_resets_count == 0 {
                     "has lost increments"
@@ -126,14 +127,7 @@ impl Counters {
                 }
             }
         };
-        let has_met_without_logs =
-            world.setup.log_bytes_max < u64::MAX && world.was_unordered_since(START);
-        let is_undone =
-            wrong.contains("again") && (counter.is_swept_out_of_order || has_met_without_logs);
-        Err(Finding {
-            text: format!("{PREFIX}{} {wrong}: {:?}, with {counter:?}", job.counter, answer.words),
-            defect: is_undone.then_some(Defect::ResetUndone),
-        })
+        Err(format!("{key} {wrong}: {:?}, with {counter:?}", answer.words))
     }
 
     /// Notes what background work has removed of a counter.
@@ -141,7 +135,6 @@ impl Counters {
         let number = removal.key.strip_prefix(PREFIX).and_then(|it| it.parse::<usize>().ok());
         let counter = &mut self.counters[number.expect("only these keys are in their database")];
         match removal.cause {
-            RemovalCause::Spent { is_ordered } => counter.is_swept_out_of_order |= !is_ordered,
             RemovalCause::Evicted { .. } => counter.is_closed = true,
             RemovalCause::Expired { .. } => return Err(format!("{} has no TTL", removal.key)),
         }

@@ -20,7 +20,6 @@ use super::renewals::Renewals;
 use super::sessions::Sessions;
 use super::stock::Stock;
 use super::users::Users;
-use crate::defects::Finding;
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -95,14 +94,15 @@ impl Promises {
         world: &World<'_>,
         job: Job,
         answer: &Answer<'_>,
-    ) -> Result<(), Finding> {
+    ) -> Result<(), String> {
         self.done_count += 1;
         match job {
             Job::Renewal(job) => self.renewals.check(world, job, answer),
             Job::Counter(job) => self.counters.check(world, job, answer),
-            Job::User(job) => Ok(self.users.check(world, job, answer)?),
+            Job::User(job) => self.users.check(world, job, answer),
             _ if self.is_void(job) => Ok(()),
-            _ => Ok(self.check_replies(answer.client, job, answer.replies)?),
+            Job::Session(job) => self.sessions.check(world, job, answer.words),
+            _ => self.check_replies(answer.client, job, answer.replies),
         }
     }
 
@@ -121,7 +121,6 @@ impl Promises {
         let reply = replies.last().expect("a job has commands");
         self.is_audited |= self.is_over && job == Job::Audit;
         match job {
-            Job::Session(job) => return self.sessions.check(job, reply),
             Job::Stock(job) => return self.stock.check(job, reply),
             Job::Large(job) => return self.large.check(job, replies),
             Job::Document(job) => return self.documents.check(job, replies),

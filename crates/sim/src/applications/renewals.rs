@@ -15,7 +15,6 @@ use node::{ReapingGrounds, RemovalCause};
 
 use super::Answer;
 use crate::check::Removal;
-use crate::defects::{Defect, Finding};
 use crate::world::World;
 
 pub(super) const PREFIX: &str = "lease";
@@ -49,7 +48,7 @@ enum Action {
     Save {
         ttl_ms: u64,
     },
-    /// Appends to a string, unless it has expired.
+    /// Appends to a string, or writes it and keeps its TTL, unless it has expired.
     Edit,
     /// Replaces the key if it has expired, as the next holder of a lock does.
     Take,
@@ -72,11 +71,9 @@ pub(super) struct Renewals(Vec<Life>);
 #[derive(Debug, Default)]
 struct Life {
     promises: Vec<Promise>,
-    is_saved: bool,
-    is_edited: bool,
     /// The takes that have succeeded, or may have.
     takes_count: u32,
-    /// It was evicted, found at the end, or reported.
+    /// It was evicted, or found at the end.
     is_closed: bool,
 }
 
@@ -116,6 +113,7 @@ impl RenewalJob {
                 "EVAL {unless_expired}{write};return(redis.call('PEXPIRE',KEYS[1],{ttl_ms},'GT'))\
                  end 1 {key}"
             ),
+            (Action::Edit, _) if self.key % 8 == 3 => format!("SET {key} edited XX KEEPTTL"),
             (Action::Edit, _) => format!("EVAL {unless_expired}{write}end 1 {key}"),
             (Action::Take, _) => format!("SET {key} next NX PX {}", SHORT_MS.start),
             (Action::Look, _) => format!("EXISTS {key}"),
@@ -143,12 +141,10 @@ impl Renewals {
             (1, _) => Action::Persist,
             (8.., _) => Action::Look,
             (2..6, Kind::Hash | Kind::Set) => Action::Save { ttl_ms: ttl_ms.max(3_000) },
-            (2..4, Kind::EditedString) => Action::Edit,
+            (2..5, Kind::EditedString) => Action::Edit,
             (2..6, Kind::Lock) => Action::Take,
             _ => renewal.action,
         };
-        life.is_saved |= matches!(action, Action::Save { .. });
-        life.is_edited |= action == Action::Edit;
         life.takes_count += u32::from(action == Action::Take);
         RenewalJob { key, action }
     }
@@ -159,7 +155,7 @@ impl Renewals {
         world: &World<'_>,
         job: RenewalJob,
         answer: &Answer<'_>,
-    ) -> Result<(), Finding> {
+    ) -> Result<(), String> {
         let life = &mut self.0[job.key];
         let is_done = answer.is("1") || answer.is("OK");
         let datacenter = world.machines[answer.at].datacenter;
@@ -177,12 +173,12 @@ impl Renewals {
             Action::Take => {
                 if life.takes_count == 1 && is_ordered && life.must_live(world, is_known) {
                     let text = format!("n{} gives {PREFIX}{} away", answer.at + 1, job.key);
-                    return Err(life.report(world, text, None));
+                    return Err(text);
                 }
             }
             Action::Look if answer.is_last => {
                 if !is_done && life.takes_count == 0 && life.must_live(world, |_| true) {
-                    return Err(life.report(world, format!("{PREFIX}{} is gone", job.key), None));
+                    return Err(format!("{PREFIX}{} is gone", job.key));
                 }
                 life.is_closed = true;
             }
@@ -190,7 +186,7 @@ impl Renewals {
             Action::Look => {
                 if life.must_live(world, is_known) {
                     let text = format!("n{} misses {PREFIX}{}", answer.at + 1, job.key);
-                    return Err(life.report(world, text, None));
+                    return Err(text);
                 }
             }
         }
@@ -202,31 +198,20 @@ impl Renewals {
         &mut self,
         world: &World<'_>,
         removal: &Removal<'_>,
-    ) -> Result<(), Finding> {
+    ) -> Result<(), String> {
         let Removal { at, key, cause, .. } = *removal;
         let number = key.strip_prefix(PREFIX).and_then(|number| number.parse::<usize>().ok());
         let life = &mut self.0[number.expect("only these keys are in their database")];
         let machine = &world.machines[at];
         match cause {
+            RemovalCause::Expired { grounds: ReapingGrounds::LowDisk, .. } => {
+                life.is_closed = true;
+                Ok(())
+            }
             RemovalCause::Expired { grounds, .. }
                 if life.takes_count == 0 && life.must_live(world, |_| true) =>
             {
-                let lacks_room = world.setup.resources.memory.is_some() || machine.has_lacked_space;
-                // A lack of room is no reason to delete what another datacenter orders.
-                let choice = machine.node().and_then(|node| node.home_choice(removal.keyspace));
-                let is_foreign =
-                    machine.datacenter > 0 && choice.is_some_and(|choice| choice.home.is_some());
-                let defect = match grounds {
-                    ReapingGrounds::NoRoom if lacks_room && !is_foreign => {
-                        Some(Defect::ReapedForRoom)
-                    }
-                    ReapingGrounds::WrittenInOutage if life.is_saved => {
-                        Some(Defect::ReapedAfterSave)
-                    }
-                    _ => None,
-                };
-                let text = format!("n{} deletes {key}, which was renewed ({grounds:?})", at + 1);
-                Err(life.report(world, text, defect))
+                Err(format!("n{} deletes {key}, which was renewed ({grounds:?})", at + 1))
             }
             RemovalCause::Evicted { .. } => {
                 let is_persisted =
@@ -237,12 +222,12 @@ impl Renewals {
                     && life.must_live(world, is_persisted);
                 if is_forbidden {
                     let text = format!("n{} evicts {key}, which was persisted", at + 1);
-                    return Err(life.report(world, text, None));
+                    return Err(text);
                 }
                 life.is_closed = true;
                 Ok(())
             }
-            RemovalCause::Expired { .. } | RemovalCause::Spent { .. } => Ok(()),
+            RemovalCause::Expired { .. } => Ok(()),
         }
     }
 
@@ -261,15 +246,10 @@ impl Life {
         let latest = world.now.plus(2 * world.setup.clock_error_ms(world.now));
         !self.is_closed
             && !world.may_have_lost_writes()
-            && self.promises.iter().any(|promise| promise.until > latest && counts(promise))
-    }
-
-    /// Closes a life that has ended too early.
-    fn report(&mut self, world: &World<'_>, text: String, defect: Option<Defect>) -> Finding {
-        self.is_closed = true;
-        let defect = defect
-            .or(self.is_edited.then_some(Defect::EditCancelsRenewal))
-            .or(world.has_trusted_wrong_date.then_some(Defect::WrongDateTrusted));
-        Finding { text, defect }
+            && self.promises.iter().any(|promise| {
+                // A TTL that was set by a slow date ends early once that is corrected.
+                let is_exact = !world.has_had_slow_date || promise.until == FOREVER;
+                is_exact && promise.until > latest && counts(promise)
+            })
     }
 }

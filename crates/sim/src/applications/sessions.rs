@@ -2,7 +2,7 @@
 //! datacenters. Carts and limiters expire within a cut.
 //!
 //! - A session whose logout was answered is gone in the end, however it was renewed or saved
-//!   meanwhile.
+//!   meanwhile, unless a node has counted that its log no longer showed the race.
 //! - Any other session is still there.
 //! - A cart has every item that was added together with a long expiry, although it has expired and
 //!   begun again elsewhere. A cart without such an item ends.
@@ -14,6 +14,7 @@ use fastrand::Rng;
 
 use crate::setup::Setup;
 use crate::workload::Workload;
+use crate::world::World;
 
 /// A new session begins after so many jobs.
 const JOBS_PER_SESSION: usize = 24;
@@ -126,12 +127,22 @@ impl SessionJob {
 
 impl Sessions {
     /// Checks the reply to a job.
-    pub(super) fn check(&mut self, job: SessionJob, reply: &[String]) -> Result<(), String> {
+    pub(super) fn check(
+        &mut self,
+        world: &World<'_>,
+        job: SessionJob,
+        reply: &[String],
+    ) -> Result<(), String> {
         let is = |word: &str| reply.first().is_some_and(|first| first == word);
+        let is_unchecked = |at| {
+            let key = (Workload::Sessions.keyspace(), format!("session{at}").into_bytes());
+            world.unchecked_deletes.contains(&key)
+        };
         match job {
             SessionJob::Login(at) => _ = self.logged_in.insert(at),
             SessionJob::Logout(at) if is("1") => _ = self.logged_out.insert(at),
             SessionJob::Look(at) if is("1") == is_kept(at) => _ = self.looked_at.insert(at),
+            SessionJob::Look(at) if is("1") && is_unchecked(at) => _ = self.looked_at.insert(at),
             SessionJob::Look(at) if is("1") => return Err(format!("logout {at} was undone")),
             SessionJob::Look(at) => return Err(format!("session {at} was lost")),
             SessionJob::Browse(at) => _ = self.carts.entry(at).or_default(),

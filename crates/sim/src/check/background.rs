@@ -2,14 +2,14 @@
 //!
 //! - An expired key's deadline has passed in true time, and no client was told of a later one.
 //! - A key is evicted only above `maxmemory`, and only if the policy allows that key.
-//! - The removal of a counter's spent entry is noted, and judged by the counter's final value.
+//! - An expired key is evicted unconfirmed only under a policy, and only for a low disk.
+//! - No node leads, or trusts its time, while one wrong clock has put that ahead.
 
 use causality::Millis;
 use cells::Keyspace;
-use node::RemovalCause;
+use node::{ReapingGrounds, RemovalCause};
 
 use crate::applications::Applications;
-use crate::defects::{Defect, Finding};
 use crate::workload::Workload;
 use crate::world::World;
 
@@ -30,38 +30,53 @@ pub(crate) struct Removal<'a> {
 impl World<'_> {
     pub(crate) fn judge_removal(&mut self, removal: &Removal<'_>) {
         let found = match removal.cause {
-            RemovalCause::Expired { deadline, .. } => self.check_deadline(removal, deadline),
-            RemovalCause::Evicted { data_size } => {
-                self.check_eviction(removal, data_size).map_err(Finding::from)
+            RemovalCause::Expired { deadline, grounds } => {
+                self.check_deadline(removal, deadline).and(self.check_grounds(removal, grounds))
             }
-            RemovalCause::Spent { .. } => Ok(()),
+            RemovalCause::Evicted { data_size } => self.check_eviction(removal, data_size),
         };
-        if let Err(finding) = found.and_then(|()| self.tell_applications_of(removal)) {
-            self.report(CHECKER, finding);
+        if let Err(text) = found.and_then(|()| self.tell_applications_of(removal)) {
+            self.fail(CHECKER, text);
         }
     }
 
-    /// Notes whether a node acts on a wrong date: as a primary, or because it trusts its time.
+    /// Checks the date on which a node acts: as a primary, or because it trusts its time.
     pub(crate) fn watch_date(&mut self, at: usize) {
         let machine = &self.machines[at];
-        if self.setup.faults.contains(&"reboot")
-            && machine.time_ahead_ms(self.now).unsigned_abs() > WRONG_DATE_MS
-            && let Some(node) = machine.node()
-        {
-            let has_lease = !machine.leased_shards(self.now).is_empty();
-            self.has_trusted_wrong_date |= has_lease || node.clock_status().is_certain;
+        if !self.setup.faults.contains(&"reboot") {
+            return;
+        }
+        let ahead_ms = machine.time_ahead_ms(self.now);
+        let acts = || {
+            let is_certain = machine.node().is_some_and(|node| node.clock_status().is_certain);
+            is_certain || !machine.leased_shards(self.now).is_empty()
+        };
+        if ahead_ms.unsigned_abs() <= WRONG_DATE_MS || !acts() {
+            return;
+        }
+        if ahead_ms < 0 {
+            self.has_had_slow_date = true;
+        } else {
+            self.fail(CHECKER, format!("n{} acts on a date that is {ahead_ms} ms ahead", at + 1));
         }
     }
 
-    fn check_deadline(&self, removal: &Removal<'_>, deadline: Millis) -> Result<(), Finding> {
-        let Some(early_ms) = deadline.0.checked_sub(self.now.0) else { return Ok(()) };
+    fn check_deadline(&self, removal: &Removal<'_>, deadline: Millis) -> Result<(), String> {
+        let early_ms = deadline.0.saturating_sub(self.now.0);
         if early_ms <= self.setup.clock_error_ms(self.now) {
             return Ok(());
         }
-        Err(Finding {
-            text: format!("n{} deletes {} {early_ms} ms early", removal.at + 1, removal.key),
-            defect: self.has_trusted_wrong_date.then_some(Defect::WrongDateTrusted),
-        })
+        Err(format!("n{} deletes {} {early_ms} ms early", removal.at + 1, removal.key))
+    }
+
+    fn check_grounds(&self, removal: &Removal<'_>, grounds: ReapingGrounds) -> Result<(), String> {
+        let datacenter = self.machines[removal.at].datacenter;
+        let mut near = self.machines.iter().filter(|machine| machine.datacenter == datacenter);
+        let has_policy = self.setup.resources.memory.is_none_or(|limit| !limit.evicts_nothing());
+        if grounds != ReapingGrounds::LowDisk || has_policy && near.any(|it| it.has_lacked_space) {
+            return Ok(());
+        }
+        Err(format!("n{} evicts the expired {} for no reason", removal.at + 1, removal.key))
     }
 
     fn check_eviction(&mut self, removal: &Removal<'_>, data_size: u64) -> Result<(), String> {

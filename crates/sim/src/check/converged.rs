@@ -6,6 +6,7 @@ use node::ReplicaHealth;
 
 use super::{fallback_actors, ledger};
 use crate::describe;
+use crate::resources::MemoryLimit;
 use crate::world::World;
 
 /// Describes why the cluster has not settled yet; `None` once it has.
@@ -23,7 +24,7 @@ pub(crate) fn is_only_unordered(world: &World<'_>) -> bool {
 
 fn unsettled_data(world: &World<'_>) -> Option<String> {
     let reason = world.change_under_way().or_else(|| difference(world)).or_else(|| unserved(world));
-    let reason = reason.or_else(|| overfull(world));
+    let reason = reason.or_else(|| overfull(world)).or_else(|| short_of_no_memory(world));
     reason.or_else(|| fallback_actors::traces(world)).or_else(|| ledger::unreported(world))
 }
 
@@ -81,11 +82,22 @@ fn unserved(world: &World<'_>) -> Option<String> {
     })
 }
 
-/// Describes a node that is above `maxmemory`, although it may evict any key.
+/// Describes a node that is still evicting, or is above `maxmemory` although it may evict any key.
 fn overfull(world: &World<'_>) -> Option<String> {
-    let limit = world.memory_limit?;
+    if let Some(node) = world.processes().find(|node| node.evictions_under_way() > 0) {
+        return Some(format!("n{} waits for evictions", node.id().0));
+    }
+    let limit = world.memory_limit.filter(MemoryLimit::evicts_any_key)?;
     let node = world.processes().find(|node| node.data_size().bytes > limit.bytes)?;
     Some(format!("n{} has {} bytes of {}", node.id().0, node.data_size().bytes, limit.bytes))
+}
+
+/// Describes a node that refuses writes for `maxmemory`, although no node is above it.
+fn short_of_no_memory(world: &World<'_>) -> Option<String> {
+    let limit = world.memory_limit?;
+    let node = world.processes().find(|node| node.is_out_of_memory())?;
+    let has_room = world.processes().all(|node| node.data_size().bytes <= limit.bytes);
+    has_room.then(|| format!("n{} refuses writes, although every node has room", node.id().0))
 }
 
 /// A digest of all nodes' data.

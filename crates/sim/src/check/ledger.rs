@@ -37,12 +37,12 @@ impl Starts {
 pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
     let up: Vec<NodeClocks<'_>> =
         world.processes().map(|process| (Ref::clone(&process), process.open_clocks())).collect();
-    let has_unreadable_disks = world.setup.faults.contains(&"unreadable");
+    let may_empty_replicas = world.setup.may_empty_replicas();
     for mine in &up {
         let me = mine.0.id();
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
             // A replica that cannot be read is emptied, and fetched again.
-            let is_rebuilt = |shard| has_unreadable_disks && theirs.0.is_fetching(shard);
+            let is_rebuilt = |shard| may_empty_replicas && theirs.0.is_fetching(shard);
             let is_untracked = |shard, dot| starts.is_forgotten(shard, dot) || is_rebuilt(shard);
             let peer = theirs.0.id();
             let (lacking, behind) =

@@ -71,7 +71,6 @@ impl World<'_> {
                 }
             }
             Observed::Settled => self.order.emptied.clear(),
-            Observed::Ending { at } => self.note_unchecked_races(at),
             Observed::Started { .. }
             | Observed::Holds { .. }
             | Observed::Failed { .. }

@@ -14,11 +14,6 @@ struct Search {
 
 const fn search_for(defect: Defect) -> Search {
     let (features, first_seed): (&[F], _) = match defect {
-        Defect::ResetUndone => (&[F::Partition, F::Snapshots], 48),
-        Defect::ReapedForRoom => (&[F::Partition, F::FullMemory], 38),
-        Defect::WrongDateTrusted => (&[F::Partition, F::Reboots], 31),
-        Defect::ReapedAfterSave => (&[F::Partition], 6),
-        Defect::EditCancelsRenewal => (&[F::Partition], 2),
         Defect::WritesResent => (&[F::BusyWan, F::Outages], 2),
     };
     Search { features, first_seed }

@@ -26,6 +26,8 @@ fn world(name: &str, seed: u64) -> Setup {
         "clocks" => near(&[F::WrongDates], seed),
         "behind" => near(&[F::Snapshots, F::LostDisks], seed),
         "truncated" => near(&[F::Truncation], seed),
+        "partition" => Setup::with_only(&[F::Partition], seed).shipped(),
+        "resynced" => Setup::with_only(&[F::Partition, F::Snapshots], seed).shipped(),
         "homes" => only(&[F::Homes], seed),
         "applications" => only(&[F::Workload(W::Applications), F::Noise], seed),
         "backups" => Setup { shards: 4, ..Profile::named(name).unwrap().setup(seed) },
@@ -65,6 +67,8 @@ fn mutants_of_the_node() -> Vec<Mutant> {
 
     // These test one checker each, so no other counts.
     add("failover", "linearizability: no order", &[M::PrimaryBypassed]);
+    add("partition", "justified removals", &[M::SilenceIsConsent]);
+    add("resynced", ANY, &[M::SpentAnywhere]);
     add("failover", "one lease at a time", &[M::LeaseTooLong, M::RefusalEndsLease]);
 
     // All these rules converge, so only the named check counts.

@@ -137,7 +137,7 @@ fn further_nodes_keep_atomicity_across_slots() {
     for seed in 0..number("STARLING_SEEDS").map_or(3, |count| count / 10) {
         let drawn = failover(seed).shipped();
         let plan = Plan::draw(seed, Setup { faults: vec!["members"], ..drawn });
-        changes.extend(pass_plan("failover", &plan).changes);
+        changes.extend(pass_plan("failovers", &plan).changes);
     }
     assert!(changes.contains(&Change::Join), "{changes:?}");
 }

@@ -4,7 +4,7 @@ use storage::Crash;
 
 use super::{Checked, Load, ask, ask_all, check, few_shards};
 use crate::connections::connection::Connection;
-use crate::faults::Fault;
+use crate::faults::{FREE_BYTES_MIN, Fault};
 use crate::setup::{Delay, Setup};
 
 /// Room for about 400 keys.
@@ -266,4 +266,40 @@ fn a_congested_node_answers_all_of_a_pipeline() {
         }
         assert_eq!((was_congested, ok_count), (true, 400), "at {at}");
     }
+}
+
+/// The second datacenter persists a key in a cut, while the first is low on disk. Returns whether
+/// the key is there afterwards, and the problems that the first has listed.
+fn persisted_beyond_a_low_disk(policy: &str) -> (bool, String) {
+    let setup =
+        Setup { datacenters: vec![1, 1], notice_ms: 500, faults: vec!["low"], ..few_shards(1) };
+    let mut load = Load::start(0, &setup);
+    let [near, far] = &mut [0, 1].map(|at| load.connect(at).connection);
+    limit(&mut load, near, policy);
+    expect(&mut load, near, &[("SET k v EX 10", "OK")]);
+    load.run_for(3_000).unwrap();
+    load.world.inject(Fault::cut_off(&[0], &setup, 1_000_000).into());
+    expect(&mut load, far, &[("PERSIST k", "1")]);
+    load.world.machines[0].fill(FREE_BYTES_MIN * 5 / 8);
+    // A store looks at its free space after a number of commits.
+    for _ in 0..40 {
+        ask(&mut load, near, "SET other v");
+        ask(&mut load, near, "DEL other");
+    }
+    load.run_for(60_000).unwrap();
+    expect(&mut load, near, &[("SET new v", "-OOM")]);
+    let problems = load.world.machines[0].awake(load.world.now).unwrap().host.diagnose().problems;
+    load.world.machines[0].heal();
+    load.world.end_faults();
+    load.run_for(20_000).unwrap();
+    (ask(&mut load, far, "EXISTS k") == "1", format!("{problems:?}"))
+}
+
+#[test]
+fn a_low_disk_costs_a_renewal_only_under_an_eviction_policy() {
+    marks::check!(expired_key_evicted_for_disk);
+    let (is_kept, problems) = persisted_beyond_a_low_disk("noeviction");
+    assert!(is_kept && problems.contains("of expired keys are kept for dc"), "{problems}");
+    let (is_kept, problems) = persisted_beyond_a_low_disk("volatile-ttl");
+    assert!(!is_kept && problems.contains("keys-ended-early"), "{problems}");
 }

@@ -295,23 +295,19 @@ fn frames(text: &str) -> Vec<(&str, Vec<u8>)> {
 }
 
 #[test]
-fn the_messages_of_release_0_2_are_read() {
-    let mut decoder = Decoder::new();
-    for (name, bytes) in frames(OF_0_2) {
-        let frame = frame(&bytes);
-        assert_eq!(decoder.message(&frame), Ok(sample(frame.kind)), "{name}");
-    }
+fn of_earlier_releases_only_the_handshake_is_read() {
+    check_refused(OF_0_1, ProtocolVersion(1));
+    check_refused(OF_0_2, ProtocolVersion(2));
 }
 
-#[test]
-fn of_release_0_1_only_the_handshake_is_read() {
+fn check_refused(messages: &str, found: ProtocolVersion) {
     let supported = ProtocolRange::SUPPORTED;
-    for (name, bytes) in frames(OF_0_1) {
+    for (name, bytes) in frames(messages) {
         if ["Hello", "Refused", "Busy"].contains(&name) {
             let frame = frame(&bytes);
             assert_eq!(Decoder::new().message(&frame), Ok(sample(frame.kind)), "{name}");
         } else {
-            let refusal = WireError::Version { found: ProtocolVersion(1), supported };
+            let refusal = WireError::Version { found, supported };
             assert_eq!(scan(&bytes, FrameLimit::default()), Err(refusal), "{name}");
         }
     }

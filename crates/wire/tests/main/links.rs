@@ -129,10 +129,10 @@ fn an_oversized_message_leaves_the_link_unchanged() {
 #[test]
 fn an_unsupported_version_is_named_in_the_error() {
     let mut encoder = encoder();
-    encoder.set_version(ProtocolVersion(3));
+    encoder.set_version(ProtocolVersion(4));
     let bytes = encoded(&mut encoder, &Message::Gossip(Box::default()));
     let refused = scan(&bytes, FrameLimit::default()).unwrap_err();
-    assert_eq!(refused.to_string(), "a frame of protocol version 3: this node speaks 2 to 2");
+    assert_eq!(refused.to_string(), "a frame of protocol version 4: this node speaks 3 to 3");
 }
 
 #[test]

@@ -2,11 +2,12 @@
 //!
 //! If 5 is deleted here while 2 is added there, an entry of 7 survives. Both operations say what
 //! was reset: a removal carries the totals that it has [`Observed`], and an [`Increment`] those
-//! before it. A replica that has applied both [`settle`]s the cell by ordinary operations. Applying
+//! before it. A replica that has applied both mints [`floors`] as ordinary operations. Applying
 //! an operation must not do that by itself: the rows would depend on the order of arrival.
 //!
 //! An entry is *spent* when nothing is above its floor, or only its floor is left. Readers do not
-//! see it, and it is removed at once.
+//! see it. Only a replica in causal order may [`sweep`] it: elsewhere a floor may have overtaken
+//! the entry that it cancels.
 
 use causality::{Dot, Dots};
 use codec::{DecodeError, Reader};
@@ -141,32 +142,34 @@ impl Observed {
     }
 }
 
-/// Returns the changes that take what resets have seen off a cell's counter: one removal of the
-/// entries that are then spent, and floors for those that survive.
+/// Returns the floors that take what resets have seen off a cell's counter.
 ///
 /// # Errors
 /// A `Malformed` entry or floor.
-pub fn settle(column: &[u8], cell: &Cell<'_>, reset: &Observed) -> Result<Vec<Change>, TypeError> {
-    let mut spent = Dots::new();
+pub fn floors(column: &[u8], cell: &Cell<'_>, reset: &Observed) -> Result<Vec<Change>, TypeError> {
     let mut floors = Vec::new();
-    for mut entry in Tally::of(cell)?.entries {
-        let parts = cell.live.iter().filter_map(|one| Some((one.dot, Part::of(one)?)));
-        let parts = parts.filter(|(_, part)| part.birth == entry.birth);
-        let old_floor = entry.floor;
-        entry.floor = old_floor.join(reset.get(entry.birth));
-        if entry.is_spent() {
-            spent.extend(parts.map(|(dot, _)| dot));
-        } else if entry.floor != old_floor {
-            let removed = parts.filter(|(_, part)| part.before.is_none()).map(|(dot, _)| dot);
-            let floor =
-                Part { birth: entry.birth, totals: entry.floor, before: None, writer: None };
+    for entry in Tally::of(cell)?.entries {
+        let totals = entry.floor.join(reset.get(entry.birth));
+        if totals != entry.floor {
+            let is_old_floor = |part: Part| part.birth == entry.birth && part.before.is_none();
+            let old_floors = cell.live.iter().filter(|one| Part::of(one).is_some_and(is_old_floor));
+            let removed = old_floors.map(|one| one.dot).collect();
+            let floor = Part { birth: entry.birth, totals, before: None, writer: None };
             let insert = Some((floor.encode(), None));
-            floors.push(Change { column: column.to_vec(), removed: removed.collect(), insert });
+            floors.push(Change { column: column.to_vec(), removed, insert });
         }
     }
-    spent.sort_unstable();
-    let removal = Change { column: column.to_vec(), removed: spent, insert: None };
-    Ok(Some(removal).filter(|it| !it.removed.is_empty()).into_iter().chain(floors).collect())
+    Ok(floors)
+}
+
+/// Returns the removal of a cell's spent entries and their floors, if there are any.
+#[must_use]
+pub fn sweep(column: &[u8], cell: &Cell<'_>) -> Option<Change> {
+    let births = spent_births(cell);
+    let is_spent = |part: Part| births.contains(&part.birth);
+    let spent = cell.live.iter().filter(|one| Part::of(one).is_some_and(is_spent));
+    let removed: Dots = spent.map(|one| one.dot).collect();
+    (!removed.is_empty()).then(|| Change { column: column.to_vec(), removed, insert: None })
 }
 
 /// Whether a cell has a spent entry. Such a cell may have live versions and yet no value.

@@ -85,7 +85,7 @@ fn of_release(me: u32, version: u8) -> Handshaker {
 
 #[test]
 fn both_ends_of_a_link_use_the_newest_common_version() {
-    for (ours, theirs, common) in [(2, 2, 2), (7, 7, 7), (7, 8, 7), (8, 7, 7)] {
+    for (ours, theirs, common) in [(3, 3, 3), (7, 7, 7), (7, 8, 7), (8, 7, 7)] {
         for side in [Side::Connects, Side::ConnectsForHeartbeats] {
             let (us, them) = (of_release(1, ours), of_release(2, theirs));
             let (a, b) = run(async {
@@ -102,8 +102,8 @@ fn both_ends_of_a_link_use_the_newest_common_version() {
 fn without_a_common_version_both_ends_name_both_ranges() {
     let (a, b) = new_peer(&of_release(1, 1), &of_release(2, 3));
     let (a, b) = (a.unwrap_err().to_string(), b.unwrap_err().to_string());
-    assert!(a.starts_with("this node speaks protocol versions 1 to 1, the peer speaks 2 to 3"));
-    assert!(b.starts_with("this node speaks protocol versions 2 to 3, the peer speaks 1 to 1"));
+    assert!(a.starts_with("this node speaks protocol versions 1 to 1, the peer speaks 3 to 3"));
+    assert!(b.starts_with("this node speaks protocol versions 3 to 3, the peer speaks 1 to 1"));
 }
 
 #[test]

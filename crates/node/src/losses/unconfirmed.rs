@@ -1,0 +1,79 @@
+//! The keys that this node has removed for their TTL, while another owner could still renew them.
+//!
+//! A renewal that finds its key gone has mostly raced a client's delete, which is no loss. The
+//! operations do not tell the two apart, so the node that has removed the key remembers it. A Bloom
+//! filter bounds the memory however long an owner stays away: when it fills up, the count of late
+//! renewals includes such deletes, and misses none.
+
+use causality::{Millis, SKEW_BOUND_MS};
+use cells::KeyAddress;
+
+/// A filter takes 128 KiB. With 100,000 keys, 3 % of the races with deletes count as losses.
+const WORDS_COUNT: usize = 1 << 14;
+
+#[derive(Debug, Default)]
+pub(crate) struct UnconfirmedRemovals {
+    newer: Filter,
+    older: Filter,
+    /// When the older filter was closed.
+    closed_at: Millis,
+}
+
+/// Empty until something is inserted.
+#[derive(Debug, Default)]
+struct Filter(Vec<u64>);
+
+impl UnconfirmedRemovals {
+    /// Notes a key that is gone, so that any renewal of it is late.
+    pub(crate) fn insert(&mut self, key: KeyAddress<'_>) {
+        self.newer.insert(key.hash());
+    }
+
+    /// Notes a key that has begun a new life, so that only a renewal of the old one is late.
+    pub(super) fn insert_ties(&mut self, key: KeyAddress<'_>, ties: &[u64]) {
+        let hash = key.hash();
+        for tie in ties {
+            self.newer.insert(hash ^ tie);
+        }
+    }
+
+    /// Drops the older filter if every owner had seen its removals by `compared_until`.
+    pub(super) fn age(&mut self, compared_until: Millis, time: Millis) {
+        if self.older.0.is_empty() || self.closed_at.plus(SKEW_BOUND_MS) < compared_until {
+            self.older = std::mem::take(&mut self.newer);
+            self.closed_at = time;
+        }
+        // Cluster time may have been set back.
+        self.closed_at = self.closed_at.min(time);
+    }
+
+    pub(super) fn may_have(&self, key: KeyAddress<'_>, ties: &[u64]) -> bool {
+        let hash = key.hash();
+        let has = |entry| self.newer.may_have(entry) || self.older.may_have(entry);
+        has(hash) || ties.iter().any(|tie| has(hash ^ tie))
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.newer.0.is_empty() && self.older.0.is_empty()
+    }
+}
+
+impl Filter {
+    fn insert(&mut self, hash: u64) {
+        self.0.resize(WORDS_COUNT, 0);
+        let (word, bits) = place_of(hash);
+        self.0[word] |= bits;
+    }
+
+    fn may_have(&self, hash: u64) -> bool {
+        let (word, bits) = place_of(hash);
+        self.0.get(word).is_some_and(|word| word & bits == bits)
+    }
+}
+
+/// A word of the filter, and two of its bits.
+fn place_of(hash: u64) -> (usize, u64) {
+    let [low, high, first, second, ..] = hash.to_le_bytes();
+    let word = usize::from(u16::from_le_bytes([low, high])) % WORDS_COUNT;
+    (word, 1 << (first % 64) | 1 << (second % 64))
+}
