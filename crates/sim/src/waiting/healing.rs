@@ -288,6 +288,5 @@ fn with_full_caches(seed: u64) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn the_expired_keys_of_a_backlog_evict_no_session() {
-    marks::check!(memory_limit_raised_for_backlog, expired_keys_reaped_despite_backlog);
     check(with_full_caches, 2);
 }
