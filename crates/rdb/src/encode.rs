@@ -66,7 +66,7 @@ impl Layout {
     pub(crate) const fn version(self) -> u16 {
         match self {
             Self::ExpiringHash(Dialect::Redis) => 12,
-            Self::ExpiringHash(Dialect::Valkey) => Dialect::VALKEY_VERSION,
+            Self::ExpiringHash(Dialect::Valkey) => Dialect::VALKEY_VERSION_MIN,
             _ => 10,
         }
     }

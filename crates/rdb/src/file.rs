@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use crate::input::{Error, Fault, Input};
+use crate::template::Templates;
 use crate::value::{self, Value};
 use crate::{Dialect, opcode};
 
@@ -36,7 +37,7 @@ pub struct Key {
     pub expiry: Option<u64>,
 }
 
-/// Where a value begins, so that it can be read a second time.
+/// Where a value begins, so that it can be read a second time, unless it needs a template.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueMark {
     /// Its offset in the file.
@@ -53,21 +54,23 @@ pub struct FileReader<R> {
     database: u64,
     /// The kind of the value that comes next.
     kind: Option<u8>,
+    templates: Templates,
 }
 
 impl<R: Read> FileReader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// It is no dump, or one of an unknown version.
+    /// It is no dump.
     pub fn open(source: R) -> Result<Self, Error> {
         let mut input = Input::new(source, BUFFER_SIZE, STRING_SIZE_MAX);
         let header = input.array::<9>()?;
         let digits = header.strip_prefix(b"REDIS").or(header.strip_prefix(b"VALKEY"));
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         let version = version.ok_or(Error { offset: 0, fault: Fault::NotADump })?;
-        let dialect = Dialect::of_version(version).ok_or(input.fail(Fault::Version(version)))?;
-        Ok(Self { input, dialect, version, database: 0, kind: None })
+        let dialect = Dialect::of_version(version);
+        let templates = Templates::default();
+        Ok(Self { input, dialect, version, database: 0, kind: None, templates })
     }
 
     /// Marks the value that comes next.
@@ -79,7 +82,7 @@ impl<R: Read> FileReader<R> {
     pub fn at(source: R, ValueMark { offset, kind, dialect }: ValueMark) -> Self {
         let mut input = Input::new(source, BUFFER_SIZE, STRING_SIZE_MAX);
         input.passed = offset;
-        Self { input, dialect, version: 0, database: 0, kind }
+        Self { input, dialect, version: 0, database: 0, kind, templates: Templates::default() }
     }
 
     /// Returns how many bytes were read.
@@ -121,8 +124,10 @@ impl<R: Read> FileReader<R> {
                         input.array::<4>().and_then(|_| input.skip_module_data())?;
                     }
                 }
-                kind if kind > crate::kind::ARRAY => {
-                    return Err(input.fail(Fault::UnknownKind(kind)));
+                opcode::NEVER_EVICTED if self.dialect == Dialect::Redis => {}
+                opcode::TEMPLATE if self.dialect == Dialect::Redis => self.templates.add(input)?,
+                kind if kind > crate::kind::EXPIRING_SET => {
+                    return Err(input.fail(self.dialect.refusal(kind)));
                 }
                 kind => {
                     let key = Key { database: self.database, name: input.string()?, expiry };
@@ -142,7 +147,7 @@ impl<R: Read> FileReader<R> {
         mut take: impl FnMut(Value, bool) -> Result<(), E>,
     ) -> Result<(), E> {
         let kind = self.kind.take().expect("the last record was a key");
-        value::read(&mut self.input, (kind, self.dialect), &mut take)
+        value::read(&mut self.input, (kind, self.dialect), &self.templates, &mut take)
     }
 
     fn check(&mut self) -> Result<(), Error> {

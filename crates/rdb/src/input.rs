@@ -27,12 +27,12 @@ pub enum Fault {
     Truncated,
     #[error("this is not a Redis or Valkey dump")]
     NotADump,
-    #[error("the format {0} is newer than this release supports")]
-    Version(u16),
     #[error("{0} is damaged")]
     Damaged(&'static str),
     #[error("a value or record has the unknown type {0}")]
     UnknownKind(u8),
+    #[error("{name} (type {number}) cannot be read")]
+    Unsupported { name: &'static str, number: u8 },
     #[error("a value is too large")]
     TooLarge,
     #[error("the dump was made while slots were being moved, and contains only part of them")]
@@ -183,7 +183,8 @@ impl<R: Read> Input<R> {
         Ok(())
     }
 
-    fn allowed(&mut self, size: u64) -> Result<usize, Error> {
+    /// Spends the size of a string that is about to be made.
+    pub(crate) fn allowed(&mut self, size: u64) -> Result<usize, Error> {
         self.spend(size)?;
         let allowed = usize::try_from(size).ok().filter(|size| *size <= self.string_size_max);
         allowed.ok_or_else(|| self.fail(Fault::TooLarge))

@@ -6,12 +6,15 @@
 //! payload := kind 1 B, value, version 2 B LE, CRC-64 8 B LE
 //! ```
 //!
-//! Every layout from Redis 2.8 to 8.8 and Valkey 9 is read. Only plain layouts are written, which
-//! all releases from Redis 7.0 on load.
+//! Every layout from Redis 2.8 to 8.12 and Valkey 9.1 is read. No version is refused: a later dump
+//! is read up to its first unknown kind or opcode. Only plain layouts are written, which all
+//! releases from Redis 7.0 on load.
 //!
 //! Input is untrusted: any bytes give values or an [`Error`]. A collection is handed out in parts,
-//! so reading takes the memory of one part and of the longest string, however large a key is.
+//! so reading takes the memory of one part, of the longest string and of the hash templates,
+//! however large a key is.
 
+mod bitmap;
 mod encode;
 mod file;
 pub mod hyperloglog;
@@ -19,6 +22,7 @@ mod input;
 mod packed;
 mod payload;
 mod stream;
+mod template;
 mod value;
 
 pub use encode::{FileWriter, Layout};
@@ -39,15 +43,24 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    const REDIS_VERSION_MAX: u16 = 14;
-    const VALKEY_VERSION: u16 = 80;
+    /// Valkey has left the versions below to Redis.
+    const VALKEY_VERSION_MIN: u16 = 80;
 
-    const fn of_version(version: u16) -> Option<Self> {
-        match version {
-            ..=Self::REDIS_VERSION_MAX => Some(Self::Redis),
-            Self::VALKEY_VERSION => Some(Self::Valkey),
-            _ => None,
-        }
+    const fn of_version(version: u16) -> Self {
+        if version < Self::VALKEY_VERSION_MIN { Self::Redis } else { Self::Valkey }
+    }
+
+    /// Says what a kind or an opcode is that cannot be read, and so cannot be skipped either.
+    const fn refusal(self, number: u8) -> Fault {
+        let name = match (self, number) {
+            (_, 6) => "a module's value of a release candidate of Redis 4.0",
+            (_, 246) => "a function of a release candidate of Redis 7.0",
+            (Self::Redis, opcode::KEY_METADATA) => "a module's metadata in a payload",
+            (Self::Valkey, 23) => "a path hash",
+            (Self::Valkey, 242) => "a write made during a forkless sync",
+            _ => return Fault::UnknownKind(number),
+        };
+        Fault::Unsupported { name, number }
     }
 }
 
@@ -81,10 +94,22 @@ mod kind {
     pub(crate) const STREAM_4: u8 = 26;
     pub(crate) const STREAM_5: u8 = 27;
     pub(crate) const ARRAY: u8 = 28;
+    /// This and the next three are hashes with a template.
+    pub(crate) const NAMES_AND_LISTPACK: u8 = 29;
+    pub(crate) const TEMPLATE_AND_LISTPACK: u8 = 30;
+    pub(crate) const NAMES_AND_VALUES: u8 = 31;
+    pub(crate) const TEMPLATE_AND_VALUES: u8 = 32;
+    pub(crate) const BITMAP: u8 = 33;
+    pub(crate) const EXPIRING_SET_LISTPACK: u8 = 34;
+    pub(crate) const EXPIRING_SET: u8 = 35;
 }
 
 /// The first byte of a record that is no key.
 mod opcode {
+    /// In Redis, the next key is exempt from eviction. Nothing follows.
+    pub(crate) const NEVER_EVICTED: u8 = 241;
+    /// Only in Redis.
+    pub(crate) const TEMPLATE: u8 = 242;
     /// What modules keep about the next key in Redis; a slot that is being moved in Valkey.
     pub(crate) const KEY_METADATA: u8 = 243;
     pub(crate) const SLOT_SIZES: u8 = 244;

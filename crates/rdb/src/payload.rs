@@ -2,18 +2,19 @@
 
 use crate::encode::{Layout, put_string, put_value};
 use crate::input::{Error, Input};
+use crate::template::Templates;
 use crate::value::{self, Value};
 use crate::{CRC, Dialect, opcode};
 
 const BUFFER_SIZE_MAX: usize = 64 * 1024;
 const VERSION_AFTER_REDIS_7: u16 = 13;
 
-/// The version or the checksum of a payload is wrong.
+/// A payload is too short, or its checksum is wrong. The message is that of Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("DUMP payload version or checksum are wrong")]
 pub struct FrameError;
 
-/// A payload whose version and checksum are right.
+/// A payload whose checksum is right.
 #[derive(Clone, Copy, Debug)]
 pub struct Payload<'a> {
     /// The kind and the value.
@@ -23,16 +24,24 @@ pub struct Payload<'a> {
 }
 
 impl<'a> Payload<'a> {
-    /// Checks version and checksum.
+    /// Checks the checksum, if there is one.
     ///
     /// # Errors
-    /// One of them is wrong.
+    /// It is wrong.
     pub fn open(bytes: &'a [u8]) -> Result<Self, FrameError> {
         let (summed, sum) = bytes.split_last_chunk().ok_or(FrameError)?;
         let (body, version) = summed.split_last_chunk().ok_or(FrameError)?;
         let dialect = Dialect::of_version(u16::from_le_bytes(*version));
-        let dialect = dialect.filter(|_| CRC.checksum(summed) == u64::from_le_bytes(*sum));
-        Ok(Self { body, dialect: dialect.ok_or(FrameError)? })
+        // Redis sends each `HIMPORT SET` to its replicas as a `RESTORE` with 0 for a checksum.
+        let sum = u64::from_le_bytes(*sum);
+        if sum != 0 && sum != CRC.checksum(summed) {
+            return Err(FrameError);
+        }
+        let body = match body {
+            [opcode::NEVER_EVICTED, rest @ ..] if dialect == Dialect::Redis => rest,
+            _ => body,
+        };
+        Ok(Self { body, dialect })
     }
 
     /// Reads the value. `take` gets each part, and whether it is the last.
@@ -47,7 +56,7 @@ impl<'a> Payload<'a> {
     ) -> Result<(), E> {
         let mut input = self.input(string_size_max);
         let kind = input.byte()?;
-        value::read(&mut input, (kind, self.dialect), &mut take)?;
+        value::read(&mut input, (kind, self.dialect), &Templates::default(), &mut take)?;
         if self.has_more(&input) {
             Err(input.damaged("the end of the value").into())
         } else {

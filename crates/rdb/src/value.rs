@@ -2,10 +2,11 @@
 
 use std::io::Read;
 
-use crate::input::{Error, Fault, Input};
+use crate::input::{Error, Input};
 use crate::packed::{self, Packed, Packing};
 use crate::stream::{self, Consumer, Entry, Group, Stream};
-use crate::{Dialect, kind};
+use crate::template::Templates;
+use crate::{Dialect, bitmap, kind};
 
 /// A part has at most this many elements.
 pub const PART_COUNT_MAX: usize = 1000;
@@ -32,7 +33,7 @@ pub enum Value {
     Stream(Stream),
     /// The text of a document, which has not been checked.
     Json(Vec<u8>),
-    /// A value that was skipped, by the name of its type: a module's, or an array.
+    /// A value that was skipped, by the name of its type, such as a module's or `array`.
     Foreign(String),
 }
 
@@ -217,6 +218,7 @@ impl<'t, T: Measured, E: From<Error>> Parts<'t, T, E> {
 pub(crate) fn read<R: Read, E: From<Error>>(
     input: &mut Input<R>,
     (kind, dialect): (u8, Dialect),
+    templates: &Templates,
     take: Take<'_, E>,
 ) -> Result<(), E> {
     let packing = match kind {
@@ -232,7 +234,7 @@ pub(crate) fn read<R: Read, E: From<Error>>(
                 Ok(Field { expiry: input.time()?.try_into().ok(), ..field })
             }),
         kind::EXPIRING_HASH_1.. if dialect == Dialect::Valkey => {
-            Err(input.fail(Fault::UnknownKind(kind)).into())
+            Err(input.fail(dialect.refusal(kind)).into())
         }
         kind::STRING => take(Value::String(input.string()?), true),
         kind::LIST => Parts::new(Value::List, take).counted(input, Input::string),
@@ -261,7 +263,19 @@ pub(crate) fn read<R: Read, E: From<Error>>(
             skip_array(input)?;
             take(Value::Foreign("array".into()), true)
         }
-        _ => Err(input.fail(Fault::UnknownKind(kind)).into()),
+        kind::NAMES_AND_LISTPACK..=kind::TEMPLATE_AND_VALUES => {
+            let mut parts = Parts::new(Value::Hash, take);
+            templates.read_hash(input, kind, |name, value| {
+                parts.push(Field { name: name.into(), value, expiry: None })
+            })?;
+            parts.finish()
+        }
+        kind::BITMAP => {
+            let too_long = || Value::Foreign("bitmap larger than 512 MiB".into());
+            take(bitmap::read(input)?.map_or_else(too_long, Value::String), true)
+        }
+        kind::EXPIRING_SET_LISTPACK | kind::EXPIRING_SET => expiring_set(input, kind, take),
+        _ => Err(input.fail(dialect.refusal(kind)).into()),
     }
 }
 
@@ -301,6 +315,37 @@ fn expiring_hash<R: Read, E: From<Error>>(
         let expiry = input.length()?.checked_sub(1).map(|later| earliest.saturating_add(later));
         Ok(Field { expiry, ..field(input)? })
     })
+}
+
+/// Skips a set of Redis 8.12 whose members expire: without their expiries they would stay for good.
+/// A listpack may have none left, and is then a set like any other.
+fn expiring_set<R: Read, E: From<Error>>(
+    input: &mut Input<R>,
+    kind: u8,
+    take: Take<'_, E>,
+) -> Result<(), E> {
+    let skipped = Value::Foreign("set with expiring members".into());
+    let _earliest = input.time()?;
+    if kind == kind::EXPIRING_SET {
+        for _ in 0..input.length()? {
+            input.length().and_then(|_| input.string())?;
+        }
+        return take(skipped, true);
+    }
+    let bytes = input.string()?;
+    let damaged = || input.damaged("a packed collection");
+    let open = || Packed::open(Packing::Listpack, &bytes).ok_or_else(damaged);
+    let mut packed = open()?;
+    while !packed.is_empty() {
+        if packed.element().and_then(|_| packed.integer()).ok_or_else(damaged)? != 0 {
+            return take(skipped, true);
+        }
+    }
+    let (mut packed, mut parts) = (open()?, Parts::new(Value::Set, take));
+    while let (Some(member), Some(_)) = (packed.bytes(), packed.integer()) {
+        parts.push(member)?;
+    }
+    parts.finish()
 }
 
 fn field<R: Read>(input: &mut Input<R>) -> Result<Field, Error> {

@@ -1,6 +1,8 @@
-//! Layouts that no current server writes, round trips, and damage. `tests/migration` has the rest.
+//! Layouts that no server at hand writes, round trips, and damage. `tests/migration` has the rest.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
+
+use std::io::{self, Read};
 
 use rdb::{
     Consumer, Dialect, Entry, Error, Fault, Field, FileReader, FileWriter, Group, Key, Layout,
@@ -174,5 +176,189 @@ fn a_hyperloglog_keeps_its_registers_in_both_forms() {
         let string = hyperloglog::string(&registers);
         assert_eq!((string[4], hyperloglog::registers(&string)), (form, Some(registers)));
         assert_eq!(hyperloglog::registers(&string[..string.len() - 1]), None);
+    }
+}
+
+/// A dump of Redis 8.12 without a checksum.
+fn new_file(records: &[&[u8]]) -> Vec<u8> {
+    [b"REDIS0017", &records.concat()[..], b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+/// Reads a payload of Redis 8.10 without a checksum, which is how `HIMPORT` is replicated.
+fn restored(body: &[&[u8]]) -> Result<Value, Error> {
+    let payload = [&body.concat()[..], b"\x0f\0\0\0\0\0\0\0\0\0"].concat();
+    Payload::open(&payload).unwrap().whole()
+}
+
+/// The string of a listpack of short words and small numbers.
+fn listpack(text: &str) -> Vec<u8> {
+    let element = |word: &str| match (word.parse::<u8>(), u8::try_from(word.len()).unwrap()) {
+        (Ok(number), _) => vec![number, 1],
+        (Err(_), size) => [&[0x80 | size], word.as_bytes(), &[size + 1]].concat(),
+    };
+    let elements: Vec<_> = text.split(' ').flat_map(element).collect();
+    let [size, count] = [elements.len() + 7, words(text).len()].map(|it| it.try_into().unwrap());
+    string(&[&[size, 0, 0, 0, count, 0], &elements[..], b"\xff"].concat())
+}
+
+#[test]
+fn no_version_is_refused_for_its_number() {
+    for header in ["REDIS0015", "REDIS0017", "REDIS0042", "VALKEY081"] {
+        let file = [header.as_bytes(), b"\x00\x01k\x01v\xff\0\0\0\0\0\0\0\0"].concat();
+        assert_eq!(read(&file).unwrap()[0].1, Value::String(b"v".into()), "{header}");
+    }
+    let of_255 = b"\x00\x03abc\xff\x00\x74\xfa\xeb\x43\x5d\xa8\x10\x69";
+    assert_eq!(Payload::open(of_255).unwrap().whole().unwrap(), Value::String(b"abc".into()));
+}
+
+#[test]
+fn what_cannot_be_read_is_refused_by_name_or_number() {
+    for (header, kind, expected) in [
+        ("REDIS0018", 36, "the unknown type 36"),
+        ("REDIS0018", 240, "the unknown type 240"),
+        ("REDIS0010", 246, "a function of a release candidate of Redis 7.0 (type 246)"),
+        ("VALKEY081", 23, "a path hash (type 23)"),
+        ("VALKEY081", 29, "the unknown type 29"),
+        ("VALKEY081", 241, "the unknown type 241"),
+        ("VALKEY081", 242, "a write made during a forkless sync (type 242)"),
+    ] {
+        let error = read(&[header.as_bytes(), &[kind], b"\x01k\0\0"].concat()).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_key_that_is_never_evicted_is_a_key_like_any_other() {
+    let all = read(&new_file(&[b"\xfc\x09\0\0\0\0\0\0\0\xf1\x00\x01k\x01v"])).unwrap();
+    let key = Key { database: 0, name: b"k".into(), expiry: Some(9) };
+    assert_eq!(all, [(key.clone(), Value::String(b"v".into()))]);
+    let (mut writer, payload) = (FileWriter::new(Dialect::Redis), b"\xf1\x00\x01v");
+    writer.dumped_key(&key, Payload::open(&rdb::seal(payload.into())).unwrap());
+    assert_eq!(read(&writer.finish()).unwrap(), all);
+}
+
+#[test]
+fn a_hash_takes_its_names_from_a_template() {
+    let hash = Value::Hash(vec![field("id", "7", None), field("name", "ann", None)]);
+    let (counted, strings) = (b"\x02\x02id\x04name", b"\xc0\x07\x03ann");
+    let (templates, packed) = ([b"\xf2\x00\x01\x01x\xf2\x05", &counted[..]], listpack("5 7 ann"));
+    let in_file = |key: &[&[u8]]| read(&new_file(&[&templates, key].concat()));
+    assert_eq!(in_file(&[b"\x1e\x01k", &packed]).unwrap()[0].1, hash);
+    assert_eq!(in_file(&[b"\x20\x01k\x05", strings]).unwrap()[0].1, hash);
+    for names in [[b"\x00", &listpack("id name")[..]].concat(), [b"\x01", &counted[..]].concat()] {
+        assert_eq!(restored(&[b"\x1d", &names, &packed]).unwrap(), hash);
+        assert_eq!(restored(&[b"\x1f", &names, strings]).unwrap(), hash);
+    }
+    for error in [
+        in_file(&[b"\x1e\x01k", &listpack("5 7")]).unwrap_err(),
+        in_file(&[b"\x1e\x01k", &listpack("5 7 ann more")]).unwrap_err(),
+        in_file(&[b"\x1e\x01k", &listpack("6 7 ann")]).unwrap_err(),
+        in_file(&[b"\x20\x01k\x06", strings]).unwrap_err(),
+        in_file(&[b"\xf2\x05\x01\x01y"]).unwrap_err(),
+        restored(&[b"\x1e", &packed]).unwrap_err(),
+        restored(&[b"\x1f\x02", counted, strings]).unwrap_err(),
+    ] {
+        assert!(matches!(error.fault, Fault::Damaged(_)), "{error}");
+    }
+}
+
+#[test]
+fn the_names_of_templates_are_bounded() {
+    let endless = b"\x81\xff\xff\xff\xff\xff\xff\xff\xff";
+    let payload = rdb::seal([b"\x1f\x01", &endless[..], &[0; 2_000]].concat());
+    let read = Payload::open(&payload).unwrap().value(10_000, |_, _| Ok::<(), Error>(()));
+    assert!(matches!(read.unwrap_err().fault, Fault::TooLarge));
+    let head = [b"REDIS0015\xf2\x00", &endless[..]].concat();
+    let mut reader = FileReader::open(head.chain(io::repeat(0))).unwrap();
+    assert!(matches!(reader.record().unwrap_err().fault, Fault::TooLarge));
+}
+
+#[test]
+fn a_set_is_named_and_skipped_if_members_expire() {
+    let earliest = b"\x09\0\0\0\0\0\0\0";
+    let file = new_file(&[
+        &[b"\x22\x01a", &earliest[..], &listpack("x 9 y 0")].concat(),
+        &[b"\x23\x01b", &earliest[..], b"\x02\x01\x01x\x00\x01y"].concat(),
+        &[b"\x22\x01c", &[0; 8][..], &listpack("x 0 y 0")].concat(),
+    ]);
+    let values: Vec<_> = read(&file).unwrap().into_iter().map(|(_, value)| value).collect();
+    let skipped = Value::Foreign("set with expiring members".into());
+    assert_eq!(values, [skipped.clone(), skipped, Value::Set(words("x y"))]);
+}
+
+/// The kind and the value of a bitmap with one bucket.
+fn bitmap(size: usize, bucket: &[&[u8]]) -> Vec<u8> {
+    let bytes = [&1_u64.to_le_bytes()[..], &[0; 4], &bucket.concat()].concat();
+    let length = |number: usize| [&[0x81], &(number as u64).to_be_bytes()[..]].concat();
+    [vec![33], length(size), length(bytes.len()), bytes].concat()
+}
+
+fn numbers(all: &[u16]) -> Vec<u8> {
+    all.iter().flat_map(|number| number.to_le_bytes()).collect()
+}
+
+#[test]
+fn a_compressed_bitmap_is_its_string() {
+    let check = |size: usize, bucket: &[&[u8]], bits: &[usize]| {
+        let mut bytes = vec![0; size];
+        bits.iter().for_each(|bit| bytes[bit / 8] |= 0x80 >> (bit % 8));
+        assert_eq!(restored(&[&bitmap(size, bucket)]).unwrap(), Value::String(bytes));
+    };
+    assert_eq!(restored(&[b"\x21\x00\x08", &[0; 8]]).unwrap(), Value::String(Vec::new()));
+    let arrays = numbers(&[12346, 0, 2, 0, 0, 1, 1, 0, 24, 0, 28, 0, 1, 10, 7]);
+    check(9_000, &[&arrays], &[1, 10, 65_543]);
+    let runs = numbers(&[0, 27, 2, 1, 1, 5, 25]);
+    check(4, &[b"\x3b\x30\0\0\x01", &runs], &Vec::from_iter((1..=2).chain(5..=30)));
+    // From four containers on, there are offsets even with runs.
+    let mixed = numbers(&[0, 0, 1, 1, 2, 0, 3, 0, 37, 0, 39, 0, 45, 0, 47, 0, 4, 1, 0, 1, 5, 6]);
+    check(24_577, &[b"\x3b\x30\x03\0\x02", &mixed], &[4, 65_536, 65_537, 131_077, 196_614]);
+    let (head, bits) = (numbers(&[12346, 0, 1, 0, 0, 7999, 16, 0]), [1, 2].repeat(4_000));
+    let expected = Vec::from_iter((0..4_000).flat_map(|at| [16 * at, 16 * at + 9]));
+    check(8_000, &[&head, &bits, &[0; 192]], &expected);
+}
+
+#[test]
+fn a_compressed_bitmap_stays_within_its_size_and_sets_no_bit_twice() {
+    let runs = |all: &[u16]| [b"\x3b\x30\0\0\x01", &numbers(all)[..]].concat();
+    for (size, bucket) in [
+        (1, numbers(&[12346, 0, 1, 0, 0, 0, 16, 0, 8])),
+        (1, numbers(&[12346, 0, 1, 0, 1, 0, 16, 0, 0])),
+        (1, numbers(&[12346, 0, 1, 0, 0, 0, 16, 0, 0, 0])),
+        (1, numbers(&[12346, 0, 2, 0, 0, 0, 0, 0, 24, 0, 26, 0, 1, 2])),
+        (1, numbers(&[12346, 0, 0xffff, 0xffff])),
+        (1, [numbers(&[12346, 0, 1, 0, 0, 8191, 16, 0]), vec![1; 8_192]].concat()),
+        (1, runs(&[0, 8, 1, 0, 8])),
+        (9, runs(&[0, 9, 2, 0, 5, 5, 3])),
+        (9_000, runs(&[0, 1, 1, 0xffff, 1])),
+    ] {
+        let error = restored(&[&bitmap(size, &[&bucket])]).unwrap_err();
+        assert!(matches!(error.fault, Fault::Damaged("a bitmap")), "{error}");
+    }
+    let empty = numbers(&[12346, 0, 0, 0]);
+    let skipped = Value::Foreign("bitmap larger than 512 MiB".into());
+    assert_eq!(restored(&[&bitmap((512 << 20) + 1, &[&empty])]).unwrap(), skipped);
+    let payload = rdb::seal(bitmap(10_001, &[&empty]));
+    let read = Payload::open(&payload).unwrap().value(10_000, |_, _| Ok::<(), Error>(()));
+    assert!(matches!(read.unwrap_err().fault, Fault::TooLarge));
+}
+
+#[test]
+fn damage_to_the_layouts_of_redis_8_12_never_panics() {
+    let file = new_file(&[
+        b"\xf2\x05\x01\x01a\xf1\x20\x01k\x05\x01v\x1e\x01k",
+        &listpack("5 v"),
+        b"\x1d\x01k\x00",
+        &listpack("a"),
+        &listpack("5 v"),
+        b"\x22\x01k\0\0\0\0\0\0\0\0",
+        &listpack("x 0"),
+        b"\x21\x01k\x04\x1f\x01\0\0\0\0\0\0\0\0\0\0\0\x3b\x30\0\0\x01",
+        &numbers(&[0, 27, 2, 1, 1, 5, 25]),
+    ]);
+    assert_eq!(read(&file).unwrap().len(), 5);
+    for (at, byte) in (9..file.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+        let mut damaged = file.clone();
+        damaged[at] = byte;
+        drop(read(&damaged));
     }
 }

@@ -30,7 +30,13 @@ impl From<rdb::FrameError> for Refusal {
 
 impl From<rdb::Error> for Refusal {
     fn from(error: rdb::Error) -> Self {
-        if matches!(error.fault, Fault::TooLarge) { too_large() } else { BAD_FORMAT }
+        match error.fault {
+            Fault::TooLarge => too_large(),
+            fault @ (Fault::UnknownKind(_) | Fault::Unsupported { .. }) => {
+                Self::generic(format_args!("Bad data format: {fault}"))
+            }
+            _ => BAD_FORMAT,
+        }
     }
 }
 

@@ -20,9 +20,9 @@ const UNIX_MILLIS: Unit = (1, false);
 const ADD_TO_SCORE: &[u8] = b"local sum = (redis.call('zscore', KEYS[1], ARGV[2]) or 0) + ARGV[1] \
     return redis.call('zadd', KEYS[1], string.format('%.17g', sum), ARGV[2])";
 
-/// Adds the commands for a write whose name is in lower case. Returns false for a value of a type
-/// that Starling does not have.
-pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> bool {
+/// Adds the commands for a write whose name is in lower case. An error says why its value cannot be
+/// imported.
+pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> Result<(), String> {
     let expiry = |amount: &[u8], (millis, is_relative): Unit| {
         let amount = resp::parse_integer(amount).unwrap_or(0).saturating_mul(millis);
         let date = if is_relative { now } else { 0 }.saturating_add_signed(amount);
@@ -76,7 +76,7 @@ pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> b
         }
         _ => batch.push(args),
     }
-    true
+    Ok(())
 }
 
 /// Whether the words of a `ZADD` before its last pair are options, with `INCR` among them.
@@ -143,14 +143,20 @@ fn expiry_option(name: &str, args: &[&[u8]]) -> Option<(usize, Unit)> {
 }
 
 /// The expiries of fields are inside the payload.
-fn restore(batch: &mut Batch, key: &[u8], payload: &[u8], expiry: Option<u64>) -> bool {
-    let value = Payload::open(payload).ok().and_then(|payload| payload.whole().ok());
-    let Some(mut value) = value.filter(|value| !matches!(value, Value::Foreign(_))) else {
-        return false;
-    };
+fn restore(
+    batch: &mut Batch,
+    key: &[u8],
+    payload: &[u8],
+    expiry: Option<u64>,
+) -> Result<(), String> {
+    let payload = Payload::open(payload).map_err(|error| error.to_string())?;
+    let mut value = payload.whole().map_err(|error| error.fault.to_string())?;
+    if let Value::Foreign(name) = &value {
+        return Err(format!("Starling does not support the type {name}"));
+    }
     Expiries::Postponed.apply(&mut value);
     commands::replace(batch, key, &value, expiry);
-    true
+    Ok(())
 }
 
 #[cfg(test)]
@@ -179,7 +185,7 @@ mod tests {
         ] {
             let args: Vec<_> = sent.split(' ').map(str::as_bytes).collect();
             let (mut batch, mut wanted) = (Batch::default(), Batch::default());
-            assert!(push(&mut batch, sent.split(' ').next().unwrap(), &args, 2_000));
+            push(&mut batch, sent.split(' ').next().unwrap(), &args, 2_000).unwrap();
             wanted.push(&expected.replace("DATE", &date).split(' ').collect::<Vec<_>>());
             assert_eq!(
                 batch.bytes.escape_ascii().to_string(),

@@ -95,6 +95,8 @@ impl<'a> Writes<'a> {
                 ("ping" | "replconf" | "multi" | "exec" | "publish" | "spublish", _) => {}
                 // What a stream remembers of its producers.
                 ("xidmprecord" | "xcfgset", _) => {}
+                // It changes only how the source stores a bitmap.
+                ("bitconvert", _) => {}
                 ("select", [number]) => position.database = str::from_utf8(number)?.parse()?,
                 ("swapdb", _) => bail!(CopyAgain("the source has swapped two databases".into())),
                 // The streams of two masters have no order between them.
@@ -146,8 +148,7 @@ impl<'a> Writes<'a> {
         };
         taken.note(name);
         taken.batch.select(at.database);
-        if !translate::push(&mut taken.batch, name, args, self.now) {
-            let why = "Starling does not support the type of its value".into();
+        if let Err(why) = translate::push(&mut taken.batch, name, args, self.now) {
             taken.skipped.push((first_words(args.iter().copied()), why));
         }
         // A dump has such a value in parts.
