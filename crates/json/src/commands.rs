@@ -26,14 +26,12 @@ pub fn run(
     draft: &mut Draft,
 ) -> Result<Outcome> {
     let mut given = Vec::new();
-    let mut count_max = rules.values_count_max;
+    let mut count_left = rules.values_count_max;
     for text in action.texts() {
-        let tree = Tree::parse(text, count_max)?;
-        count_max -= tree.entries.len();
-        given.push(tree);
+        given.push(Tree::parse_counted(text, &mut count_left)?);
     }
-    let path = Path::parse(path)?;
     let mut document = Document::open(cells, rules);
+    let path = Path::parse(&mut document, path)?;
     let root = match action {
         JsonAction::Replace { .. } => key::delete(document.cells, draft).map(|_| None)?,
         _ => document.root()?,
@@ -184,6 +182,9 @@ impl<'t, R: ReadCells> Command<'_, '_, 't, R> {
     /// RFC 7396. What has the value of the patch already is not written, so that it does not undo a
     /// concurrent edit.
     fn merge(&mut self, old: &Value, patch: Node<'t>) -> Result<()> {
+        if self.edits.is_dead(old.container) {
+            return Ok(());
+        }
         if old.kind != Kind::Object || patch.kind() != Kind::Object {
             let is_same = old.kind == patch.kind()
                 && !old.has_siblings
@@ -191,7 +192,8 @@ impl<'t, R: ReadCells> Command<'_, '_, 't, R> {
             if is_same {
                 return Ok(());
             }
-            return self.edits.replace(old, New::Made(patch.without_nulls()));
+            let value = self.without_nulls(patch)?;
+            return self.edits.replace(old, value);
         }
         for member in patch.children() {
             match (self.edits.document.member(old, member.name())?, member.kind()) {
@@ -199,11 +201,21 @@ impl<'t, R: ReadCells> Command<'_, '_, 't, R> {
                 (Some(present), Kind::Null) => self.edits.remove(&present)?,
                 (Some(present), _) => self.merge(&present, member)?,
                 (None, _) => {
-                    self.edits.add(old, member.name(), New::Made(member.without_nulls()))?;
+                    let value = self.without_nulls(member)?;
+                    self.edits.add(old, member.name(), value)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Charges for what is left out. The rest is charged when it is written.
+    fn without_nulls(&mut self, patch: Node<'_>) -> Result<New<'t>> {
+        let kept = patch.without_nulls();
+        let count = patch.inside().len() - kept.root().inside().len();
+        let size = patch.size().saturating_sub(kept.root().size());
+        self.edits.document.spend(count.max(size / BYTES_PER_VALUE))?;
+        Ok(New::Made(kept))
     }
 
     fn delete(mut self, root: &Value, draft: &mut Draft) -> Result<Outcome> {

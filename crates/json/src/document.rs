@@ -21,6 +21,9 @@ use crate::text::{DEPTH_MAX, Entry, Kind, Node, Span, Tree, print_head};
 /// So many bytes cost as much as one value.
 pub(crate) const BYTES_PER_VALUE: usize = 256;
 
+/// Passing so many entries of a pack in search of a name costs as much as one value.
+const PASSED_PER_VALUE: usize = 128;
+
 /// The most bytes that one command reads, whatever its budget.
 const READ_SIZE_MAX: usize = 1 << 30;
 
@@ -372,7 +375,9 @@ impl<'c, R: ReadCells> Document<'c, R> {
             Entry { name, number, .. } if name.size() == 0 => packed_position(number) == key,
             Entry { name, .. } => self.read.get(name) == key,
         };
-        let entry = self.entry_indexes(inside.container).find(is_it);
+        let mut passed = 0;
+        let entry = self.entry_indexes(inside.container).inspect(|_| passed += 1).find(is_it);
+        self.spend(passed / PASSED_PER_VALUE)?;
         let mut values = Vec::from_iter(entry.map(|index| inside.entry(&self.read, index)));
         let known_size = self.read.bytes.len();
         if inside.container == Id::TOP || !self.without_values.contains(&inside.container) {

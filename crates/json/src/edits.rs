@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{JsonError, JsonOperator};
+use api::{CallError, JsonError, JsonOperator};
 use causality::{Actor, Dot, Dots};
 use cells::types::{between, key};
 use cells::{Change, Draft, Family, KeyAddress, Keyspace, ReadCells, ReadControl};
@@ -24,6 +24,9 @@ const REMOVED_COUNT_MAX: usize = 4;
 /// A byte that is written costs as much as so many that are read: it is logged and replicated.
 const WRITTEN_FACTOR: usize = 4;
 
+/// Finding and writing so many bytes of a position costs as much as one value.
+const POSITION_BYTES_PER_VALUE: usize = 32;
+
 pub(crate) struct Edits<'d, 'c, 't, R> {
     pub(crate) document: &'d mut Document<'c, R>,
     /// The versions that go, by column.
@@ -34,6 +37,8 @@ pub(crate) struct Edits<'d, 'c, 't, R> {
     shrunk: BTreeSet<Id>,
     /// Each with the container or the number that it goes into.
     writes: Vec<(Id, Write<'t>)>,
+    /// How many values the writes have, with those inside them.
+    written_count: usize,
     clears_key: bool,
 }
 
@@ -89,6 +94,7 @@ impl<'d, 'c, 't, R: ReadCells> Edits<'d, 'c, 't, R> {
             dead: BTreeSet::new(),
             shrunk: BTreeSet::new(),
             writes: Vec::new(),
+            written_count: 0,
             clears_key: false,
         }
     }
@@ -130,6 +136,9 @@ impl<'d, 'c, 't, R: ReadCells> Edits<'d, 'c, 't, R> {
 
     pub(crate) fn insert(&mut self, array: &Value, gap: Gap, values: &'t [Tree]) -> Result<()> {
         values.iter().try_for_each(|value| self.admit(value.root(), array.depth + 1))?;
+        // A new position is about as long as that of a neighbour.
+        let size = gap.left.iter().chain(&gap.right).map(Vec::len).max().unwrap_or(0);
+        self.document.spend(values.len() * (size / POSITION_BYTES_PER_VALUE))?;
         self.writes.push((array.id, Write::Elements { gap, values }));
         Ok(())
     }
@@ -164,6 +173,7 @@ impl<'d, 'c, 't, R: ReadCells> Edits<'d, 'c, 't, R> {
                     Number::Integer(_) => None,
                 };
                 let sum = Sum { count: before.count.saturating_add(1), total, last };
+                self.count_written(1)?;
                 self.writes.push((number.id, Write::Sum { key, removed, sum }));
             }
             _ => self.replace(number, New::scalar(result.text()))?,
@@ -236,7 +246,17 @@ impl<'d, 'c, 't, R: ReadCells> Edits<'d, 'c, 't, R> {
             return Err(JsonError::TooDeep.into());
         }
         let size = WRITTEN_FACTOR * value.size() / BYTES_PER_VALUE;
-        self.document.spend(1 + size.max(value.inside().len()))
+        self.document.spend(1 + size.max(value.inside().len()))?;
+        self.count_written(1 + value.inside().len())
+    }
+
+    /// A path may select many places, and an argument counts once for each.
+    fn count_written(&mut self, count: usize) -> Result<()> {
+        self.written_count += count;
+        if self.written_count > self.document.rules.values_count_max {
+            return Err(CallError::TooManyElements);
+        }
+        Ok(())
     }
 
     /// Whether the command removes a value, or one that it is inside.

@@ -27,8 +27,8 @@ pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>> {
 /// # Errors
 /// The path is invalid, a limit is reached, or reading failed.
 pub fn siblings(cells: &mut impl ReadCells, path: &str) -> Result<Vec<Sibling>> {
-    let path = Path::parse(path)?;
     let mut document = Document::open(cells, Rules::USUAL);
+    let path = Path::parse(&mut document, path)?;
     let Some(root) = document.root()? else { return Ok(Vec::new()) };
     let [first, ..] = path.select(&mut document, &root)?[..] else { return Ok(Vec::new()) };
     let mut all = Vec::new();
@@ -124,6 +124,6 @@ fn walk<R: ReadCells>(
 pub fn key_at(cells: &mut impl ReadCells, path: &str) -> Option<Vec<u8>> {
     let mut document = Document::open(cells, Rules::USUAL);
     let root = document.root().ok()??;
-    let found = Path::parse(path).ok()?.select(&mut document, &root).ok()?;
+    let found = Path::parse(&mut document, path).ok()?.select(&mut document, &root).ok()?;
     Some(document.key(found.first()?))
 }

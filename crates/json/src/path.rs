@@ -5,6 +5,7 @@
 //! JSON text.
 
 mod filters;
+mod patterns;
 mod syntax;
 
 use std::borrow::Cow;
@@ -17,10 +18,16 @@ use jsonpath_rust::parser::parse_json_path;
 use crate::Result;
 use crate::document::{Document, Value};
 use crate::text::Kind;
-use filters::Patterns;
+use patterns::Patterns;
 
 /// The longest path that has more than names and indexes.
 const SIZE_MAX: usize = 4 << 10;
+
+/// Reading so many bytes of names and indexes costs as much as one value.
+const PLAIN_BYTES_PER_VALUE: usize = 8;
+
+/// A byte that the parser of all other paths reads costs as much as so many values.
+const PARSED_BYTE_COST: usize = 2;
 
 #[derive(Debug)]
 pub(crate) struct Path {
@@ -47,7 +54,9 @@ struct Search<'d, 'c, R> {
 }
 
 impl Path {
-    pub(crate) fn parse(text: &str) -> Result<Self, JsonError> {
+    /// The parser cannot be interrupted, so the most that it can take is charged first.
+    pub(crate) fn parse<R: ReadCells>(document: &mut Document<'_, R>, text: &str) -> Result<Self> {
+        document.spend(text.len() / PLAIN_BYTES_PER_VALUE)?;
         let steps = match text {
             "." => Cow::Borrowed(""),
             _ if !is_legacy_path(text) => Cow::Borrowed(&text[1..]),
@@ -58,11 +67,12 @@ impl Path {
             return Ok(Self { segments });
         }
         if text.len() > SIZE_MAX {
-            return Err(JsonError::InvalidPath(format!("it has more than {SIZE_MAX} bytes")));
+            return Err(JsonError::InvalidPath(format!("it has more than {SIZE_MAX} bytes")).into());
         }
         let invalid =
             |why: &str| JsonError::InvalidPath(format!("{why} in `{}`", text.escape_debug()));
         let standard = syntax::standard(&steps).map_err(invalid)?;
+        document.spend(syntax::parsed_size(&standard).saturating_mul(PARSED_BYTE_COST))?;
         let query = parse_json_path(&standard).map_err(|_| invalid("syntax error"))?;
         Ok(Self { segments: query.segments })
     }
@@ -88,7 +98,7 @@ impl Path {
         document: &mut Document<'_, R>,
         root: &Value,
     ) -> Result<Vec<Value>> {
-        Search { document, root: *root, patterns: Patterns::new() }.follow(root, &self.segments)
+        Search { document, root: *root, patterns: Patterns::default() }.follow(root, &self.segments)
     }
 }
 

@@ -6,7 +6,7 @@ pub struct Rules {
     /// A container whose contents have at most so many bytes is written as one pack. It changes no
     /// result.
     pub pack_size_max: u16,
-    /// The most values in the arguments of one command.
+    /// The most values in the arguments of one command, and the most that it writes.
     pub values_count_max: usize,
     /// It has no effect without the feature `mutation`.
     pub mutation: Option<Mutation>,

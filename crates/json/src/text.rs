@@ -123,16 +123,23 @@ impl Tree {
     ///
     /// # Errors
     /// It is no JSON, is nested too deeply, or has more than `count_max` values.
-    pub fn parse(text: &[u8], count_max: usize) -> Result<Self> {
+    pub fn parse(text: &[u8], mut count_max: usize) -> Result<Self> {
+        Self::parse_counted(text, &mut count_max)
+    }
+
+    /// Deducts the values of the text from a count, also those under a name that is repeated.
+    pub(crate) fn parse_counted(text: &[u8], count_left: &mut usize) -> Result<Self> {
         if text.len() > SIZE_MAX {
             return Err(CallError::TooLarge { what: "the document".into() });
         }
         let text = str::from_utf8(text).map_err(|error| JsonError::Invalid(error.to_string()))?;
         let bytes = Vec::with_capacity(text.len());
         let tree = Self { bytes, entries: Vec::with_capacity((1 + text.len() / 12).min(1 << 12)) };
-        let mut parser = Parser { tree, name: Span::default(), depth: 0, count_max };
+        let mut parser = Parser { tree, name: Span::default(), depth: 0, count_max: *count_left };
         let mut input = serde_json::Deserializer::from_str(text);
-        match (&mut parser).deserialize(&mut input).and_then(|()| input.end()) {
+        let parsed = (&mut parser).deserialize(&mut input).and_then(|()| input.end());
+        *count_left -= parser.tree.entries.len();
+        match parsed {
             Err(error) if error.is_data() => Err(CallError::TooManyElements),
             Err(error) => Err(JsonError::Invalid(error.to_string()).into()),
             Ok(()) if parser.tree.repeats_a_name() => Ok(parser.tree.root().copy(keep_last)),

@@ -2,38 +2,18 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
 use api::JsonError;
 use cells::ReadCells;
 use jsonpath_rust::parser::model::{
     Comparable, Comparison, Filter, FilterAtom, FnArg, Literal, Test, TestFunction,
 };
-use regex::{Regex, RegexBuilder};
-use regex_syntax::hir::{Hir, HirKind};
 
-use super::{SIZE_MAX, Search};
+use super::Search;
 use crate::Result;
 use crate::document::{BYTES_PER_VALUE, Value};
 use crate::number::Number;
 use crate::text::{Kind, are_equal, unquote};
-
-/// The most memory of a compiled pattern, and of its cache.
-const PATTERN_SIZE_MAX: usize = 1 << 20;
-
-/// Compiling a pattern costs as much as reading so many values.
-const PATTERN_COST: usize = 20_000;
-
-/// A search may follow each state of a pattern at each byte. So many such steps cost one value.
-const STEPS_PER_VALUE: usize = 128;
-
-/// The patterns of one evaluation. As in Redis, an invalid one matches nothing.
-pub(super) type Patterns = BTreeMap<String, Option<Pattern>>;
-
-pub(super) struct Pattern {
-    regex: Regex,
-    states_count: usize,
-}
 
 /// One value of an operand.
 enum Term<'p> {
@@ -158,47 +138,13 @@ impl<R: ReadCells> Search<'_, '_, R> {
                         pattern = format!("^(?:{pattern})$").into();
                     }
                     Ok(Kind::of(string) == Kind::String
-                        && this.search(&unquote(string), &pattern)?)
+                        && this.patterns.search(this.document, &unquote(string), &pattern)?)
                 })?;
                 is_found.then(|| "true".to_owned())
             }
             TestFunction::Custom(..) => return Err(unsupported()),
         };
         Ok(Vec::from_iter(text.map(|text| Term::Scalar(text.into_bytes().into()))))
-    }
-
-    fn search(&mut self, string: &str, pattern: &str) -> Result<bool> {
-        if !self.patterns.contains_key(pattern) {
-            self.document.spend(PATTERN_COST + 64 * pattern.len())?;
-            self.patterns.insert(pattern.to_owned(), compile(pattern)?);
-        }
-        let Some(Pattern { regex, states_count }) = &self.patterns[pattern] else {
-            return Ok(false);
-        };
-        self.document.spend((string.len() + 1).saturating_mul(*states_count) / STEPS_PER_VALUE)?;
-        Ok(regex.is_match(string))
-    }
-}
-
-fn compile(pattern: &str) -> Result<Option<Pattern>> {
-    let too_large = || JsonError::InvalidPath("a regular expression is too large".into());
-    if pattern.len() > SIZE_MAX {
-        return Err(too_large().into());
-    }
-    let Ok(syntax) = regex_syntax::parse(pattern) else { return Ok(None) };
-    let mut builder = RegexBuilder::new(pattern);
-    builder.size_limit(PATTERN_SIZE_MAX).dfa_size_limit(PATTERN_SIZE_MAX);
-    let regex = builder.build().map_err(|_| too_large())?;
-    Ok(Some(Pattern { regex, states_count: states_count(&syntax) }))
-}
-
-/// About how many states a search can be in at once. The parser limits the nesting.
-fn states_count(pattern: &Hir) -> usize {
-    let inner = pattern.kind().subs().iter().map(states_count).fold(1, usize::saturating_add);
-    match pattern.kind() {
-        HirKind::Literal(literal) => literal.0.len(),
-        HirKind::Repetition(it) => inner.saturating_mul(it.max.unwrap_or(it.min).max(1) as usize),
-        _ => inner,
     }
 }
 

@@ -68,6 +68,37 @@ pub(super) fn standard(steps: &str) -> Result<String, Fault> {
     if rewriting.outer.is_empty() { Ok(rewriting.out) } else { Err("an unclosed bracket") }
 }
 
+/// The most bytes that the parser reads of a rewritten path. It may try a filter in two ways, and
+/// the arguments of a function in three.
+pub(super) fn parsed_size(standard: &str) -> usize {
+    let mut total = 0_usize;
+    let mut tries = 1_usize;
+    let mut outer = Vec::new();
+    let mut rest = standard;
+    let mut last = '$';
+    while let Some(next) = rest.chars().next() {
+        let size = rest.len();
+        if next != '"' || take_string(&mut rest).is_err() {
+            rest = &rest[next.len_utf8()..];
+        }
+        total = total.saturating_add(tries.saturating_mul(size - rest.len()));
+        match next {
+            '(' if last.is_alphabetic() => {
+                outer.push(tries);
+                tries = tries.saturating_mul(3);
+            }
+            '(' | '[' => outer.push(tries),
+            ')' | ']' => tries = outer.pop().unwrap_or(1),
+            '?' => tries = outer.last().unwrap_or(&1).saturating_mul(2),
+            _ => {}
+        }
+        if !next.is_whitespace() {
+            last = next;
+        }
+    }
+    total
+}
+
 impl Rewriting<'_> {
     fn rewrite(&mut self, next: char) -> Result<(), Fault> {
         match next {
@@ -84,7 +115,7 @@ impl Rewriting<'_> {
             _ => {}
         }
         self.rest = &self.rest[next.len_utf8()..];
-        let is_call = next == '(' && self.out.ends_with(char::is_alphabetic);
+        let is_call = next == '(' && self.out.trim_end().ends_with(char::is_alphabetic);
         if "])&|,".contains(next) && std::mem::take(&mut self.group.is_wrapped) {
             self.out.push(')');
         }

@@ -7,6 +7,7 @@
     reason = "tests fail by panicking, and export nothing"
 )]
 
+mod costs;
 mod reference;
 mod site;
 
