@@ -115,6 +115,10 @@ impl Fallbacks {
         self.open.get_mut(&shard).map(|fallback| &mut fallback.replica)
     }
 
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (u16, &Replica)> {
+        self.open.iter().map(|(shard, fallback)| (*shard, &fallback.replica))
+    }
+
     /// Returns whether an operation has yet to be delivered to an owner.
     pub(crate) fn owes(&self, shard: u16, dot: Dot, owner: NodeId) -> bool {
         let owed = self.open.get(&shard).and_then(|fallback| fallback.owed.get(&dot));

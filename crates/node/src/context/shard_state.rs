@@ -117,7 +117,8 @@ impl Context {
 
     /// Tells the driver to stop if a replica has failed.
     pub(crate) fn report_failed_shard(&mut self) {
-        let failed = self.replicas.iter().find(|(_, one)| one.condition() == Condition::Broken);
+        let mut replicas = self.replicas.iter().chain(self.fallbacks.replicas());
+        let failed = replicas.find(|(_, one)| one.condition() == Condition::Broken);
         self.out.failed_shard = failed.map(|(shard, _)| shard);
     }
 

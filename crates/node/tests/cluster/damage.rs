@@ -295,4 +295,6 @@ fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
     net.run(5_000);
     assert_eq!(net.look(id(3), at(Level::One, "k0", Operation::Get)), value(100));
     assert_eq!(net.failed, [(id(3), net.shard_of("k0"))].into());
+    let saved = net.nodes.get_mut(&id(3)).unwrap().save_states();
+    assert!(saved.is_err(), "a checkpoint would keep the next start from applying the write");
 }
