@@ -15,6 +15,9 @@ use crate::mutation::Mutation;
 /// The gossip rounds in which a node that was taken for down has shown that it is not.
 const REFUTING_ROUNDS: u64 = 4;
 
+/// After so many rounds of silence, a peer that gossip has never seen alive is down.
+const SILENT_ROUNDS: u64 = 20;
+
 impl Context {
     pub(crate) fn linked_peers(&self) -> Vec<NodeId> {
         self.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id).collect()
@@ -35,13 +38,26 @@ impl Context {
             && self.now < self.heard_at(node).plus(span_ms)
     }
 
+    /// Whether a peer that should speak in every round has not for many.
+    fn has_fallen_silent(&self, node: NodeId) -> bool {
+        let Some(peer) = self.peers.get(&node).filter(|peer| peer.watch.is_some()) else {
+            return false;
+        };
+        let since = self.heard_at(node).max(peer.linked_since);
+        self.now.since(since) > self.rounds_ms(SILENT_ROUNDS)
+    }
+
     /// Returns a node's liveness. It is used for routing, never to decide membership.
     pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
         let seems = match self.own_state().is_out() {
             // Members do not gossip with a node that was removed. It still hands its data off to
             // them.
             true => gossip::Liveness::Unknown,
-            false => self.membership.gossip.liveness(node),
+            false => match self.membership.gossip.liveness(node) {
+                // Gossip suspects only a peer that it has seen alive.
+                gossip::Liveness::Unknown if self.has_fallen_silent(node) => gossip::Liveness::Down,
+                known => known,
+            },
         };
         // A node answers no probe during a long command, and refutes the rumour only afterwards.
         let was_busy = || {

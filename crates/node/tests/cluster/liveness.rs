@@ -83,3 +83,15 @@ fn the_plan_for_a_suspected_node_is_the_plan_for_a_dead_one() {
     assert!(!plans[0].endangered.is_empty());
     assert_eq!(plans[0], plans[1]);
 }
+
+#[test]
+fn a_node_that_hangs_before_gossip_has_seen_it_alive_is_down_too() {
+    let mut net = Net::start(&[1, 1], 1);
+    net.freeze(id(2));
+    net.restart(id(1));
+    net.run(30_000);
+    assert_eq!(seen_by_others(&net, id(2)), [Liveness::Down]);
+    net.thaw(id(2));
+    net.run(5_000);
+    assert_eq!(seen_by_others(&net, id(2)), [Liveness::Up]);
+}
