@@ -323,7 +323,9 @@ impl ClusterClock {
         let before = self.time;
         let has_stepped = self.follow_peers(span_ms, &all, &near).is_some();
         let has_stepped = self.follow_calendar(span_ms, &all, &near).is_some() || has_stepped;
-        has_stepped.then_some(self.time - before)
+        // A doubted time may step to the peers, and back to the calendar.
+        let by_ms = self.time - before;
+        (has_stepped && by_ms.abs() > ERROR_MS_MAX).then_some(by_ms)
     }
 
     /// Steps or slews to the peers' time.
