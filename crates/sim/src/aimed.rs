@@ -30,12 +30,15 @@ pub(crate) enum Aim {
     Reject,
     /// What is sent to it becomes slow, and a moment later nobody hears it any more.
     Strand,
+    /// Its followers hear it late, each by another delay, and then not at all. So they hold tails
+    /// of different lengths, and do not know what it has committed.
+    Outrun,
 }
 
 impl Aim {
     pub(crate) fn draw(rng: &mut Rng) -> Self {
-        use Aim::{Estrange, Kill, Oversleep, Pause, Reject, Strand};
-        [Kill, Pause, Estrange, Oversleep, Reject, Strand][rng.usize(0..6)]
+        use Aim::{Estrange, Kill, Outrun, Oversleep, Pause, Reject, Strand};
+        [Kill, Pause, Estrange, Oversleep, Reject, Strand, Outrun][rng.usize(0..7)]
     }
 }
 
@@ -58,6 +61,15 @@ impl World<'_> {
         let shards = ShardCount::new(self.setup.shards.into()).expect("it is valid");
         let shard = shards.shard_of_key(key.as_bytes()).0;
         self.machines[at].node().is_some_and(|node| node.has_lease(shard))
+    }
+
+    fn outrun(&mut self, primary: usize, followers: &[usize], rng: &mut Rng) -> Fault {
+        let span_ms = rng.u64(400..1_200);
+        let ways = Vec::from_iter(followers.iter().map(|follower| (primary, *follower)));
+        for way in &ways {
+            self.inject(Fault::Slow { ways: vec![*way], by_ms: rng.i64(50..400), span_ms }.into());
+        }
+        Fault::Wait { span_ms }.then([Fault::Cut { ways, span_ms: rng.u64(1_500..4_000) }])
     }
 
     /// Starts a fault at a primary, if there is one with a follower.
@@ -88,6 +100,7 @@ impl World<'_> {
                 let ways = others.iter().map(|other| (primary, *other)).collect();
                 Fault::Wait { span_ms: 5 * moment_ms }.then([Fault::Cut { ways, span_ms: long_ms }])
             }
+            Aim::Outrun => self.outrun(primary, &others, rng),
             Aim::RestartFollower => {
                 let in_reach = others.iter().find(|at| !self.network.is_cut(primary, **at));
                 kill(in_reach.copied().unwrap_or(follower), moment_ms)

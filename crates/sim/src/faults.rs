@@ -7,7 +7,7 @@ use fastrand::Rng;
 use storage::Crash;
 
 use crate::aimed::Aim;
-use crate::machine::Backup;
+use crate::machine::{Backup, Machine};
 use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::{Due, RESTART_MS, START, STARTUP, World};
@@ -287,8 +287,8 @@ impl Fault {
             Self::Unreadable { node, seed, .. } => {
                 world.machines[node].fail_reads(&mut Rng::with_seed(seed));
             }
-            Self::Misdirect { node, offset } => world.machines[node].misdirect(offset),
-            Self::Lie { node, .. } => world.machines[node].lie(),
+            Self::Misdirect { node, offset } => world.betray(node).misdirect(offset),
+            Self::Lie { node, .. } => world.betray(node).lie(),
             Self::Chain { ref first, .. } => first.inject(world),
             Self::Aimed { .. } | Self::Wait { .. } => {}
             Self::Members { change, seed } => {
@@ -335,6 +335,7 @@ impl Fault {
                 if let Some(backup) = backup.take() {
                     world.crash(node, Crash::Process);
                     world.machines[node].restore(backup, world.setup);
+                    world.has_gone_back_unnoticed |= !world.setup.announces_restores;
                     world.record_data_loss(node);
                     world.boot(node);
                 }
@@ -379,6 +380,12 @@ impl World<'_> {
         self.after(RESTART_MS, Due::Restart(at));
     }
 
+    /// Returns a machine whose disk is about to lose flushed data without an error.
+    fn betray(&mut self, at: usize) -> &mut Machine {
+        self.has_gone_back_unnoticed = true;
+        &mut self.machines[at]
+    }
+
     fn reboot(&mut self, nodes: &[usize], wrong: usize, by_ms: i64) {
         if !self.machines.iter().any(|machine| machine.clock.is_set_wrong()) {
             self.machines[wrong].clock.jump(by_ms);
@@ -413,7 +420,12 @@ impl World<'_> {
 }
 
 /// A wipe is skipped if wrong wall clocks could outvote the nodes that are left to tell the time.
+/// In some setups it also waits until the last lost disk is made up for: the loss of a majority
+/// would excuse every lost write for the rest of the run.
 fn may_wipe(world: &World<'_>, node: usize) -> bool {
+    if world.setup.loses_one_disk_at_a_time && world.has_emptied_neighbour(node) {
+        return false;
+    }
     let mut others = world.machines.iter().enumerate().filter(|(at, _)| *at != node).peekable();
     !world.setup.faults.contains(&"date")
         || others.peek().is_some() && others.all(|(_, machine)| machine.knows_time())

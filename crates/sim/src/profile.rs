@@ -12,6 +12,7 @@ use node::{CoordinationConfig, Limits, QuorumMode};
 use storage::FlushPolicy;
 
 use crate::actions::Mix;
+use crate::faults::DAMAGING_FAULTS;
 use crate::resources::{MemoryLimit, Resources};
 use crate::setup::{Delay, Noise, Setup};
 use crate::workload::Workload;
@@ -191,10 +192,18 @@ fn draw_faults(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         // A feature of one fault gets as much room as one of several.
         setup.faults.extend(drawn.iter().cycle().take(drawn.len().max(2)));
     }
+    if features.has(Feature::LostDisks) && rng.bool() {
+        // Within what quorums tolerate, every checker holds.
+        setup.loses_one_disk_at_a_time = true;
+        setup.faults.retain(|name| *name != "restore" && !DAMAGING_FAULTS.contains(name));
+        setup.faults.push("amnesia");
+    }
     if features.has(Feature::WrongDates) {
         // After a reboot of all machines, only the wall clocks could tell the date.
         setup.faults.retain(|name| !["crash", "lie", "brownout", "jump"].contains(name));
         setup.drift_ppm = pick(rng, &[0, 500, 10_000]);
+        // Clocks that have never agreed take the first date on which they do, even a wrong one.
+        setup.skew_ms = setup.skew_ms.min(200);
     }
     let mut every_ms = pick(rng, &[300, 600, 1_000, 2_000]);
     setup.duration_ms = rng.u64(4_000..=8_000);

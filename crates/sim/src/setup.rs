@@ -103,6 +103,8 @@ pub struct Setup {
     pub faults: Vec<&'static str>,
     /// Whether some faults are preceded by a burst of commands.
     pub has_bursts: bool,
+    /// No disk is wiped while another in its datacenter has lost data.
+    pub loses_one_disk_at_a_time: bool,
     /// Whether some faults last for 5 to 15 seconds.
     pub has_outages: bool,
     /// Whether a datacenter or a node is cut off from early in the run until its end.
@@ -239,9 +241,12 @@ impl Setup {
 
     /// Whether a fault may stay. Its demands are judged for the founders, and its disturbances
     /// empty disks, which a model of one server does not allow for. A damaged disk may have to be
-    /// emptied at any later time.
+    /// emptied at any later time. And with only a bare majority left, a primary keeps its lease
+    /// only if a round trip and a flush take less than two thirds of the lease.
     pub(crate) fn suits_a_lasting_fault(&self) -> bool {
+        const RENEWAL_MS_MAX: u64 = 400;
         self.has_faults()
+            && 2 * self.near.usual_ms + self.flush_ms_max < RENEWAL_MS_MAX
             && self.node_count() > 1
             && !self.has(Workload::Connections)
             && !self.has_changes()
@@ -396,6 +401,7 @@ impl Default for Setup {
             exchange_interval_ms: Config::EXCHANGE_INTERVAL_MS,
             faults: DEFAULT_FAULTS.into(),
             has_bursts: false,
+            loses_one_disk_at_a_time: false,
             has_outages: false,
             has_partition: false,
             has_churn: false,

@@ -104,6 +104,8 @@ pub(crate) struct World<'a> {
     pub(crate) memory_limit: Option<MemoryLimit>,
     /// Whether a primary has gone by a date that was behind, as the earlier of two clocks may be.
     pub(crate) has_had_slow_date: bool,
+    /// Whether a disk may have lost flushed data in a way that its node cannot tell.
+    pub(crate) has_gone_back_unnoticed: bool,
     /// The keys for which a node has counted a delete that may be undone.
     pub(crate) unchecked_deletes: BTreeSet<(cells::Keyspace, Vec<u8>)>,
     /// When the faults so far will all have ended.
@@ -155,6 +157,7 @@ impl<'a> World<'a> {
             wan_bytes_per_ms: setup.resources.wan_bytes_per_ms,
             memory_limit: setup.resources.memory,
             has_had_slow_date: false,
+            has_gone_back_unnoticed: false,
             unchecked_deletes: BTreeSet::new(),
             faults_end: START,
             with_data_loss: BTreeSet::new(),

@@ -131,6 +131,13 @@ impl World<'_> {
             || has_lost_unflushed
     }
 
+    /// Whether a disk near this machine has lost data since the owners were last equal.
+    pub(crate) fn has_emptied_neighbour(&self, at: usize) -> bool {
+        let datacenter = self.machines[at].datacenter;
+        let is_neighbour = |it: &usize| *it != at && self.machines[*it].datacenter == datacenter;
+        self.order.emptied.iter().any(is_neighbour)
+    }
+
     fn may_lose_writes_with(&self, at: usize) -> bool {
         let (setup, datacenter) = (self.setup, self.machines[at].datacenter);
         let is_near = |other: &&usize| self.machines[**other].datacenter == datacenter;
@@ -141,8 +148,7 @@ impl World<'_> {
         if setup.is_linearizable && !loses_flushed {
             return false;
         }
-        setup.faults.contains(&"restore") && !setup.announces_restores
-            || setup.has_any_fault(&["misdirect", "lie"])
+        self.has_gone_back_unnoticed
             || setup.flush != FlushPolicy::Always
             || self.order.emptied.iter().filter(is_near).count() > owner_count / 2
     }
