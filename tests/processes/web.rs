@@ -277,3 +277,15 @@ pub(crate) fn metric(cluster: &kit::Cluster, node: usize, start: &str) -> usize 
     let line = text.lines().find(|line| line.starts_with(start));
     line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
+
+#[test]
+fn probes_tell_strangers_no_details() {
+    let has_details = |node: kit::Cluster| {
+        let health = until("the node is ready", TIMEOUT, || {
+            let answer = get(node.http(1), "/health/ready");
+            (answer.status == 200).then(|| answer.json())
+        });
+        health["checks"].as_array().unwrap().iter().any(|check| check["detail"] != "")
+    };
+    assert_eq!([start::lone(""), start::guarded("")].map(has_details), [true, false]);
+}

@@ -42,7 +42,13 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
     let diagnosis = shared.diagnose();
     let cluster = if diagnosis.problems.is_empty() { Pass } else { Warn };
     let status = if [links, disk, time, cluster] == [Pass; 4] { Pass } else { Warn };
-    let check = |name, status, detail| Check { name, status, detail };
+    // Probes need no login, so they tell no more than a stranger may know.
+    let is_open = shared.metadata.accounts.guard().anonymous_user().is_some();
+    let check = |name, status, detail| Check {
+        name,
+        status,
+        detail: if is_open { detail } else { String::new() },
+    };
     let shards = format!("{} shards are open", shared.node.borrow().status().shard_count);
     let checks = vec![
         check("store", Pass, shards),
