@@ -86,3 +86,11 @@ fn a_tool_that_is_not_built_says_how_to_build_it() {
         assert!(String::from_utf8_lossy(&output.stderr).contains("--features tools"));
     }
 }
+
+#[test]
+fn an_unknown_variable_stops_the_start() {
+    let mut serve = starling();
+    let ended = serve.arg("serve").env("STARLING_SEEDS", "127.0.0.1:9001").output().unwrap();
+    let error = String::from_utf8_lossy(&ended.stderr);
+    assert!(!ended.status.success() && error.contains("mean STARLING_JOIN_SEEDS?"), "{error}");
+}

@@ -18,7 +18,7 @@ pub(crate) const SETTINGS: &str = "cluster_secret = \"s\"\nexchange_interval_ms 
 pub(crate) const PASSWORD: &str = "correct-horse";
 
 pub(crate) fn starling() -> Command {
-    Command::new(&*BINARY)
+    kit::command(&*BINARY)
 }
 
 /// A cluster of `starling up`.

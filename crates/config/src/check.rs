@@ -9,7 +9,7 @@ use causality::NodeId;
 use node::{CoordinationConfig, ReadRepair, VerificationConfig};
 use placement::{ClusterSettings, PrimaryMode, Setting};
 use redis::{MemoryLimits, Secret, check_parameter};
-use sorted::CompactSort as _;
+use sorted::{CompactSort as _, VecMap};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::memory::{STORE_MEMORY_MIN, store_memory};
@@ -353,6 +353,15 @@ fn members(settings: &Settings, me: NodeId) -> Result<Vec<Member>, ConfigError> 
     members.compact_sort_by_key(|member| member.id);
     if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
         return Err(ConfigError::Members(format!("two members have the id {}", pair[0].id)));
+    }
+    let mut by_address = VecMap::new();
+    for member in &members {
+        let address = member.peers.to_string();
+        if let Some(other) = by_address.insert(address, member.id) {
+            let Member { id, peers, .. } = member;
+            let text = format!("the members {other} and {id} both have the peer address {peers}");
+            return Err(ConfigError::Members(text));
+        }
     }
     if let Some(last) = members.last().filter(|member| member.id() > NodeId::MAX) {
         return Err(ConfigError::Members(format!("the id {} is above {}", last.id, NodeId::MAX.0)));

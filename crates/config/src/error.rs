@@ -39,6 +39,24 @@ pub enum ConfigError {
         /// The most similar known key.
         suggestion: Option<String>,
     },
+    /// A Redis parameter is written as a key of the file.
+    #[error(
+        "line {line}: `{key}` is a Redis parameter: write `redis_parameters = [\"{key} VALUE\"]`"
+    )]
+    RedisParameter {
+        /// The line number.
+        line: usize,
+        /// The parameter.
+        key: String,
+    },
+    /// An environment variable that does not exist.
+    #[error("the environment variable {name} is unknown: did you mean {nearest}? If not, unset it")]
+    UnknownVariable {
+        /// The unknown variable.
+        name: String,
+        /// The most similar known variable.
+        nearest: String,
+    },
     /// A required key is not set.
     #[error("`{0}` is missing: set it in the file, with a flag or with an environment variable")]
     Missing(&'static str),

@@ -8,6 +8,7 @@
 //! Invariant: a [`Config`] is valid; any error was reported earlier, in one sentence.
 
 mod check;
+mod environment;
 mod error;
 mod explain;
 mod log;
@@ -28,6 +29,7 @@ use placement::{ClusterSettings, Setting};
 use redis::{MemoryLimits, Secret};
 use storage::{FlushPolicy, Millis, Options};
 
+pub use environment::check_variables;
 pub use error::ConfigError;
 pub use explain::{explain, idle_sloppy_quorums, sharding};
 pub use host::{Address, Member};

@@ -13,7 +13,8 @@ const OPENING: &str = "\
 
 Every setting of a node is a key in its configuration file, a flag of `starling serve`, and an
 environment variable. Flags override the environment, which overrides the file.
-`starling config default` prints a file with all keys and these explanations.
+`starling config default` prints a file with all keys and these explanations. A node does not
+start with an unknown variable `STARLING_*`, unless Kubernetes has set that for a service.
 
 Sizes are written like `512kb`, `64mb` or `4gb`, and durations like `80ms`, `30s`, `10m`, `3h` or
 `7d`. A plain number means bytes, or milliseconds.

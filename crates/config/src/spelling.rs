@@ -8,15 +8,27 @@ pub(crate) fn explain(text: &str, error: &toml::de::Error) -> ConfigError {
     let before = text.get(..start).unwrap_or_default();
     let line = before.matches('\n').count() + 1;
     match error.message().strip_prefix("unknown field `").and_then(|rest| rest.split_once('`')) {
+        Some((key, _)) if redis::is_parameter(&key.replace('_', "-")) => {
+            ConfigError::RedisParameter { line, key: key.replace('_', "-") }
+        }
         Some((key, expected)) => {
             let suggestion = nearest(key, &quoted(expected)).map(str::to_owned);
             ConfigError::UnknownKey { line, key: key.into(), suggestion }
         }
         None => {
             let key = text.lines().nth(line - 1).and_then(key_of).map(str::to_owned);
-            ConfigError::Malformed { line, key, what: error.message().into() }
+            ConfigError::Malformed { line, key, what: without_value(error.message()) }
         }
     }
+}
+
+/// Leaves the value out of a message like "invalid type: integer `123`, expected a string". It may
+/// be a secret.
+fn without_value(message: &str) -> String {
+    let parts = message.strip_prefix("invalid type: ").and_then(|it| it.rsplit_once(", expected "));
+    let Some((found, expected)) = parts else { return message.into() };
+    let kind = found.split(['`', '"']).next().unwrap_or_default().trim_end();
+    format!("invalid type: {kind}, expected {expected}")
 }
 
 /// The key that a line sets. The rest of the line is never shown, since it may be a secret.

@@ -322,3 +322,18 @@ fn passwords_among_redis_parameters_are_not_shown() {
     let shown = Settings::from_toml(text).unwrap().show();
     assert_eq!(shown, "# redis_parameters is set, and not shown\n");
 }
+
+#[test]
+fn common_mistakes_are_explained() {
+    check_error(&THREE.replace("9003", "9001"), "members 1 and 3 both have the peer address");
+    check_error("maxmemory = 5", "`redis_parameters = [\"maxmemory VALUE\"]`");
+    check_error("maxmemory_policy = 5", "\"maxmemory-policy VALUE\"");
+}
+
+#[test]
+fn a_secret_of_the_wrong_type_is_not_echoed() {
+    for line in ["cluster_secret = 123456", "redis_parameters = \"requirepass 123456\""] {
+        let error = config(line).unwrap_err().to_string();
+        assert!(error.contains("expected a") && !error.contains("123456"), "{error}");
+    }
+}

@@ -44,7 +44,7 @@ pub(crate) use cursors::{Cursors, cursors_of};
 use events::EventClasses;
 use outage::Outage;
 pub(crate) use settings::{SetError, Settings};
-pub use settings::{check_parameter, is_cluster_parameter, is_tuning_parameter};
+pub use settings::{check_parameter, is_cluster_parameter, is_parameter, is_tuning_parameter};
 use usage::Usage;
 pub use usage::{ExpirySample, ProcessUsage, Traffic, Transfers};
 use waiters::Waiters;

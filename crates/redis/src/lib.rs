@@ -73,7 +73,7 @@ pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{
     ClientAction, ClientHub, ExpirySample, Message, ProcessUsage, Push, Traffic, Transfers,
-    UnblockReason, check_parameter, is_cluster_parameter, is_tuning_parameter,
+    UnblockReason, check_parameter, is_cluster_parameter, is_parameter, is_tuning_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 #[cfg(feature = "mutation")]

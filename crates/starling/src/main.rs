@@ -44,7 +44,7 @@ mod without_tools;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
 #[cfg(not(feature = "tools"))]
 use crate::without_tools::{MissingTool as Bench, MissingTool as Sim};
@@ -122,12 +122,29 @@ fn main() -> ExitCode {
     }
 }
 
+/// Refuses a variable `STARLING_*` that no command reads.
+fn check_environment() -> anyhow::Result<()> {
+    // Passwords have no flags, which other users of the machine could read.
+    let mut known = vec!["STARLING_PASSWORD", "STARLING_SOURCE_PASSWORD"];
+    let root = Cli::command();
+    let mut commands = vec![&root];
+    while let Some(command) = commands.pop() {
+        known.extend(command.get_arguments().filter_map(|flag| flag.get_env()?.to_str()));
+        commands.extend(command.get_subcommands());
+    }
+    let given = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    Ok(server::config::check_variables(&Vec::from_iter(given), &known)?)
+}
+
 fn run(command: Command) -> anyhow::Result<Exit> {
     // The kernel joins pages into huge ones also where the allocator has given most of them back,
     // so a node or an archiver would grow to many times its data. Redis turns them off too.
     #[cfg(target_os = "linux")]
     if !matches!(command, Command::Sim(_)) {
         let _ = nix::sys::prctl::set_thp_disable(true);
+    }
+    if matches!(command, Command::Up(_) | Command::Serve(_) | Command::Config(_)) {
+        check_environment()?;
     }
     match command {
         Command::Up(up) => up.run(),

@@ -34,3 +34,12 @@ fn build(folder: &Path) -> io::Result<()> {
     let status = cargo.stdin(Stdio::null()).status()?;
     if status.success() { Ok(()) } else { Err(io::Error::other("starling cannot be built")) }
 }
+
+/// Returns a command without the variables that steer tests, which a node would refuse as unknown.
+pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for name in ["FIRST_SEED", "MINUTES", "OLD", "PROFILE", "REDIS", "REWRITE", "SEED", "SEEDS"] {
+        command.env_remove(format!("STARLING_{name}"));
+    }
+    command
+}

@@ -230,7 +230,7 @@ impl Cluster {
     fn spawn(&self, id: usize, config: &Path, args: &[&str]) -> Process {
         let wrapper = self.nodes[id - 1].member.wrapper.iter().map(Path::new);
         let mut words = wrapper.chain([self.nodes[id - 1].binary.as_path()]);
-        let mut command = Command::new(words.next().unwrap());
+        let mut command = crate::command(words.next().unwrap());
         command.args(words).args(["serve", "--config"]).arg(config).args(args);
         // Not in the file, which an old release must be able to read.
         if config == self.file(id, "toml") {
@@ -349,7 +349,7 @@ impl Cluster {
 
     /// A command of the binary that the cluster was made with.
     pub fn starling(&self) -> Command {
-        Command::new(&self.binary)
+        crate::command(&self.binary)
     }
 
     /// How many nodes were ever added.

@@ -15,7 +15,7 @@ mod race;
 mod seeds;
 mod up;
 
-pub use binary::binary;
+pub use binary::{binary, command};
 pub use client::{Client, text, uninterrupted};
 pub use clock::{TIMEOUT, now, poll, seconds, sleep, until};
 pub use cluster::{Cluster, Member};

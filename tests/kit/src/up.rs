@@ -27,7 +27,7 @@ impl Up {
     /// Starts a cluster and waits for its ready line.
     pub fn start(binary: &Path, flags: &[&str]) -> Self {
         let (directory, port) = (TempDir::new().unwrap(), free_port(NODES_COUNT_MAX).to_string());
-        let mut command = Command::new(binary);
+        let mut command = crate::command(binary);
         command.args(["up", "--json", "--port", &port, "--data"]).arg(directory.path()).args(flags);
         let mut process =
             Process(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
@@ -64,7 +64,7 @@ impl Up {
 
     /// A command of the binary that runs this cluster.
     pub fn starling(&self) -> Command {
-        Command::new(&self.binary)
+        crate::command(&self.binary)
     }
 
     /// Connects to a node.

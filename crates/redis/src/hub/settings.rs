@@ -230,6 +230,12 @@ impl Settings {
     }
 }
 
+/// Returns whether `CONFIG SET` knows a name.
+#[must_use]
+pub fn is_parameter(name: &str) -> bool {
+    !matches!(Settings::check(name, ""), Err(SetError::Unknown))
+}
+
 /// Returns a parameter's own name, and the value as Redis shows it.
 ///
 /// # Errors

@@ -14,6 +14,8 @@ use tokio::runtime::Runtime;
 /// A request is retried for so long. A caller that can wait longer asks again.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
+const ENDPOINT_VARIABLES: [&str; 3] = ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"];
+
 #[derive(Debug)]
 pub(super) struct S3 {
     store: Arc<AmazonS3>,
@@ -28,6 +30,12 @@ impl S3 {
         let _ = Arc::unwrap_or_clone(server::tls::provider()).install_default();
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
         anyhow::ensure!(!bucket.is_empty(), "the bucket name is missing");
+        let is_plain = |name| std::env::var(name).is_ok_and(|url| url.starts_with("http://"));
+        anyhow::ensure!(
+            !ENDPOINT_VARIABLES.into_iter().any(is_plain)
+                || std::env::var_os("AWS_ALLOW_HTTP").is_some(),
+            "the bucket's endpoint is not encrypted: use https://, or set AWS_ALLOW_HTTP=true"
+        );
         let retry =
             RetryConfig { max_retries: 5, retry_timeout: RETRY_TIMEOUT, ..Default::default() };
         let store =
