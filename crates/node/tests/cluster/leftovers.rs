@@ -265,6 +265,45 @@ fn a_write_whose_condition_fails_leaves_an_expired_key_alone() {
     assert!(has_session_after_healing(net));
 }
 
+/// The other datacenter cannot have renewed such keys, but this one's majority can.
+#[test]
+fn keys_that_are_born_in_a_cut_still_wait_for_their_own_datacenter() {
+    let mut net = Net::start_with(&[3, 1], 1, |config| config.verification.period_ms = 0);
+    net.run(2 * SECOND_MS);
+    net.isolate(id(4));
+    net.run(20 * SECOND_MS);
+    let keys = write_sessions(&mut net);
+    net.run(SECOND_MS);
+    let primary = net.primary_beside(id(1), &keys[0]);
+    let lagging = (1..=3).map(id).find(|node| *node != primary).unwrap();
+    net.tap = Some(Box::new(move |_, to, message| {
+        let is_sign_of_life =
+            matches!(message, Message::Gossip(_) | Message::Primaries(_) | Message::Heartbeat(_));
+        to == lagging && !is_sign_of_life
+    }));
+    for key in &keys {
+        assert_eq!(net.ask(primary, call(key, Operation::Persist)), Outcome::Integer(1));
+    }
+    net.run(120 * SECOND_MS);
+    net.tap = None;
+    net.heal();
+    net.run(30 * SECOND_MS);
+    assert_eq!(key_counts(&net), [40; 4]);
+}
+
+#[test]
+fn a_datacenter_without_a_primary_reaps_the_keys_that_it_creates() {
+    let mut net = Net::start_with(&[2], 1, |config| config.verification.period_ms = 0);
+    net.run(2 * SECOND_MS);
+    net.kill(id(2));
+    net.run(20 * SECOND_MS);
+    let lifetime = Lifetime::Until(net.now.plus(10 * SECOND_MS));
+    let write = Operation::Set { value: "x".into(), lifetime, condition: SetCondition::Always };
+    assert_eq!(net.ask(id(1), near_at(Level::One, "k", write)), Outcome::Done);
+    net.run(60 * SECOND_MS);
+    assert_eq!(net.nodes[&id(1)].data_size().key_count, 0);
+}
+
 #[test]
 fn restarts_in_a_cut_keep_no_further_keys() {
     let mut net = renewed_beyond_a_cut();

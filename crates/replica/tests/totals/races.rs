@@ -179,6 +179,18 @@ fn every_scene_holds_and_catches_its_wrong_rule() {
     }
 }
 
+/// During a snapshot sync a floor may overtake the entry that it cancels.
+#[test]
+fn a_delete_leaves_a_floor_whose_entry_has_not_arrived() {
+    let [mut adder, mut resetter] = race(Reset::Removal, None);
+    adder.follow(&mut resetter);
+    let floor = adder.replica.logged(&mut adder.store, Dot::new(adder.replica.actor(), 4));
+    resetter.replica.apply(&mut resetter.store, NOW, &floor.unwrap().unwrap().borrow()).unwrap();
+    resetter.draft(KEY, NOW, |cells, draft| key::delete(cells, draft).map(drop));
+    adder.follow(&mut resetter);
+    assert_eq!(adder.value(), 2);
+}
+
 #[test]
 fn a_clear_that_meets_a_truncated_log_is_counted() {
     let [mut adder, mut resetter] = race(Reset::Clear, None);

@@ -311,3 +311,21 @@ fn a_starting_node_does_not_adopt_the_error_of_a_slow_link() {
     assert!(clock.is_certain());
     assert_eq!(clock.time(clocks.now), Millis(START - 10));
 }
+
+#[test]
+fn the_time_of_a_majority_is_the_latest_that_it_has_reached() {
+    let reached = |count, others: &[i64]| {
+        let reading = |time: &i64| Reading {
+            at: Instant(0),
+            error_ms: 0,
+            time: *time,
+            wall: 0,
+            trust: Trust::Own,
+        };
+        Voters { readings: others.iter().map(reading).collect(), count }.reached_by_majority(5_000)
+    };
+    assert_eq!(reached(3, &[1_000, 9_000]), Some(5_000));
+    assert_eq!(reached(3, &[1_000]), Some(1_000));
+    assert_eq!(reached(5, &[1_000, 9_000]), Some(1_000));
+    assert_eq!(reached(5, &[9_000]), None);
+}
