@@ -27,7 +27,7 @@ fn is_injected(name: &str, given: &[String]) -> bool {
     rests.any(|rest| rest.starts_with("_SERVICE_") || rest.starts_with("_PORT"))
 }
 
-/// Prefers a variable that has all of the name's words: a word is left out more often than misspelt.
+/// Prefers a variable with all of the name's words: a word is left out more often than misspelt.
 fn nearest<'a>(name: &str, known: &[&'a str]) -> &'a str {
     let rank = |candidate: &&str| {
         let has_words = name.split('_').all(|word| candidate.split('_').any(|it| it == word));

@@ -257,6 +257,17 @@ impl Network {
         self.in_flight.keys().next().copied().into_iter().chain(self.next_departure()).min()
     }
 
+    /// Whether a forwarded call is in flight that arrives by a time.
+    pub(crate) fn carries_call_until(&self, until: Millis) -> bool {
+        let mut arrivals = self.in_flight.range(..=until).flat_map(|(_, queue)| queue);
+        arrivals.any(|arrival| matches!(arrival.message, Message::Forward { .. }))
+    }
+
+    /// When the last message that is in flight arrives.
+    pub(crate) fn last_due(&self) -> Option<Millis> {
+        self.in_flight.keys().next_back().copied()
+    }
+
     fn next_departure(&self) -> Option<Millis> {
         self.cables.values().filter_map(Cable::next_due).min()
     }

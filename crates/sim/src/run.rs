@@ -175,6 +175,8 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
     world.end_all_faults();
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;
+    // A call that its client has given up may still run when it arrives.
+    let delayed_until = world.network.last_due().unwrap_or(start);
     let mut left = None;
     let mut elections_count = 0;
     while world.now.0 - start.0 < timeout_ms {
@@ -182,7 +184,7 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
         world.verdict()?;
         world.found_if_forgotten();
         // Pending calls must finish first.
-        left = match world.is_asked() {
+        left = match world.is_asked() || world.network.carries_call_until(delayed_until) {
             true => Some("a command got no reply".into()),
             false => check::unsettled_reason(world),
         };

@@ -277,9 +277,14 @@ fn keys_that_are_born_in_a_cut_still_wait_for_their_own_datacenter() {
     let primary = net.primary_beside(id(1), &keys[0]);
     let lagging = (1..=3).map(id).find(|node| *node != primary).unwrap();
     net.tap = Some(Box::new(move |_, to, message| {
-        let is_sign_of_life =
-            matches!(message, Message::Gossip(_) | Message::Primaries(_) | Message::Heartbeat(_));
-        to == lagging && !is_sign_of_life
+        let has_data = matches!(
+            message,
+            Message::Proposal { .. }
+                | Message::Unit(_)
+                | Message::OpsResponse { .. }
+                | Message::LogResponse { .. }
+        );
+        to == lagging && has_data
     }));
     for key in &keys {
         assert_eq!(net.ask(primary, call(key, Operation::Persist)), Outcome::Integer(1));
