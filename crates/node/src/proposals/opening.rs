@@ -68,6 +68,16 @@ impl Promise {
         is_whole
     }
 
+    /// Whether the owner has earned a rank since it has promised, and must promise again.
+    fn predates_rank(&self, cx: &Context, owner: NodeId) -> bool {
+        let mut unranked = self.reports.values().filter(|report| !report.is_witness);
+        let predates = unranked.any(|it| cx.counts_for(owner, it.shard, Level::LocalQuorum));
+        if predates {
+            marks::hit!(promise_predates_rank);
+        }
+        predates
+    }
+
     fn parts_of(&self, shard: u16) -> impl Iterator<Item = &ShardOps> {
         self.held.iter().filter(move |part| part.shard.0 == shard)
     }
@@ -85,7 +95,7 @@ impl Candidacy {
         let whole = Vec::from_iter(usable.iter().copied().filter(is_whole));
         let is_witness = |node: NodeId, shard| {
             whole.contains(&node)
-                && self.promises[&node].reports.contains_key(&shard)
+                && self.promises[&node].reports.get(&shard).is_some_and(|it| it.is_witness)
                 && cx.counts_for(node, shard, Level::LocalQuorum)
         };
         let has_majority = |shard| {
@@ -240,7 +250,9 @@ impl Proposals {
                 let is_whole = self.terms.is_whole(shard) && !is_outdated;
                 let lineage = self.terms.lineage(shard);
                 let assurance = self.terms.assurance(shard);
-                let report = Report { shard, accepted, clock, is_whole, lineage, assurance };
+                let is_witness = cx.counts_for(cx.config.me, shard, Level::LocalQuorum);
+                let report =
+                    Report { shard, accepted, clock, is_whole, lineage, assurance, is_witness };
                 promise.reports.insert(shard, report);
                 promise.held.extend(parts);
             }
@@ -286,6 +298,10 @@ impl Proposals {
             // A bootstrap has ended meanwhile.
             return primaries.outbid(cx, scope.shards(), promised.count);
         }
+        let is_due = candidacy.due <= cx.now;
+        candidacy.promises.retain(|node, promise| {
+            !((is_due || *node == cx.config.me) && promise.predates_rank(cx, *node))
+        });
         candidacy.promises.entry(cx.config.me).or_insert_with(|| self.promise(cx, scope, term));
         if let Some(quorum) = candidacy.quorum(cx)
             && !candidacy.awaits_all(cx, &quorum)
@@ -302,7 +318,6 @@ impl Proposals {
             let leading = Leading::new(cx, scope, term, lineage);
             return self.begin_leading(cx, primaries, leading, inherited);
         }
-        let is_due = candidacy.due <= cx.now;
         for (node, promise) in &mut candidacy.promises {
             if !std::mem::replace(&mut promise.is_fetched, true) || is_due {
                 let mut backlog = Backlog::default();

@@ -104,8 +104,10 @@ pub(super) struct Report {
     pub(super) is_whole: bool,
     pub(super) lineage: Option<Lineage>,
     pub(super) assurance: Assurance,
+    /// It had its rank then. One that earns it later has fetched more than `clock` says.
+    pub(super) is_witness: bool,
 }
-coded_struct!(Report { shard, accepted, clock, is_whole, lineage, assurance });
+coded_struct!(Report { shard, accepted, clock, is_whole, lineage, assurance, is_witness });
 
 /// A follower's answer. It leaves when its log is flushed.
 #[derive(Debug)]
