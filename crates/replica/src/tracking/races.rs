@@ -298,6 +298,11 @@ impl Replica {
             let (address, removed) = (op.cell.into(), op.removed.into());
             let actor = op.dot.actor;
             self.races.unexplained.push(Unexplained { address, actor, removed, increment });
+        } else if self.state.is_applied(increment.birth) && !increment.has_entry_in(cell) {
+            // It has overtaken the increment that raced a reset here. If a snapshot brings that
+            // one, nothing shows the race any more.
+            marks::hit!(increment_overtook_its_race);
+            self.races.suspect(Suspected::UncheckedDelete, op.cell.key, 1);
         }
     }
 
