@@ -84,6 +84,10 @@ impl Archiver {
                 return None;
             }
         }
+        // No pass is made for a shard that needs a new base, so its detour would never end.
+        if state.broken.is_some() && state.detour.take().is_some() {
+            marks::hit!(detour_ended_by_break);
+        }
         let Some((since, tried)) = &state.detour else { return Some((best, Role::Best)) };
         let untried = owners.filter(|(.., Reverse(node))| *node != best && !tried.contains(node));
         match untried.max_by_key(|(_, is_near, is_ordered, node)| (*is_ordered, *is_near, *node)) {
