@@ -49,6 +49,10 @@ fn keys_that_are_persisted_beyond_a_cut_survive_full_memory_and_edits() {
 
     // Expired keys leave all the room to live keys.
     await_reply(&up, 1, "DBSIZE", "0");
+    // Writes that find nothing to do leave them alone.
+    for line in ["LPOP plain:0", "SPOP plain:1", "ZPOPMIN plain:2", "XACK plain:3 group 1-1"] {
+        ask(near, line);
+    }
     for number in 0..70 {
         await_reply(&up, 1, &format!("SET live:{number} {value}"), "OK");
     }

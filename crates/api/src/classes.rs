@@ -53,6 +53,20 @@ impl<B> Operation<B> {
         }
     }
 
+    /// Returns whether the operation removes its key, or elements that the client has named. That
+    /// may be a logout, whereas a pop, a trim or an acknowledgement takes only what it finds.
+    #[must_use]
+    pub fn removes_by_name(&self) -> bool {
+        let takes_what_it_finds = match self {
+            Self::List(operation) => !matches!(operation, ListOperation::Remove { .. }),
+            Self::Zset(operation) => !matches!(operation, ZsetOperation::Remove { .. }),
+            Self::Json(operation) => !matches!(operation.action, JsonAction::Delete),
+            Self::SetPop { .. } | Self::Stream(_) => true,
+            _ => false,
+        };
+        class(self).0 == Removal && !takes_what_it_finds
+    }
+
     /// Returns whether the operation may add data. A node that is short of memory or disk refuses
     /// such writes, but still accepts removals.
     #[must_use]

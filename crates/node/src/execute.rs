@@ -214,8 +214,8 @@ impl<'a> Inputs<'a> {
                 outcome
             }
         };
-        // A write whose condition fails, such as `SET XX`, must not cost a renewal elsewhere.
-        if replaces_expired && said.is_empty() && operation.needs_room() {
+        // A write that does nothing, such as `SET XX` or a poll, must not cost a renewal elsewhere.
+        if replaces_expired && said.is_empty() && !operation.removes_by_name() {
             draft.undo_lone_delete();
         }
         outcome
@@ -452,9 +452,15 @@ fn remove_settings(
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind).ok()?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut draft = Draft::new(replica.next_dot());
-    key::delete_expired(&mut replica.reader(&mut *rows, key, now).ok()?, &mut draft).ok()?;
+    let mut cells = replica.reader(&mut *rows, key, now).ok()?;
+    key::delete_expired(&mut cells, &mut draft).ok()?;
+    // Expired fields go with the last live one.
+    let replaced = birth::replaced_key(&mut cells, &draft).ok()?;
+    drop(cells);
     let open = replica.open_key(key);
-    replica.mint_draft(&mut *rows, time, key, open, draft).ok()
+    let ops = replica.mint_draft(&mut *rows, time, key, open, draft).ok()?;
+    replaced.inspect(|replaced| cx.note_replaced(key, replaced));
+    Some(ops)
 }
 
 fn run(

@@ -26,6 +26,9 @@ use crate::{Body, Cell, Family, Op, ReadCells, ReadControl, Version};
 const REGISTER: &[u8] = &[Family::Register as u8];
 const SETTINGS: &[u8] = &[Family::KeyExpiry as u8];
 
+/// Replacing a large map must not take time in proportion to its fields.
+const TIES_COUNT_MAX: usize = 1_024;
+
 /// The beginning of one life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Birth(pub(super) Name);
@@ -59,9 +62,9 @@ impl Birth {
         Self(register::carried_birth(value.payload).unwrap_or_else(|| deadline::name_of(value)))
     }
 
-    /// That of the value which is shown, or else that of the counter.
+    /// That of the value which was born last, or else that of the counter.
     pub(super) fn of_cell(cell: &Cell<'_>) -> Self {
-        match values(cell).max_by_key(|value| value.rank()) {
+        match values(cell).max_by_key(|value| (Self::of_value(value).time(), value.rank())) {
             Some(winner) => Self::of_value(winner),
             None => Self::of_settings(cell).unwrap_or(Self::ANCIENT),
         }
@@ -111,7 +114,7 @@ impl Birth {
         self.0[8..] == [0; 4]
     }
 
-    fn time(self) -> HybridTime {
+    pub(super) fn time(self) -> HybridTime {
         let bits = self.0.first_chunk().expect("a name begins with its time");
         HybridTime::from_bits(u64::from_le_bytes(*bits))
     }
@@ -182,13 +185,27 @@ pub fn replaced_key(
     }
     let now = cells.now();
     cells.stored(|stored| {
-        let Some(deadline) = deadline::of_stored(stored, now, now)? else { return Ok(None) };
+        let deadline = deadline::of_stored(stored, now, now)?.filter(|it| it.at <= now);
+        let Some(deadline) = deadline else { return expired_fields(stored) };
         let mut ties = stored.read(REGISTER, ties_of)?;
         if stored.families().may_have(Family::KeyExpiry) {
             ties.extend(stored.read(SETTINGS, ties_of)?);
         }
         Ok(Some(Replaced { deadline: deadline.at, ties }))
     })
+}
+
+/// The fields of a map that does not exist any more, because they have all expired.
+fn expired_fields(stored: &mut impl ReadCells) -> Result<Option<Replaced>, TypeError> {
+    let mut replaced = Replaced { deadline: Millis(0), ties: Ties::new() };
+    stored.scan_prefix(&[Family::MapField as u8], |_, cell| {
+        let deadline = deadline::of_cell(Family::MapField, cell).map_or_default(|it| it.at);
+        replaced.deadline = replaced.deadline.max(deadline);
+        replaced.ties.extend(ties_of(cell));
+        let has_room = replaced.ties.len() < TIES_COUNT_MAX;
+        Ok(if has_room { ReadControl::Continue } else { ReadControl::Stop })
+    })?;
+    Ok((!replaced.ties.is_empty()).then_some(replaced))
 }
 
 /// Returns the expired field that the first change of a draft replaces, if there is one.

@@ -6,7 +6,7 @@
 //! own.
 //!
 //! - A value ends with the latest setting that names its [birth](super::birth), or else with its
-//!   stamp. A key that has only values ends with the winner.
+//!   stamp. A key that has only values ends with the one that was born last.
 //! - Otherwise the *stated* deadline is the latest of the settings and values. An element or an
 //!   increment is *late* if nothing is stated, or if it was made after that and no setting has seen
 //!   it. The key ends with the latest of the stated deadline and the stamps of late writes.
@@ -129,7 +129,8 @@ impl Stated {
         Ok(())
     }
 
-    /// Adds the values of a string or a field, and returns the deadline of the winner.
+    /// Adds the values of a string or a field, and returns the deadline of the latest life. An edit
+    /// may win the value, but keeps whatever TTL a concurrent `SET` has given the key.
     fn add_values(&mut self, family: Family, cell: &Cell<'_>) -> Option<Millis> {
         let mut winner = None;
         for value in cell.live.iter().filter(|version| counter::is_written(version.payload)) {
@@ -137,9 +138,9 @@ impl Stated {
             let given = self.births.iter().filter(|(named, _)| named.is_same_life(birth));
             let at = given.map(|(_, at)| *at).max().unwrap_or_else(|| own_stamp(family, value));
             self.latest = self.latest.max(Some(at));
-            winner = winner.max(Some((value.rank(), at)));
+            winner = winner.max(Some((birth.time(), value.rank(), at)));
         }
-        winner.map(|(_, at)| at)
+        winner.map(|(.., at)| at)
     }
 
     fn is_late(&self, part: &Version<'_>) -> bool {

@@ -257,7 +257,7 @@ fn write_sessions(net: &mut Net) -> Vec<String> {
 }
 
 #[test]
-fn a_write_whose_condition_fails_leaves_an_expired_key_alone() {
+fn a_write_that_does_nothing_leaves_an_expired_key_alone() {
     let mut net = renewed_beyond_a_cut();
     let (lifetime, condition) = (Lifetime::Keep, SetCondition::IfPresent);
     let write = Operation::Set { value: "y".into(), lifetime, condition };
@@ -307,6 +307,30 @@ fn a_datacenter_without_a_primary_reaps_the_keys_that_it_creates() {
     assert_eq!(net.ask(id(1), near_at(Level::One, "k", write)), Outcome::Done);
     net.run(60 * SECOND_MS);
     assert_eq!(net.nodes[&id(1)].data_size().key_count, 0);
+}
+
+#[test]
+fn the_lost_renewal_of_a_field_is_counted_when_its_map_is_emptied_or_replaced() {
+    let write = |name: &str, lifetime| {
+        let (values, condition) = (vec!["x".into()], SetCondition::Always);
+        FieldAction::Set { values, lifetime, condition }.on(vec![name.into()])
+    };
+    for is_emptied in [false, true] {
+        let mut net = Net::start_with(&[1, 1], 1, |config| config.verification.period_ms = 0);
+        net.ask(id(1), call("h", write("a", Lifetime::Until(net.now.plus(10 * SECOND_MS)))));
+        if is_emptied {
+            net.ask(id(1), call("h", write("b", Lifetime::Forever)));
+        }
+        net.run(5 * SECOND_MS);
+        net.cut(id(1), id(2));
+        net.ask(id(2), call("h", FieldAction::Persist.on(vec!["a".into()])));
+        net.run(10 * SECOND_MS);
+        let removal = Operation::MapRemove { fields: vec!["b".into()] };
+        net.ask(id(1), call("h", if is_emptied { removal } else { write("c", Lifetime::Forever) }));
+        net.heal();
+        net.run(10 * SECOND_MS);
+        assert_eq!(net.loss_count(LossKind::LateRenewal), 1, "{is_emptied}");
+    }
 }
 
 #[test]
