@@ -93,6 +93,11 @@ fn draw(features: &Features, rng: &mut Rng) -> Setup {
         setup.levels = vec![(Level::Quorum, Level::Quorum)];
         setup.flush = FlushPolicy::Always;
         setup.sessions = 0;
+        setup.coordination.calls_max = CoordinationConfig::default().calls_max;
+    }
+    if features.has(Feature::Reboots) {
+        // A sole owner serves without a majority, and may then have only its own clock.
+        setup.replication = setup.replication.max(2);
     }
     setup
 }

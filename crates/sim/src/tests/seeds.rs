@@ -215,3 +215,22 @@ fn proposals_in_pieces_cross_links_that_lose_and_repeat() {
         pass_plan("mixed", &Plan::draw(seed, setup));
     }
 }
+
+#[test]
+fn a_promise_from_before_a_rank_opens_no_term() {
+    marks::check!(promise_predates_rank);
+    pass("mixed", 12_002_444);
+}
+
+#[test]
+fn a_reset_that_is_undone_out_of_order_is_counted() {
+    marks::check!(increment_overtook_its_race);
+    pass("mixed", 12_003_151);
+}
+
+#[test]
+fn an_archiver_on_a_detour_still_takes_a_new_base() {
+    marks::check!(detour_ended_by_break);
+    let setup = Setup { shards: 4, ..profile("backups").setup(11) };
+    pass_plan("backups", &Plan::draw(11, setup));
+}
