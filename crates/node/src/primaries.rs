@@ -98,6 +98,8 @@ struct ShardPrimary {
     inherited: Clock,
     /// When that was.
     opened: Instant,
+    /// Its last claim before that, which did not list this shard.
+    claim_before: RequestId,
 }
 
 /// Whether the holder of a term seems to have stopped being primary.
@@ -126,6 +128,13 @@ enum Role {
     Primary { confirmed: Instant, handing_to: Option<NodeId> },
 }
 
+/// One heartbeat of this node as primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Claim {
+    number: RequestId,
+    made: Instant,
+}
+
 /// By follower, the shards in which it has caught up with its primary.
 pub(crate) type InSync = VecMap<NodeId, ShardSet>;
 
@@ -148,10 +157,10 @@ pub(crate) struct Primaries {
     next_reminder: Instant,
     /// When this node may next ask for votes, if it waits for that.
     next_turn: Option<Instant>,
-    /// The last claims, and when they were made.
-    claims: VecDeque<(RequestId, Instant)>,
-    /// By node, when the latest claim that it has confirmed was made.
-    confirmed: VecMap<NodeId, Instant>,
+    /// The last claims.
+    claims: VecDeque<Claim>,
+    /// By node, the latest claim that it has confirmed.
+    confirmed: VecMap<NodeId, Claim>,
     /// By node, the shards that it owns but cannot serve, such as damaged ones.
     unserved: VecMap<NodeId, ShardSet>,
     /// By node, when it last reported such shards, or did not keep up.

@@ -11,7 +11,8 @@ use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    Primaries, Role, Vacancy, is_majority, is_sole, near, near_contacts, near_peers, send_message,
+    Claim, Primaries, Role, Vacancy, is_majority, is_sole, near, near_contacts, near_peers,
+    send_message,
 };
 use crate::context::Context;
 use crate::effect::Effect;
@@ -51,8 +52,8 @@ impl Primaries {
             return;
         }
         let number = cx.new_request();
-        assert!(self.claims.back().is_none_or(|(last, _)| *last < number), "claims are ordered");
-        self.claims.push_back((number, cx.now));
+        assert!(self.claims.back().is_none_or(|last| last.number < number), "claims are ordered");
+        self.claims.push_back(Claim { number, made: cx.now });
         if self.claims.len() > CLAIMS_MAX {
             self.claims.pop_front();
         }
@@ -178,10 +179,9 @@ impl Primaries {
         lost.iter().for_each(|(shard, term)| self.learn_term(cx, *shard, *term));
         // A confirmation counts from when its claim was made, since it may have been long on its
         // way. Those of forgotten claims, and of an earlier process, are dropped.
-        let claim = self.claims.iter().find(|(claim, _)| *claim == number);
-        let Some((_, made)) = claim.copied() else { return };
+        let Some(claim) = self.claims.iter().find(|it| it.number == number) else { return };
         let confirmed = self.confirmed.entry(from).or_default();
-        *confirmed = made.max(*confirmed);
+        *confirmed = (*claim).max(*confirmed);
         self.renew_leases(cx);
     }
 
@@ -189,7 +189,11 @@ impl Primaries {
     pub(super) fn renew_leases(&mut self, cx: &Context) {
         let mut last: Option<(u16, Instant)> = None;
         for shard in self.led().iter() {
-            let same = last.filter(|(of, _)| cx.write_sets(*of) == cx.write_sets(shard));
+            let claim_before = |shard: u16| self.shards[usize::from(shard)].claim_before;
+            let same = last.filter(|(of, _)| {
+                claim_before(*of) == claim_before(shard)
+                    && cx.write_sets(*of) == cx.write_sets(shard)
+            });
             let since = same.map_or_else(|| self.confirmed_since(cx, shard), |(_, since)| since);
             last = Some((shard, since));
             let Some(state) = self.state_mut(shard) else { continue };
@@ -210,8 +214,10 @@ impl Primaries {
             return UNBOUNDED;
         }
         let confirmed = |node: NodeId| {
-            let moment = self.confirmed.get(&node).copied();
-            moment.filter(|_| cx.shares_view(node))
+            let claim = self.confirmed.get(&node)?;
+            // A claim of this node's other shards has not kept the owner from voting in this one.
+            let lists_shard = claim.number > self.shards[usize::from(shard)].claim_before;
+            (lists_shard && cx.shares_view(node)).then_some(claim.made)
         };
         let mut moments: SmallVec<Instant, 6> =
             near(cx.topology.all_owners(shard)).filter_map(confirmed).collect();

@@ -315,6 +315,8 @@ impl Primaries {
     /// voter's silence began later, however long the votes and the fetches took.
     pub(super) fn lead(&mut self, cx: &mut Context, shard: u16, since: Instant) {
         assert!(self.stood_in.contains(shard), "only a candidate wins");
+        let claim_before = self.claims.back().map_or_default(|claim| claim.number);
+        self.shards[usize::from(shard)].claim_before = claim_before;
         let since = self.confirmed_since(cx, shard).max(since);
         let Some(state) = self.state_mut(shard) else { return };
         assert!(!state.is_primary(), "a term is won once");

@@ -103,8 +103,8 @@ impl Primaries {
         if self.is_catching_up(cx, follower) {
             return;
         }
-        match self.claims.iter().find(|(number, _)| *number > claim) {
-            Some((_, next)) => self.lag.owing.insert(follower, *next),
+        match self.claims.iter().find(|next| next.number > claim) {
+            Some(next) => self.lag.owing.insert(follower, next.made),
             None => self.lag.owing.remove(&follower),
         };
         if !self.lag.is_slow(cx.now, follower) {

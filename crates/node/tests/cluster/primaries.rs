@@ -309,6 +309,32 @@ fn a_lease_ends_before_a_silent_primary_is_replaced() {
     assert_eq!([None, Some(Mutation::LeaseTooLong)].map(overlap), [false, true]);
 }
 
+/// While node 2 waits for promises, it goes on claiming the shards that it had before.
+#[test]
+fn a_claim_of_other_shards_does_not_extend_the_lease_of_a_new_one() {
+    let mut net = Net::start_with(&[3], 1, |config| config.coordination.spreads_primaries = true);
+    net.run(5_000);
+    let leased = |net: &Net| net.nodes[&id(2)].leased_shards(net.instant());
+    let won_count = |net: &Net| net.nodes[&id(2)].primary_counts().won;
+    let old_shards = leased(&net);
+    let won_before = won_count(&net);
+    net.data_delay_ms = 200;
+    net.kill(id(1));
+    assert!((0..10_000).any(|_| {
+        net.run(1);
+        won_count(&net) > won_before
+    }));
+    net.drop_between(id(2), id(3));
+    let mut old_ms = 0;
+    let mut new_ms = 0;
+    for _ in 0..3_000 {
+        net.run(1);
+        old_ms += u32::from(leased(&net).iter().any(|shard| old_shards.contains(shard)));
+        new_ms += u32::from(leased(&net).iter().any(|shard| !old_shards.contains(shard)));
+    }
+    assert!(new_ms < old_ms, "{new_ms} ms against {old_ms}");
+}
+
 /// Node 2 is standing for election when node 3, on which alone the lease rests, restarts.
 #[test]
 fn a_restarted_owner_does_not_vote_against_a_lease_that_it_has_confirmed() {
