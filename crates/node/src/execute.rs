@@ -29,8 +29,8 @@ use std::hint::cold_path;
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{
-    Bytes, Call, CallError, CallOrder, ChangeKind, Operation, Outcome, SetCondition,
-    StringOperation, UseOperation,
+    Bytes, Call, CallError, CallOrder, ChangeKind, FieldAction, Lifetime, Operation, Outcome,
+    SetCondition, StringOperation, UseOperation,
 };
 use causality::Millis;
 use cells::types::birth::{self, Replaced};
@@ -336,14 +336,27 @@ fn replaced_by(cells: &mut Reader<'_>, call: &Call<impl Bytes>, draft: &Draft) -
     }
     match &call.operation {
         Operation::Set { condition: SetCondition::Always, .. } | Operation::Delete => None,
+        operation => match birth::replaced_key(cells, draft).ok()? {
+            None if depends_on_old_fields(operation) => {
+                birth::replaced_fields(cells, draft).ok()?
+            }
+            key => key,
+        },
+    }
+}
+
+/// Whether a write would have done something else to a field if that had not expired.
+fn depends_on_old_fields(operation: &Operation<impl Bytes>) -> bool {
+    match operation {
+        Operation::Fields(operation) => matches!(
+            operation.action,
+            FieldAction::Set { lifetime: Lifetime::Keep, .. }
+                | FieldAction::Set { condition: SetCondition::IfAbsent, .. }
+        ),
         Operation::MapIncrement { .. }
         | Operation::MapIncrementDecimal { .. }
-        | Operation::MapSetAbsent { .. }
-            if cells.has_found_key() =>
-        {
-            birth::replaced_field(cells, draft).ok()?
-        }
-        _ => birth::replaced_key(cells, draft).ok()?,
+        | Operation::MapSetAbsent { .. } => true,
+        _ => false,
     }
 }
 

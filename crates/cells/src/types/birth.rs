@@ -41,7 +41,7 @@ pub type Ties = SmallVec<u64, 2>;
 pub struct Replaced {
     /// When it had expired.
     pub deadline: Millis,
-    /// What a renewal of it would name.
+    /// What a renewal of it would name. Empty if that is too much: any renewal of the key counts.
     pub ties: Ties,
 }
 
@@ -64,8 +64,9 @@ impl Birth {
 
     /// That of the value which was born last, or else that of the counter.
     pub(super) fn of_cell(cell: &Cell<'_>) -> Self {
-        match values(cell).max_by_key(|value| (Self::of_value(value).time(), value.rank())) {
-            Some(winner) => Self::of_value(winner),
+        let births = values(cell).map(|value| (Self::of_value(value), value));
+        match births.max_by_key(|(birth, value)| birth.recency(value)) {
+            Some((birth, _)) => birth,
             None => Self::of_settings(cell).unwrap_or(Self::ANCIENT),
         }
     }
@@ -114,7 +115,12 @@ impl Birth {
         self.0[8..] == [0; 4]
     }
 
-    pub(super) fn time(self) -> HybridTime {
+    /// Orders concurrent values by their births, given the value that has this birth.
+    pub(super) fn recency(self, value: &Version<'_>) -> impl Ord + Copy + use<> {
+        (self.time(), value.rank())
+    }
+
+    fn time(self) -> HybridTime {
         let bits = self.0.first_chunk().expect("a name begins with its time");
         HybridTime::from_bits(u64::from_le_bytes(*bits))
     }
@@ -186,7 +192,7 @@ pub fn replaced_key(
     let now = cells.now();
     cells.stored(|stored| {
         let deadline = deadline::of_stored(stored, now, now)?.filter(|it| it.at <= now);
-        let Some(deadline) = deadline else { return expired_fields(stored) };
+        let Some(deadline) = deadline else { return expired_fields(stored, now) };
         let mut ties = stored.read(REGISTER, ties_of)?;
         if stored.families().may_have(Family::KeyExpiry) {
             ties.extend(stored.read(SETTINGS, ties_of)?);
@@ -196,36 +202,47 @@ pub fn replaced_key(
 }
 
 /// The fields of a map that does not exist any more, because they have all expired.
-fn expired_fields(stored: &mut impl ReadCells) -> Result<Option<Replaced>, TypeError> {
-    let mut replaced = Replaced { deadline: Millis(0), ties: Ties::new() };
+fn expired_fields(stored: &mut impl ReadCells, now: Millis) -> Result<Option<Replaced>, TypeError> {
+    let mut replaced = None;
     stored.scan_prefix(&[Family::MapField as u8], |_, cell| {
-        let deadline = deadline::of_cell(Family::MapField, cell).map_or_default(|it| it.at);
-        replaced.deadline = replaced.deadline.max(deadline);
-        replaced.ties.extend(ties_of(cell));
-        let has_room = replaced.ties.len() < TIES_COUNT_MAX;
-        Ok(if has_room { ReadControl::Continue } else { ReadControl::Stop })
+        Ok(add_if_expired(&mut replaced, cell, now))
     })?;
-    Ok((!replaced.ties.is_empty()).then_some(replaced))
+    Ok(replaced)
 }
 
-/// Returns the expired field that the first change of a draft replaces, if there is one.
+/// Returns the expired fields that a draft removes, if there are any.
 ///
 /// # Errors
 /// Reading failed.
-pub fn replaced_field(
+pub fn replaced_fields(
     cells: &mut impl ReadCells,
     draft: &Draft,
 ) -> Result<Option<Replaced>, TypeError> {
-    let Some(first) = draft.changes().first() else { return Ok(None) };
-    if Family::of_column(&first.column) != Some(Family::MapField) {
-        return Ok(None);
-    }
     let now = cells.now();
-    let if_expired = |cell: &Cell<'_>| {
-        let deadline = deadline::of_cell(Family::MapField, cell)?.at;
-        (deadline <= now).then(|| Replaced { deadline, ties: ties_of(cell) })
-    };
-    cells.stored(|stored| stored.read(&first.column, if_expired))
+    let mut replaced = None;
+    for change in draft.changes().iter().filter(|change| !change.removed.is_empty()) {
+        if Family::of_column(&change.column) != Some(Family::MapField) {
+            continue;
+        }
+        let add = |cell: &Cell<'_>| add_if_expired(&mut replaced, cell, now);
+        if cells.stored(|stored| stored.read(&change.column, add))? == ReadControl::Stop {
+            break;
+        }
+    }
+    Ok(replaced)
+}
+
+fn add_if_expired(replaced: &mut Option<Replaced>, field: &Cell<'_>, now: Millis) -> ReadControl {
+    let deadline = deadline::of_cell(Family::MapField, field).map(|it| it.at);
+    let Some(deadline) = deadline.filter(|at| *at <= now) else { return ReadControl::Continue };
+    let replaced = replaced.get_or_insert(Replaced { deadline, ties: Ties::new() });
+    replaced.deadline = replaced.deadline.max(deadline);
+    replaced.ties.extend(ties_of(field));
+    if replaced.ties.len() <= TIES_COUNT_MAX {
+        return ReadControl::Continue;
+    }
+    replaced.ties.clear();
+    ReadControl::Stop
 }
 
 /// Returns the ties of an arriving setting to what its cell no longer has. They are empty for any

@@ -138,9 +138,9 @@ impl Stated {
             let given = self.births.iter().filter(|(named, _)| named.is_same_life(birth));
             let at = given.map(|(_, at)| *at).max().unwrap_or_else(|| own_stamp(family, value));
             self.latest = self.latest.max(Some(at));
-            winner = winner.max(Some((birth.time(), value.rank(), at)));
+            winner = winner.max(Some((birth.recency(value), at)));
         }
-        winner.map(|(.., at)| at)
+        winner.map(|(_, at)| at)
     }
 
     fn is_late(&self, part: &Version<'_>) -> bool {

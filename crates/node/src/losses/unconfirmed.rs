@@ -30,7 +30,11 @@ impl UnconfirmedRemovals {
     }
 
     /// Notes a key that has begun a new life, so that only a renewal of the old one is late.
+    /// Without ties, the lives cannot be told apart.
     pub(super) fn insert_ties(&mut self, key: KeyAddress<'_>, ties: &[u64]) {
+        if ties.is_empty() {
+            return self.insert(key);
+        }
         let hash = key.hash();
         for tie in ties {
             self.newer.insert(hash ^ tie);

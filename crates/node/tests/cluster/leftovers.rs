@@ -334,6 +334,32 @@ fn the_lost_renewal_of_a_field_is_counted_when_its_map_is_emptied_or_replaced() 
 }
 
 #[test]
+fn the_lost_renewal_of_a_field_is_counted_in_a_large_map_and_beside_live_fields() {
+    let write = |names: &[String], lifetime| {
+        let (values, condition) = (vec!["x".into(); names.len()], SetCondition::Always);
+        let names = names.iter().map(|name| name.clone().into_bytes()).collect();
+        call("h", FieldAction::Set { values, lifetime, condition }.on(names))
+    };
+    let names = Vec::from_iter((1_000..3_000).map(|number| number.to_string()));
+    let (last, other) = (&names[names.len() - 1..], ["other".to_owned()]);
+    for has_live_field in [false, true] {
+        let mut net = Net::start_with(&[1, 1], 1, |config| config.verification.period_ms = 0);
+        net.ask(id(1), write(&names, Lifetime::Until(net.now.plus(10 * SECOND_MS))));
+        if has_live_field {
+            net.ask(id(1), write(&other, Lifetime::Forever));
+        }
+        net.run(5 * SECOND_MS);
+        net.cut(id(1), id(2));
+        net.ask(id(2), call("h", FieldAction::Persist.on(vec![last[0].clone().into()])));
+        net.run(10 * SECOND_MS);
+        net.ask(id(1), write(if has_live_field { last } else { &other }, Lifetime::Keep));
+        net.heal();
+        net.run(10 * SECOND_MS);
+        assert_eq!(net.loss_count(LossKind::LateRenewal), 1, "{has_live_field}");
+    }
+}
+
+#[test]
 fn restarts_in_a_cut_keep_no_further_keys() {
     let mut net = renewed_beyond_a_cut();
     write_sessions(&mut net);
