@@ -12,6 +12,7 @@ mod in_place;
 mod parts;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::slice;
 
 use api::{
     Bytes, Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, Publication, SessionId,
@@ -160,6 +161,25 @@ impl Transactions {
 }
 
 impl Admitted {
+    /// Returns the replica on which one of its calls may run.
+    #[inline]
+    fn admit_call(
+        &mut self,
+        cx: &mut Context,
+        call: &Call<impl Bytes>,
+    ) -> Result<(u16, ReplicaKind), CallError> {
+        let shard = shard_of_call(cx, call).ok_or(CallError::EmptyKey)?;
+        let (own, kind) = self.at;
+        let is_here = if kind == ReplicaKind::Fallback { shard == own } else { cx.serves(shard) };
+        if !is_here {
+            return Err(CallError::NoOwner);
+        }
+        if call.operation.is_write() {
+            self.admit_write(cx, shard, call)?;
+        }
+        Ok((shard, kind))
+    }
+
     /// Refuses a transaction's first write if that needs room and there is none. A script cannot
     /// say before what it will write, and one that only removes must run, since that is how room is
     /// made; what follows a removal uses the store's reserve.
@@ -223,6 +243,15 @@ impl Admitted {
 
 fn first_dot(ops: &OpList) -> Dot {
     ops.first().expect("no part is empty").dot
+}
+
+#[inline]
+fn storage_error(outcome: &Outcome) -> Option<&CallError> {
+    let parts = if let Outcome::Batch(parts) = outcome { parts } else { slice::from_ref(outcome) };
+    parts.iter().find_map(|part| match part {
+        Outcome::Failed(error @ CallError::Storage(_)) => Some(error),
+        _ => None,
+    })
 }
 
 /// Prepares the first write of a transaction: all of them are stored together, at one time.
@@ -321,17 +350,10 @@ impl Coordinator {
             self.abort_running(cx, error.clone());
             return Outcome::Failed(error);
         }
-        let at = match (shard_of_call(cx, call), running.at) {
-            (None, _) => return Outcome::Failed(CallError::EmptyKey),
-            (Some(shard), at @ (own, ReplicaKind::Fallback)) if shard == own => at,
-            (Some(shard), (_, kind @ ReplicaKind::Owned)) if cx.serves(shard) => (shard, kind),
-            _ => return Outcome::Failed(CallError::NoOwner),
+        let at = match running.admit_call(cx, call) {
+            Ok(at) => at,
+            Err(error) => return Outcome::Failed(error),
         };
-        if call.operation.is_write()
-            && let Err(error) = running.admit_write(cx, at.0, call)
-        {
-            return Outcome::Failed(error);
-        }
         let (shard, is_write) = (at.0, call.operation.is_write());
         if !running.used.contains(&shard) {
             running.used.push(shard);
@@ -361,7 +383,7 @@ impl Coordinator {
             cx.store.end_transaction().then(|| self.turn.close_units());
             cx.order.transaction_time = None;
         }
-        match executed {
+        let outcome = match executed {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
                     running.keep(shard, call, ops);
@@ -369,6 +391,19 @@ impl Coordinator {
                 outcome
             }
             Err(error) => Outcome::Failed(error),
+        };
+        if call.keyspace != Keyspace::OWN {
+            self.abort_if_disk_failed(cx, &outcome);
+        }
+        outcome
+    }
+
+    /// No script expects the disk to fail between two of its commands, and `EXEC` would go on.
+    #[inline]
+    fn abort_if_disk_failed(&mut self, cx: &mut Context, outcome: &Outcome) {
+        if let Some(error) = storage_error(outcome) {
+            marks::hit!(transaction_met_failed_disk);
+            self.abort_running(cx, error.clone());
         }
     }
 
@@ -539,6 +574,10 @@ impl Coordinator {
     /// Replicates a transaction's writes by themselves.
     pub(crate) fn commit(&mut self, cx: &mut Context, command: &AtomicCommand, reply: Vec<u8>) {
         let ended = self.end_running(cx, command);
+        // Its calls have run without the driver's outbox, and so may its rewind.
+        if ended.aborted.is_some() {
+            cx.report_failed_shard();
+        }
         let AtomicCommand { reply_to, is_killed, .. } = *command;
         let outcome = match ended.aborted.clone() {
             // It must not run again at the next primary.

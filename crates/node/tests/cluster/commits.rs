@@ -636,6 +636,25 @@ fn an_aborted_transaction_leaves_nothing_and_spares_the_proposals_before_it() {
 }
 
 #[test]
+fn a_transaction_that_meets_a_failed_disk_leaves_nothing() {
+    marks::check!(transaction_met_failed_disk);
+    let mut net = start(&[3]);
+    let command = begin(&mut net, &[add("a", -100)]);
+    let now = net.instant();
+    let primary = net.nodes.get_mut(&id(1)).unwrap();
+    primary.store_mut().fail_reads(true);
+    let credited = primary.run_in_transaction(now, &add("b", 100));
+    assert_matches!(credited, Outcome::Failed(CallError::Storage(_)));
+    primary.store_mut().fail_reads(false);
+    let out = finish(&mut net, command);
+    net.take_outbox(id(1), out);
+    net.run(100);
+    net.kill(id(1));
+    fail_over(&mut net);
+    assert_eq!(net.ask(id(2), add("a", 0)), Outcome::Integer(100));
+}
+
+#[test]
 fn a_new_link_brings_the_tail_again() {
     let mut net = start(&[3]);
     silence(&mut net);
