@@ -265,7 +265,7 @@ impl Replica {
     }
 }
 
-fn clock_of(ranges: impl Iterator<Item = EntryRange>) -> Clock {
+pub(super) fn clock_of(ranges: impl Iterator<Item = EntryRange>) -> Clock {
     let mut clock = Clock::new();
     for EntryRange { actor, first, last } in ranges {
         let counters = Counters::up_to(last).difference(&Counters::up_to(first.saturating_sub(1)));

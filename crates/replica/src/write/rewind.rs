@@ -5,9 +5,10 @@
 //! it is in no log is carried over: sealing, truncation points, the horizon, what peers have
 //! reported. Only a snapshot sync and repairs of rows since the checkpoint have to be done again.
 
-use causality::{Dot, Millis};
-use storage::{EntryRange, Store};
+use causality::{Clock, Dot, Millis};
+use storage::{EntryRange, Proposal, Store};
 
+use super::proposals::clock_of;
 use crate::error::ReplicaError;
 use crate::replica::{Condition, Replica};
 
@@ -20,14 +21,21 @@ impl Replica {
         let range = EntryRange { actor: first.actor.bits(), first: first.counter, last };
         store.void(self.shard, range);
         self.proposals.undecided.void(range);
+        self.withdraw(&clock_of([range].into_iter()));
     }
 
     /// Holds the proposals that were applied here, and makes no more. The actor must not mint
     /// again, and [`rewind`] must follow at once.
     pub fn hold_proposed(&mut self, store: &mut dyn Store) {
         self.set_proposing(false);
+        self.withdraw(&clock_of(self.proposals.undecided.ranges(Proposal::Applied)));
         self.proposals.undecided.hold_all();
         store.hold_proposals(self.shard);
+    }
+
+    /// The rewind may fail and leave this clock in place. Peers would then be offered these dots.
+    fn withdraw(&mut self, dots: &Clock) {
+        self.state.applied = self.state.applied.difference(dots);
     }
 
     /// Takes over what the log does not have, from the replica as it was before the rewind.
@@ -108,13 +116,33 @@ fn replay(
 
 #[cfg(test)]
 mod tests {
-    use causality::{Actor, Clock, Counters, Incarnation, NodeId};
+    use causality::{Actor, Counters, Incarnation, NodeId};
     use cells::{KeyAddress, Keyspace};
     use storage::MemoryStore;
     use wire::shard::Sealing;
 
     use super::*;
     use crate::Settings;
+
+    #[test]
+    fn a_rewind_that_fails_offers_nobody_what_was_to_be_taken_back() {
+        let me = Actor::new(NodeId(1), Incarnation(1));
+        let store = &mut MemoryStore::rewindable();
+        let mut replica = Replica::open(0, me, Settings::default(), store).unwrap();
+        replica.save_state(store).unwrap();
+        let key = KeyAddress { keyspace: Keyspace(1), key: b"hits" };
+        let now = Millis(9);
+        replica.add(store, now, key, (1, None), &mut |_| ()).unwrap();
+        let committed = replica.clock().clone();
+        replica.set_proposing(true);
+        replica.add(store, now, key, (1, None), &mut |_| ()).unwrap();
+
+        replica.hold_proposed(store);
+        store.fail_reads(true);
+        rewind(store, now, &mut [&mut replica]);
+        assert_ne!(replica.condition(), Condition::Serving);
+        assert_eq!(replica.without_proposed(replica.clock().clone()), committed);
+    }
 
     #[test]
     fn what_peers_were_promised_outlasts_a_rewind() {

@@ -121,9 +121,7 @@ impl LateWrites {
     fn check(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
         let Some(node) = world.machines[at].node() else { return Ok(()) };
         let is_final = |(shard, dot): &(u16, Dot)| {
-            // A replica whose rewind has met damage keeps its rows, and shows them to nobody.
-            let is_damaged = node.health(*shard) == Some(node::ReplicaHealth::Damaged);
-            node.has_applied(*shard, *dot) && !node.is_proposed(*shard, *dot) && !is_damaged
+            node.has_applied(*shard, *dot) && !node.is_proposed(*shard, *dot)
         };
         for write in self.dropped.extract_if(.., |write| write.dots.iter().any(is_final)) {
             if !self.forgetful.contains(&write.datacenter) {
