@@ -22,6 +22,7 @@ pub struct MemoryStore {
     pins: BTreeMap<Pin, Arc<VecMap<u16, Shard>>>,
     last_pin: u64,
     do_reads_fail: bool,
+    do_log_reads_fail: bool,
     has_ranks: bool,
     is_log_too_large: bool,
     appended_count: u64,
@@ -90,6 +91,11 @@ impl MemoryStore {
     /// Makes reads of single rows fail, as on a bad sector, or succeed again.
     pub const fn fail_reads(&mut self, do_reads_fail: bool) {
         self.do_reads_fail = do_reads_fail;
+    }
+
+    /// The same for entries of the log.
+    pub const fn fail_log_reads(&mut self, do_reads_fail: bool) {
+        self.do_log_reads_fail = do_reads_fail;
     }
 
     /// Makes it answer [`Store::ranking`] at the effort of one row, as a durable store does while
@@ -319,6 +325,10 @@ impl Store for MemoryStore {
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError> {
         record.clear();
         self.effort.rows_count += 1;
+        if self.do_log_reads_fail {
+            let source = std::io::ErrorKind::Other.into();
+            return Err(StoreError::Disk { doing: "reading the log", source });
+        }
         let held = self.shards.get(&shard).and_then(|shard| shard.log.get(&id));
         if let Some((_, held)) = held {
             record.extend_from_slice(held);

@@ -157,6 +157,29 @@ fn successive_fallback_replicas_never_reuse_dots() {
 }
 
 #[test]
+fn a_hint_that_cannot_be_read_for_a_while_is_delivered_afterwards() {
+    let mut net = Net::start_with(&[6], 1, sloppy);
+    let (owners, others) = split(&net, "k");
+    owners.iter().for_each(|owner| net.isolate(*owner));
+    let write = at(Level::Quorum, "k", set("v"));
+    assert_eq!(net.ask_with_sloppy(others[0], write), (Outcome::Done, true));
+    net.run(1_000);
+    let fail_reads = |net: &mut Net, do_fail| {
+        for node in &others {
+            net.nodes.get_mut(node).unwrap().store_mut().fail_log_reads(do_fail);
+        }
+    };
+    fail_reads(&mut net, true);
+    net.heal();
+    net.run(20_000);
+    fail_reads(&mut net, false);
+    net.run(2 * MINUTE_MS);
+    let read = at(Level::One, "k", Operation::Get);
+    assert_eq!(net.look(owners[0], read), Outcome::Value(b"v".to_vec()));
+    assert!(net.is_converged());
+}
+
+#[test]
 fn fallback_nodes_count_in_sloppy_mode_and_the_reply_says_so() {
     for seed in 0..20 {
         let mut net = Net::start_with(&[6], seed, sloppy);

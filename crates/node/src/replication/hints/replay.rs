@@ -115,6 +115,7 @@ impl Hints {
         let (mut count, mut size) = (0, 0);
         let mut by_shard: VecMap<u16, OpList> = VecMap::new();
         let mut named: VecMap<u16, After> = VecMap::new();
+        let mut unread = VecSet::new();
         while size < BATCH_SIZE_MAX
             && count < BATCH_COUNT_MAX
             && let Some(op_ref) = self.next_wanted(cx, owner, count)
@@ -124,8 +125,11 @@ impl Hints {
             let OpRef { shard, dot, kind, .. } = op_ref;
             if kind == ReplicaKind::Fallback {
                 let op = cx.fallbacks.replica(shard).map(|it| it.logged(&mut cx.store, dot));
-                if let Some(Ok(Some(op))) = op {
-                    by_shard.entry(shard).or_default().push(op);
+                match op {
+                    Some(Ok(Some(op))) => by_shard.entry(shard).or_default().push(op),
+                    // It may be the only copy, and the disk may answer next time.
+                    Some(Err(_)) => _ = unread.insert(shard),
+                    Some(Ok(None)) | None => settle(cx, owner, op_ref),
                 }
             } else if cx
                 .replicas
@@ -137,10 +141,11 @@ impl Hints {
             }
         }
         if owner == cx.config.me {
-            self.replay_here(cx, by_shard, count);
+            self.replay_here(cx, by_shard, count, unread);
             return;
         }
-        let mut requests = VecMap::new();
+        // Nobody answers these requests, so their hints stay.
+        let mut requests = VecMap::from_iter(unread.iter().map(|shard| (cx.new_request(), *shard)));
         for (shard, ops) in by_shard {
             let request = cx.new_request();
             requests.insert(request, shard);
@@ -169,8 +174,14 @@ impl Hints {
     }
 
     /// Applies the hints for this node itself, stored while it could not serve the shard.
-    fn replay_here(&mut self, cx: &mut Context, by_shard: VecMap<u16, OpList>, count: usize) {
-        let (me, mut failed) = (cx.config.me, VecSet::new());
+    fn replay_here(
+        &mut self,
+        cx: &mut Context,
+        by_shard: VecMap<u16, OpList>,
+        count: usize,
+        mut failed: VecSet<u16>,
+    ) {
+        let me = cx.config.me;
         for (shard, ops) in by_shard {
             if apply_hints(cx, shard, &ops) == Outcome::Applied {
                 cx.emit(Effect::Applied { shard });
