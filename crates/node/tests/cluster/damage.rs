@@ -284,6 +284,18 @@ fn damage_on_every_owner_requires_an_operator() {
 }
 
 #[test]
+fn a_unit_that_the_disk_has_interrupted_leaves_its_replica_unordered() {
+    let mut net = Net::start(&[1, 1], 1);
+    net.run(5_000);
+    assert!(!net.nodes[&id(2)].is_unordered());
+    net.nodes.get_mut(&id(2)).unwrap().store_mut().fail_reads(true);
+    let fields = ["a", "b"].map(|name| (name.into(), "x".into())).into();
+    net.ask(id(1), call("h", Operation::MapSet { fields }));
+    net.run(200);
+    assert!(net.nodes[&id(2)].is_unordered());
+}
+
+#[test]
 fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
     let mut net = start(1);
     let fail_reads =
