@@ -17,7 +17,7 @@ use crate::config::{Config, ConfigError};
 use crate::event::{Event, Output};
 use crate::ids::{Generation, Heartbeat, Identity, Incarnation, Millis, StateHash, Version};
 use crate::liveness::{Health, Liveness, Peers, Probe, Relays, Rumors};
-use crate::message::{Body, Digest, Key, Message, Value};
+use crate::message::{Body, Digest, Key, Message, Rumor, Value};
 use crate::store::{Contents, Store, WriteError};
 use crate::timers::{Timer, Timers};
 
@@ -188,17 +188,21 @@ impl Gossip {
         let mut rumors: Vec<_> = self.claim_against(to).into_iter().collect();
         let node_count = self.node_count();
         rumors.extend(self.rumors.pick(to, self.config.rumor_count_max, node_count));
-        let message = Message {
+        let message = self.message(rumors, body);
+        let bytes = message.size_estimate();
+        assert!(bytes <= self.config.message_bytes_max, "every body is packed to its bound");
+        out.push(Output::Send { to, message });
+    }
+
+    const fn message(&self, rumors: Vec<Rumor>, body: Body) -> Message {
+        Message {
             cluster: self.config.cluster,
             sender: self.me,
             incarnation: self.incarnation,
             heartbeat: self.heartbeat,
             rumors,
             body,
-        };
-        let bytes = message.size_estimate();
-        assert!(bytes <= self.config.message_bytes_max, "every body is packed to its bound");
-        out.push(Output::Send { to, message });
+        }
     }
 
     /// Sends urgent rumours to a few peers immediately. At most once per probe timeout, so that a

@@ -2,6 +2,8 @@
 //!
 //! Messages are untrusted: each is applied or dropped.
 
+use causality::NodeId;
+
 use super::Gossip;
 use crate::config::MESSAGE_BYTES_HARD_MAX;
 use crate::event::Output;
@@ -47,7 +49,25 @@ impl Gossip {
             }
             return false;
         }
-        self.discover(message.sender, out)
+        let is_current = self.discover(message.sender, out);
+        if !is_current && message.body != Body::Notice {
+            self.name_later_generation(message.sender.node, out);
+        }
+        is_current
+    }
+
+    /// Tells a node why it is ignored. It may be running, with a clock that was ahead at its last
+    /// start. Nothing else tells it if that generation never lived long enough to be suspected.
+    fn name_later_generation(&mut self, node: NodeId, out: &mut Vec<Output>) {
+        let Some(generation) = self.peers.get(node).and_then(|peer| peer.generation) else {
+            return;
+        };
+        let rumor = Rumor {
+            subject: Identity { node, generation },
+            incarnation: Incarnation(0),
+            claim: Claim::Alive { heartbeat: Heartbeat::default() },
+        };
+        out.push(Output::Send { to: node, message: self.message(vec![rumor], Body::Notice) });
     }
 
     fn answer(&mut self, sender: Identity, body: Body, out: &mut Vec<Output>) -> Option<Body> {

@@ -43,6 +43,26 @@ fn a_restart_replaces_the_old_generation_for_good() {
     }
 }
 
+/// Node 2 was started with a clock that was ahead, said one word, and was started again.
+#[test]
+fn a_node_that_is_ignored_for_a_later_generation_is_told_so() {
+    let seen = Identity { node: NodeId(2), generation: Generation(7) };
+    let mut sim = Sim::new(1, Config::new(CLUSTER));
+    sim.start(1, 1, &[NodeId(2)]);
+    let word = Message {
+        cluster: CLUSTER,
+        sender: seen,
+        incarnation: Incarnation(0),
+        heartbeat: Heartbeat(1),
+        rumors: Vec::new(),
+        body: Body::Notice,
+    };
+    sim.handle(NodeId(1), Event::Received(word));
+    sim.start(2, 3, &[NodeId(1)]);
+    sim.run(Millis(10_000));
+    assert!(sim.watcher.others.contains(&(NodeId(2), Output::IdentityTaken { seen })));
+}
+
 #[test]
 fn messages_of_an_older_generation_are_ignored() {
     let identity = |generation| Identity { node: NodeId(2), generation: Generation(generation) };
