@@ -322,6 +322,10 @@ impl ClusterClock {
         self.slack_ms = errors.max().unwrap_or(0);
         let before = self.time;
         let has_stepped = self.follow_peers(span_ms, &all, &near).is_some();
+        if has_stepped {
+            // It may be this node's own wrong date, which only a majority of wall clocks replaces.
+            self.calendar = self.time;
+        }
         let has_stepped = self.follow_calendar(span_ms, &all, &near).is_some() || has_stepped;
         // A doubted time may step to the peers, and back to the calendar.
         let by_ms = self.time - before;

@@ -329,3 +329,16 @@ fn the_time_of_a_majority_is_the_latest_that_it_has_reached() {
     assert_eq!(reached(5, &[1_000, 9_000]), Some(1_000));
     assert_eq!(reached(5, &[9_000]), None);
 }
+
+/// No majority of these wall clocks agrees, so nothing replaces the date of the start.
+#[test]
+fn a_wrong_date_at_the_start_does_not_become_the_calendar() {
+    let mut cluster = Cluster::new(1, &[0, 0, 0]);
+    cluster.rounds(20);
+    cluster.nodes[1].wall_ahead_ms = -HOUR_MS;
+    cluster.nodes[2].wall_ahead_ms = HOUR_MS;
+    cluster.nodes[2].start(cluster.now, None, None);
+    cluster.rounds(20);
+    assert!(cluster.nodes[2].ahead_ms(cluster.now).abs() < 1_000);
+    assert!(cluster.nodes[2].clock.calendar_ahead_ms().abs() < 1_000);
+}
