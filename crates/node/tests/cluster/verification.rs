@@ -257,6 +257,24 @@ fn rows_lost_on_disk_are_detected_at_startup_and_reinstated() {
     assert_eq!(reported.count() as u64, restored.counts.damaged);
 }
 
+#[test]
+fn lost_rows_are_restored_soon_after_a_start_without_links() {
+    marks::check!(lost_rows_compared_soon);
+    let mut net = start(3);
+    fill(&mut net, 60);
+    let node = net.nodes.get_mut(&id(2)).unwrap();
+    let lost = (0..16).find_map(|shard| Some((shard, node.live_versions(shard).pop()?)));
+    let (shard, lost) = lost.unwrap();
+    node.lose_row(shard, lost.cell.borrow(), lost.dot);
+    net.isolate(id(2));
+    net.restart(id(2));
+    net.run(500);
+    assert_eq!(net.nodes[&id(2)].verification().repairing_count, 1);
+    net.heal();
+    net.run(3_000);
+    assert_eq!(net.nodes[&id(2)].verification().repairing_count, 0);
+}
+
 pub(crate) fn repaired(net: &mut Net, node: u32) -> Repair {
     let end = net.now.plus(60_000);
     while net.now < end {

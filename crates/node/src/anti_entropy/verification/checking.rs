@@ -34,6 +34,9 @@ const ROUNDS_MAX: u32 = 3;
 /// The retry delay for a pair that could not be compared.
 const RETRY_MS: u64 = 10_000;
 
+/// The same for a shard with lost rows, if the comparison could not even begin.
+const LOSSES_RETRY_MS: u64 = 1_000;
+
 /// How often the list of (shard, owner) pairs is refreshed; owners change rarely.
 const FOLLOW_MS: u64 = 5_000;
 
@@ -170,10 +173,15 @@ impl Verification {
                 self.schedule.reschedule((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
                 continue;
             }
+            let mut pause_ms = RETRY_MS;
             if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
                 self.open.insert(shard, Check::new(peer, cx.now));
+            } else if cx.replicas.get(shard).is_some_and(replica::Replica::has_losses) {
+                // The node is not ready until this comparison, and has no link right after a start.
+                marks::hit!(lost_rows_compared_soon);
+                pause_ms = LOSSES_RETRY_MS;
             }
-            self.schedule.reschedule((shard, peer), cx.now.plus(RETRY_MS));
+            self.schedule.reschedule((shard, peer), cx.now.plus(pause_ms));
         }
     }
 
