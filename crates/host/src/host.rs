@@ -213,6 +213,12 @@ impl Host {
         self.shared.has_unsaved_changes()
     }
 
+    /// How many shards the node keeps although others own them.
+    #[must_use]
+    pub fn shards_to_hand_off(&self) -> u64 {
+        self.shared.shards_to_hand_off()
+    }
+
     /// Accepts the remaining rows of a damaged shard as correct, durably; false if it cannot.
     #[must_use]
     pub fn accept_rows(&self, shard: u16) -> bool {

@@ -540,6 +540,11 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| process.host.owes_checkpoint())
     }
 
+    /// Whether its node runs, and has nothing left that others need.
+    pub(crate) fn has_handed_off(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.host.shards_to_hand_off() == 0)
+    }
+
     /// How far the node's cluster time is ahead of true time.
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
         let time = self.node().map_or(now, |node| node.time(self.clock.monotonic(now)));

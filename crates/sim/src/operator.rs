@@ -103,7 +103,7 @@ impl World<'_> {
         }
         let every = if self.setup.has_zombies { 2 } else { 1 };
         for at in (every - 1..self.machines.len()).step_by(every) {
-            if self.machines[at].node().is_some_and(|node| self.has_left(&node)) {
+            if self.has_left(at) {
                 self.log(at, || "has left, and is switched off".into());
                 self.machines[at].is_lost = true;
                 self.crash(at, Crash::Process);
@@ -142,7 +142,8 @@ impl World<'_> {
         self.processes().next().is_some() && !self.processes().any(|node| knows(&node))
     }
 
-    fn has_left(&self, departed: &node::Node<SimStore>) -> bool {
+    fn has_left(&self, at: usize) -> bool {
+        let Some(departed) = self.machines[at].node() else { return false };
         let confirms = |member: &node::Node<SimStore>| {
             !member.own_state().is_out()
                 && member.view_hash() == departed.view_hash()
@@ -150,7 +151,7 @@ impl World<'_> {
                 && member.is_view_acknowledged()
         };
         departed.own_state().is_out()
-            && departed.progress().shards_to_drop == 0
+            && self.machines[at].has_handed_off()
             && self.processes().any(|member| confirms(&member))
     }
 

@@ -276,10 +276,18 @@ impl Shared {
             elements_total: progress.elements_total,
             elements_done: progress.elements_done,
             bytes_done: progress.bytes_done,
-            shards_to_drop: progress.shards_to_drop,
+            shards_to_drop: self.shards_to_hand_off(),
             eta_ms: progress.eta_ms(),
             summary: progress.is_under_way().then(|| progress.to_string()),
         }
+    }
+
+    /// A node that has left may be deleted when this is zero. A revocation that only this node
+    /// holds would be deleted with it, so that counts as the shard of the users.
+    pub(crate) fn shards_to_hand_off(&self) -> u64 {
+        let node = self.node.borrow();
+        let holds_users = node.own_state().is_out() && !self.metadata.accounts.held().is_empty();
+        node.progress().shards_to_drop.max(holds_users.into())
     }
 
     fn membership(&self) -> Membership {
