@@ -4,7 +4,7 @@ mod background;
 mod causal;
 mod committed;
 mod converged;
-mod durable;
+pub(crate) mod durable;
 mod equal;
 mod fallback_actors;
 mod hints;
@@ -104,7 +104,6 @@ pub(crate) struct Checkers {
     causal: causal::Causal,
     committed: committed::Committed,
     dots: names::UniqueDots,
-    durable: durable::Durable,
     starts: ledger::Starts,
     sessions: sessions::Sessions,
     monotonic: monotonic::Monotonic,
@@ -116,7 +115,6 @@ impl Checkers {
         match observed {
             Observed::Started { at } => {
                 self.dots.started(world, at);
-                self.durable.started(at);
                 self.committed.started(at);
                 self.starts.note(world, at);
                 self.monotonic.started(world, at);
@@ -124,9 +122,8 @@ impl Checkers {
             }
             Observed::Turned { at } => self.turned(world, at)?,
             Observed::Failed { at } => self.causal.failed(world, at),
-            Observed::Holds { at, bytes, log_end } => self.durable.holds(at, bytes, log_end),
+            Observed::Holds { .. } => {}
             Observed::Sent { at, message, .. } => {
-                world.judge("persist before promise", self.durable.sent(world, at, message))?;
                 self.monotonic.sent(world, at, message);
                 self.causal.sent(world, at, message);
             }
@@ -142,7 +139,7 @@ impl Checkers {
             }
             Observed::DataLost { at } => {
                 self.has_lost_data = true;
-                self.dots.data_lost(at);
+                self.dots.data_lost(world, at);
                 self.committed.data_lost(world, at);
                 self.causal.data_lost(at);
                 self.monotonic.data_lost(at);

@@ -148,7 +148,8 @@ impl Network {
             return;
         }
         // A forwarded request must run only once; real links count their frames.
-        let may_double = !matches!(arrival.message, Message::Forward { .. });
+        let may_double = !matches!(arrival.message, Message::Forward { .. })
+            && (self.has_stalls || !is_piece(&arrival.message));
         if may_double && self.is_drawn(self.noise.doubled_permille) {
             self.enqueue(now, route, arrival.clone());
         }
@@ -214,8 +215,8 @@ impl Network {
             arrival.message.kind(),
             Kind::Page | Kind::PageRequest | Kind::PageHashes | Kind::HashesRequest
         );
-        let keeps_order =
-            !self.is_drawn(self.noise.overtaking_permille) || is_paging && !self.has_stalls;
+        let keeps_order = !self.is_drawn(self.noise.overtaking_permille)
+            || !self.has_stalls && (is_paging || is_piece(&arrival.message));
         let way = self.ways.at(link);
         if keeps_order {
             let last = if arrival.message.is_heartbeat() {
@@ -317,8 +318,8 @@ impl Network {
         *held = held.saturating_add_signed(by_ms);
     }
 
-    /// Lets no message be late or lost from now on, and no page of a snapshot overtake another. The
-    /// usual delays and the other noise remain.
+    /// Lets no message be late or lost from now on, and pages of snapshots and pieces of steps
+    /// arrive in order. The usual delays and the other noise remain.
     pub(crate) const fn end_stalls(&mut self) {
         (self.has_stalls, self.noise.lost_permille) = (false, 0);
     }
@@ -358,4 +359,13 @@ impl Network {
         let held = self.held.extract_if(.., |(_, arrival)| is_lost(arrival.link()));
         self.lost_count += held.count() as u64;
     }
+}
+
+/// Whether a message is part of a large step of the commit protocol. The whole step is sent again
+/// unless all its pieces arrive, and in order.
+fn is_piece(message: &Message) -> bool {
+    const PIECE: u8 = 6;
+    const LAST_PIECE: u8 = 7;
+    let Message::Proposal { step, .. } = message else { return false };
+    matches!(step.first(), Some(&(PIECE | LAST_PIECE)))
 }

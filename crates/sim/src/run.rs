@@ -198,11 +198,16 @@ fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
             // minute; a lost digest costs another.
             // A lost or overtaken page costs a snapshot sync two seconds, and pages are tiny here.
             let is_copying = world.processes().any(|node| node.progress().is_under_way());
+            // A promise is asked for again unless all its pieces arrive, and in order.
+            let is_promised_in_pieces = world.setup.limits.message_size_max
+                < node::Limits::USUAL.message_size_max
+                && world.processes().any(|node| node.has_undecided());
             // A link that stalls for longer than a lease causes elections for ever. In a
             // linearizable keyspace each of them is followed by a write.
             let is_writing = world.setup.is_linearizable
                 && world.won_count(0..world.machines.len()) > elections_count;
-            if is_copying || is_writing || check::is_only_unordered(world) {
+            if is_copying || is_promised_in_pieces || is_writing || check::is_only_unordered(world)
+            {
                 world.network.end_stalls();
             }
             world.accept_damaged_shards();

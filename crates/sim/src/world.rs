@@ -115,6 +115,7 @@ pub(crate) struct World<'a> {
     pub(crate) data_loss_count: usize,
     /// `None` while a checker runs, and during the final reads.
     pub(crate) checkers: Option<Checkers>,
+    pub(crate) durable: check::durable::Durable,
     pub(crate) orders: Orders,
     pub(crate) open: BTreeMap<RequestId, Open>,
     wakes: BTreeSet<(Millis, usize)>,
@@ -157,6 +158,7 @@ impl<'a> World<'a> {
             wan_bytes_per_ms: setup.resources.wan_bytes_per_ms,
             memory_limit: setup.resources.memory,
             has_had_slow_date: false,
+            durable: check::durable::Durable::default(),
             has_gone_back_unnoticed: false,
             unchecked_deletes: BTreeSet::new(),
             faults_end: START,
@@ -564,6 +566,7 @@ impl<'a> World<'a> {
     pub(crate) fn observe(&mut self, observed: Observed<'_>) {
         self.watch_order(observed);
         self.watch_backlog(observed);
+        self.watch_promises(observed);
         if self.violation.is_none()
             && let Some(mut checkers) = self.checkers.take()
         {

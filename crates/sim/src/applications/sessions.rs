@@ -144,6 +144,9 @@ impl Sessions {
             SessionJob::Look(at) if is("1") == is_kept(at) => _ = self.looked_at.insert(at),
             SessionJob::Look(at) if is("1") && is_unchecked(at) => _ = self.looked_at.insert(at),
             SessionJob::Look(at) if is("1") => return Err(format!("logout {at} was undone")),
+            // A deadline that was computed from a slow date has passed when the date is corrected.
+            SessionJob::Look(at) if world.has_had_slow_date => _ = self.looked_at.insert(at),
+            SessionJob::LookAtCart(at) if world.has_had_slow_date => _ = self.carts.remove(&at),
             SessionJob::Look(at) => return Err(format!("session {at} was lost")),
             SessionJob::Browse(at) => _ = self.carts.entry(at).or_default(),
             SessionJob::Fill(at, item) => self.carts.entry(at).or_default().push(item),

@@ -43,20 +43,23 @@ impl World<'_> {
     /// Checks the date on which a node acts: as a primary, or because it trusts its time.
     pub(crate) fn watch_date(&mut self, at: usize) {
         let machine = &self.machines[at];
-        if !self.setup.faults.contains(&"reboot") {
+        if !self.setup.has_any_fault(&["reboot", "date"]) {
             return;
         }
         let ahead_ms = machine.time_ahead_ms(self.now);
-        let acts = || {
-            let is_certain = machine.node().is_some_and(|node| node.clock_status().is_certain);
-            is_certain || !machine.leased_shards(self.now).is_empty()
-        };
-        if ahead_ms.unsigned_abs() <= WRONG_DATE_MS || !acts() {
+        if ahead_ms.unsigned_abs() <= self.setup.clock_error_ms(self.now) {
             return;
         }
+        let is_certain = machine.node().is_some_and(|node| node.clock_status().is_certain);
+        if !is_certain && machine.leased_shards(self.now).is_empty() {
+            return;
+        }
+        // Without a reboot, a node follows its wall clock only until it first agrees with others.
+        let is_wrong_from_boot =
+            self.setup.faults.contains(&"reboot") && ahead_ms.unsigned_abs() > WRONG_DATE_MS;
         if ahead_ms < 0 {
-            self.has_had_slow_date = true;
-        } else {
+            self.has_had_slow_date |= is_wrong_from_boot || !is_certain;
+        } else if is_wrong_from_boot {
             self.fail(CHECKER, format!("n{} acts on a date that is {ahead_ms} ms ahead", at + 1));
         }
     }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use causality::{Actor, Clock, Dot};
+use causality::{Actor, Clock, Dot, Incarnation, NodeId};
 use wire::{Message, Unit};
 
 use crate::describe;
@@ -37,6 +37,8 @@ pub(super) struct Causal {
     dropped: BTreeMap<u16, Clock>,
     /// By machine, what it has rewound in the turn in which its store failed.
     dropped_last: BTreeMap<usize, Vec<(u16, Clock)>>,
+    /// By machine, its incarnation after its last turn.
+    incarnations: BTreeMap<usize, Incarnation>,
 }
 
 struct Minted {
@@ -56,6 +58,7 @@ impl Causal {
         }
         self.held.insert(at, Rc::new(now));
         self.checked.remove(&at);
+        self.incarnations.insert(at, node.incarnation());
     }
 
     /// A checkpoint that has failed may be on the disk all the same. The next start shows whether
@@ -114,9 +117,11 @@ impl Causal {
             return Ok(());
         }
         let mut now = Rc::clone(&before);
+        let incarnation = self.incarnations.insert(at, node.incarnation());
+        let ended = incarnation.filter(|it| *it != node.incarnation());
         if !node.clocks().eq(before.iter().map(|(shard, clock)| (*shard, &**clock))) {
             now = Rc::new(clocks_of(&node, &before));
-            self.note_minted(&node, &before, &now);
+            self.note_minted(&node, &before, &now, ended);
             self.held.insert(at, Rc::clone(&now));
         }
         if node.is_unordered() || self.checked.get(&at).is_some_and(|it| Rc::ptr_eq(it, &now)) {
@@ -157,7 +162,15 @@ impl Causal {
         Ok(())
     }
 
-    fn note_minted(&mut self, node: &node::Node<SimStore>, before: &Rc<Clocks>, now: &Clocks) {
+    fn note_minted(
+        &mut self,
+        node: &node::Node<SimStore>,
+        before: &Rc<Clocks>,
+        now: &Clocks,
+        ended: Option<Incarnation>,
+    ) {
+        // In one turn a deposed primary may rewind its proposals, mint, and get them back.
+        let past = ended.map_or_else(|| Rc::clone(before), |it| without(before, node.id(), it));
         for (shard, clock) in changed(before, now) {
             let Some(old) = before.get(&shard) else { continue };
             for (actor, counters) in old.difference(clock).iter() {
@@ -168,7 +181,7 @@ impl Causal {
             for (actor, counters) in clock.difference(old).iter() {
                 if node.mints_as(actor) {
                     let first = counters.iter().next().unwrap_or(0);
-                    let (past, is_one_scope) = (Rc::clone(before), node.orders_all_shards());
+                    let (past, is_one_scope) = (Rc::clone(&past), node.orders_all_shards());
                     let minted = Minted { first, past, is_one_scope };
                     self.minted.entry((shard, actor, counters.highest())).or_insert(minted);
                 }
@@ -236,6 +249,13 @@ fn clocks_of(node: &node::Node<SimStore>, before: &Clocks) -> Clocks {
         (shard, same.map_or_else(|| Rc::new(clock.clone()), Rc::clone))
     };
     node.clocks().map(shared).collect()
+}
+
+/// Clocks without the operations of one incarnation of a node.
+fn without(clocks: &Clocks, node: NodeId, incarnation: Incarnation) -> Rc<Clocks> {
+    let is_kept = |dot: &Dot| dot.actor.node() != node || dot.actor.incarnation() != incarnation;
+    let kept = |clock: &Clock| Rc::new(clock.dots().filter(is_kept).collect());
+    Rc::new(clocks.iter().map(|(shard, clock)| (*shard, kept(clock))).collect())
 }
 
 fn changed<'a>(before: &'a Clocks, now: &'a Clocks) -> impl Iterator<Item = (u16, &'a Rc<Clock>)> {

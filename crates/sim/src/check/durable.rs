@@ -10,10 +10,11 @@ use node::{SentPromise, saved_promise};
 use storage::{FlushPolicy, Store as _};
 use wire::Message;
 
+use super::Observed;
 use crate::world::World;
 
 #[derive(Default)]
-pub(super) struct Durable {
+pub(crate) struct Durable {
     /// By machine, the `Held`s that have not left, each with the end of the log that it rests on.
     unsent: BTreeMap<usize, Vec<Unsent>>,
     /// By machine and shard, the latest promise that was found on the disk of its present process.
@@ -25,22 +26,33 @@ struct Unsent {
     log_end: u64,
 }
 
+impl World<'_> {
+    /// This checker has no pauses: a `Held` that it has missed would pass for a later, equal one.
+    pub(crate) fn watch_promises(&mut self, observed: Observed<'_>) {
+        match observed {
+            Observed::Started { at } => {
+                self.durable.unsent.remove(&at);
+                self.durable.verified.remove(&at);
+            }
+            Observed::Holds { at, bytes, log_end } => {
+                let held = Unsent { bytes: bytes.into(), log_end };
+                self.durable.unsent.entry(at).or_default().push(held);
+            }
+            Observed::Sent { at, message, .. } => {
+                let mut durable = std::mem::take(&mut self.durable);
+                let checked = durable.sent(self, at, message);
+                self.durable = durable;
+                if let Err(text) = checked {
+                    self.fail("persist before promise", text);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
 impl Durable {
-    pub(super) fn started(&mut self, at: usize) {
-        self.unsent.remove(&at);
-        self.verified.remove(&at);
-    }
-
-    pub(super) fn holds(&mut self, at: usize, bytes: &[u8], log_end: u64) {
-        self.unsent.entry(at).or_default().push(Unsent { bytes: bytes.into(), log_end });
-    }
-
-    pub(super) fn sent(
-        &mut self,
-        world: &World<'_>,
-        at: usize,
-        message: &Message,
-    ) -> Result<(), String> {
+    fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) -> Result<(), String> {
         if !world.machines[at].has_honest_disk() {
             Ok(())
         } else if let Message::Held(bytes) = message {

@@ -41,8 +41,8 @@ pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
     for mine in &up {
         let me = mine.0.id();
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
-            // A replica that cannot be read is emptied, and fetched again.
-            let is_rebuilt = |shard| may_empty_replicas && theirs.0.is_fetching(shard);
+            // A replica that cannot be read stops serving, is emptied, and is fetched again.
+            let is_rebuilt = |shard| may_empty_replicas && !theirs.0.serves(shard);
             let is_untracked = |shard, dot| starts.is_forgotten(shard, dot) || is_rebuilt(shard);
             let peer = theirs.0.id();
             let (lacking, behind) =

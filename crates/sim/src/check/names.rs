@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Dot, HybridTime};
+use causality::{Dot, HybridTime, NodeId};
 use cells::{OwnedBody, OwnedCellAddress};
 use wire::shard::OpsResponse;
 use wire::{Message, ShardId};
@@ -26,9 +26,17 @@ pub(super) struct UniqueDots {
 }
 
 impl UniqueDots {
-    pub(super) fn data_lost(&mut self, at: usize) {
-        self.known.retain(|_, known| {
-            known.holders.remove(&at);
+    pub(super) fn data_lost(&mut self, world: &World<'_>, at: usize) {
+        self.known.retain(|(shard, dot), known| {
+            // The dots of a linearizable keyspace belong to no incarnation, so its home uses them
+            // again unless it gets them back. A receiver that lacked their causes has dropped them.
+            let has_dropped = |holder: &usize| {
+                let node = world.machines[*holder].node();
+                node.is_some_and(|node| node.may_still_apply(shard.0, *dot))
+            };
+            if known.holders.remove(&at) && dot.actor.node() == NodeId(0) {
+                known.holders.retain(|holder| !has_dropped(holder));
+            }
             !known.holders.is_empty()
         });
     }

@@ -14,7 +14,10 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
 /// A loss strands the datacenter's stock in every bounded counter.
 pub(super) fn check_no_false_loss(world: &World<'_>, at: usize) -> Result<(), String> {
     let Some(node) = world.machines[at].node() else { return Ok(()) };
-    if world.data_loss_count == 0 && node.lost_quorums().next().is_some() {
+    // The only replica of a datacenter is its majority, and is emptied if it cannot be read.
+    let is_alone = world.setup.datacenters[world.machines[at].datacenter] == 1;
+    let has_reason = world.data_loss_count > 0 || is_alone && world.setup.may_empty_replicas();
+    if !has_reason && node.lost_quorums().next().is_some() {
         return Err(format!("n{} says that a majority has lost its data", at + 1));
     }
     Ok(())

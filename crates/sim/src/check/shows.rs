@@ -34,7 +34,9 @@ pub(super) fn must_remain(world: &World<'_>, put: &Record, at: Millis) -> bool {
 /// Returns whether an item may have expired by a true time, on some node's clock.
 pub(super) fn may_expire(world: &World<'_>, put: &Record, by: Millis) -> bool {
     let latest_clock = by.plus(world.setup.clock_error_ms(world.now));
-    world.history.expiry_bounds(put).0.is_some_and(|end| end <= latest_clock)
+    // A deadline that was computed from a slow date has passed when the date is corrected.
+    let has_passed = |end| end <= latest_clock || world.has_had_slow_date;
+    world.history.expiry_bounds(put).0.is_some_and(has_passed)
 }
 
 fn check_sum(
