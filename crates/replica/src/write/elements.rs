@@ -7,7 +7,6 @@
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! what they derive it from each time.
 
-use cells::types::birth::loose_ties;
 use cells::types::counter::is_written;
 use cells::types::deadline::is_ordinary;
 use cells::{Body, Cell, CellAddress, CellHash, Family, Insert, Op, Version};
@@ -38,9 +37,7 @@ impl Replica {
             (Body::Remove, [only], [removed]) if only.dot == *removed => (*only, Listed::No),
             _ => return None,
         };
-        // The renewal of a field that is gone has lost a race, which the general path reports.
-        let is_late_renewal = !loose_ties(cell, op).is_empty();
-        if !cell.gone.is_empty() || is_late_renewal || self.is_without_effect(op, version.expiry) {
+        if !cell.gone.is_empty() || self.is_without_effect(op, version.expiry) {
             return None;
         }
         debug_assert_eq!(
