@@ -287,7 +287,12 @@ impl Shared {
     pub(crate) fn shards_to_hand_off(&self) -> u64 {
         let node = self.node.borrow();
         let holds_users = node.own_state().is_out() && !self.metadata.accounts.held().is_empty();
-        node.progress().shards_to_drop.max(holds_users.into())
+        let count = node.progress().shards_to_drop;
+        if count == 0 && holds_users {
+            marks::hit!(departed_node_holds_users);
+            return 1;
+        }
+        count
     }
 
     fn membership(&self) -> Membership {

@@ -110,7 +110,12 @@ pub(super) fn commit_proven(cx: &mut Context, shard: u16, lasts: Vec<Dot>) {
     for last in lasts {
         let held = cx.replicas[shard].held();
         let dots = held.dots().filter(|dot| dot.actor == last.actor && dot.counter <= last.counter);
-        let parts = read_held(cx, shard, &dots.collect()).unwrap_or_default();
+        let parts = read_held(cx, shard, &dots.collect()).unwrap_or_else(|| {
+            // They are fetched later, and the proposals that follow from them are applied now.
+            marks::hit!(committed_proposal_unreadable);
+            cx.note_unordered();
+            Parts::new()
+        });
         commit_held(cx, last.actor.node(), &parts);
         if let Some(replica) = cx.replicas.get_mut(shard) {
             replica.commit(&mut cx.store, last);

@@ -229,6 +229,18 @@ fn a_reset_that_is_undone_out_of_order_is_counted() {
 }
 
 #[test]
+fn a_follower_that_cannot_read_a_committed_proposal_says_that_it_is_unordered() {
+    marks::check!(committed_proposal_unreadable);
+    pass("mixed", 17_000_462);
+}
+
+#[test]
+fn a_node_that_leaves_hands_off_the_revocation_that_only_it_holds() {
+    marks::check!(departed_node_holds_users);
+    pass("mixed", 14_000_913);
+}
+
+#[test]
 fn an_archiver_on_a_detour_still_takes_a_new_base() {
     marks::check!(detour_ended_by_break);
     let setup = Setup { shards: 4, ..profile("backups").setup(11) };
