@@ -241,6 +241,14 @@ fn a_node_that_leaves_hands_off_the_revocation_that_only_it_holds() {
 }
 
 #[test]
+fn a_restore_steps_over_a_loss_that_lies_between_its_bases() {
+    marks::check!(restore_stepped_over_a_loss);
+    let faults = vec!["date", "crash"];
+    let setup = Setup { shards: 4, datacenters: vec![3], faults, ..profile("backups").setup(339) };
+    pass_plan("backups", &Plan::draw(339, setup));
+}
+
+#[test]
 fn an_archiver_on_a_detour_still_takes_a_new_base() {
     marks::check!(detour_ended_by_break);
     let setup = Setup { shards: 4, ..profile("backups").setup(11) };

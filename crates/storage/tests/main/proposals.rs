@@ -124,6 +124,7 @@ fn a_rewind_replays_what_is_committed_and_leaves_other_shards_alone() {
 
 #[test]
 fn a_rewind_reports_damage_that_has_come_since_the_start() {
+    marks::check!(replay_met_new_damage);
     let disk = SimDisk::new(1);
     let mut store = open(&disk).unwrap();
     // The later entries show that the first was durable, and is no torn tail.
