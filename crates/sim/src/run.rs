@@ -147,10 +147,14 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     let (done_count, begun_count) = world.applications.counts();
     world.end_applications();
     world.end_backups();
-    let verdict = world.check_order();
     if setup.is_watched {
-        check::problems::check(world).map_err(|text| world.violation("true problems", text))?;
+        let checked = check::problems::check(world);
+        // A violation stops the world, and this check then fails too.
+        world.verdict()?;
+        checked.map_err(|text| world.violation("true problems", text))?;
     }
+    // This takes the history, without which no checker knows what the disks have lost.
+    let verdict = world.check_order();
     world.verdict()?;
     Ok(Report {
         defects: std::mem::take(&mut world.defects),
