@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::{CallOrder, Level};
+use api::{CallError, CallOrder, Level, Outcome};
 use causality::Millis;
 use histories::{Call, History, OpenCalls, Verdict};
 use resp::Reply;
@@ -155,7 +155,10 @@ impl World<'_> {
 
     /// A single call on a register, as the command with the same meaning.
     fn call_of(&self, record: &Record) -> Option<Call> {
-        if self.history.is_evicted(record.action.place()) {
+        // No read may show a refused write, and each that stays open widens the search.
+        let is_refused =
+            matches!(record.answer, Some((_, Outcome::Failed(CallError::AboveMemoryLimit))));
+        if is_refused || self.history.is_evicted(record.action.place()) {
             return None;
         }
         let (command, reply) = match (&record.action, &record.seen) {
