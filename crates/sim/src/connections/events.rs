@@ -21,9 +21,14 @@ pub(super) struct Subscriber {
     connection: Option<Connection>,
     is_subscribed: bool,
     since: Option<Millis>,
-    /// The events by channel.
-    heard: BTreeMap<String, Vec<String>>,
+    heard: Heard,
+    /// The same of its earlier connections. An event may reach another node later, and be heard
+    /// there again.
+    heard_before: Vec<Heard>,
 }
+
+/// The events of one connection, by channel.
+type Heard = BTreeMap<String, Vec<String>>;
 
 impl Subscriber {
     /// Subscribes if it has to, and returns whether all nodes publish their events by now.
@@ -53,6 +58,9 @@ impl Subscriber {
         }
         if has_failed || connection.is_closed() {
             (self.connection, self.is_subscribed) = (None, false);
+            if !self.heard.is_empty() {
+                self.heard_before.push(std::mem::take(&mut self.heard));
+            }
         }
     }
 
@@ -62,28 +70,28 @@ impl Subscriber {
         models: impl Iterator<Item = &'a Model>,
     ) -> Checked {
         for model in models {
-            let written = model.events.iter().map(|(channel, _)| channel);
-            let heard = self
-                .heard
-                .keys()
-                .filter(|channel| channel.contains(&format!(":{}", model.prefix())));
-            for channel in written.chain(heard) {
-                let expected = model.events.iter().filter(|(one, _)| one == channel);
-                let expected: Vec<&str> = expected.map(|(_, event)| *event).collect();
-                let heard = self.heard.get(channel).map_or(&[][..], Vec::as_slice);
-                // The events of two primaries may overtake each other.
-                let is_earned = |event: &String| {
-                    let count = heard.iter().filter(|one| *one == event).count();
-                    count <= expected.iter().filter(|one| *one == event).count()
-                };
-                if heard != expected && !(setup.has_faults() && heard.iter().all(is_earned)) {
-                    return Err((
-                        "keyspace events",
-                        format!("{channel}: {heard:?}, not {expected:?}"),
-                    ));
-                }
-            }
+            let mut all = self.heard_before.iter().chain([&self.heard]);
+            all.try_for_each(|heard| check_connection(setup, model, heard))?;
         }
         Ok(())
     }
+}
+
+fn check_connection(setup: &Setup, model: &Model, heard: &Heard) -> Checked {
+    let written = model.events.iter().map(|(channel, _)| channel);
+    let is_its = |channel: &&String| channel.contains(&format!(":{}", model.prefix()));
+    for channel in written.chain(heard.keys().filter(is_its)) {
+        let expected = model.events.iter().filter(|(one, _)| one == channel);
+        let expected: Vec<&str> = expected.map(|(_, event)| *event).collect();
+        let heard = heard.get(channel).map_or(&[][..], Vec::as_slice);
+        // The events of two primaries may overtake each other.
+        let is_earned = |event: &String| {
+            let count = heard.iter().filter(|one| *one == event).count();
+            count <= expected.iter().filter(|one| *one == event).count()
+        };
+        if heard != expected && !(setup.has_faults() && heard.iter().all(is_earned)) {
+            return Err(("keyspace events", format!("{channel}: {heard:?}, not {expected:?}")));
+        }
+    }
+    Ok(())
 }
