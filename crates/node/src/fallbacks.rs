@@ -162,6 +162,13 @@ impl Fallbacks {
         }
     }
 
+    /// Forgets what an owner was known to have, because its link is new. It may have restarted
+    /// without that, and announces its new incarnation only when it has checked its data.
+    pub(crate) fn forget_holder(&mut self, node: NodeId) {
+        let all = self.open.values_mut().flat_map(|fallback| fallback.owed.values_mut());
+        all.for_each(|owed| owed.held_by.retain(|(holder, _)| *holder != node));
+    }
+
     /// Notes that an owner no longer needs an operation from this node.
     pub(crate) fn settle(&mut self, shard: u16, dot: Dot, owner: NodeId) {
         let Some(fallback) = self.open.get_mut(&shard) else { return };

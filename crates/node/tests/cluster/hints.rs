@@ -248,6 +248,28 @@ fn a_fallback_write_does_not_expire_until_an_owner_has_it() {
     assert_eq!(net.ask(owners[2], get), Outcome::Value(b"v".to_vec()));
 }
 
+/// The owner returns after the hint's TTL, and cannot check its data: the other owners are away.
+#[test]
+fn a_hint_outlives_an_owner_that_returns_without_the_write() {
+    let mut net = Net::start_with(&[6], 1, short_hint_ttl);
+    let (owners, others) = split(&net, "k");
+    owners.iter().for_each(|owner| net.isolate(*owner));
+    let backup = net.backup(owners[0]);
+    assert_eq!(net.ask(others[0], at(Level::Any, "k", set("v"))), Outcome::Done);
+    others.iter().for_each(|other| net.rejoin(*other, owners[0]));
+    net.run(20_000);
+    assert_eq!(net.nodes[&owners[0]].status().delivered.by_hint, 1);
+    net.isolate(owners[0]);
+    net.run(2 * MINUTE_MS);
+    net.restore(owners[0], backup);
+    others.iter().for_each(|other| net.rejoin(*other, owners[0]));
+    net.run(20_000);
+    net.heal();
+    net.run(20_000);
+    let get = at(Level::All, "k", Operation::Get);
+    assert_eq!(net.ask(owners[2], get), Outcome::Value(b"v".to_vec()));
+}
+
 /// Only a fallback node and one owner have a write. The owner dies just before the hint expires,
 /// and returns without its disk.
 pub fn a_hint_outlives_an_owner_that_dies(seed: u64) -> Result<(), String> {
