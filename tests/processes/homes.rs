@@ -198,6 +198,55 @@ fn a_job_that_two_datacenters_have_taken_is_noticed() {
 }
 
 #[test]
+fn a_stream_that_two_datacenters_consume_is_noticed_until_that_is_dismissed() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let [mut first, mut second] = [1, 2].map(|node| up.client(node));
+    ask(&mut first, "XGROUP CREATE jobs workers 0 MKSTREAM");
+    let mut consume_in_both = |id: &str| {
+        ask(&mut first, &format!("XADD jobs {id} job 1"));
+        ask(&mut first, &format!("SET added {id}"));
+        expect_soon(&up, 2, "GET added", id);
+        up.order(&["cut", "dc1", "dc2"]);
+        let line = "XREADGROUP GROUP workers worker STREAMS jobs >";
+        assert_eq!(ask(&mut first, line), ask(&mut second, line));
+        up.order(&["heal"]);
+        ask(&mut second, &format!("SET done {id}"));
+        expect_soon(&up, 1, "GET done", id);
+    };
+    consume_in_both("1-0");
+    assert!(status(&up).contains("STARLING KEYSPACE db0 HOME"), "{}", status(&up));
+    assert_eq!(ask(&mut up.client(2), "STARLING KEYSPACE db0 HOME none"), "OK");
+    consume_in_both("2-0");
+    assert!(!status(&up).contains("STARLING KEYSPACE db0 HOME"), "{}", status(&up));
+    up.stop();
+}
+
+#[test]
+fn a_shop_whose_counter_passes_the_number_of_a_new_cart_needs_no_home() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    ask(&mut up.client(1), "SET done 1");
+    expect_soon(&up, 2, "GET done", "1");
+    up.order(&["cut", "dc1", "dc2"]);
+    for node in [1, 2] {
+        let client = &mut up.client(node);
+        for item in 100..140 {
+            ask(client, &format!("INCR views:{item}"));
+        }
+        ask(client, "INCRBY sales:kettle 25");
+        ask(client, &format!("HSET cart:25 kettle {node}"));
+    }
+    up.order(&["heal"]);
+    ask(&mut up.client(2), "SET done 2");
+    expect_soon(&up, 1, "GET done", "2");
+    ask(&mut up.client(1), "SET done 3");
+    expect_soon(&up, 2, "GET done", "3");
+    // The nodes judge their counters once a second.
+    sleep(Duration::from_millis(1_500));
+    assert!(!status(&up).contains("STARLING KEYSPACE db0 HOME"), "{}", status(&up));
+    up.stop();
+}
+
+#[test]
 fn an_id_that_two_datacenters_have_given_out_is_noticed_and_a_cache_is_not() {
     let up = start::up(&["--nodes", "2", "--dcs", "2"]);
     let script = "EVAL return(redis.call('hset','job:'..redis.call('incr','id'),'at',ARGV[1])) 0";

@@ -1,5 +1,6 @@
 //! Notices a keyspace that needs a home: an element that was popped here, and that another
-//! datacenter has taken too; or an [id](ids) that both have given out.
+//! datacenter has taken too; a consumer group that both have moved on from the same position; or an
+//! [id](ids) that both have given out.
 //!
 //! A node remembers what it has popped until every owner has been found equal since. A removal of
 //! the same version that arrives from afar was made without knowing of the pop. Memory is bounded,
@@ -13,6 +14,7 @@ use api::streams::StreamOperation;
 use api::{Bytes, Call, Keyspaces, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::{Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
 use cells::types::History;
+use cells::types::stream::is_group_position;
 use cells::{Body, Family, KeyAddress, Keyspace, Op, OpList, OwnedBody, OwnedOp};
 use hashbrown::HashSet;
 use sorted::VecMap;
@@ -55,14 +57,20 @@ impl Handouts {
         if !self.ids.is_empty() && !topology.is_near(op.dot.actor.node()) {
             self.ids.note_remote(op);
         }
-        if self.popped.is_empty() || op.body != Body::Remove {
+        if self.popped.is_empty() {
+            return;
+        }
+        let what =
+            if is_group_position(op.cell.column) { Handout::Delivery } else { Handout::Element };
+        // Elements are taken by removals, and the entries of a stream by a new position.
+        if (op.body == Body::Remove) != (what == Handout::Element) {
             return;
         }
         let minter = op.dot.actor.node();
         if op.removed.iter().any(|dot| self.popped.remove(&(shard, *dot)))
             && !topology.is_near(minter)
         {
-            self.note_twice(Handout::Element, op.cell.key, minter, 1);
+            self.note_twice(what, op.cell.key, minter, 1);
         }
     }
 
@@ -91,7 +99,12 @@ pub(crate) fn note_handouts(
         return;
     }
     if is_pop(&call.operation) {
-        note_popped(cx, shard, ops);
+        note_taken(cx, shard, ops, |op| {
+            op.body == OwnedBody::Remove
+                && Family::of_column(&op.cell.column) != Some(Family::KeyExpiry)
+        });
+    } else if is_group_read(&call.operation) {
+        note_taken(cx, shard, ops, |op| is_group_position(&op.cell.column));
     }
     let sum = match (&call.operation, outcome) {
         (Operation::Increment { .. } | Operation::MapIncrement { .. }, Outcome::Integer(sum)) => {
@@ -117,10 +130,14 @@ pub(crate) fn note_ids(cx: &mut Context, sum: Option<i64>, ops: &OpList) {
 /// Notes a call that asks for the next job, whether or not there is one.
 #[inline]
 pub(crate) fn note_queue(cx: &mut Context, call: &Call<impl Bytes>) {
-    let is_group_read = matches!(call.operation.on_stream(), Some(StreamOperation::Deliver { .. }));
-    if is_pop(&call.operation) || is_group_read {
+    if is_pop(&call.operation) || is_group_read(&call.operation) {
         cx.handouts.queues.insert(call.keyspace);
     }
+}
+
+#[inline]
+fn is_group_read(operation: &Operation<impl Bytes>) -> bool {
+    matches!(operation.on_stream(), Some(StreamOperation::Deliver { .. }))
 }
 
 const fn is_pop<B>(operation: &Operation<B>) -> bool {
@@ -132,23 +149,21 @@ const fn is_pop<B>(operation: &Operation<B>) -> bool {
     )
 }
 
+/// Remembers the versions that some operations have replaced.
 #[inline(never)]
-fn note_popped(cx: &mut Context, shard: u16, ops: &OpList) {
+fn note_taken(cx: &mut Context, shard: u16, ops: &OpList, takes: fn(&OwnedOp) -> bool) {
     let (time, homed) = (cx.time(), cx.membership.homes.homed);
-    let is_element = |op: &&OwnedOp| {
-        op.body == OwnedBody::Remove
-            && !homed.contains(op.cell.keyspace)
-            && Family::of_column(&op.cell.column) != Some(Family::KeyExpiry)
-    };
+    let is_watched = |op: &&OwnedOp| takes(op) && !homed.contains(op.cell.keyspace);
     let Handouts { popped, by_time, .. } = &mut cx.handouts;
-    let dots = ops.heads().filter(is_element).filter_map(|op| op.removed.first());
+    let dots = ops.heads().filter(is_watched).filter_map(|op| op.removed.first());
     for dot in dots.take(COUNT_MAX - by_time.len()) {
         popped.insert((shard, *dot));
         by_time.push_back((time, shard, *dot));
     }
 }
 
-/// Forgets the pops that every owner has, and tells the operator of those that were made twice.
+/// Forgets the pops that every owner has, and tells the operator of those that were made twice,
+/// unless the operator has chosen a home for the keyspace, or chosen none.
 pub(crate) fn review_handouts(cx: &mut Context) {
     for Collision { cell, other, count } in cx.handouts.ids.take_collisions() {
         cx.handouts.note_twice(Handout::Id, cell.borrow().key, other, count);
@@ -162,8 +177,7 @@ pub(crate) fn review_handouts(cx: &mut Context) {
             popped.remove(&(shard, dot));
         }
     }
-    let homed = cx.membership.homes.homed;
-    cx.handouts.twice.retain(|keyspace, _| !homed.contains(*keyspace));
+    cx.handouts.twice.retain(|keyspace, _| !cx.membership.roster.homes.contains_key(keyspace));
     for (keyspace, twice) in &mut cx.handouts.twice {
         if let Some((what, key, other)) = twice.unsaid.take_if(|_| twice.quiet_until <= cx.now) {
             twice.quiet_until = cx.now.plus(NOTICE_EVERY_MS);

@@ -41,7 +41,7 @@ use crate::{Cell, Family, ReadControl};
 pub use copying::StreamCopy;
 use entries::Tail;
 pub use entries::{Entry, IdRange};
-pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX};
+pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX, is_group_position};
 pub use holders::{Delivery, DeliveryCell, ReadStream};
 pub use id::{NewId, StreamId, Writers};
 pub use info::{ConsumerInfo, GroupInfo, StreamInfo};

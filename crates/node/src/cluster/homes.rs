@@ -313,6 +313,15 @@ pub(crate) fn change_home(
     }
     let mut roster = cx.membership.roster.clone();
     let before = roster.homes.get(&keyspace).map(|it| it.choice.clone()).unwrap_or_default();
+    // No call has to stop for this choice. It only tells the nodes that merging is intended.
+    if before == HomeChoice::default() && home.is_none() {
+        let choice = HomeChoice { revision: 1, ..before };
+        roster
+            .homes
+            .insert(keyspace, HomeRecord { choice: choice.clone(), ..HomeRecord::default() });
+        cx.membership.ordered = Some(roster);
+        return Ok(choice);
+    }
     // A forced choice is made anew: a linearizable keyspace then goes on with what is left of it.
     if before.home == home && !is_forced {
         return Ok(before);

@@ -54,6 +54,8 @@ pub enum ClusterNotice {
 pub enum Handout {
     /// One that is popped from a list, a set or a sorted set.
     Element,
+    /// The next entries of a stream, for a consumer group.
+    Delivery,
     /// The sum of a counter, which becomes part of a key's name.
     Id,
 }
@@ -95,6 +97,9 @@ impl fmt::Display for ClusterNotice {
                 let (name, key) = (keyspace_name(*keyspace), key.escape_ascii());
                 match what {
                     Handout::Element => write!(f, "an element of \"{key}\" in {name} was popped")?,
+                    Handout::Delivery => {
+                        write!(f, "the next entry of \"{key}\" in {name} went to a consumer")?;
+                    }
                     Handout::Id => {
                         write!(f, "the id in \"{key}\" of {name} came from INCR or HINCRBY")?;
                     }

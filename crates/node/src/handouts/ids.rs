@@ -5,7 +5,7 @@
 //! must hold:
 //!
 //! - most of the counter's sums here soon appear in the name of a new key, and too often to be
-//!   chance if other counters give the same sums;
+//!   chance if other counters give the same sums, or many sums that become no keys;
 //! - another datacenter increments it too;
 //! - that one has put something else into such a key, without knowing that it was created here;
 //!   or it was quicker, and this node overwrites what it has created.
@@ -16,6 +16,7 @@ use causality::{HybridTime, Millis, NodeId};
 use cells::types::counter;
 use cells::{Body, CellAddress, Insert, Keyspace, Op, OpList, OwnedCellAddress};
 use smallvec::SmallVec;
+use sorted::VecMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::cluster::topology::Topology;
@@ -30,6 +31,9 @@ const FEW_COUNT: u64 = 16;
 const OVERWRITING_COUNT_MIN: u64 = 3;
 /// So many keys are no chance, even among counters that all pass the same small numbers.
 const CERTAIN_COUNT_MIN: u64 = 12;
+/// Beside so many sums that have not become keys, a few that have are chance.
+const CHANCE_SUMS_COUNT: u64 = 16;
+
 /// How many cells of a new key are compared.
 const CELLS_COUNT: usize = 8;
 
@@ -41,6 +45,8 @@ pub(super) struct Ids {
     counters: BTreeMap<u64, Counter>,
     /// By [`Name::hash`].
     created: BTreeMap<u64, Created>,
+    /// How many sums of each keyspace have not become keys.
+    unused_counts: VecMap<Keyspace, u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +100,12 @@ impl Counter {
         self.collision = Some(Collision { cell: cell.into(), other, count }.into());
     }
 
-    const fn gives_ids(&self) -> bool {
+    /// `unused_count` is that of its whole keyspace.
+    const fn gives_ids(&self, unused_count: u64) -> bool {
+        // Among the thousands of counters of a shop, some pass the number of the next new cart.
+        if unused_count >= CHANCE_SUMS_COUNT && self.keys_count < CERTAIN_COUNT_MIN {
+            return false;
+        }
         // Every new rate limiter gives 1 and 2, and so do the versions in the keys of a cache.
         let is_chance = self.last_sum <= 2 && !self.has_clear_key;
         let counted = match self.keys_count >= CERTAIN_COUNT_MIN {
@@ -138,6 +149,7 @@ impl Ids {
         let counter = self.counters.entry(hash).or_default();
         counter.last_sum = value;
         counter.sums_count += 1;
+        *self.unused_counts.entry(keyspace).or_default() += 1;
         self.sums.resize(SUMS_COUNT, None);
         let slot = &mut self.sums[slot_of(value)];
         let is_same = |it: Sum| (it.value, it.keyspace) == (value, keyspace) && it.counter != hash;
@@ -182,6 +194,7 @@ impl Ids {
             let lead = counter.last_sum.saturating_sub(number);
             if !sum.is_used.contains(&true) {
                 counter.keys_count += 1;
+                *self.unused_counts.entry(sum.keyspace).or_default() -= 1;
                 counter.own_keys_count += u64::from(!sum.is_common);
                 counter.has_overlaps |= lead < std::mem::replace(&mut counter.last_lead, lead);
             }
@@ -244,8 +257,12 @@ impl Ids {
     /// Takes the collisions of the counters that give out ids.
     pub(super) fn take_collisions(&mut self) -> Vec<Collision> {
         let shared = self.counters.values_mut().filter(|it| it.is_shared);
-        let of_ids = shared.filter(|it| it.gives_ids());
-        of_ids.filter_map(|it| Some(*it.collision.take()?)).collect()
+        let take = |counter: &mut Counter| {
+            let unused_count =
+                self.unused_counts.get(&counter.collision.as_ref()?.cell.keyspace)?;
+            counter.gives_ids(*unused_count).then(|| counter.collision.take()).flatten()
+        };
+        shared.filter_map(take).map(|collision| *collision).collect()
     }
 }
 

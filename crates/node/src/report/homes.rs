@@ -87,7 +87,10 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn keyspace_statuses(&self) -> Vec<KeyspaceStatus> {
         let (cx, homes) = (&self.cx, self.cx.membership.homes);
-        let is_listed = |one: &Keyspace| homes.homed.contains(*one) || cx.handouts.count(*one) > 0;
+        let is_undecided = |one: &Keyspace| !cx.membership.roster.homes.contains_key(one);
+        let is_listed = |one: &Keyspace| {
+            homes.homed.contains(*one) || is_undecided(one) && cx.handouts.count(*one) > 0
+        };
         let status = |keyspace| {
             let home = cx.home_of(keyspace);
             let is_away = |home: &Home| {

@@ -116,6 +116,13 @@ impl Merge for Activity {
     }
 }
 
+/// Whether a cell holds the position of a group.
+#[must_use]
+#[inline]
+pub fn is_group_position(column: &[u8]) -> bool {
+    column.starts_with(&GROUPS)
+}
+
 pub(super) fn group_column(group: &[u8]) -> Vec<u8> {
     [&GROUPS, group].concat()
 }
