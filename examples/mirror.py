@@ -54,7 +54,7 @@ def apply(db, change):
     db.execute("replace into keys values (?, ?, ?)", [key, change["type"], change.get("expiry")])
     if change["change"] == "removed":
         db.execute("delete from elements where key = ? and element = ?", [key, element])
-    elif change["change"] == "set" and ("new" in change or "element" in change):
+    elif change["change"] == "set" and change.keys() & {"new", "element", "too_large"}:
         value = stored(change.get("new"))
         db.execute("replace into elements values (?, ?, ?)", [key, element, value])
 

@@ -70,6 +70,29 @@ fn with_feed() -> (Up, TempDir) {
 }
 
 #[test]
+#[ignore = "runs in CI"]
+fn a_document_that_no_command_can_return_arrives_without_its_value() {
+    let (up, _place) = with_feed();
+    let mut reader = Reader::follow(&up, "default:any");
+    let mut client = up.client(1);
+    say(&mut client, "JSON.SET large $ {}");
+    let part = format!("\"{}\"", "x".repeat(55 << 20));
+    for member in ["$.a", "$.b", "$.c", "$.d", "$.e"] {
+        say(&mut client, &format!("JSON.SET large {member} {part}"));
+    }
+    say(&mut client, "SET after 1");
+    let mut last = String::new();
+    while let Some(line) = reader.line().filter(|line| !line.contains(r#""key":"after""#)) {
+        if line.contains(r#""key":"large""#) {
+            last = line;
+        }
+    }
+    let change: Value = serde_json::from_str(last.strip_prefix("data: ").unwrap()).unwrap();
+    assert_eq!((&change["too_large"], &change["new"]), (&Value::Bool(true), &Value::Null));
+    up.stop();
+}
+
+#[test]
 fn credentials_that_prove_nothing_do_not_excuse_a_foreign_host() {
     let (up, _place) = with_feed();
     let status = |headers| Reader::ask(&up, "wait_ms=0", "default:any", headers).status();

@@ -95,6 +95,7 @@ pub enum Notice {
 #[derive(Debug)]
 pub struct Archiver {
     options: Options,
+    feed_lag_ms: u64,
     writer: Writer,
     sources: VecMap<NodeId, Source>,
     shards: Vec<ShardState>,
@@ -130,6 +131,7 @@ impl Archiver {
             shards: catalog.shards.iter().map(|_| ShardState::default()).collect(),
             writer: Writer::new(archive, catalog),
             options,
+            feed_lag_ms: 0,
             sources: VecMap::new(),
             notices: Vec::new(),
             now: Instant(0),
@@ -153,6 +155,7 @@ impl Archiver {
         let report = self.options.is_continuous.then(|| Report {
             restorable: self.writer.newest(),
             changes_url: self.options.changes_url.clone(),
+            feed_lag_ms: self.feed_lag_ms,
             losses: (!losses.is_empty()).then(|| losses.to_string()),
         });
         let has_room = self.writer.pending_size() < 2 * self.options.object_size;
@@ -237,6 +240,11 @@ impl Archiver {
     /// Has an object of the log written soon after a date, even if nothing happens.
     pub const fn write_after(&mut self, date: Option<Millis>) {
         self.writer.awaited = date;
+    }
+
+    /// Notes how far the feed is behind the log. The nodes raise a problem if that is too far.
+    pub const fn note_feed_lag(&mut self, lag_ms: u64) {
+        self.feed_lag_ms = lag_ms;
     }
 
     /// Returns the notices since the last call.

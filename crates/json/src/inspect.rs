@@ -1,5 +1,6 @@
 //! Documents as operators and readers of the feed see them: whole, and with their conflicts.
 
+use api::CallError;
 use api::Sibling;
 use cells::{Family, ReadCells};
 
@@ -16,10 +17,14 @@ type Lines = Vec<(Vec<u8>, Vec<u8>)>;
 /// Returns the text of a key's document.
 ///
 /// # Errors
-/// It is too large, or reading failed.
-pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>> {
+/// `AnswerTooLarge` if it exceeds any limit, or reading failed.
+pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, cells::TypeError> {
     let mut document = Document::open(cells, Rules::USUAL);
-    document.root()?.map(|root| document.text(&root)).transpose()
+    let text = document.root().and_then(|root| root.map(|root| document.text(&root)).transpose());
+    text.map_err(|error| match error {
+        CallError::TooLarge { .. } | CallError::TooManyElements => cells::TypeError::AnswerTooLarge,
+        error => cells::TypeError::Read(error.to_string()),
+    })
 }
 
 /// Returns the concurrent values of the first place that a path selects, the shown one first.

@@ -11,7 +11,7 @@ use sorted::VecMap;
 use crate::control::HomeChoice;
 
 /// The byte before a request. It changes with any of the encodings here.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 
 /// A request of an archiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,10 +87,12 @@ pub struct Report {
     pub restorable: Option<Millis>,
     /// Where it serves the feed of changes.
     pub changes_url: Option<String>,
+    /// For how long the oldest object of the log has waited for its changes.
+    pub feed_lag_ms: u64,
     /// In words, the objects that the archive needs and lacks.
     pub losses: Option<String>,
 }
-coded_struct!(Report { restorable, changes_url, losses });
+coded_struct!(Report { restorable, changes_url, feed_lag_ms, losses });
 
 /// A node's answer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -63,8 +63,17 @@ pub enum Happening {
     Deleted,
     /// The same, because its time has come.
     Expired,
+    /// Like `Set`, but the new value is too large for the feed, and is left out.
+    SetTooLarge,
 }
-coded_enum!(Happening { 0 => Set, 1 => Removed, 2 => Expiry, 3 => Deleted, 4 => Expired });
+coded_enum!(Happening {
+    0 => Set,
+    1 => Removed,
+    2 => Expiry,
+    3 => Deleted,
+    4 => Expired,
+    5 => SetTooLarge,
+});
 
 /// The content of `changes/N-PART`.
 #[derive(Debug, Default)]
@@ -86,7 +95,7 @@ impl Happening {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Set => "set",
+            Self::Set | Self::SetTooLarge => "set",
             Self::Removed => "removed",
             Self::Expiry => "expiry",
             Self::Deleted => "deleted",

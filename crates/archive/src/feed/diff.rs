@@ -141,12 +141,16 @@ fn emit_elements(
     for name in names {
         let old = before.as_mut().map(|it| elements::read(it, kind, name)).transpose()?.flatten();
         let new = elements::read(after, kind, name)?;
-        if old == new {
-            continue;
-        }
+        let happening = match &new {
+            // It cannot be compared with the old one, so whatever touches its key is a change.
+            Some(Shown { is_too_large: true, .. }) => Happening::SetTooLarge,
+            _ if old == new => continue,
+            Some(_) => Happening::Set,
+            None => Happening::Removed,
+        };
         count += 1;
         emit(Change {
-            happening: if new.is_some() { Happening::Set } else { Happening::Removed },
+            happening,
             element: elements::shown_name(kind, name)?,
             old: old.unwrap_or_default().value,
             element_expiry: new.as_ref().and_then(|new| new.expiry),

@@ -15,6 +15,8 @@ use replica::Reader;
 pub(super) struct Shown {
     pub(super) value: Vec<Vec<u8>>,
     pub(super) expiry: Option<Millis>,
+    /// The value is left out, because no command could return it either.
+    pub(super) is_too_large: bool,
 }
 
 pub(super) const fn kind_name(kind: Kind) -> &'static str {
@@ -71,16 +73,23 @@ pub(super) fn read(
     kind: Kind,
     name: &[u8],
 ) -> Result<Option<Shown>, TypeError> {
+    match read_whole(cells, kind, name) {
+        Err(TypeError::AnswerTooLarge) => {
+            Ok(Some(Shown { is_too_large: true, ..Shown::default() }))
+        }
+        shown => shown,
+    }
+}
+
+fn read_whole(cells: &mut Reader<'_>, kind: Kind, name: &[u8]) -> Result<Option<Shown>, TypeError> {
     let printed = |number: &dyn ToString| number.to_string().into_bytes();
     let value = match kind {
         Kind::String => string::get(cells)?,
         Kind::Set => return Ok(set::contains(cells, name)?.then(Shown::default)),
         Kind::Map => {
             let Some(value) = map::get(cells, name)? else { return Ok(None) };
-            return Ok(Some(Shown {
-                value: vec![value],
-                expiry: map::expiry(cells, name)?.flatten(),
-            }));
+            let expiry = map::expiry(cells, name)?.flatten();
+            return Ok(Some(Shown { value: vec![value], expiry, is_too_large: false }));
         }
         Kind::Zset => zset::score(cells, name)?.map(|score| printed(&score)),
         Kind::List => cells.read(&Family::ListItem.column(name), |cell| {
@@ -92,14 +101,14 @@ pub(super) fn read(
             let range = IdRange { first: id, last: id };
             let entries = Stream::open(cells)?.range(range, Toward::Up, u64::MAX)?;
             let value: Vec<_> = entries.into_iter().flat_map(|entry| entry.fields).collect();
-            return Ok((!value.is_empty()).then_some(Shown { value, expiry: None }));
+            return Ok((!value.is_empty()).then_some(Shown { value, ..Shown::default() }));
         }
         Kind::Bounded => Some(printed(&Bounded::read(cells)?.value(|_| true))),
         Kind::Text => Some(text::get(cells)?.into_bytes()),
-        Kind::Json => json::shown(cells).map_err(|error| TypeError::Read(error.to_string()))?,
+        Kind::Json => json::shown(cells)?,
         Kind::Bitmap => bitmap::chunk(cells, name)?,
     };
-    Ok(value.map(|value| Shown { value: vec![value], expiry: None }))
+    Ok(value.map(|value| Shown { value: vec![value], ..Shown::default() }))
 }
 
 pub(super) fn has_siblings(cells: &mut Reader<'_>) -> Result<bool, TypeError> {

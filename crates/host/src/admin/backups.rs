@@ -87,6 +87,11 @@ impl Shared {
         (self.platform.now().since(at) < LEASE_MS).then_some(url)
     }
 
+    /// How far the feed is behind, if an archiver serves one.
+    pub(crate) fn feed_lag_ms(&self) -> Option<u64> {
+        self.changes_url().map(|_| self.backups.feed_lag_ms.get())
+    }
+
     /// What the nodes that answer know of archivers. An archiver asks only some of them.
     pub(crate) async fn describe_backups(&self) -> Backups {
         let answers = self.ask_peers(&PeerQuery::Backup, REPORT_TIMEOUT).await;
@@ -108,7 +113,7 @@ impl Shared {
         }
     }
 
-    fn note_report(&self, Report { restorable, changes_url, losses }: &Report) {
+    fn note_report(&self, Report { restorable, changes_url, feed_lag_ms, losses }: &Report) {
         let backups = &self.backups;
         let date = restorable.or(backups.restorable.get()).unwrap_or_else(|| self.now().date);
         backups.restorable.set(Some(date));
@@ -124,6 +129,7 @@ impl Shared {
             changes_url.clone().filter(|it| it.bytes().all(|it| it.is_ascii_graphic()))
         {
             backups.changes_url.replace(Some((now, url)));
+            backups.feed_lag_ms.set(*feed_lag_ms);
         }
         if backups.saved.get().is_none_or(|saved| saved.0.abs_diff(date.0) >= SAVE_INTERVAL_MS) {
             backups.saved.set(Some(date));

@@ -67,6 +67,7 @@ impl Shared {
             clock: Some(node.clock_status().agreement),
             backup_age_ms: self.cluster_backup_age_ms(),
             backup_losses: self.backup_losses(),
+            feed_lag_ms: self.feed_lag_ms(),
             certificate_left_ms: self
                 .peers
                 .certificate_expiry()

@@ -149,6 +149,9 @@ kinds! {
     BACKUP_LATE "backup-late" Warning 0
         "Later writes cannot be restored from the backup."
         "Check the archiver's log. If you have retired the archiver, run `starling backup stop`.";
+    FEED_LATE "feed-late" Warning 0
+        "Readers of the feed get no newer changes, and their copies are out of date."
+        "Check the archiver's log, and the free space of its scratch directory.";
     CERTIFICATE_ENDING "certificate-ending" Warning 0
         "Once it expires, clients and peers refuse new connections to the node."
         "Replace the certificate files. They are reloaded within ten seconds.";

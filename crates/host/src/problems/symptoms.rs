@@ -15,6 +15,7 @@ const CALLS_WAITING_MAX: usize = 10_000;
 pub(super) const DAY_MS: u64 = 24 * 3_600 * 1_000;
 const CERTIFICATE_MS: u64 = 14 * DAY_MS;
 pub(super) const BACKUP_AGE_MS: u64 = 300_000;
+const FEED_LAG_MS: u64 = 60_000;
 /// A change of members that makes no progress for this long stands still.
 const STALL_MS: u64 = 60_000;
 /// If more nodes of a datacenter are down, they are one problem.
@@ -70,6 +71,7 @@ pub(super) struct Facts {
     pub(super) clock: Option<ClockAgreement>,
     pub(super) backup_age_ms: Option<u64>,
     pub(super) backup_losses: Option<String>,
+    pub(super) feed_lag_ms: Option<u64>,
     pub(super) certificate_left_ms: Option<u64>,
     /// What a change of members or settings is about, and for how long it has made no progress.
     pub(super) change: Option<(String, u64)>,
@@ -400,6 +402,10 @@ impl Found<'_> {
             let what = format!("The latest restore point is {} old", span(ms));
             self.add(kinds::BACKUP_LATE, String::new(), Vec::new(), what);
         }
+        if let Some(ms) = self.0.feed_lag_ms.filter(|ms| *ms > FEED_LAG_MS) {
+            let what = format!("The change feed is {} behind", span(ms));
+            self.add(kinds::FEED_LATE, String::new(), Vec::new(), what);
+        }
         if let Some(ms) = self.0.certificate_left_ms.filter(|ms| *ms < CERTIFICATE_MS) {
             let ends =
                 if ms == 0 { "has expired".into() } else { format!("expires in {}", span(ms)) };
@@ -491,12 +497,13 @@ impl Found<'_> {
             }
             (_, None) => {
                 let what =
-                    format!("Two datacenters handed out the same element or INCR id in {name}");
+                    format!("Two datacenters have served the same queue or INCR id in {name}");
                 // Any would do, but all nodes should advise the same.
                 let all = self.0.peers.iter().map(|peer| &peer.datacenter[..]);
                 let home = all.fold(&here[..], Ord::min);
                 let action = format!(
-                    "Queues, ids and locks need a home: `STARLING KEYSPACE {name} HOME {home}`"
+                    "Queues, ids and locks need a home: `STARLING KEYSPACE {name} HOME {home}`. \
+                     If merging is intended, dismiss this with `HOME none`."
                 );
                 (kinds::HOME_NEEDED, name, what, Some(action))
             }

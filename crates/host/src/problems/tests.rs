@@ -109,6 +109,7 @@ fn each_threshold_has_two_sides() {
     let harmless = Facts {
         disk_lasts_ms: Some(day),
         backup_age_ms: Some(300_000),
+        feed_lag_ms: Some(60_000),
         certificate_left_ms: Some(14 * day),
         change: Some(("Adding node 7".into(), 59_000)),
         clock: Some(ClockAgreement::Unknown),
@@ -122,6 +123,7 @@ fn each_threshold_has_two_sides() {
     let harmful = Facts {
         disk_lasts_ms: Some(day - 1),
         backup_age_ms: Some(300_001),
+        feed_lag_ms: Some(120_000),
         backup_losses: Some("the object log/7 is missing".into()),
         certificate_left_ms: Some(13 * day),
         change: Some(("Adding node 7".into(), 60_000)),
@@ -141,6 +143,7 @@ fn each_threshold_has_two_sides() {
             "disk-filling: The disk of node 1 will be nearly full in 23 h",
             "backup-damaged: In the archive, the object log/7 is missing",
             "backup-late: The latest restore point is 5 min old",
+            "feed-late: The change feed is 2 min behind",
             "certificate-ending: The certificate of node 1 expires in 13 days",
             "clock-wrong: The clock of node 1 is 3 s behind most others",
             "conflicts: 2 % of the writes on node 1 conflict with another",

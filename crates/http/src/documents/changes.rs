@@ -65,6 +65,9 @@ pub struct Change {
     /// There if concurrent values remain beside the new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub siblings: Option<bool>,
+    /// There if the new value is too large for the feed, and is left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub too_large: Option<bool>,
 }
 
 /// A value; of a stream's entry, its fields and values in turn.

@@ -68,6 +68,7 @@ impl Copy {
             }
             Happening::Removed => Some(elements.remove(&change.element).ok_or("no such element")?),
             Happening::Expiry => None,
+            Happening::SetTooLarge => return Err("no value of a run is too large".into()),
             Happening::Deleted | Happening::Expired => elements.remove(&None),
         };
         if !matches!(change.happening, Happening::Deleted | Happening::Expired) {

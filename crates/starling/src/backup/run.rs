@@ -342,6 +342,7 @@ impl Driver {
         let members = self.archiver.catalog().cluster.members.iter();
         let members = members.map(|(node, (_, address))| self.nodes.endpoint(*node, address));
         self.archiver.write_after(feed.update(self.archiver.stored_count(), members));
+        self.archiver.note_feed_lag(feed.lag_ms(self.now()));
     }
 }
 

@@ -1,14 +1,15 @@
 //! The feed inside an archiver: the thread that writes it, and the port at which it is read.
 
+use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use archive::{Archive, Bucket, Feed};
-use causality::Millis;
+use causality::{Instant, Millis};
 use clap::Args;
 use host::HttpOptions;
 use http::OriginPolicy;
@@ -28,6 +29,8 @@ const POLL: Duration = Duration::from_millis(10);
 /// The pauses while a base is awaited, and after a failure.
 const BASE_PAUSE: Duration = Duration::from_millis(500);
 const FAILURE_PAUSE: Duration = Duration::from_secs(30);
+/// How exactly the lag of the feed is known.
+const LAG_STEP_MS: u64 = 5_000;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Change feed")]
@@ -65,6 +68,8 @@ pub(crate) struct FeedServer {
     /// How many objects of the log are stored, and have their changes.
     stored_count: AtomicU64,
     written_count: watch::Sender<u64>,
+    /// Some stored counts that the feed has not reached, each with the time when it was stored.
+    unwritten: Mutex<VecDeque<(u64, Instant)>>,
     /// The date of the next expiry; 0 if there is none.
     next_expiry: AtomicU64,
 }
@@ -111,6 +116,7 @@ impl Listening {
             authority: Arc::clone(&authority),
             stored_count: AtomicU64::new(0),
             written_count: watch::Sender::new(0),
+            unwritten: Mutex::default(),
             next_expiry: AtomicU64::new(0),
         });
         let written_count = server.written_count.subscribe();
@@ -151,6 +157,19 @@ impl FeedServer {
         let is_current = *self.written_count.borrow() == stored_count;
         Some(Millis(self.next_expiry.load(Ordering::Relaxed)))
             .filter(|date| is_current && date.0 > 0)
+    }
+
+    /// For how long the oldest object of the log has waited for its changes. A feed that fails
+    /// again and again falls behind like a slow one.
+    pub(crate) fn lag_ms(&self, now: Instant) -> u64 {
+        let stored_count = self.stored_count.load(Ordering::Relaxed);
+        let written_count = *self.written_count.borrow();
+        let mut unwritten = self.unwritten.lock().unwrap_or_else(PoisonError::into_inner);
+        if unwritten.back().is_none_or(|(_, at)| now.since(*at) >= LAG_STEP_MS) {
+            unwritten.push_back((stored_count, now));
+        }
+        while unwritten.pop_front_if(|(count, _)| *count <= written_count).is_some() {}
+        unwritten.front().map_or(0, |(_, at)| now.since(*at))
     }
 
     /// Writes the feed until that fails.

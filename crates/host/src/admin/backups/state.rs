@@ -23,6 +23,7 @@ pub(crate) struct Backups {
     /// What the archive has lost, and when the archiver last said so.
     pub(super) losses: RefCell<Option<(Instant, String)>>,
     pub(super) changes_url: RefCell<Option<(Instant, String)>>,
+    pub(super) feed_lag_ms: Cell<u64>,
 }
 
 impl Backups {

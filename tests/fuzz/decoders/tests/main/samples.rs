@@ -137,6 +137,7 @@ fn wire_archive(rng: &mut Rng) -> Vec<u8> {
     Logged::Mark { time: causality::Millis(rng.u64(..)), is_unordered: rng.bool() }
         .put(&mut records);
     let report = Report {
+        feed_lag_ms: 70_000,
         restorable: Some(causality::Millis(rng.u64(..))),
         changes_url: Some("/".into()),
         losses: rng.bool().then(|| "log/7".into()),
