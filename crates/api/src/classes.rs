@@ -234,10 +234,10 @@ fn of_string(operation: &StringOperation) -> Class {
         }
         O::Length => (Read, Metadata),
         O::SetBitmap { value } if value.size() == 0 => (Removal, Metadata),
-        O::Take | O::IfEqual { then: None, .. } => (Removal, Content),
+        O::Take | O::CompareAndSet { then: None, .. } => (Removal, Content),
         O::Resolve { value: None, .. } => (Removal, Metadata),
         O::Exchange { .. }
-        | O::IfEqual { .. }
+        | O::CompareAndSet { .. }
         | O::Touch { .. }
         | O::IncrementDecimal { .. }
         | O::SetBit { .. }

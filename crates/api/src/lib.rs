@@ -11,6 +11,7 @@ mod changes;
 mod classes;
 mod conditions;
 mod conflicts;
+mod empty_key;
 mod error;
 mod eviction;
 mod fields;
@@ -40,6 +41,7 @@ pub use changes::{ChangeKind, KeyChange, Listeners};
 pub use codec::Slices;
 pub use conditions::{Lifetime, SetCondition};
 pub use conflicts::{Conflict, ConflictPage, ConflictPosition};
+pub use empty_key::{client_name, stored_name};
 pub use error::CallError;
 pub use eviction::{CacheSettings, EvictionPolicy, Exemptions, UseOperation};
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
@@ -63,7 +65,7 @@ pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
 pub use strings::{
     Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, Sparse, StringOperation,
-    check_sparse,
+    ValueTest, check_sparse, digest_of,
 };
 pub use text::{Splice, TextError, TextOperation};
 pub use zset::{

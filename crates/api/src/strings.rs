@@ -30,13 +30,15 @@ pub enum StringOperation {
     },
     /// Deletes the string. Returns the previous value as `Value`, or `Nothing`.
     Take,
-    /// Compare-and-set: writes or removes the string if it equals `expected`. Returns `Done`, or
-    /// else the actual value as `Value`, or `Nothing` if the key does not exist.
-    IfEqual {
-        /// The value to compare with.
-        expected: Vec<u8>,
+    /// Compare-and-set: writes or removes the string if it passes a test. Returns `Done`, or else
+    /// the actual value as `Value`, or `Nothing` if the key does not exist.
+    CompareAndSet {
+        /// What the string must be, or not be.
+        test: ValueTest,
         /// The new value and expiry; `None` removes the key.
         then: Option<(Vec<u8>, Lifetime)>,
+        /// Whether the previous value is returned as `Optionals`, in place of `Done`.
+        returns_old: bool,
     },
     /// Changes the expiry. Returns the string as `Value`, or `Nothing`.
     Touch {
@@ -124,11 +126,50 @@ coded_enum!(StringOperation {
     10 => FindBit { bit, start, end, unit },
     11 => BitFields { steps },
     12 => Resolve { value, lifetime, context },
-    13 => IfEqual { expected, then },
+    13 => CompareAndSet { test, then, returns_old },
     14 => Length,
     15 => Stored,
     16 => SetBitmap { value },
 });
+
+/// A comparison with a string. A key that does not exist differs from every value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValueTest {
+    /// The value, or its [`digest_of`].
+    pub given: Vec<u8>,
+    /// Whether that is a digest.
+    pub is_digest: bool,
+    /// Whether the string must match it, or differ.
+    pub wants_equal: bool,
+}
+coded_struct!(ValueTest { given, is_digest, wants_equal });
+
+impl ValueTest {
+    /// Passes only this value.
+    #[must_use]
+    pub const fn equal_to(given: Vec<u8>) -> Self {
+        Self { given, is_digest: false, wants_equal: true }
+    }
+
+    /// Whether a key with this value, or without one, passes.
+    #[must_use]
+    pub fn passes(&self, value: Option<&[u8]>) -> bool {
+        let is_equal = value.is_some_and(|value| {
+            if self.is_digest {
+                self.given.eq_ignore_ascii_case(digest_of(value).as_bytes())
+            } else {
+                self.given == value
+            }
+        });
+        is_equal == self.wants_equal
+    }
+}
+
+/// The reply of `DIGEST`.
+#[must_use]
+pub fn digest_of(value: &[u8]) -> String {
+    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
+}
 
 /// Checks that the chunks of a bitmap fit in one message, with their numbers and its envelope.
 ///

@@ -126,9 +126,25 @@ impl Command {
         self.keys.iter().flatten()
     }
 
-    /// Returns the keys among `args`, which begin with the name.
+    /// Returns the keys among `args`, which begin with the name, as they are stored.
     pub(crate) fn keys_in<'a>(&self, args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
-        self.key_specs().flat_map(|keys| keys.of(args))
+        self.key_specs().flat_map(|keys| keys.of(args)).map(api::stored_name)
+    }
+
+    /// Returns `args` with the keys as they are stored, if that differs. A script gets its keys as
+    /// they were sent, and its commands come here by themselves.
+    #[inline]
+    pub(crate) fn with_stored_keys<'a>(&self, args: &[&'a [u8]]) -> Option<Vec<&'a [u8]>> {
+        if !args.iter().any(|arg| arg.is_empty()) || self.group == Group::Scripting {
+            return None;
+        }
+        let mut stored = None;
+        for at in self.key_specs().flat_map(|keys| keys.indexes(args)) {
+            if args[at].is_empty() {
+                stored.get_or_insert_with(|| args.to_vec())[at] = api::stored_name(args[at]);
+            }
+        }
+        stored
     }
 
     /// Whether `args` name more than one key.

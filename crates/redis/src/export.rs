@@ -226,7 +226,7 @@ impl Export {
             (Some(aside), KeyType::Text | KeyType::Bounded, Value::String(bytes)) => {
                 aside.push((key, kind, bytes));
             }
-            (.., value) => file.key(&key, Layout::of(&value, self.field_expiry), &value),
+            (.., value) => file.key(&in_dump(key), Layout::of(&value, self.field_expiry), &value),
         }
     }
 
@@ -251,7 +251,9 @@ impl Export {
                 for (at, outcome) in round.into_iter().zip(outcomes) {
                     let (keys, next) = page(outcome)?;
                     let is_wanted = |(name, _): &&TypedKey| {
-                        self.pattern.as_ref().is_none_or(|it| glob::matches_exactly(it, name))
+                        self.pattern
+                            .as_ref()
+                            .is_none_or(|it| glob::matches_exactly(it, api::client_name(name)))
                     };
                     self.unmeasured.extend(keys.iter().filter(is_wanted).cloned());
                     self.unlisted.extend(next.map(|position| ScanPosition { position, ..at }));
@@ -344,4 +346,12 @@ fn error_text(refusal: &Refusal) -> Vec<u8> {
 fn about_key(refusal: &Refusal, Key { database, name, .. }: &Key) -> Refusal {
     let (why, name) = (error_text(refusal), name[..name.len().min(128)].escape_ascii());
     Refusal::owned([why, format!(" (key '{name}' of db{database})").into_bytes()].concat())
+}
+
+/// Gives a stored key the name by which clients know it.
+fn in_dump(mut key: Key) -> Key {
+    if api::client_name(&key.name).is_empty() {
+        key.name.clear();
+    }
+    key
 }

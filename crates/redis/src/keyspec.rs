@@ -70,6 +70,11 @@ impl Keys {
 
     /// Returns the keys among `args`.
     pub(crate) fn of<'a>(&self, args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.indexes(args).map(|at| args[at])
+    }
+
+    /// Returns where the keys stand among `args`.
+    pub(crate) fn indexes(&self, args: &[&[u8]]) -> impl Iterator<Item = usize> + use<> {
         let (first, count_max) = match self.span {
             Span::One => (self.first, 1),
             Span::Rest { .. } => (self.first, usize::MAX),
@@ -87,7 +92,7 @@ impl Keys {
                 (at.map_or(args.len(), |at| self.first + at + 1), 1)
             }
         };
-        args.iter().skip(first).step_by(self.step()).take(count_max).copied()
+        (first..args.len()).step_by(self.step()).take(count_max)
     }
 }
 

@@ -23,6 +23,7 @@ mod clock;
 mod cluster_view;
 mod command;
 mod command_timer;
+mod comparison;
 mod continuation;
 mod dispatch;
 mod dump;

@@ -191,7 +191,7 @@ fn document(position: Option<Position>, change: Change) -> documents::Change {
         time: change.date.0,
         node: change.node.map(|node| node.0),
         keyspace: api::keyspace_name(change.keyspace),
-        key: change.key.into(),
+        key: api::client_name(&change.key).to_vec().into(),
         change: change.happening.name(),
         element: change.element.map(Into::into),
         old: value(change.old),
@@ -200,6 +200,7 @@ fn document(position: Option<Position>, change: Change) -> documents::Change {
         expiry: change.expiry.map(|at| at.0),
         element_expiry: change.element_expiry.map(|at| at.0),
         siblings: change.has_siblings.then_some(true),
+        too_large: (change.happening == archive::Happening::SetTooLarge).then_some(true),
     }
 }
 

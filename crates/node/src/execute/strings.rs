@@ -123,6 +123,21 @@ fn expiry_after(cells: &mut Reader<'_>, lifetime: Lifetime) -> Result<Option<Mil
     })
 }
 
+fn write_or_delete(
+    cells: &mut Reader<'_>,
+    new: Option<&(Vec<u8>, Lifetime)>,
+    draft: &mut Draft,
+    said: &mut ChangeKinds,
+) -> Result<(), CallError> {
+    match new {
+        Some((value, lifetime)) => {
+            write(cells, value, *lifetime, SetCondition::Always, draft, said)?;
+        }
+        None => _ = keys::delete(cells, draft, said)?,
+    }
+    Ok(())
+}
+
 fn write(
     cells: &mut Reader<'_>,
     value: &[u8],
@@ -185,14 +200,14 @@ pub(super) fn run_more(
         StringOperation::Resolve { .. } | StringOperation::SetBitmap { .. } => {
             Err(CallError::BadContext)
         }
-        StringOperation::IfEqual { expected, then } => match (get(cells, kind)?, then) {
-            (None, _) => Ok(Outcome::Nothing),
-            (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),
-            (_, Some((value, lifetime))) => {
-                write(cells, value, *lifetime, SetCondition::Always, draft, said)
+        StringOperation::CompareAndSet { test, then, returns_old } => {
+            let old = get(cells, kind)?;
+            if !test.passes(old.as_deref()) {
+                return Ok(old.map_or(Outcome::Nothing, Outcome::Value));
             }
-            (_, None) => Ok(keys::delete(cells, draft, said).map(|_| Outcome::Done)?),
-        },
+            write_or_delete(cells, then.as_ref(), draft, said)?;
+            Ok(if *returns_old { Outcome::Optionals(vec![old]) } else { Outcome::Done })
+        }
         StringOperation::Take => {
             let before = get(cells, kind)?;
             keys::delete(cells, draft, said)?;

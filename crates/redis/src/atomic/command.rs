@@ -98,6 +98,9 @@ pub(super) fn run_handler(
     earlier_size: usize,
     world: &mut dyn World,
 ) -> Step {
+    if let Some(args) = &request.command.with_stored_keys(request.args) {
+        return run_handler(Request { args, ..request }, earlier_size, world);
+    }
     let Request { session, command, args, .. } = &request;
     if session.hub.publishes_misses()
         && command.flags.contains(&Flag::Readonly)

@@ -53,7 +53,7 @@ impl Span {
         keys: impl Iterator<Item = &'k [u8]>,
         shard_count: u16,
     ) -> Self {
-        for key in keys.filter(|key| !key.is_empty()) {
+        for key in keys {
             self = match self {
                 Self::Empty => Self::One(shard_of(key, shard_count)),
                 Self::One(shard) if shard == shard_of(key, shard_count) => self,

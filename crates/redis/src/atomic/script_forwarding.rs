@@ -36,9 +36,7 @@ pub(crate) fn send_script(
             (keys.first().copied().unwrap_or(SCRIPTS), keys, Some(options.by))
         }
     };
-    if first.is_empty() {
-        return Err(Refusal::EmptyKey);
-    }
+    let first = api::stored_name(first);
     let shard = |key: &[u8]| shard_of(key, request.view.shard_count);
     let other = || keys.iter().skip(1).find(|key| shard(key) != shard(first));
     let place = (!request.has_one_order()).then(|| shard(first));

@@ -128,7 +128,7 @@ impl Unit {
             name => target_of(name, args).into_iter().for_each(|to| self.keyspaces.insert(to)),
         }
         if self.key.is_none() {
-            self.key = command.keys_in(args).find(|key| !key.is_empty()).map(Vec::from);
+            self.key = command.keys_in(args).next().map(Vec::from);
         }
         if self.strengthen(request) && !command.is_blind(args) {
             self.has_unnamed |= command.uses_unnamed_keys(args);
@@ -226,10 +226,7 @@ impl Unit {
 #[inline]
 pub(crate) fn send_if_many_keys(request: &Request<'_, '_>) -> Option<Step> {
     let Request { command, args, .. } = *request;
-    if !command.has_many_keys(args)
-        || sends_itself(command)
-        || command.keys_in(args).any(<[u8]>::is_empty)
-    {
+    if !command.has_many_keys(args) || sends_itself(command) {
         return None;
     }
     Some(Unit::of(request, place_of_request(request)?).send(request))
@@ -292,7 +289,7 @@ pub(super) fn shard_of_command(
     command: &Command,
     args: &[&[u8]],
 ) -> Option<u16> {
-    let keys = command.keys_in(args).filter(|key| !key.is_empty());
+    let keys = command.keys_in(args);
     let shard = common_shard(keys.map(|key| shard_of(key, request.view.shard_count)));
     shard.filter(|_| !command.uses_unnamed_keys(args))
 }

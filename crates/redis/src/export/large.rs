@@ -222,7 +222,7 @@ impl Large {
         self.version = version.clone();
         self.key.expiry = expiry.map(|at| dump::date_of(at, now));
         self.count = usize::try_from(*count).map_err(|_| unexpected_outcome())?;
-        file.begin(&self.key, self.layout, self.count);
+        file.begin(&super::in_dump(self.key.clone()), self.layout, self.count);
         Ok(true)
     }
 

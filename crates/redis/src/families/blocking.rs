@@ -111,6 +111,7 @@ impl PopKind {
 
     /// Writes the popped elements; returns false if there are none.
     fn write(self, key: &[u8], outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
+        let key = api::client_name(key);
         match (self, outcome) {
             (Self::Element(_), Outcome::Values(values)) if !values.is_empty() => {
                 writer.array(1 + values.len());

@@ -159,7 +159,7 @@ impl Scan {
                     .is_none_or(|wanted| wanted.eq_ignore_ascii_case(kind.name().as_bytes()))
                 {
                     self.found_size += key.len();
-                    self.found.push(key.clone());
+                    self.found.push(api::client_name(key).to_vec());
                 }
             }
             let shard = self.at.map_or(0, |at| at.shard);
@@ -246,8 +246,9 @@ impl KeyCollector {
             for (at, outcome) in round.into_iter().zip(outcomes) {
                 let (keys, next) = page(outcome)?;
                 let is_in_slot =
-                    |key: &&Vec<u8>| self.slot.is_none_or(|slot| Slot::of(key).number() == slot);
-                seen.extend(keys.iter().map(|(key, _)| key).filter(is_in_slot).cloned());
+                    |key: &&[u8]| self.slot.is_none_or(|slot| Slot::of(key).number() == slot);
+                let names = keys.iter().map(|(key, _)| api::client_name(key));
+                seen.extend(names.filter(is_in_slot).map(Vec::from));
                 self.remaining.extend(next.map(|position| ScanPosition { position, ..at }));
             }
             self.filter.clone().keep(seen, writer, |keys, writer| self.take(keys, writer))
@@ -349,7 +350,7 @@ fn first_key(mut remaining: VecDeque<ScanPosition>, width: usize) -> Next {
         for (at, outcome) in round.into_iter().zip(outcomes) {
             let (keys, next) = page(outcome)?;
             if let Some((key, _)) = keys.first() {
-                writer.bulk(key);
+                writer.bulk(api::client_name(key));
                 return Ok(Next::Answered);
             }
             // The page held only expired or hidden keys; continue after it.

@@ -172,6 +172,7 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
         format!("redis_version:{REDIS_VERSION}"),
         format!("redis_mode:{}", request.session.role().name()),
         format!("starling_version:{}", env!("CARGO_PKG_VERSION")),
+        format!("os:{}", if cfg!(target_os = "linux") { "Linux" } else { "Unix" }),
         format!("arch_bits:{}", usize::BITS),
         format!("process_id:{}", request.view.process),
         format!("run_id:{:08x}{:032x}", request.view.me.0, request.view.incarnation.0),
@@ -211,6 +212,8 @@ fn replication_lines(request: &Request<'_, '_>) -> Lines {
         let port = node.port_for(role);
         lines.push(format!("slave{index}:ip={host},port={port},state=online,offset=0,lag=0"));
     }
+    // No single log orders the writes, so every offset is 0, as in the reply of `ROLE`.
+    lines.push("master_repl_offset:0".into());
     lines.push(format!("causal_order:{}", request.session.hub.causal_order.get()));
     lines
 }
@@ -267,7 +270,7 @@ fn memory_lines(request: &Request<'_, '_>) -> Lines {
 
 /// Those of a Redis with an append-only file and no dumps. A node accepts clients only after its
 /// recovery, and stops if its log fails.
-fn persistence_lines(_: &Request<'_, '_>) -> Lines {
+fn persistence_lines(request: &Request<'_, '_>) -> Lines {
     let lines = [
         "loading:0",
         "async_loading:0",
@@ -278,7 +281,9 @@ fn persistence_lines(_: &Request<'_, '_>) -> Lines {
         "aof_rewrite_scheduled:0",
         "aof_last_write_status:ok",
     ];
-    lines.map(String::from).into()
+    // As for `LASTSAVE`: every write is saved as it is made.
+    let last_save = format!("rdb_last_save_time:{}", request.now.date.0 / 1000);
+    lines.map(String::from).into_iter().chain([last_save]).collect()
 }
 
 /// Writes a size as Redis does: `512B`, `1.50M`.

@@ -97,8 +97,7 @@ impl Pattern {
             Some(field) => Operation::MapGet { fields: vec![field.clone()] },
             None => Operation::Get,
         };
-        // The empty key cannot exist.
-        (!key.is_empty()).then_some((key, operation))
+        Some((if key.is_empty() { api::stored_name(&key).to_vec() } else { key }, operation))
     }
 }
 

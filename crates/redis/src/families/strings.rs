@@ -1,12 +1,14 @@
 //! Strings: one value per key, and counters in decimal.
 
-use api::{CallError, Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation};
+use api::{
+    CallError, Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation, ValueTest,
+    digest_of,
+};
 use resp::Writer;
 
-use crate::args::{
-    Conditions, Pair, integer_in, is_keyword, keyword, next_arg, pairs, parse_integer,
-};
+use crate::args::{Conditions, Pair, integer_in, is_keyword, next_arg, pairs, parse_integer};
 use crate::clock::Now;
+use crate::comparison::Comparison;
 use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
@@ -94,13 +96,13 @@ fn set<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
     let options = SetOptions::parse(args)?;
     let lifetime = options.lifetime(request.now)?;
     let condition = options.condition();
-    if let Some(expected) = options.expected.map(<[u8]>::to_vec) {
+    if let Some((comparison, given)) = options.test {
+        let (test, returns_old) = (comparison.with(given)?, options.returns_old);
         let then = Some((value.to_vec(), lifetime));
-        let operation = StringOperation::IfEqual { expected: expected.clone(), then };
-        let returns_old = options.returns_old;
+        let operation = StringOperation::CompareAndSet { test, then, returns_old };
         let then = Then::write(move |outcomes, writer| {
             match outcomes {
-                [Outcome::Done] if returns_old => writer.bulk(&expected),
+                [Outcome::Optionals(old)] => writer.optional(old.first().and_then(Option::as_ref)),
                 [Outcome::Done] => writer.ok(),
                 [Outcome::Value(other)] if returns_old => writer.bulk(other),
                 _ => writer.null(),
@@ -121,8 +123,8 @@ fn set<'t>(request: &KeyRequest<'t, '_>) -> Planned<'t> {
 #[derive(Default)]
 struct SetOptions<'a> {
     conditions: Conditions,
-    /// The value of `IFEQ`.
-    expected: Option<&'a [u8]>,
+    /// `IFEQ` or one of its relatives, with its argument.
+    test: Option<(Comparison, &'a [u8])>,
     expiry: Option<(TimeFormat, &'a [u8])>,
     keeps_expiry: bool,
     /// The `GET` option: reply with the old value.
@@ -135,8 +137,11 @@ impl<'a> SetOptions<'a> {
     fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut options = Self::default();
         while let Some(word) = args.split_off_first() {
-            if is_keyword(word, "ifeq") {
-                options.expected = Some(next_arg(&mut args)?);
+            if let Some(comparison) = Comparison::named(word) {
+                if options.test.is_some_and(|(before, _)| before != comparison) {
+                    return Err(Refusal::Syntax);
+                }
+                options.test = Some((comparison, next_arg(&mut args)?));
             } else if is_keyword(word, "get") {
                 options.returns_old = true;
             } else if is_keyword(word, "keepttl") {
@@ -148,7 +153,7 @@ impl<'a> SetOptions<'a> {
             }
         }
         let Conditions { nx, xx, gt, lt } = options.conditions;
-        let conditions_count = u8::from(nx) + u8::from(xx) + u8::from(options.expected.is_some());
+        let conditions_count = u8::from(nx) + u8::from(xx) + u8::from(options.test.is_some());
         if gt || lt || conditions_count > 1 || options.keeps_expiry && options.expiry.is_some() {
             return Err(Refusal::Syntax);
         }
@@ -227,7 +232,7 @@ fn msetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let split = args.split_at_checked(count.saturating_mul(2));
     let (written, args) = split.ok_or(Refusal::text("ERR wrong number of key-value pairs"))?;
     let options = SetOptions::parse(args)?;
-    if options.expected.is_some() || options.returns_old {
+    if options.test.is_some() || options.returns_old {
         return Err(Refusal::Syntax);
     }
     set_all(request, &pairs(written)?, options.lifetime(request.now)?, options.condition())
@@ -256,12 +261,12 @@ pub(super) fn set_all(
 }
 
 fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let operation = StringOperation::IfEqual { expected: request.args[2].to_vec(), then: None };
-    request.call(request.args[1], Operation::String(operation), Then::write(write_deleted))
+    let test = ValueTest::equal_to(request.args[2].to_vec());
+    request.call(request.args[1], delete_if(test), Then::write(write_deleted))
 }
 
-fn digest_of(value: &[u8]) -> String {
-    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
+const fn delete_if(test: ValueTest) -> Operation {
+    Operation::String(StringOperation::CompareAndSet { test, then: None, returns_old: false })
 }
 
 fn digest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -277,18 +282,9 @@ fn digest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn delex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    /// Each condition, with whether it is about the digest, and whether it wants it equal.
-    const CONDITIONS: [(&str, (bool, bool)); 4] = [
-        ("ifeq", (false, true)),
-        ("ifne", (false, false)),
-        ("ifdeq", (true, true)),
-        ("ifdne", (true, false)),
-    ];
     let (key, condition, given) = match request.args {
         [_, key] => return request.call(key, Operation::Delete, ReplyShape::Sum),
-        [_, key, condition, given] => {
-            (key.to_vec(), keyword(condition, &CONDITIONS), given.to_vec())
-        }
+        [_, key, condition, given] => (key.to_vec(), Comparison::named(condition), given.to_vec()),
         _ => return Err(Refusal::Arity),
     };
     let then = Then::next_any(move |outcomes, writer| {
@@ -301,17 +297,11 @@ fn delex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             _ => return check_failures(outcomes).map(|()| none_deleted(writer)),
         };
         let invalid = Refusal::text("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
-        let (is_digest, wants_equal) = condition.ok_or(invalid)?;
-        if is_digest && given.len() != 16 {
-            return Err(Refusal::text("ERR must be exactly 16 hexadecimal characters"));
-        }
-        let is_equal =
-            if is_digest { is_keyword(&given, &digest_of(value)) } else { given == *value };
-        if is_equal != wants_equal {
+        let test = condition.ok_or(invalid)?.with(&given)?;
+        if !test.passes(Some(value)) {
             return Ok(none_deleted(writer));
         }
-        let operation = StringOperation::IfEqual { expected: value.clone(), then: None };
-        Ok(Next::one(key, Operation::String(operation), Then::write(write_deleted)))
+        Ok(Next::one(key, delete_if(test), Then::write(write_deleted)))
     });
     request.call(request.first_arg(), Operation::Get, then)
 }

@@ -43,7 +43,7 @@ impl ClientHub {
     }
 
     fn messages_of(&self, database: u32, key: &[u8], event: &str) -> Vec<Publication> {
-        let event = event.as_bytes();
+        let (key, event) = (api::client_name(key), event.as_bytes());
         let all = [('K', "keyspace", key, event), ('E', "keyevent", event, key)];
         let wanted = all.into_iter().filter(|(class, ..)| self.classes.get().has(*class));
         let messages = wanted.map(|(_, word, rest, payload)| {

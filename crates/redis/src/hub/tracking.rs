@@ -168,7 +168,10 @@ impl ClientHub {
     fn invalidate_at(&self, tracking: &mut Tracking, client: ClientId, key: &[u8]) {
         self.work.spend_step(key.len(), 0);
         tracking.forget(client, key);
-        self.send_invalidation(&tracking.trackers[&client], Some(vec![key.to_vec()]));
+        self.send_invalidation(
+            &tracking.trackers[&client],
+            Some(vec![api::client_name(key).to_vec()]),
+        );
     }
 
     /// Sends invalidations for changes; the empty key means all. `me` is this node, for `NOLOOP`.

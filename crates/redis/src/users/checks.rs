@@ -6,6 +6,7 @@ use cells::Keyspace;
 use super::user::{Databases, Selector, User};
 use crate::args::is_keyword;
 use crate::command::Command;
+use crate::comparison::Comparison;
 use crate::glob;
 use crate::hub::channels::Push;
 use crate::refusal::Refusal;
@@ -235,10 +236,10 @@ impl Selector {
     }
 }
 
-/// Whether this is `SET` without `GET` or `IFEQ`, which needs no read permission.
+/// Whether this is `SET` without `GET` or a comparison, which needs no read permission.
 fn is_write_only_set(command: &Command, args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
-    let reads = |word: &&[u8]| is_keyword(word, "get") || is_keyword(word, "ifeq");
+    let reads = |word: &&[u8]| is_keyword(word, "get") || Comparison::named(word).is_some();
     command.container.is_none() && command.name == "set" && !options.any(reads)
 }
 

@@ -202,9 +202,10 @@ fn writes_of_one_command_have_distinct_keys() {
 #[test]
 fn the_empty_key_never_reaches_a_node() {
     for line in ["GET \"\"", "DEL a \"\"", "MSET a 1 \"\" 2", "STARLING SIBLINGS \"\""] {
-        let reply = Client::new().local(line);
-        assert_eq!(reply, "-ERR the empty key is not supported\\r\\n", "{line}");
+        let made = calls(&mut Client::new(), line);
+        assert!(!made.is_empty() && made.iter().all(|call| !call.key.is_empty()), "{line}");
     }
+    assert_eq!(placement::Slot::of(api::stored_name(b"")), placement::Slot::of(b""));
 }
 
 /// Whatever a client sends, a command gives one whole reply or calls, and never a panic.

@@ -299,17 +299,18 @@ fn info_returns_the_requested_sections() {
     let mut client = Client::new();
     let server = format!(
         "# Server\r\nredis_version:8.0.0\r\nredis_mode:cluster\r\nstarling_version:{}\r\n\
-         arch_bits:{}\r\nprocess_id:4711\r\n\
+         os:{}\r\narch_bits:{}\r\nprocess_id:4711\r\n\
          run_id:0000000100000000000000000000000000000002\r\ntcp_port:7001\r\n\
          server_time_usec:1700000000000000\r\nuptime_in_seconds:90061\r\nuptime_in_days:1\r\n",
         env!("CARGO_PKG_VERSION"),
+        if cfg!(target_os = "linux") { "Linux" } else { "Unix" },
         usize::BITS
     );
     let rest = "\r\n# Clients\r\nconnected_clients:1\r\nmaxclients:10000\r\n\
                 blocked_clients:0\r\ntracking_clients:0\r\npubsub_clients:0\r\n\
                 total_blocking_keys:0\r\n\r\n\
                 # Replication\r\nrole:master\r\n\
-                connected_slaves:0\r\ncausal_order:cluster\r\n\r\n\
+                connected_slaves:0\r\nmaster_repl_offset:0\r\ncausal_order:cluster\r\n\r\n\
                 # Cluster\r\ncluster_enabled:1\r\n";
     let most = "INFO server clients replication cluster";
     check_text(most, &format!("{server}{rest}"));

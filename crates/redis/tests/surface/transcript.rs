@@ -48,6 +48,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("scripts", include_str!("transcripts/scripts.txt")),
     ("streams", include_str!("transcripts/streams.txt")),
     ("later", include_str!("transcripts/later.txt")),
+    ("empty_key", include_str!("transcripts/empty_key.txt")),
 ];
 
 /// A command and its expected reply.

@@ -347,7 +347,7 @@ impl Reading {
             if !is_map {
                 writer.array(2);
             }
-            writer.bulk(&source.key);
+            writer.bulk(api::client_name(&source.key));
             match &source.claims {
                 Some(claims) => write_claimed(entries, claims, writer),
                 None => write_entries(entries, writer),
