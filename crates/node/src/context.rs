@@ -6,6 +6,8 @@ pub(crate) mod pauses;
 pub(crate) mod shard_state;
 pub(crate) mod winning_deletes;
 
+use std::collections::BTreeMap;
+
 use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
 use cells::types::counter::SharedWriter;
 use placement::QuorumMode;
@@ -25,7 +27,7 @@ use crate::cluster::transfers::Transfers;
 use crate::config::Config;
 use crate::effect::{Effect, Write};
 use crate::event::Outbox;
-use crate::fallbacks::Fallbacks;
+use crate::fallbacks::{Fallbacks, ReplicaKind};
 use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
@@ -207,6 +209,25 @@ impl Context {
             clock.insert_all(first.actor, &counters);
         }
         clock
+    }
+
+    /// Takes back what this node has minted in some shards, each from a dot on. None of it may have
+    /// left the node.
+    #[cold]
+    pub(crate) fn take_back(&mut self, kind: ReplicaKind, firsts: &BTreeMap<u16, Dot>) {
+        let time = self.time();
+        for (shard, first) in firsts {
+            if kind == ReplicaKind::Owned {
+                let Some(replica) = self.replicas.get_mut(*shard) else { continue };
+                replica.take_back(&mut self.store, *first);
+            } else if let Some(fallback) = self.fallbacks.replica_mut(*shard) {
+                fallback.take_back(&mut self.store, *first);
+                replica::rewind(&mut self.store, time, &mut [fallback]);
+            }
+        }
+        if kind == ReplicaKind::Owned && !firsts.is_empty() {
+            self.rewind(&Vec::from_iter(firsts.keys().copied()));
+        }
     }
 
     /// Takes void and held operations out of the rows of some shards, given in ascending order.

@@ -32,12 +32,12 @@ use api::{
     Bytes, Call, CallError, CallOrder, ChangeKind, FieldAction, Lifetime, Operation, Outcome,
     SetCondition, StringOperation, UseOperation,
 };
-use causality::Millis;
+use causality::{Dot, Millis};
 use cells::types::birth::{self, Replaced};
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
 use cells::{KeyAddress, OpList, ReadCells as _, TypeError};
-use replica::{OpenKey, Reader, Replica};
+use replica::{Condition, OpenKey, Reader, Replica};
 use storage::ByShard;
 
 use crate::cache::Cache;
@@ -444,13 +444,41 @@ fn commit(
         said.push(ChangeKind::Other);
     }
     let before = is_heard.then(|| Before::of(cx, primaries, shard, key));
-    let time = cx.time();
-    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
-    let rows = &mut *Rows::of(&mut cx.store, &mut cx.overlay);
-    let ops = replica.mint_draft(rows, time, key, open, draft);
-    let ops = ops.map_err(|error| replica_error(&error))?;
+    let ops = mint(cx, (shard, kind), (key, open), draft)?;
     before.inspect(|before| say(cx, (shard, key), *before, &said));
     Ok(ops)
+}
+
+/// Mints all of a draft, or nothing.
+#[inline]
+fn mint(
+    cx: &mut Context,
+    (shard, kind): (u16, ReplicaKind),
+    (key, open): (KeyAddress<'_>, OpenKey),
+    draft: Draft,
+) -> Result<OpList, CallError> {
+    let time = cx.time();
+    let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
+    let first = replica.next_dot();
+    let ops =
+        replica.mint_draft(&mut *Rows::of(&mut cx.store, &mut cx.overlay), time, key, open, draft);
+    ops.map_err(|error| {
+        undo_draft(cx, (shard, kind), first);
+        replica_error(&error)
+    })
+}
+
+/// Takes back the operations that were minted before the store failed. Nobody would replicate them.
+#[cold]
+fn undo_draft(cx: &mut Context, (shard, kind): (u16, ReplicaKind), first: Dot) {
+    let Ok(replica) = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind) else { return };
+    // A trial is taken back by its group, and a broken replica stops the node before the turn ends.
+    if cx.overlay.is_none() && replica.condition() != Condition::Broken && replica.is_applied(first)
+    {
+        marks::hit!(half_minted_draft_undone);
+        cx.take_back(kind, &[(shard, first)].into());
+    }
+    cx.report_failed_shard();
 }
 
 /// Removes the settings of a collection that has just lost its last element.
@@ -461,7 +489,6 @@ fn remove_settings(
     key: KeyAddress<'_>,
     now: Millis,
 ) -> Option<OpList> {
-    let time = cx.time();
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind).ok()?;
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut draft = Draft::new(replica.next_dot());
@@ -471,7 +498,7 @@ fn remove_settings(
     let replaced = birth::replaced_key(&mut cells, &draft).ok()?;
     drop(cells);
     let open = replica.open_key(key);
-    let ops = replica.mint_draft(&mut *rows, time, key, open, draft).ok()?;
+    let ops = mint(cx, (shard, kind), (key, open), draft).ok()?;
     replaced.inspect(|replaced| cx.note_replaced(key, replaced));
     Some(ops)
 }

@@ -435,22 +435,7 @@ impl Coordinator {
         for (shard, ops) in running.written.take_parts() {
             firsts.entry(shard).or_insert(first_dot(&ops));
         }
-        if let (shard, ReplicaKind::Fallback) = running.at {
-            let time = cx.time();
-            if let Some(first) = firsts.get(&shard)
-                && let Ok(fallback) = cx.fallbacks.fallback(&mut cx.store, shard)
-            {
-                fallback.take_back(&mut cx.store, *first);
-                replica::rewind(&mut cx.store, time, &mut [fallback]);
-            }
-        } else if !firsts.is_empty() {
-            for (shard, first) in &firsts {
-                if let Some(replica) = cx.replicas.get_mut(*shard) {
-                    replica.take_back(&mut cx.store, *first);
-                }
-            }
-            cx.rewind(&Vec::from_iter(firsts.into_keys()));
-        }
+        cx.take_back(running.at.1, &firsts);
         if cx.store.end_transaction() {
             self.turn.close_units();
         }

@@ -17,7 +17,8 @@ impl Replica {
     /// used again. [`rewind`] must follow at once.
     pub fn take_back(&mut self, store: &mut dyn Store, first: Dot) {
         assert_eq!(first.actor, self.me, "only its minter knows that an operation has not left");
-        let last = self.next_dot().counter - 1;
+        // The operation at which a replica has stopped serving is in its log, and not in its clock.
+        let last = self.next_dot().counter - u64::from(self.condition == Condition::Serving);
         let range = EntryRange { actor: first.actor.bits(), first: first.counter, last };
         store.void(self.shard, range);
         self.proposals.undecided.void(range);

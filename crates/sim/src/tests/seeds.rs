@@ -249,6 +249,12 @@ fn a_restore_steps_over_a_loss_that_lies_between_its_bases() {
 }
 
 #[test]
+fn a_command_that_meets_damage_halfway_leaves_nothing() {
+    marks::check!(half_minted_draft_undone);
+    pass("mixed", 21_003_432);
+}
+
+#[test]
 fn an_archiver_on_a_detour_still_takes_a_new_base() {
     marks::check!(detour_ended_by_break);
     let setup = Setup { shards: 4, ..profile("backups").setup(11) };
