@@ -130,7 +130,8 @@ impl Context {
     /// Returns the worst condition that applies to a shard's replica; `None` without a replica.
     pub(crate) fn health(&self, shard: u16) -> Option<ReplicaHealth> {
         let replica = self.replicas.get(shard)?;
-        Some(if self.is_damaged(shard) {
+        // A replica that the store has failed is not healthy either, until the node stops for it.
+        Some(if replica.condition() != Condition::Serving {
             ReplicaHealth::Damaged
         } else if replica.has_losses() {
             ReplicaHealth::Repairing

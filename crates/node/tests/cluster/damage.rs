@@ -304,6 +304,7 @@ fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
     assert_eq!(net.ask(id(1), call("k0", set(100))), Outcome::Done);
     net.run(100);
     fail_reads(&mut net, false);
+    assert_eq!(net.nodes[&id(3)].health(net.shard_of("k0")), Some(node::ReplicaHealth::Damaged));
     net.run(5_000);
     assert_eq!(net.look(id(3), at(Level::One, "k0", Operation::Get)), value(100));
     assert_eq!(net.failed, [(id(3), net.shard_of("k0"))].into());
