@@ -104,6 +104,7 @@ pub(crate) struct Checkers {
     causal: causal::Causal,
     committed: committed::Committed,
     dots: names::UniqueDots,
+    ranks: ranks::Ranks,
     starts: ledger::Starts,
     sessions: sessions::Sessions,
     monotonic: monotonic::Monotonic,
@@ -162,7 +163,7 @@ impl Checkers {
         world.judge("committed writes stay", self.committed.turned(world, at, leased))?;
         world.judge("causal order", self.causal.turned(world, at))?;
         if self.has_settled {
-            world.judge("a crash is not forgetting", ranks::check(world, at))?;
+            world.judge("a crash is not forgetting", self.ranks.check(world, at))?;
         }
         self.monotonic.turned(world, at);
         if world.setup.has_changes() {

@@ -1,14 +1,28 @@
 //! A crash is not forgetting: no node loses its rank unless a disk has lost data. It would need
 //! every other owner of its datacenter then, and one may stay away.
 
+use std::collections::BTreeSet;
+
 use crate::world::World;
 
-pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
-    let has_reason = world.data_loss_count > 0 || world.setup.has_changes();
-    if !has_reason && world.machines[at].node().is_some_and(|node| node.has_forgotten()) {
-        return Err(format!("n{} takes itself for rolled back", at + 1));
+#[derive(Default)]
+pub(super) struct Ranks {
+    /// The machines that have emptied a replica because they could not read it.
+    emptied: BTreeSet<usize>,
+}
+
+impl Ranks {
+    pub(super) fn check(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
+        let Some(node) = world.machines[at].node() else { return Ok(()) };
+        if world.data_loss_count > 0 || world.setup.has_changes() || !node.has_forgotten() {
+            return Ok(());
+        }
+        if world.setup.may_empty_replicas() && node.verification().counts.rebuilt > 0 {
+            self.emptied.insert(at);
+        }
+        let is_emptied = self.emptied.contains(&at);
+        is_emptied.ok_or_else(|| format!("n{} takes itself for rolled back", at + 1))
     }
-    Ok(())
 }
 
 /// A loss strands the datacenter's stock in every bounded counter.
