@@ -34,7 +34,7 @@ const ROUNDS_MAX: u32 = 3;
 /// The retry delay for a pair that could not be compared.
 const RETRY_MS: u64 = 10_000;
 
-/// The same for a shard with lost rows, if the comparison could not even begin.
+/// The same for a shard with lost rows.
 const LOSSES_RETRY_MS: u64 = 1_000;
 
 /// How often the list of (shard, owner) pairs is refreshed; owners change rarely.
@@ -45,6 +45,15 @@ const LIST_BUDGET: u32 = 64 * 1024;
 
 /// The approximate overhead of a message.
 const ENVELOPE_SIZE: usize = 64;
+
+/// A node with lost rows is not ready until a comparison succeeds, and has no link after a start.
+fn retry_ms(cx: &Context, shard: u16) -> u64 {
+    if cx.replicas.get(shard).is_some_and(replica::Replica::has_losses) {
+        marks::hit!(lost_rows_compared_soon);
+        return LOSSES_RETRY_MS;
+    }
+    RETRY_MS
+}
 
 impl Verification {
     /// The comparison that an answer belongs to.
@@ -173,15 +182,10 @@ impl Verification {
                 self.schedule.reschedule((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
                 continue;
             }
-            let mut pause_ms = RETRY_MS;
             if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
                 self.open.insert(shard, Check::new(peer, cx.now));
-            } else if cx.replicas.get(shard).is_some_and(replica::Replica::has_losses) {
-                // The node is not ready until this comparison, and has no link right after a start.
-                marks::hit!(lost_rows_compared_soon);
-                pause_ms = LOSSES_RETRY_MS;
             }
-            self.schedule.reschedule((shard, peer), cx.now.plus(pause_ms));
+            self.schedule.reschedule((shard, peer), cx.now.plus(retry_ms(cx, shard)));
         }
     }
 
@@ -348,7 +352,7 @@ impl Verification {
                 self.schedule.reschedule(pair, cx.now.plus(period_ms / 8));
             }
             Verdict::Unknown => {
-                let retry_ms = RETRY_MS.min(period_ms / 8);
+                let retry_ms = retry_ms(cx, shard).min(period_ms / 8);
                 self.schedule.reschedule(pair, cx.now.plus(retry_ms));
             }
         }
