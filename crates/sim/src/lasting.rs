@@ -25,6 +25,9 @@ const CHECKER: &str = "liveness";
 /// How soon after a disturbance a demand must be met.
 const WITHIN_MS: u64 = 10_000;
 
+/// How much later a node may be ready if it has to fetch snapshots, perhaps from afar.
+const COPYING_MS: u64 = 15_000;
+
 /// How soon a log is truncated past an absent owner, which must first be taken for down.
 const TRUNCATED_WITHIN_MS: u64 = 30_000;
 
@@ -294,8 +297,18 @@ impl World<'_> {
         let mut owed: BTreeSet<Owed> = all.collect();
         let mut open: BTreeMap<Owed, RequestId> = BTreeMap::new();
         let mut refusals: BTreeMap<Owed, String> = BTreeMap::new();
-        while let Some(&(at, demand)) = owed.first() {
-            if self.now >= end {
+        // Snapshots take some round trips for each shard, and no node is ready before it has them.
+        let mut copying = BTreeSet::new();
+        while !owed.is_empty() {
+            let is_copying = |at: &&usize| {
+                self.machines[**at].node().is_some_and(|node| node.progress().is_under_way())
+            };
+            copying.extend(machines.iter().filter(is_copying).copied());
+            let is_overdue = |(at, demand): &&Owed| {
+                let needs_copies = *demand == Demand::Ready && copying.contains(at);
+                self.now >= end.plus(if needs_copies { COPYING_MS } else { 0 })
+            };
+            if let Some(&(at, demand)) = owed.iter().find(is_overdue) {
                 let refusal = refusals.get(&(at, demand)).map_or("no answer", String::as_str);
                 let text = format!("{demand} at n{} after {cause}: {refusal}", at + 1);
                 return Err(self.violation(CHECKER, text));
