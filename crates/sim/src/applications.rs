@@ -153,6 +153,8 @@ impl World<'_> {
         self.applications.promises.has_lost_disks = self.data_loss_count > 0;
         self.applications.promises.has_lost_rows = self.orders.has_accepted_damage;
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
+        let has_lost_quorum = self.processes().any(|node| node.lost_quorums().next().is_some());
+        self.applications.promises.stock.may_be_stranded = has_lost_quorum;
         self.read_until_done();
         if self.applications.promises.users.check_connections(self).is_err() {
             self.run_for(users::RELOAD_MS);

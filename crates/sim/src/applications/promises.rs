@@ -64,7 +64,7 @@ pub(super) struct Promises {
     /// By client: the ids that it has to acknowledge.
     unacknowledged: BTreeMap<u32, String>,
     sessions: Sessions,
-    stock: Stock,
+    pub(super) stock: Stock,
 }
 
 /// The ids and values of the stream entries in a reply, after its first string.

@@ -38,6 +38,8 @@ pub(super) enum StockJob {
 #[derive(Debug, Default)]
 pub(super) struct Stock {
     items: BTreeMap<usize, Books>,
+    /// A majority of some shard's owners has lost its data, which strands their datacenter's stock.
+    pub(super) may_be_stranded: bool,
 }
 
 /// Units, by what clients were told about them.
@@ -145,6 +147,7 @@ impl Stock {
         }
         let Books { offered, added, taken, drained, in_doubt, .. } = *books;
         let is_counted = matches!(job, StockJob::Count(_));
+        let may_be_gone = books.may_be_deleted || self.may_be_stranded;
         let wrong = if number < 0 {
             "is below zero"
         } else if taken > offered {
@@ -153,7 +156,7 @@ impl Stock {
             "had more than it showed"
         } else if is_counted && taken - drained + number > offered {
             "has gained units"
-        } else if is_counted && taken + in_doubt + number < added && !books.may_be_deleted {
+        } else if is_counted && taken + in_doubt + number < added && !may_be_gone {
             "has lost units"
         } else {
             return Ok(());
