@@ -184,7 +184,9 @@ impl Feed {
             Record::Sums { time, sums } => (*time, sums.keys().copied().collect(), Keys::new()),
             Record::Base { base, .. } => {
                 let continued = base.shards.keys().copied().filter(|shard| !base.breaks(*shard));
-                (base.time, continued.collect(), Keys::new())
+                let shards = Vec::from_iter(continued);
+                let revived = self.expired_after(base.time, &shards)?;
+                (base.time, shards, revived)
             }
             // This object's archiver has not seen the one before, and takes its writes again.
             Record::Lost(losses) if losses.skipped.iter().any(|(_, end)| *end == self.next) => {
@@ -214,6 +216,38 @@ impl Feed {
         Some(keys)
     }
 
+    /// Returns the keys that come back if cluster time is set back.
+    fn expired_after(&mut self, time: Time, shards: &[u16]) -> Result<Keys, Error> {
+        let mut keys = Keys::new();
+        for number in shards.iter().copied() {
+            if self.behind.is_playing(number) {
+                let until = self.behind.shard(number).0.time.cluster;
+                self.touch_expiring(&mut keys, number, (time.cluster, until))?;
+            }
+        }
+        if !keys.is_empty() {
+            marks::hit!(feed_revived_keys);
+        }
+        Ok(keys)
+    }
+
+    /// Adds what expires after one time, and by another.
+    fn touch_expiring(
+        &mut self,
+        keys: &mut Keys,
+        number: u16,
+        (after, until): (Millis, Millis),
+    ) -> Result<(), Error> {
+        let (shard, store) = self.behind.shard(number);
+        if after < until {
+            let span = (after.plus(1), until);
+            for expiration in shard.replica.expirations(store, None, span, usize::MAX)? {
+                touch(keys, number, expiration.cell.borrow(), None);
+            }
+        }
+        Ok(())
+    }
+
     /// Lets time pass in a shard, and says what has expired meanwhile.
     fn expire(&mut self, number: u16, time: Time, emit: &mut Emit<'_>) -> Result<(), Error> {
         if !self.behind.is_playing(number) {
@@ -221,12 +255,10 @@ impl Feed {
         }
         self.ahead.reach(number, time);
         let until = self.ahead.shard(number).0.time.cluster;
-        let ((shard, store), mut keys) = (self.behind.shard(number), Keys::new());
-        if shard.time.cluster < until && !self.archive.is_mutated(Mutation::ExpiryUnsaid) {
-            let span = (shard.time.cluster.plus(1), until);
-            for expiration in shard.replica.expirations(store, None, span, usize::MAX)? {
-                touch(&mut keys, number, expiration.cell.borrow(), None);
-            }
+        let after = self.behind.shard(number).0.time.cluster;
+        let mut keys = Keys::new();
+        if !self.archive.is_mutated(Mutation::ExpiryUnsaid) {
+            self.touch_expiring(&mut keys, number, (after, until))?;
         }
         self.compare(&keys, Cause::Expiry, emit)?;
         self.behind.reach(number, time);

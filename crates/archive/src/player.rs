@@ -235,6 +235,14 @@ impl Player {
                         Stage::Playing if base.breaks(*number) => Stage::Ended,
                         stage => stage,
                     };
+                    // Cluster time may have been set back. A player that begins at this base has
+                    // the earlier time, and all must see the same keys from here on.
+                    if shard.stage == Stage::Playing
+                        && base.shards.contains_key(number)
+                        && base.time.date <= until
+                    {
+                        shard.time.cluster = shard.time.cluster.min(base.time.cluster);
+                    }
                 }
             }
             _ => {}

@@ -255,6 +255,12 @@ fn a_command_that_meets_damage_halfway_leaves_nothing() {
 }
 
 #[test]
+fn the_feed_brings_back_the_keys_that_live_again_when_the_time_is_set_back() {
+    marks::check!(feed_revived_keys);
+    pass("mixed", 25_000_955);
+}
+
+#[test]
 fn an_archiver_on_a_detour_still_takes_a_new_base() {
     marks::check!(detour_ended_by_break);
     let setup = Setup { shards: 4, ..profile("backups").setup(11) };
