@@ -158,7 +158,12 @@ fn count_reset(
     (side, state): (&Cell<'_>, &DurableState),
 ) -> u64 {
     let entries = joined.live.iter().filter_map(|one| Increment::of_payload(one.payload));
-    let reset = entries.filter(|entry| state.is_applied(entry.birth) && !entry.has_entry_in(side));
+    // An unordered replica may have had a later version of the entry, and never its first.
+    let was_there = |birth: Dot| {
+        let follows = |dot: &Dot| dot.actor == birth.actor && dot.counter >= birth.counter;
+        state.is_applied(birth) || side.gone.iter().any(follows)
+    };
+    let reset = entries.filter(|entry| was_there(entry.birth) && !entry.has_entry_in(side));
     if address.family().is_some_and(Family::has_counters) { reset.count() as u64 } else { 0 }
 }
 
