@@ -1,5 +1,6 @@
 //! The archiver's port: who gets the feed of changes, for how long, and what strangers can do.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -67,6 +68,33 @@ fn with_feed() -> (Up, TempDir) {
         (Reader::ask(&up, "wait_ms=0", "default:any", "").status() == 200).then_some(())
     });
     (up, place)
+}
+
+#[test]
+fn a_reader_gets_the_changes_of_every_type() {
+    let (up, _place) = with_feed();
+    let mut reader = Reader::follow(&up, "default:any");
+    let client = &mut up.client(1);
+    for line in [
+        "SET string 1",
+        "SETBIT bitmap 100000 1",
+        "PFADD hyperloglog a",
+        "HSET hash a 1",
+        "SADD set a",
+        "ZADD zset 1 a",
+        "RPUSH list a",
+        "XADD stream 1-1 a 1",
+        "TEXT.EDIT text 0 0 a",
+        "JSON.SET json $ {}",
+        "BOUNDED.ADD bounded 1",
+    ] {
+        say(client, line);
+    }
+    let mut keys = BTreeSet::new();
+    while keys.len() < 11 {
+        keys.insert(reader.event().unwrap());
+    }
+    up.stop();
 }
 
 #[test]

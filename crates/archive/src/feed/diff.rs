@@ -148,6 +148,7 @@ fn emit_elements(
             Some(_) => Happening::Set,
             None => Happening::Removed,
         };
+        let old = if happening == Happening::SetTooLarge { None } else { old };
         count += 1;
         emit(Change {
             happening,

@@ -7,7 +7,7 @@ use redis::AccessRequest;
 use super::Http;
 
 /// The types of the feed, each with the command that reads all of such a key.
-const READS: [(&str, &str); 10] = [
+const READS: [(&str, &str); 11] = [
     ("string", "get"),
     ("bitmap", "get"),
     ("hyperloglog", "pfcount"),
@@ -17,6 +17,7 @@ const READS: [(&str, &str); 10] = [
     ("list", "lrange"),
     ("stream", "xrange"),
     ("text", "text.get"),
+    ("json", "json.get"),
     ("bounded", "bounded.get"),
 ];
 
