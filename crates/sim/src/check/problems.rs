@@ -47,10 +47,9 @@ fn check_at(
     let process = world.machines[at].awake(world.now).ok_or_else(|| format!("n{id} is down"))?;
     let mut problems = process.host.diagnose().problems;
     // These tell of the past.
-    let loses_disks =
-        |fault: &&str| ["wipe", "amnesia", "restore", "rot", "members"].contains(fault);
-    let may_lose_writes =
-        world.setup.faults.iter().any(loses_disks) || world.setup.flush != FlushPolicy::Always;
+    let may_lose_writes = world.data_loss_count > 0
+        || world.setup.has_changes()
+        || world.setup.flush != FlushPolicy::Always;
     problems.retain(|it| !["rows-lost", "home-needed"].contains(&it.kind.as_str()));
     problems.retain(|it| !(it.kind == "writes-lost" && may_lose_writes));
     let texts: Vec<&str> = problems.iter().map(|problem| problem.what.as_str()).collect();
