@@ -16,6 +16,7 @@ mod disks;
 mod durability;
 mod encryption;
 mod eviction;
+mod failovers;
 mod feed_port;
 mod growth;
 mod homes;

@@ -193,6 +193,10 @@ pub enum CallError {
     /// The forwarded call got no answer. A write may have been applied.
     #[error("the replica that was asked did not respond; a write may have been applied")]
     Unanswered,
+    /// The primary was lost before it answered. Nothing was written, but later calls of the
+    /// session's pipeline may have run.
+    #[error("the primary was lost before it answered; nothing was written")]
+    PrimaryLost,
     /// An earlier call of the session's pipeline got no answer. Nothing was written.
     #[error("an earlier command of the pipeline got no reply, so this one was not run")]
     AfterUnanswered,
@@ -241,6 +245,7 @@ coded_enum!(CallError {
     47 => NotForBounded { what },
     53 => Text(error),
     54 => Json(error),
+    59 => PrimaryLost,
     60 => AfterUnanswered,
     61 => HomeAway,
     62 => OtherHome,

@@ -217,6 +217,11 @@ impl Changes {
         }
     }
 
+    /// Whether the transaction that has just ended has published a message.
+    pub(crate) const fn has_published(&self) -> bool {
+        !self.published.is_empty()
+    }
+
     /// Returns how many changes the running call or transaction has made.
     pub(crate) const fn said_count(&self) -> usize {
         self.said.len()

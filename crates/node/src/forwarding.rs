@@ -24,7 +24,7 @@ use crate::calls::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::Requester;
 use crate::homes::{Homing, causes_of};
-use crate::primaries::Primaries;
+use crate::primaries::{ForwardId, Primaries};
 use crate::primaries::route::Route;
 use crate::shard_set::ShardSet;
 use doubts::Doubts;
@@ -78,6 +78,8 @@ pub(crate) struct PeerCall {
     pub(crate) is_ordered: bool,
     /// The term in which it takes this node for the primary.
     pub(crate) term: Option<u64>,
+    /// Set if it may take effect only as a proposal of that term.
+    fenced: Option<ForwardId>,
     /// The link on which it came has broken.
     pub(crate) is_orphan: bool,
     /// The shard whose clock the answer must include, for the session at the forwarding node.
@@ -106,6 +108,7 @@ impl PeerCall {
             user,
             is_ordered: forwarded.role.is_ordered(),
             term: forwarded.term,
+            fenced: forwarded.fenced_by.map(|incarnation| ForwardId { incarnation, request: request.0 }),
             is_orphan: false,
             seen_of: shard.filter(|_| forwarded.wants_seen),
             seen: None,
@@ -176,6 +179,13 @@ impl Forwards {
     /// Whether a peer has sent a call here only for the primary to run it.
     pub(crate) fn is_for_primary(&self, requester: Requester) -> bool {
         self.peer_calls.get(&requester).is_some_and(|call| call.is_ordered)
+    }
+
+    /// The sender and the id of a peer's write, if it is fenced.
+    #[inline]
+    pub(crate) fn fenced(&self, requester: Requester) -> Option<(NodeId, ForwardId)> {
+        let call = self.peer_calls.get(&requester)?;
+        Some((call.from, call.fenced?))
     }
 
     /// Whether a peer may have given up its call for a primary, and told its client so. It must not

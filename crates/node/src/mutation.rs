@@ -79,6 +79,8 @@ pub enum Mutation {
     AllIsQuorum,
     /// A forwarded call runs twice.
     ForwardedTwice,
+    /// A write in doubt is sent again without proof that it never takes effect.
+    DoubtTakenForProof,
     /// The answer to a forwarded call is matched to the oldest one.
     AnswerToAnyCall,
     /// What a session has seen is forgotten.

@@ -53,6 +53,7 @@ use lag::Lag;
 use messages::PrimaryMessage;
 use rivals::Rivals;
 
+pub(crate) use inheritance::{ForwardId, HighWater, Predecessor};
 pub(crate) use messages::{Term, is_valid_term};
 
 /// The interval of the periodic work while calls wait, and otherwise.
@@ -96,7 +97,9 @@ struct ShardPrimary {
     committed: Option<Dot>,
     /// What the replica had when this node last became primary.
     inherited: Clock,
-    /// When that was.
+    /// What it then knew for certain of the term before.
+    predecessor: Option<Predecessor>,
+    /// When it became primary.
     opened: Instant,
     /// Its last claim before that, which did not list this shard.
     claim_before: RequestId,

@@ -30,7 +30,7 @@ use wire::{Parts, RequestId};
 
 use crate::context::Context;
 use crate::mutation::Mutation;
-use crate::primaries::{Primaries, Term, has_one_primary, is_valid_term};
+use crate::primaries::{HighWater, Primaries, Term, has_one_primary, is_valid_term};
 use following::Following;
 use held::Waiters;
 use leading::Leading;
@@ -64,6 +64,8 @@ pub(crate) struct Proposals {
     /// By the first shard of scopes that do not overlap.
     roles: BTreeMap<u16, Role>,
     terms: Terms,
+    /// Covers every proposal that this process has made or received.
+    high_water: HighWater,
     waiters: Waiters,
     pieces: Pieces,
     /// The writes of the transaction that is being submitted, which become one proposal.
@@ -168,7 +170,8 @@ impl Proposals {
     ) {
         match step {
             Step::Prepare { scope, count } => self.on_prepare(cx, from, scope, count),
-            Step::Promise { scope, count, reports, cut } => {
+            Step::Promise { scope, count, reports, cut, high_water } => {
+                self.high_water.merge(&high_water);
                 self.on_promise(cx, primaries, (from, scope, count), (cut, reports), parts);
             }
             Step::Refuse { scope, count, promised } => {

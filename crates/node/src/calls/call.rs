@@ -1,7 +1,8 @@
 //! A call and what it waits for.
 
 use api::{Call, CallError, Level, Outcome, Staleness};
-use causality::{Clock, Instant, NodeId};
+use placement::ViewHash;
+use causality::{Incarnation, Clock, Instant, NodeId};
 use replica::Replica;
 use storage::ReadId;
 
@@ -103,12 +104,25 @@ impl IncomingCall {
 pub(crate) struct Forwarded {
     pub(crate) incoming: IncomingCall,
     pub(crate) role: Role,
+    pub(crate) fence: Option<Fence>,
     /// The nodes that it was sent to, and when.
     pub(crate) attempts: Vec<(NodeId, Micros)>,
     pub(crate) hedge_at: Option<Instant>,
     pub(crate) tried: Vec<NodeId>,
     pub(crate) size: usize,
 }
+
+/// Confines a forwarded write to the proposals of one term, so that the next primary can prove that
+/// it never takes effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fence {
+    pub(crate) term: u64,
+    /// The sender's, when it sent the write. After a forced removal, a majority of the next view
+    /// may have missed what was committed.
+    pub(crate) view: ViewHash,
+    pub(crate) incarnation: Incarnation,
+}
+codec::coded_struct!(Fence { term, view, incarnation });
 
 impl Forwarded {
     pub(crate) fn timeout_at(&self) -> Instant {

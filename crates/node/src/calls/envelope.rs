@@ -1,7 +1,7 @@
 //! The bodies of a forwarded call and of its answer, with the session's clocks.
 
 use api::{Call, CallError, CallOrder, Keyspaces, Outcome};
-use causality::{Clock, NodeId};
+use causality::{Clock, Incarnation, NodeId};
 use codec::{Coded, DecodeError, coded_enum, coded_struct};
 use wire::{Causes, Message, RequestId};
 
@@ -54,6 +54,9 @@ pub(crate) struct ForwardedCall {
     pub(crate) role: Role,
     /// The count of the term in which the sender takes the receiver for the primary, if it does.
     pub(crate) term: Option<u64>,
+    /// The sender's incarnation, if the call is fenced: it takes effect as a proposal of `term`, or
+    /// not at all.
+    pub(crate) fenced_by: Option<Incarnation>,
     pub(crate) needs: Needs,
     /// Whether the answer must include the owner's clock.
     pub(crate) wants_seen: bool,
@@ -68,6 +71,7 @@ coded_struct!(ForwardedCall {
     timeout_ms,
     role,
     term,
+    fenced_by,
     causes,
     needs,
     wants_seen,
@@ -104,13 +108,14 @@ pub(crate) fn encode_answer(answer: &ForwardedAnswer) -> Vec<u8> {
 pub(crate) struct Addressing<'a> {
     pub(crate) role: Role,
     pub(crate) term: Option<u64>,
+    pub(crate) fenced_by: Option<Incarnation>,
     pub(crate) causes: &'a Causes,
 }
 
 /// Encodes a [`ForwardedCall`] without copying the call first.
 pub(crate) fn encode_call(
     call: &Call,
-    Addressing { role, term, causes }: Addressing<'_>,
+    Addressing { role, term, fenced_by, causes }: Addressing<'_>,
     needs: &Needs,
     wants_seen: bool,
     timeout_ms: u64,
@@ -120,6 +125,7 @@ pub(crate) fn encode_call(
     timeout_ms.put(&mut out);
     role.put(&mut out);
     term.put(&mut out);
+    fenced_by.put(&mut out);
     causes.put(&mut out);
     needs.put(&mut out);
     (wants_seen || *needs != Needs::Nothing).put(&mut out);
@@ -198,7 +204,7 @@ mod tests {
                 call.session = session;
                 let asked = decode_call(&encode_call(
                     &call,
-                    Addressing { role, term: Some(5), causes: &causes },
+                    Addressing { role, term: Some(5), fenced_by: Some(Incarnation(7)), causes: &causes },
                     &needs,
                     session.is_some(),
                     700,
@@ -207,6 +213,7 @@ mod tests {
                 .unwrap();
                 assert_eq!((asked.role, &asked.causes), (role, &causes));
                 assert_eq!(asked.term, Some(5));
+                assert_eq!(asked.fenced_by, Some(Incarnation(7)));
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.timeout_ms, 700);
                 assert_eq!(asked.winning_deletes, Keyspaces::ALL);

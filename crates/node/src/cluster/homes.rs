@@ -59,6 +59,13 @@ pub(crate) enum Place<'a> {
     Several,
 }
 
+impl Place<'_> {
+    /// Whether this datacenter's primary runs the call by itself.
+    pub(crate) const fn is_local(self) -> bool {
+        matches!(self, Self::Anywhere | Self::Here)
+    }
+}
+
 /// Why a home was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HomeError {

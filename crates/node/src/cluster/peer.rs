@@ -49,6 +49,8 @@ pub(crate) struct Peer {
     pub(crate) answered_at: Instant,
     /// The latest call that it has answered. All earlier ones have left the link.
     pub(crate) answered_request: u64,
+    /// This node's last request before the link last broke. None up to it is on the present link.
+    pub(crate) unlinked_request: u64,
     pub(crate) watch: Option<Watch>,
     /// When it last said that it is busy.
     pub(crate) busy_at: Option<Instant>,

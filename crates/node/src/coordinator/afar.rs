@@ -105,7 +105,7 @@ impl Coordinator {
         }
         let is_held = self.is_in_transaction();
         let is_held_long = self.homing.probe_homes(cx, &self.primaries, is_held);
-        self.with_order(|forwarder, order| forwarder.leave_silent_homes(cx, order));
+        self.leave_silent_homes(cx);
         self.leader().review_groups(cx);
         if is_held_long {
             self.wait_for_script(cx);

@@ -11,7 +11,8 @@
 //!
 //! In a sharded cluster a bundle, like a unit, is of one shard.
 //!
-//! Invariants: a bundle is sent once. An error that is not in doubt means that none of it has run.
+//! Invariants: a bundle is sent once. An error that is not in doubt means that none of it takes
+//! effect.
 //! Its answer waits for every unit that it has joined, so segments that only read travel apart.
 
 use std::collections::BTreeMap;
@@ -260,6 +261,9 @@ impl Coordinator {
         self.forwards.note_used(requester, &used.touched);
         // The receipt vouches for what was only read, too: that may have been a proposal.
         if !used.written.is_empty() {
+            if let Some((sender, id)) = self.forwards.fenced(requester) {
+                self.proposals.note_forwarded(routing_shard(bundle.shard), sender, id);
+            }
             let shards = Vec::from_iter(used.touched.iter());
             let shards = (routing_shard(bundle.shard), shards.iter().copied());
             self.forwarder().issue_receipt(cx, bundle.reply_to, shards, bundle.level, &outcome);

@@ -70,7 +70,7 @@ impl Coordinator {
         ran: Ran,
         outcome: Outcome,
     ) {
-        self.issue_receipt(cx, reply_to, &ran, &outcome);
+        self.prepare_for_failover(cx, reply_to, &ran, &outcome);
         let ReplyTo { requester, is_sloppy, .. } = reply_to;
         let Ran { shard, kind, level, ref written, rests_on } = ran;
         cx.changes.hold(Some(requester));
@@ -105,7 +105,7 @@ impl Coordinator {
         let Some((shard, level)) = ran.joins_at() else {
             return self.finish(cx, reply_to, ran, outcome);
         };
-        self.issue_receipt(cx, reply_to, &ran, &outcome);
+        self.prepare_for_failover(cx, reply_to, &ran, &outcome);
         let ReplyTo { requester, is_sloppy, .. } = reply_to;
         let reply = Queued { requester, outcome, is_sloppy };
         self.turn.join(cx, shard, level, ran.written, Some(reply));
@@ -146,8 +146,17 @@ impl Coordinator {
         None
     }
 
+    /// Leaves with the followers what the sender of a forwarded call needs if this node is lost.
     #[inline]
-    fn issue_receipt(&mut self, cx: &Context, reply_to: ReplyTo, ran: &Ran, outcome: &Outcome) {
+    fn prepare_for_failover(&mut self, cx: &Context, reply_to: ReplyTo, ran: &Ran, outcome: &Outcome) {
+        if let Some((sender, id)) = self.forwards.fenced(reply_to.requester) {
+            for (shard, _) in &ran.written {
+                self.proposals.note_forwarded(*shard, sender, id);
+            }
+            if ran.written.is_empty() && cx.changes.has_published() {
+                self.proposals.note_forwarded(ran.rests_on.unwrap_or(ran.shard), sender, id);
+            }
+        }
         if !ran.written.is_empty() {
             let shards = ran.written.iter().map(|(shard, _)| *shard);
             self.forwarder().issue_receipt(cx, reply_to, (ran.shard, shards), ran.level, outcome);

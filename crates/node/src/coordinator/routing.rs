@@ -160,6 +160,8 @@ impl Coordinator {
         let local = self.primaries.route_to_primary(cx, incoming.shard, &incoming.call);
         let route = match cx.place_of(&incoming.call) {
             Place::Anywhere | Place::Here => local,
+            // Its sender has yet to hear of the home, and takes the proposals for all that counts.
+            _ if self.forwards.fenced(incoming.requester).is_some() => Route::Near,
             Place::Afar(home, away) => self.homing.route(cx, incoming.shard, (home, away), local),
             Place::Agreed(_, home) => self.homing.route_to_leader(cx, incoming.shard, home, local),
             Place::First(name) => route_to_first(cx, incoming.shard, name, local),
@@ -268,6 +270,7 @@ impl Coordinator {
                 cx.due(since.plus(FAILOVER_MS)) <= cx.now
                     && cx.serves(incoming.shard)
                     && !needs_primary(cx, incoming.shard, &incoming.call)
+                    && self.forwards.fenced(incoming.requester).is_none()
                     && self.may_run_unordered(cx, &incoming)
             };
             if self.transactions.run_time == RunTime::TooLong {

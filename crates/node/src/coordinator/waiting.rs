@@ -112,7 +112,7 @@ impl Coordinator {
         self.calls.retry_reads_without(cx, peer);
         self.sessions.note_lost_link();
         self.homing.forget(peer);
-        self.with_order(|forwarder, order| forwarder.lose_forwards(cx, peer, order));
+        self.forwarder().lose_forwards(cx, peer);
         self.waits.link_down(peer);
         // The peer could not be told that they have run, and its clients have moved on.
         let is_given_up = |QueuedCall { incoming, reason }: &QueuedCall| match reason {

@@ -1,22 +1,27 @@
 //! Forwarded writes whose primary was lost before it answered.
 //!
 //! ```text
-//! wait for a primary -> ask the owners for the receipt -> ask the primary whether it is true
+//! wait for a primary -> ask it whether the write was discarded -> yes: send the write again
+//!     -> ask the owners for the receipt -> ask the primary whether that is true
 //! ```
 //!
-//! Invariants: such a write never runs again. It gets the outcome of its receipt only if the next
-//! primary began with the write, and enough owners have it; otherwise its end is unknown.
+//! Invariants: such a write is sent again only if the next primary has proved that it never takes
+//! effect. It gets the outcome of its receipt only if the next primary began with the write, and
+//! enough owners have it. Otherwise its end is unknown.
 
 use std::collections::BTreeMap;
 
+use api::CallError;
+use crate::mutation::Mutation;
+use crate::primaries::{ForwardId, Term};
 use causality::{Instant, NodeId};
-use codec::{Coded, coded_enum};
+use codec::{Coded, coded_enum, coded_struct};
 use wire::{Message, RequestId};
 
 use super::Forwarder;
 use super::receipts::{Basis, Receipt};
 use crate::calls::WaitingFor;
-use crate::calls::call::{Forwarded, IncomingCall};
+use crate::calls::call::{Fence, Forwarded, IncomingCall};
 use crate::calls::envelope::{ForwardedAnswer, Role};
 use crate::calls::next::Next;
 use crate::cluster::homes::Place;
@@ -54,13 +59,31 @@ enum Inquiry {
     Verdicts {
         verdicts: Vec<(u64, bool)>,
     },
+    /// Can the receiver, as primary, prove that these writes never take effect?
+    Discarded {
+        former: NodeId,
+        writes: Vec<FencedWrite>,
+    },
+    Proofs {
+        proofs: Vec<(u64, bool)>,
+    },
 }
 coded_enum!(Inquiry {
     0 => Wanted { former, is_final, requests },
     1 => Found { requests, is_final, receipts },
     2 => Inherited { former, writes },
     3 => Verdicts { verdicts },
+    4 => Discarded { former, writes },
+    5 => Proofs { proofs },
 });
+
+#[derive(Debug)]
+struct FencedWrite {
+    request: u64,
+    shard: u16,
+    fence: Fence,
+}
+coded_struct!(FencedWrite { request, shard, fence });
 
 /// The writes in doubt, by request.
 #[derive(Debug, Default)]
@@ -73,6 +96,10 @@ pub(crate) struct Doubts {
 struct Doubt {
     shard: u16,
     role: Role,
+    /// Set until a primary has failed to prove that the write never takes effect.
+    fence: Option<Fence>,
+    /// That of its caller.
+    deadline: Instant,
     /// The nodes that it was sent to.
     tried: Vec<NodeId>,
     former: NodeId,
@@ -90,6 +117,19 @@ impl Doubts {
 }
 
 impl Doubt {
+    /// Its call, which is no longer at any node.
+    fn as_forwarded(&self, incoming: IncomingCall) -> Forwarded {
+        Forwarded {
+            size: incoming.size.unwrap_or_default(),
+            incoming,
+            role: self.role,
+            fence: None,
+            attempts: Vec::new(),
+            hedge_at: None,
+            tried: self.tried.clone(),
+        }
+    }
+
     /// The datacenter in which the write was to run, if that is another.
     fn home<'a>(&self, cx: &'a Context) -> Option<&'a str> {
         cx.datacenter_of(self.former).filter(|_| matches!(self.role, Role::Home(_)))
@@ -132,6 +172,8 @@ impl Forwarder<'_> {
         let doubt = Doubt {
             shard: forwarded.incoming.shard,
             role: forwarded.role,
+            fence: forwarded.fence,
+            deadline: forwarded.incoming.deadline,
             tried: forwarded.tried.clone(),
             former,
             lost_at,
@@ -156,6 +198,7 @@ impl Forwarder<'_> {
         }
         self.forwards.doubts.next_ask = cx.now.plus(ASK_EVERY_MS);
         let (mut wanted, mut writes) = (BTreeMap::new(), BTreeMap::new());
+        let mut fenced = BTreeMap::new();
         let mut unknown = Vec::new();
         for (request, doubt) in &self.forwards.doubts.open {
             let shard = doubt.shard;
@@ -164,6 +207,11 @@ impl Forwarder<'_> {
                 None => self.primaries.primary_of(cx.now, shard),
             };
             let primary = primary.filter(|node| cx.is_reachable(*node));
+            if let Some((primary, fence)) = primary.zip(doubt.fence) {
+                let writes = fenced.entry((primary, doubt.former)).or_insert_with(Vec::new);
+                writes.push(FencedWrite { request: *request, shard, fence });
+                continue;
+            }
             let mut asked = doubt.witnesses(cx);
             match (primary, &doubt.receipt) {
                 (None, Some(_)) if cx.now < doubt.lost_at.plus(UNANSWERED_MS) => {}
@@ -186,6 +234,9 @@ impl Forwarder<'_> {
         unknown.into_iter().for_each(|request| self.end_doubt(cx, request, None));
         for ((to, former, is_final), requests) in wanted {
             self.send_inquiry(cx, to, Inquiry::Wanted { former, is_final, requests });
+        }
+        for ((to, former), writes) in fenced {
+            self.send_inquiry(cx, to, Inquiry::Discarded { former, writes });
         }
         for ((to, former), writes) in writes {
             self.send_inquiry(cx, to, Inquiry::Inherited { former, writes });
@@ -240,7 +291,39 @@ impl Forwarder<'_> {
                     self.end_doubt(cx, request, is_inherited.then_some(from));
                 }
             }
+            Inquiry::Discarded { former, writes } => {
+                let prove = |it: &FencedWrite| Some((it.request, self.prove(cx, former, from, it)?));
+                let proofs = writes.iter().filter_map(prove).collect();
+                self.send_inquiry(cx, from, Inquiry::Proofs { proofs });
+            }
+            Inquiry::Proofs { proofs } => {
+                for (request, is_discarded) in proofs {
+                    if is_discarded {
+                        self.resend(cx, RequestId(request));
+                    } else if let Some(doubt) = self.forwards.doubts.open.get_mut(&request) {
+                        doubt.fence = None;
+                        self.forwards.doubts.next_ask = cx.now;
+                    }
+                }
+            }
         }
+    }
+
+    /// Whether a write never takes effect; `None` if this node is not primary yet.
+    fn prove(&self, cx: &Context, former: NodeId, sender: NodeId, write: &FencedWrite) -> Option<bool> {
+        let Fence { term, view, incarnation } = write.fence;
+        let term = Term { count: term, node: former };
+        let id = ForwardId { incarnation, request: write.request };
+        let is_discarded = self.primaries.has_discarded(write.shard, term, sender, id)?;
+        Some(is_discarded && view == cx.view_hash() || cx.is_mutated(Mutation::DoubtTakenForProof))
+    }
+
+    fn resend(&mut self, cx: &mut Context, request: RequestId) {
+        let Some(doubt) = self.forwards.doubts.open.remove(&request.0) else { return };
+        marks::hit!(discarded_write_sent_again);
+        let incoming = self.calls.take(request).expect("a write in doubt is queued");
+        let incoming = IncomingCall { deadline: doubt.deadline, ..incoming };
+        self.send_again(cx, Box::new(doubt.as_forwarded(incoming)), CallError::NoPrimary);
     }
 
     /// Whether a receipt is true; `None` if this node cannot tell yet.
@@ -277,10 +360,8 @@ impl Forwarder<'_> {
         heir: Option<NodeId>,
     ) {
         let doubt = self.forwards.doubts.open.remove(&request.0).expect("it waits for its receipt");
-        let Doubt { role, tried, receipt, .. } = doubt;
-        let size = incoming.size.unwrap_or_default();
-        let mut forwarded =
-            Forwarded { incoming, role, attempts: Vec::new(), hedge_at: None, tried, size };
+        let mut forwarded = doubt.as_forwarded(incoming);
+        let Doubt { role, receipt, .. } = doubt;
         let Some((Receipt { basis: Basis { written, .. }, outcome }, heir)) = receipt.zip(heir)
         else {
             return self.give_up(cx, request, &forwarded);

@@ -3,7 +3,7 @@
 //! A call is retried at another owner if it is a read, or if the first owner is known to have done
 //! nothing. A read that exceeds its owner's 99th percentile is hedged to a second owner, for a few
 //! percent of calls at most, and any other read as a last resort; the first answer counts.
-//! Invariant: a write runs on at most one owner, and not at all once it is known to be given up.
+//! Invariant: a write takes effect at most once, and does not run once it is known to be given up.
 
 use api::{CallError, CallOrder, Outcome};
 use causality::NodeId;
@@ -12,7 +12,9 @@ use codec::Coded;
 use wire::Message;
 
 use super::Forwarder;
-use crate::calls::call::{Forwarded, IncomingCall};
+use crate::calls::admission::need_of;
+use crate::effect::Need;
+use crate::calls::call::{Fence, Forwarded, IncomingCall};
 use crate::calls::envelope::{Addressing, ForwardedAnswer, Role, had_no_effect, note_taken};
 use crate::calls::next::Next;
 use crate::calls::read_plan::last_resort_ms;
@@ -50,7 +52,9 @@ impl Forwarder<'_> {
             _ => Vec::new(),
         };
         let term = matches!(role, Role::Primary(_)).then(|| self.primaries.term_of(incoming.shard));
-        let addressing = Addressing { role, term, causes: &causes };
+        let fence = term.and_then(|term| fence_for(cx, &incoming, term));
+        let fenced_by = fence.map(|fence| fence.incarnation);
+        let addressing = Addressing { role, term, fenced_by, causes: &causes };
         let bytes = self.forwards.envelope(cx, &incoming, addressing);
         let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
@@ -59,7 +63,7 @@ impl Forwarder<'_> {
         let hedge_at = is_hedged.then(|| cx.now.plus(usual_ms().min(last_resort_ms(cx))));
         self.forwards.budget.asked();
         let user = self.forwards.user_of(incoming.requester);
-        let forwarded = Forwarded { incoming, role, attempts, hedge_at, tried, size };
+        let forwarded = Forwarded { incoming, role, fence, attempts, hedge_at, tried, size };
         self.calls.insert_forwarded(request, Box::new(forwarded));
         cx.send(to, Message::Forward { request, user, bytes });
     }
@@ -81,7 +85,7 @@ impl Forwarder<'_> {
                 forwarded.hedge_at = Some(cx.now.plus(left_ms));
             } else if let Some(to) = next {
                 let addressing =
-                    Addressing { role: forwarded.role, term: None, causes: &Vec::new() };
+                    Addressing { role: forwarded.role, term: None, fenced_by: None, causes: &Vec::new() };
                 let bytes = self.forwards.envelope(cx, &forwarded.incoming, addressing);
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
@@ -219,14 +223,9 @@ impl Forwarder<'_> {
     }
 
     /// Handles a lost link. Reads are retried; writes are in doubt, in both directions.
-    pub(crate) fn lose_forwards(
-        &mut self,
-        cx: &mut Context,
-        owner: NodeId,
-        is_before_write: IsBeforeWrite<'_>,
-    ) {
+    pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
         let lost = self.calls.sent_to(owner).collect();
-        self.lose(cx, owner, lost, is_before_write);
+        self.lose(cx, owner, lost);
         self.forwards.windows.close(owner);
         for call in self.forwards.peer_calls.values_mut().filter(|call| call.from == owner) {
             call.is_orphan = true;
@@ -239,7 +238,6 @@ impl Forwarder<'_> {
         cx: &mut Context,
         owner: NodeId,
         shard: u16,
-        is_before_write: IsBeforeWrite<'_>,
     ) {
         let is_of_shard = |request: &wire::RequestId| {
             let forwarded = self.calls.forwarded().get(*request);
@@ -248,7 +246,7 @@ impl Forwarder<'_> {
             })
         };
         let lost = self.calls.sent_to(owner).filter(is_of_shard).collect();
-        self.lose(cx, owner, lost, is_before_write);
+        self.lose(cx, owner, lost);
     }
 
     /// Stops waiting for silent nodes of homes: for reads, which can be repeated, and for writes
@@ -271,40 +269,57 @@ impl Forwarder<'_> {
             let sent = self.calls.sent_to(node);
             let lost =
                 sent.filter(|it| self.calls.forwarded().get(*it).is_some_and(is_lost)).collect();
-            self.lose(cx, node, lost, is_before_write);
+            self.lose(cx, node, lost);
         }
     }
 
-    fn lose(
-        &mut self,
-        cx: &mut Context,
-        owner: NodeId,
-        lost: Vec<wire::RequestId>,
-        is_before_write: IsBeforeWrite<'_>,
-    ) {
+    fn lose(&mut self, cx: &mut Context, owner: NodeId, lost: Vec<wire::RequestId>) {
         for request in lost {
             let Some(mut forwarded) = self.calls.remove_forwarded(request) else { continue };
+            let waited_ms = cx.steady_time().since(forwarded.attempts[0].1) / 1_000;
             forwarded.attempts.retain(|(to, _)| *to != owner);
             if !forwarded.attempts.is_empty() {
                 self.calls.insert_forwarded(request, forwarded);
-                continue;
-            }
-            let outcome = Outcome::Failed(CallError::Unanswered);
-            let may_have_run = forwarded.incoming.call.operation.is_write();
-            // A repeated read could see a write that its session sent after it.
-            if may_have_run || is_before_write(forwarded.incoming.requester) {
+            } else if forwarded.incoming.call.operation.is_write() {
                 marks::hit!(forwarded_call_in_doubt);
                 self.doubt(cx, (owner, request), forwarded);
+            } else if waited_ms >= cx.config.request_timeout_ms {
+                // Only a node that said it was busy is waited for so long. This read may be what
+                // has stalled it, and would stall the next one too.
+                marks::hit!(stalling_read_not_repeated);
+                self.give_up(cx, request, &forwarded);
             } else {
-                self.forward_to_next(cx, forwarded, outcome);
+                self.send_again(cx, forwarded, CallError::Unanswered);
             }
         }
     }
+
+    /// Repeats a call that has had no effect at a node which was lost, or fails it with `error`.
+    /// Later calls of its connection may have run there: what keeps their order decides.
+    pub(super) fn send_again(&mut self, cx: &mut Context, forwarded: Box<Forwarded>, error: CallError) {
+        let is_bundle = matches!(forwarded.incoming.requester, Requester::Bundle(_));
+        let error = if is_bundle { CallError::PrimaryLost } else { error };
+        self.forward_to_next(cx, forwarded, Outcome::Failed(error));
+    }
+}
+
+/// Fences a write that its primary would commit on a majority in any case.
+fn fence_for(cx: &Context, IncomingCall { shard, call, .. }: &IncomingCall, term: u64) -> Option<Fence> {
+    let is_proposal = call.operation.is_write()
+        && need_of(cx, *shard, call.write) != Need::Nothing
+        && !cx.is_sloppy()
+        && cx.place_of(call).is_local();
+    is_proposal.then(|| Fence { term, view: cx.view_hash(), incarnation: cx.config.incarnation })
 }
 
 /// Whether a call that is given up may still be on the link to a peer.
 fn may_be_stuck(cx: &Context, to: NodeId, request: wire::RequestId) -> bool {
     let Some(peer) = cx.peers.get(&to).filter(|_| cx.is_reachable(to)) else { return false };
+    if request.0 <= peer.unlinked_request {
+        // A reset would put the writes on the new link in doubt, whose end would reset the next.
+        marks::hit!(write_lost_with_earlier_link);
+        return false;
+    }
     // A peer is still heard while only the way to it waits for a retransmission. One that is merely
     // overloaded goes on answering earlier calls, and a reset would add to its load.
     let has_arrived = request.0 <= peer.answered_request;

@@ -13,7 +13,7 @@ impl Mutation {
     ];
 
     /// Wrong rules of calls, exchanges and snapshot syncs.
-    pub const OF_CALLS: [Self; 23] = [
+    pub const OF_CALLS: [Self; 24] = [
         Self::WriteAnsweredEarly,
         Self::ReadAnsweredEarly,
         Self::ReadResponsesIgnored,
@@ -28,6 +28,7 @@ impl Mutation {
         Self::EachQuorumIsLocal,
         Self::AllIsQuorum,
         Self::ForwardedTwice,
+        Self::DoubtTakenForProof,
         Self::AnswerToAnyCall,
         Self::SessionForgotten,
         Self::RemovalNotMade,

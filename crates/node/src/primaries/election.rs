@@ -11,7 +11,7 @@ use sorted::VecMap;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
-use super::{
+use super::{Predecessor, 
     IDLE_MS, Primaries, Role, ShardPrimary, Vacancy, has_one_primary, is_majority, near_contacts,
     send_message,
 };
@@ -303,10 +303,16 @@ impl Primaries {
     }
 
     /// Makes this node primary of the shards whose term a majority has accepted.
-    pub(crate) fn open(&mut self, cx: &mut Context, shards: std::ops::Range<u16>) {
+    pub(crate) fn open(
+        &mut self,
+        cx: &mut Context,
+        shards: std::ops::Range<u16>,
+        predecessor: Option<&Predecessor>,
+    ) {
         for shard in shards {
             if let Some(&Role::CatchingUp { since }) = self.state(shard).map(|state| &state.role) {
                 self.lead(cx, shard, since);
+                self.shards[usize::from(shard)].predecessor = predecessor.cloned();
             }
         }
     }
@@ -322,6 +328,7 @@ impl Primaries {
         assert!(!state.is_primary(), "a term is won once");
         state.role = Role::Primary { confirmed: since, handing_to: None };
         state.inherited = cx.replicas.get(shard).map(|one| one.clock().clone()).unwrap_or_default();
+        state.predecessor = None;
         state.committed = None;
         state.opened = cx.now;
         state.heard = cx.now;

@@ -266,13 +266,17 @@ impl Proposals {
         parts: Parts,
     ) {
         let (scope, count, position, parts) = match step {
-            Step::Accept { scope, count, position, clocks, cut, opening, lengths } => {
+            Step::Accept { scope, count, position, clocks, cut, opening, lengths, high_water } => {
+                self.high_water.merge(&high_water);
                 let term = Term { count, node: from };
                 let Some(tail) = split_tail(position, &lengths, parts) else { return };
                 let accept = Accept { clocks, cut, count: tail.len(), opening };
                 return self.on_accept(cx, primaries, (scope, term), position, (accept, tail));
             }
-            Step::Propose { scope, count, position } => (scope, count, position, Some(parts)),
+            Step::Propose { scope, count, position, high_water } => {
+                self.high_water.merge(&high_water);
+                (scope, count, position, Some(parts))
+            }
             Step::Commit { scope, count, position } => (scope, count, position, None),
             _ => return,
         };

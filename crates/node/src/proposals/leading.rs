@@ -3,6 +3,9 @@
 //! An *ordered* write, whose level implies a majority of the datacenter, is committed when a
 //! majority has flushed it. Any other needs no follower, but may rest on the proposals before it:
 //! it joins the tail if there is one, and is committed when it comes to the front.
+//!
+//! Invariant: nothing that a fenced write has done leaves this node before a majority has been
+//! sent its high-water mark.
 
 use std::collections::VecDeque;
 
@@ -30,7 +33,7 @@ use crate::effect::{Commit, Effect, Need, Waiter, Write};
 use crate::ledger::tracking::track_again;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
-use crate::primaries::{InSync, Primaries, Term};
+use crate::primaries::{ForwardId, HighWater, InSync, Predecessor, Primaries, Term};
 use crate::timing::STUCK_MS;
 
 /// How long the news of a commit waits for a proposal to travel with.
@@ -55,6 +58,10 @@ pub(super) struct Leading {
     lineage: Option<Lineage>,
     /// False until a majority has accepted the term. Its first proposal is what it has inherited.
     is_open: bool,
+    /// What it tells [`Primaries`] when it opens.
+    pub(super) predecessor: Option<Predecessor>,
+    /// The marks that the next proposal carries.
+    risen: HighWater,
     tail: VecDeque<Proposal>,
     size: usize,
     /// The number of the last committed proposal, and of the last that the followers were told of.
@@ -78,6 +85,8 @@ struct Proposal {
     /// Several for a transaction that cannot be one request.
     writes: SmallVec<Write, 1>,
     size: usize,
+    /// It carries a high-water mark, and so needs a majority whatever its writes need.
+    has_mark: bool,
     /// Where it ends in this node's log.
     end: u64,
     /// The calls that have changed nothing, but may have seen this or an earlier proposal.
@@ -140,7 +149,7 @@ impl Proposal {
     fn new(cx: &Context, writes: SmallVec<Write, 1>) -> Self {
         let size = writes.iter().map(|write| write.size).sum();
         let end = cx.store.log_position().end;
-        Self { writes, size, end, calls: Vec::new(), messages: Vec::new() }
+        Self { writes, size, has_mark: false, end, calls: Vec::new(), messages: Vec::new() }
     }
 
     fn parts(&self) -> impl Iterator<Item = &ShardOps> {
@@ -155,6 +164,10 @@ impl Proposal {
     }
 
     fn is_ordered(&self) -> bool {
+        self.has_mark || self.needs_majority()
+    }
+
+    fn needs_majority(&self) -> bool {
         self.writes.iter().any(|write| write.need != Need::Nothing)
     }
 
@@ -171,6 +184,8 @@ impl Leading {
             term,
             lineage,
             is_open: false,
+            predecessor: None,
+            risen: HighWater::default(),
             tail: VecDeque::new(),
             size: 0,
             committed: 0,
@@ -231,7 +246,8 @@ impl Leading {
 
     #[inline]
     fn propose(&mut self, cx: &mut Context, writes: SmallVec<Write, 1>) {
-        let proposal = Proposal::new(cx, writes);
+        let high_water = std::mem::take(&mut self.risen);
+        let proposal = Proposal { has_mark: !high_water.is_empty(), ..Proposal::new(cx, writes) };
         if self.tail.is_empty() && !proposal.is_ordered() && !cx.has_unfinished_writes()
             || !proposal.is_ordered() && cx.is_mutated(Mutation::MergingWriteOvertakes)
         {
@@ -251,7 +267,9 @@ impl Leading {
         }
         for follower in self.followers.iter().filter(|it| !matches!(it.state, State::Lost)) {
             let position = self.position(follower, last);
-            let step = Step::Propose { scope: self.scope, count: self.term.count, position };
+            let count = self.term.count;
+            let high_water = high_water.clone();
+            let step = Step::Propose { scope: self.scope, count, position, high_water };
             let parts = proposal.parts_for(cx, follower.node);
             step.send(cx, follower.node, parts);
         }
@@ -289,7 +307,7 @@ impl Leading {
             |it: &Follower| matches!(&it.state, State::Accepted(it) if !it.lacking.is_empty());
         if cx.topology.is_one_scope() && !self.followers.iter().any(lacks_any) {
             is_held_in(self.scope.first)
-        } else if self.is_open {
+        } else if self.is_open && !first.writes.is_empty() {
             first.parts().all(|part| is_held_in(part.shard.0))
         } else {
             self.scope.shards().all(is_held_in)
@@ -337,7 +355,7 @@ impl Leading {
         let parts = Vec::from_iter(inherited.parts().cloned());
         commit_held(cx, self.term.node, &parts);
         self.update_proposing(cx);
-        primaries.open(cx, self.scope.shards());
+        primaries.open(cx, self.scope.shards(), self.predecessor.take().as_ref());
     }
 
     /// Commits a write. It has a number if the followers were sent it as a proposal.
@@ -348,7 +366,7 @@ impl Leading {
                 replica.commit(&mut cx.store, last);
             }
         }
-        if !proposal.is_ordered() || proposal.counts_applied() {
+        if !proposal.needs_majority() || proposal.counts_applied() {
             // After a crash this node must show it without asking a majority.
             cx.store.log_commits();
         }
@@ -399,7 +417,7 @@ impl Leading {
     }
 
     /// Sends a follower the clocks of what is committed, and the tail.
-    fn send_accept(&self, cx: &mut Context, follower: &Follower) {
+    fn send_accept(&self, cx: &mut Context, follower: &Follower, high_water: HighWater) {
         let Self { scope, term: Term { count, .. }, lineage, .. } = *self;
         let owned = scope.shards().filter(|shard| cx.topology.is_owner(*shard, follower.node));
         let clock = |shard| cx.replicas.get(shard).map(|it| cx.finished_live_clock(shard, it));
@@ -414,13 +432,13 @@ impl Leading {
             lengths.push(u32::try_from(its.len()).expect("a proposal's size is bounded"));
             parts.extend(its);
         }
-        let accept = Step::Accept { scope, count, position, clocks, cut, opening, lengths };
+        let accept = Step::Accept { scope, count, position, clocks, cut, opening, lengths, high_water };
         accept.send(cx, follower.node, parts);
     }
 
     /// Sends the `Accept`s that are due, and asks the followers that owe an answer: a message may
     /// have been lost.
-    fn contact_followers(&mut self, cx: &mut Context) {
+    fn contact_followers(&mut self, cx: &mut Context, high_water: &HighWater) {
         for index in 0..self.followers.len() {
             let last = self.last();
             let follower = &mut self.followers[index];
@@ -432,7 +450,7 @@ impl Leading {
                 follower.attempt = cx.new_request().0;
                 follower.accept_at = Some(cx.now);
                 follower.state = State::CatchingUp;
-                self.send_accept(cx, &self.followers[index]);
+                self.send_accept(cx, &self.followers[index], high_water.clone());
             } else {
                 self.send_commit(cx, &self.followers[index]);
             }
@@ -566,7 +584,7 @@ impl Proposals {
         if leading.record_at.is_some_and(|at| at <= cx.now) {
             leading.record_commits(cx);
         }
-        leading.contact_followers(cx);
+        leading.contact_followers(cx, &self.high_water);
         if !leading.tail.is_empty() && cx.due(leading.progress_at.plus(STUCK_MS)) <= cx.now {
             leading.progress_at = cx.now;
             primaries.step_down(cx, scope.shards());
@@ -690,8 +708,24 @@ impl Proposals {
         }
     }
 
+    /// Notes that a fenced write has had an effect in a shard, before that is submitted.
+    #[inline]
+    pub(crate) fn note_forwarded(&mut self, shard: u16, sender: NodeId, id: ForwardId) {
+        self.high_water.raise(sender, id);
+        if let Some(leading) = self.leading_of(shard).filter(|it| !it.followers.is_empty()) {
+            leading.risen.raise(sender, id);
+        }
+    }
+
     /// Has a call answered once the proposals so far of a shard's scope are committed.
     pub(crate) fn await_tail(&mut self, cx: &mut Context, shard: u16, call: RequestId) {
+        if let Some(leading) = self.leading_of(shard).filter(|it| !it.risen.is_empty()) {
+            // A script that has only published has no write to carry its mark.
+            marks::hit!(mark_proposed_alone);
+            leading.propose(cx, SmallVec::new());
+            let first = leading.scope.first;
+            self.schedule(cx, first);
+        }
         match self.leading_of(shard).map(|leading| leading.tail.back_mut()) {
             Some(Some(last)) => last.calls.push(call),
             Some(None) => cx.emit(Effect::Decided(Waiter::Call(call))),

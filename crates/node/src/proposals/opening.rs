@@ -5,7 +5,7 @@
 //! the one that has accepted a later term, so what that term has dropped never wins again.
 
 use api::Level;
-use causality::{Clock, Instant, NodeId};
+use causality::{Clock, Dot, Instant, NodeId};
 use sorted::VecMap;
 use wire::{Parts, ShardOps};
 
@@ -21,7 +21,7 @@ use crate::effect::Effect;
 use crate::fetch::Backlog;
 use crate::mutation::Mutation;
 use crate::order::AGAIN_MS;
-use crate::primaries::{Primaries, Term};
+use crate::primaries::{Predecessor, Primaries, Term};
 
 /// A term whose promises are being collected.
 #[derive(Debug)]
@@ -76,6 +76,12 @@ impl Promise {
             marks::hit!(promise_predates_rank);
         }
         predates
+    }
+
+    /// Whether the owner has applied an operation, or holds it.
+    fn has(&self, shard: u16, dot: Dot) -> bool {
+        self.reports.get(&shard).is_some_and(|report| report.clock.contains(dot))
+            || self.parts_of(shard).any(|part| part.ops.heads().any(|op| op.dot == dot))
     }
 
     fn parts_of(&self, shard: u16) -> impl Iterator<Item = &ShardOps> {
@@ -138,6 +144,29 @@ impl Candidacy {
         }
         let reports = quorum.iter().flat_map(|node| self.promises[node].reports.values());
         reports.max_by_key(|report| report.accepted)?.lineage
+    }
+
+    /// The latest term, if the owners' high-water marks cover all that this one takes over from it.
+    ///
+    /// The marks are kept in memory, so only an owner that has accepted a term in its present
+    /// process counts. A majority of those has seen every committed proposal. The tail of another
+    /// owner, such as the restarted primary, may go further than they have seen.
+    fn covered_term(&self, cx: &Context, quorum: &[NodeId]) -> Option<Term> {
+        let is_running = |node: &NodeId| self.assurance_of(cx, *node) == Assurance::Running;
+        let (running, restarted): (Vec<_>, Vec<_>) = quorum.iter().copied().partition(is_running);
+        let latest_in = |shard: u16| {
+            let reports = quorum.iter().filter_map(|node| self.promises[node].reports.get(&shard));
+            reports.map(|report| report.accepted).max()
+        };
+        let term = latest_in(self.scope.first)?;
+        let is_covered = |shard: u16| {
+            let is_seen = |dot| running.iter().any(|node| self.promises[node].has(shard, dot));
+            let tail_ends = restarted.iter().flat_map(|node| self.promises[node].parts_of(shard));
+            latest_in(shard) == Some(term)
+                && meet_level(Level::LocalQuorum, cx.write_sets(shard), |it| running.contains(&it))
+                && tail_ends.filter_map(|part| part.ops.last_dot()).all(is_seen)
+        };
+        self.scope.shards().all(is_covered).then_some(term)
     }
 
     /// Whether the promises of the other owners are worth a short wait, since they would save the
@@ -230,7 +259,9 @@ impl Proposals {
         let Promise { reports, held, .. } = self.promise(cx, scope, term);
         let reports = reports.into_values().collect();
         cx.tell_who_has_forgotten(from);
-        Step::Promise { scope, count, reports, cut: Cut::here(cx, scope) }.send(cx, from, held);
+        let cut = Cut::here(cx, scope);
+        let high_water = self.high_water.clone();
+        Step::Promise { scope, count, reports, cut, high_water }.send(cx, from, held);
     }
 
     fn promise(&mut self, cx: &mut Context, scope: Scope, term: Term) -> Promise {
@@ -315,7 +346,11 @@ impl Proposals {
                 }
             }
             self.waiters.release(cx);
-            let leading = Leading::new(cx, scope, term, lineage);
+            let mut leading = Leading::new(cx, scope, term, lineage);
+            // The marks of every promise have been merged into this node's own.
+            leading.predecessor = candidacy
+                .covered_term(cx, &quorum)
+                .map(|term| Predecessor { term, high_water: self.high_water.clone() });
             return self.begin_leading(cx, primaries, leading, inherited);
         }
         for (node, promise) in &mut candidacy.promises {

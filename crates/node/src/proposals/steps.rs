@@ -10,7 +10,7 @@ use super::lineage::{Assurance, Lineage};
 use super::terms::Opening;
 use super::{Scope, encode};
 use crate::context::Context;
-use crate::primaries::{Term, is_valid_term};
+use crate::primaries::{HighWater, Term, is_valid_term};
 use crate::shard_set::ShardSet;
 
 /// The series of a message that stands alone.
@@ -22,7 +22,7 @@ pub(super) enum Step {
     /// The sender has won the vote, and asks for promises.
     Prepare { scope: Scope, count: u64 },
     /// The sender takes no step of an earlier term any more. The parts are what it holds.
-    Promise { scope: Scope, count: u64, reports: Vec<Report>, cut: Cut },
+    Promise { scope: Scope, count: u64, reports: Vec<Report>, cut: Cut, high_water: HighWater },
     /// The sender has promised a later term.
     Refuse { scope: Scope, count: u64, promised: u64 },
     /// The receiver catches up with the clocks, which have the proposals up to `committed`. The
@@ -37,9 +37,10 @@ pub(super) enum Step {
         opening: Opening,
         /// How many parts each proposal has.
         lengths: Vec<u32>,
+        high_water: HighWater,
     },
-    /// The parts are proposal `last`.
-    Propose { scope: Scope, count: u64, position: Position },
+    /// The parts are proposal `last`. It names the marks that have risen since the one before.
+    Propose { scope: Scope, count: u64, position: Position, high_water: HighWater },
     /// The same without a new proposal. It is always answered.
     Commit { scope: Scope, count: u64, position: Position },
     /// The parts belong to the next [`Step::Last`] of the series.
@@ -49,10 +50,10 @@ pub(super) enum Step {
 }
 coded_enum!(Step {
     0 => Prepare { scope, count },
-    1 => Promise { scope, count, reports, cut },
+    1 => Promise { scope, count, reports, cut, high_water },
     2 => Refuse { scope, count, promised },
-    3 => Accept { scope, count, position, clocks, cut, opening, lengths },
-    4 => Propose { scope, count, position },
+    3 => Accept { scope, count, position, clocks, cut, opening, lengths, high_water },
+    4 => Propose { scope, count, position, high_water },
     5 => Commit { scope, count, position },
     6 => Piece { index },
     7 => Last { pieces_count, step },
@@ -158,7 +159,7 @@ impl Step {
                 is_valid(cx, *scope, *count)
             }
             Self::Accept { scope, count, position, .. }
-            | Self::Propose { scope, count, position }
+            | Self::Propose { scope, count, position, .. }
             | Self::Commit { scope, count, position } => {
                 is_valid(cx, *scope, *count) && position.committed <= position.last
             }

@@ -25,9 +25,9 @@ fn start() -> Net {
     net
 }
 
-/// Lets the primary run an increment of `asker`; what it then sends reaches only `reached`.
-fn run_unanswered(net: &mut Net, asker: NodeId, reached: &[NodeId]) {
-    net.ask_later(asker, increment());
+/// Lets the primary run a write of `asker`; what it then sends reaches only `reached`.
+fn run_unanswered(net: &mut Net, asker: NodeId, write: Call, reached: &[NodeId]) {
+    net.ask_later(asker, write);
     let is_forward = |(.., message): &&(_, _, Message)| matches!(message, Message::Forward { .. });
     let message = net.in_flight().find(is_forward).unwrap().2.clone();
     let (now, mut out) = (net.instant(), node::Outbox::default());
@@ -54,7 +54,7 @@ fn a_write_that_any_follower_has_gets_its_true_reply() {
     for asker in [id(2), id(3)] {
         for reached in [&[id(2)][..], &[id(3)], &[id(2), id(3)]] {
             let mut net = start();
-            run_unanswered(&mut net, asker, reached);
+            run_unanswered(&mut net, asker, increment(), reached);
             net.ask_later(asker, ordered(Operation::Get));
             let expected = [Outcome::Integer(2), Outcome::Value(b"2".into())];
             assert_eq!(fail_over(&mut net), expected, "{asker:?}, {reached:?}");
@@ -63,13 +63,59 @@ fn a_write_that_any_follower_has_gets_its_true_reply() {
 }
 
 #[test]
-fn a_write_that_nobody_has_is_unknown_and_the_rest_of_its_pipeline_does_not_run() {
+fn a_write_that_nobody_has_is_sent_again_before_the_rest_of_its_pipeline() {
+    marks::check!(discarded_write_sent_again);
+    for asker in [id(2), id(3)] {
+        let mut net = start();
+        run_unanswered(&mut net, asker, increment(), &[]);
+        net.kill(id(1));
+        net.ask_later(asker, increment());
+        assert_eq!(fail_over(&mut net), [2, 3].map(Outcome::Integer));
+        assert_eq!(net.ask(asker, increment()), Outcome::Integer(4));
+    }
+}
+
+/// Its primary has committed it alone, and may bring it back.
+#[test]
+fn a_write_below_a_majority_is_unknown_and_the_rest_of_its_pipeline_does_not_run() {
     let mut net = start();
-    run_unanswered(&mut net, id(3), &[]);
+    run_unanswered(&mut net, id(3), Call { write: Level::One, ..increment() }, &[]);
     net.kill(id(1));
     net.ask_later(id(3), increment());
     assert_eq!(fail_over(&mut net), [UNKNOWN, Outcome::Failed(CallError::AfterUnanswered)]);
     assert_eq!(net.ask(id(3), increment()), Outcome::Integer(2));
+}
+
+#[test]
+fn a_write_that_the_next_primary_has_is_not_sent_again_when_its_receipt_is_lost() {
+    for holder in [id(2), id(3)] {
+        let mut net = start();
+        let is_lost =
+            move |to, it: &Message| to != holder || matches!(it, Message::Receipts(_));
+        net.tap = Some(Box::new(move |from, to, it| from == id(1) && is_lost(to, it)));
+        net.ask_later(id(3), increment());
+        net.run(50);
+        net.tap = Some(Box::new(|from, _, _| from == id(1)));
+        let outcomes = fail_over(&mut net);
+        assert!(outcomes == [UNKNOWN] || outcomes == [Outcome::Integer(2)], "{outcomes:?}");
+        assert_eq!(net.ask(id(3), increment()), Outcome::Integer(3));
+    }
+}
+
+#[test]
+fn a_read_that_has_outlasted_its_timeout_at_a_busy_primary_is_not_run_by_the_next() {
+    marks::check!(stalling_read_not_repeated);
+    for (busy_count, expected) in [(2, Outcome::Value(b"1".into())), (30, UNKNOWN)] {
+        let mut net = start();
+        net.tap = Some(Box::new(|_, _, it| it.kind() == Kind::Forward));
+        net.ask_later(id(3), ordered(Operation::Get));
+        for _ in 0..busy_count {
+            net.event(id(3), Event::Received { from: id(1), message: Message::Busy });
+            net.run(100);
+        }
+        net.tap = None;
+        assert_eq!(fail_over(&mut net), [expected]);
+    }
 }
 
 /// The primary hears of no follower that holds its writes, and steps down. It refuses a call that

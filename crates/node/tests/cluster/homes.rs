@@ -629,3 +629,18 @@ fn a_script_that_outlasts_the_timeout_is_decided_and_so_is_the_call_behind_it() 
     assert!(replies.contains(&(script, Outcome::Value(Vec::new()), false)), "{replies:?}");
     assert!(replies.contains(&(behind, Outcome::Integer(3), false)), "{replies:?}");
 }
+
+#[test]
+fn a_write_that_was_lost_with_its_link_does_not_reset_the_next_link() {
+    marks::check!(write_lost_with_earlier_link);
+    let mut net = start(&[3, 1], 1, false);
+    let home = net.primary_beside(id(1), "k");
+    net.tap = Some(Box::new(|_, _, message| matches!(message, Message::Forward { .. })));
+    let request = net.ask_later(id(4), set("k", "job", Lifetime::Forever));
+    net.run(500);
+    net.cut(id(4), home);
+    net.rejoin(id(4), home);
+    net.run(3_000);
+    assert!(net.has_reply(request));
+    assert_eq!(net.resets_count, 0);
+}

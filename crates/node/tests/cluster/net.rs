@@ -50,6 +50,8 @@ pub struct Net {
     pub changes: Vec<api::KeyChange>,
     pub publications: Vec<api::Publication>,
     pub waits: Vec<node::WaitProgress>,
+    /// How often a node has asked for a link to be reset. The links stay as they are.
+    pub resets_count: usize,
     /// The transactions that nodes have handed to their drivers.
     pub commands: Vec<(NodeId, node::AtomicCommand)>,
     configs: BTreeMap<NodeId, Config>,
@@ -217,6 +219,7 @@ impl Net {
             confirmations: Vec::new(),
             changes: Vec::new(),
             publications: Vec::new(),
+            resets_count: 0,
             waits: Vec::new(),
             commands: Vec::new(),
             configs,
@@ -720,6 +723,7 @@ impl Net {
         self.changes.extend(out.changes);
         self.publications.extend(out.publications);
         self.waits.extend(out.waits);
+        self.resets_count += out.resets.len();
         self.commands.extend(out.commands.into_iter().map(|command| (to, command)));
         self.failed.extend(out.failed_shard.map(|shard| (to, shard)));
         if let Some(incarnation) = out.incarnation {

@@ -272,3 +272,24 @@ fn a_transaction_is_one_call_of_the_quota_from_its_admission_on() {
     }
     assert_eq!(node.pending_calls().count(), 3);
 }
+
+/// The primary is lost with its answer. A message that it has delivered must not be published again.
+#[test]
+fn a_forwarded_transaction_that_has_only_published_does_not_run_twice() {
+    marks::check!(mark_proposed_alone);
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    net.tap = Some(Box::new(|_, _, it| matches!(it, wire::Message::Forwarded { .. })));
+    let script = unit("a", CallOrder::Primary, Level::LocalQuorum, Reads::Shard);
+    net.ask_later(id(3), script);
+    let (primary, command) = admitted(&mut net);
+    let kind = api::ChannelKind::Channel;
+    let message = api::Publication { kind, channel: "paid".into(), payload: "100".into() };
+    net.nodes.get_mut(&primary).unwrap().publish(vec![message]);
+    assert_eq!(commit(&mut net, (primary, command)), []);
+    assert_eq!(net.publications.len(), 1);
+    net.kill(primary);
+    net.run(1_900);
+    assert!(net.commands.is_empty(), "it has run again");
+    assert_eq!(net.take_replies()[0].1, Outcome::Failed(CallError::Unanswered));
+}

@@ -101,6 +101,8 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         },
         M::SoleOwnerSkipsCommit => with_sole_owners(seed),
         M::ForwardedTwice | M::AnswerToAnyCall => small(seed).shipped(),
+        // Primaries die while their followers hold forwarded writes.
+        M::DoubtTakenForProof => failover(seed),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
         _ => return None,
     })

@@ -1,11 +1,11 @@
 //! The commands that a connection has [forwarded](crate::clients::forwarding) as they came.
 //!
-//! Invariant: a command returns to the input only if it has not run and never will, or if it is a
-//! read with no write behind it. With it return all that follow it.
+//! Invariant: a command returns to the input only if it never takes effect, and no write behind it
+//! does. With it return all that follow it.
 
 use std::collections::VecDeque;
 
-use api::Outcome;
+use api::{CallError, Outcome};
 use redis::{CommandRow, Ending, RequestClass, Session};
 use smallvec::SmallVec;
 
@@ -56,6 +56,30 @@ impl Segment {
 
     fn size(&self) -> usize {
         self.input.len() + self.outcome.as_ref().map_or(0, |(outcome, _)| outcome.size())
+    }
+}
+
+impl Segments {
+    /// Whether the first segment has no answer, and must not be sent again either. `None` while
+    /// that depends on the outcome of a later one.
+    fn is_front_in_doubt(&self) -> Option<bool> {
+        let (Outcome::Failed(error), _) = self.sent.front()?.outcome.as_ref()? else {
+            return Some(false);
+        };
+        if *error != CallError::PrimaryLost {
+            return Some(error.is_in_doubt());
+        }
+        // A primary that refuses a segment refuses those behind it. A lost one may have run them.
+        for later in self.sent.iter().skip(1).filter(|later| later.is_write) {
+            let may_have_run = match &later.outcome.as_ref()?.0 {
+                Outcome::Failed(error) => error.is_in_doubt(),
+                outcome => *outcome != Outcome::Value(Vec::new()),
+            };
+            if may_have_run {
+                return Some(true);
+            }
+        }
+        Some(false)
     }
 }
 
@@ -111,9 +135,11 @@ impl Replies {
         }
         while let Some(Segment { outcome: Some(_), .. }) = self.segments.sent.front() {
             let has_write = self.segments.sent.iter().any(|one| one.is_write);
+            let Some(is_in_doubt) = self.segments.is_front_in_doubt() else { break };
             let first = self.pop_segment().expect("it is the front");
             let answered_size = match &first.outcome {
-                Some((Outcome::Failed(error), work)) if error.is_in_doubt() && has_write => {
+                // Reads too: they have had their time, and one may be what stalls the primary.
+                Some((_, work)) if is_in_doubt => {
                     marks::hit!(segment_in_doubt);
                     self.lose_segments(first.commands, *work);
                     break;
