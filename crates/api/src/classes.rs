@@ -228,6 +228,7 @@ fn of_string(operation: &StringOperation) -> Class {
         | O::Stored
         | O::GetBit { .. }
         | O::CountBits { .. }
+        | O::FindItems { .. }
         | O::FindBit { .. } => (Read, Content),
         O::BitFields { steps } if steps.iter().all(|step| matches!(step, FieldStep::Get(_))) => {
             (Read, Content)
@@ -241,6 +242,7 @@ fn of_string(operation: &StringOperation) -> Class {
         | O::Touch { .. }
         | O::IncrementDecimal { .. }
         | O::SetBit { .. }
+        | O::AddItems { .. }
         | O::BitFields { .. } => (Write, Content),
         O::Resolve { .. } | O::Append { .. } | O::Overwrite { .. } | O::SetBitmap { .. } => {
             (Write, Metadata)

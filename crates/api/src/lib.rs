@@ -64,7 +64,7 @@ pub use session::{Holders, SessionId, Staleness, Token, TokenError, UserTag};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
 pub use strings::{
-    Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, Sparse, StringOperation,
+    Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Items, Sign, Sparse, StringOperation,
     ValueTest, check_sparse, digest_of,
 };
 pub use text::{Splice, TextError, TextOperation};

@@ -2,7 +2,8 @@
 
 use cells::types::bitmap::CHUNK_SIZE;
 pub use cells::types::bitmap::Sparse;
-use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
+use cells::types::bloom::Filter;
+use codec::{Coded, DecodeError, Reader, Slices, coded_enum, coded_struct};
 
 use crate::{ANSWER_SIZE_MAX, CallError, Lifetime, SealedContext, SetCondition};
 
@@ -111,6 +112,20 @@ pub enum StringOperation {
         /// The bytes; none delete the key.
         value: Sparse,
     },
+    /// Returns as `Fields` whether a Bloom filter may have each of the first items; `Nothing`
+    /// without a filter.
+    FindItems {
+        /// What is looked for.
+        items: Items,
+    },
+    /// Adds the first items to a Bloom filter. Returns as `Fields` whether each was absent, or
+    /// `None` if there was no room; `Nothing` without a filter.
+    AddItems {
+        /// What is added.
+        items: Items,
+        /// What is created if there is no filter.
+        new: Option<Filter>,
+    },
 }
 coded_enum!(StringOperation {
     0 => Exchange { value, lifetime, condition },
@@ -130,7 +145,19 @@ coded_enum!(StringOperation {
     14 => Length,
     15 => Stored,
     16 => SetBitmap { value },
+    17 => FindItems { items },
+    18 => AddItems { items, new },
 });
+
+/// Items for a Bloom filter, of which an operation takes at least the first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Items {
+    /// The items.
+    pub all: Slices,
+    /// No further item is taken once the bits of the earlier ones lie in so many chunks.
+    pub chunks_count_max: usize,
+}
+coded_struct!(Items { all, chunks_count_max });
 
 /// A comparison with a string. A key that does not exist differs from every value.
 #[derive(Clone, Debug, PartialEq, Eq)]

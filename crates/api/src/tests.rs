@@ -2,6 +2,7 @@
 
 use causality::{Actor, Dot, HybridTime, Millis, NodeId};
 use cells::Keyspace;
+use cells::types::bloom::{Filter, Sizing};
 use codec::{Coded, DecodeError};
 
 use crate::bounded::{BoundedOperation, GenerationId, Reach};
@@ -308,6 +309,7 @@ fn strings() -> Vec<StringOperation> {
     let unsigned = Field { sign: Sign::Unsigned, width: 1, offset: 0 };
     let range = BitRange { start: -1, end: 7, unit: BitUnit::Bit };
     let find = |start, end, unit| StringOperation::FindBit { bit: Bit::Clear, start, end, unit };
+    let items = Items { all: [&bytes].into_iter().collect(), chunks_count_max: 9 };
     vec![
         StringOperation::Exchange { value: bytes.clone(), lifetime, condition },
         StringOperation::Take,
@@ -328,6 +330,8 @@ fn strings() -> Vec<StringOperation> {
         StringOperation::IncrementDecimal { by: bytes },
         StringOperation::GetBit { offset: 9 },
         StringOperation::SetBit { offset: 9, bit: Bit::Set },
+        StringOperation::FindItems { items: items.clone() },
+        StringOperation::AddItems { items, new: Filter::new(Sizing::default()) },
         StringOperation::CountBits { range: None },
         StringOperation::CountBits { range: Some(range) },
         find(None, None, BitUnit::Byte),

@@ -17,6 +17,7 @@ mod position;
 
 pub mod birth;
 pub mod bitmap;
+pub mod bloom;
 pub mod bounded;
 pub mod counter;
 pub mod deadline;

@@ -2,6 +2,7 @@
 
 mod batches;
 mod bits;
+mod bloom;
 mod bounded;
 mod bytes;
 mod conflicts;

@@ -143,6 +143,7 @@ pub struct Edit<'c, R> {
     size: usize,
     /// The chunks that were read or written, by number.
     chunks: BTreeMap<usize, Edited>,
+    chunks_count: usize,
     /// The key is no bitmap yet, so stored chunks do not count.
     is_new: bool,
 }
@@ -163,7 +164,8 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         if kind == Kind::Bitmap {
             let late = patches::late(cells, size_of_chunks)?;
             let size = size_of_chunks(cells)?;
-            let mut edit = Self { size, cells, chunks: BTreeMap::new(), is_new: false };
+            let mut edit =
+                Self { size, cells, chunks: BTreeMap::new(), chunks_count: 0, is_new: false };
             for patch in late.iter().filter(|patch| patch.end() <= BITMAP_SIZE_MAX) {
                 edit.write(patch.offset, &patch.bytes, &vec![u8::MAX; patch.bytes.len()])?;
             }
@@ -173,13 +175,19 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         let edited =
             |chunk| Edited { chunk: Box::new(chunk), dots: Dots::new(), is_changed: false };
         let chunks = split(&value).map(|(number, chunk)| (number, edited(chunk))).collect();
-        Ok(Self { cells, size: value.len(), chunks, is_new: true })
+        Ok(Self { cells, size: value.len(), chunks, chunks_count: 0, is_new: true })
     }
 
     /// Returns the length in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.size
+    }
+
+    /// Returns how many chunks it has read or written. Those of a string that it has split are free.
+    #[must_use]
+    pub const fn chunks_count(&self) -> usize {
+        self.chunks_count
     }
 
     /// Adds zeros until the bitmap has a length.
@@ -222,12 +230,36 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         Ok(())
     }
 
+    /// Returns whether a bit is set.
+    ///
+    /// # Errors
+    /// Reading failed, or a `Malformed` cell.
+    #[inline]
+    pub fn bit(&mut self, offset: u64) -> Result<bool, TypeError> {
+        let (at, mask) = locate(offset);
+        Ok(self.chunk(at / CHUNK_SIZE)?.chunk.bits[at % CHUNK_SIZE] & mask != 0)
+    }
+
+    /// Sets a bit, and returns whether it was set. Its chunk is written either way, so the bit
+    /// outlives a concurrent deletion.
+    ///
+    /// # Errors
+    /// As [`Self::grow`].
+    #[inline]
+    pub fn set_bit(&mut self, offset: u64) -> Result<bool, TypeError> {
+        let (at, mask) = locate(offset);
+        self.grow(at.saturating_add(1))?;
+        let Edited { chunk, is_changed, .. } = self.chunk(at / CHUNK_SIZE)?;
+        (chunk.size, *is_changed) = (chunk.size.max(at % CHUNK_SIZE + 1), true);
+        Ok(chunk.set_bit(at % CHUNK_SIZE, mask))
+    }
+
     /// Drafts the changes; returns whether any byte has changed. The expiry is kept.
     ///
     /// # Errors
     /// Reading failed, or `Malformed` cells.
     pub fn finish(self, draft: &mut Draft) -> Result<bool, TypeError> {
-        let Self { cells, size, chunks, is_new } = self;
+        let Self { cells, size, chunks, is_new, .. } = self;
         let is_changed = chunks.values().any(|one| one.is_changed);
         // A long string is split all the same, or every such command would read all of it.
         if !is_changed && (!is_new || size <= CHUNK_SIZE) {
@@ -264,6 +296,7 @@ impl<'c, R: ReadCells> Edit<'c, R> {
                 .cells
                 .read(&column(number), |cell| Chunk::of(cell).map(|it| (it, cell.dots())))??,
         };
+        self.chunks_count += 1;
         Ok(vacant.insert(Edited { chunk: Box::new(chunk), dots, is_changed: false }))
     }
 }
@@ -284,6 +317,12 @@ fn parts(offset: usize, size: usize) -> impl Iterator<Item = (usize, usize, Rang
         let end = (offset + size).min((number + 1) * CHUNK_SIZE);
         (number, start % CHUNK_SIZE, start - offset..end - offset)
     })
+}
+
+/// The byte that has a bit, and the bit in it.
+#[inline]
+fn locate(offset: u64) -> (usize, u8) {
+    (usize::try_from(offset / 8).unwrap_or(usize::MAX), 0x80 >> (offset % 8))
 }
 
 fn column(number: usize) -> Vec<u8> {

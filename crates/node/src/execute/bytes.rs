@@ -107,6 +107,15 @@ impl Bytes<'_, '_> {
         Ok(bytes)
     }
 
+    pub(super) fn bit(&mut self, offset: u64) -> Result<bool, TypeError> {
+        let (at, mut byte) = (usize::try_from(offset / 8).unwrap_or(usize::MAX), 0);
+        self.visit(at..at.saturating_add(1), |_, piece| {
+            byte = piece[0];
+            ReadControl::Stop
+        })?;
+        Ok(byte & 0x80 >> (offset % 8) != 0)
+    }
+
     /// Copies a range within the string, without its zeros.
     pub(super) fn read_sparse(&mut self, range: Range<usize>) -> Result<Sparse, CallError> {
         let (start, mut sparse) = (range.start, Sparse::zeros(range.len()));

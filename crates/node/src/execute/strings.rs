@@ -15,7 +15,7 @@ use super::bytes::{answer, expect_string, get, with_bytes};
 use super::contexts::Contexts;
 use super::outcomes::{Evaluated, count};
 use super::said::ChangeKinds;
-use super::{bits, keys};
+use super::{bits, bloom, keys};
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
@@ -218,6 +218,10 @@ pub(super) fn run_more(
             let part =
                 with_bytes(cells, kind, |mut all| all.answer(span(all.size(), *start, *end)))?;
             Ok(part.unwrap_or(Outcome::Value(Vec::new())))
+        }
+        StringOperation::FindItems { items } => bloom::find(cells, kind, items),
+        StringOperation::AddItems { items, new } => {
+            bloom::add(cells, kind, (items, new.as_ref()), draft, said)
         }
         StringOperation::Stored => stored(cells, kind),
         StringOperation::Length => length(cells, kind),

@@ -1,13 +1,9 @@
 //! `BF.*`: Bloom filters, kept in bitmaps so that datacenters merge them by union.
-//!
-//! A filter is a header and layers of bits ([`layers`]). Items go into the highest layer; when half
-//! its bits are set, a larger one follows. Nothing is counted, since counts would not merge.
 
-mod layers;
+use std::collections::VecDeque;
 
-use std::collections::{BTreeSet, VecDeque};
-
-use api::{BitRange, BitUnit, CallError, Operation, Outcome, StringOperation};
+use api::{BitRange, BitUnit, CallError, Items, Operation, Outcome, Slices, StringOperation};
+use cells::types::bloom::{Filter, HEADER_SIZE, Layer, Sizing};
 use resp::Writer;
 
 use crate::args::{integer_in, is_keyword, lowercase, next_arg, owned, parse_float};
@@ -17,7 +13,6 @@ use crate::reply::{integer, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{GROW, READ_FAST, Row, Run, row};
 use crate::step::Step;
-use layers::{Filter, HEADER_SIZE, Layer, Sizing};
 
 const fn writing(name: &'static str, arity: i32, summary: &'static str, run: Run) -> Row {
     row(name, arity, "8.0.0", summary).flags(GROW).key(&["RW", "access", "insert"]).run(run)
@@ -40,8 +35,10 @@ pub(crate) const COMMANDS: &[Row] = &[
 
 const NOT_FOUND: Refusal = Refusal::text("ERR not found");
 
-/// The most items of one round.
-const ITEMS_COUNT_MAX: u64 = 64;
+/// The most items of one round, their bytes, and the chunks that have their bits.
+const ITEMS_COUNT_MAX: usize = 1 << 14;
+const ITEMS_SIZE_MAX: usize = 1 << 20;
+const CHUNKS_COUNT_MAX: usize = 1 << 13;
 
 /// Reads the header, and continues with the filter, if there is one.
 fn open(
@@ -52,7 +49,8 @@ fn open(
     let header = StringOperation::Range { start: 0, end: integer(HEADER_SIZE) - 1 };
     let then = Then::next(move |outcomes, writer| {
         let [Outcome::Value(header)] = outcomes else { return Err(unexpected_outcome()) };
-        let filter = (!header.is_empty()).then(|| Filter::read(header).ok_or(CallError::WrongType));
+        let filter =
+            (!header.is_empty()).then(|| Filter::of_header(header).ok_or(CallError::WrongType));
         next(key, filter.transpose()?, writer)
     });
     request.call(request.first_arg(), Operation::String(header), then)
@@ -66,18 +64,27 @@ fn reserve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     while let Some(word) = args.split_off_first() {
         set_option(&mut sizing, word, &mut args)?;
     }
-    let filter = Filter::new(sizing)?;
-    open(request, move |key, found, _| match found {
-        Some(_) => Err(Refusal::text("ERR item exists")),
-        None => Ok(Next::one(
-            key,
-            filter.write([]),
-            Then::write(|_, writer| {
-                writer.ok();
-                Ok(())
-            }),
-        )),
+    create(request, sized(sizing)?)
+}
+
+fn create(request: &Request<'_, '_>, filter: Filter) -> Result<Step, Refusal> {
+    open(request, move |key, found, _| {
+        if found.is_some() {
+            return Err(Refusal::text("ERR item exists"));
+        }
+        let create = StringOperation::AddItems { items: Items::default(), new: Some(filter) };
+        Ok(Next::one(key, Operation::String(create), Then::write(write_ok)))
     })
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a continuation")]
+fn write_ok(_: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    writer.ok();
+    Ok(())
+}
+
+fn sized(sizing: Sizing) -> Result<Filter, Refusal> {
+    Filter::new(sizing).ok_or(Refusal::text("ERR a Bloom filter may have at most 2^31 bits"))
 }
 
 fn set_option(sizing: &mut Sizing, word: &[u8], args: &mut &[&[u8]]) -> Result<(), Refusal> {
@@ -101,7 +108,7 @@ fn set_option(sizing: &mut Sizing, word: &[u8], args: &mut &[&[u8]]) -> Result<(
 }
 
 fn add(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_items(request, &request.args[2..], Some(Filter::new(Sizing::default())?))
+    Lookup::start(request, &request.args[2..], Purpose::Add(Some(sized(Sizing::default())?)))
 }
 
 fn insert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -113,101 +120,95 @@ fn insert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             word => set_option(&mut sizing, word, &mut args)?,
         }
     }
-    let filter = Filter::new(sizing)?;
-    add_items(request, args, creates.then_some(filter))
-}
-
-fn add_items(
-    request: &Request<'_, '_>,
-    items: &[&[u8]],
-    new: Option<Filter>,
-) -> Result<Step, Refusal> {
-    let (items, is_single) = (owned(items).into(), request.command.name == "bf.add");
-    open(request, move |key, found, writer| {
-        let filter = found.or(new).ok_or(NOT_FOUND)?;
-        Ok(Lookup { key, filter, items, answers: Vec::new(), adds: true, is_single }.next(writer))
-    })
+    Lookup::start(request, args, Purpose::Add(creates.then_some(sized(sizing)?)))
 }
 
 fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let items: VecDeque<_> = owned(&request.args[2..]).into();
-    let is_single = request.command.name == "bf.exists";
-    open(request, move |key, found, writer| {
-        let Some(filter) = found else {
-            return Ok(write_answers(&vec![Some(false); items.len()], is_single, writer));
-        };
-        Ok(Lookup { key, filter, items, answers: Vec::new(), adds: false, is_single }.next(writer))
-    })
+    Lookup::start(request, &request.args[2..], Purpose::Find)
 }
 
-/// A command on items, which takes a few of them in each round.
+/// A command on items. The node takes as many of them in each round as it can.
 struct Lookup {
     key: Vec<u8>,
-    filter: Filter,
+    purpose: Purpose,
     items: VecDeque<Vec<u8>>,
     /// Whether each was there, or was added; `None` if there was no room.
-    answers: Vec<Option<bool>>,
-    adds: bool,
+    answers: Vec<Option<i64>>,
+    /// The most items of a round, and the most chunks, that no limit of the node refuses.
+    count_max: usize,
     is_single: bool,
 }
 
-impl Lookup {
-    fn next(mut self, writer: &mut Writer<'_>) -> Next {
-        if self.items.is_empty() {
-            return write_answers(&self.answers, self.is_single, writer);
-        }
-        // A layer is found full only between rounds, so one round adds little to it.
-        let count = (self.filter.top().capacity() / 32).clamp(1, ITEMS_COUNT_MAX);
-        let count = self.items.len().min(usize::try_from(count).unwrap_or(1));
-        let items: Vec<_> = self.items.drain(..count).collect();
-        let mut reads = vec![(self.key.clone(), self.filter.probe(&items))];
-        reads.extend(self.adds.then(|| (self.key.clone(), count_bits(self.filter.top().sample()))));
-        let then = Then::next(move |outcomes, writer| {
-            let [Outcome::Fields(bits), rest @ ..] = outcomes else {
-                return Err(unexpected_outcome());
-            };
-            let found = self.filter.found(bits);
-            let [Outcome::Integer(set_count)] = rest else {
-                self.answers.extend(found.map(Some));
-                return Ok(self.next(writer));
-            };
-            let found: Vec<_> = found.collect();
-            Ok(self.add(items.into_iter().zip(found), set_count.unsigned_abs(), writer))
-        });
-        Next::Run(reads, then)
-    }
-
-    fn add(
-        mut self,
-        items: impl Iterator<Item = (Vec<u8>, bool)>,
-        sample_count: u64,
-        writer: &mut Writer<'_>,
-    ) -> Next {
-        let grown = self.filter.with_room(sample_count);
-        let mut new = BTreeSet::new();
-        for (item, is_there) in items {
-            let answer =
-                if is_there { Some(false) } else { grown.as_ref().map(|_| new.insert(item)) };
-            self.answers.push(answer);
-        }
-        let Some(grown) = grown.filter(|_| !new.is_empty()) else { return self.next(writer) };
-        let (key, write) = (self.key.clone(), grown.write(new.iter().map(Vec::as_slice)));
-        self.filter = grown;
-        Next::one(key, write, Then::next(|_, writer| Ok(self.next(writer))))
-    }
+enum Purpose {
+    Find,
+    /// With the filter that is created if there is none.
+    Add(Option<Filter>),
 }
 
-fn write_answers(answers: &[Option<bool>], is_single: bool, writer: &mut Writer<'_>) -> Next {
-    if !is_single {
-        writer.array(answers.len());
+impl Lookup {
+    fn start(
+        request: &Request<'_, '_>,
+        items: &[&[u8]],
+        purpose: Purpose,
+    ) -> Result<Step, Refusal> {
+        let key = request.first_arg().to_vec();
+        let count_max =
+            (request.view.command_elements_max.min(api::copies_max(key.len())) / 4).max(1);
+        let is_single = matches!(request.command.name, "bf.add" | "bf.exists");
+        let (items, answers) = (owned(items).into(), Vec::new());
+        request.start(Self { key, purpose, items, answers, count_max, is_single }.next())
     }
-    for answer in answers {
-        match answer {
-            Some(answer) => writer.boolean(*answer),
-            None => writer.error("ERR non scaling filter is full"),
+
+    fn next(self) -> Next {
+        let mut all = Slices::new();
+        for item in self.items.iter().take(self.count_max.min(ITEMS_COUNT_MAX)) {
+            all.push(item);
+            if all.size() >= ITEMS_SIZE_MAX {
+                break;
+            }
         }
+        let items = Items { all, chunks_count_max: self.count_max.min(CHUNKS_COUNT_MAX) };
+        let operation = match &self.purpose {
+            Purpose::Find => StringOperation::FindItems { items },
+            Purpose::Add(new) => StringOperation::AddItems { items, new: new.clone() },
+        };
+        let key = self.key.clone();
+        let then = if self.items.len() == 1 {
+            Then::write(|outcomes, writer| self.take(outcomes, writer).map(drop))
+        } else {
+            Then::next(|outcomes, writer| self.take(outcomes, writer))
+        };
+        Next::one(key, Operation::String(operation), then)
     }
-    Next::Answered
+
+    fn take(mut self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<Next, Refusal> {
+        match (outcomes, &self.purpose) {
+            ([Outcome::Fields(answers)], _) if (1..=self.items.len()).contains(&answers.len()) => {
+                self.items.drain(..answers.len());
+                self.answers.extend(answers);
+            }
+            ([Outcome::Nothing], Purpose::Find) => {
+                self.answers.extend(self.items.drain(..).map(|_| Some(0)));
+            }
+            ([Outcome::Nothing], Purpose::Add(_)) => return Err(NOT_FOUND),
+            _ => return Err(unexpected_outcome()),
+        }
+        if !self.items.is_empty() {
+            // A command cannot pause between two writes that follow each other at once.
+            let then = Then::Later(Box::new(|_, _| Ok(self.next())));
+            return Ok(Next::Run(Vec::new(), then));
+        }
+        if !self.is_single {
+            writer.array(self.answers.len());
+        }
+        for answer in self.answers {
+            match answer {
+                Some(answer) => writer.boolean(answer == 1),
+                None => writer.error("ERR non scaling filter is full"),
+            }
+        }
+        Ok(Next::Answered)
+    }
 }
 
 fn count_bits(bits: std::ops::Range<u64>) -> Operation {
@@ -242,13 +243,14 @@ fn describe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             return Ok(Next::Answered);
         }
         let filter = found.ok_or(NOT_FOUND)?;
-        let counts = filter.layers.iter().map(|it| (key.clone(), count_bits(it.bits()))).collect();
+        let counts =
+            filter.layers().iter().map(|it| (key.clone(), count_bits(it.bits()))).collect();
         let then = Then::write(move |outcomes, writer| {
             let estimate = |(layer, outcome): (&Layer, &Outcome)| match outcome {
                 Outcome::Integer(set_count) => Ok(layer.estimate(set_count.unsigned_abs())),
                 _ => Err(unexpected_outcome()),
             };
-            let count = filter.layers.iter().zip(outcomes).map(estimate).sum::<Result<_, _>>()?;
+            let count = filter.layers().iter().zip(outcomes).map(estimate).sum::<Result<_, _>>()?;
             if is_card {
                 writer.count(count);
             } else {
@@ -261,9 +263,9 @@ fn describe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_info(filter: &Filter, count: u64, only: Option<usize>, writer: &mut Writer<'_>) {
-    let size = filter.layers.iter().map(|layer| layer.size() / 8).sum();
-    let expansion = Some(filter.expansion.into()).filter(|rate| *rate > 0);
-    let layers_count = filter.layers.len() as u64;
+    let size = filter.layers().iter().map(|layer| layer.size() / 8).sum();
+    let expansion = Some(filter.expansion().into()).filter(|rate| *rate > 0);
+    let layers_count = filter.layers().len() as u64;
     let values = [Some(filter.capacity()), Some(size), Some(layers_count), Some(count), expansion];
     let has_names = only.is_none() || writer.protocol() == resp::Protocol::Resp3;
     let shown = only.map_or(0..FIELDS.len(), |only| only..only + 1);

@@ -66,3 +66,34 @@ fn a_filter_that_may_not_grow_takes_its_capacity_and_then_refuses() {
     assert!(!say(&format!("BF.MADD f{}", items("a", 700))).contains("ERR"));
     assert!(say(&format!("BF.MADD f{}", items("b", 700))).contains("non scaling filter is full"));
 }
+
+#[test]
+fn many_items_touch_no_more_rows_than_the_members_of_a_set() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    client.view.has_one_primary = true;
+    client.execute("BF.RESERVE reserved 0.01 1000000", &mut node);
+    let mut rows_count = |command: &str| {
+        node.take_effort();
+        let reply = client.reply_to(&format!("{command}{}", items("item", 20_000)), &mut node);
+        assert_ne!(reply[0], b'-', "{}", reply.escape_ascii());
+        node.take_effort().rows_count
+    };
+    let of_set = rows_count("SADD set");
+    for command in ["BF.MADD a", "BF.INSERT b ITEMS", "BF.MADD reserved", "BF.MEXISTS a"] {
+        let count = rows_count(command);
+        assert!(count <= of_set, "{command}: {count} rows, and {of_set} for SADD");
+    }
+}
+
+#[test]
+fn items_of_a_large_filter_take_as_many_rounds_as_the_limits_of_the_node_need() {
+    let limits = node::CoordinationConfig { command_elements_max: 1_000, ..Default::default() };
+    let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
+    client.view.command_elements_max = 1_000;
+    client.execute("BF.RESERVE f 0.01 100000000", &mut node);
+    for (command, answer) in [("MEXISTS", ":0"), ("MADD", ":1"), ("MEXISTS", ":1"), ("MADD", ":0")]
+    {
+        let reply = client.execute(&format!("BF.{command} f{}", items("item", 1_100)), &mut node);
+        assert_eq!(reply.matches(answer).count(), 1_100, "{command}: {reply}");
+    }
+}

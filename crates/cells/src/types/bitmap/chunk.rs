@@ -65,6 +65,22 @@ impl Chunk {
         written.for_each(|(old, (new, mask))| blend(old, *new, *mask));
     }
 
+    /// Sets the one bit of `mask` in a byte, unless it is set. Returns whether it was.
+    #[inline]
+    pub(super) fn set_bit(&mut self, at: usize, mask: u8) -> bool {
+        let was_set = self.bits[at] & mask != 0;
+        match &mut self.levels[..] {
+            _ if was_set => {}
+            // What `write` does with a bit that was never written, without its loops.
+            [only] if only[at] & mask == 0 => {
+                only[at] |= mask;
+                self.bits[at] |= mask;
+            }
+            _ => self.write(at, &[mask], &[mask]),
+        }
+        was_set
+    }
+
     fn highest_level(&self, span: Range<usize>, mask: &[u8]) -> u64 {
         let mut highest = mask.to_vec();
         self.levels.iter().rev().fold(0, |level, plane| {
