@@ -244,9 +244,11 @@ fn of_string(operation: &StringOperation) -> Class {
         | O::SetBit { .. }
         | O::AddItems { .. }
         | O::BitFields { .. } => (Write, Content),
-        O::Resolve { .. } | O::Append { .. } | O::Overwrite { .. } | O::SetBitmap { .. } => {
-            (Write, Metadata)
-        }
+        O::Resolve { .. }
+        | O::Append { .. }
+        | O::Overwrite { .. }
+        | O::SetBits { .. }
+        | O::SetBitmap { .. } => (Write, Metadata),
     }
 }
 

@@ -126,6 +126,13 @@ pub enum StringOperation {
         /// What is created if there is no filter.
         new: Option<Filter>,
     },
+    /// Sets the bits that are set in some bytes, and clears none. Returns `Done`.
+    SetBits {
+        /// The byte offset of the first.
+        offset: u64,
+        /// The bytes.
+        bytes: Vec<u8>,
+    },
 }
 coded_enum!(StringOperation {
     0 => Exchange { value, lifetime, condition },
@@ -147,6 +154,7 @@ coded_enum!(StringOperation {
     16 => SetBitmap { value },
     17 => FindItems { items },
     18 => AddItems { items, new },
+    19 => SetBits { offset, bytes },
 });
 
 /// Items for a Bloom filter, of which an operation takes at least the first.

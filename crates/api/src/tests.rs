@@ -327,6 +327,7 @@ fn strings() -> Vec<StringOperation> {
         StringOperation::Range { start: -3, end: 2 },
         StringOperation::Append { bytes: bytes.clone() },
         StringOperation::Overwrite { offset: 70_000, bytes: bytes.clone() },
+        StringOperation::SetBits { offset: 70_000, bytes: bytes.clone() },
         StringOperation::IncrementDecimal { by: bytes },
         StringOperation::GetBit { offset: 9 },
         StringOperation::SetBit { offset: 9, bit: Bit::Set },

@@ -7,7 +7,7 @@ use api::{
     StringOperation,
 };
 use cells::ReadControl;
-use cells::types::bitmap::Edit;
+use cells::types::bitmap::{CHUNK_SIZE, Edit};
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError};
 use replica::Reader;
@@ -53,7 +53,7 @@ fn read_bytes(mut bytes: Bytes<'_, '_>, operation: &StringOperation) -> Evaluate
     })
 }
 
-/// Runs `SETBIT`, or the steps of `BITFIELD` in order; each sees the effect of the earlier ones.
+/// Sets bits, or runs the steps of `BITFIELD` in order; each sees the effect of the earlier ones.
 pub(super) fn write(
     mut edit: Edit<'_, Reader<'_>>,
     operation: &StringOperation,
@@ -69,6 +69,15 @@ pub(super) fn write(
         StringOperation::BitFields { steps } => {
             let found = steps.iter().map(|step| run_step(&mut edit, *step));
             Outcome::Fields(found.collect::<Result<_, _>>()?)
+        }
+        StringOperation::SetBits { offset, bytes } => {
+            // Pieces of zeros are left out, so that they take no cells.
+            for (number, piece) in bytes.chunks(CHUNK_SIZE).enumerate() {
+                if piece.iter().any(|byte| *byte != 0) {
+                    edit.write(index(*offset).saturating_add(number * CHUNK_SIZE), piece, piece)?;
+                }
+            }
+            Outcome::Done
         }
         _ => Outcome::Nothing,
     };

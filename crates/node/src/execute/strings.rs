@@ -223,6 +223,9 @@ pub(super) fn run_more(
         StringOperation::AddItems { items, new } => {
             bloom::add(cells, kind, (items, new.as_ref()), draft, said)
         }
+        StringOperation::SetBits { .. } => {
+            bits::write(bitmap::Edit::begin(cells, kind)?, operation, draft, said)
+        }
         StringOperation::Stored => stored(cells, kind),
         StringOperation::Length => length(cells, kind),
         StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => length(cells, kind),

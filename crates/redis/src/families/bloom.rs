@@ -28,17 +28,23 @@ pub(crate) const COMMANDS: &[Row] = &[
     reading("bf.exists", 3, "Check whether a Bloom filter may have an item", exists),
     reading("bf.info", -2, "Describe a Bloom filter", describe),
     writing("bf.insert", -4, "Add items to a Bloom filter, and say how to create it", insert),
+    writing("bf.loadchunk", 4, "Restore a piece of a Bloom filter from BF.SCANDUMP", load_chunk),
     writing("bf.madd", -3, "Add items to a Bloom filter", add),
     reading("bf.mexists", -3, "Check whether a Bloom filter may have items", exists),
     writing("bf.reserve", -4, "Create a Bloom filter for an error rate and a capacity", reserve),
+    reading("bf.scandump", 3, "Get the next piece of a Bloom filter, for BF.LOADCHUNK", scan_dump),
 ];
 
 const NOT_FOUND: Refusal = Refusal::text("ERR not found");
+const BAD_ITERATOR: Refusal = Refusal::text("ERR Second argument must be numeric");
 
 /// The most items of one round, their bytes, and the chunks that have their bits.
 const ITEMS_COUNT_MAX: usize = 1 << 14;
 const ITEMS_SIZE_MAX: usize = 1 << 20;
 const CHUNKS_COUNT_MAX: usize = 1 << 13;
+
+/// The most bytes in a piece of `BF.SCANDUMP`.
+const PIECE_SIZE_MAX: usize = 1 << 20;
 
 /// Reads the header, and continues with the filter, if there is one.
 fn open(
@@ -209,6 +215,61 @@ impl Lookup {
         }
         Ok(Next::Answered)
     }
+}
+
+/// As in Redis, the header comes first, with the iterator 1. Any other piece has 1 more than the
+/// offset at which it ends.
+fn scan_dump(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, iterator] = request.fixed_args();
+    let iterator: usize = integer_in(iterator, 0..).ok_or(BAD_ITERATOR)?;
+    open(request, move |key, found, writer| {
+        let filter = found.ok_or(NOT_FOUND)?;
+        let Some(offset) = iterator.checked_sub(1) else {
+            write_piece(0, &filter.header(), writer);
+            return Ok(Next::Answered);
+        };
+        let Some(layer) = filter.layers().iter().map(|it| it.bytes()).find(|it| offset < it.end)
+        else {
+            write_piece(0, &[], writer);
+            return Ok(Next::Answered);
+        };
+        let start = offset.max(layer.start);
+        let end = layer.end.min(start + PIECE_SIZE_MAX);
+        let read = StringOperation::Range { start: integer(start), end: integer(end) - 1 };
+        let then = Then::write(move |outcomes, writer| {
+            let [Outcome::Value(bytes)] = outcomes else { return Err(unexpected_outcome()) };
+            write_piece(start + bytes.len(), bytes, writer);
+            Ok(())
+        });
+        Ok(Next::one(key, Operation::String(read), then))
+    })
+}
+
+/// A piece without bytes ends the dump.
+fn write_piece(end: usize, bytes: &[u8], writer: &mut Writer<'_>) {
+    writer.array(2);
+    writer.count(if bytes.is_empty() { 0 } else { end + 1 });
+    writer.bulk(bytes);
+}
+
+fn load_chunk(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, iterator, bytes] = request.fixed_args();
+    let end = integer_in(iterator, 1_usize..).ok_or(BAD_ITERATOR)? - 1;
+    if end == 0 {
+        let foreign = "ERR received bad data: only what BF.SCANDUMP returns in Starling can be \
+                       loaded, since the hash functions of Redis differ";
+        return create(request, Filter::of_header(bytes).ok_or(Refusal::text(foreign))?);
+    }
+    let start = end.checked_sub(bytes.len()).filter(|_| bytes.len() <= PIECE_SIZE_MAX);
+    let bytes = bytes.to_vec();
+    open(request, move |key, found, _| {
+        let filter = found.ok_or(NOT_FOUND)?;
+        let mut layers = filter.layers().iter().map(|layer| layer.bytes());
+        let start = start.filter(|start| layers.any(|it| it.start <= *start && end <= it.end));
+        let offset = start.ok_or(Refusal::text("ERR invalid offset - no link found"))? as u64;
+        let write = StringOperation::SetBits { offset, bytes };
+        Ok(Next::one(key, Operation::String(write), Then::write(write_ok)))
+    })
 }
 
 fn count_bits(bits: std::ops::Range<u64>) -> Operation {

@@ -1,6 +1,6 @@
 //! Bloom filters. How two datacenters merge them is among the races.
 
-use crate::client::{Client, NOW};
+use crate::client::{Client, NOW, escape};
 use crate::lone::Lone;
 
 fn session() -> impl FnMut(&str) -> String {
@@ -35,6 +35,10 @@ fn commands_answer_as_those_of_redis() {
             "*10 +Capacity :5000 +Size :16384 +Number of filters :1 +Number of items inserted :1 \
              +Expansion rate $-1",
         ),
+        ("BF.SCANDUMP none 0", "-ERR not found"),
+        ("BF.SCANDUMP g -1", "-ERR Second argument must be numeric"),
+        ("BF.LOADCHUNK none 258 x", "-ERR not found"),
+        ("BF.LOADCHUNK g 2 x", "-ERR invalid offset - no link found"),
         ("RENAME g h", "+OK"),
         ("BF.EXISTS h a", ":1"),
         ("SETBIT bits 9999 1", ":0"),
@@ -96,4 +100,30 @@ fn items_of_a_large_filter_take_as_many_rounds_as_the_limits_of_the_node_need() 
         let reply = client.execute(&format!("BF.{command} f{}", items("item", 1_100)), &mut node);
         assert_eq!(reply.matches(answer).count(), 1_100, "{command}: {reply}");
     }
+}
+
+#[test]
+fn a_filter_is_dumped_and_loaded_piece_by_piece() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let mut ask = |line: &str| client.reply_to(line, &mut node);
+    for (key, capacity, pieces_count) in [("grown", 10, 6), ("large", 1_000_000, 3)] {
+        ask(&format!("BF.INSERT {key} CAPACITY {capacity} ITEMS{}", items("in", 3_000)));
+        let mut iterators = vec![0];
+        loop {
+            let reply = ask(&format!("BF.SCANDUMP {key} {}", iterators[iterators.len() - 1]));
+            let parts = Vec::from_iter(reply[..reply.len() - 2].splitn(4, |byte| *byte == b'\n'));
+            let next: u64 = str::from_utf8(&parts[1][1..]).unwrap().trim_end().parse().unwrap();
+            if next == 0 {
+                break;
+            }
+            let piece = escape(parts[3]).replace('"', "\\\"");
+            assert_eq!(ask(&format!("BF.LOADCHUNK {key}-copy {next} \"{piece}\"")), b"+OK\r\n");
+            iterators.push(next);
+        }
+        assert_eq!(iterators.len() - 1, pieces_count, "{iterators:?}");
+        for command in ["BF.INFO", "GET"] {
+            assert!(ask(&format!("{command} {key}")) == ask(&format!("{command} {key}-copy")));
+        }
+    }
+    assert!(ask("BF.LOADCHUNK new 1 header-of-redis").ends_with(b"of Redis differ\r\n"));
 }
