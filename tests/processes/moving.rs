@@ -83,6 +83,27 @@ fn a_document_that_no_command_can_read_is_exported_and_imported() {
 }
 
 #[test]
+fn an_object_whose_names_no_command_can_list_is_exported_in_its_order() {
+    let from = start::lone("command_elements_max = 4000");
+    let client = &mut from.client(1);
+    client.call(&["JSON.SET", "k", "$", r#"{"z":1,"5000":2,"wide":{},"b":3}"#]).unwrap();
+    let mut expected = String::new();
+    for number in (0..12_000).step_by(200) {
+        let member = |it: usize| format!(r#""{}":[{it}]"#, it * 7 % 12_000);
+        let members = Vec::from_iter((number..number + 200).map(member)).join(",");
+        let reply = client.call(&["JSON.MERGE", "k", "$.wide", &format!("{{{members}}}")]);
+        assert!(!reply.unwrap().is_error());
+        expected = expected + "," + &members;
+    }
+    assert!(client.call(&["JSON.OBJKEYS", "k", "$.wide"]).unwrap().is_error());
+    let (to, path) = (start::lone(""), from.file(1, "rdb").display().to_string());
+    let (code, said) = run(&from, &["export", &path, "--key-by-key"]);
+    assert_eq!((code, run(&to, &["import", &path]).0), (0, 0), "{said}");
+    let expected = format!(r#"{{"z":1,"5000":2,"wide":{{{}}},"b":3}}"#, &expected[1..]);
+    assert!(say(&mut to.client(1), "JSON.GET k") == expected);
+}
+
+#[test]
 fn a_file_that_is_cut_says_where_and_leaves_no_part_of_a_key() {
     let node = start::lone("");
     let client = &mut node.client(1);

@@ -311,6 +311,7 @@ const fn of_json(action: &JsonAction) -> Class {
         | A::ObjectLength
         | A::Find { .. }
         | A::Outline { .. }
+        | A::Members { .. }
         | A::TrySet { .. } => (Read, Content),
         A::Delete | A::Clear | A::Pop { .. } | A::Trim { .. } => (Removal, Content),
         A::Replace { .. } => (Write, Metadata),

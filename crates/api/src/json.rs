@@ -5,6 +5,9 @@ use thiserror::Error;
 
 use crate::{CallError, Operation, SetCondition};
 
+/// The bytes with which [`JsonAction::Members`] says where a member stands.
+pub const MEMBER_ORDER_SIZE: usize = 16;
+
 /// One operation on the values that a path selects. Without a document it returns `Nothing`, unless
 /// it creates one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +46,10 @@ pub enum JsonAction {
     /// path, and a scalar or an opening bracket. Hidden siblings follow, whole, under the same
     /// path.
     Outline { limit: u16 },
+    /// Returns `Pairs` for the next members of the first object, in the order of their names: the
+    /// name, and [`MEMBER_ORDER_SIZE`] bytes that sort as the members do, then the text if it is
+    /// wanted. `Nothing` if there is no object.
+    Members { after: Vec<u8>, limit: u16, has_texts: bool },
     /// Replaces it, or adds a member or the root. Returns `Done`, or `Nothing` if it wrote nothing.
     Set { value: Vec<u8>, condition: SetCondition },
     /// Returns what `Set` would, and writes nothing.
@@ -91,6 +98,7 @@ coded_enum!(JsonAction {
     18 => Insert { index, values },
     19 => Pop { index },
     20 => Trim { start, stop },
+    21 => Members { after, limit, has_texts },
 });
 
 /// How a number is changed.

@@ -46,7 +46,9 @@ pub use error::CallError;
 pub use eviction::{CacheSettings, EvictionPolicy, Exemptions, UseOperation};
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use home::{Away, Home, Keyspaces};
-pub use json::{JsonAction, JsonError, JsonOperation, JsonOperator, is_legacy_path};
+pub use json::{
+    JsonAction, JsonError, JsonOperation, JsonOperator, MEMBER_ORDER_SIZE, is_legacy_path,
+};
 pub use keyspace::{
     Atomicity, Consistency, ConsistencyError, Deletes, KEYSPACE_COUNT, KeyspaceConsistency,
     PARAMETERS_KEY, keyspace_name, keyspaces, parse_keyspace,

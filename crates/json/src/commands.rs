@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use api::{JsonAction, JsonError, JsonOperation, JsonOperator, Outcome, SetCondition};
+use api::{
+    JsonAction, JsonError, JsonOperation, JsonOperator, MEMBER_ORDER_SIZE, Outcome, SetCondition,
+};
 use cells::types::{AnswerSize, key};
 use cells::{Draft, ReadCells};
 
@@ -115,6 +117,15 @@ impl<'t, R: ReadCells> Command<'_, '_, 't, R> {
                 found.iter().map(size).collect::<Result<_>>().map(Outcome::Fields)
             }
             A::Outline { limit } => outline(self.edits.document, root, *limit).map(Outcome::Pairs),
+            A::Members { after, limit, has_texts } => match found.first() {
+                Some(object) if object.kind == Kind::Object => {
+                    let members = self.edits.document.members_after(object, after, *limit)?;
+                    self.listed(&members, |document, member| {
+                        if *has_texts { document.text(member) } else { Ok(Vec::new()) }
+                    })
+                }
+                _ => Ok(Outcome::Nothing),
+            },
             A::Delete | A::Replace { .. } => unreachable!("they may take the whole key"),
         }
     }
@@ -366,6 +377,25 @@ impl<'t, R: ReadCells> Command<'_, '_, 't, R> {
         }
         text.push(b']');
         Ok(text)
+    }
+
+    /// The name of each member, its order, and a text.
+    fn listed(
+        &mut self,
+        members: &[Value],
+        text_of: impl Fn(&mut Document<'_, R>, &Value) -> Result<Vec<u8>>,
+    ) -> Result<Outcome> {
+        let mut size = AnswerSize::default();
+        let each = |member: &Value| {
+            let order =
+                u128::from(member.order.time) << u64::BITS | u128::from(member.order.counter);
+            let order: [u8; MEMBER_ORDER_SIZE] = order.to_be_bytes();
+            let rest = [&order[..], &text_of(self.edits.document, member)?].concat();
+            let name = self.edits.document.name(member).to_vec();
+            size.add(name.len() + rest.len())?;
+            Ok((name, rest))
+        };
+        members.iter().map(each).collect::<Result<_>>().map(Outcome::Pairs)
     }
 
     fn type_name(&mut self, value: &Value) -> Result<Vec<u8>> {

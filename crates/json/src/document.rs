@@ -228,6 +228,22 @@ impl<'c, R: ReadCells> Document<'c, R> {
         Ok(values)
     }
 
+    /// The first members of an object whose names follow one, in the order of their names.
+    pub(crate) fn members_after(
+        &mut self,
+        object: &Value,
+        after: &[u8],
+        limit: u16,
+    ) -> Result<Vec<Value>> {
+        let mut members = self.entries(object)?;
+        let mut left = 0..limit;
+        self.scan(object, after, &mut members, |name| name == after || left.next().is_some())?;
+        self.keep_shown(&mut members);
+        members.retain(|member| self.name(member) > after);
+        members.truncate(limit.into());
+        Ok(members)
+    }
+
     /// The entries of a container, then the versions of its cells.
     pub(crate) fn stored_children(&mut self, parent: &Value) -> Result<Vec<Value>> {
         if !parent.kind.is_container() {
