@@ -103,6 +103,41 @@ fn an_object_whose_names_no_command_can_list_is_exported_in_its_order() {
     assert!(say(&mut to.client(1), "JSON.GET k") == expected);
 }
 
+/// Exports a node in each way, and checks that another reads the same after each import.
+fn check_moved(from: &Cluster, ways: &[&[&str]], lines: &[&str]) {
+    let path = from.file(1, "rdb").display().to_string();
+    for way in ways {
+        let (code, said) = run(from, &[&["export", &path], *way].concat());
+        assert_eq!(code, 0, "{way:?}: {said}");
+        let to = start::lone("");
+        for args in [&["import", &path][..], &["import", "compare", &path]] {
+            let (code, said) = run(&to, args);
+            assert_eq!(code, 0, "{way:?}, {args:?}: {said}");
+        }
+        for line in lines {
+            let words = Vec::from_iter(line.split(' ').map(|word| word.trim_matches('\'')));
+            let [before, after] = [from, &to].map(|node| node.client(1).call(&words).unwrap());
+            assert!(!before.is_error() && before != Reply::Null, "{line}: {before:?}");
+            assert!(before == after, "{way:?}: {line}");
+        }
+    }
+}
+
+#[test]
+fn elements_of_which_no_command_can_read_many_are_exported() {
+    let from = start::lone("command_elements_max = 2000");
+    let (client, filler) = (&mut from.client(1), "v".repeat(4_000));
+    for number in 1..=700 {
+        let line = "RPUSH list #v; HSET hash # #v; SADD set #v; ZADD zset # #v; XADD stream # f #v";
+        let line = line.replace('v', &filler).replace('#', &number.to_string());
+        let replies = client.pipeline(line.split("; ").map(|it| Vec::from_iter(it.split(' '))));
+        assert!(!replies.unwrap().iter().any(Reply::is_error));
+    }
+    let lines =
+        ["LINDEX list 699", "HLEN hash", "SCARD set", "ZCARD zset", "XRANGE stream 590 610"];
+    check_moved(&from, &[&["--key-by-key"]], &lines);
+}
+
 #[test]
 fn a_file_that_is_cut_says_where_and_leaves_no_part_of_a_key() {
     let node = start::lone("");

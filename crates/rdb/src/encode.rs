@@ -10,7 +10,7 @@ use crate::value::{JSON_ID, MODULE_END, MODULE_STRING, Value};
 use crate::{CRC, Checksum, Dialect, kind, opcode};
 
 /// How many entries a listpack of a stream has, but for the last.
-const NODE_ENTRIES_COUNT: usize = 100;
+pub const NODE_ENTRIES_COUNT: usize = 100;
 
 /// How a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

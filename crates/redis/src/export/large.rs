@@ -22,8 +22,8 @@ use crate::refusal::Refusal;
 use crate::reply::{check_failures, integer, unexpected_outcome};
 use crate::whole_value::WholeValue;
 
-/// The elements of a page: a multiple of those in a listpack of a stream.
-const PAGE_COUNT: usize = 500;
+/// The most elements of a page. One that is refused is read again with half as many.
+const PAGE_COUNT: usize = 512;
 /// The bytes of a page of a string.
 const PAGE_SIZE: usize = 4 << 20;
 
@@ -50,6 +50,10 @@ struct Pass {
     /// The last element.
     after: Option<Vec<u8>>,
     after_id: StreamId,
+    /// How often a page was refused.
+    halvings_count: u32,
+    /// The entries of a stream that do not fill a listpack yet.
+    entries: Vec<rdb::Entry>,
 }
 
 /// What is read next.
@@ -107,8 +111,8 @@ impl Large {
     }
 
     fn page_count(&self) -> usize {
-        if self.kind == KeyType::String { PAGE_SIZE } else { PAGE_COUNT }
-            .min(self.count - self.pass.count)
+        let most = if self.kind == KeyType::String { PAGE_SIZE } else { PAGE_COUNT };
+        (most >> self.pass.halvings_count).min(self.count - self.pass.count)
     }
 
     fn page(&self) -> Operation {
@@ -147,7 +151,11 @@ impl Large {
         if matches!(stage, Stage::Head) {
             return self.begin(outcomes, file, now);
         }
-        check_failures(outcomes)?;
+        if let Err(why) = check_failures(outcomes) {
+            let is_page = matches!(stage, Stage::Page) && self.page_count() > 1;
+            self.pass.halvings_count += 1;
+            return if is_page && is_limit(&why) { Ok(true) } else { Err(why) };
+        }
         let part = match (stage, outcomes) {
             (Stage::Page, [page]) => self.read_page(page, now)?,
             (Stage::Document(document), _) => Some(Value::Json(document.text)),
@@ -172,16 +180,27 @@ impl Large {
             if part.length() != self.page_count() {
                 return Err(CHANGED);
             }
-            if self.written_hash.is_none() {
-                file.part(self.layout, &part);
-            }
             self.pass.hash = xxh3_64_with_seed(&rdb::payload(&part), self.pass.hash);
             self.pass.count += part.length();
+            if self.written_hash.is_none() {
+                self.write(part, file);
+            }
             if self.pass.count == self.count {
                 self.stage = Stage::End;
             }
         }
         Ok(true)
+    }
+
+    fn write(&mut self, mut part: Value, file: &mut FileWriter) {
+        if let Value::Stream(Stream { entries, .. }) = &mut part {
+            let held = &mut self.pass.entries;
+            held.append(entries);
+            let is_last = self.pass.count == self.count;
+            let rest_count = if is_last { 0 } else { held.len() % rdb::NODE_ENTRIES_COUNT };
+            entries.extend(held.drain(..held.len() - rest_count));
+        }
+        file.part(self.layout, &part);
     }
 
     fn end(&self, outcomes: &[Outcome], file: &mut FileWriter, now: Now) -> Result<(), Refusal> {
