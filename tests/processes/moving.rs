@@ -139,6 +139,41 @@ fn elements_of_which_no_command_can_read_many_are_exported() {
 }
 
 #[test]
+fn the_empty_key_is_exported_and_imported() {
+    let from = start::lone("");
+    let client = &mut from.client(1);
+    let elements = " e".repeat(50_001);
+    let script = format!(
+        "SET  v; EXPIREAT  4000000000; SELECT 1; RPUSH {elements}; SELECT 2; HSET  f v; \
+         HEXPIREAT  4000000000 FIELDS 1 f; SELECT 3; JSON.SET  $ [1]; SELECT 4; XADD  1 f v; \
+         XGROUP CREATE  g 0; SELECT 5; PFADD  a b; SELECT 6; SETBIT  9 1"
+    );
+    let replies = client.pipeline(script.split("; ").map(|it| Vec::from_iter(it.split(' '))));
+    assert!(!replies.unwrap().iter().any(Reply::is_error));
+    let lines = [
+        "GET ''",
+        "EXPIRETIME ''",
+        "KEYS *",
+        "EVAL redis.call('select',1)return(redis.call('llen','')) 0",
+        "EVAL redis.call('select',2)return(redis.call('hexpiretime','','fields',1,'f')) 0",
+        "EVAL redis.call('select',3)return(redis.call('json.get','')) 0",
+        "EVAL redis.call('select',4)return(redis.call('xinfo','groups','')) 0",
+        "EVAL redis.call('select',5)return(redis.call('pfcount','')) 0",
+        "EVAL redis.call('select',6)return(redis.call('get','')) 0",
+    ];
+    check_moved(&from, &[&["--key-by-key"], &[]], &lines);
+    let file = fs::File::open(from.file(1, "rdb")).unwrap();
+    let (mut dump, mut names) = (rdb::FileReader::open(file).unwrap(), Vec::new());
+    while let Some(record) = dump.record().unwrap() {
+        if let rdb::Record::Key(key) = record {
+            names.push(key.name);
+            dump.value(|_, _| Ok::<(), rdb::Error>(())).unwrap();
+        }
+    }
+    assert_eq!(names, [b""; 7]);
+}
+
+#[test]
 fn a_file_that_is_cut_says_where_and_leaves_no_part_of_a_key() {
     let node = start::lone("");
     let client = &mut node.client(1);
