@@ -29,6 +29,12 @@ pub enum CallError {
     /// The key holds a string where a `HyperLogLog` is wanted. Nothing was written.
     #[error("Key is not a valid HyperLogLog string value.")]
     NotASketch,
+    /// The key holds a `HyperLogLog` where a string is wanted. Unlike `WrongType`, it must not be
+    /// taken for an absent key, since Redis would have found a string. Nothing was written.
+    #[error(
+        "the key holds a HyperLogLog, which is no string in Starling: use PFCOUNT, COPY or DUMP"
+    )]
+    IsASketch,
     /// There is no such key. Nothing was written.
     #[error("no such key")]
     NoSuchKey,
@@ -226,6 +232,7 @@ coded_enum!(CallError {
     21 => Full { what },
     22 => AboveMemoryLimit,
     27 => NoPrimary,
+    29 => IsASketch,
     30 => NotASketch,
     31 => BadContext,
     32 => HeldUp,
@@ -258,6 +265,12 @@ coded_enum!(CallError {
 });
 
 impl CallError {
+    /// Whether the key has another type than the call needs.
+    #[must_use]
+    pub const fn is_wrong_type(&self) -> bool {
+        matches!(self, Self::WrongType | Self::IsASketch | Self::NotASketch)
+    }
+
     /// Whether it is unknown if the call has taken effect, or will.
     #[must_use]
     pub const fn is_in_doubt(&self) -> bool {

@@ -182,6 +182,7 @@ fn every_outcome_round_trips_and_truncation_is_an_error() {
         Outcome::Failed(CallError::PositionTooLong),
         Outcome::Failed(CallError::BadContext),
         Outcome::Failed(CallError::TooManySiblings { count: 65, limit: 64 }),
+        Outcome::Failed(CallError::IsASketch),
         Outcome::Failed(CallError::NotASketch),
         Outcome::Failed(missed),
         Outcome::Failed(CallError::HeldUp),

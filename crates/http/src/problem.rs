@@ -302,7 +302,7 @@ impl From<CallError> for Problem {
             CallError::BadContext => Self::new(BAD_CONTEXT, detail),
             CallError::IdempotencyKeyReused => Self::new(IDEMPOTENCY_KEY_REUSED, detail),
             CallError::AnswerNotKept => Self::new(ANSWER_NOT_KEPT, detail),
-            CallError::WrongType => Self::new(WRONG_TYPE, "the key holds another type"),
+            _ if error.is_wrong_type() => Self::new(WRONG_TYPE, "the key holds another type"),
             CallError::NotAnInteger
             | CallError::Overflow
             | CallError::NotANumber

@@ -21,7 +21,7 @@ use std::rc::Rc;
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
 use api::{
-    Call, CallError, KEYSPACE_COUNT, KeyType, ListOperation, Operation, Outcome, StringOperation,
+    Call, KEYSPACE_COUNT, KeyType, ListOperation, Operation, Outcome, StringOperation,
     ZsetOperation,
 };
 use cells::Keyspace;
@@ -281,7 +281,9 @@ impl Export {
                             self.write(file, (Key { expiry, ..self.key(name) }, kind), value);
                         }
                         // A `HyperLogLog`, or a key that was replaced.
-                        Err(Refusal::Failed(CallError::WrongType)) if kind == KeyType::String => {
+                        Err(Refusal::Failed(why))
+                            if why.is_wrong_type() && kind == KeyType::String =>
+                        {
                             self.unread.push_back(((name, KeyType::None), 64));
                         }
                         Err(refusal) if is_limit(&refusal) && !is_alone => {

@@ -96,7 +96,7 @@ pub fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         | CallError::TooManySiblings { .. }
         | CallError::PositionTooLong
         | CallError::AnswerNotKept => writer.error_fmt(format_args!("LIMIT {error}")),
-        CallError::WrongType | CallError::NotASketch => {
+        _ if error.is_wrong_type() => {
             writer.error_fmt(format_args!("WRONGTYPE {error}"));
         }
         CallError::NotEnoughReplicas { .. }

@@ -215,7 +215,7 @@ impl StoredValue {
             }
             _ => {
                 let failed = contents.iter().find_map(|one| match one {
-                    Outcome::Failed(CallError::WrongType | CallError::NotASketch) => None,
+                    Outcome::Failed(error) if error.is_wrong_type() => None,
                     Outcome::Failed(error) => Some(error.clone().into()),
                     _ => None,
                 });

@@ -6,8 +6,8 @@
 use api::bounded::BoundedOperation;
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
 use api::{
-    Call, CallError, JsonAction, KeyType, ListOperation, Operation, Order, Outcome, Paged,
-    StringOperation, TextOperation, UserTag, ZsetOperation, ZsetRange,
+    Call, JsonAction, KeyType, ListOperation, Operation, Order, Outcome, Paged, StringOperation,
+    TextOperation, UserTag, ZsetOperation, ZsetRange,
 };
 use http::documents::data::{ShownElement, Summary};
 use http::{KeySummary, Problem, Response};
@@ -57,7 +57,7 @@ impl Http {
     async fn read(&self, call: Call, user: &str) -> Result<Outcome, Problem> {
         self.authorize_call(user, &call)?;
         match self.shared.caller.call(UserTag::of(user), call).await.outcome {
-            Outcome::Failed(CallError::WrongType) => Ok(Outcome::Nothing),
+            Outcome::Failed(error) if error.is_wrong_type() => Ok(Outcome::Nothing),
             Outcome::Failed(error) => Err(error.into()),
             outcome => Ok(outcome),
         }

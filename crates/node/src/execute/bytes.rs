@@ -30,6 +30,7 @@ pub(super) fn expect_string(cells: &mut Reader<'_>) -> Result<Kind, CallError> {
     }
     match key::kinds(cells)?.map_or(Kind::String, |kinds| kinds.shown) {
         kind @ (Kind::String | Kind::Bitmap) => Ok(kind),
+        Kind::Sketch => Err(CallError::IsASketch),
         _ => Err(CallError::WrongType),
     }
 }

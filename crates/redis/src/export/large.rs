@@ -5,9 +5,7 @@
 //! the same.
 
 use api::streams::{IdRange, StreamId, StreamOperation, StreamOutcome};
-use api::{
-    CallError, FieldAction, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation,
-};
+use api::{FieldAction, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation};
 use causality::Millis;
 use rdb::{Dialect, Field, FileWriter, Key, Layout, Stream, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -226,7 +224,7 @@ impl Large {
         now: Now,
     ) -> Result<bool, Refusal> {
         let (head, expiries) = outcomes.split_at_checked(3).ok_or_else(unexpected_outcome)?;
-        if head.contains(&Outcome::Failed(CallError::WrongType)) {
+        if head.iter().any(|it| matches!(it, Outcome::Failed(why) if why.is_wrong_type())) {
             return Err(CHANGED);
         }
         check_failures(head)?;

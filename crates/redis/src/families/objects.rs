@@ -8,7 +8,7 @@ use std::rc::Rc;
 use api::bounded::BoundedOperation;
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
 use api::{
-    CallError, EvictionPolicy, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation,
+    EvictionPolicy, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation,
     TextOperation, UseOperation, ZsetOperation,
 };
 use resp::Writer;
@@ -264,9 +264,8 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let key_size = integer(key.len());
     let then = Then::write(move |outcomes, writer| {
         let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
-        let is_other_type = |part: &Outcome| {
-            matches!(part, Outcome::Failed(CallError::WrongType | CallError::NotASketch))
-        };
+        let is_other_type =
+            |part: &Outcome| matches!(part, Outcome::Failed(error) if error.is_wrong_type());
         match parts.chunks(2).find(|pair| !pair.iter().any(is_other_type)) {
             Some([Outcome::Failed(error), _] | [_, Outcome::Failed(error)]) => {
                 return Err(error.clone().into());

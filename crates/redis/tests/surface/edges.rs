@@ -401,3 +401,23 @@ fn bitmaps_with_gaps_are_read_copied_and_combined_like_their_bytes() {
         }
     }
 }
+
+#[test]
+fn no_command_takes_a_hyperloglog_for_an_absent_string() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let mut ask = |line: &str| client.execute(line, &mut node);
+    for line in ["PFADD h1 a", "RPUSH list 1", "SET plain v"] {
+        ask(line);
+    }
+    let lines = "MGET h1; MGET plain h1; SORT list BY h*; SORT list GET h*; GET h1; STRLEN h1; \
+        GETRANGE h1 0 3; GETDEL h1; GETEX h1; GETSET h1 v; SET h1 v GET; SET h1 v IFNE x; \
+        APPEND h1 v; SETRANGE h1 0 v; GETBIT h1 0; BITCOUNT h1; BITPOS h1 1; BITOP OR to h1; \
+        BITFIELD h1 GET u1 0; LCS h1 plain; DIGEST h1; DELEX h1 IFNE x; DELIFEQ h1 x; INCR h1";
+    for line in lines.split("; ") {
+        let reply = ask(line);
+        assert!(reply.starts_with("-WRONGTYPE the key holds a HyperLogLog"), "{line}: {reply}");
+    }
+    assert_eq!(ask("MGET list"), "*1\\r\\n$-1\\r\\n");
+    assert_eq!([ask("COPY h1 h2"), ask("PFCOUNT h2")], [":1\\r\\n"; 2]);
+    assert!(ask("MEMORY USAGE h1").starts_with(':'));
+}
