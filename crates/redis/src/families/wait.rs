@@ -8,7 +8,7 @@ use std::rc::Rc;
 use resp::Writer;
 
 use crate::args::{parse_integer, parse_timeout_ms, parse_unsigned};
-use crate::command::{Category, Flag};
+use crate::command::Category;
 use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -22,7 +22,6 @@ const fn wait_row(
     summary: &'static str,
 ) -> Row {
     row(name, arity, since, summary)
-        .flags(&[Flag::NoScript])
         .categories(&[Category::Connection, Category::Blocking])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
 }
