@@ -49,6 +49,28 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn a_compressed_bitmap_is_charged_before_it_is_unpacked() {
+    const COUNT: u16 = 7_680;
+    let node = start::lone(SMALL_BUDGETS);
+    let words = |all: &[u16]| Vec::from_iter(all.iter().flat_map(|word| word.to_le_bytes()));
+    // One bucket, whose containers each have one run of 65,536 ones.
+    let mut stored = words(&[1, 0, 0, 0, 0, 0, 12_347, COUNT - 1]);
+    stored.extend([u8::MAX; COUNT as usize / 8]);
+    stored.extend((0..COUNT).flat_map(|index| words(&[index, u16::MAX])));
+    stored.extend([0; 4 * COUNT as usize]);
+    stored.extend(words(&[1, 0, u16::MAX]).repeat(COUNT.into()));
+    let length = |size: usize| [&[0x81], &(size as u64).to_be_bytes()[..]].concat();
+    let payload = rdb::seal([vec![33], length(60 * MB), length(stored.len()), stored].concat());
+    assert_eq!(rdb::Payload::open(&payload).unwrap().whole().unwrap().length(), 60 * MB);
+    let before = node.peak_memory(1);
+    let reply = node.client(1).call(&[&b"RESTORE"[..], b"k", b"0", &payload]);
+    assert!(reply.as_ref().ok().is_none_or(Reply::is_error), "{reply:?}");
+    let taken = node.peak_memory(1) - before;
+    assert!(taken < 16 * MB, "it took {} MB", taken / MB);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 #[ignore = "runs in CI"]
 fn a_sparse_bitmap_takes_no_memory_that_was_not_charged() {
     let cluster = start::cluster_with(SMALL_BUDGETS);

@@ -4,7 +4,7 @@ use crate::encode::{Layout, put_string, put_value};
 use crate::input::{Error, Input};
 use crate::template::Templates;
 use crate::value::{self, Value};
-use crate::{CRC, Dialect, opcode};
+use crate::{CRC, Dialect, kind, opcode};
 
 const BUFFER_SIZE_MAX: usize = 64 * 1024;
 const VERSION_AFTER_REDIS_7: u16 = 13;
@@ -62,6 +62,15 @@ impl<'a> Payload<'a> {
         } else {
             Ok(())
         }
+    }
+
+    /// Returns the size of the string that a compressed bitmap says it is, or else 0. Any other
+    /// string is at most 88 times as large as its part of the payload.
+    #[must_use]
+    pub fn declared_size(self) -> u64 {
+        let mut input = self.input(0);
+        let is_bitmap = self.dialect == Dialect::Redis && input.byte().ok() == Some(kind::BITMAP);
+        is_bitmap.then(|| input.length().ok()).flatten().unwrap_or(0)
     }
 
     /// Reads the value at once, however large it is.

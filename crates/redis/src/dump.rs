@@ -65,7 +65,11 @@ pub(crate) fn decode(
         return text.map(WholeValue::Text).ok_or(BAD_FORMAT);
     }
     let (mut whole, mut size, mut count) = (None::<Value>, 0, 0);
-    payload.value(bytes.len().max(STRING_SIZE_MAX), |part, _| {
+    let size_max = bytes.len().max(STRING_SIZE_MAX);
+    // A larger one is refused before it takes memory.
+    let declared = usize::try_from(payload.declared_size()).ok().filter(|size| *size <= size_max);
+    charge.resize(declared.unwrap_or(0))?;
+    payload.value(size_max, |part, _| {
         (size, count) = (size + part.size() + names_size(&part), count + part.count());
         if count > count_max {
             return Err(CallError::TooManyElements.into());
