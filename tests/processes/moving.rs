@@ -346,6 +346,31 @@ fn a_node_is_a_single_redis_unless_told_otherwise() {
 }
 
 #[test]
+fn the_offset_of_replication_counts_writes_and_is_the_same_at_all_nodes() {
+    let mut cluster = start::cluster();
+    say(&mut cluster.client(1), "CONFIG SET redis-mode replicated");
+    let agreed = |cluster: &Cluster| {
+        until("all offsets are equal", TIMEOUT, || {
+            let all = [1, 2, 3].map(|node| say(&mut cluster.client(node), "INFO replication"));
+            let all = all.concat();
+            let offsets = all.split("offset").skip(1).map(|it| it[1..].split([',', '\r']).next());
+            let offsets = Vec::from_iter(offsets.map(|it| it.unwrap().parse::<u64>().unwrap()));
+            // Each node has its own, and each replica is also listed by itself and by the master.
+            (offsets == [offsets[0]; 7]).then_some(offsets[0])
+        })
+    };
+    let before = agreed(&cluster);
+    fill(&mut cluster.client(2), 100, 1);
+    let after = agreed(&cluster);
+    assert!(after >= before + 100, "{before}, then {after}");
+    cluster.kill(3);
+    cluster.start_until_ready(3);
+    assert!(agreed(&cluster) >= after);
+    let role = say(&mut cluster.client(3), "ROLE");
+    assert!(!role.split(' ').any(|word| word == "0"), "{role}");
+}
+
+#[test]
 fn each_port_says_what_it_is_and_refuses_the_commands_of_the_others() {
     let cluster = start::cluster();
     let mut clients = [cluster.client(2), cluster.sentinel_client(2), cluster.cluster_client(2)];

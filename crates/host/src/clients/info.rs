@@ -21,8 +21,18 @@ impl Clients {
         self.hub.set_expired_count(node.expired_count());
     }
 
+    /// Tells the hub how far this node and its neighbours are. Of those it knows only how many of
+    /// its own writes they lack.
+    pub(super) fn record_offsets(&self) {
+        let (node, view) = (self.shared.node.borrow(), self.view());
+        let near = view.nodes.iter().filter(|it| it.is_near);
+        self.hub
+            .set_offsets(node.applied_count(), near.map(|it| (it.id, node.writes_behind(it.id))));
+    }
+
     pub(super) fn measure_for_info(&self, now: Now) {
         self.record_usage();
+        self.record_offsets();
         let process = || self.shared.platform.process().1;
         self.hub.measure(now.instant, process, |keyspace| self.sample(keyspace, now.time));
     }

@@ -48,6 +48,14 @@ impl Node<dyn Store> {
         self.cx.replicas.iter().map(|(shard, replica)| (shard, replica.clock()))
     }
 
+    /// How many operations its replicas have applied, also before a restart. Nodes with the same
+    /// shards and the same data have the same count.
+    #[must_use]
+    pub fn applied_count(&self) -> u64 {
+        let counts = self.cx.replicas.iter().map(|(_, replica)| replica.whole_clock().dot_count());
+        counts.fold(0, u64::saturating_add)
+    }
+
     /// Whether an actor is the one that mints here now.
     #[must_use]
     pub fn mints_as(&self, actor: causality::Actor) -> bool {

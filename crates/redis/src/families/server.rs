@@ -76,11 +76,10 @@ fn version(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// There are no offsets in a stream of replication; they are all 0.
 fn role(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let role = request.session.role();
     let appearance = request.session.hub.appearance(role);
-    let writer = &mut *request.writer;
+    let (usage, writer) = (&request.session.hub.usage, &mut *request.writer);
     if role == PortRole::Sentinel {
         writer.array(2);
         writer.field("sentinel").bulks(request.session.hub.sentinel_names());
@@ -92,17 +91,18 @@ fn role(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.bulk(primary.host.as_bytes());
         writer.count(primary.port_for(role));
         writer.bulk(b"connected");
-        writer.integer(0);
+        writer.count(usage.offset.get());
         return Ok(Step::Reply);
     }
     let replicas = replicas(request.view, &appearance);
     writer.array(3);
     writer.bulk(b"master");
-    writer.integer(0);
+    writer.count(usage.offset.get());
     writer.array(replicas.len());
-    replicas
-        .iter()
-        .for_each(|node| writer.bulks([&node.host, &node.port_for(role).to_string(), "0"]));
+    for node in replicas {
+        let (port, offset) = (node.port_for(role), usage.offset_of(node.id));
+        writer.bulks([&node.host, &port.to_string(), &offset.to_string()]);
+    }
     Ok(Step::Reply)
 }
 
@@ -195,12 +195,14 @@ fn cluster_lines(request: &Request<'_, '_>) -> Lines {
 fn replication_lines(request: &Request<'_, '_>) -> Lines {
     let role = request.session.role();
     let appearance = request.session.hub.appearance(role);
+    let usage = &request.session.hub.usage;
     let mut lines = match &appearance {
         Appearance::Replica(primary) => vec![
             "role:slave".into(),
             format!("master_host:{}", primary.host),
             format!("master_port:{}", primary.port_for(role)),
             "master_link_status:up".into(),
+            format!("slave_repl_offset:{}", usage.offset.get()),
             "slave_read_only:0".into(),
         ],
         _ => vec!["role:master".into()],
@@ -210,10 +212,11 @@ fn replication_lines(request: &Request<'_, '_>) -> Lines {
     for (index, node) in replicas.into_iter().enumerate() {
         let host = &node.host;
         let port = node.port_for(role);
-        lines.push(format!("slave{index}:ip={host},port={port},state=online,offset=0,lag=0"));
+        let offset = usage.offset_of(node.id);
+        lines
+            .push(format!("slave{index}:ip={host},port={port},state=online,offset={offset},lag=0"));
     }
-    // No single log orders the writes, so every offset is 0, as in the reply of `ROLE`.
-    lines.push("master_repl_offset:0".into());
+    lines.push(format!("master_repl_offset:{}", usage.offset.get()));
     lines.push(format!("causal_order:{}", request.session.hub.causal_order.get()));
     lines
 }

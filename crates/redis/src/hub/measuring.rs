@@ -1,7 +1,7 @@
 //! What the driver reports of the node's use of resources, and the limit that it enforces.
 
 use api::CacheSettings;
-use causality::Instant;
+use causality::{Instant, NodeId};
 
 use super::ClientHub;
 use super::command_stats::SlowEntry;
@@ -31,6 +31,12 @@ impl ClientHub {
     /// Records the size of the expired keys that the node still stores.
     pub fn set_expired_size(&self, bytes: u64) {
         self.usage.expired_bytes.set(bytes);
+    }
+
+    /// Records how many operations the node has applied, and how many of them others lack.
+    pub fn set_offsets(&self, offset: u64, behind_counts: impl Iterator<Item = (NodeId, u64)>) {
+        self.usage.offset.set(offset);
+        self.usage.behind_counts.replace(behind_counts.collect());
     }
 
     /// Notes the totals from which `INFO` has its rates. It is due several times a second.

@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use api::CacheSettings;
-use causality::Instant;
+use causality::{Instant, NodeId};
 
 /// Expiry statistics from a sample of a keyspace.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +49,19 @@ pub(crate) struct Usage {
     /// The expired keys since the start, and what that was at the last `CONFIG RESETSTAT`.
     pub(crate) expired_count: Cell<u64>,
     pub(crate) expired_count_reset: Cell<u64>,
+    /// The operations that the node has applied, which stand for Redis's offset of replication.
+    pub(crate) offset: Cell<u64>,
+    /// How many of the node's writes each of its neighbours lacks.
+    pub(super) behind_counts: RefCell<Vec<(NodeId, u64)>>,
+}
+
+impl Usage {
+    /// The offset that is shown for another node.
+    pub(crate) fn offset_of(&self, node: NodeId) -> u64 {
+        let counts = self.behind_counts.borrow();
+        let behind_count = counts.iter().find(|(id, _)| *id == node).map_or(0, |(_, count)| *count);
+        self.offset.get().saturating_sub(behind_count)
+    }
 }
 
 /// What the connections of a node have done since `CONFIG RESETSTAT`. The driver counts.
