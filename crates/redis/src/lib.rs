@@ -47,6 +47,7 @@ mod row;
 mod session;
 mod slot;
 mod step;
+mod syntax;
 mod table;
 mod users;
 mod whole_value;

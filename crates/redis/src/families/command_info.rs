@@ -11,6 +11,7 @@ use crate::reply::integer;
 use crate::request::Request;
 use crate::row::{ANYTIME, Row, row};
 use crate::step::Step;
+use crate::syntax::{arguments_of, write_arguments};
 
 const fn subcommand(
     name: &'static str,
@@ -168,10 +169,16 @@ fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn write_document(command: &Command, writer: &mut Writer<'_>) {
     let has_subcommands = !command.subcommands.is_empty();
-    writer.field(&command.full_name()).map(3 + usize::from(has_subcommands));
+    let has_arguments = !arguments_of(command).is_empty();
+    writer
+        .field(&command.full_name())
+        .map(3 + usize::from(has_arguments) + usize::from(has_subcommands));
     writer.field("summary").bulk(command.summary.as_bytes());
     writer.field("since").bulk(command.since.as_bytes());
     writer.field("group").bulk(command.group.name().as_bytes());
+    if has_arguments {
+        write_arguments(command, writer.field("arguments"));
+    }
     if has_subcommands {
         writer.field("subcommands").map(command.subcommands.len());
         command.subcommands.iter().for_each(|subcommand| write_document(subcommand, writer));

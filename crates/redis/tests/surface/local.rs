@@ -355,12 +355,18 @@ fn command_introspection_follows_the_table() {
     assert!(client.local("COMMAND DOCS").starts_with(&format!("*{}\\r\\n", 2 * count)));
     check(
         "COMMAND DOCS ttl",
-        "*2\\r\\n$3\\r\\nttl\\r\\n*6\\r\\n$7\\r\\nsummary\\r\\n$41\\r\\n\
+        "*2\\r\\n$3\\r\\nttl\\r\\n*8\\r\\n$7\\r\\nsummary\\r\\n$41\\r\\n\
          Get the time to live for a key in seconds\\r\\n$5\\r\\nsince\\r\\n$5\\r\\n1.0.0\\r\\n\
-         $5\\r\\ngroup\\r\\n$7\\r\\ngeneric\\r\\n",
-        "%1\\r\\n$3\\r\\nttl\\r\\n%3\\r\\n$7\\r\\nsummary\\r\\n$41\\r\\n\
+         $5\\r\\ngroup\\r\\n$7\\r\\ngeneric\\r\\n\
+         $9\\r\\narguments\\r\\n*1\\r\\n*8\\r\\n$4\\r\\nname\\r\\n$3\\r\\nkey\\r\\n\
+         $4\\r\\ntype\\r\\n$3\\r\\nkey\\r\\n$12\\r\\ndisplay_text\\r\\n$3\\r\\nkey\\r\\n\
+         $14\\r\\nkey_spec_index\\r\\n:0\\r\\n",
+        "%1\\r\\n$3\\r\\nttl\\r\\n%4\\r\\n$7\\r\\nsummary\\r\\n$41\\r\\n\
          Get the time to live for a key in seconds\\r\\n$5\\r\\nsince\\r\\n$5\\r\\n1.0.0\\r\\n\
-         $5\\r\\ngroup\\r\\n$7\\r\\ngeneric\\r\\n",
+         $5\\r\\ngroup\\r\\n$7\\r\\ngeneric\\r\\n\
+         $9\\r\\narguments\\r\\n*1\\r\\n%4\\r\\n$4\\r\\nname\\r\\n$3\\r\\nkey\\r\\n\
+         $4\\r\\ntype\\r\\n$3\\r\\nkey\\r\\n$12\\r\\ndisplay_text\\r\\n$3\\r\\nkey\\r\\n\
+         $14\\r\\nkey_spec_index\\r\\n:0\\r\\n",
     );
     let config = client.local("COMMAND DOCS config");
     assert!(config.contains("subcommands\\r\\n*10\\r\\n$10\\r\\nconfig|get\\r\\n"), "{config}");
