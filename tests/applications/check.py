@@ -364,6 +364,36 @@ def limiter(run):
     return f"no more than {LIMIT} admitted"
 
 
+def cache(run):
+    run.begin(["python", SOURCES / "with_cacheops.py"])
+    run.kill_primary()
+    run.bring_back_and_finish()
+    wrong = run.noted("wrong")
+    require(not wrong, f"reads were stale or not cached (written:read:cached): {wrong[:10]}")
+    return f"{len(run.noted('right'))} reads were fresh, and every second one cached"
+
+
+def stream_queue(run):
+    """Kills the primary at any point in the workers' cycle. A job may run twice, as with Redis."""
+    def is_all_done():
+        # Taskiq looks for what is pending only after it has received a job.
+        if pending := client.xpending("taskiq", "taskiq")["pending"]:
+            run.feed(1)
+            run.wait_for_answers()
+            time.sleep(0.2)
+        return not pending
+
+    worker = ["taskiq", "worker", "with_taskiq:broker", "--workers", "1"]
+    run.begin(["python", SOURCES / "with_taskiq.py"], worker)
+    run.kill_primary()
+    with redis.Redis("127.0.0.1", PORTS[1]) as client:
+        run.wait("no job is pending", is_all_done)
+    run.wait_for_jobs()
+    run.bring_back_and_finish()
+    runs = Counter(run.noted("ran"))
+    return f"{len(runs)} jobs ran, {sum(count > 1 for count in runs.values())} of them twice"
+
+
 CELERY_WORKER = ["sh", "-c", 'exec celery -A with_celery worker --concurrency 1 -n "at$PORT"']
 RQ = ["python", SOURCES / "with_rq.py"]
 RQ_WORKER = restarted("rq worker --worker-class rq.worker.SimpleWorker")
@@ -377,6 +407,8 @@ PROGRAMS = {
     "balanced": balanced,
     "lock": lock,
     "limiter": limiter,
+    "cacheops": cache,
+    "taskiq": stream_queue,
     "rq": lambda run: plain_queue(run, "with_rq.py", ["rq", "worker"]),
     "bullmq": lambda run: node_queue(run, "with_bullmq.cjs"),
     "sidekiq": lambda run: plain_queue(run, "with_sidekiq.rb", SIDEKIQ_WORKER),
