@@ -240,18 +240,28 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         Ok(self.chunk(at / CHUNK_SIZE)?.chunk.bits[at % CHUNK_SIZE] & mask != 0)
     }
 
-    /// Sets a bit, and returns whether it was set. Its chunk is written either way, so the bit
-    /// outlives a concurrent deletion.
+    /// Returns how many bits are set from a multiple of 64 to the end of its chunk.
+    ///
+    /// # Errors
+    /// Reading failed, or a `Malformed` cell.
+    pub fn count_bits(&mut self, offset: u64) -> Result<u64, TypeError> {
+        let (at, _) = locate(offset);
+        let (words, _) = self.chunk(at / CHUNK_SIZE)?.chunk.bits[at % CHUNK_SIZE..].as_chunks();
+        Ok(words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum())
+    }
+
+    /// Sets a bit. Its chunk is written even if it was set, so it outlives a concurrent deletion.
     ///
     /// # Errors
     /// As [`Self::grow`].
     #[inline]
-    pub fn set_bit(&mut self, offset: u64) -> Result<bool, TypeError> {
+    pub fn set_bit(&mut self, offset: u64) -> Result<(), TypeError> {
         let (at, mask) = locate(offset);
         self.grow(at.saturating_add(1))?;
         let Edited { chunk, is_changed, .. } = self.chunk(at / CHUNK_SIZE)?;
         (chunk.size, *is_changed) = (chunk.size.max(at % CHUNK_SIZE + 1), true);
-        Ok(chunk.set_bit(at % CHUNK_SIZE, mask))
+        chunk.set_bit(at % CHUNK_SIZE, mask);
+        Ok(())
     }
 
     /// Drafts the changes; returns whether any byte has changed. The expiry is kept.

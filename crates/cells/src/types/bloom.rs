@@ -1,15 +1,20 @@
 //! The Bloom filter: a header and layers of bits in a [`bitmap`](super::bitmap).
 //!
 //! ```text
-//! header   "BLOOM 1\n" | capacity 4 B | expansion 2 B | unused 2 B | for each layer, 8 B
+//! header   "BLOOM 1\n" | capacity 4 B | expansion 2 B | 2 B, not 0 if items are scattered
+//!          | for each layer, 8 B | 1 B, not 0 if items are in blocks
 //! layer n  the 2^(11+n) bits from bit 2^(11+n) on; bit k-1 of its 8 B says it has k hashes
 //! ```
 //!
 //! A layer's place depends on nothing but its size, and the hashes of an item are the first k of
 //! one sequence. So the union of two filters has all items of both, even if two datacenters have
 //! created them with other sizes: a lookup tries every layer, with the fewest hashes that it was
-//! given. Items go into the highest layer; when half its bits are set, a larger one follows.
-//! Nothing is counted, since counts would not merge.
+//! given, and every [`Spread`].
+//!
+//! All bits of an item lie in one chunk, so that it costs one cell (Putze, Sanders and Singler,
+//! "Cache-, Hash- and Space-Efficient Bloom Filters", section 3). Items go into the highest layer.
+//! Unlike in the paper, no chunk is filled beyond half, which keeps the error rate: a larger layer
+//! follows instead. Nothing is counted, since counts would not merge.
 
 use std::f64::consts::LN_2;
 use std::ops::Range;
@@ -18,7 +23,7 @@ use codec::{Coded, DecodeError, Reader};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::TypeError;
-use super::bitmap::Edit;
+use super::bitmap::{CHUNK_SIZE, Edit};
 use crate::ReadCells;
 
 const MAGIC: [u8; 8] = *b"BLOOM 1\n";
@@ -26,9 +31,12 @@ const LAYERS_COUNT: u32 = 21;
 const SIZE_MIN: usize = 1 << 11;
 const HASHES_COUNT_MAX: u32 = 64;
 /// The bytes of a header.
-pub const HEADER_SIZE: usize = 16 + 8 * LAYERS_COUNT as usize;
-/// So many bits of a layer tell how full it is, to about one percent.
-const SAMPLE_SIZE: usize = 4096;
+pub const HEADER_SIZE: usize = IN_BLOCKS + 1;
+/// Where the header says how items are spread.
+const SCATTERED: Range<usize> = 14..16;
+const IN_BLOCKS: usize = 16 + 8 * LAYERS_COUNT as usize;
+/// The bits of a chunk.
+const BLOCK_SIZE: u64 = 8 * CHUNK_SIZE as u64;
 /// Where the header has the capacity and the expansion, of which one creation must count whole.
 const SIZING: Range<usize> = 8..14;
 
@@ -54,8 +62,19 @@ impl Default for Sizing {
 pub struct Filter {
     first_capacity: u32,
     expansion: u16,
+    /// New items get the first.
+    spreads: &'static [Spread],
     /// From the smallest to the largest; never empty.
     layers: Vec<Layer>,
+}
+
+/// Where in a layer the bits of an item are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Spread {
+    /// In one chunk.
+    InBlocks,
+    /// Anywhere, as in the filters of release 0.2. Chunks fill more evenly, so it needs less room.
+    Scattered,
 }
 
 /// One array of bits.
@@ -71,9 +90,19 @@ pub struct Layer {
 pub struct Adding<'e, 'c, R> {
     edit: &'e mut Edit<'c, R>,
     filter: Filter,
-    /// The set bits in the sample of the top layer.
-    sample_count: usize,
     has_added: bool,
+}
+
+impl Spread {
+    /// How many times the room for its items a layer needs, so that no chunk is full before.
+    fn margin(self, hashes_count: u32) -> f64 {
+        const DEVIATIONS_COUNT: f64 = 6.0;
+        let items_per_block = BLOCK_SIZE as f64 * LN_2 / f64::from(hashes_count);
+        match self {
+            Self::InBlocks => 1.0 + DEVIATIONS_COUNT / items_per_block.sqrt(),
+            Self::Scattered => 1.1,
+        }
+    }
 }
 
 impl Layer {
@@ -101,12 +130,6 @@ impl Layer {
         size..2 * size
     }
 
-    /// The bytes that tell how full it is.
-    fn sample(self) -> Range<usize> {
-        let Range { start, end } = self.bytes();
-        start..end.min(start + SAMPLE_SIZE / 8)
-    }
-
     const fn fewest_hashes(self) -> u32 {
         self.hashes.trailing_zeros() + 1
     }
@@ -115,9 +138,10 @@ impl Layer {
         self.hashes.ilog2() + 1
     }
 
-    /// How many items set half of its bits.
-    fn capacity(self) -> u64 {
-        self.estimate(self.size() / 2)
+    /// How many items it takes before one of its chunks may be full.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "rounded")]
+    fn capacity(self, spread: Spread) -> u64 {
+        (self.estimate(self.size() / 2) as f64 / spread.margin(self.most_hashes())) as u64
     }
 
     /// Returns how many items set so many bits.
@@ -128,10 +152,13 @@ impl Layer {
         (-size / f64::from(self.most_hashes()) * (-set / size).ln_1p()).round() as u64
     }
 
-    fn bits_of(self, item: &[u8], count: u32) -> impl Iterator<Item = u64> + use<> {
-        let hash = xxh3_64_with_seed(item, self.number.into()).to_le_bytes();
-        let size = self.size();
-        (0..count).map(move |index| size | xxh3_64_with_seed(&hash, index.into()) & (size - 1))
+    #[inline]
+    fn bits_of(self, item: &[u8], spread: Spread, count: u32) -> impl Iterator<Item = u64> + use<> {
+        let (hash, size) = (xxh3_64_with_seed(item, self.number.into()), self.size());
+        let reach = if spread == Spread::InBlocks { size.min(BLOCK_SIZE) } else { size };
+        let start = size | hash & (size - reach);
+        let hash = hash.to_le_bytes();
+        (0..count).map(move |index| start | xxh3_64_with_seed(&hash, index.into()) & (reach - 1))
     }
 }
 
@@ -144,11 +171,13 @@ impl Filter {
         let error = if expansion > 0 { error / 2.0 } else { error };
         let is_enough = |count: &u32| 0.5_f64.powf((*count).into()) <= error;
         let hashes_count = (1..HASHES_COUNT_MAX).find(is_enough).unwrap_or(HASHES_COUNT_MAX);
-        // The sample may find a layer full a little early.
-        let needed = 1.1 * f64::from(capacity) * f64::from(hashes_count) / LN_2;
-        let mut layers = (0..LAYERS_COUNT).filter_map(|number| Layer::new(number, hashes_count));
-        let layer = layers.find(|layer| layer.size() as f64 >= needed)?;
-        Some(Self { first_capacity: capacity, expansion, layers: vec![layer] })
+        let needed = f64::from(capacity) * f64::from(hashes_count) / LN_2;
+        [&[Spread::InBlocks], &[Spread::Scattered]].into_iter().find_map(|spreads| {
+            let needed = needed * spreads[0].margin(hashes_count);
+            let mut layers = (0..LAYERS_COUNT).filter_map(|it| Layer::new(it, hashes_count));
+            let layer = layers.find(|layer| layer.size() as f64 >= needed)?;
+            Some(Self { first_capacity: capacity, expansion, spreads, layers: vec![layer] })
+        })
     }
 
     /// Reads a header; `None` if it is not that of a filter.
@@ -161,7 +190,12 @@ impl Filter {
         let layers: Vec<_> = layers.map(|(number, hashes)| Layer { number, hashes }).collect();
         let (first_capacity, expansion) =
             (u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([e, f]));
-        (!layers.is_empty()).then_some(Self { first_capacity, expansion, layers })
+        let spreads: &[_] = match (header.get(IN_BLOCKS), &header[SCATTERED]) {
+            (None | Some(0), _) => &[Spread::Scattered],
+            (_, [0, 0]) => &[Spread::InBlocks],
+            _ => &[Spread::InBlocks, Spread::Scattered],
+        };
+        (!layers.is_empty()).then_some(Self { first_capacity, expansion, spreads, layers })
     }
 
     /// Returns its header.
@@ -171,6 +205,8 @@ impl Filter {
             [&MAGIC[..], &self.first_capacity.to_be_bytes(), &self.expansion.to_be_bytes()]
                 .concat();
         header.resize(HEADER_SIZE, 0);
+        header[SCATTERED.start] = self.spreads.contains(&Spread::Scattered).into();
+        header[IN_BLOCKS] = self.spreads.contains(&Spread::InBlocks).into();
         for layer in &self.layers {
             header[16 + 8 * layer.number as usize..][..8]
                 .copy_from_slice(&layer.hashes.to_be_bytes());
@@ -193,7 +229,7 @@ impl Filter {
     /// Returns what was reserved, and what the further layers hold.
     #[must_use]
     pub fn capacity(&self) -> u64 {
-        let further = self.layers[1..].iter().map(|layer| layer.capacity());
+        let further = self.layers[1..].iter().map(|layer| layer.capacity(self.spreads[0]));
         u64::from(self.first_capacity) + further.sum::<u64>()
     }
 
@@ -212,13 +248,15 @@ impl Filter {
         item: &[u8],
         mut is_set: impl FnMut(u64) -> Result<bool, E>,
     ) -> Result<bool, E> {
-        'layers: for layer in self.layers.iter().rev() {
-            for offset in layer.bits_of(item, layer.fewest_hashes()) {
-                if !is_set(offset)? {
-                    continue 'layers;
+        for layer in self.layers.iter().rev() {
+            'spreads: for spread in self.spreads {
+                for offset in layer.bits_of(item, *spread, layer.fewest_hashes()) {
+                    if !is_set(offset)? {
+                        continue 'spreads;
+                    }
                 }
+                return Ok(true);
             }
-            return Ok(true);
         }
         Ok(false)
     }
@@ -238,14 +276,8 @@ impl Filter {
 
 impl<'e, 'c, R: ReadCells> Adding<'e, 'c, R> {
     /// Begins to add to the filter of a bitmap, or to create one in an empty bitmap.
-    ///
-    /// # Errors
-    /// Reading failed, or a `Malformed` cell.
-    pub fn begin(edit: &'e mut Edit<'c, R>, filter: Filter) -> Result<Self, TypeError> {
-        let mut sample = vec![0; filter.top().sample().len()];
-        edit.read(filter.top().sample().start, &mut sample)?;
-        let sample_count = sample.iter().map(|byte| byte.count_ones() as usize).sum();
-        Ok(Self { has_added: edit.size() == 0, edit, filter, sample_count })
+    pub const fn begin(edit: &'e mut Edit<'c, R>, filter: Filter) -> Self {
+        Self { has_added: edit.size() == 0, edit, filter }
     }
 
     /// Adds an item. Returns whether it was absent; `None` if it was, and there is no room.
@@ -256,15 +288,13 @@ impl<'e, 'c, R: ReadCells> Adding<'e, 'c, R> {
         if self.filter.has(item, |offset| self.edit.bit(offset))? {
             return Ok(Some(false));
         }
-        if 2 * self.sample_count >= 8 * self.filter.top().sample().len() {
+        if !self.has_room(item)? {
             let Some(next) = self.filter.next_layer() else { return Ok(None) };
             self.filter.layers.push(next);
-            self.sample_count = 0;
         }
         let top = self.filter.top();
-        for offset in top.bits_of(item, top.most_hashes()) {
-            let was_set = self.edit.set_bit(offset)?;
-            self.sample_count += usize::from(!was_set && offset - top.size() < SAMPLE_SIZE as u64);
+        for offset in top.bits_of(item, self.filter.spreads[0], top.most_hashes()) {
+            self.edit.set_bit(offset)?;
         }
         self.has_added = true;
         Ok(Some(true))
@@ -292,6 +322,14 @@ impl<'e, 'c, R: ReadCells> Adding<'e, 'c, R> {
     #[must_use]
     pub const fn chunks_count(&self) -> usize {
         self.edit.chunks_count()
+    }
+
+    /// Whether the chunk of the top layer that has the first bit of an item is less than half full.
+    fn has_room(&mut self, item: &[u8]) -> Result<bool, TypeError> {
+        let top = self.filter.top();
+        let first = top.bits_of(item, self.filter.spreads[0], 1).sum::<u64>();
+        let size = top.size().min(BLOCK_SIZE);
+        Ok(2 * self.edit.count_bits(first - first % size)? < size)
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn add(
     };
     let (taken, mut answers) = (first(items, &filter), Vec::new());
     let mut edit = Edit::begin(cells, kind)?;
-    let mut adding = Adding::begin(&mut edit, filter)?;
+    let mut adding = Adding::begin(&mut edit, filter);
     for item in taken {
         answers.push(adding.add(item)?.map(i64::from));
         if adding.chunks_count() >= items.chunks_count_max {

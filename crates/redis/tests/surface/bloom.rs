@@ -68,7 +68,7 @@ fn a_filter_that_may_not_grow_takes_its_capacity_and_then_refuses() {
     let mut say = session();
     assert_eq!(say("BF.RESERVE f 0.01 700 NONSCALING"), "+OK");
     assert!(!say(&format!("BF.MADD f{}", items("a", 700))).contains("ERR"));
-    assert!(say(&format!("BF.MADD f{}", items("b", 700))).contains("non scaling filter is full"));
+    assert!(say(&format!("BF.MADD f{}", items("b", 1_000))).contains("non scaling filter is full"));
 }
 
 #[test]
@@ -126,4 +126,37 @@ fn a_filter_is_dumped_and_loaded_piece_by_piece() {
         }
     }
     assert!(ask("BF.LOADCHUNK new 1 header-of-redis").ends_with(b"of Redis differ\r\n"));
+}
+
+#[test]
+fn an_item_writes_one_cell_however_large_the_filter_is() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    client.view.has_one_primary = true;
+    client.execute("BF.RESERVE f 0.001 10000000", &mut node);
+    let [of_set, of_filter] = ["SADD set", "BF.MADD f"].map(|command| {
+        node.take_effort();
+        client.execute(&format!("{command}{}", items("item", 500)), &mut node);
+        node.take_effort().rows_count
+    });
+    assert!(of_filter <= 3 * of_set, "{of_filter} rows, and {of_set} for SADD");
+}
+
+#[test]
+fn a_filter_of_release_0_2_keeps_its_items_and_takes_more() {
+    let mut say = session();
+    // What 0.2 has set for `BF.INSERT f CAPACITY 5000 ITEMS old`.
+    let bits = "1 6 9 12 13 17 20 21 22 23 25 28 29 30 31 33 36 37 39 42 50 51 55 60 62 83 86 \
+        87 88 92 110 127 504 68465 70015 96791 106279 108347 111959 117471 117817";
+    bits.split(' ').for_each(|bit| drop(say(&format!("SETBIT f {bit} 1"))));
+    assert_eq!(say("BF.MEXISTS f old new"), "*2 :1 :0");
+    assert!(!say(&format!("BF.MADD f{}", items("in", 7_000))).contains("ERR"));
+    assert!(!say(&format!("BF.MEXISTS f old{}", items("in", 7_000))).contains(":0"));
+    assert_eq!(say("BF.INFO f FILTERS"), "*1 :2");
+}
+
+#[test]
+fn a_filter_too_large_for_blocks_is_scattered() {
+    let mut say = session();
+    assert_eq!(say("BF.INSERT f CAPACITY 165000000 ITEMS a a"), "*2 :1 :0");
+    assert_eq!(say("BF.MEXISTS f a b"), "*2 :1 :0");
 }

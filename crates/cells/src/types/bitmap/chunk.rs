@@ -65,12 +65,11 @@ impl Chunk {
         written.for_each(|(old, (new, mask))| blend(old, *new, *mask));
     }
 
-    /// Sets the one bit of `mask` in a byte, unless it is set. Returns whether it was.
+    /// Sets the one bit of `mask` in a byte, unless it is set.
     #[inline]
-    pub(super) fn set_bit(&mut self, at: usize, mask: u8) -> bool {
-        let was_set = self.bits[at] & mask != 0;
+    pub(super) fn set_bit(&mut self, at: usize, mask: u8) {
         match &mut self.levels[..] {
-            _ if was_set => {}
+            _ if self.bits[at] & mask != 0 => {}
             // What `write` does with a bit that was never written, without its loops.
             [only] if only[at] & mask == 0 => {
                 only[at] |= mask;
@@ -78,7 +77,6 @@ impl Chunk {
             }
             _ => self.write(at, &[mask], &[mask]),
         }
-        was_set
     }
 
     fn highest_level(&self, span: Range<usize>, mask: &[u8]) -> u64 {
