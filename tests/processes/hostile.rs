@@ -196,6 +196,26 @@ fn a_request_over_the_budget_gets_an_error() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_forwarded_command_is_held_to_the_budget_at_the_primary() {
+    let cluster = start::cluster_with(SMALL_BUDGETS);
+    let mut client = cluster.client(2);
+    let nested = "[".repeat(120) + &"]".repeat(120);
+    assert_eq!(text(&client.call(&["JSON.SET", "deep", "$", &nested]).unwrap()), "OK");
+    let (before, indent) = (cluster.peak_memory(1), " ".repeat(12_000));
+    let reply = text(&client.call(&["JSON.GET", "deep", "INDENT", &indent]).unwrap());
+    assert!(reply.starts_with("OOM"), "{} bytes", reply.len());
+    // Each of these fits, and they are small enough to arrive together.
+    let (mut client, mut request) = (cluster.client(2), Vec::new());
+    let words = ["JSON.GET", "deep", "INDENT", &indent[..800]];
+    (0..16).for_each(|_| resp::encode_command(&mut request, words));
+    client.send_bytes(&request).unwrap();
+    assert!(text(&client.receive().unwrap()).len() > 10 * MB);
+    let taken = cluster.peak_memory(1) - before;
+    assert!(taken < 150 * MB, "{} MB", taken / MB);
+}
+
+#[test]
 fn a_published_message_is_not_copied_for_each_subscription() {
     let cluster = start::cluster();
     let patterns: Vec<String> = (0..1_500).map(|number| format!("[c{number}]")).collect();

@@ -196,6 +196,8 @@ pub struct AtomicCommand {
 /// The commands that a follower has forwarded together.
 #[derive(Debug)]
 pub struct Bundle {
+    /// The user of all its commands.
+    pub user: UserTag,
     /// The segments, each with its length.
     pub(crate) bytes: Vec<u8>,
     /// Its only shard, unless it is for the primary of all.

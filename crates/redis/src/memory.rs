@@ -128,6 +128,14 @@ impl MemoryBudget {
         Account(Some(holder))
     }
 
+    /// Opens an account for commands that another node has forwarded. It has the limit of a
+    /// connection, and counts with those of the same user here.
+    pub fn open_for(self: &Rc<Self>, user: UserTag) -> Account {
+        let account = self.open(0, || {});
+        account.0.iter().for_each(|holder| holder.log_in(Rc::default(), user));
+        account
+    }
+
     /// Counts memory that connections share; each of them takes [`Account::share`] for it too.
     pub(crate) fn hold(self: &Rc<Self>, size: usize) -> Charge {
         let mut charge = Charge { holder: None, budget: Some(Rc::clone(self)), size: 0 };
@@ -176,12 +184,12 @@ impl MemoryBudget {
         large.retain(|one| {
             !one.is_evicted.get() && !one.is_spared.get() && size_of(one) > SMALL_SIZE_MAX
         });
-        let mut by_user: BTreeMap<Option<Rc<str>>, usize> = BTreeMap::new();
+        let mut by_user: BTreeMap<Option<UserTag>, usize> = BTreeMap::new();
         for one in &large {
-            *by_user.entry(one.user.borrow().clone()).or_default() += size_of(one);
+            *by_user.entry(one.owner()).or_default() += size_of(one);
         }
         let (user, _) = by_user.into_iter().max_by_key(|(_, size)| *size)?;
-        large.retain(|one| *one.user.borrow() == user);
+        large.retain(|one| one.owner() == user);
         large.into_iter().max_by_key(|one| {
             let age = (self.charged.get() - one.since.get()).clamp(1, self.limits.all as u64);
             size_of(one) as u128 * u128::from(age)
@@ -197,11 +205,7 @@ impl Account {
 
     /// Raises the limit to that of a user's connection. It stays so after a logout.
     pub fn log_in(&self, user: &str) {
-        if let Some(holder) = &self.0 {
-            holder.user.replace(Some(user.into()));
-            holder.user_tag.set(UserTag::of(user));
-            holder.limit.set(holder.budget.limits.client);
-        }
+        self.0.iter().for_each(|holder| holder.log_in(user.into(), UserTag::of(user)));
     }
 
     /// The user that logged in last; empty if none has.
@@ -279,7 +283,9 @@ impl Charge {
         self.size
     }
 
-    fn set(&mut self, size: usize) {
+    /// Changes the size whatever the limits are, for memory that exists and cannot be given up.
+    /// Later charges find that much less room.
+    pub fn set(&mut self, size: usize) {
         let before = std::mem::replace(&mut self.size, size);
         let adjust = |total: &Cell<usize>| total.set(total.get() - before + size);
         if let Some(budget) = &self.budget {
@@ -302,6 +308,17 @@ impl Drop for Charge {
 }
 
 impl Holder {
+    fn log_in(&self, user: Rc<str>, tag: UserTag) {
+        self.user.replace(Some(user));
+        self.user_tag.set(tag);
+        self.limit.set(self.budget.limits.client);
+    }
+
+    /// `None` before a login.
+    fn owner(&self) -> Option<UserTag> {
+        self.user.borrow().is_some().then(|| self.user_tag.get())
+    }
+
     fn admit(&self, more: usize, is_new_memory: bool) -> Result<(), OverBudget> {
         if self.is_evicted.get() {
             return Err(OverBudget::All);
@@ -387,6 +404,17 @@ mod tests {
             assert!(budget.size() <= 20 * MB);
         }
         assert!(!subscriber.is_evicted());
+    }
+
+    #[test]
+    fn forwarded_commands_count_with_the_connections_of_their_user() {
+        let budget = budget();
+        let (other, _held) = holding(&budget, "ann", 9 * MB);
+        let (own, _held) = holding(&budget, "bob", 8 * MB);
+        let mut forwarded = budget.open_for(UserTag::of("bob")).charge();
+        assert_eq!(forwarded.resize(11 * MB), Err(OverBudget::Client));
+        assert_eq!(forwarded.resize(4 * MB), Ok(()));
+        assert!(own.is_evicted() && !other.is_evicted());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use api::{Commands, Outcome};
 use causality::Instant;
 use codec::{Coded, Reader};
 use node::{Bundle, Micros, Node, Outbox};
-use redis::{PlainRules, PlainSettings, Session, Work};
+use redis::{Charge, PlainRules, PlainSettings, Session, Work};
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::{DurableStore, Store};
@@ -23,7 +23,7 @@ use storage::{DurableStore, Store};
 use super::Clients;
 use super::guests::{Header, Origin};
 use super::in_place::{BATCH_COUNT, COMMAND_SIZE_MAX, Ran, ReplySink, Runner};
-use super::replies::{Segment, SentCommand};
+use super::replies::{CHARGE_STEP, Segment, SentCommand};
 use super::starting::Incoming;
 use super::state::{State, Unparsed};
 use crate::shared;
@@ -178,6 +178,8 @@ impl State {
 struct ToFollower<'a> {
     replies: &'a mut Vec<u8>,
     size_max: usize,
+    /// The rest of a batch has run when the room ends, and must find these replies charged.
+    charge: Charge,
 }
 
 impl ReplySink for ToFollower<'_> {
@@ -205,6 +207,9 @@ impl ReplySink for ToFollower<'_> {
         if ended.is_none() {
             self.replies.truncate(start);
         }
+        if self.replies.len() >= self.charge.size() + CHARGE_STEP {
+            self.charge.set(self.replies.len());
+        }
         ended
     }
 }
@@ -220,6 +225,8 @@ impl Clients {
     ) {
         let guests = &mut *self.guests.borrow_mut();
         guests.forget_old(now);
+        let account = self.shared.memory.open_for(bundle.user);
+        guests.session.charge_to(account.clone());
         let now = shared::now_of(node, now);
         let view = &*self.view.borrow();
         let mut at = self.shared.platform.steady();
@@ -236,11 +243,12 @@ impl Clients {
             }
             let rules = &guests.session.adopt(header.settings);
             let session = &mut guests.session;
-            let sink = ToFollower { replies, size_max };
+            let sink = ToFollower { replies, size_max, charge: account.charge() };
             let mut runner =
                 Runner { clients: self, node, session, rules, view, sink, now, slice, at };
             let has_ended = runner.may_go_on() && runner.run(input, BATCH_COUNT) == input.len();
             at = runner.at;
+            drop(runner);
             if has_ended {
                 guests.note_ended(&header);
             }

@@ -36,7 +36,7 @@ pub(super) use segments::{Segment, SentCommand};
 pub(super) use unconfirmed::Awaited;
 
 /// Replies are charged in steps of this size, so that most short ones cost no bookkeeping.
-const CHARGE_STEP: usize = 4096;
+pub(super) const CHARGE_STEP: usize = 4096;
 
 /// No more commands are taken once unsent output plus expected replies reach this size.
 const OUTPUT_SIZE_MAX: usize = 1024 * 1024;

@@ -227,7 +227,8 @@ impl Coordinator {
         }
         let run_as = RunAs::Primary;
         let reply_to = ReplyTo { requester, deadline: cx.deadline(), is_sloppy: false, run_as };
-        cx.out.bundles.push(Bundle { bytes, shard, level, reply_to });
+        let user = self.forwards.user_of(requester);
+        cx.out.bundles.push(Bundle { user, bytes, shard, level, reply_to });
     }
 
     /// Returns `None` if the bundle is refused after all. Each of its calls checks its own lease.
