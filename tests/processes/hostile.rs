@@ -216,6 +216,31 @@ fn a_forwarded_command_is_held_to_the_budget_at_the_primary() {
 }
 
 #[test]
+fn the_subscriptions_of_one_user_leave_the_budget_of_another_node_alone() {
+    let cluster = start::cluster_with(SMALL_BUDGETS);
+    let mut bystander = cluster.client(1);
+    bystander.call(&["ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "&*"]).unwrap();
+    let mut greedy = Vec::new();
+    for number in 0..24 {
+        let mut client = cluster.client(2 + number % 2);
+        until("it knows the user", TIMEOUT, || {
+            (text(&client.call(&["AUTH", "greedy", "x"]).unwrap()) == "OK").then_some(())
+        });
+        let names = Vec::from_iter((0..400).map(|one| format!("{number}-{one:04000}")));
+        call_with(&mut client, &["SUBSCRIBE"], &names);
+        // Those that are over the budget of their own node get an error, or are closed.
+        _ = names.iter().all(|_| client.receive().is_ok_and(|reply| !reply.is_error()));
+        greedy.push(client);
+    }
+    assert!(bystander.set("k", &"v".repeat(4 * MB)));
+    let mut subscriber = cluster.client(2);
+    subscriber.call(&["SUBSCRIBE", "c"]).unwrap();
+    until("it is counted", TIMEOUT, || {
+        (bystander.call(&["PUBLISH", "c", "m"]).unwrap() == Reply::Integer(1)).then_some(())
+    });
+}
+
+#[test]
 fn a_published_message_is_not_copied_for_each_subscription() {
     let cluster = start::cluster();
     let patterns: Vec<String> = (0..1_500).map(|number| format!("[c{number}]")).collect();

@@ -120,7 +120,9 @@ fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, 
     names.iter().try_for_each(|name| parse_pattern(name).map(drop))?;
     let (session, writer) = (&*request.session, &mut *request.writer);
     let mut channels = session.hub.channels_at(session.role()).borrow_mut();
-    channels.subscribe((session.id, &session.account()), kind, names, |channels, name| {
+    let subscriber = (session.id, &*session.account());
+    let peers_count = request.view.nodes.len().saturating_sub(1);
+    channels.subscribe(subscriber, kind, names, peers_count, |channels, name| {
         confirm((request.command, session), (channels, kind), Some(name), writer);
     })?;
     Ok(Step::Reply)

@@ -20,6 +20,9 @@ const SHARED_SIZE_MIN: usize = 4096;
 /// The memory of a subscription besides its name.
 const SUBSCRIPTION_SIZE: usize = 384;
 
+/// The same of the copy that each other node keeps.
+const COPY_SIZE: usize = 96;
+
 /// A publication on this node, which all its subscribers share.
 #[derive(Debug)]
 pub struct Message {
@@ -129,7 +132,6 @@ pub(super) struct PeerSubscribers {
     pub(super) last: Option<u64>,
     /// One map for each [`Kind`].
     pub(super) counts: [BTreeMap<Name, usize>; 3],
-    pub(super) charge: Charge,
 }
 
 /// One client's subscriptions of one kind.
@@ -137,8 +139,16 @@ pub(super) struct PeerSubscribers {
 struct Subscriptions {
     names: BTreeSet<Name>,
     charge: Charge,
-    /// The client's user when it subscribed to the first of them.
+    /// The client's user, and how many other nodes there were, when it subscribed to the first.
     user: Rc<str>,
+    peers_count: usize,
+}
+
+impl Subscriptions {
+    /// The memory of one of them in the whole cluster.
+    const fn size_of(&self, name: &[u8]) -> usize {
+        SUBSCRIPTION_SIZE + name.len() + self.peers_count * (COPY_SIZE + name.len())
+    }
 }
 
 fn remove(subscribers: &mut BTreeMap<Name, BTreeSet<ClientId>>, name: &[u8], client: ClientId) {
@@ -156,20 +166,22 @@ impl Channels {
         (client, account): (ClientId, &Account),
         kind: Kind,
         names: &[&[u8]],
+        peers_count: usize,
         mut confirm: impl FnMut(&Self, &[u8]),
     ) -> Result<(), OverBudget> {
         let (charge, user) = (account.charge(), account.user());
-        let none = Subscriptions { names: BTreeSet::new(), charge, user: Rc::clone(&user) };
+        let none = Subscriptions { names: BTreeSet::new(), charge, user: Rc::clone(&user), peers_count };
         let own = self.of_client.entry((client, kind)).or_insert(none);
-        own.charge.grow(names.iter().map(|name| SUBSCRIPTION_SIZE + name.len()).sum())?;
         if own.names.is_empty() {
             own.user = user;
+            own.peers_count = peers_count;
         }
+        own.charge.grow(names.iter().map(|name| own.size_of(name)).sum())?;
         for name in names {
             let own = self.of_client.get_mut(&(client, kind)).expect("it was entered");
             let shared = Name::from(*name);
             if !own.names.insert(Rc::clone(&shared)) {
-                own.charge.shrink(SUBSCRIPTION_SIZE + name.len());
+                own.charge.shrink(own.size_of(name));
             } else if kind == Kind::Pattern {
                 let patterns = self.patterns.entry(Rc::clone(&own.user)).or_default();
                 patterns.entry(Rc::clone(&shared)).or_default().insert(client);
@@ -184,7 +196,7 @@ impl Channels {
     pub(crate) fn unsubscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
         let Some(own) = self.of_client.get_mut(&(client, kind)) else { return };
         let Some(shared) = own.names.take(name) else { return };
-        own.charge.shrink(SUBSCRIPTION_SIZE + name.len());
+        own.charge.shrink(own.size_of(name));
         remove(&mut self.subscribers[kind as usize], name, client);
         if kind == Kind::Pattern {
             let patterns = self.patterns.get_mut(&own.user).expect("its user has a pattern");
@@ -267,7 +279,7 @@ mod tests {
         let (mut channels, client) = (Channels::default(), ClientId(1));
         let account = Rc::new(MemoryBudget::default()).open(4 * SUBSCRIPTION_SIZE, || {});
         let mut subscribe =
-            |kind, names: &[&[u8]]| channels.subscribe((client, &account), kind, names, |_, _| {});
+            |kind, names: &[&[u8]]| channels.subscribe((client, &account), kind, names, 0, |_, _| {});
         assert_eq!(subscribe(Kind::Channel, &[b"news", b"news"]), Ok(()));
         assert_eq!(subscribe(Kind::Shard, &[b"news"]), Ok(()));
         assert!(subscribe(Kind::Pattern, &[b"a*", b"b*"]).is_err());
@@ -277,5 +289,18 @@ mod tests {
         channels.leave(client);
         assert!(channels.subscribers.iter().all(BTreeMap::is_empty));
         assert!(channels.of_client.is_empty() && account.size() == 0);
+    }
+
+    #[test]
+    fn a_subscriber_pays_for_the_copies_at_other_nodes() {
+        let (mut channels, client) = (Channels::default(), ClientId(1));
+        let account = Rc::new(MemoryBudget::default()).open(usize::MAX, || {});
+        let subscriber = (client, &account);
+        channels.subscribe(subscriber, Kind::Channel, &[b"news"], 2, |_, _| {}).unwrap();
+        assert_eq!(account.size(), SUBSCRIPTION_SIZE + 2 * COPY_SIZE + 3 * 4);
+        channels.subscribe(subscriber, Kind::Channel, &[b"more"], 5, |_, _| {}).unwrap();
+        channels.unsubscribe(client, Kind::Channel, b"news");
+        channels.unsubscribe(client, Kind::Channel, b"more");
+        assert_eq!(account.size(), 0);
     }
 }

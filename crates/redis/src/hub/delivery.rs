@@ -243,7 +243,7 @@ mod tests {
 
     fn subscribe(hub: &ClientHub, client: ClientId, kind: Kind, name: &[u8]) {
         let mut channels = hub.channels.borrow_mut();
-        channels.subscribe((client, &Account::default()), kind, &[name], |_, _| {}).unwrap();
+        channels.subscribe((client, &Account::default()), kind, &[name], 0, |_, _| {}).unwrap();
     }
 
     /// A channel, and a hub in which comparing it with all patterns takes several turns.
@@ -324,6 +324,7 @@ mod tests {
             (other, &account),
             Kind::Pattern,
             &[b"a*"],
+            0,
             |_, _| {},
         );
         subscribed.unwrap();

@@ -2,6 +2,9 @@
 //!
 //! A node keeps a copy of each peer's counts, so a command asks nobody, and works in a script. At
 //! the cluster port only its own count: a cluster client asks every node.
+//!
+//! The copies are in no budget here, where other users would pay for them. Each subscriber has paid
+//! for them at its own node, so those of all peers together are smaller than one node's budget.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +15,6 @@ use super::ClientHub;
 use super::channels::{Name, PeerSubscribers, Topic};
 use super::delivery::ALLOWANCE;
 use crate::glob;
-
-/// The memory of a count besides its name.
-const ENTRY_SIZE: usize = 96;
 
 impl ClientHub {
     /// Returns a number that grows with each change of this node's subscriptions.
@@ -63,18 +63,14 @@ impl ClientHub {
             return false;
         }
         copy.last = Some(number);
-        let mut size = copy.charge.size();
         for SubscriberCount { kind, name, count } in counts {
             let known = &mut copy.counts[kind as usize];
-            if known.remove(&name[..]).is_some() {
-                size -= ENTRY_SIZE + name.len();
-            }
             if count > 0 {
-                size += ENTRY_SIZE + name.len();
                 known.insert(name.into(), count);
+            } else {
+                known.remove(&name[..]);
             }
         }
-        copy.charge = self.memory.hold(size);
         true
     }
 
