@@ -110,6 +110,20 @@ fn a_busy_user_is_removed_and_its_client_killed_at_any_node() {
 }
 
 #[test]
+fn a_command_ends_at_its_time_limit_and_changes_nothing() {
+    let cluster = start::cluster_with("command_time_max_ms = 20\ncommand_elements_max = 1000000000");
+    let mut client = cluster.client(2);
+    let document = format!("{:?}", [1; 2_000]);
+    assert_eq!(show(&client.call(&["JSON.SET", "j", "$", &document]).unwrap()), "OK");
+    // Each element is compared with all the others.
+    for name in ["JSON.GET", "JSON.DEL"] {
+        let reply = ask(&mut client, &format!("{name} j $[?count($[?@==1])>0]"));
+        assert!(reply.starts_with("-LIMIT") && reply.contains("command_time_max_ms"), "{reply}");
+    }
+    assert_eq!(ask(&mut client, "JSON.ARRLEN j"), "2000");
+}
+
+#[test]
 fn another_user_is_removed_while_a_new_script_runs() {
     let up = start::up(&["--nodes", "1"]);
     let (mut slow, mut operator) = (offender(&up, 1), up.client(1));

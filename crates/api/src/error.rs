@@ -128,6 +128,9 @@ pub enum CallError {
         "the command involves more elements than command_elements_max allows; use smaller batches"
     )]
     TooManyElements,
+    /// An operation has used up its processor time. Nothing was written.
+    #[error("the command took longer than command_time_max_ms allows; nothing was written")]
+    OutOfTime,
     /// A size is over its limit. Nothing was written.
     #[error("{what} exceeds the maximum allowed size")]
     TooLarge {
@@ -262,6 +265,7 @@ coded_enum!(CallError {
     66 => Killed,
     67 => TimeLimit,
     68 => FirstAway { datacenter },
+    70 => OutOfTime,
 });
 
 impl CallError {

@@ -296,12 +296,20 @@ fn coordination(
         calls_max: required(settings.calls_max, "calls_max")?,
         call_bytes_max: memory(settings.call_bytes_max, "call_bytes_max")?,
         command_elements_max: element_limit(settings.command_elements_max, "command_elements_max")?,
+        command_time_max_ms: time_limit(settings.command_time_max_ms, "command_time_max_ms")?,
         receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?.0,
         read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
         read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,
         spreads_primaries: cluster.primaries == PrimaryMode::Spread,
         ..CoordinationConfig::default()
     })
+}
+
+fn time_limit(setting: Option<Span>, name: &'static str) -> Result<u64, ConfigError> {
+    match millis(setting, name)? {
+        0 => Err(invalid(name, 0, "1 ms or more")),
+        span_ms => Ok(span_ms),
+    }
 }
 
 fn element_limit(setting: Option<usize>, name: &'static str) -> Result<usize, ConfigError> {

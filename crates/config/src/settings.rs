@@ -124,6 +124,8 @@ settings! {
     call_bytes_max: Size, "SIZE", "STARLING_CALL_BYTES_MAX";
     /// How many elements of a key one command may scan, copy or store
     command_elements_max: usize, "COUNT", "STARLING_COMMAND_ELEMENTS_MAX";
+    /// The processor time after which a command on a key fails
+    command_time_max_ms: Span, "DURATION", "STARLING_COMMAND_TIME_MAX_MS";
     /// The most bytes of answers that are kept for one user's idempotency keys
     receipt_bytes_max: Size, "SIZE", "STARLING_RECEIPT_BYTES_MAX";
     /// How long hints are kept for an absent owner

@@ -69,6 +69,7 @@ impl Host {
         let mut node = Node::open(config.node.clone(), store, clocks)?;
         config.node.shard_count = node.settings().now.shard_count;
         node.set_key_lister(redis::list_keys);
+        node.set_processor_clock(platform.processor_clock());
         let view = view::of(&config, (platform.process().0, platform.now()), &node, &VecSet::new());
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));

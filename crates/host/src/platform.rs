@@ -17,6 +17,7 @@ use causality::{Incarnation, Instant, Millis, NodeId};
 use futures_lite::FutureExt as _;
 use node::{MemberStatus, Micros, SavedTime};
 use redis::ProcessUsage;
+use replica::{ProcessorClock, Stopwatch};
 use wire::Message;
 
 use crate::mutation::Mutation;
@@ -33,6 +34,10 @@ pub trait Platform: fmt::Debug {
     fn steady(&self) -> Micros;
     /// The wall clock. It can jump, so it is only displayed, and compared between nodes.
     fn wall(&self) -> Millis;
+    /// The clock by which a command runs out of time. In virtual time none does.
+    fn processor_clock(&self) -> ProcessorClock {
+        Stopwatch::NO_CLOCK
+    }
     /// Ends when the monotonic clock has reached `moment`.
     fn sleep_until(&self, moment: Micros) -> Task<'static>;
     /// Ends after the sockets were polled and the other tasks have run.

@@ -342,6 +342,7 @@ impl From<CallError> for Problem {
             | CallError::Elsewhere(_) => Self::busy(&detail),
             CallError::TooLarge { .. }
             | CallError::TooManyElements
+            | CallError::OutOfTime
             | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
             CallError::NoSuchIndex => Self::new(BAD_PARAMETER, "there is nothing at this index"),

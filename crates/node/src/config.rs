@@ -94,6 +94,8 @@ pub struct CoordinationConfig {
     pub call_bytes_max: usize,
     /// How many elements of a key one operation may scan, or write.
     pub command_elements_max: usize,
+    /// The processor time after which an operation is given up, unless it has begun to write.
+    pub command_time_max_ms: u64,
     /// From this many elements on, a key is deleted without visiting them.
     pub bulk_clear_min: u64,
     /// The bytes of one user's receipts at this node at which new idempotency keys are refused.
@@ -118,6 +120,7 @@ impl Default for CoordinationConfig {
             calls_max: 65_536,
             call_bytes_max: 256 << 20,
             command_elements_max: 2_000_000,
+            command_time_max_ms: 5_000,
             bulk_clear_min: replica::Settings::default().bulk_clear_min,
             receipt_bytes_max: 256 << 20,
             read_repair: ReadRepair::Blocking,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
 use cells::types::counter::SharedWriter;
 use placement::QuorumMode;
-use replica::Replica;
+use replica::{ProcessorClock, Replica, Stopwatch};
 use sorted::{VecMap, VecSet};
 use storage::{ByShard, Store};
 use wire::{Fitness, Message};
@@ -56,6 +56,9 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) clock: ClusterClock,
     /// The driver's monotonic clock in microseconds, if it has set it.
     pub(crate) steady: Option<Micros>,
+    pub(crate) processor_clock: ProcessorClock,
+    /// While an operation runs that shares the time of its batch.
+    pub(crate) batch_stopwatch: Option<Stopwatch>,
     /// How long the event has waited in the driver's queue.
     pub(crate) waited_ms: u64,
     pub(crate) pauses: Pauses,
@@ -163,6 +166,13 @@ impl Context {
         if self.is_reachable(to) {
             self.out.sends.push((to, message));
         }
+    }
+
+    /// Returns what limits the time of an operation.
+    #[inline]
+    pub(crate) fn stopwatch(&self) -> Stopwatch {
+        let limit_ms = self.config.coordination.command_time_max_ms;
+        self.batch_stopwatch.unwrap_or(Stopwatch::new(self.processor_clock, limit_ms))
     }
 
     /// Whether the node has just started, and does not serve yet.

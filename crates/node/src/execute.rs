@@ -239,6 +239,7 @@ fn execute_on_key(
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let contexts = Contexts { config: &cx.config, shard, key };
     let history = cx.history_of(call.keyspace, kind);
+    let stopwatch = cx.stopwatch();
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let mut draft = Draft::new(replica.next_dot())
         .with_history(history)
@@ -253,6 +254,7 @@ fn execute_on_key(
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut reader = replica.reader_over(&mut *rows, open, Some(read_time))?;
     reader.set_budget(elements_max as u64);
+    reader.set_stopwatch(stopwatch);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = if is_refused_eviction(&cx.cache, &call.operation, &mut reader) {
@@ -265,6 +267,7 @@ fn execute_on_key(
     let ended = if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft) };
     cx.counts.elements += budget - reader.budget_left().unwrap_or(0) + written as u64;
     cx.counts.written += written as u64;
+    cx.batch_stopwatch.iter_mut().for_each(|shared| *shared = reader.stopwatch());
     check_limits(&reader, &draft, call, elements_max)?;
     let outcome = outcome?;
     let may_be_emptied = ended?;
@@ -368,8 +371,8 @@ const fn gathered_min(replica: &Replica, bulk_clear_min: u64) -> u64 {
     if replica.has_losses() { u64::MAX } else { bulk_clear_min.saturating_mul(GATHERED_FACTOR) }
 }
 
-/// Refuses an operation that has read too much, or would write too much. Each change is logged and
-/// replicated with a copy of its key.
+/// Refuses an operation that has read too much or for too long, or would write too much. Each
+/// change is logged and replicated with a copy of its key.
 #[inline]
 fn check_limits(
     cells: &Reader<'_>,
@@ -380,7 +383,8 @@ fn check_limits(
     let count = draft.change_count();
     if cells.budget_left().is_none() || count > elements_max {
         cold_path();
-        return Err(CallError::TooManyElements);
+        let is_late = cells.is_out_of_time();
+        return Err(if is_late { CallError::OutOfTime } else { CallError::TooManyElements });
     }
     if count > api::copies_max(call.key.len()) {
         cold_path();

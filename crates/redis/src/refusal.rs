@@ -92,6 +92,7 @@ pub fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
             writer.error_fmt(format_args!("IOERR {error}"));
         }
         CallError::TooManyElements
+        | CallError::OutOfTime
         | CallError::TooLarge { .. }
         | CallError::TooManySiblings { .. }
         | CallError::PositionTooLong

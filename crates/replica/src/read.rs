@@ -1,6 +1,6 @@
 //! The read path: the view for data types, key scans, sampling and prefetching.
 
-mod budget;
+pub(crate) mod budget;
 pub(crate) mod inspect;
 pub(crate) mod key_scan;
 pub(crate) mod prefetch;

@@ -30,6 +30,12 @@ pub(crate) fn steady() -> Micros {
     Micros(START.0 + since_start)
 }
 
+/// Returns the processor time that the calling thread has used. It takes a system call.
+pub(crate) fn thread_time() -> Millis {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Millis(time.tv_sec.cast_unsigned() * 1_000 + time.tv_nsec.cast_unsigned() / 1_000_000)
+}
+
 /// Returns the wall time, or 0 before 1970. It can jump, so it is used only for display, for
 /// certificates, and for comparing clocks between nodes.
 pub(crate) fn wall() -> Millis {

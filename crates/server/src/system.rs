@@ -32,6 +32,10 @@ impl Platform for System {
         clock::wall()
     }
 
+    fn processor_clock(&self) -> fn() -> Millis {
+        clock::thread_time
+    }
+
     fn sleep_until(&self, moment: Micros) -> Task<'static> {
         Box::pin(tokio::time::sleep(Duration::from_micros(moment.since(clock::steady()))))
     }

@@ -49,7 +49,12 @@ pub(super) fn execute_batch(
     let mut failure = check_writes(cx, batch).err();
     let exemptions = cx.cache.exemptions;
     cx.cache.exemptions.no_touch |= !call.operation.is_use();
+    let mut stopwatch = cx.stopwatch();
     for part in &batch.parts {
+        // Once it has written, each further write has its own time, so that none is left out.
+        let shares_time = ops.is_empty() || !part.operation.is_write();
+        let has_time = !shares_time || stopwatch.pass_operation();
+        cx.batch_stopwatch = shares_time.then_some(stopwatch);
         let outcome = match &part.operation {
             Operation::Name(name) => {
                 let key = KeyAddress { keyspace: part.keyspace, key: &part.key };
@@ -64,6 +69,7 @@ pub(super) fn execute_batch(
             _ if cx.counts.elements - elements_before > elements_max as u64 => {
                 Err(CallError::TooManyElements)
             }
+            _ if !has_time => Err(CallError::OutOfTime),
             // Each change of a string holds its full value, and all travel in one message.
             operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
                 Err(CallError::TooLarge { what: "what a transaction writes".into() })
@@ -78,6 +84,7 @@ pub(super) fn execute_batch(
                 execute(cx, primaries, (shard, kind), &call)
             }
         };
+        stopwatch = cx.batch_stopwatch.take().unwrap_or(stopwatch);
         outcomes.push(match outcome {
             Ok((outcome, minted)) => {
                 let is_dropped =
@@ -125,6 +132,7 @@ const fn is_refusal(error: &CallError) -> bool {
         error,
         CallError::TooLarge { .. }
             | CallError::TooManyElements
+            | CallError::OutOfTime
             | CallError::TooManySiblings { .. }
             | CallError::PositionTooLong
             | CallError::Text(

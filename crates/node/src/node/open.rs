@@ -78,6 +78,8 @@ impl<S: Store + 'static> Node<S> {
             effects: Vec::new(),
             clock,
             steady: None,
+            processor_clock: replica::Stopwatch::NO_CLOCK,
+            batch_stopwatch: None,
             waited_ms: 0,
             pauses: Pauses::new(now),
             next_round: now,

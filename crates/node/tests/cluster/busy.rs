@@ -1,6 +1,9 @@
-//! Long commands: nodes that are busy are neither replaced nor given up.
+//! Long commands: nodes that are busy are neither replaced nor given up, and commands end.
 
-use api::{Operation, Outcome};
+use std::cell::Cell;
+
+use api::{Batch, CallError, Operation, Outcome, Part};
+use causality::Millis;
 use node::{Event, Liveness, Notice, RoleChange, RoleNotice};
 use wire::Message;
 
@@ -111,4 +114,61 @@ fn a_node_is_not_down_while_it_says_that_it_is_busy() {
     assert_eq!(liveness(&net), Liveness::Suspect);
     net.run(8_000);
     assert_eq!(liveness(&net), Liveness::Down);
+}
+
+/// A clock on which a second passes between two looks.
+fn hasty_clock() -> Millis {
+    thread_local!(static LOOKS_COUNT: Cell<u64> = const { Cell::new(0) });
+    LOOKS_COUNT.set(LOOKS_COUNT.get() + 1);
+    Millis(1_000 * LOOKS_COUNT.get())
+}
+
+fn add(numbers: std::ops::Range<u32>) -> Operation {
+    Operation::SetAdd { members: numbers.map(|number| number.to_string().into_bytes()).collect() }
+}
+
+fn set_clock(net: &mut Net, node: u32, clock: fn() -> Millis) {
+    net.nodes.get_mut(&id(node)).unwrap().set_processor_clock(clock);
+}
+
+#[test]
+fn an_operation_that_runs_out_of_time_fails_and_changes_nothing() {
+    let mut net = start();
+    assert_eq!(net.ask(id(1), call("k", add(0..10_000))), Outcome::Integer(10_000));
+    set_clock(&mut net, 1, hasty_clock);
+    for operation in [Operation::SetMembers, add(10_000..20_000)] {
+        assert_eq!(net.ask(id(2), call("k", operation)), Outcome::Failed(CallError::OutOfTime));
+    }
+    assert_eq!(net.ask(id(2), call("k", Operation::SetCount)), Outcome::Integer(10_000));
+}
+
+#[test]
+fn short_operations_and_replicated_writes_do_not_look_at_the_clock() {
+    let mut net = start();
+    [2, 3].into_iter().for_each(|node| set_clock(&mut net, node, || panic!("a follower looked")));
+    assert_eq!(net.ask(id(1), call("large", add(0..10_000))), Outcome::Integer(10_000));
+    set_clock(&mut net, 1, || panic!("the primary looked"));
+    assert_eq!(net.ask(id(1), call("k", add(0..100))), Outcome::Integer(100));
+    assert!(!matches!(net.ask(id(1), call("k", Operation::SetMembers)), Outcome::Failed(_)));
+    net.run(1_000);
+    assert!(net.is_converged());
+}
+
+#[test]
+fn a_batch_runs_out_of_time_as_a_whole_but_finishes_its_writes() {
+    let mut net = start();
+    set_clock(&mut net, 1, hasty_clock);
+    let mut ends_of = |first: Operation| {
+        let reads = std::iter::repeat_n(Operation::SetCount, 1_000);
+        let operations = [first].into_iter().chain(reads).chain([add(1..2)]);
+        let keyspace = call("k", Operation::Get).keyspace;
+        let parts = operations.map(|operation| Part { keyspace, key: "k".into(), operation });
+        let batch = Batch { checks: Vec::new(), parts: parts.collect(), idempotency_key: None };
+        let outcome = net.ask(id(1), call("k", Operation::Batch(batch.into())));
+        let Outcome::Batch(mut outcomes) = outcome else { panic!("{outcome:?}") };
+        outcomes.split_off(1_000)
+    };
+    let late = || Outcome::Failed(CallError::OutOfTime);
+    assert_eq!(ends_of(Operation::SetCount), [late(), late()]);
+    assert_eq!(ends_of(add(0..1)), [late(), Outcome::Integer(1)]);
 }

@@ -15,6 +15,7 @@ pub(super) const fn is_limit(refusal: &Refusal) -> bool {
         Refusal::Failed(
             CallError::TooLarge { .. }
                 | CallError::TooManyElements
+                | CallError::OutOfTime
                 | CallError::Stream(api::streams::StreamError::AnswerTooLarge)
         )
     )

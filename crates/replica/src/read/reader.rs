@@ -10,7 +10,7 @@ use cells::types::{counter, key};
 use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError};
 use storage::{Row, ScanControl, Store};
 
-use super::budget::{BYTES_PER_ROW, Budget, ELEMENT, ROW, cost_of_element};
+use super::budget::{BYTES_PER_ROW, Budget, ELEMENT, ROW, Stopwatch, cost_of_element};
 use crate::error::ReplicaError;
 use crate::format::layout::{REGISTER, is_cell_column};
 use crate::index::scores::SCORE_COLUMN;
@@ -190,6 +190,23 @@ impl Reader<'_> {
     /// Limits the total number of elements that this reader's scans may visit.
     pub const fn set_budget(&mut self, count: u64) {
         self.budget = Budget::of(count);
+    }
+
+    /// Has the budget that was set also end when a stopwatch runs out.
+    pub const fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
+        self.budget.stopwatch = stopwatch;
+    }
+
+    /// Returns that stopwatch, for an operation that shares its time with this one.
+    #[must_use]
+    pub const fn stopwatch(&self) -> Stopwatch {
+        self.budget.stopwatch
+    }
+
+    /// Whether the budget has ended because the time is over.
+    #[must_use]
+    pub const fn is_out_of_time(&self) -> bool {
+        self.budget.is_out_of_time()
     }
 
     /// Returns how many more elements scans may visit; `None` once the budget was exceeded.
@@ -393,6 +410,7 @@ impl From<ReplicaError> for TypeError {
 
 impl ReadCells for Reader<'_> {
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError> {
+        self.budget.pass_lookup()?;
         let at = Row { shard: self.replica.rows, group: &self.open.0.key.group, column };
         let bytes = self.store.get(at).map_err(ReplicaError::from)?;
         let Some(bytes) = bytes else { return Ok(see(&Cell::default())) };
