@@ -1,10 +1,11 @@
 //! A client that keeps its primary busy: whom that stops, and how an operator ends it.
 
-use kit::{Client, TIMEOUT, Up, until};
+use kit::{Client, Cluster, TIMEOUT, Up, until};
 
 use crate::causal::nodes_of;
 use crate::races::{ask, show};
 use crate::start;
+use crate::web::get;
 
 /// Connects as a new user `u`, whose commands are busy after 100 ms.
 fn offender(up: &Up, node: usize) -> Client {
@@ -111,7 +112,8 @@ fn a_busy_user_is_removed_and_its_client_killed_at_any_node() {
 
 #[test]
 fn a_command_ends_at_its_time_limit_and_changes_nothing() {
-    let cluster = start::cluster_with("command_time_max_ms = 20\ncommand_elements_max = 1000000000");
+    let cluster =
+        start::cluster_with("command_time_max_ms = 20\ncommand_elements_max = 1000000000");
     let mut client = cluster.client(2);
     let document = format!("{:?}", [1; 2_000]);
     assert_eq!(show(&client.call(&["JSON.SET", "j", "$", &document]).unwrap()), "OK");
@@ -121,6 +123,32 @@ fn a_command_ends_at_its_time_limit_and_changes_nothing() {
         assert!(reply.starts_with("-LIMIT") && reply.contains("command_time_max_ms"), "{reply}");
     }
     assert_eq!(ask(&mut client, "JSON.ARRLEN j"), "2000");
+}
+
+/// Keeps node 1, the primary, in one search for minutes. Returns the client that waits for it.
+fn stall_primary() -> (Cluster, Client) {
+    let cluster = start::cluster_with("command_elements_max = 1000000000000");
+    let mut client = cluster.client(1);
+    let mut rng = fastrand::Rng::with_seed(1);
+    let letters = String::from_iter((0..2_000_000).map(|_| if rng.bool() { 'a' } else { 'b' }));
+    assert_eq!(ask(&mut client, &format!("JSON.SET j $ [\"{letters}\"]")), "OK");
+    client.send(&["JSON.GET", "j", "$[?search(@,'a[ab]{9000}c')]"]).unwrap();
+    (cluster, client)
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn followers_report_a_stalled_primary() {
+    let (cluster, _waiting) = stall_primary();
+    until("it is listed", 2 * TIMEOUT, || {
+        let list = get(cluster.http(2), "/v1/problems").json();
+        (list["health"] == "critical" && list["problems"][0]["kind"] == "node-stalled")
+            .then_some(())
+    });
+    until("no follower serves", TIMEOUT, || {
+        let is_refusing = |node| get(cluster.http(node), "/health/serving").status == 503;
+        (is_refusing(2) && is_refusing(3)).then_some(())
+    });
 }
 
 #[test]

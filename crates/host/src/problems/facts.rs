@@ -207,6 +207,7 @@ impl Shared {
                     false => Reach::Silent,
                 },
                 refusal: self.peers.refusal(member.id),
+                stalled_ms: self.node.borrow().stalled_ms(now, member.id),
                 behind: report.map_or((0, 0), |it| (it.writes_behind, it.behind_ms.unwrap_or(0))),
                 has_dropped: trends.has_grown(("dropped", id), dropped, (now, MINUTE_MS)),
             }

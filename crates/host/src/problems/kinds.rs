@@ -49,6 +49,9 @@ kinds! {
     COMMAND_BUSY "command-busy" Critical 0
         "All other commands in that datacenter get BUSY."
         "Wait for it to finish. `SLOWLOG GET` then shows which client sent it.";
+    NODE_STALLED "node-stalled" Critical 2
+        "Its clients wait. If it is a primary, so do the commands on its keys at every node."
+        "Wait, and then look for the cause with `SLOWLOG GET` on it. If it stays so, restart it.";
     DISK_LOW "disk-low" Critical 0
         "The node accepts no new data, so writes that need it fail. Reads and deletes still work."
         "Free or add space.";

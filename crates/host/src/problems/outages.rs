@@ -44,7 +44,8 @@ impl Shared {
         let (node, now) = (self.node.borrow(), self.platform.now());
         // A node without a link to the primary does not hear its claims, and uses a proxy.
         let is_vacant = is_most(node.shards_without_primary(now, &unlinked))
-            && !self.hears_through_others(&members, &unlinked);
+            && !self.hears_through_others(&members, &unlinked)
+            || is_most(node.shards_with_stalled_primary(now));
         if unlinked.is_empty() && !is_vacant && node.are_all_whole() {
             return Outage::default();
         }

@@ -96,6 +96,8 @@ pub(super) struct Peer {
     pub(super) reach: Reach,
     /// Why it has no link, if the reason is a secret or a certificate.
     pub(super) refusal: Option<String>,
+    /// For how long it has said only that it is busy.
+    pub(super) stalled_ms: Option<u64>,
     /// How many writes of this node it lacks, and for how long.
     pub(super) behind: (u64, u64),
     pub(super) has_dropped: bool,
@@ -216,6 +218,13 @@ impl Found<'_> {
             };
             let what = format!("{name} in {datacenter} has run for {}", span(ms));
             self.add(kind, datacenter.clone(), Vec::new(), what);
+        }
+        for Peer { id, stalled_ms, .. } in &self.0.peers {
+            if let Some(ms) = stalled_ms {
+                let what =
+                    format!("Node {id} is running, but has served nothing for {}", span(*ms));
+                self.add(kinds::NODE_STALLED, format!("node {id}"), vec![*id], what);
+            }
         }
         // A node without a link to the primary does not hear its claims, and uses a proxy.
         if self.0.leaderless_count > 0 && !is_cut && !self.0.is_starting {

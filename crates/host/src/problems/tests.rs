@@ -22,6 +22,7 @@ fn facts(me: u32, reach: impl Fn(u32) -> Reach) -> Facts {
             refusal: None,
             behind: (0, 0),
             has_dropped: false,
+            stalled_ms: None,
         }
     };
     let peers = (1..=6).filter(|id| *id != me).map(peer).collect();
@@ -219,6 +220,7 @@ fn a_lost_rack_is_one_problem() {
         refusal: None,
         behind: (0, 0),
         has_dropped: false,
+        stalled_ms: None,
     };
     let facts = Facts { peers: (2..=50).map(peer).collect(), ..well(1) };
     check(&facts, &["node-down: 20 nodes in dc1 do not answer"]);

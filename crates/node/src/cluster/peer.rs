@@ -3,10 +3,27 @@
 use causality::{Instant, Millis};
 use placement::ViewHash;
 
+/// A peer is stalled once it has been busy for this long, until it has not said so for as long.
+const STALL_MS: u64 = 1_000;
+
 impl Peer {
     /// Whether either node watches the other: see [`super::contacts`].
     pub(crate) const fn is_contact(&self) -> bool {
         self.watch.is_some() || self.standing.is_watching
+    }
+
+    pub(crate) fn note_busy(&mut self, now: Instant) {
+        self.stalled_since = self.stall_start(now).or(Some(now));
+        self.busy_at = Some(now);
+    }
+
+    /// For how long it has lived without taking a turn; `None` unless that is unusually long.
+    pub(crate) fn stalled_ms(&self, now: Instant) -> Option<u64> {
+        self.stall_start(now).map(|since| now.since(since)).filter(|ms| *ms >= STALL_MS)
+    }
+
+    fn stall_start(&self, now: Instant) -> Option<Instant> {
+        self.stalled_since.filter(|_| self.busy_at.is_some_and(|at| now.since(at) < STALL_MS))
     }
 
     /// Notes that everything the peer minted in a shard up to `moment` has been applied here.
@@ -54,6 +71,8 @@ pub(crate) struct Peer {
     pub(crate) watch: Option<Watch>,
     /// When it last said that it is busy.
     pub(crate) busy_at: Option<Instant>,
+    /// Since when it has said that again and again, and nothing else.
+    pub(crate) stalled_since: Option<Instant>,
     /// The last time it was certainly up; a message may arrive long after it was sent.
     pub(crate) lived_until: Instant,
     /// Shards that differed from ours when clocks were compared last.

@@ -117,4 +117,18 @@ impl Node<dyn Store> {
         let witnesses = LazyCell::new(|| Witnesses::new(&self.cx, Level::LocalQuorum, silent));
         vacant.filter(|shard| witnesses.can_meet(*shard)).count()
     }
+
+    /// Returns for how long a peer has said nothing except that it is busy, if that is long.
+    #[must_use]
+    pub fn stalled_ms(&self, now: Instant, peer: NodeId) -> Option<u64> {
+        self.cx.peers.get(&peer)?.stalled_ms(now)
+    }
+
+    /// Returns how many shards have such a peer as their primary.
+    #[must_use]
+    pub fn shards_with_stalled_primary(&self, now: Instant) -> usize {
+        let primary_of = |shard| self.coordinator.primaries.primary_of(now, shard);
+        let primaries = (0..self.cx.config.shard_count).filter_map(primary_of);
+        primaries.filter_map(|primary| self.stalled_ms(now, primary)).count()
+    }
 }

@@ -116,6 +116,20 @@ fn a_node_is_not_down_while_it_says_that_it_is_busy() {
     assert_eq!(liveness(&net), Liveness::Down);
 }
 
+#[test]
+fn a_node_is_stalled_while_it_says_nothing_else() {
+    let mut net = start();
+    let stalled = |net: &Net| net.nodes[&id(2)].shards_with_stalled_primary(net.instant());
+    run_busy(&mut net, 1, &[2, 3], 3_000);
+    assert_eq!(stalled(&net), 0, "it sends a large message, and takes its turns");
+    net.freeze(id(1));
+    run_busy(&mut net, 1, &[2, 3], 3_000);
+    assert!(stalled(&net) > 0);
+    net.thaw(id(1));
+    net.run(500);
+    assert_eq!(stalled(&net), 0);
+}
+
 /// A clock on which a second passes between two looks.
 fn hasty_clock() -> Millis {
     thread_local!(static LOOKS_COUNT: Cell<u64> = const { Cell::new(0) });

@@ -170,7 +170,8 @@ impl Channels {
         mut confirm: impl FnMut(&Self, &[u8]),
     ) -> Result<(), OverBudget> {
         let (charge, user) = (account.charge(), account.user());
-        let none = Subscriptions { names: BTreeSet::new(), charge, user: Rc::clone(&user), peers_count };
+        let none =
+            Subscriptions { names: BTreeSet::new(), charge, user: Rc::clone(&user), peers_count };
         let own = self.of_client.entry((client, kind)).or_insert(none);
         if own.names.is_empty() {
             own.user = user;
@@ -278,8 +279,9 @@ mod tests {
     fn subscriptions_are_charged_once_and_a_closed_client_leaves_nothing() {
         let (mut channels, client) = (Channels::default(), ClientId(1));
         let account = Rc::new(MemoryBudget::default()).open(4 * SUBSCRIPTION_SIZE, || {});
-        let mut subscribe =
-            |kind, names: &[&[u8]]| channels.subscribe((client, &account), kind, names, 0, |_, _| {});
+        let mut subscribe = |kind, names: &[&[u8]]| {
+            channels.subscribe((client, &account), kind, names, 0, |_, _| {})
+        };
         assert_eq!(subscribe(Kind::Channel, &[b"news", b"news"]), Ok(()));
         assert_eq!(subscribe(Kind::Shard, &[b"news"]), Ok(()));
         assert!(subscribe(Kind::Pattern, &[b"a*", b"b*"]).is_err());
