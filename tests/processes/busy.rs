@@ -1,6 +1,7 @@
 //! A client that keeps its primary busy: whom that stops, and how an operator ends it.
 
 use kit::{Client, Cluster, TIMEOUT, Up, until};
+use rustix::process::Signal;
 
 use crate::causal::nodes_of;
 use crate::races::{ask, show};
@@ -149,6 +150,22 @@ fn followers_report_a_stalled_primary() {
         let is_refusing = |node| get(cluster.http(node), "/health/serving").status == 503;
         (is_refusing(2) && is_refusing(3)).then_some(())
     });
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn a_stalled_node_exits_on_sigterm_and_keeps_its_writes() {
+    let (mut cluster, _waiting) = stall_primary();
+    until("it is stalled", TIMEOUT, || {
+        let mut client = Client::with_timeout(cluster.redis(1), kit::seconds(1)).unwrap();
+        client.call(&["PING"]).err()
+    });
+    cluster.signal(1, Signal::TERM);
+    until("it has ended", 2 * TIMEOUT, || (!cluster.is_running(1)).then_some(()));
+    assert!(cluster.log(1).contains("exits without saving"), "{}", cluster.log(1));
+    wait_until_free(&mut cluster.client(2));
+    cluster.start_until_ready(1);
+    assert_eq!(ask(&mut cluster.client(1), "JSON.ARRLEN j"), "1");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 pub(crate) mod joining;
 pub(crate) mod reload;
+mod signals;
 mod systemd;
 
 use std::cell::RefCell;
@@ -17,8 +18,6 @@ use node::{Clocks, OpenError, Origin};
 use storage::StoreError;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 use tracing::{error_span, info, warn};
@@ -32,6 +31,7 @@ use crate::net::open_files::Connections;
 use crate::peers::{PeerLinks, Peers};
 use crate::serve::joining::{Join, JoinError};
 use crate::serve::reload::{Parts, Reloads, Sources};
+use crate::serve::signals::{Stage, StopWatcher, stop_signal};
 use crate::serve::systemd::State;
 use crate::tls::{Tls, TlsError};
 use crate::{clock, system};
@@ -137,7 +137,7 @@ pub fn serve(
     let _in_node = error_span!("node", id = config.me.0).entered();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reloads = runtime.block_on(async { Reloads::new(sources, config) })?;
-    let starting = exit_at_signal()?;
+    let watcher = StopWatcher::start()?;
     let identity = Identity::open(config, clock::wall())?;
     if config.is_restored && identity.is_new() && join.is_none() && config.seeds.is_empty() {
         return Err(DirectoryError::NotRestored(config.data.clone()).into());
@@ -147,11 +147,8 @@ pub fn serve(
     let origin = origin(config, &identity, join)?;
     identity.save()?;
     systemd::notify(State::Starting, "opening the store");
-    let ready = |line: &str| {
-        drop(starting);
-        ready(line);
-    };
-    let running = run_until_stopped(config, identity, origin, ports, (parent, reloads), ready);
+    let running =
+        run_until_stopped(config, identity, origin, ports, (parent, reloads), (&watcher, ready));
     let host = LocalSet::new().block_on(&runtime, running)?;
     Rc::into_inner(host).expect("the tasks that shared it ended with their set").close()?;
     info!(event = "stopped", "stopped");
@@ -190,7 +187,7 @@ async fn run_until_stopped(
     origin: Origin,
     ports: Ports,
     (parent, mut reloads): (Option<u32>, Reloads),
-    ready: impl FnOnce(&str),
+    (watcher, ready): (&StopWatcher, fn(&str)),
 ) -> Result<Rc<Host>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
     let sentinel_port = ports.sentinel.map(Port::listen).transpose()?;
@@ -223,6 +220,7 @@ async fn run_until_stopped(
     let members = host.node().members();
     let line = ready_line(config, members.iter().filter(|member| !member.state.is_out()).count());
     let signalled = stop_signal()?;
+    watcher.enter(Stage::Serving);
     ready(&line);
     systemd::notify(State::Ready, &line);
     let parts = Parts { host: &host, peers: &links, tls: tls.as_deref(), clients: &encrypted };
@@ -234,6 +232,7 @@ async fn run_until_stopped(
             () = parent_gone(parent) => {}
             () = host.stop_requested() => info!(event = "shutdown", "a client has sent SHUTDOWN"),
         }
+        watcher.enter(Stage::Stopping);
         info!(event = "stopping", "stopping");
         systemd::notify(State::Stopping, "stopping");
         host.hand_over().await;
@@ -369,43 +368,6 @@ pub async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
         () = parent_gone(parent) => {}
     }
     Ok(())
-}
-
-/// Ends the process at a signal to stop, until the returned value is dropped. As process 1 of a
-/// container it would ignore the signal, and joining can take a minute. A start may end anywhere.
-#[expect(clippy::disallowed_methods, reason = "the main thread blocks while it joins and opens")]
-fn exit_at_signal() -> io::Result<oneshot::Sender<()>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    let signalled = {
-        let _entered = runtime.enter();
-        stop_signal()?
-    };
-    let (starting, started) = oneshot::channel();
-    std::thread::spawn(move || {
-        runtime.block_on(async {
-            tokio::select! {
-                biased;
-                _ = started => {}
-                () = signalled => {
-                    info!(event = "stopped", "stopped during startup");
-                    std::process::exit(0);
-                }
-            }
-        });
-    });
-    Ok(starting)
-}
-
-/// Catches the signals to stop from now on, and returns the wait for one.
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let mut interrupted = signal(SignalKind::interrupt())?;
-    let mut terminated = signal(SignalKind::terminate())?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupted.recv() => {}
-            _ = terminated.recv() => {}
-        }
-    })
 }
 
 /// Waits until the process `parent` has exited; for ever if it is `None`.
