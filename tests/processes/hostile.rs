@@ -216,6 +216,31 @@ fn a_forwarded_command_is_held_to_the_budget_at_the_primary() {
 }
 
 #[test]
+fn json_patterns_paths_and_patches_are_charged_before_they_run() {
+    let cluster = start::cluster_with("command_elements_max = 200000");
+    let mut client = cluster.client(2);
+    let mut reply_to = |words: &[&str], more: &[String]| {
+        call_with(&mut client, words, more);
+        text(&client.receive().unwrap())
+    };
+    assert_eq!(reply_to(&["JSON.SET", "j", "$", r#"["a"]"#], &[]), "OK");
+    let pattern = format!(r"(?i){}\\S{}{{0}}", "[".repeat(100), "a]".repeat(100));
+    let reply = reply_to(&["JSON.GET", "j", &format!("$[?@=~\"{pattern}\"]")], &[]);
+    assert!(reply.contains("a regular expression is too large"), "{reply}");
+
+    let paths = (0..1_000).map(|number| format!("$[?@.a[?@.b[?@.c > {number}] > 1] > 1]"));
+    let reply = reply_to(&["JSON.GET", "j"], &Vec::from_iter(paths));
+    assert!(reply.contains("command_elements_max"), "{reply:.100}");
+
+    let zeros = format!("{:?}", [0; 1_000]);
+    assert_eq!(reply_to(&["JSON.SET", "j", "$", &zeros], &[]), "OK");
+    let nulls = Vec::from_iter((0..1_000).map(|number| format!("\"{number}\":null"))).join(",");
+    let reply = reply_to(&["JSON.MERGE", "j", "$[*]", &format!("{{{nulls}}}")], &[]);
+    assert!(reply.contains("command_elements_max"), "{reply}");
+    assert_eq!(reply_to(&["JSON.GET", "j"], &[]), zeros.replace(' ', ""));
+}
+
+#[test]
 fn the_subscriptions_of_one_user_leave_the_budget_of_another_node_alone() {
     let cluster = start::cluster_with(SMALL_BUDGETS);
     let mut bystander = cluster.client(1);
