@@ -208,6 +208,12 @@ impl Host {
         self.clients.work().spent()
     }
 
+    /// All bytes that were ever charged to the node's clients.
+    #[must_use]
+    pub fn memory_charged(&self) -> u64 {
+        self.shared.memory.charged_size()
+    }
+
     /// Whether the node has progress that only a checkpoint keeps, and none is written yet.
     #[must_use]
     pub fn owes_checkpoint(&self) -> bool {

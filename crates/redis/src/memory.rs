@@ -149,6 +149,12 @@ impl MemoryBudget {
         self.size.get()
     }
 
+    /// All bytes that were ever charged, whether or not they are still held.
+    #[must_use]
+    pub fn charged_size(&self) -> u64 {
+        self.charged.get()
+    }
+
     /// How many connections were evicted.
     #[must_use]
     pub fn evicted_count(&self) -> u64 {

@@ -4,7 +4,10 @@
 //! The checks are those of [`Target`]. Memory is measured only in a program whose allocator is
 //! [`peak_alloc::PeakAlloc`], and which runs nothing else meanwhile.
 
+pub mod costs;
+mod documents;
 mod large;
+mod pair;
 mod target;
 
 use std::sync::LazyLock;
@@ -123,6 +126,9 @@ fn fill_shape(shape: &str, script: &mut Script<'_>) -> Words {
                     "K+" | "V+" | "H+" | "P+" | "E+" if are_distinct && number > 0 => {
                         [word, number.to_string().as_bytes()].concat()
                     }
+                    "<path>+" if are_distinct && number > 0 => {
+                        [word, format!(".m{number}").as_bytes()].concat()
+                    }
                     _ => word.clone(),
                 })
             })),
@@ -159,6 +165,8 @@ fn fill(part: &str, script: &mut Script<'_>) -> Vec<u8> {
         _ if part.len() == 1 && part.starts_with(char::is_uppercase) => {
             one_of(NUMBERS, script).into()
         }
+        "<value>" => documents::value(script).into(),
+        "<path>" => documents::path(script).into(),
         "|" => Vec::new(),
         _ => pick(&part.split('|').collect::<Vec<_>>(), script).as_bytes().to_vec(),
     }

@@ -1,4 +1,4 @@
-//! One fuzz target per decoder, and one for commands: run by this crate's tests on stable, and by
+//! One fuzz target per decoder, and two for commands: run by this crate's tests on stable, and by
 //! the harnesses under `../libfuzzer/` for any length of time.
 //!
 //! Invariant: a target panics only if the code under test panics or fails a round trip. Decoding
@@ -42,6 +42,7 @@ pub const TARGETS: &[Target] = &[
     ("json_commands", documents::json_commands),
     ("json_cells", documents::json_cells),
     ("hostile_commands", hostile::commands),
+    ("command_costs", hostile::costs::command_costs),
 ];
 
 /// Runs a target by name.

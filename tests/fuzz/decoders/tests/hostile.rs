@@ -1,15 +1,21 @@
 //! Commands of a hostile client under a counting allocator: known attacks, then generated ones.
 //!
 //! `STARLING_SEEDS` sets the number of generated inputs, and `STARLING_SEED` runs only that one.
-//! This is one test in a program of its own, because the allocator counts for all threads.
+//! These tests have a program of their own and take turns, because the allocator counts for all
+//! threads.
 
+use std::ops::Range;
 use std::panic::catch_unwind;
+use std::sync::Mutex;
 
+use decoders::hostile::costs::commands_count;
 use decoders::hostile::{Target, Words};
 use peak_alloc::PeakAlloc;
 
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
+
+static TURN: Mutex<()> = Mutex::new(());
 
 const SEEDS_DEFAULT: u64 = 60;
 const MB: usize = 1 << 20;
@@ -177,7 +183,7 @@ fn the_largest_bitmap_is_copied_and_combined_without_its_zeros(target: &mut Targ
 #[test]
 #[ignore = "runs in CI"]
 fn no_client_costs_more_than_its_budgets() {
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    let _turn = TURN.lock();
     let attacks = [
         long_names_are_refused,
         denials_are_logged_in_little_memory,
@@ -204,11 +210,43 @@ fn no_client_costs_more_than_its_budgets() {
         catch_unwind(run).is_err()
     });
     assert_eq!(succeeded.count(), 0, "known attacks have succeeded");
-    let all = 0..number("STARLING_SEEDS").unwrap_or(SEEDS_DEFAULT);
-    let failed = number("STARLING_SEED").map_or(all, |seed| seed..seed + 1).filter(|seed| {
-        let mut input = vec![0; 600];
-        fastrand::Rng::with_seed(*seed).fill(&mut input);
-        catch_unwind(|| decoders::run("hostile_commands", &input)).is_err()
-    });
+    check_seeds("hostile_commands", 0..SEEDS_DEFAULT, |seed| random_input(seed, 600));
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn each_command_takes_about_what_it_is_charged() {
+    let _turn = TURN.lock();
+    check_seeds("command_costs", 0..commands_count() as u64, |seed| costs_input(seed, 30));
+}
+
+/// The long run of CI gives it seeds: it takes minutes to go through the table once.
+#[test]
+fn many_forms_of_each_command_take_about_what_they_are_charged() {
+    let _turn = TURN.lock();
+    check_seeds("command_costs", 0..0, |seed| costs_input(seed, 600));
+}
+
+/// Consecutive seeds go through the table.
+fn costs_input(seed: u64, size: usize) -> Vec<u8> {
+    let row = u16::try_from(seed % commands_count() as u64).unwrap();
+    [&row.to_le_bytes()[..], &random_input(seed, size)].concat()
+}
+
+fn random_input(seed: u64, size: usize) -> Vec<u8> {
+    let mut input = vec![0; size];
+    fastrand::Rng::with_seed(seed).fill(&mut input);
+    input
+}
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
+fn check_seeds(target: &str, usual: Range<u64>, input_of: fn(u64) -> Vec<u8>) {
+    let all = number("STARLING_SEEDS").map_or(usual, |count| 0..count);
+    let seeds = number("STARLING_SEED").map_or(all, |seed| seed..seed + 1);
+    let failed =
+        seeds.filter(|seed| catch_unwind(|| decoders::run(target, &input_of(*seed))).is_err());
     assert_eq!(failed.collect::<Vec<_>>(), [0; 0], "these seeds have failed");
 }

@@ -22,7 +22,8 @@ const NOW: Millis = Millis(1_700_000_000_000);
 const ME: NodeId = NodeId(1);
 const CLIENT: ClientId = ClientId(1);
 
-const RULES: &str = "on nopass ~k* &* +@all -@admin -@dangerous +keys +sort +restore +info";
+pub(super) const RULES: &str =
+    "on nopass ~k* &* +@all -@admin -@dangerous +keys +sort +restore +info";
 /// The value of the key `secret`, which the user may not read.
 const SECRET: &str = "another user's value";
 

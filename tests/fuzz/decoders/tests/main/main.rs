@@ -95,8 +95,8 @@ macro_rules! target_tests {
 
         #[test]
         fn every_target_is_run() {
-            // That one runs in `tests/hostile.rs`, under its own allocator.
-            let run = ["hostile_commands", $(stringify!($name)),*];
+            // Those run in `tests/hostile.rs`, under its own allocator.
+            let run = ["hostile_commands", "command_costs", $(stringify!($name)),*];
             assert!(TARGETS.iter().all(|(name, _)| run.contains(name)));
         }
     };
