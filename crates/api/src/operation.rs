@@ -443,5 +443,7 @@ pub enum Paged {
     Map,
     /// Members of a sorted set.
     Zset,
+    /// Elements of a list, each named by its position.
+    List,
 }
-coded_enum!(Paged { 0 => Set, 1 => Map, 2 => Zset });
+coded_enum!(Paged { 0 => Set, 1 => Map, 2 => Zset, 3 => List });

@@ -226,6 +226,28 @@ pub fn range(cells: &mut impl ReadCells, start: i64, stop: i64) -> Result<Vec<Ve
     Ok(values)
 }
 
+/// Returns up to `limit` elements after a position, each with its own. Unlike an index, a position
+/// is found without passing the elements before it, which may be large.
+///
+/// # Errors
+/// Reading failed.
+#[expect(clippy::type_complexity, reason = "the pairs of an outcome")]
+pub fn page(
+    cells: &mut impl ReadCells,
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Result<Vec<(Vec<u8>, Vec<u8>)>, TypeError> {
+    let mut found = Vec::new();
+    let from = Family::ListItem.column(after.unwrap_or_default());
+    cells.scan(&[Family::ListItem as u8], &from, |position, cell| {
+        if Some(position) != after && found.len() < limit {
+            found.push((position.to_vec(), value_of(cell)));
+        }
+        Ok(if found.len() == limit { ReadControl::Stop } else { ReadControl::Continue })
+    })?;
+    Ok(found)
+}
+
 /// The options of a search for a value (`LPOS`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Search {

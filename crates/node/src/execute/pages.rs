@@ -3,7 +3,7 @@
 use api::{Outcome, Paged, Score};
 use cells::Family;
 use cells::types::key::Kind;
-use cells::types::{Elements, map, zset};
+use cells::types::{Elements, list, map, zset};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, expect_kind};
@@ -29,6 +29,10 @@ pub(super) fn run(
                 pairs.extend(map::get(cells, &field)?.map(|value| (field, value)));
             }
             Ok(Outcome::Pairs(pairs))
+        }
+        Paged::List => {
+            expect_kind(cells, Kind::List)?;
+            Ok(Outcome::Pairs(list::page(cells, after, limit)?))
         }
         Paged::Zset => {
             expect_kind(cells, Kind::Zset)?;

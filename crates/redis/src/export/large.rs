@@ -5,7 +5,7 @@
 //! the same.
 
 use api::streams::{IdRange, StreamId, StreamOperation, StreamOutcome};
-use api::{FieldAction, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation};
+use api::{FieldAction, KeyType, Operation, Outcome, Paged, StringOperation};
 use causality::Millis;
 use rdb::{Dialect, Field, FileWriter, Key, Layout, Stream, Value};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -121,7 +121,7 @@ impl Large {
             KeyType::Set => Paged::Set,
             KeyType::Hash => Paged::Map,
             KeyType::Zset => Paged::Zset,
-            KeyType::List => return Operation::List(ListOperation::Range { start, stop: end }),
+            KeyType::List => Paged::List,
             KeyType::String => return Operation::String(StringOperation::Range { start, end }),
             _ => {
                 let range = IdRange::from(self.pass.after_id.next().unwrap_or(StreamId::MAX));
@@ -247,8 +247,9 @@ impl Large {
     fn read_page(&mut self, page: &Outcome, now: Now) -> Result<Option<Value>, Refusal> {
         let (content, last) = match page {
             Outcome::Value(bytes) => (WholeValue::String(bytes.clone()), None),
-            Outcome::Values(all) if self.kind == KeyType::List => {
-                (WholeValue::List(all.iter().collect()), None)
+            Outcome::Pairs(all) if self.kind == KeyType::List => {
+                let values = all.iter().map(|(_, value)| value).collect();
+                (WholeValue::List(values), all.last().map(|it| &it.0))
             }
             Outcome::Values(all) => (WholeValue::Set(all.iter().collect()), all.last()),
             Outcome::Scored(all) => (WholeValue::zset(all), all.last().map(|it| &it.0)),
