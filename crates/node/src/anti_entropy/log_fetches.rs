@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Instant, Millis, NodeId};
-use replica::{Applied, Replica, SealedDetail};
+use replica::{Applied, Replica, ReplicaError, SealedDetail};
 use sorted::VecMap;
 use wire::{LogPage, Message, PageEnd, Parts, RequestId, ShardDot, ShardId, ShardOps, ShardQuery};
 
@@ -635,6 +635,7 @@ fn may_be_deposed(cx: &Context, primaries: &Primaries, scope: u16) -> bool {
 fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) -> bool {
     let (shard, time, mut is_whole) = (part.shard.0, cx.time(), true);
     let Some(replica) = cx.replicas.get_mut(shard) else { return false };
+    let mut has_store_failed = false;
     for op in part.ops.iter() {
         match replica.apply_log_entry(&mut cx.store, time, &op) {
             Ok(Applied::Now) => {
@@ -645,11 +646,19 @@ fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) ->
                 cx.superseded.note_applied(&op);
             }
             Ok(Applied::Before) => counts.duplicates += 1,
-            Err(_) => is_whole = false,
+            Err(error) => {
+                has_store_failed |= matches!(error, ReplicaError::Store(_));
+                is_whole = false;
+            }
         }
     }
     // It is tried again with the next answer.
     let _ = replica.seal_completed(&mut cx.store);
+    if has_store_failed {
+        // That operation may be in the log without the rest of its unit, even if none was applied.
+        marks::hit!(page_met_failed_store);
+        cx.note_unordered();
+    }
     cx.unstable.insert(shard);
     cx.emit(Effect::Applied { shard });
     is_whole
