@@ -82,13 +82,14 @@ fn kill_primary(cluster: &mut Cluster, round: usize) -> Vec<Write> {
     writes
 }
 
-/// `STARLING_KILLS` gives another number of kills.
+/// `KILLS` gives another number of kills.
 #[test]
 #[ignore = "runs in CI"]
 fn writes_in_flight_are_answered_and_none_runs_twice() {
-    let kills_count = std::env::var("STARLING_KILLS").map_or(6, |count| count.parse().unwrap());
+    let kills_count = std::env::var("KILLS").map_or(6, |count| count.parse().unwrap());
     let mut cluster = start::cluster();
-    let writes = Vec::from_iter((0..kills_count).flat_map(|round| kill_primary(&mut cluster, round)));
+    let writes =
+        Vec::from_iter((0..kills_count).flat_map(|round| kill_primary(&mut cluster, round)));
     let answered_count = writes.iter().filter(|write| write.is_answered).count();
     let report = format!("{answered_count} of {} writes in flight were answered", writes.len());
     println!("{report}");

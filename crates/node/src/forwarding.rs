@@ -24,8 +24,8 @@ use crate::calls::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::Requester;
 use crate::homes::{Homing, causes_of};
-use crate::primaries::{ForwardId, Primaries};
 use crate::primaries::route::Route;
+use crate::primaries::{ForwardId, Primaries};
 use crate::shard_set::ShardSet;
 use doubts::Doubts;
 use receipts::Receipts;
@@ -108,7 +108,9 @@ impl PeerCall {
             user,
             is_ordered: forwarded.role.is_ordered(),
             term: forwarded.term,
-            fenced: forwarded.fenced_by.map(|incarnation| ForwardId { incarnation, request: request.0 }),
+            fenced: forwarded
+                .fenced_by
+                .map(|incarnation| ForwardId { incarnation, request: request.0 }),
             is_orphan: false,
             seen_of: shard.filter(|_| forwarded.wants_seen),
             seen: None,

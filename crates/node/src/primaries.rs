@@ -97,6 +97,8 @@ struct ShardPrimary {
     committed: Option<Dot>,
     /// What the replica had when this node last became primary.
     inherited: Clock,
+    /// The same of the actors that it had retired.
+    inherited_retired: Clock,
     /// What it then knew for certain of the term before.
     predecessor: Option<Predecessor>,
     /// When it became primary.

@@ -126,8 +126,8 @@ impl State {
         node.may_bundle(&rules.call(commands)).then_some((rules, settings))
     }
 
-    /// Groups plain commands into segments. Those before the first write have one of their own, so
-    /// that they wait for no follower, and are answered if the write is in doubt.
+    /// Groups plain commands into segments. Reads go with a write that follows them, and so share
+    /// its receipt: if the primary is lost, they could not be repeated behind that write.
     fn cut_segments(
         &mut self,
         mut input: &[u8],
@@ -159,13 +159,11 @@ impl State {
             {
                 return End::Other;
             }
-            let fits = |last: &Segment| {
-                last.weight < Commands::WEIGHT_MAX && (last.is_write || !row.is_write())
-            };
-            if !segments.last().is_some_and(fits) {
-                segments.push(Segment::new(shard, row.is_write()));
+            if segments.last().is_none_or(|last| last.weight >= Commands::WEIGHT_MAX) {
+                segments.push(Segment::new(shard));
             }
             let last = segments.last_mut().expect("one was added");
+            last.is_write |= row.is_write();
             last.commands.push(SentCommand { row, class: rules.class(row), size });
             last.weight += size + reply_size;
             input = &input[size..];

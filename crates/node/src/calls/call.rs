@@ -1,8 +1,8 @@
 //! A call and what it waits for.
 
 use api::{Call, CallError, Level, Outcome, Staleness};
+use causality::{Clock, Incarnation, Instant, NodeId};
 use placement::ViewHash;
-use causality::{Incarnation, Clock, Instant, NodeId};
 use replica::Replica;
 use storage::ReadId;
 

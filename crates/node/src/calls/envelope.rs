@@ -204,7 +204,12 @@ mod tests {
                 call.session = session;
                 let asked = decode_call(&encode_call(
                     &call,
-                    Addressing { role, term: Some(5), fenced_by: Some(Incarnation(7)), causes: &causes },
+                    Addressing {
+                        role,
+                        term: Some(5),
+                        fenced_by: Some(Incarnation(7)),
+                        causes: &causes,
+                    },
                     &needs,
                     session.is_some(),
                     700,

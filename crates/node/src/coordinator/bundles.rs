@@ -260,11 +260,15 @@ impl Coordinator {
         let requester = bundle.reply_to.requester;
         let outcome = Outcome::Value(bytes);
         self.forwards.note_used(requester, &used.touched);
-        // The receipt vouches for what was only read, too: that may have been a proposal.
-        if !used.written.is_empty() {
-            if let Some((sender, id)) = self.forwards.fenced(requester) {
-                self.proposals.note_forwarded(routing_shard(bundle.shard), sender, id);
-            }
+        let fenced = self.forwards.fenced(requester);
+        if let Some((sender, id)) = fenced
+            && !used.written.is_empty()
+        {
+            self.proposals.note_forwarded(routing_shard(bundle.shard), sender, id);
+        }
+        // The receipt vouches for what was only read, too: that may have been a proposal. A fenced
+        // bundle needs one even if it has not written, since a later one may raise the mark.
+        if !used.written.is_empty() || fenced.is_some() {
             let shards = Vec::from_iter(used.touched.iter());
             let shards = (routing_shard(bundle.shard), shards.iter().copied());
             self.forwarder().issue_receipt(cx, bundle.reply_to, shards, bundle.level, &outcome);

@@ -148,13 +148,23 @@ impl Coordinator {
 
     /// Leaves with the followers what the sender of a forwarded call needs if this node is lost.
     #[inline]
-    fn prepare_for_failover(&mut self, cx: &Context, reply_to: ReplyTo, ran: &Ran, outcome: &Outcome) {
+    fn prepare_for_failover(
+        &mut self,
+        cx: &Context,
+        reply_to: ReplyTo,
+        ran: &Ran,
+        outcome: &Outcome,
+    ) {
         if let Some((sender, id)) = self.forwards.fenced(reply_to.requester) {
             for (shard, _) in &ran.written {
                 self.proposals.note_forwarded(*shard, sender, id);
             }
             if ran.written.is_empty() && cx.changes.has_published() {
                 self.proposals.note_forwarded(ran.rests_on.unwrap_or(ran.shard), sender, id);
+            } else if ran.written.is_empty() && ran.rests_on.is_none() {
+                // A later write may raise the mark above it, and then only a receipt can answer it.
+                let shards = (ran.shard, std::iter::once(ran.shard));
+                self.forwarder().issue_receipt(cx, reply_to, shards, ran.level, outcome);
             }
         }
         if !ran.written.is_empty() {

@@ -11,9 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use api::CallError;
 use crate::mutation::Mutation;
 use crate::primaries::{ForwardId, Term};
+use api::CallError;
 use causality::{Instant, NodeId};
 use codec::{Coded, coded_enum, coded_struct};
 use wire::{Message, RequestId};
@@ -292,7 +292,8 @@ impl Forwarder<'_> {
                 }
             }
             Inquiry::Discarded { former, writes } => {
-                let prove = |it: &FencedWrite| Some((it.request, self.prove(cx, former, from, it)?));
+                let prove =
+                    |it: &FencedWrite| Some((it.request, self.prove(cx, former, from, it)?));
                 let proofs = writes.iter().filter_map(prove).collect();
                 self.send_inquiry(cx, from, Inquiry::Proofs { proofs });
             }
@@ -310,7 +311,13 @@ impl Forwarder<'_> {
     }
 
     /// Whether a write never takes effect; `None` if this node is not primary yet.
-    fn prove(&self, cx: &Context, former: NodeId, sender: NodeId, write: &FencedWrite) -> Option<bool> {
+    fn prove(
+        &self,
+        cx: &Context,
+        former: NodeId,
+        sender: NodeId,
+        write: &FencedWrite,
+    ) -> Option<bool> {
         let Fence { term, view, incarnation } = write.fence;
         let term = Term { count: term, node: former };
         let id = ForwardId { incarnation, request: write.request };
@@ -322,7 +329,10 @@ impl Forwarder<'_> {
         let Some(doubt) = self.forwards.doubts.open.remove(&request.0) else { return };
         marks::hit!(discarded_write_sent_again);
         let incoming = self.calls.take(request).expect("a write in doubt is queued");
-        let incoming = IncomingCall { deadline: doubt.deadline, ..incoming };
+        // A peer that has sent it here stops waiting on time, and it must not run after that.
+        let is_for_peer = matches!(incoming.requester, Requester::Peer(_));
+        let deadline = if is_for_peer { doubt.deadline } else { cx.deadline() };
+        let incoming = IncomingCall { deadline, ..incoming };
         self.send_again(cx, Box::new(doubt.as_forwarded(incoming)), CallError::NoPrimary);
     }
 

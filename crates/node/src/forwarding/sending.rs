@@ -13,12 +13,12 @@ use wire::Message;
 
 use super::Forwarder;
 use crate::calls::admission::need_of;
-use crate::effect::Need;
 use crate::calls::call::{Fence, Forwarded, IncomingCall};
 use crate::calls::envelope::{Addressing, ForwardedAnswer, Role, had_no_effect, note_taken};
 use crate::calls::next::Next;
 use crate::calls::read_plan::last_resort_ms;
 use crate::context::Context;
+use crate::effect::Need;
 use crate::event::Requester;
 use crate::mutation::Mutation;
 use crate::timing::{DOUBT_MS, SILENT_MS};
@@ -84,8 +84,12 @@ impl Forwarder<'_> {
             if next.is_some() && left_ms > 0 && !self.forwards.budget.take() {
                 forwarded.hedge_at = Some(cx.now.plus(left_ms));
             } else if let Some(to) = next {
-                let addressing =
-                    Addressing { role: forwarded.role, term: None, fenced_by: None, causes: &Vec::new() };
+                let addressing = Addressing {
+                    role: forwarded.role,
+                    term: None,
+                    fenced_by: None,
+                    causes: &Vec::new(),
+                };
                 let bytes = self.forwards.envelope(cx, &forwarded.incoming, addressing);
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
@@ -233,12 +237,7 @@ impl Forwarder<'_> {
     }
 
     /// Handles calls that were forwarded to a replaced primary, which may never answer.
-    pub(crate) fn lose_forwards_of(
-        &mut self,
-        cx: &mut Context,
-        owner: NodeId,
-        shard: u16,
-    ) {
+    pub(crate) fn lose_forwards_of(&mut self, cx: &mut Context, owner: NodeId, shard: u16) {
         let is_of_shard = |request: &wire::RequestId| {
             let forwarded = self.calls.forwarded().get(*request);
             forwarded.is_some_and(|forwarded| {
@@ -296,7 +295,12 @@ impl Forwarder<'_> {
 
     /// Repeats a call that has had no effect at a node which was lost, or fails it with `error`.
     /// Later calls of its connection may have run there: what keeps their order decides.
-    pub(super) fn send_again(&mut self, cx: &mut Context, forwarded: Box<Forwarded>, error: CallError) {
+    pub(super) fn send_again(
+        &mut self,
+        cx: &mut Context,
+        forwarded: Box<Forwarded>,
+        error: CallError,
+    ) {
         let is_bundle = matches!(forwarded.incoming.requester, Requester::Bundle(_));
         let error = if is_bundle { CallError::PrimaryLost } else { error };
         self.forward_to_next(cx, forwarded, Outcome::Failed(error));
@@ -304,7 +308,11 @@ impl Forwarder<'_> {
 }
 
 /// Fences a write that its primary would commit on a majority in any case.
-fn fence_for(cx: &Context, IncomingCall { shard, call, .. }: &IncomingCall, term: u64) -> Option<Fence> {
+fn fence_for(
+    cx: &Context,
+    IncomingCall { shard, call, .. }: &IncomingCall,
+    term: u64,
+) -> Option<Fence> {
     let is_proposal = call.operation.is_write()
         && need_of(cx, *shard, call.write) != Need::Nothing
         && !cx.is_sloppy()

@@ -11,9 +11,9 @@ use sorted::VecMap;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
-use super::{Predecessor, 
-    IDLE_MS, Primaries, Role, ShardPrimary, Vacancy, has_one_primary, is_majority, near_contacts,
-    send_message,
+use super::{
+    IDLE_MS, Predecessor, Primaries, Role, ShardPrimary, Vacancy, has_one_primary, is_majority,
+    near_contacts, send_message,
 };
 use crate::context::Context;
 use crate::effect::Effect;
@@ -328,6 +328,8 @@ impl Primaries {
         assert!(!state.is_primary(), "a term is won once");
         state.role = Role::Primary { confirmed: since, handing_to: None };
         state.inherited = cx.replicas.get(shard).map(|one| one.clock().clone()).unwrap_or_default();
+        let whole = cx.replicas.get(shard).map(replica::Replica::whole_clock).unwrap_or_default();
+        state.inherited_retired = whole.difference(&state.inherited);
         state.predecessor = None;
         state.committed = None;
         state.opened = cx.now;

@@ -91,7 +91,13 @@ impl Primaries {
             cx.topology.is_near(actor.node()) && !is_of_former
         };
         let has_third = || state.inherited.difference(clock).iter().any(|(by, _)| is_of_third(by));
-        Some(state.inherited.covers(clock) && (is_next || !has_third()))
+        // The former primary may not have heard yet that an actor is retired.
+        let rest = clock.difference(&state.inherited);
+        let has_all = state.inherited_retired.covers(&rest);
+        if has_all && !rest.is_empty() {
+            marks::hit!(receipt_named_retired_actor);
+        }
+        Some(has_all && (is_next || !has_third()))
     }
 
     /// Whether another node is still this node's primary, and has just shown it.

@@ -432,7 +432,8 @@ impl Leading {
             lengths.push(u32::try_from(its.len()).expect("a proposal's size is bounded"));
             parts.extend(its);
         }
-        let accept = Step::Accept { scope, count, position, clocks, cut, opening, lengths, high_water };
+        let accept =
+            Step::Accept { scope, count, position, clocks, cut, opening, lengths, high_water };
         accept.send(cx, follower.node, parts);
     }
 

@@ -715,22 +715,35 @@ fn park_a_forwarded_write(net: &mut Net) {
     net.event(id(1), Event::Received { from: id(2), message });
 }
 
-/// Waits until the only open call has been given up.
-fn await_doubt(net: &mut Net) {
-    let is_answered = |_: &u32| {
-        net.run(1);
-        net.take_replies().iter().any(|it| it.1 == Outcome::Failed(CallError::Unanswered))
-    };
-    assert!((0..1_000).find(is_answered).is_some());
-}
-
 #[test]
-fn a_deposed_primary_does_not_pass_on_a_write_that_was_given_up() {
+fn a_deposed_primary_does_not_pass_on_a_write_that_was_sent_again() {
     marks::check!(call_outlived_term);
     let mut net = start(&[3]);
     park_a_forwarded_write(&mut net);
-    await_doubt(&mut net);
-    assert_eq!(heal(&mut net, &["a"]).remove(0), "100");
+    net.run(1_000);
+    assert_eq!(net.take_replies()[0].1, Outcome::Integer(101));
+    assert_eq!(heal(&mut net, &["a"]).remove(0), "101");
+}
+
+/// The proposals that follow from it are applied without it, until it is fetched.
+#[test]
+fn a_follower_that_cannot_read_a_committed_proposal_says_that_it_is_unordered() {
+    marks::check!(committed_proposal_unreadable);
+    let mut net = start(&[3]);
+    let is_news = |it: &Message| it.ops().next().is_none() || it.kind() != wire::Kind::Proposal;
+    net.tap = Some(Box::new(move |_, to, it| to == id(3) && is_news(it)));
+    assert_eq!(net.ask(id(1), add("a", 1)), Outcome::Integer(101));
+    net.run(20);
+    let shard = net.shard_of("a");
+    let (_, clock) = net.nodes[&id(1)].clocks().find(|(of, _)| *of == shard).unwrap();
+    let dot = clock.lasts().next().unwrap();
+    let store = net.nodes.get_mut(&id(3)).unwrap().store_mut();
+    storage::Store::forget(store, shard, dot.actor.bits(), dot.counter).unwrap();
+    net.tap = Some(Box::new(|_, to, it| to == id(3) && it.ops().next().is_some()));
+    net.cut(id(1), id(3));
+    net.rejoin(id(1), id(3));
+    net.run(100);
+    assert!(net.nodes[&id(3)].is_unordered());
 }
 
 #[test]

@@ -90,8 +90,7 @@ fn a_write_below_a_majority_is_unknown_and_the_rest_of_its_pipeline_does_not_run
 fn a_write_that_the_next_primary_has_is_not_sent_again_when_its_receipt_is_lost() {
     for holder in [id(2), id(3)] {
         let mut net = start();
-        let is_lost =
-            move |to, it: &Message| to != holder || matches!(it, Message::Receipts(_));
+        let is_lost = move |to, it: &Message| to != holder || matches!(it, Message::Receipts(_));
         net.tap = Some(Box::new(move |from, to, it| from == id(1) && is_lost(to, it)));
         net.ask_later(id(3), increment());
         net.run(50);
@@ -105,8 +104,8 @@ fn a_write_that_the_next_primary_has_is_not_sent_again_when_its_receipt_is_lost(
 #[test]
 fn a_read_that_has_outlasted_its_timeout_at_a_busy_primary_is_not_run_by_the_next() {
     marks::check!(stalling_read_not_repeated);
-    for (busy_count, expected) in [(2, Outcome::Value(b"1".into())), (30, UNKNOWN)] {
-        let mut net = start();
+    for (busy_count, expected) in [(2, Outcome::Value(b"100".into())), (30, UNKNOWN)] {
+        let mut net = crate::commits::start(&[3]);
         net.tap = Some(Box::new(|_, _, it| it.kind() == Kind::Forward));
         net.ask_later(id(3), ordered(Operation::Get));
         for _ in 0..busy_count {
@@ -147,8 +146,8 @@ fn a_call_that_has_changed_nothing_is_not_retried_behind_a_later_write() {
 fn a_receipt_without_its_write_is_not_believed() {
     marks::check!(receipt_disproved);
     let mut net = start();
-    net.drop_replication(1.0);
-    net.ask_later(id(3), increment());
+    net.tap = Some(Box::new(|from, _, it| from == id(1) && !matches!(it, Message::Receipts(_))));
+    net.ask_later(id(3), Call { write: Level::One, ..increment() });
     net.run(50);
     assert_eq!(fail_over(&mut net), [UNKNOWN]);
 }
@@ -173,4 +172,57 @@ fn a_write_that_waits_for_a_winner_to_catch_up_is_not_in_doubt() {
     let outcomes = Vec::from_iter(net.take_replies().into_iter().map(|(_, outcome, _)| outcome));
     let is_refused = |it: &Outcome| matches!(it, Outcome::Failed(error) if !error.is_in_doubt());
     assert!(outcomes.len() == 80 && outcomes.iter().all(is_refused), "{outcomes:?}");
+}
+
+#[test]
+fn a_write_of_which_only_the_receipt_has_arrived_is_sent_again() {
+    let mut net = start();
+    net.drop_replication(1.0);
+    net.ask_later(id(3), increment());
+    net.run(50);
+    net.kill(id(1));
+    net.drop_replication(0.0);
+    assert_eq!(fail_over(&mut net), [Outcome::Integer(2)]);
+}
+
+#[test]
+fn a_write_that_has_changed_nothing_is_answered_although_a_later_one_is_inherited() {
+    let mut net = start();
+    net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Forwarded { .. })));
+    let condition = SetCondition::IfAbsent;
+    let set = Operation::Set { value: "new".into(), lifetime: Lifetime::Forever, condition };
+    let unchanged = net.ask(id(1), call("a", set.clone()));
+    net.ask_later(id(3), ordered(set));
+    net.run(20);
+    net.ask_later(id(3), Call { session: Some(SessionId(2)), ..increment() });
+    net.run(20);
+    assert_eq!(fail_over(&mut net), [unchanged, Outcome::Integer(2)]);
+}
+
+#[test]
+fn a_receipt_is_believed_although_the_next_primary_has_retired_one_of_its_actors() {
+    marks::check!(receipt_named_retired_actor);
+    let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
+    net.run(3_000);
+    assert_eq!(
+        net.ask(id(3), crate::net::near("a", Operation::Increment { by: 1 })),
+        Outcome::Integer(1)
+    );
+    net.run(100);
+    let retired = net.nodes[&id(3)].clocks().find_map(|(_, clock)| clock.lasts().next()).unwrap();
+    let has_actor =
+        |net: &Net, node| net.nodes[&id(node)].clocks().any(|(_, clock)| clock.contains(retired));
+    net.restart_as(id(3), net.incarnation_of(id(3)) + 1);
+    // It runs the write just before the actor goes, and its answer is lost.
+    net.tap = Some(Box::new(|_, _, it| matches!(it, Message::Forwarded { .. })));
+    let mut count = 0;
+    while has_actor(&net, 2) || has_actor(&net, 3) {
+        count += 1;
+        assert!(count < 200, "the actor is not retired");
+        net.ask_later(id(2), Call { session: Some(SessionId(count)), ..increment() });
+        net.run(500);
+    }
+    net.take_replies();
+    let outcomes = fail_over(&mut net);
+    assert!(outcomes.len() > 1 && !outcomes.contains(&UNKNOWN), "{outcomes:?}");
 }

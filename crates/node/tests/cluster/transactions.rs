@@ -273,7 +273,7 @@ fn a_transaction_is_one_call_of_the_quota_from_its_admission_on() {
     assert_eq!(node.pending_calls().count(), 3);
 }
 
-/// The primary is lost with its answer. A message that it has delivered must not be published again.
+/// The primary is lost with its answer. What it has delivered must not be published again.
 #[test]
 fn a_forwarded_transaction_that_has_only_published_does_not_run_twice() {
     marks::check!(mark_proposed_alone);

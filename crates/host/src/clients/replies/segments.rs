@@ -43,12 +43,12 @@ pub(crate) struct SentCommand {
 }
 
 impl Segment {
-    pub(crate) fn new(shard: Option<u16>, is_write: bool) -> Self {
+    pub(crate) fn new(shard: Option<u16>) -> Self {
         Self {
             input: Vec::new(),
             commands: SmallVec::new(),
             shard,
-            is_write,
+            is_write: false,
             weight: 0,
             outcome: None,
         }
