@@ -3,6 +3,7 @@
 //! - `STARLING_SEEDS` or `STARLING_MINUTES` say how many, and `STARLING_FIRST_SEED` which.
 //! - `STARLING_PROFILE` chooses a profile other than `mixed`.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -26,8 +27,8 @@ pub(super) struct Tally {
     pub(super) reports: Vec<Report>,
     /// By seed.
     pub(super) failures: BTreeMap<u64, String>,
-    /// How many seeds have hit each mark.
-    marks: BTreeMap<&'static str, u64>,
+    /// The seeds that have hit each mark.
+    marks: BTreeMap<&'static str, Vec<u64>>,
     /// The seeds that have shown each known defect.
     defects: BTreeMap<Defect, BTreeSet<u64>>,
 }
@@ -53,7 +54,7 @@ impl Tally {
 
     fn add(&mut self, seed: u64, outcome: Result<Report, String>, marks: &[&'static str]) {
         for mark in marks {
-            *self.marks.entry(mark).or_default() += 1;
+            self.marks.entry(mark).or_default().push(seed);
         }
         match outcome {
             Ok(report) => {
@@ -76,14 +77,15 @@ impl Tally {
     /// Prints how many seeds have reached each mark, and which have shown each known defect.
     pub(super) fn print(&self) {
         println!("of {} seeds, so many have reached each mark:", self.seeds_count());
-        let mut counts: Vec<(u64, String)> = marks_in_sources()
-            .into_iter()
-            .map(|mark| (self.marks.get(mark.as_str()).copied().unwrap_or(0), mark))
-            .collect();
-        counts.sort_unstable_by(|left, right| right.cmp(left));
-        for (count, mark) in counts {
+        let seeds_of = |mark: &str| self.marks.get(mark).map_or(&[][..], Vec::as_slice);
+        let mut marks = marks_in_sources();
+        marks.sort_unstable();
+        marks.sort_by_key(|mark| Reverse(seeds_of(mark).len()));
+        for mark in marks {
+            let seeds = seeds_of(&mark);
+            let first = seeds.first().map_or(String::new(), |seed| format!(", first {seed}"));
             let note = if staged_marks().any(|it| it == mark) { " (staged)" } else { "" };
-            println!("{count:>7}  {mark}{note}");
+            println!("{:>7}  {mark}{note}{first}", seeds.len());
         }
         println!("so many have shown each known defect:");
         for defect in Defect::ALL {

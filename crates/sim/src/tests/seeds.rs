@@ -219,7 +219,7 @@ fn proposals_in_pieces_cross_links_that_lose_and_repeat() {
 #[test]
 fn a_promise_from_before_a_rank_opens_no_term() {
     marks::check!(promise_predates_rank);
-    pass("mixed", 12_002_444);
+    pass("mixed", 30_000_040);
 }
 
 #[test]
@@ -229,9 +229,9 @@ fn a_reset_that_is_undone_out_of_order_is_counted() {
 }
 
 #[test]
-fn a_follower_that_cannot_read_a_committed_proposal_says_that_it_is_unordered() {
-    marks::check!(committed_proposal_unreadable);
-    pass("mixed", 17_000_462);
+fn a_page_whose_first_operation_meets_damage_makes_its_replica_unordered() {
+    marks::check!(page_met_failed_store);
+    pass("mixed", 29_000_670);
 }
 
 #[test]
