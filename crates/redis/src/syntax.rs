@@ -174,8 +174,10 @@ mod tests {
             let count = names_count + all.iter().map(fewest_words).sum::<usize>();
             let varies = has(all, |it| !it.flags.is_empty() || it.kind == "oneof");
             let has_keys = command.key_specs().next().is_some();
+            // These two take further words only to ignore or refuse them.
+            let is_open = matches!(&*command.full_name(), "quit" | "cluster|failover");
             let fits = count == command.arity.unsigned_abs() as usize
-                && (varies || command.arity > 0)
+                && (varies || is_open || command.arity > 0)
                 && has_keys == has(all, |it| it.kind == "key");
             misfits.extend((!fits).then(|| command.full_name()));
         }

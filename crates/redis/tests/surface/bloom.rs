@@ -1,6 +1,6 @@
 //! Bloom filters. How two datacenters merge them is among the races.
 
-use crate::client::{Client, NOW, escape};
+use crate::client::{Client, NOW};
 use crate::lone::Lone;
 
 fn session() -> impl FnMut(&str) -> String {
@@ -105,27 +105,30 @@ fn items_of_a_large_filter_take_as_many_rounds_as_the_limits_of_the_node_need() 
 #[test]
 fn a_filter_is_dumped_and_loaded_piece_by_piece() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
-    let mut ask = |line: &str| client.reply_to(line, &mut node);
+    let mut ask = |line: &str, piece: Option<&[u8]>| {
+        let args = Vec::from_iter(line.split(' ').map(str::as_bytes).chain(piece));
+        client.reply_to_args(&args, &mut node)
+    };
     for (key, capacity, pieces_count) in [("grown", 10, 6), ("large", 1_000_000, 3)] {
-        ask(&format!("BF.INSERT {key} CAPACITY {capacity} ITEMS{}", items("in", 3_000)));
+        ask(&format!("BF.INSERT {key} CAPACITY {capacity} ITEMS{}", items("in", 3_000)), None);
         let mut iterators = vec![0];
         loop {
-            let reply = ask(&format!("BF.SCANDUMP {key} {}", iterators[iterators.len() - 1]));
+            let reply = ask(&format!("BF.SCANDUMP {key} {}", iterators[iterators.len() - 1]), None);
             let parts = Vec::from_iter(reply[..reply.len() - 2].splitn(4, |byte| *byte == b'\n'));
             let next: u64 = str::from_utf8(&parts[1][1..]).unwrap().trim_end().parse().unwrap();
             if next == 0 {
                 break;
             }
-            let piece = escape(parts[3]).replace('"', "\\\"");
-            assert_eq!(ask(&format!("BF.LOADCHUNK {key}-copy {next} \"{piece}\"")), b"+OK\r\n");
+            assert_eq!(ask(&format!("BF.LOADCHUNK {key}-copy {next}"), Some(parts[3])), b"+OK\r\n");
             iterators.push(next);
         }
         assert_eq!(iterators.len() - 1, pieces_count, "{iterators:?}");
         for command in ["BF.INFO", "GET"] {
-            assert!(ask(&format!("{command} {key}")) == ask(&format!("{command} {key}-copy")));
+            let original = ask(&format!("{command} {key}"), None);
+            assert!(original == ask(&format!("{command} {key}-copy"), None));
         }
     }
-    assert!(ask("BF.LOADCHUNK new 1 header-of-redis").ends_with(b"of Redis differ\r\n"));
+    assert!(ask("BF.LOADCHUNK new 1 header-of-redis", None).ends_with(b"of Redis differ\r\n"));
 }
 
 #[test]

@@ -128,10 +128,11 @@ impl Client {
     }
 
     /// Runs a command that has no fast path, with arguments that do not fit on a line.
-    pub(crate) fn reply_to_args(&mut self, args: &[&str], node: &mut Lone) -> Vec<u8> {
-        let words: Vec<Vec<u8>> = args.iter().map(|arg| Vec::from(*arg)).collect();
-        let begun = self.begin_args(args[0], &words);
-        self.complete(args[0], begun, None, node)
+    pub(crate) fn reply_to_args(&mut self, args: &[impl AsRef<[u8]>], node: &mut Lone) -> Vec<u8> {
+        let words: Vec<Vec<u8>> = args.iter().map(|arg| arg.as_ref().into()).collect();
+        let name = escape(&words[0]);
+        let begun = self.begin_args(&name, &words);
+        self.complete(&name, begun, None, node)
     }
 
     fn complete(

@@ -15,6 +15,7 @@ pub(crate) struct Lone {
     node: Node<MemoryStore>,
     now: Instant,
     asked: u64,
+    command_elements_max: usize,
     pub(crate) hub: Rc<ClientHub>,
     pub(crate) guard: Rc<Guard>,
     /// What the calls have touched since this was last taken.
@@ -56,6 +57,7 @@ impl Lone {
 
     pub(crate) fn with_limits(now: Millis, coordination: node::CoordinationConfig) -> Self {
         let me = NodeId(1);
+        let command_elements_max = coordination.command_elements_max;
         let member = MemberConfig { id: me, datacenter: "d".into(), rack: "r".into() };
         let config = Config {
             shard_count: 16,
@@ -74,6 +76,7 @@ impl Lone {
             node,
             now,
             asked: 0,
+            command_elements_max,
             hub: hub_with_atomicity_per_shard(),
             executions_count: 0,
             guard: Rc::default(),
@@ -144,7 +147,9 @@ impl Lone {
         self.node.set_cache(self.hub.cache());
         self.node.handle(self.now, Event::Called { request, call }, &mut out);
         for command in std::mem::take(&mut out.commands) {
-            let (now, view) = (redis::Now::at(Millis(self.now.0)), crate::client::view());
+            let now = redis::Now::at(Millis(self.now.0));
+            let mut view = crate::client::view();
+            view.command_elements_max = self.command_elements_max;
             let shared = (&self.hub, &self.guard);
             let mut carried = Execution::read(&command.command, shared, now);
             if let Some(shard) = self.confined_to {
