@@ -56,9 +56,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) clock: ClusterClock,
     /// The driver's monotonic clock in microseconds, if it has set it.
     pub(crate) steady: Option<Micros>,
-    pub(crate) processor_clock: ProcessorClock,
-    /// While an operation runs that shares the time of its batch.
-    pub(crate) batch_stopwatch: Option<Stopwatch>,
+    pub(crate) stopwatches: Stopwatches,
     /// How long the event has waited in the driver's queue.
     pub(crate) waited_ms: u64,
     pub(crate) pauses: Pauses,
@@ -155,6 +153,20 @@ pub struct LeftoverCounts {
     pub dropped_edits: u64,
 }
 
+/// What times operations.
+#[derive(Debug)]
+pub(crate) struct Stopwatches {
+    pub(crate) clock: ProcessorClock,
+    /// Set while an operation runs that shares the time of its batch.
+    pub(crate) of_batch: Option<Stopwatch>,
+}
+
+impl Default for Stopwatches {
+    fn default() -> Self {
+        Self { clock: Stopwatch::NO_CLOCK, of_batch: None }
+    }
+}
+
 impl Context {
     /// Queues an effect, which is delivered after the emitting component has returned.
     pub(crate) fn emit(&mut self, effect: Effect) {
@@ -172,7 +184,7 @@ impl Context {
     #[inline]
     pub(crate) fn stopwatch(&self) -> Stopwatch {
         let limit_ms = self.config.coordination.command_time_max_ms;
-        self.batch_stopwatch.unwrap_or(Stopwatch::new(self.processor_clock, limit_ms))
+        self.stopwatches.of_batch.unwrap_or(Stopwatch::new(self.stopwatches.clock, limit_ms))
     }
 
     /// Whether the node has just started, and does not serve yet.

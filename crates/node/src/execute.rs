@@ -247,14 +247,11 @@ fn execute_on_key(
         .with_shared_writer(cx.shared_writer)
         .with_gathered_min(gathered_min(replica, cx.config.coordination.bulk_clear_min));
     let elements_max = cx.config.coordination.command_elements_max;
-    if stored_count(&call.operation) > elements_max {
-        return Err(CallError::TooManyElements);
-    }
+    check_stored_count(&call.operation, elements_max)?;
     let open = replica.open_key(key);
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut reader = replica.reader_over(&mut *rows, open, Some(read_time))?;
-    reader.set_budget(elements_max as u64);
-    reader.set_stopwatch(stopwatch);
+    reader.set_limits(elements_max as u64, stopwatch);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = if is_refused_eviction(&cx.cache, &call.operation, &mut reader) {
@@ -267,7 +264,7 @@ fn execute_on_key(
     let ended = if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft) };
     cx.counts.elements += budget - reader.budget_left().unwrap_or(0) + written as u64;
     cx.counts.written += written as u64;
-    cx.batch_stopwatch.iter_mut().for_each(|shared| *shared = reader.stopwatch());
+    cx.stopwatches.of_batch.iter_mut().for_each(|shared| *shared = reader.stopwatch());
     check_limits(&reader, &draft, call, elements_max)?;
     let outcome = outcome?;
     let may_be_emptied = ended?;
@@ -369,6 +366,15 @@ fn depends_on_old_fields(operation: &Operation<impl Bytes>) -> bool {
 #[inline]
 const fn gathered_min(replica: &Replica, bulk_clear_min: u64) -> u64 {
     if replica.has_losses() { u64::MAX } else { bulk_clear_min.saturating_mul(GATHERED_FACTOR) }
+}
+
+/// Refuses an operation that brings too many elements, before they are drafted.
+#[inline]
+fn check_stored_count(
+    operation: &Operation<impl Bytes>,
+    elements_max: usize,
+) -> Result<(), CallError> {
+    if stored_count(operation) > elements_max { Err(CallError::TooManyElements) } else { Ok(()) }
 }
 
 /// Refuses an operation that has read too much or for too long, or would write too much. Each

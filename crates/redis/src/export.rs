@@ -262,13 +262,8 @@ impl Export {
             // A key that cannot be measured fails again when it is read, or has another type now.
             Asked::Sizes => {
                 for (key, outcome) in self.unmeasured.drain(..).zip(outcomes) {
-                    let size = match outcome {
-                        Outcome::Integer(size) if key.1 == KeyType::String => size / 256,
-                        Outcome::Integer(count) => *count,
-                        Outcome::Fields(sizes) if let [Some(size)] = sizes[..] => size / 64,
-                        _ => 0,
-                    };
-                    self.unread.push_back((key, usize::try_from(size).unwrap_or(0) + 1));
+                    let weight = weight_of(key.1, outcome);
+                    self.unread.push_back((key, weight));
                 }
             }
             Asked::Values(keys) => {
@@ -302,6 +297,17 @@ impl Export {
         }
         Ok(())
     }
+}
+
+/// How many elements a key counts for in a round, by the answer to [`size_of`].
+fn weight_of(kind: KeyType, size: &Outcome) -> usize {
+    let count = match size {
+        Outcome::Integer(size) if kind == KeyType::String => size / 256,
+        Outcome::Integer(count) => *count,
+        Outcome::Fields(sizes) if let [Some(size)] = sizes[..] => size / 64,
+        _ => 0,
+    };
+    usize::try_from(count).unwrap_or(0) + 1
 }
 
 /// The operation that counts the elements of a collection, or the bytes of a string or a document.

@@ -217,8 +217,7 @@ async fn run_until_stopped(
         accepting.push(listen(port, io_threads(Some(0))?, Host::accept_http));
     }
     log_settings(config, &host);
-    let members = host.node().members();
-    let line = ready_line(config, members.iter().filter(|member| !member.state.is_out()).count());
+    let line = ready_line(config, members_count(&host));
     let signalled = stop_signal()?;
     watcher.enter(Stage::Serving);
     ready(&line);
@@ -251,6 +250,10 @@ async fn run_until_stopped(
         },
         stopped = stopped => stopped,
     }
+}
+
+fn members_count(host: &Host) -> usize {
+    host.node().members().iter().filter(|member| !member.state.is_out()).count()
 }
 
 fn log_settings(config: &Config, host: &Host) {

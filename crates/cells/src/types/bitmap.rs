@@ -184,7 +184,7 @@ impl<'c, R: ReadCells> Edit<'c, R> {
         self.size
     }
 
-    /// Returns how many chunks it has read or written. Those of a string that it has split are free.
+    /// Returns how many chunks it has read or written, except those of a string that it has split.
     #[must_use]
     pub const fn chunks_count(&self) -> usize {
         self.chunks_count

@@ -54,7 +54,7 @@ pub(super) fn execute_batch(
         // Once it has written, each further write has its own time, so that none is left out.
         let shares_time = ops.is_empty() || !part.operation.is_write();
         let has_time = !shares_time || stopwatch.pass_operation();
-        cx.batch_stopwatch = shares_time.then_some(stopwatch);
+        cx.stopwatches.of_batch = shares_time.then_some(stopwatch);
         let outcome = match &part.operation {
             Operation::Name(name) => {
                 let key = KeyAddress { keyspace: part.keyspace, key: &part.key };
@@ -84,26 +84,29 @@ pub(super) fn execute_batch(
                 execute(cx, primaries, (shard, kind), &call)
             }
         };
-        stopwatch = cx.batch_stopwatch.take().unwrap_or(stopwatch);
+        stopwatch = cx.stopwatches.of_batch.take().unwrap_or(stopwatch);
         outcomes.push(match outcome {
             Ok((outcome, minted)) => {
-                let is_dropped =
-                    size > ANSWER_SIZE_MAX && outcome.size() > api::SHORT_ANSWER_SIZE_MAX;
-                size += outcome.size();
                 written += minted.iter().map(|op| op.payload().len()).sum::<usize>();
                 ops.append(minted);
-                if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
+                keep_answer(outcome, &mut size)
             }
-            Err(error) => {
-                if part.operation.is_write() && is_refusal(&error) {
-                    failure = Some(error.clone());
-                }
+            Err(error) if part.operation.is_write() && is_refusal(&error) => {
+                failure = Some(error.clone());
                 Outcome::Failed(error)
             }
+            Err(error) => Outcome::Failed(error),
         });
     }
     cx.cache.exemptions = exemptions;
     Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// Adds an answer to the `size` of a batch's. A long one is dropped once that is too large.
+fn keep_answer(outcome: Outcome, size: &mut usize) -> Outcome {
+    let is_dropped = *size > ANSWER_SIZE_MAX && outcome.size() > api::SHORT_ANSWER_SIZE_MAX;
+    *size += outcome.size();
+    if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
 }
 
 /// Whether every key that a batch checks has the version that it expects.

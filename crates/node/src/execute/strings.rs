@@ -223,9 +223,6 @@ pub(super) fn run_more(
         StringOperation::AddItems { items, new } => {
             bloom::add(cells, kind, (items, new.as_ref()), draft, said)
         }
-        StringOperation::SetBits { .. } => {
-            bits::write(bitmap::Edit::begin(cells, kind)?, operation, draft, said)
-        }
         StringOperation::Stored => stored(cells, kind),
         StringOperation::Length => length(cells, kind),
         StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => length(cells, kind),
@@ -242,16 +239,26 @@ pub(super) fn run_more(
             said.push(ChangeKind::IncrementDecimal);
             increment_decimal(cells, kind, by, draft).map(Outcome::Value)
         }
-        StringOperation::SetBit { .. } | StringOperation::BitFields { .. }
-            if operation.is_write() =>
-        {
-            bits::write(bitmap::Edit::begin(cells, kind)?, operation, draft, said)
-        }
         StringOperation::GetBit { .. }
         | StringOperation::SetBit { .. }
+        | StringOperation::SetBits { .. }
         | StringOperation::CountBits { .. }
         | StringOperation::FindBit { .. }
-        | StringOperation::BitFields { .. } => bits::read(cells, kind, operation),
+        | StringOperation::BitFields { .. } => run_on_bits(cells, kind, operation, draft, said),
+    }
+}
+
+fn run_on_bits(
+    cells: &mut Reader<'_>,
+    kind: Kind,
+    operation: &StringOperation,
+    draft: &mut Draft,
+    said: &mut ChangeKinds,
+) -> Evaluated {
+    if operation.is_write() {
+        bits::write(bitmap::Edit::begin(cells, kind)?, operation, draft, said)
+    } else {
+        bits::read(cells, kind, operation)
     }
 }
 

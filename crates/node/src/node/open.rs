@@ -28,7 +28,7 @@ use crate::config::{Config, Origin};
 use crate::context::freshness::Settling;
 use crate::context::pauses::Pauses;
 use crate::context::winning_deletes::WinningDeletes;
-use crate::context::{Context, Counts};
+use crate::context::{Context, Counts, Stopwatches};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
@@ -69,17 +69,15 @@ impl<S: Store + 'static> Node<S> {
         }
         check_stated(&configured, view)?;
         let round_ms = config.exchange_interval_ms;
-        let clock = ClusterClock::new(&clocks, latest(&replicas), round_ms, &config.limits);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
         let cx = Context {
             now,
             out: Outbox::default(),
             effects: Vec::new(),
-            clock,
+            clock: ClusterClock::new(&clocks, latest(&replicas), round_ms, &config.limits),
             steady: None,
-            processor_clock: replica::Stopwatch::NO_CLOCK,
-            batch_stopwatch: None,
+            stopwatches: Stopwatches::default(),
             waited_ms: 0,
             pauses: Pauses::new(now),
             next_round: now,

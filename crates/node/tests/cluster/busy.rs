@@ -178,7 +178,7 @@ fn a_batch_runs_out_of_time_as_a_whole_but_finishes_its_writes() {
         let keyspace = call("k", Operation::Get).keyspace;
         let parts = operations.map(|operation| Part { keyspace, key: "k".into(), operation });
         let batch = Batch { checks: Vec::new(), parts: parts.collect(), idempotency_key: None };
-        let outcome = net.ask(id(1), call("k", Operation::Batch(batch.into())));
+        let outcome = net.ask(id(1), call("k", Operation::Batch(batch)));
         let Outcome::Batch(mut outcomes) = outcome else { panic!("{outcome:?}") };
         outcomes.split_off(1_000)
     };

@@ -192,8 +192,9 @@ impl Reader<'_> {
         self.budget = Budget::of(count);
     }
 
-    /// Has the budget that was set also end when a stopwatch runs out.
-    pub const fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
+    /// Sets a budget that also ends when a stopwatch runs out.
+    pub const fn set_limits(&mut self, count: u64, stopwatch: Stopwatch) {
+        self.budget = Budget::of(count);
         self.budget.stopwatch = stopwatch;
     }
 
