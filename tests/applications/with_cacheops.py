@@ -13,10 +13,10 @@ import journal
 
 settings.configure(
     DEBUG=True,
-    INSTALLED_APPS=["cacheops"],
+    INSTALLED_APPS=["cacheops", "journal"],
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
     CACHEOPS_REDIS=journal.URL,
-    CACHEOPS={"shop.*": {"ops": "all", "timeout": 600}},
+    CACHEOPS={"journal.*": {"ops": "all", "timeout": 600}},
 )
 django.setup()
 
@@ -29,7 +29,7 @@ class Price(models.Model):
     amount = models.IntegerField()
 
     class Meta:
-        app_label = "shop"
+        app_label = "journal"
 
 
 def read():
