@@ -229,7 +229,7 @@ fn check_peer_is_refused(version: ProtocolVersion, expected: &str) {
         challenge: Challenge([0; 16]),
         proof: Proof::default(),
     });
-    Encoder::new(version, FrameLimit::default()).message(&message, &mut hello).unwrap();
+    Encoder::new(version, FrameLimit::USUAL).message(&message, &mut hello).unwrap();
     let ours = ProtocolRange::SUPPORTED;
     let reason = format!("this node speaks protocol versions {ours}, the peer speaks {expected}");
 

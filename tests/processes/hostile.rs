@@ -196,6 +196,32 @@ fn a_request_over_the_budget_gets_an_error() {
 }
 
 #[test]
+fn a_pipeline_of_commands_with_many_keys_waits_instead_of_exceeding_the_budget() {
+    let cluster = start::cluster_with(SMALL_BUDGETS);
+    let pairs = (0..1_000).flat_map(|number| [format!("k{number}"), "v".into()]);
+    let words = Vec::from_iter(std::iter::once("MSET".to_owned()).chain(pairs));
+    let mut client = cluster.client(2);
+    // After short replies, a connection may have many commands open.
+    client.pipeline(vec![["MSET", "a", "1", "b", "2"]; 100]).unwrap();
+    let replies = client.pipeline(vec![words; 60]).unwrap();
+    assert_eq!(replies.iter().find(|reply| reply.is_error()), None);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn an_answer_that_no_frame_can_hold_is_an_error_at_a_follower() {
+    let cluster = start::cluster_with("");
+    let mut client = cluster.client(2);
+    let document = format!(r#"{{"a":"{}"}}"#, "v".repeat(MB));
+    assert_eq!(text(&client.call(&["JSON.SET", "j", "$", &document]).unwrap()), "OK");
+    let paths = Vec::from_iter((0..300).map(|number| format!(r#"$["a","{number}"]"#)));
+    call_with(&mut client, &["JSON.GET", "j"], &paths);
+    let reply = text(&client.receive().unwrap());
+    assert!(reply.starts_with("LIMIT") && reply.contains("too large"), "{reply:.100}");
+    assert!(client.set("k", "the connection is still open"));
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn a_forwarded_command_is_held_to_the_budget_at_the_primary() {
     let cluster = start::cluster_with(SMALL_BUDGETS);

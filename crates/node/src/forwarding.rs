@@ -282,7 +282,7 @@ impl Forwards {
         let shown = at_home.filter(|_| !had_no_effect(&outcome));
         let causes = shown.map(|shard| causes_of(cx, from, &[shard])).unwrap_or_default();
         let answer = ForwardedAnswer { outcome, seen, written, read, is_sloppy, causes };
-        let bytes = envelope::encode_answer(&answer);
+        let bytes = envelope::encode_answer(answer);
         self.windows.note_sent(cx, (from, user), request, bytes.len());
         cx.send(from, Message::Forwarded { request, bytes: bytes.into() });
     }

@@ -15,6 +15,9 @@ use thiserror::Error;
 /// A connection that holds no more than this is never evicted, nor refused for what others hold.
 const SMALL_SIZE_MAX: usize = 32 * 1024;
 
+/// The open commands of a pipeline take about this part of their connection's limit at most.
+const PIPELINE_DIVISOR: usize = 16;
+
 /// The limits of a [`MemoryBudget`], in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimits {
@@ -281,6 +284,14 @@ impl Charge {
     /// Returns bytes.
     pub fn shrink(&mut self, less: usize) {
         self.set(self.size.checked_sub(less).expect("no more is returned than was charged"));
+    }
+
+    /// Whether the connection holds so little that it may start a command before the earlier ones
+    /// have ended. Beyond that a pipeline waits, long before any of its commands would be refused.
+    #[must_use]
+    #[inline]
+    pub fn has_room_to_spare(&self) -> bool {
+        self.holder.as_ref().is_none_or(|it| it.size.get() <= it.limit.get() / PIPELINE_DIVISOR)
     }
 
     /// The bytes that are charged.

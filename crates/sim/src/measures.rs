@@ -143,7 +143,7 @@ impl Meter {
         let encoder = self
             .encoders
             .at(link)
-            .get_or_insert_with(|| Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default()));
+            .get_or_insert_with(|| Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL));
         self.buffer.clear();
         let sent = self.measures.sent.entry(message.kind()).or_default();
         sent.messages += 1;

@@ -199,7 +199,7 @@ impl Network {
 
     fn size_of(&mut self, message: &Message) -> u64 {
         self.encoded.clear();
-        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
         encoder.message(message, &mut self.encoded).expect("a message fits into a frame");
         self.encoded.len() as u64
     }

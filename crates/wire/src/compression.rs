@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn bodies_of_any_size_arrive_and_a_repeated_one_is_short() {
-        let limit = FrameLimit::default();
+        let limit = FrameLimit::USUAL;
         let mut encoder = Encoder::new(ProtocolVersion::CURRENT, limit);
         let mut decoder = Decoder::new();
         encoder.set_compression(true);

@@ -132,14 +132,10 @@ impl FrameLimit {
     /// Enough for a handshake: a hello, or a refusal with its text. An unauthenticated peer gets no
     /// more.
     pub const HANDSHAKE: Self = Self(1040);
-}
 
-impl Default for FrameLimit {
     /// 256 MiB, enough for a batch of the largest values. Memory is allocated as bytes arrive, and
     /// only authenticated peers get this limit.
-    fn default() -> Self {
-        Self(256 << 20)
-    }
+    pub const USUAL: Self = Self(256 << 20);
 }
 
 /// Looks for a frame at the front of `input`.

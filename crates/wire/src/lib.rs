@@ -7,7 +7,7 @@
 //! ```
 //! use wire::{Decoder, Encoder, FrameLimit, Message, ProtocolVersion, Scan, scan};
 //!
-//! let limit = FrameLimit::default();
+//! let limit = FrameLimit::USUAL;
 //! let mut encoder = Encoder::new(ProtocolVersion::CURRENT, limit);
 //! let gossip = Message::Gossip(Box::from(*b"gossip"));
 //! let mut stream = Vec::new();

@@ -32,7 +32,7 @@ fn frame(kind: Kind, body: &[u8]) -> Frame<'_> {
 }
 
 fn complete(bytes: &[u8]) -> Frame<'_> {
-    match scan(bytes, FrameLimit::default()) {
+    match scan(bytes, FrameLimit::USUAL) {
         Ok(Scan::Complete { frame, .. }) => frame,
         other => panic!("not a frame: {other:?}"),
     }
@@ -105,7 +105,7 @@ fn full_decoder() -> Decoder {
         wire::shard::OpsResponse::Dots { dots: clock, oldest: None, horizon, sealed: None };
     let all = Message::OpsResponse { shard, request, response };
     let mut bytes = Vec::new();
-    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
     encoder.message(&all, &mut bytes).unwrap();
     let mut decoder = Decoder::new();
     assert_eq!(decoder.message(&complete(&bytes)), Ok(all));
@@ -130,7 +130,7 @@ fn check_corrupt_frames() {
     for seed in 0..300 {
         let mut generator = Generator::new(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
-        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
         for _ in 0..20 {
             let mut bytes = Vec::new();
             encoder.message(&generator.message(), &mut bytes).unwrap();
@@ -138,7 +138,7 @@ fn check_corrupt_frames() {
                 let at = rng.usize(5..bytes.len());
                 bytes[at] ^= 1 << rng.u8(..8);
             }
-            let Ok(Scan::Complete { frame, .. }) = scan(&bytes, FrameLimit::default()) else {
+            let Ok(Scan::Complete { frame, .. }) = scan(&bytes, FrameLimit::USUAL) else {
                 continue;
             };
             let mut decoder = Decoder::new();

@@ -303,12 +303,13 @@ impl Replies {
         self.output.unsent_size() + self.behind_size + self.payloads.size()
     }
 
-    /// Whether the bounds on output and on open calls allow another command.
+    /// Whether the bounds on output, on open calls and on their memory allow another command.
     pub(crate) fn has_room(&self) -> bool {
         let expected = self.open_calls_count * self.reply_size;
         self.unsent_size() + expected < OUTPUT_SIZE_MAX
             && !self.is_cut_off
             && self.open_calls_count + self.unconfirmed.len() < OPEN_CALLS_COUNT_MAX
+            && (self.open.is_empty() || self.charge.has_room_to_spare())
     }
 
     /// Opens a command with `count` calls. A command without calls is answered by [`Self::settle`].

@@ -3,7 +3,7 @@
 use api::{Call, CallError, CallOrder, Keyspaces, Outcome};
 use causality::{Clock, Incarnation, NodeId};
 use codec::{Coded, DecodeError, coded_enum, coded_struct};
-use wire::{Causes, Message, RequestId};
+use wire::{Causes, FrameLimit, Message, RequestId};
 
 use super::call::Needs;
 use crate::context::Context;
@@ -97,10 +97,23 @@ coded_struct!(ForwardedAnswer { is_sloppy, seen, written, read, causes, outcome 
 /// Room for most calls, and for all of an answer but its outcome.
 const SIZE_USUAL: usize = 192;
 
-pub(crate) fn encode_answer(answer: &ForwardedAnswer) -> Vec<u8> {
-    let mut out = Vec::with_capacity(SIZE_USUAL + answer.outcome.size());
-    answer.put(&mut out);
-    out
+/// What one frame holds besides its header and the id of the request.
+const ENCODED_SIZE_MAX: usize = FrameLimit::USUAL.0 as usize - 64;
+
+/// Encodes an answer, or an error in its place if no frame can hold it. The link would drop such an
+/// answer, and its client would learn nothing but a timeout.
+pub(crate) fn encode_answer(mut answer: ForwardedAnswer) -> Vec<u8> {
+    // The zeros of a sparse string count in its size, but do not travel.
+    let size = if answer.outcome.has_sparse() { 0 } else { answer.outcome.size() };
+    if size <= ENCODED_SIZE_MAX {
+        let mut out = Vec::with_capacity(SIZE_USUAL + size);
+        answer.put(&mut out);
+        if out.len() <= ENCODED_SIZE_MAX {
+            return out;
+        }
+    }
+    answer.outcome = Outcome::Failed(CallError::AnswerNotKept);
+    answer.to_bytes()
 }
 
 /// The fields of a [`ForwardedCall`] that depend on which node it is sent to.

@@ -664,7 +664,7 @@ impl Net {
         let kinds = [Kind::RootDigest, Kind::ShardDigests, Kind::OpsRequest, Kind::KeyOpsRequest];
         if kinds.contains(&kind) || kind == Kind::LogRequest {
             let mut bytes = Vec::new();
-            let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+            let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
             encoder.message(message, &mut bytes).unwrap();
             self.sizes.entry(kind).or_default().push(bytes.len());
         }

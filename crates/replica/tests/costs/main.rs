@@ -33,7 +33,7 @@ impl Side {
             &mut store,
         )
         .unwrap();
-        Self { replica, store, link: Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default()) }
+        Self { replica, store, link: Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL) }
     }
 
     fn write(&mut self, number: u64) {

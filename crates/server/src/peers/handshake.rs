@@ -308,7 +308,7 @@ pub(super) struct Framed {
 
 impl Framed {
     pub(super) fn new(socket: Socket) -> Self {
-        let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+        let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
         Self {
             socket,
             encoder,

@@ -354,7 +354,7 @@ impl Receiver<'_> {
         let mut position = 0;
         let mut expanded_size = 0;
         while let Scan::Complete { frame, size } =
-            scan(self.input.get(position..).unwrap_or_default(), FrameLimit::default())?
+            scan(self.input.get(position..).unwrap_or_default(), FrameLimit::USUAL)?
         {
             let message = self.decoder.message(&frame)?;
             position += size;

@@ -308,7 +308,7 @@ fn check_refused(messages: &str, found: ProtocolVersion) {
             assert_eq!(Decoder::new().message(&frame), Ok(sample(frame.kind)), "{name}");
         } else {
             let refusal = WireError::Version { found, supported };
-            assert_eq!(scan(&bytes, FrameLimit::default()), Err(refusal), "{name}");
+            assert_eq!(scan(&bytes, FrameLimit::USUAL), Err(refusal), "{name}");
         }
     }
 }

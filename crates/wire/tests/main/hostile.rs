@@ -52,7 +52,7 @@ fn no_strict_prefix_is_a_message() {
         for kind in Kind::ALL {
             let bytes = encoded(&mut encoder.clone(), &generator.message_of(kind));
             for end in 0..bytes.len() {
-                let scanned = scan(&bytes[..end], FrameLimit::default());
+                let scanned = scan(&bytes[..end], FrameLimit::USUAL);
                 assert!(matches!(scanned, Ok(Scan::Incomplete { .. })), "seed {seed}, {kind:?}");
             }
             // The same with a matching length field. Opaque bodies may end anywhere.
@@ -83,7 +83,7 @@ fn flipped_bits_give_an_error_or_a_valid_message() {
                 let at = rng.usize(HEADER_SIZE - 1..bytes.len());
                 bytes[at] ^= 1 << rng.u8(..8);
             }
-            match scan(&bytes, FrameLimit::default()) {
+            match scan(&bytes, FrameLimit::USUAL) {
                 Err(WireError::Kind(_)) => errors += 1,
                 Ok(Scan::Complete { frame, .. }) => match decoder.clone().message(&frame) {
                     Ok(message) => {
@@ -133,7 +133,7 @@ fn random_streams_do_not_panic() {
         }
         let mut decoder = Decoder::new();
         let mut rest = &stream[..];
-        while let Ok(Scan::Complete { frame, size }) = scan(rest, FrameLimit::default()) {
+        while let Ok(Scan::Complete { frame, size }) = scan(rest, FrameLimit::USUAL) {
             rest = &rest[size..];
             if decoder.message(&frame).is_err() {
                 break;

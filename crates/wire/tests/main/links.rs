@@ -12,7 +12,7 @@ use crate::generate::Generator;
 use crate::seeds;
 
 pub(crate) fn encoder() -> Encoder {
-    Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default())
+    Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL)
 }
 
 pub(crate) fn encoded(encoder: &mut Encoder, message: &Message) -> Vec<u8> {
@@ -23,7 +23,7 @@ pub(crate) fn encoded(encoder: &mut Encoder, message: &Message) -> Vec<u8> {
 
 /// Returns the only frame of a buffer.
 pub(crate) fn frame(bytes: &[u8]) -> Frame<'_> {
-    match scan(bytes, FrameLimit::default()) {
+    match scan(bytes, FrameLimit::USUAL) {
         Ok(Scan::Complete { frame, size }) if size == bytes.len() => frame,
         other => panic!("not one frame: {other:?}"),
     }
@@ -64,7 +64,7 @@ fn a_stream_may_arrive_in_pieces_of_any_size() {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut arrived, mut taken, mut received) = (0, 0, Vec::new());
         while taken < stream.len() {
-            match scan(&stream[taken..arrived], FrameLimit::default()).unwrap() {
+            match scan(&stream[taken..arrived], FrameLimit::USUAL).unwrap() {
                 Scan::Incomplete { .. } => {
                     arrived = stream.len().min(arrived + rng.usize(1..50));
                 }
@@ -131,7 +131,7 @@ fn an_unsupported_version_is_named_in_the_error() {
     let mut encoder = encoder();
     encoder.set_version(ProtocolVersion(4));
     let bytes = encoded(&mut encoder, &Message::Gossip(Box::default()));
-    let refused = scan(&bytes, FrameLimit::default()).unwrap_err();
+    let refused = scan(&bytes, FrameLimit::USUAL).unwrap_err();
     assert_eq!(refused.to_string(), "a frame of protocol version 4: this node speaks 3 to 3");
 }
 

@@ -215,7 +215,7 @@ impl Side {
         let mut store = MemoryStore::new();
         let opened = Replica::open(SHARD.0, me, Settings::default(), &mut store);
         let replica = opened.expect("an empty store opens");
-        let link = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+        let link = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
         Self { replica, store, link, sent: Cost::default(), value_size }
     }
 

@@ -19,7 +19,7 @@ pub(crate) fn decode(kind: Kind, body: &[u8]) -> Option<Message> {
 
 /// Asserts that a decoded message survives a round trip.
 fn assert_round_trip(message: &Message) {
-    let limit = FrameLimit::default();
+    let limit = FrameLimit::USUAL;
     let mut bytes = Vec::new();
     let mut encoder = Encoder::new(ProtocolVersion::CURRENT, limit);
     encoder.message(message, &mut bytes).expect("no message outgrows the input so far");
@@ -58,7 +58,7 @@ pub(crate) fn wire_stream(input: &[u8]) {
                 let Ok(message) = decoder.message(&frame) else { return };
                 assert_eq!(message.kind(), frame.kind);
                 assert_round_trip(&message);
-                limit = FrameLimit::default();
+                limit = FrameLimit::USUAL;
                 rest = &rest[size..];
             }
             Ok(Scan::Incomplete { missing }) => return assert!(missing > 0),

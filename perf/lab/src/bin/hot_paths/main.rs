@@ -320,7 +320,7 @@ fn encode(encoder: &mut Encoder, message: &Message, out: &mut Vec<u8>) {
 }
 
 fn wire_encode() -> Box<dyn FnMut(u64)> {
-    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
     let mut out = Vec::new();
     let message = replicate(1);
     Box::new(move |_| {
@@ -331,7 +331,7 @@ fn wire_encode() -> Box<dyn FnMut(u64)> {
 
 /// Decodes a frame of a warm link, on which the actor is known.
 fn wire_decode() -> Box<dyn FnMut(u64)> {
-    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
     let mut decoder = Decoder::new();
     let mut bytes = Vec::new();
     encode(&mut encoder, &replicate(0), &mut bytes);
@@ -341,7 +341,7 @@ fn wire_decode() -> Box<dyn FnMut(u64)> {
 }
 
 fn decode(decoder: &mut Decoder, bytes: &[u8]) {
-    let Ok(Scan::Complete { frame, .. }) = scan(bytes, FrameLimit::default()) else {
+    let Ok(Scan::Complete { frame, .. }) = scan(bytes, FrameLimit::USUAL) else {
         unreachable!("a whole frame was encoded")
     };
     black_box(decoder.message(&frame).expect("the frame was encoded by our own end"));

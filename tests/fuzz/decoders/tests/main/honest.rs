@@ -145,7 +145,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
 /// The body of a message on a fresh link.
 fn body_of(message: &Message) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
     encoder.message(message, &mut bytes).unwrap();
     bytes.split_off(HEADER_SIZE)
 }
