@@ -126,6 +126,22 @@ fn a_command_ends_at_its_time_limit_and_changes_nothing() {
     assert_eq!(ask(&mut client, "JSON.ARRLEN j"), "2000");
 }
 
+#[test]
+fn the_keys_of_a_command_share_its_time_but_the_commands_of_a_script_do_not() {
+    let cluster = start::cluster_with("command_time_max_ms = 200");
+    let mut client = cluster.client(2);
+    let document = format!("{:?}", [1; 30]);
+    assert_eq!(show(&client.call(&["JSON.SET", "j", "$", &document]).unwrap()), "OK");
+    let path = "$[?count($[?@==1])>0]";
+    let reply = ask(&mut client, &format!("JSON.MGET {}{path}", "j ".repeat(100_000)));
+    assert!(reply.starts_with("-LIMIT") && reply.contains("command_time_max_ms"), "{reply:.100}");
+
+    let script = "local started = os.clock()
+        while os.clock() - started < 0.6 do redis.call('JSON.GET', KEYS[1], ARGV[1]) end
+        return 1";
+    assert_eq!(show(&client.call(&["EVAL", script, "1", "j", path]).unwrap()), "1");
+}
+
 /// Keeps node 1, the primary, in one search for minutes. Returns the client that waits for it.
 fn stall_primary() -> (Cluster, Client) {
     let cluster = start::cluster_with("command_elements_max = 1000000000000");

@@ -56,7 +56,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) clock: ClusterClock,
     /// The driver's monotonic clock in microseconds, if it has set it.
     pub(crate) steady: Option<Micros>,
-    pub(crate) stopwatches: Stopwatches,
+    /// The clock by which commands run out of time.
+    pub(crate) processor_clock: ProcessorClock,
     /// How long the event has waited in the driver's queue.
     pub(crate) waited_ms: u64,
     pub(crate) pauses: Pauses,
@@ -153,20 +154,6 @@ pub struct LeftoverCounts {
     pub dropped_edits: u64,
 }
 
-/// What times operations.
-#[derive(Debug)]
-pub(crate) struct Stopwatches {
-    pub(crate) clock: ProcessorClock,
-    /// Set while an operation runs that shares the time of its batch.
-    pub(crate) of_batch: Option<Stopwatch>,
-}
-
-impl Default for Stopwatches {
-    fn default() -> Self {
-        Self { clock: Stopwatch::NO_CLOCK, of_batch: None }
-    }
-}
-
 impl Context {
     /// Queues an effect, which is delivered after the emitting component has returned.
     pub(crate) fn emit(&mut self, effect: Effect) {
@@ -180,11 +167,10 @@ impl Context {
         }
     }
 
-    /// Returns what limits the time of an operation.
+    /// Returns a new stopwatch for a command.
     #[inline]
     pub(crate) fn stopwatch(&self) -> Stopwatch {
-        let limit_ms = self.config.coordination.command_time_max_ms;
-        self.stopwatches.of_batch.unwrap_or(Stopwatch::new(self.stopwatches.clock, limit_ms))
+        Stopwatch::new(self.processor_clock, self.config.coordination.command_time_max_ms)
     }
 
     /// Whether the node has just started, and does not serve yet.

@@ -38,7 +38,7 @@ use cells::types::birth::{self, Replaced};
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
 use cells::{KeyAddress, OpList, ReadCells as _, TypeError};
-use replica::{Condition, OpenKey, Reader, Replica};
+use replica::{Condition, OpenKey, Reader, Replica, Stopwatch};
 use storage::ByShard;
 
 use crate::cache::Cache;
@@ -63,12 +63,39 @@ use streams::{StreamReplication, stream_replication};
 /// for that.
 const GATHERED_FACTOR: u64 = 8;
 
-/// Runs a call here. Either all of its operations are minted or none.
+/// What bounds the work of an operation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits<'a> {
+    /// The elements that it may read, if that is less than the node's setting.
+    read_count_max: u64,
+    stopwatch: &'a Stopwatch,
+}
+
+impl<'a> Limits<'a> {
+    pub(crate) const fn new(stopwatch: &'a Stopwatch) -> Self {
+        Self { read_count_max: u64::MAX, stopwatch }
+    }
+}
+
+/// Runs a call here, as a command of its own. Either all of its operations are minted or none.
+#[inline]
 pub(crate) fn execute<B: Bytes>(
+    cx: &mut Context,
+    primaries: &Primaries,
+    at: (u16, ReplicaKind),
+    call: &Call<B>,
+) -> Result<Executed, CallError> {
+    let stopwatch = cx.stopwatch();
+    execute_within(cx, primaries, at, call, Limits::new(&stopwatch))
+}
+
+/// The same for a call that is one of several of a command.
+pub(crate) fn execute_within<B: Bytes>(
     cx: &mut Context,
     primaries: &Primaries,
     (shard, kind): (u16, ReplicaKind),
     call: &Call<B>,
+    limits: Limits<'_>,
 ) -> Result<Executed, CallError> {
     let is_unit = call.operation.is_write();
     if is_unit {
@@ -86,13 +113,13 @@ pub(crate) fn execute<B: Bytes>(
         }
         Operation::Batch(batch) => match &batch.idempotency_key {
             Some(name) => execute_once(cx, primaries, (shard, kind), &B::owned(call), batch, name),
-            None => execute_batch(cx, primaries, (shard, kind), &B::owned(call), batch),
+            None => execute_batch(cx, primaries, (shard, kind), &B::owned(call), batch, limits),
         },
         Operation::Version | Operation::Watch => {
             read_version(cx, primaries, shard, kind, &B::owned(call))
         }
         Operation::Use(operation) => run_use(cx, (shard, kind), &B::owned(call), *operation),
-        _ => execute_on_key(cx, primaries, shard, kind, call),
+        _ => execute_on_key(cx, primaries, shard, kind, call, limits),
     };
     if is_unit && let Some(replica) = cx.replicas.get_mut(shard) {
         replica.set_unit_time(None);
@@ -230,16 +257,16 @@ fn execute_on_key(
     shard: u16,
     kind: ReplicaKind,
     call: &Call<impl Bytes>,
+    limits: Limits<'_>,
 ) -> Result<Executed, CallError> {
     if let Some(call) = mutated_call(cx, call) {
-        return execute_on_key(cx, primaries, shard, kind, &call);
+        return execute_on_key(cx, primaries, shard, kind, &call, limits);
     }
     let (is_pretended, read_time) = (is_pretended(cx, &call.operation), call_time(cx));
     let key = call.address();
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let contexts = Contexts { config: &cx.config, shard, key };
     let history = cx.history_of(call.keyspace, kind);
-    let stopwatch = cx.stopwatch();
     let replica = replica_of(&mut cx.replicas, &mut cx.fallbacks, shard, kind)?;
     let mut draft = Draft::new(replica.next_dot())
         .with_history(history)
@@ -251,7 +278,7 @@ fn execute_on_key(
     let open = replica.open_key(key);
     let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let mut reader = replica.reader_over(&mut *rows, open, Some(read_time))?;
-    reader.set_limits(elements_max as u64, stopwatch);
+    reader.set_limits(limits.read_count_max.min(elements_max as u64), limits.stopwatch);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = if is_refused_eviction(&cx.cache, &call.operation, &mut reader) {
@@ -264,7 +291,6 @@ fn execute_on_key(
     let ended = if draft.is_empty() { Ok(false) } else { finish(&mut reader, &mut draft) };
     cx.counts.elements += budget - reader.budget_left().unwrap_or(0) + written as u64;
     cx.counts.written += written as u64;
-    cx.stopwatches.of_batch.iter_mut().for_each(|shared| *shared = reader.stopwatch());
     check_limits(&reader, &draft, call, elements_max)?;
     let outcome = outcome?;
     let may_be_emptied = ended?;

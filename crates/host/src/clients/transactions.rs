@@ -114,6 +114,10 @@ impl Drop for NodeWorld<'_> {
 }
 
 impl World for NodeWorld<'_> {
+    fn begin_command(&mut self) {
+        self.node.begin_command();
+    }
+
     fn call(&mut self, call: Call) -> Outcome {
         self.counting(|node, now| node.run_in_transaction(now, &call))
     }

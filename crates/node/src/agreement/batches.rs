@@ -15,7 +15,7 @@ use crate::changes::News;
 use crate::cluster::levels::RunAs;
 use crate::context::Context;
 use crate::event::ReplyTo;
-use crate::execute::execute;
+use crate::execute::{Limits, execute_within};
 use crate::fallbacks::ReplicaKind;
 use crate::trial::Trial;
 
@@ -113,7 +113,8 @@ impl Leader<'_> {
                 group.request = Some(request);
                 return cx.then(Next::RunTransaction { reply_to, shard: group.id.1, call, caller });
             }
-            let outcome = self.try_call(cx, group, &call);
+            let stopwatch = cx.stopwatch();
+            let outcome = self.try_call(cx, group, &call, Limits::new(&stopwatch));
             group.batch.running().said = cx.changes.take_said();
             Self::end_tried(group, outcome);
         }
@@ -126,15 +127,22 @@ impl Leader<'_> {
         cx: &mut Context,
         request: u64,
         call: &Call,
+        limits: Limits<'_>,
     ) -> Outcome {
         let id = self.groups.requests[&request];
         let mut group = self.groups.open.remove(&id).expect("it waits for the driver");
-        let outcome = self.try_call(cx, &mut group, call);
+        let outcome = self.try_call(cx, &mut group, call, limits);
         self.groups.open.insert(id, group);
         outcome
     }
 
-    fn try_call(&mut self, cx: &mut Context, group: &mut Group, call: &Call) -> Outcome {
+    fn try_call(
+        &mut self,
+        cx: &mut Context,
+        group: &mut Group,
+        call: &Call,
+        limits: Limits<'_>,
+    ) -> Outcome {
         let mut trial = match trial_for(cx, group, call) {
             Ok(trial) => trial,
             Err(error) => {
@@ -143,7 +151,8 @@ impl Leader<'_> {
         };
         let (at, before, batch) =
             ((group.id.1, ReplicaKind::Owned), cx.counts.elements, &mut group.batch);
-        let (done, time) = trial.run(cx, |cx| (execute(cx, self.primaries, at, call), cx.time()));
+        let (done, time) =
+            trial.run(cx, |cx| (execute_within(cx, self.primaries, at, call, limits), cx.time()));
         (batch.trial, self.groups.has_trials) = (Some(trial), true);
         batch.ran_at = batch.ran_at.max(time);
         batch.elements_count += cx.counts.elements - before;

@@ -19,6 +19,7 @@ use api::{
 };
 use causality::Dot;
 use cells::{Keyspace, OpList};
+use replica::Stopwatch;
 use smallvec::SmallVec;
 
 use super::Coordinator;
@@ -31,7 +32,7 @@ use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::levels::{RunAs, implies_local_quorum};
 use crate::context::Context;
 use crate::event::{AtomicCommand, ReplyTo, Requester, TransactionId};
-use crate::execute::execute;
+use crate::execute::{Limits, execute_within};
 use crate::fallbacks::ReplicaKind;
 use crate::mutation::Mutation;
 use crate::primaries::has_one_primary;
@@ -51,6 +52,8 @@ pub(crate) struct Transactions {
     /// In the order in which the driver runs them: the first is running.
     admitted: VecDeque<Admitted>,
     pub(super) run_time: RunTime,
+    /// Times the current command of the running transaction.
+    stopwatch: Stopwatch,
     committed: BTreeMap<TransactionId, Committed>,
     last_id: TransactionId,
 }
@@ -110,6 +113,12 @@ impl Transactions {
     pub(super) const fn new_id(&mut self) -> TransactionId {
         self.last_id.0 += 1;
         self.last_id
+    }
+
+    /// Gives the next command of the running transaction its own time.
+    #[inline]
+    pub(crate) fn begin_command(&mut self, cx: &Context) {
+        self.stopwatch = cx.stopwatch();
     }
 
     /// Whether the running one has been aborted.
@@ -335,6 +344,28 @@ impl Coordinator {
         cx: &mut Context,
         call: &Call<B>,
     ) -> Outcome {
+        // The reads of a command share its time. A write has its own, so that none is left out.
+        if call.operation.is_write() || call.keyspace == Keyspace::OWN {
+            let stopwatch = cx.stopwatch();
+            return self.run_timed(cx, call, &stopwatch);
+        }
+        let stopwatch = std::mem::take(&mut self.transactions.stopwatch);
+        let outcome = if stopwatch.pass_operation() {
+            self.run_timed(cx, call, &stopwatch)
+        } else {
+            Outcome::Failed(CallError::OutOfTime)
+        };
+        self.transactions.stopwatch = stopwatch;
+        outcome
+    }
+
+    fn run_timed<B: Bytes>(
+        &mut self,
+        cx: &mut Context,
+        call: &Call<B>,
+        stopwatch: &Stopwatch,
+    ) -> Outcome {
+        let limits = Limits::new(stopwatch);
         let running = self.transactions.admitted.front_mut().expect("a transaction is running");
         if running.has_missed() {
             return Outcome::Failed(CallError::Busy);
@@ -344,7 +375,7 @@ impl Coordinator {
         }
         // Scripts are stored outside the order of a keyspace.
         if let Some(id) = running.group.filter(|_| !call.keyspaces().is_empty()) {
-            return self.leader().try_in_transaction(cx, id, &B::owned(call));
+            return self.leader().try_in_transaction(cx, id, &B::owned(call), limits);
         }
         if let Some(error) = running.fatal_error(call) {
             self.abort_running(cx, error.clone());
@@ -364,7 +395,9 @@ impl Coordinator {
         let run = |cx: &mut Context| {
             let may_be_point = !is_write && at.1 == ReplicaKind::Owned;
             let point = may_be_point.then(|| execute_point(cx, &self.primaries, shard, call));
-            point.flatten().map_or_else(|| execute(cx, &self.primaries, at, call), Ok)
+            point
+                .flatten()
+                .map_or_else(|| execute_within(cx, &self.primaries, at, call, limits), Ok)
         };
         let is_ordered = running.is_run_as_primary && is_write && call.keyspace != Keyspace::OWN;
         let writer =

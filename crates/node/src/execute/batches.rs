@@ -13,8 +13,8 @@ use cells::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::execute;
 use super::outcomes::{Executed, stored_count};
+use super::{Limits, execute, execute_within};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
@@ -37,6 +37,7 @@ pub(super) fn execute_batch(
     (shard, kind): (u16, ReplicaKind),
     call: &Call,
     batch: &Batch,
+    mut limits: Limits<'_>,
 ) -> Result<Executed, CallError> {
     if !is_unchanged(cx, primaries, (shard, kind), batch)? {
         return Ok((Outcome::Nothing, OpList::new()));
@@ -49,12 +50,10 @@ pub(super) fn execute_batch(
     let mut failure = check_writes(cx, batch).err();
     let exemptions = cx.cache.exemptions;
     cx.cache.exemptions.no_touch |= !call.operation.is_use();
-    let mut stopwatch = cx.stopwatch();
     for part in &batch.parts {
         // Once it has written, each further write has its own time, so that none is left out.
         let shares_time = ops.is_empty() || !part.operation.is_write();
-        let has_time = !shares_time || stopwatch.pass_operation();
-        cx.stopwatches.of_batch = shares_time.then_some(stopwatch);
+        let has_time = !shares_time || limits.stopwatch.pass_operation();
         let outcome = match &part.operation {
             Operation::Name(name) => {
                 let key = KeyAddress { keyspace: part.keyspace, key: &part.key };
@@ -81,10 +80,13 @@ pub(super) fn execute_batch(
             operation => {
                 let (keyspace, key) = (part.keyspace, part.key.clone());
                 let call = Call { keyspace, key, operation: operation.clone(), ..*call };
-                execute(cx, primaries, (shard, kind), &call)
+                if shares_time {
+                    execute_within(cx, primaries, (shard, kind), &call, limits)
+                } else {
+                    execute(cx, primaries, (shard, kind), &call)
+                }
             }
         };
-        stopwatch = cx.stopwatches.of_batch.take().unwrap_or(stopwatch);
         outcomes.push(match outcome {
             Ok((outcome, minted)) => {
                 written += minted.iter().map(|op| op.payload().len()).sum::<usize>();

@@ -15,8 +15,8 @@ use codec::{Coded, put_slice};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::batches::execute_batch;
-use super::execute;
 use super::outcomes::Executed;
+use super::{Limits, execute};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
@@ -52,7 +52,10 @@ pub(super) fn execute_once(
             (outcome.map_err(|error| CallError::Storage(error.to_string()))?, cells::OpList::new())
         }
         _ if is_full(cx, at.0, &stem) => return Err(CallError::TooManyReceipts),
-        _ => execute_batch(cx, primaries, at, call, batch)?,
+        _ => {
+            let stopwatch = cx.stopwatch();
+            execute_batch(cx, primaries, at, call, batch, Limits::new(&stopwatch))?
+        }
     };
     // The client is told to retry, which a receipt would answer with the same refusal.
     if ops.is_empty() && is_too_early(&outcome) {

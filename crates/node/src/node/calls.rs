@@ -69,6 +69,12 @@ impl Node<dyn Store> {
         self.coordinator.forwards.receipts.send(out);
     }
 
+    /// Notes that the current transaction begins a command, whose reads share one time limit.
+    #[inline]
+    pub fn begin_command(&mut self) {
+        self.coordinator.transactions.begin_command(&self.cx);
+    }
+
     /// Runs one call of the current transaction on the local replica.
     pub fn run_in_transaction(&mut self, now: Instant, call: &Call) -> Outcome {
         self.cx.now = now;

@@ -28,7 +28,7 @@ use crate::config::{Config, Origin};
 use crate::context::freshness::Settling;
 use crate::context::pauses::Pauses;
 use crate::context::winning_deletes::WinningDeletes;
-use crate::context::{Context, Counts, Stopwatches};
+use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
@@ -77,7 +77,7 @@ impl<S: Store + 'static> Node<S> {
             effects: Vec::new(),
             clock: ClusterClock::new(&clocks, latest(&replicas), round_ms, &config.limits),
             steady: None,
-            stopwatches: Stopwatches::default(),
+            processor_clock: replica::Stopwatch::NO_CLOCK,
             waited_ms: 0,
             pauses: Pauses::new(now),
             next_round: now,

@@ -101,6 +101,7 @@ pub(super) fn run_handler(
     if let Some(args) = &request.command.with_stored_keys(request.args) {
         return run_handler(Request { args, ..request }, earlier_size, world);
     }
+    world.begin_command();
     let Request { session, command, args, .. } = &request;
     if session.hub.publishes_misses()
         && command.flags.contains(&Flag::Readonly)

@@ -235,6 +235,7 @@ impl Execution {
                 }
             }
             Item::Call(call) => {
+                world.begin_command();
                 let is_read = !call.operation.is_write();
                 let mut outcome = match self.is_over_budget() && is_read {
                     _ if self.is_ended => Outcome::Failed(CallError::HeldUp),
@@ -316,6 +317,7 @@ impl Execution {
         for check in std::mem::take(&mut self.checks) {
             let (keyspace, key) = (check.keyspace, check.key.clone());
             let operation = checked_batch(vec![check], Vec::new());
+            world.begin_command();
             match world.call(self.call_of(Part { keyspace, key, operation })) {
                 Outcome::Nothing => return self.refuse().null_array(),
                 Outcome::Failed(error) => return write_failure(&error, &mut self.refuse()),

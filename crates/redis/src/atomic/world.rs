@@ -5,6 +5,9 @@ use cells::KeyAddress;
 
 /// The services of the executing node.
 pub trait World {
+    /// Announces a command. The calls up to the next one share its time limit.
+    fn begin_command(&mut self) {}
+
     /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
 

@@ -28,7 +28,7 @@ pub struct Reader<'a> {
     families: Families,
     hints: ExpiryHints,
     expiries: Expiries,
-    budget: Budget,
+    budget: Budget<'a>,
 }
 
 /// Decides which versions are hidden.
@@ -126,7 +126,7 @@ impl Replica {
         let hints = ExpiryHints { deadline, ..metadata.expiry_hints() };
         let is_mixed = metadata.is_mixed() || matches!(string, StringRow::Unread);
         let expiries = Expiries { now: Millis(0), shows_all: true, is_expired: false, is_mixed };
-        let budget = Budget::of(u64::MAX);
+        let budget = Budget::new(u64::MAX, None);
         let reader = Reader { replica: self, store, open, families, hints, expiries, budget };
         match (now, deadline) {
             (None, _) => Ok(reader),
@@ -169,7 +169,7 @@ impl Replica {
     }
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
     #[inline(never)]
     fn search_deadline(mut self, now: Millis) -> Result<Self, TypeError> {
         let deadline = deadline::of_stored(&mut self, now, now)?.unwrap_or(Deadline::PAST);
@@ -189,24 +189,17 @@ impl Reader<'_> {
 
     /// Limits the total number of elements that this reader's scans may visit.
     pub const fn set_budget(&mut self, count: u64) {
-        self.budget = Budget::of(count);
+        self.budget = Budget::new(count, None);
     }
 
     /// Sets a budget that also ends when a stopwatch runs out.
-    pub const fn set_limits(&mut self, count: u64, stopwatch: Stopwatch) {
-        self.budget = Budget::of(count);
-        self.budget.stopwatch = stopwatch;
-    }
-
-    /// Returns that stopwatch, for an operation that shares its time with this one.
-    #[must_use]
-    pub const fn stopwatch(&self) -> Stopwatch {
-        self.budget.stopwatch
+    pub const fn set_limits(&mut self, count: u64, stopwatch: &'a Stopwatch) {
+        self.budget = Budget::new(count, Some(stopwatch));
     }
 
     /// Whether the budget has ended because the time is over.
     #[must_use]
-    pub const fn is_out_of_time(&self) -> bool {
+    pub fn is_out_of_time(&self) -> bool {
         self.budget.is_out_of_time()
     }
 
