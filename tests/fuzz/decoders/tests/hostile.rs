@@ -217,18 +217,13 @@ fn no_client_costs_more_than_its_budgets() {
 #[ignore = "runs in CI"]
 fn each_command_takes_about_what_it_is_charged() {
     let _turn = TURN.lock();
-    check_seeds("command_costs", 0..commands_count() as u64, |seed| costs_input(seed, 30));
+    check_seeds("command_costs", 0..commands_count() as u64, costs_input);
 }
 
-/// The long run of CI gives it seeds: it takes minutes to go through the table once.
-#[test]
-fn many_forms_of_each_command_take_about_what_they_are_charged() {
-    let _turn = TURN.lock();
-    check_seeds("command_costs", 0..0, |seed| costs_input(seed, 600));
-}
-
-/// Consecutive seeds go through the table.
-fn costs_input(seed: u64, size: usize) -> Vec<u8> {
+/// Consecutive seeds go through the table. The first round tries a form or two of each command.
+/// Later rounds, which the long run of CI asks for, try many forms and take minutes.
+fn costs_input(seed: u64) -> Vec<u8> {
+    let size = if seed < commands_count() as u64 { 30 } else { 600 };
     let row = u16::try_from(seed % commands_count() as u64).unwrap();
     [&row.to_le_bytes()[..], &random_input(seed, size)].concat()
 }

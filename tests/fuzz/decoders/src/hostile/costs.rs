@@ -49,6 +49,7 @@ struct Row {
 struct Reading {
     time: Duration,
     work: u64,
+    primary_work: u64,
     charged_size: u64,
 }
 
@@ -138,7 +139,9 @@ fn excess(pair: &mut Pair, client: &SimStream, words: &Words) -> Option<String> 
     let time = after.time.saturating_sub(before.time);
     let (work, charged_size) = (after.work - before.work, after.charged_size - before.charged_size);
     let paid_time = Duration::from_nanos(work * NANOS_PER_UNIT + charged_size * NANOS_PER_BYTE);
-    let paid_size = work * SIZE_PER_UNIT + charged_size * SIZE_PER_BYTE;
+    // A follower counts the bytes of any answer that it receives, which would pay for making them.
+    let primary_work = after.primary_work - before.primary_work;
+    let paid_size = primary_work * SIZE_PER_UNIT + charged_size * SIZE_PER_BYTE;
     (time > FREE_TIME + paid_time || size > FREE_SIZE + paid_size).then(|| {
         let reply = reply[..reply.len().min(60)].escape_ascii();
         format!("{time:?} and {size} bytes, for {work} units and {charged_size} bytes: {reply}")
@@ -217,6 +220,7 @@ impl Reading {
         Self {
             time: clock_gettime(ClockId::ThreadCPUTime).try_into().expect("it is not negative"),
             work: pair.hosts().map(Host::work_spent).sum(),
+            primary_work: pair.hosts().nth(Role::Primary as usize).map_or(0, Host::work_spent),
             charged_size: pair.hosts().map(Host::memory_charged).sum(),
         }
     }
