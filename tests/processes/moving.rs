@@ -139,6 +139,21 @@ fn elements_of_which_no_command_can_read_many_are_exported() {
 }
 
 #[test]
+#[ignore = "runs in CI"]
+fn a_few_long_elements_are_exported_within_a_small_budget() {
+    let from = start::lone("client_memory_max = 50331648");
+    let (client, filler) = (&mut from.client(1), "v".repeat(1 << 20));
+    for number in 1..=70 {
+        let line = "RPUSH list #v; HSET hash # #v; XADD stream # f #v";
+        let line = line.replace('#', &number.to_string()).replace('v', &filler);
+        let replies = client.pipeline(line.split("; ").map(|it| Vec::from_iter(it.split(' '))));
+        assert!(!replies.unwrap().iter().any(Reply::is_error));
+    }
+    let lines = ["LINDEX list 69", "HGET hash 70", "XLEN stream", "XRANGE stream 68 70"];
+    check_moved(&from, &[&["--key-by-key"]], &lines);
+}
+
+#[test]
 fn the_empty_key_is_exported_and_imported() {
     let from = start::lone("");
     let client = &mut from.client(1);

@@ -65,6 +65,7 @@ impl Operation<&[u8]> {
         convert!(self => O {
             Atomic { command, is_write, spans_all, needs_room, reads, keyspaces },
             Commands(commands), Batch(batch), OnShard { shard, operation }, Name(kind),
+            ReadLimit { elements_max },
             Get, Increment { by }, Delete, Evict, Use(operation), Exists, Type, Version, Watch,
             ExpireAt { at }, ExpireIf { at, presence, comparison }, Persist, ExpiryOf,
             SetMembers, SetCount, SetReplace { members }, SetPick { pick }, SetPop { limit, seed },

@@ -161,6 +161,7 @@ fn class<B>(operation: &Operation<B>) -> Class {
         | O::Watch
         | O::Use(_)
         | O::Name(_)
+        | O::ReadLimit { .. }
         | O::SetContains { .. }
         | O::SetCount
         | O::MapCount => (Read, Metadata),

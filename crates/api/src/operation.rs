@@ -233,6 +233,12 @@ pub enum Operation<B = Vec<u8>> {
     /// In a batch: the earlier parts on the key are together one change, of this kind. Returns
     /// `Done`.
     Name(ChangeKind),
+    /// In a batch: a later read fails with `TooManyElements` beyond a lower limit than the node's.
+    /// A long element counts as several, so this bounds the bytes of an answer too. Returns `Done`.
+    ReadLimit {
+        /// The limit of each read.
+        elements_max: u64,
+    },
     /// An operation on a whole shard.
     OnShard {
         /// The shard.
@@ -295,6 +301,7 @@ coded_enum!(Operation {
     204 => Watch,
     205 => Commands(commands),
     210 => Name(kind),
+    211 => ReadLimit { elements_max },
 });
 
 impl<B> Operation<B> {

@@ -577,6 +577,7 @@ fn run(
         | Operation::Bounded(_)
         | Operation::Use(_)
         | Operation::Name(_)
+        | Operation::ReadLimit { .. }
         | Operation::Watch
         | Operation::Version => Ok(Outcome::Failed(CallError::EmptyKey)),
         Operation::SetAdd { .. }

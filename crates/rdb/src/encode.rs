@@ -10,7 +10,7 @@ use crate::value::{JSON_ID, MODULE_END, MODULE_STRING, Value};
 use crate::{CRC, Checksum, Dialect, kind, opcode};
 
 /// How many entries a listpack of a stream has, but for the last.
-pub const NODE_ENTRIES_COUNT: usize = 100;
+const NODE_ENTRIES_COUNT: usize = 100;
 
 /// How a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub enum Layout {
     /// Redis 7.4 and Valkey 9 each have their own, and earlier releases none.
     ExpiringHash(Dialect),
     Stream,
+    /// Each entry has its own listpack, so a writer holds no more than one entry.
+    StreamOfLongEntries,
     Json,
 }
 
@@ -48,6 +50,12 @@ impl Layout {
         }
     }
 
+    /// The entries of a stream's listpack. All parts of a stream but its last have a multiple.
+    #[must_use]
+    pub const fn node_entries_count(self) -> usize {
+        if matches!(self, Self::StreamOfLongEntries) { 1 } else { NODE_ENTRIES_COUNT }
+    }
+
     pub(crate) const fn kind(self) -> u8 {
         match self {
             Self::String => kind::STRING,
@@ -57,7 +65,7 @@ impl Layout {
             Self::Hash => kind::HASH,
             Self::ExpiringHash(Dialect::Redis) => kind::EXPIRING_HASH,
             Self::ExpiringHash(Dialect::Valkey) => kind::EXPIRING_HASH_1,
-            Self::Stream => kind::STREAM_2,
+            Self::Stream | Self::StreamOfLongEntries => kind::STREAM_2,
             Self::Json => kind::MODULE,
         }
     }
@@ -166,7 +174,9 @@ fn put_head(out: &mut Vec<u8>, layout: Layout, count: usize) {
         out.extend_from_slice(&1_u64.to_le_bytes());
     }
     match layout {
-        Layout::Stream => put_count(out, count.div_ceil(NODE_ENTRIES_COUNT)),
+        Layout::Stream | Layout::StreamOfLongEntries => {
+            put_count(out, count.div_ceil(layout.node_entries_count()));
+        }
         Layout::Json => put_length(out, JSON_ID),
         _ => put_count(out, count),
     }
@@ -195,7 +205,8 @@ fn put_part(out: &mut Vec<u8>, layout: Layout, part: &Value) {
             }
         }
         Value::Stream(stream) => {
-            stream.entries.chunks(NODE_ENTRIES_COUNT).for_each(|entries| put_node(out, entries));
+            let nodes = stream.entries.chunks(layout.node_entries_count());
+            nodes.for_each(|entries| put_node(out, entries));
             stream.state.iter().for_each(|state| put_state(out, state));
         }
         Value::Json(text) => {

@@ -25,7 +25,7 @@ mod stream;
 mod template;
 mod value;
 
-pub use encode::{FileWriter, Layout, NODE_ENTRIES_COUNT};
+pub use encode::{FileWriter, Layout};
 pub use file::{FileReader, Key, Record, ValueMark};
 pub use input::{Error, Fault};
 pub use payload::{FrameError, Payload, libraries_payload, payload, seal};

@@ -41,7 +41,7 @@ use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
 use crate::session::export::{ExportOptions, ExportSteps};
 use crate::step::Step;
-use crate::whole_value::{KeyRef, StoredValue};
+use crate::whole_value::{KeyRef, StoredValue, reads_of_all};
 use large::Large;
 use refusals::is_limit;
 
@@ -52,6 +52,12 @@ const KEYS_COUNT: u32 = 64;
 const ELEMENTS_COUNT: usize = 4096;
 /// A key with more elements is read in pages, since a node does nothing else meanwhile.
 const WHOLE_COUNT_MAX: usize = 50_000;
+/// The length of elements is not known before they are read, so the read of a collection has a
+/// limit, in which 256 bytes count as an element. One key may have 64 MiB.
+const ALONE_READ_COUNT_MAX: usize = 1 << 18;
+/// Beside other keys it may have 64 KiB, and 1 KiB for each element. A longer one is read alone.
+const SHARED_READ_COUNT_MIN: usize = 256;
+const SHARED_READ_FACTOR: usize = 4;
 
 /// An export in progress.
 #[derive(Debug)]
@@ -157,7 +163,7 @@ impl Export {
             ));
         }
         let (operations, asked): (Vec<_>, _) = if let Some(large) = &self.large {
-            (large.ask(), Asked::Large)
+            (large.ask(&self.key_ref(&large.key.name)), Asked::Large)
         } else if !self.unread.is_empty() {
             let mut sum = 0;
             let fits = |(_, size): &&(_, usize)| {
@@ -173,7 +179,12 @@ impl Export {
             {
                 return self.ask(make, shard_count);
             }
-            (keys.iter().flat_map(|(key, _)| self.reads_of(key)).collect(), Asked::Values(keys))
+            let limit_of = |size: usize| match count {
+                1 => ALONE_READ_COUNT_MAX,
+                _ => SHARED_READ_COUNT_MIN + SHARED_READ_FACTOR * size,
+            };
+            let reads = keys.iter().flat_map(|(key, size)| self.reads_of(key, limit_of(*size)));
+            (reads.collect(), Asked::Values(keys))
         } else if !self.unmeasured.is_empty() {
             let sizes = self.unmeasured.iter().map(|(name, kind)| (name.clone(), size_of(*kind)));
             (sizes.collect(), Asked::Sizes)
@@ -203,20 +214,27 @@ impl Export {
         Key { database: self.database.0.into(), name, expiry: None }
     }
 
-    fn read_of(&self, (name, kind): &TypedKey) -> (Vec<u8>, Operation) {
+    fn read_of(&self, (name, kind): &TypedKey, elements_max: usize) -> (Vec<u8>, Operation) {
         let key = self.key_ref(name);
         let read = match kind {
             KeyType::String => key.batch([Operation::ExpiryOf, Operation::Get]),
+            KeyType::List | KeyType::Set | KeyType::Hash | KeyType::Zset | KeyType::Stream => {
+                key.batch(std::iter::once(read_limit(elements_max)).chain(reads_of_all()))
+            }
             _ => key.read_all(),
         };
         (key.key, read)
     }
 
-    fn reads_of(&self, key: &TypedKey) -> impl Iterator<Item = (Vec<u8>, Operation)> {
+    fn reads_of(
+        &self,
+        key: &TypedKey,
+        elements_max: usize,
+    ) -> impl Iterator<Item = (Vec<u8>, Operation)> {
         let reads = match key {
             (name, KeyType::Bounded) => [Operation::ExpiryOf, BoundedOperation::Get.into()]
                 .map(|read| Some((name.clone(), read))),
-            _ => [Some(self.read_of(key)), None],
+            _ => [Some(self.read_of(key, elements_max)), None],
         };
         reads.into_iter().flatten()
     }
@@ -297,6 +315,10 @@ impl Export {
         }
         Ok(())
     }
+}
+
+const fn read_limit(elements_max: usize) -> Operation {
+    Operation::ReadLimit { elements_max: elements_max as u64 }
 }
 
 /// How many elements a key counts for in a round, by the answer to [`size_of`].

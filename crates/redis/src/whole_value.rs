@@ -99,24 +99,7 @@ impl KeyRef {
 
     /// Builds the batch that reads the whole value.
     pub(crate) fn read_all(&self) -> Operation {
-        let all = ListOperation::Range { start: 0, stop: -1 };
-        self.batch([
-            Operation::Version,
-            Operation::Type,
-            Operation::ExpiryOf,
-            Operation::String(StringOperation::Stored),
-            Operation::SketchGet,
-            Operation::List(all),
-            Operation::MapAll,
-            Operation::Zset(ZsetOperation::Operand {
-                is_plain: false,
-                part: OperandPart::AllUpTo(u64::MAX),
-            }),
-            StreamOperation::Copy.into(),
-            FieldAction::AllExpiries.on(Vec::new()),
-            Operation::Text(TextOperation::Get),
-            JsonAction::Get.at("$"),
-        ])
+        self.batch(reads_of_all())
     }
 
     /// Builds the batch parts that replace the key's value and expiry.
@@ -150,6 +133,29 @@ impl KeyRef {
     }
 }
 
+/// The operations that read the whole value of a key of any type.
+pub(crate) fn reads_of_all() -> impl Iterator<Item = Operation> {
+    let all = ListOperation::Range { start: 0, stop: -1 };
+    [
+        Operation::Version,
+        Operation::Type,
+        Operation::ExpiryOf,
+        Operation::String(StringOperation::Stored),
+        Operation::SketchGet,
+        Operation::List(all),
+        Operation::MapAll,
+        Operation::Zset(ZsetOperation::Operand {
+            is_plain: false,
+            part: OperandPart::AllUpTo(u64::MAX),
+        }),
+        StreamOperation::Copy.into(),
+        FieldAction::AllExpiries.on(Vec::new()),
+        Operation::Text(TextOperation::Get),
+        JsonAction::Get.at("$"),
+    ]
+    .into_iter()
+}
+
 /// Builds a batch that runs only if its checks hold; its outcome is `Nothing` otherwise.
 pub(crate) fn checked_batch(checks: Vec<Check>, parts: Vec<Part>) -> Operation {
     Operation::Batch(Batch { checks, parts, idempotency_key: None })
@@ -161,9 +167,9 @@ impl StoredValue {
         let incomplete =
             || Refusal::from(CallError::Elsewhere("the answer is incomplete".to_owned()));
         let [Outcome::Batch(parts)] = outcomes else { return Err(incomplete()) };
-        let [Outcome::Integer(version), Outcome::Type(kind), expiry, contents @ ..] =
-            parts.as_slice()
-        else {
+        // The batch may begin with a limit.
+        let parts = parts.strip_prefix(&[Outcome::Done]).unwrap_or(parts);
+        let [Outcome::Integer(version), Outcome::Type(kind), expiry, contents @ ..] = parts else {
             return Err(incomplete());
         };
         if *kind == KeyType::None {

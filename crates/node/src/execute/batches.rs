@@ -60,6 +60,10 @@ pub(super) fn execute_batch(
                 cx.changes.rename(said_before, key, *name);
                 Ok((Outcome::Done, OpList::new()))
             }
+            Operation::ReadLimit { elements_max } => {
+                limits.read_count_max = limits.read_count_max.min(*elements_max);
+                Ok((Outcome::Done, OpList::new()))
+            }
             Operation::Batch(_) | Operation::OnShard { .. } => Err(CallError::EmptyKey),
             _ if part.key.is_empty() => Err(CallError::EmptyKey),
             operation if let Some(error) = failure.as_ref().filter(|_| operation.is_write()) => {

@@ -12,16 +12,18 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::document::Document;
 use super::refusals::{CHANGED, is_limit};
-use super::size_of;
+use super::{WHOLE_COUNT_MAX, read_limit, size_of};
 use crate::clock::Now;
 use crate::continuation::Operations;
 use crate::dump;
 use crate::refusal::Refusal;
 use crate::reply::{check_failures, integer, unexpected_outcome};
-use crate::whole_value::WholeValue;
+use crate::whole_value::{KeyRef, WholeValue};
 
 /// The most elements of a page. One that is refused is read again with half as many.
 const PAGE_COUNT: usize = 512;
+/// A page of several elements is refused beyond 8 MiB, of which 256 bytes count as an element.
+const PAGE_READ_COUNT_MAX: usize = 1 << 15;
 /// The bytes of a page of a string.
 const PAGE_SIZE: usize = 4 << 20;
 
@@ -48,7 +50,7 @@ struct Pass {
     /// The last element.
     after: Option<Vec<u8>>,
     after_id: StreamId,
-    /// How often a page was refused.
+    /// Rises when a page is refused, and falls when one is not.
     halvings_count: u32,
     /// The entries of a stream that do not fill a listpack yet.
     entries: Vec<rdb::Entry>,
@@ -82,7 +84,7 @@ impl Large {
         Some(Self { key, kind, layout, stage, version, count: 0, pass, written_hash: None })
     }
 
-    pub(super) fn ask(&self) -> Operations {
+    pub(super) fn ask(&self, key: &KeyRef) -> Operations {
         let size = if self.kind == KeyType::Json { Operation::Exists } else { size_of(self.kind) };
         let operations = match &self.stage {
             Stage::Head if matches!(self.layout, Layout::ExpiringHash(_)) => {
@@ -94,6 +96,9 @@ impl Large {
                 ]
             }
             Stage::Head => vec![Operation::Version, Operation::ExpiryOf, size],
+            Stage::Page if self.page_count() > 1 => {
+                vec![key.batch([read_limit(PAGE_READ_COUNT_MAX), self.page()])]
+            }
             Stage::Page => vec![self.page()],
             Stage::Document(document) => document.ask(),
             Stage::Expiries(fields) => {
@@ -149,6 +154,10 @@ impl Large {
         if matches!(stage, Stage::Head) {
             return self.begin(outcomes, file, now);
         }
+        let outcomes = match outcomes {
+            [Outcome::Batch(parts)] if let [_limit, page @ ..] = &parts[..] => page,
+            _ => outcomes,
+        };
         if let Err(why) = check_failures(outcomes) {
             let is_page = matches!(stage, Stage::Page) && self.page_count() > 1;
             self.pass.halvings_count += 1;
@@ -180,6 +189,7 @@ impl Large {
             }
             self.pass.hash = xxh3_64_with_seed(&rdb::payload(&part), self.pass.hash);
             self.pass.count += part.length();
+            self.pass.halvings_count = self.pass.halvings_count.saturating_sub(1);
             if self.written_hash.is_none() {
                 self.write(part, file);
             }
@@ -195,7 +205,8 @@ impl Large {
             let held = &mut self.pass.entries;
             held.append(entries);
             let is_last = self.pass.count == self.count;
-            let rest_count = if is_last { 0 } else { held.len() % rdb::NODE_ENTRIES_COUNT };
+            let rest_count =
+                if is_last { 0 } else { held.len() % self.layout.node_entries_count() };
             entries.extend(held.drain(..held.len() - rest_count));
         }
         file.part(self.layout, &part);
@@ -239,6 +250,10 @@ impl Large {
         self.version = version.clone();
         self.key.expiry = expiry.map(|at| dump::date_of(at, now));
         self.count = usize::try_from(*count).map_err(|_| unexpected_outcome())?;
+        // With so few entries, a stream is read in pages only because they are long.
+        if self.layout == Layout::Stream && self.count < WHOLE_COUNT_MAX {
+            self.layout = Layout::StreamOfLongEntries;
+        }
         file.begin(&super::in_dump(self.key.clone()), self.layout, self.count);
         Ok(true)
     }

@@ -16,6 +16,7 @@ pub(super) const fn is_limit(refusal: &Refusal) -> bool {
             CallError::TooLarge { .. }
                 | CallError::TooManyElements
                 | CallError::OutOfTime
+                | CallError::AnswerNotKept
                 | CallError::Stream(api::streams::StreamError::AnswerTooLarge)
         )
     )
