@@ -225,6 +225,12 @@ impl Coordinator {
             _ if self.forwards.is_from_afar(incoming.requester) => {
                 self.fail(incoming.requester, CallError::NoPrimary);
             }
+            // A peer's write that has waited here while this node gave up its term. Its sender may
+            // get the proof that the term has discarded it, so it must take effect nowhere else.
+            _ if self.forwards.fenced(incoming.requester).is_some() => {
+                marks::hit!(fenced_write_sent_back);
+                self.fail(incoming.requester, CallError::NoPrimary);
+            }
             Route::Near if is_here => {
                 let run_as = role_without_primary(cx, &incoming.call);
                 return self.coordinate(cx, incoming, run_as);
@@ -336,6 +342,7 @@ impl Coordinator {
         incoming: IncomingCall,
         role: Role,
     ) {
+        assert!(self.forwards.fenced(incoming.requester).is_none(), "a fenced write stays here");
         if self.is_full(cx) && !matches!(incoming.requester, Requester::Mover(_)) {
             return self.fail(incoming.requester, CallError::Busy);
         }

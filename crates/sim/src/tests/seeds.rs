@@ -222,6 +222,13 @@ fn a_promise_from_before_a_rank_opens_no_term() {
     pass("mixed", 30_000_040);
 }
 
+/// The write ran twice: as its sender repeated it, and as the former primary passed it on.
+#[test]
+fn a_fenced_write_that_has_waited_is_not_passed_on_to_the_next_primary() {
+    marks::check!(fenced_write_sent_back);
+    pass("mixed", 31_000_462);
+}
+
 #[test]
 fn a_reset_that_is_undone_out_of_order_is_counted() {
     marks::check!(increment_overtook_its_race);
