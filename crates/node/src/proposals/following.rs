@@ -241,7 +241,9 @@ impl Following {
         while (self.progress.applied < self.position.committed || is_mutated)
             && let Some(parts) = self.tail.pop_front()
         {
-            commit_held(cx, self.term.node, &parts);
+            for shard in commit_held(cx, self.term.node, &parts) {
+                self.progress.lacking.insert(shard);
+            }
             self.progress.applied += 1;
         }
     }

@@ -155,10 +155,10 @@ fn commit_applied(cx: &mut Context, shard: u16) {
 }
 
 /// Applies held proposals, and commits them. Unlike a primary, a follower logs that at once: it
-/// may say in this turn that it has applied them.
+/// may say in this turn that it has applied them. Returns the shards for which it must not.
 #[inline]
-pub(super) fn commit_held(cx: &mut Context, primary: NodeId, parts: &[ShardOps]) {
-    apply_committed(cx, primary, parts);
+pub(super) fn commit_held(cx: &mut Context, primary: NodeId, parts: &[ShardOps]) -> Vec<u16> {
+    let failed = apply_committed(cx, primary, parts);
     for ShardOps { shard: ShardId(shard), ops, .. } in parts {
         for run in ops.runs().chunk_by(|one, next| one.head().dot.actor == next.head().dot.actor) {
             let last = run[run.len() - 1].last_dot();
@@ -171,6 +171,7 @@ pub(super) fn commit_held(cx: &mut Context, primary: NodeId, parts: &[ShardOps])
         }
     }
     cx.store.log_commits();
+    failed
 }
 
 /// Makes some parts the only proposals that a shard holds. Returns false if it cannot hold them.

@@ -14,7 +14,7 @@ use storage::{EntryRange, Proposal, Store, Undecided};
 use crate::error::ReplicaError;
 use crate::format::encode_record;
 use crate::read::inspect::entry_id;
-use crate::replica::Replica;
+use crate::replica::{Condition, Replica};
 
 /// How many slots the filter of keys has. Keys that share one only wait for each other's commits.
 const SLOTS_COUNT: usize = 256;
@@ -111,7 +111,8 @@ impl Replica {
     }
 
     /// Commits an actor's proposals up to a dot. Held ones must have been applied: one that this
-    /// replica could not take is dropped with those after it, and comes again by repair.
+    /// replica could not take is dropped with those after it, and comes again by repair. A broken
+    /// replica keeps them held for its next start: it may be of the majority that committed them.
     #[inline]
     pub fn commit(&mut self, store: &mut dyn Store, through: Dot) {
         let actor = through.actor;
@@ -124,6 +125,10 @@ impl Replica {
         let left = if has_no_gap { None } else { ids.find(|id| is_left(id.counter)) };
         drop(ids);
         if let Some(left) = left {
+            if self.condition == Condition::Broken {
+                marks::hit!(broken_replica_kept_proposal);
+                return;
+            }
             self.drop_held_from(store, Dot::new(actor, left.counter));
         }
         if self.proposals.undecided.commit(entry_id(through)) {

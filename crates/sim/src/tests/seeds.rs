@@ -229,6 +229,13 @@ fn a_fenced_write_that_has_waited_is_not_passed_on_to_the_next_primary() {
     pass("mixed", 31_000_462);
 }
 
+/// The follower said that it had applied the proposal, dropped it, and came back without it.
+#[test]
+fn a_follower_whose_disk_fails_keeps_the_committed_proposal_and_does_not_count() {
+    marks::check!(broken_replica_kept_proposal);
+    pass("mixed", 32_001_096);
+}
+
 #[test]
 fn a_reset_that_is_undone_out_of_order_is_counted() {
     marks::check!(increment_overtook_its_race);
