@@ -20,6 +20,8 @@ const STAGED_MARKS: &str = include_str!("staged_marks.txt");
 
 /// So many seeds must reach every other mark, and show every known defect.
 const LONG_RUN_COUNT: u64 = 5_000;
+/// A run of so many minutes goes on until it has those seeds, however slow its machine is.
+const LONG_RUN_MINUTES: u64 = 30;
 
 /// What some seeds have done.
 #[derive(Default)]
@@ -161,12 +163,13 @@ fn fresh_seeds() {
     let unused = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000;
     let first = number("STARLING_FIRST_SEED").unwrap_or(unused);
     let end = minutes.map(|minutes| Instant::now() + Duration::from_mins(minutes));
+    let count_min = if minutes >= Some(LONG_RUN_MINUTES) { LONG_RUN_COUNT } else { 0 };
     let begun_count = AtomicU64::new(0);
     println!("seeds of `{}` from {first}", profile.name);
     let tally = Tally::of(profile, &|| {
         let index = begun_count.fetch_add(1, Relaxed);
         let is_over = count.is_some_and(|count| index >= count)
-            || end.is_some_and(|end| Instant::now() >= end);
+            || index >= count_min && end.is_some_and(|end| Instant::now() >= end);
         (!is_over).then_some(first + index)
     });
     tally.print();
