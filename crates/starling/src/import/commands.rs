@@ -107,18 +107,29 @@ fn fill_container(batch: &mut Batch, name: &[u8], path: &[u8], value: json::Node
         let index = index.to_string();
         [path, b"[", if is_array { index.as_bytes() } else { child.name() }, b"]"].concat()
     };
-    let head: &[&[u8]] = if is_array { &[b"JSON.ARRAPPEND", name, path] } else { &[b"JSON.MSET"] };
     let mut children = value.children().enumerate().peekable();
     while children.peek().is_some() {
-        let mut words = Vec::from_iter(head.iter().map(|word| word.to_vec()));
+        let mut part = Vec::new();
         let mut size = 0;
         while let Some((index, child)) = children.next_if(|_| size < DOCUMENT_PART_SIZE) {
-            if !is_array {
-                words.extend([name.to_vec(), path_of(index, child)]);
-            }
-            words.push(first_part(child));
+            part.push((index, child, first_part(child)));
             // Each child is written with a copy of its key, and may be a call of its own.
             size += 128 + name.len() + path.len() + child.name().len() + child.size();
+        }
+        let mut words = Vec::new();
+        if is_array {
+            words.extend([b"JSON.ARRAPPEND", name, path].map(<[u8]>::to_vec));
+            words.extend(part.into_iter().map(|(.., text)| text));
+        } else if part.iter().any(|(.., text)| text.windows(4).any(|word| word == b"null")) {
+            // A merge is several times faster, but takes a null for a removal.
+            words.push(b"JSON.MSET".to_vec());
+            for (index, child, text) in part {
+                words.extend([name.to_vec(), path_of(index, child), text]);
+            }
+        } else {
+            let members = part.iter().map(|(_, child, text)| [child.name(), b":", text].concat());
+            let patch = [b"{", &Vec::from_iter(members).join(&b',')[..], b"}"].concat();
+            words.extend([b"JSON.MERGE", name, path, &patch].map(<[u8]>::to_vec));
         }
         batch.push(&words);
     }
