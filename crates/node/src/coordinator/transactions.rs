@@ -347,11 +347,11 @@ impl Coordinator {
         // The reads of a command share its time. A write has its own, so that none is left out.
         if call.operation.is_write() || call.keyspace == Keyspace::OWN {
             let stopwatch = cx.stopwatch();
-            return self.run_timed(cx, call, &stopwatch);
+            return self.run_within(cx, call, Limits::new(&stopwatch));
         }
         let stopwatch = std::mem::take(&mut self.transactions.stopwatch);
         let outcome = if stopwatch.pass_operation() {
-            self.run_timed(cx, call, &stopwatch)
+            self.run_within(cx, call, Limits::new(&stopwatch))
         } else {
             Outcome::Failed(CallError::OutOfTime)
         };
@@ -359,13 +359,12 @@ impl Coordinator {
         outcome
     }
 
-    fn run_timed<B: Bytes>(
+    fn run_within<B: Bytes>(
         &mut self,
         cx: &mut Context,
         call: &Call<B>,
-        stopwatch: &Stopwatch,
+        limits: Limits<'_>,
     ) -> Outcome {
-        let limits = Limits::new(stopwatch);
         let running = self.transactions.admitted.front_mut().expect("a transaction is running");
         if running.has_missed() {
             return Outcome::Failed(CallError::Busy);

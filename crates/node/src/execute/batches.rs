@@ -4,7 +4,7 @@
 //! and does not undo the others. No write runs after one that the node has refused, at a limit for
 //! example, so a rename never removes a source that it could not copy.
 
-use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
+use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, Part, TextError};
 use cells::types::counter::{self, Tally};
 use cells::types::key;
 use cells::{
@@ -34,12 +34,12 @@ const LIMITS_FACTOR: usize = 3;
 pub(super) fn execute_batch(
     cx: &mut Context,
     primaries: &Primaries,
-    (shard, kind): (u16, ReplicaKind),
+    at @ (shard, _): (u16, ReplicaKind),
     call: &Call,
     batch: &Batch,
     mut limits: Limits<'_>,
 ) -> Result<Executed, CallError> {
-    if !is_unchanged(cx, primaries, (shard, kind), batch)? {
+    if !is_unchanged(cx, primaries, at, batch)? {
         return Ok((Outcome::Nothing, OpList::new()));
     }
     let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), OpList::new());
@@ -81,15 +81,8 @@ pub(super) fn execute_batch(
                 Err(CallError::TooLarge { what: "the answer".into() })
             }
             _ if cx.topology.shard_of(&part.key) != shard => Err(CallError::NoOwner),
-            operation => {
-                let (keyspace, key) = (part.keyspace, part.key.clone());
-                let call = Call { keyspace, key, operation: operation.clone(), ..*call };
-                if shares_time {
-                    execute_within(cx, primaries, (shard, kind), &call, limits)
-                } else {
-                    execute(cx, primaries, (shard, kind), &call)
-                }
-            }
+            _ if shares_time => execute_within(cx, primaries, at, &call_of(part, call), limits),
+            _ => execute(cx, primaries, at, &call_of(part, call)),
         };
         outcomes.push(match outcome {
             Ok((outcome, minted)) => {
@@ -106,6 +99,11 @@ pub(super) fn execute_batch(
     }
     cx.cache.exemptions = exemptions;
     Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// The call for one part of a batch.
+fn call_of(Part { keyspace, key, operation }: &Part, batch: &Call) -> Call {
+    Call { keyspace: *keyspace, key: key.clone(), operation: operation.clone(), ..*batch }
 }
 
 /// Adds an answer to the `size` of a batch's. A long one is dropped once that is too large.
