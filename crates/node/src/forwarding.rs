@@ -102,15 +102,18 @@ impl PeerCall {
         forwarded: &ForwardedCall,
         shard: Option<u16>,
     ) -> Self {
+        // Only a write for the primary can be fenced: a proxy exists to pass its calls on.
+        let fenced_by = match forwarded.role {
+            Role::Primary(_) => forwarded.fenced_by,
+            _ => None,
+        };
         Self {
             from,
             request,
             user,
             is_ordered: forwarded.role.is_ordered(),
             term: forwarded.term,
-            fenced: forwarded
-                .fenced_by
-                .map(|incarnation| ForwardId { incarnation, request: request.0 }),
+            fenced: fenced_by.map(|incarnation| ForwardId { incarnation, request: request.0 }),
             is_orphan: false,
             seen_of: shard.filter(|_| forwarded.wants_seen),
             seen: None,
