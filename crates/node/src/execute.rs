@@ -308,6 +308,7 @@ fn execute_on_key(
         return Ok((outcome, OpList::new()));
     }
     note_trim(cx, call, &draft);
+    cx.note_doubted_ttl(call.keyspace, &said);
     let is_rewrite = said.is_empty() && may_rewrite(cx, &call.operation);
     let mut ops = commit(cx, primaries, (shard, kind), (key, open), draft, said)?;
     note_ended_life(cx, call, replaced.as_ref());

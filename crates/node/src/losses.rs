@@ -1,14 +1,14 @@
 //! The losses that the rules of merging accept. Each is counted where a node can first know of it,
 //! and the host lists it as a problem. `docs/limits.md` has them all.
 
-mod unconfirmed;
+pub(crate) mod unconfirmed;
 
 use std::collections::BTreeSet;
 
-use api::Keyspaces;
+use api::{ChangeKind, Keyspaces};
 use causality::Instant;
-use cells::KeyAddress;
 use cells::types::birth::Replaced;
+use cells::{KeyAddress, Keyspace};
 use replica::{Suspected, Suspicion};
 use sorted::VecMap;
 
@@ -35,6 +35,8 @@ pub enum LossKind {
     UnconfirmedExpiry,
     /// A write has replaced a key that only seemed expired, because the date was ahead.
     DoubtedExpiry,
+    /// A TTL ends early, because it was set while the date was behind.
+    ShortenedTtl,
     /// The reset of a counter, or a logout, is undone because the logs no longer showed its race.
     UncheckedDelete,
     /// A session was ended because its value was gone, and the log no longer showed why.
@@ -65,14 +67,22 @@ pub(crate) struct Losses {
     doubted: Doubted,
 }
 
-/// The expired keys that writes have replaced while the date was in doubt.
+/// What writes have done while the date was in doubt.
 #[derive(Debug, Default)]
 struct Doubted {
-    /// For how long each seemed to have been expired.
+    /// For how long each key that they have replaced seemed to have been expired.
     ages_ms: Vec<u64>,
     /// The further ones, which all count if the date turns out ahead.
     unlisted_count: u64,
     keyspaces: Keyspaces,
+    /// How many TTLs they have set.
+    ttl_counts: VecMap<Keyspace, u64>,
+}
+
+impl Losses {
+    pub(crate) fn resumed(unconfirmed: UnconfirmedRemovals) -> Self {
+        Self { unconfirmed, ..Self::default() }
+    }
 }
 
 impl Context {
@@ -127,10 +137,30 @@ impl Context {
         }
     }
 
-    /// Counts the replaced keys that were live, now that cluster time was set back.
-    pub(crate) fn count_doubted_expiries(&mut self, back_ms: u64) {
-        let Doubted { ages_ms, unlisted_count, keyspaces } =
-            std::mem::take(&mut self.losses.doubted);
+    /// Notes what a write has changed, in case the date turns out behind.
+    #[inline]
+    pub(crate) fn note_doubted_ttl(&mut self, keyspace: Keyspace, changes: &[ChangeKind]) {
+        let sets_ttl = |kind: &_| matches!(kind, ChangeKind::Expire | ChangeKind::FieldsExpire);
+        if !self.clock.is_certain() && changes.iter().any(sets_ttl) {
+            *self.losses.doubted.ttl_counts.entry(keyspace).or_default() += 1;
+        }
+    }
+
+    /// Counts what the wrong date has cost, now that cluster time has stepped.
+    pub(crate) fn count_doubted_writes(&mut self, by_ms: i64) {
+        let doubted = std::mem::take(&mut self.losses.doubted);
+        if by_ms < 0 {
+            return self.count_replaced(doubted, by_ms.unsigned_abs());
+        }
+        for (keyspace, count) in doubted.ttl_counts {
+            marks::hit!(ttl_shortened_by_wrong_date);
+            self.note_loss(LossKind::ShortenedTtl, KeyAddress { keyspace, key: &[] }, count);
+        }
+    }
+
+    /// Counts the replaced keys that were live.
+    fn count_replaced(&mut self, doubted: Doubted, back_ms: u64) {
+        let Doubted { ages_ms, unlisted_count, keyspaces, .. } = doubted;
         let live_count = ages_ms.iter().filter(|age_ms| **age_ms < back_ms).count();
         let mut count = live_count as u64 + unlisted_count;
         if count == 0 {

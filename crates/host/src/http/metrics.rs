@@ -172,6 +172,9 @@ families! { |it|
     Counter "starling_doubted_expiries"
         "Live keys that a write has replaced, because a wrong date made them look expired."
         => count(it.seen.loss_count(LossKind::DoubtedExpiry));
+    Counter "starling_shortened_ttls"
+        "TTLs that end early, because they were set while the date was behind."
+        => count(it.seen.loss_count(LossKind::ShortenedTtl));
     Counter "starling_superseded_writes"
         "Changes that a former home has made during a forced move, outside the new order."
         => count(it.seen.loss_count(LossKind::SupersededWrite));

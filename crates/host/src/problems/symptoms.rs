@@ -382,6 +382,9 @@ impl Found<'_> {
                 LossKind::DoubtedExpiry => {
                     (kinds::KEYS_ENDED_EARLY, "live keys that a wrong date has ended")
                 }
+                LossKind::ShortenedTtl => {
+                    (kinds::KEYS_ENDED_EARLY, "TTLs that a wrong date has shortened")
+                }
                 LossKind::PresumedLogout => {
                     (kinds::KEYS_ENDED_EARLY, "sessions that were taken for logged out")
                 }

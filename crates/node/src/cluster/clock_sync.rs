@@ -79,9 +79,7 @@ fn agree_on_time(cx: &mut Context) {
         marks::hit!(cluster_time_stepped);
         cx.forget_times();
         forget_absences(cx);
-        if by_ms < 0 {
-            cx.count_doubted_expiries(by_ms.unsigned_abs());
-        }
+        cx.count_doubted_writes(by_ms);
     }
     cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);
     detect_twin(cx);

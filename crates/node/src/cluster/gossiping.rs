@@ -50,6 +50,7 @@ pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
         bootstrapping: cx.transfers.lacking(),
         settled_until: cx.settling.until,
         unlinked: cx.membership.unlinked.clone(),
+        removals: cx.losses.unconfirmed.saved(),
     }
 }
 

@@ -9,6 +9,7 @@ use wire::{HomeChoice, HomeRecord};
 use super::roster::{self, SavedMembership};
 use super::topology::Topology;
 use crate::config::Config;
+use crate::losses::unconfirmed::Filter;
 
 /// Returns the shards that a node owns in the cluster that it founds.
 ///
@@ -48,6 +49,7 @@ pub fn save_restored_founder(
         ranks: VecMap::new(),
         settled_until: Millis(0),
         unlinked: VecMap::new(),
+        removals: Filter::default(),
     };
     saved.write(store, config.shard_count).map(|()| homeless)
 }

@@ -14,6 +14,7 @@ use wire::{Contact, Rank, Roster, RosterHash, ShardId};
 
 use super::homes;
 use crate::config::{Config, Origin};
+use crate::losses::unconfirmed::Filter;
 
 /// The roster's shard number in the store: after the shards and the fallback replicas.
 const fn place(shards: u16) -> u16 {
@@ -34,9 +35,19 @@ pub(crate) struct SavedMembership {
     pub(crate) settled_until: Millis,
     /// See [`super::absences`].
     pub(crate) unlinked: VecMap<NodeId, Millis>,
+    /// The keys that were removed for their TTL while some member could still renew them.
+    pub(crate) removals: Filter,
 }
 
-coded_struct!(SavedMembership { roster, base, bootstrapping, ranks, settled_until, unlinked });
+coded_struct!(SavedMembership {
+    roster,
+    base,
+    bootstrapping,
+    ranks,
+    settled_until,
+    unlinked,
+    removals
+});
 
 impl SavedMembership {
     /// Reads the saved state, if any. Its place tells the number of shards: no later one is used.
@@ -255,6 +266,7 @@ mod tests {
             ranks,
             settled_until: Millis(9),
             unlinked: [(NodeId(2), Millis(7))].into(),
+            removals: Filter::default(),
         };
         let mut store = MemoryStore::new();
         assert_eq!(SavedMembership::read(&mut store), Ok(None));

@@ -3,10 +3,12 @@
 //! A renewal that finds its key gone has mostly raced a client's delete, which is no loss. The
 //! operations do not tell the two apart, so the node that has removed the key remembers it. A Bloom
 //! filter bounds the memory however long an owner stays away: when it fills up, the count of late
-//! renewals includes such deletes, and misses none.
+//! renewals includes such deletes, and misses none. Each checkpoint saves the filter. After a crash
+//! all keys are added from which the node has removed anything since.
 
 use causality::{Millis, SKEW_BOUND_MS};
 use cells::KeyAddress;
+use codec::{Coded, DecodeError, Reader};
 
 /// A filter takes 128 KiB. With 100,000 keys, 3 % of the races with deletes count as losses.
 const WORDS_COUNT: usize = 1 << 14;
@@ -20,10 +22,21 @@ pub(crate) struct UnconfirmedRemovals {
 }
 
 /// Empty until something is inserted.
-#[derive(Debug, Default)]
-struct Filter(Vec<u64>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Filter(Vec<u64>);
 
 impl UnconfirmedRemovals {
+    pub(crate) fn resumed(saved: Filter) -> Self {
+        Self { newer: saved, ..Self::default() }
+    }
+
+    /// Returns what the next process must remember.
+    pub(crate) fn saved(&self) -> Filter {
+        let mut both = self.newer.clone();
+        self.older.words().for_each(|(index, bits)| both.set(index, bits));
+        both
+    }
+
     /// Notes a key that is gone, so that any renewal of it is late.
     pub(crate) fn insert(&mut self, key: KeyAddress<'_>) {
         self.newer.insert(key.hash());
@@ -64,14 +77,41 @@ impl UnconfirmedRemovals {
 
 impl Filter {
     fn insert(&mut self, hash: u64) {
+        let (index, bits) = place_of(hash);
+        self.set(index, bits);
+    }
+
+    fn set(&mut self, index: usize, bits: u64) {
         self.0.resize(WORDS_COUNT, 0);
-        let (word, bits) = place_of(hash);
-        self.0[word] |= bits;
+        self.0[index] |= bits;
+    }
+
+    /// The words that are not zero, each with its index.
+    fn words(&self) -> impl Iterator<Item = (usize, u64)> {
+        self.0.iter().copied().enumerate().filter(|(_, bits)| *bits != 0)
     }
 
     fn may_have(&self, hash: u64) -> bool {
         let (word, bits) = place_of(hash);
         self.0.get(word).is_some_and(|word| word & bits == bits)
+    }
+}
+
+/// It must end its record: 0.2.0 has saved none.
+impl Coded for Filter {
+    fn put(&self, out: &mut Vec<u8>) {
+        for (index, bits) in self.words() {
+            codec::put_varint(out, index as u64);
+            bits.put(out);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut filter = Self::default();
+        while !reader.rest().is_empty() {
+            filter.set(reader.count("word of a filter", WORDS_COUNT - 1)?, u64::read(reader)?);
+        }
+        Ok(filter)
     }
 }
 

@@ -1,8 +1,10 @@
 //! Opening a node over its store, and saving what the next process needs.
 
-use causality::{Instant, Millis, NodeId};
+use causality::{Actor, Instant, Millis, NodeId};
 use placement::View;
-use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries, read_entries_ahead};
+use replica::{
+    PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries, read_entries_ahead, removes_from,
+};
 use sorted::{VecMap, VecSet};
 use storage::{ByShard, Entry, Store};
 use wire::{Fitness, Rank, ShardId};
@@ -37,6 +39,7 @@ use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::tracking::track_after_restart;
 use crate::losses::Losses;
+use crate::losses::unconfirmed::UnconfirmedRemovals;
 use crate::maintenance::Maintenance;
 use crate::mutation::Mutation;
 use crate::order::Order;
@@ -62,7 +65,9 @@ impl<S: Store + 'static> Node<S> {
         let incomplete = incomplete_shards(&mut store, &held, trusted)?;
         let mut replicas = open_replicas(&config, &mut store, held)?;
         let at = started.max(latest(&replicas).unwrap_or_default());
-        let fallback = replay(&mut replicas, &mut store, &config, at)?;
+        let removals = saved.as_ref().map(|it| it.removals.clone()).unwrap_or_default();
+        let mut removals = UnconfirmedRemovals::resumed(removals);
+        let fallback = replay(&mut replicas, &mut store, &config, at, &mut removals)?;
         if fallback.is_empty() && is_corrected_founder(&configured, view, &replicas) {
             SavedMembership::erase(&mut store, config.shard_count)?;
             return Self::open(configured, store, clocks);
@@ -105,7 +110,7 @@ impl<S: Store + 'static> Node<S> {
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),
-            losses: Losses::default(),
+            losses: Losses::resumed(removals),
             superseded: Superseded::default(),
             undecided_since: VecMap::new(),
             cramped_followers: VecSet::new(),
@@ -200,6 +205,7 @@ fn replay(
     store: &mut dyn Store,
     config: &Config,
     now: Millis,
+    removals: &mut UnconfirmedRemovals,
 ) -> Result<Vec<Entry>, OpenError> {
     let (mut part, mut fallback) = (Vec::new(), Vec::new());
     while store.replay(&mut part)? {
@@ -220,6 +226,11 @@ fn replay(
                 let replica = replicas.get_mut(shard).expect("it is open");
                 let replayed = replica.replay(store, now, entry);
                 replayed.map_err(|source| OpenError::Shard { shard, source })?;
+                if Actor::from_bits(entry.id.actor).node() == config.me
+                    && let Some(key) = removes_from(entry)
+                {
+                    removals.insert(key);
+                }
             }
         }
         part.clear();

@@ -154,6 +154,23 @@ fn a_live_key_that_is_replaced_under_a_wrong_date_is_counted() {
     assert_eq!(net.loss_count(LossKind::DoubtedExpiry), 1);
 }
 
+#[test]
+fn a_ttl_that_is_set_while_the_date_is_behind_is_counted() {
+    marks::check!(ttl_shortened_by_wrong_date);
+    let mut net = Net::start(&[3], 5);
+    assert_eq!(net.ask(id(1), lock(&net, "first")), Outcome::Done);
+    net.run(3_000);
+    restart_all_at(&mut net, 2 * HOUR_MS);
+    net.run(5_000);
+    let end = net.nodes[&id(1)].time(net.instant()).plus(HOUR_MS);
+    net.ask(id(1), call("session", set("v", Lifetime::Until(end))));
+    net.ask(id(1), call("plain", set("v", Lifetime::Forever)));
+    (1..=3).for_each(|node| net.set_wall_clock(id(node), 4 * HOUR_MS));
+    net.run(10_000);
+    assert_eq!(net.ask(id(1), call("session", Operation::Get)), Outcome::Nothing);
+    assert_eq!(net.loss_count(LossKind::ShortenedTtl), 1);
+}
+
 /// The owners were found equal under a date that was ahead, which says nothing once it is correct.
 #[test]
 fn comparisons_under_a_wrong_date_clear_no_key_later() {

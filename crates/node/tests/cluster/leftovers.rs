@@ -460,6 +460,30 @@ fn one_owner_that_is_never_found_equal_only_delays_reaping() {
 }
 
 #[test]
+fn a_late_renewal_is_counted_although_its_remover_has_restarted() {
+    for restart in [Net::restart, Net::crash] {
+        let mut net = Net::start_with(&[1, 1], 1, |config| config.verification.period_ms = 0);
+        let on_field = |action: FieldAction, name: &str| call("h", action.on(vec![name.into()]));
+        let write = |name, lifetime| {
+            let values = vec!["x".into()];
+            on_field(FieldAction::Set { values, lifetime, condition: SetCondition::Always }, name)
+        };
+        net.ask(id(1), write("a", Lifetime::Until(net.now.plus(10 * SECOND_MS))));
+        net.run(5 * SECOND_MS);
+        net.restart(id(1));
+        net.run(SECOND_MS);
+        net.cut(id(1), id(2));
+        net.ask(id(2), on_field(FieldAction::Persist, "a"));
+        net.run(10 * SECOND_MS);
+        net.ask(id(1), write("c", Lifetime::Forever));
+        restart(&mut net, id(1));
+        net.heal();
+        net.run(10 * SECOND_MS);
+        assert_eq!(net.loss_count(LossKind::LateRenewal), 1);
+    }
+}
+
+#[test]
 fn a_renewal_that_a_minority_has_kept_for_too_long_is_counted() {
     marks::check!(renewal_arrived_late);
     let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);

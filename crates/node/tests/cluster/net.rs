@@ -388,6 +388,18 @@ impl Net {
         self.open_again(node, held.into_store());
     }
 
+    /// Restarts a node from its last checkpoint and its log.
+    pub fn crash(&mut self, node: NodeId) {
+        let mut store = self.nodes.remove(&node).unwrap().into_store();
+        let config = self.configs.get_mut(&node).unwrap();
+        config.incarnation.0 += 1;
+        for shard in 0..config.shard_count {
+            store.hold_proposals(shard);
+            store.rewind(&[shard, 2 * config.shard_count + 1 + shard]);
+        }
+        self.open_again(node, store);
+    }
+
     /// Restarts a node that has emptied a replica since its last checkpoint.
     pub fn restart_emptied(&mut self, node: NodeId, shard: u16) {
         let mut held = self.nodes.remove(&node).unwrap();
