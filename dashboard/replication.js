@@ -12,16 +12,19 @@ const TASKS_COUNT_MAX = 12;
 const TASKS = {
   fetching: () => "Fetch shards",
   exchange: (peer) => `Exchange differing shards with node ${peer}`,
+  backlog: (peer) => `Backlog for node ${peer}`,
   hints: (peer) => `Hinted handoff to node ${peer}`,
 };
 
 export function replication(cluster) {
+  const reporting = cluster.nodes.filter((node) => node.report);
   return [
     charts(cluster, "convergence", "behind", "divergence", "writes"),
     h("div.beside", {},
       card({ id: "matrix", title: "How a node (row) sees another (column)" }, matrix(cluster)),
-      card({ id: "paths", title: "How writes were delivered", aside: "since each node started" },
-        paths(cluster.nodes.filter((node) => node.report)))),
+      card({ id: "handoff", title: "Handoff" }, handoff(reporting))),
+    card({ id: "paths", title: "How writes were delivered", aside: "since each node started" },
+      paths(reporting)),
     card({ id: "tasks", title: `Background tasks of node ${cluster.node}` },
       loaded(ask("/v1/tasks", { everyMs: 2000 }), tasks)),
   ];
@@ -31,13 +34,31 @@ function paths(nodes) {
   const by = (path) => ({ report }) => whole(report.delivered[path]);
   return table(nodes, [
     ["Node", (node) => nodeLink(node.node)],
-    ["Directly", by("write"), "number"],
-    ["By hint", by("hint"), "number"],
-    ["By anti-entropy", by("exchange"), "number"],
-    ["Snapshot syncs", by("snapshot_sync"), "number"],
-    ["Hints kept", ({ report }) => whole(report.handoff.hints), "number"],
-    ["Hint size", ({ report }) => size(report.handoff.hint_bytes), "number"],
+    ["Live", by("live"), "number"],
+    ["Backlog", by("backlog"), "number"],
+    ["Hint", by("hint"), "number"],
+    ["Read repair", by("read_repair"), "number"],
+    ["Exchange", by("exchange"), "number"],
+    ["Snapshot", by("snapshot"), "number"],
+    ["Verification", by("verification"), "number"],
   ]);
+}
+
+/// The backlogs on links to other datacenters, and the hints of fallback nodes.
+function handoff(nodes) {
+  const rows = nodes.flatMap(({ node, report: { handoff } }) => [
+    ...handoff.backlogs.map((it) => ({ node, what: `Backlog for ${it.datacenter}`, ...it })),
+    ...handoff.hints > 0
+      ? [{ node, what: "Hints", operations: handoff.hints, bytes: handoff.hint_bytes }]
+      : [],
+  ]);
+  return table(rows, [
+    ["Node", (row) => nodeLink(row.node)],
+    ["Holds", (row) => row.what],
+    ["Writes", (row) => whole(row.operations), "number"],
+    ["Size", (row) => size(row.bytes), "number"],
+    ["Wait", (row) => age(row.wait_ms), "number"],
+  ], "No link between datacenters is behind, and no node holds hints.");
 }
 
 function tasks({ tasks }) {

@@ -98,19 +98,19 @@ fn the_backlog_of_a_partition_is_reported() {
     });
     assert!(up.client(1).set("met", "here"));
     assert!(up.client(3).set("met", "there"));
-    let of_hints = |node: usize| -> Vec<Value> {
+    let backlogs_of = |node: usize| -> Vec<Value> {
         let tasks = get(up.http(node), "/v1/tasks").json()["tasks"].as_array().unwrap().clone();
-        tasks.into_iter().filter(|task| task["kind"] == "hints").collect()
+        tasks.into_iter().filter(|task| task["kind"] == "backlog").collect()
     };
     // Which owner took the write depends on the key.
     let (node, open) = until("writes wait for the other side", TIMEOUT, || {
-        let nodes = (1..=4).map(|node| (node, of_hints(node)));
+        let nodes = (1..=4).map(|node| (node, backlogs_of(node)));
         nodes.into_iter().find(|(_, tasks)| tasks.iter().any(|task| task["left"] != 0))
     });
     assert!(open.iter().all(|task| task["state"] == "running"), "{open:?}");
     up.order(&["heal"]);
     until("they are handed over", TIMEOUT, || {
-        of_hints(node).iter().all(|task| task["state"] == "done").then_some(())
+        backlogs_of(node).iter().all(|task| task["state"] == "done").then_some(())
     });
     let conflict = until("the values have met", TIMEOUT, || {
         let conflicts = get(up.http(1), "/v1/conflicts").json();

@@ -176,6 +176,17 @@ pub enum CallError {
     /// A linearizable keyspace has no leader with a majority in reach. Nothing was written.
     #[error("no majority for this linearizable keyspace is reachable; nothing was written")]
     NoMajority,
+    /// The writes that wait for the link to another datacenter would outlast the call. Nothing was
+    /// written.
+    #[error(
+        "the backlog for datacenter `{datacenter}` takes about {seconds} s; nothing was written"
+    )]
+    Backlog {
+        /// Its name.
+        datacenter: String,
+        /// How long a new write would wait.
+        seconds: u64,
+    },
     /// A transaction in a linearizable keyspace has used several shards. Nothing was written.
     #[error("Keys in request don't hash to the same slot")]
     OtherShard,
@@ -266,6 +277,7 @@ coded_enum!(CallError {
     67 => TimeLimit,
     68 => FirstAway { datacenter },
     70 => OutOfTime,
+    71 => Backlog { datacenter, seconds },
 });
 
 impl CallError {

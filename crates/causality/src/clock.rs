@@ -33,6 +33,15 @@ impl Clock {
         }
     }
 
+    /// Adds consecutive counters of one actor.
+    pub fn insert_run(&mut self, actor: Actor, run: crate::Run) {
+        let at = self.find(actor).unwrap_or_else(|at| {
+            self.entries.insert(at, (actor, Counters::default()));
+            at
+        });
+        self.entries[at].1.insert_run(run);
+    }
+
     /// Adds every counter of one actor's set.
     pub fn insert_all(&mut self, actor: Actor, counters: &Counters) {
         if counters.is_empty() {

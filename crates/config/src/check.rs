@@ -293,6 +293,8 @@ fn coordination(
         hint_ttl_ms: millis(settings.hint_ttl_ms, "hint_ttl_ms")?,
         hint_bytes_max: required(settings.hint_bytes_max, "hint_bytes_max")?.0,
         hint_bytes_per_second: rate(settings.hint_bytes_per_second, "hint_bytes_per_second")?,
+        wan_bytes_per_second: required(settings.wan_bytes_per_second, "wan_bytes_per_second")?.0,
+        replication_lag_max_ms: millis(settings.replication_lag_max_ms, "replication_lag_max_ms")?,
         calls_max: required(settings.calls_max, "calls_max")?,
         call_bytes_max: memory(settings.call_bytes_max, "call_bytes_max")?,
         command_elements_max: element_limit(settings.command_elements_max, "command_elements_max")?,

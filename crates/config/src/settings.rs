@@ -130,10 +130,14 @@ settings! {
     receipt_bytes_max: Size, "SIZE", "STARLING_RECEIPT_BYTES_MAX";
     /// How long hints are kept for an absent owner
     hint_ttl_ms: Span, "DURATION", "STARLING_HINT_TTL_MS";
-    /// The most hints for one absent owner
+    /// The most bytes of hints that a node holds
     hint_bytes_max: Size, "SIZE", "STARLING_HINT_BYTES_MAX";
     /// The rate of hint replay, per second
     hint_bytes_per_second: Size, "SIZE", "STARLING_HINT_BYTES_PER_SECOND";
+    /// The most bytes a second that replication sends to each other datacenter; 0: no limit
+    wan_bytes_per_second: Size, "SIZE", "STARLING_WAN_BYTES_PER_SECOND";
+    /// Slow writes down while the backlog for another datacenter takes longer to send; 0: never
+    replication_lag_max_ms: Span, "DURATION", "STARLING_REPLICATION_LAG_MAX_MS";
     /// How often every shard is compared with each other owner, row sums included; 0: never
     verification_period_ms: Span, "DURATION", "STARLING_VERIFICATION_PERIOD_MS";
     /// The rate limit of verification, per second

@@ -353,6 +353,9 @@ impl From<CallError> for Problem {
             | CallError::HomeAway
             | CallError::FirstAway { .. }
             | CallError::NoMajority => Self::new(NO_OWNER, detail).with_header("Retry-After", "1"),
+            CallError::Backlog { seconds, .. } => {
+                Self::new(NO_OWNER, detail).with_header("Retry-After", seconds.to_string())
+            }
             CallError::NoRights => Self::new(NO_RIGHTS, detail).with_header("Retry-After", "1"),
             CallError::BoundedUnordered | CallError::NotForBounded { .. } => {
                 Self::new(NOT_FOR_BOUNDED, detail)

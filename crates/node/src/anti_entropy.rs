@@ -1,29 +1,25 @@
 //! Anti-entropy: repairs what replication has missed.
 //!
 //! The [`exchange`] compares clocks every round, [`read_repair`] the keys that are read, and
-//! [`verification`] the rows themselves. What is missing is fetched in the order of a peer's log
-//! ([`log_fetches`]). A replica that is too far behind takes a snapshot ([`snapshot_sync`]).
+//! [`verification`] the rows themselves. What is missing comes by a stream of a peer's log.
+//! A replica that is too far behind takes a snapshot ([`snapshot_sync`]).
 
 pub(crate) mod exchange;
-mod log_fetches;
-mod log_pages;
 pub(crate) mod read_repair;
 pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
 use causality::{Clock, Instant, Millis, NodeId};
 use wire::shard::{OpsResponse, Remaining};
-use wire::{LogPage, Message, RequestId, ShardDot, ShardId};
+use wire::{Message, Path, RequestId, ShardId};
 
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fetch::{Backlog, Fetch, Fetched, UNAWAITED};
+use crate::fetch::{Fetch, Fetched, UNAWAITED, is_here};
 use crate::mutation::Mutation;
 use crate::mutation::calls::taken_groups;
-use crate::primaries::Primaries;
 use exchange::{Exchange, on_root_digest};
-use log_fetches::{LogFetches, is_here};
 use read_repair::{KeyRequest, ReadRepairs};
 use snapshot_sync::SnapshotSyncs;
 use verification::Verification;
@@ -32,11 +28,13 @@ use verification::answering::on_tree_request;
 /// A neighbour that catches up from afar says so in every round. It is believed for this many.
 const BELIEVED_ROUNDS_COUNT: u64 = 6;
 
+/// By how much the answer to a fetch may overtake the stream that brings what it names.
+const OVERTAKEN_MS: u64 = 20;
+
 /// The comparisons and repairs under way.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     pub(crate) exchange: Exchange,
-    pub(crate) log_fetches: LogFetches,
     pub(crate) repairs: ReadRepairs,
     pub(crate) snapshot_syncs: SnapshotSyncs,
     pub(crate) verification: Verification,
@@ -61,7 +59,6 @@ impl Rpc {
 impl AntiEntropy {
     /// Compares clocks with every peer, and cleans up finished and timed-out work.
     pub(crate) fn begin_round(&mut self, cx: &mut Context) {
-        self.log_fetches.announce_backlogs(cx);
         self.repairs.time_out(cx);
         exchange::begin_exchange(cx);
         self.snapshot_syncs.retry_or_time_out(cx);
@@ -69,13 +66,7 @@ impl AntiEntropy {
     }
 
     /// Handles a message of the exchange, of read repair, of verification or of a snapshot sync.
-    pub(crate) fn receive(
-        &mut self,
-        cx: &mut Context,
-        primaries: &Primaries,
-        from: NodeId,
-        message: Message,
-    ) {
+    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         let Self { exchange, repairs, snapshot_syncs, verification, .. } = self;
         let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
@@ -87,13 +78,6 @@ impl AntiEntropy {
             }
             Message::OpsRequest { shard, request, query } => {
                 exchange.on_ops_request(cx, rpc(shard, request), &query);
-            }
-            Message::LogRequest { request, shards } => {
-                let page = log_pages::next_page(cx, &shards);
-                cx.send(from, Message::LogResponse { request, page });
-            }
-            Message::FarFetch { shards } => {
-                self.log_fetches.on_far_fetch(cx, primaries, from, &shards);
             }
             Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query } => {
                 let (keys, query) = (&keys[..], &query);
@@ -128,40 +112,10 @@ impl AntiEntropy {
         }
     }
 
-    /// Takes from a peer in this datacenter what a proposal or an election waits for.
-    pub(crate) fn catch_up(&mut self, cx: &mut Context, peer: NodeId, backlog: Backlog) {
-        self.log_fetches.fetch_needed(cx, peer, backlog.fetched);
-        for shard in backlog.copied.iter() {
-            self.snapshot_syncs.request_snapshot(cx, shard, peer);
-        }
-    }
-
-    /// Takes a page of a peer's log.
-    pub(crate) fn on_log_page(
-        &mut self,
-        cx: &mut Context,
-        primaries: &mut Primaries,
-        (peer, request): (NodeId, RequestId),
-        page: LogPage,
-    ) {
-        // The exchange would find that out too, but writes are waiting.
-        for ShardDot { shard, dot } in &page.skipped {
-            let is_lacking = cx.replicas.get(shard.0).is_some_and(|it| !it.is_applied(*dot));
-            if is_lacking && self.log_fetches.is_needed(cx, peer, shard.0) {
-                self.snapshot_syncs.request_snapshot(cx, shard.0, peer);
-            }
-        }
-        let counts = &mut self.exchange.counts;
-        if self.log_fetches.on_page(cx, (primaries, counts), (peer, request), page) {
-            primaries.note_fetched(cx, peer, Fetched::Partly, 1);
-        }
-    }
-
     /// Has the dots fetched that a peer has named. Returns the result, unless that must wait.
     fn fetch_dots(
         &mut self,
         cx: &mut Context,
-        primaries: &Primaries,
         fetch: Fetch,
         (dots, horizon): (Clock, Millis),
     ) -> Option<Fetched> {
@@ -179,15 +133,18 @@ impl AntiEntropy {
         if !cx.takes_in_order(shard) {
             return Some(Fetched::Partly);
         }
-        if request == UNAWAITED {
-            self.log_fetches.fetch_unless_busy(cx, primaries, peer, shard);
-            return Some(Fetched::Completely { was_empty: false });
-        }
-        // No read waits for a repair in the background, and its operations are probably in flight.
-        let delay_ms =
-            if self.repairs.is_in_background(request) { cx.ledger.lag.lag_ms() } else { 0 };
-        self.log_fetches.await_dots(cx, fetch, dots, delay_ms);
-        None
+        let is_near = cx.topology.is_near(peer);
+        // If no read waits, the operations are probably in flight. From afar they may be anyway.
+        let delay_ms = if self.repairs.is_in_background(request) || request == UNAWAITED && !is_near
+        {
+            cx.ledger.lag.lag_ms()
+        } else if is_near {
+            0
+        } else {
+            OVERTAKEN_MS
+        };
+        cx.emit(Effect::Missing { fetch, dots, delay_ms });
+        (request == UNAWAITED).then_some(Fetched::Completely { was_empty: false })
     }
 
     /// Applies the response to a fetch. Returns how far it got and how many operations were new;
@@ -195,7 +152,6 @@ impl AntiEntropy {
     pub(crate) fn apply_ops_response(
         &mut self,
         cx: &mut Context,
-        primaries: &Primaries,
         fetch: Fetch,
         response: OpsResponse,
     ) -> Option<(Fetched, u64)> {
@@ -205,12 +161,17 @@ impl AntiEntropy {
             OpsResponse::SealedNeeded => return Some((Fetched::Partly, 0)),
             OpsResponse::SnapshotNeeded => {
                 self.exchange.fetches.forget_shard(shard);
+                cx.emit(Effect::LogTruncated { peer, shard });
+                return Some((Fetched::SnapshotNeeded, 0));
+            }
+            OpsResponse::SnapshotOffered => {
+                self.exchange.fetches.forget_shard(shard);
                 self.snapshot_syncs.request_snapshot(cx, shard, peer);
                 return Some((Fetched::SnapshotNeeded, 0));
             }
             OpsResponse::Dots { dots, horizon, sealed, .. } => {
                 sealed.inspect(|sealed| learn_sealed(cx, peer, shard, sealed));
-                return Some((self.fetch_dots(cx, primaries, fetch, (dots, horizon))?, 0));
+                return Some((self.fetch_dots(cx, fetch, (dots, horizon))?, 0));
             }
             OpsResponse::Groups { groups, rest, horizon, sealed } => {
                 if let Some(sealed) = &sealed {
@@ -235,9 +196,10 @@ impl AntiEntropy {
         }
         let result = result.unwrap_or_default();
         let count = result.applied.len() as u64;
-        cx.counts.delivered.by_exchange += count;
-        self.exchange.counts.applied += count;
-        self.exchange.counts.duplicates += result.known_count as u64;
+        let path = if request == UNAWAITED { Path::Exchange } else { Path::ReadRepair };
+        cx.counts.delivered.add(path, count);
+        cx.counts.exchange.applied += count;
+        cx.counts.exchange.duplicates += result.known_count as u64;
         cx.unstable.insert(shard);
         cx.emit(Effect::Applied { shard });
         // Operations that were known are progress too: another peer may have sent them meanwhile.

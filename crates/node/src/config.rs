@@ -83,6 +83,10 @@ pub struct CoordinationConfig {
     pub hint_bytes_max: u64,
     /// The rate of hint replay, in bytes per second.
     pub hint_bytes_per_second: u64,
+    /// The most bytes a second that streams carry to each other datacenter; 0 for no limit.
+    pub wan_bytes_per_second: u64,
+    /// Writes are throttled while a backlog takes longer than this to send; 0 for never.
+    pub replication_lag_max_ms: u64,
     /// An owner that lacks more operations of a shard than this is offered a snapshot instead, if
     /// that is smaller.
     pub ops_given_max: u64,
@@ -115,6 +119,8 @@ impl Default for CoordinationConfig {
             hint_ttl_ms: 3 * 60 * 60 * 1_000,
             hint_bytes_max: 64 << 20,
             hint_bytes_per_second: 4 << 20,
+            wan_bytes_per_second: 0,
+            replication_lag_max_ms: 0,
             ops_given_max: 4_096,
             page_size: 256 << 10,
             calls_max: 65_536,

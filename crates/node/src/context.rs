@@ -14,8 +14,9 @@ use placement::QuorumMode;
 use replica::{ProcessorClock, Replica, Stopwatch};
 use sorted::{VecMap, VecSet};
 use storage::{ByShard, Store};
-use wire::{Fitness, Message};
+use wire::{Fitness, Message, Path};
 
+use crate::backlogs::Backlogs;
 use crate::cache::Cache;
 use crate::changes::Changes;
 use crate::cluster::membership::Membership;
@@ -91,6 +92,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) handouts: Handouts,
     pub(crate) rewrites: Rewrites,
     pub(crate) ledger: Ledger,
+    pub(crate) backlogs: Backlogs,
     pub(crate) losses: Losses,
     pub(crate) superseded: Superseded,
     /// By shard, the time of its oldest undecided proposal, as of the last comparison of clocks.
@@ -115,6 +117,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) delivered: Delivered,
+    pub(crate) exchange: ExchangeCounts,
     pub(crate) leftovers: LeftoverCounts,
     /// Elements that calls have scanned or written.
     pub(crate) elements: u64,
@@ -128,17 +131,68 @@ pub(crate) struct Counts {
     pub(crate) incarnations_begun: u64,
 }
 
-/// Counts of remote operations applied here, by how they arrived.
+/// The remote operations that were applied here, each counted by what delivered it first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delivered {
-    /// Sent by the coordinator of the write.
-    pub by_write: u64,
+    /// Sent when they were written.
+    pub live: u64,
+    /// Replayed from a log, because this node or its link was away or behind.
+    pub by_backlog: u64,
     /// Handed over by fallback nodes, which had stored them while this node was unreachable.
     pub by_hint: u64,
-    /// Fetched from peers, as by the exchange, after a hint or for a read.
+    /// Found missing by a read.
+    pub by_read_repair: u64,
+    /// Found missing by a comparison of clocks.
     pub by_exchange: u64,
+    /// Covered by a snapshot.
+    pub by_snapshot: u64,
+    /// Lost from the rows, and restored after a comparison of hash trees.
+    pub by_verification: u64,
     /// Completed snapshot syncs.
     pub snapshot_syncs: u64,
+}
+
+impl Delivered {
+    /// The counts, each with the name of its path.
+    #[must_use]
+    pub const fn by_path(&self) -> [(&'static str, u64); 7] {
+        [
+            ("live", self.live),
+            ("backlog", self.by_backlog),
+            ("hint", self.by_hint),
+            ("read_repair", self.by_read_repair),
+            ("exchange", self.by_exchange),
+            ("snapshot", self.by_snapshot),
+            ("verification", self.by_verification),
+        ]
+    }
+
+    /// The sum over all paths.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.by_path().iter().map(|(_, count)| count).sum()
+    }
+
+    #[inline]
+    pub(crate) const fn add(&mut self, path: Path, count: u64) {
+        *match path {
+            Path::Live => &mut self.live,
+            Path::Backlog => &mut self.by_backlog,
+            Path::ReadRepair => &mut self.by_read_repair,
+            Path::Exchange => &mut self.by_exchange,
+        } += count;
+    }
+}
+
+/// Statistics of repairs from a peer's log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ExchangeCounts {
+    /// Missing operations that repairs have brought.
+    pub applied: u64,
+    /// Operations from a log that had already been applied.
+    pub duplicates: u64,
+    /// Rounds in which the clock of some shard differed.
+    pub rounds_differing: u64,
 }
 
 /// Statistics of the cleanup after deleted and expired keys.

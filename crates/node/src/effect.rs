@@ -3,8 +3,8 @@
 //! A component emits an effect instead of calling into its neighbours. The router delivers effects
 //! in order as soon as the component returns; those that they cause come before the next one.
 
-use causality::{Instant, NodeId};
-use wire::{Batch, Message, Outcome, Parts, RequestId, ShardOps};
+use causality::{Clock, Instant, NodeId};
+use wire::{Batch, Message, Outcome, Parts, RequestId, ShardOps, StreamId};
 
 use crate::cluster::levels::{FallbackNode, Nodes};
 use crate::event::KeyOf;
@@ -38,8 +38,8 @@ pub(crate) enum Effect {
     Abandoned(Vec<RequestId>),
     /// This node has won the vote in some shards.
     Elected,
-    /// This primary has fetched a page from another datacenter, which its followers lack too.
-    PassOn(Parts),
+    /// A majority has accepted this node's term, so it is primary.
+    Opened,
     /// Operations of other nodes were applied: calls and operations may have waited for them.
     Applied {
         shard: u16,
@@ -59,6 +59,22 @@ pub(crate) enum Effect {
     Behind {
         peer: NodeId,
         backlog: Backlog,
+    },
+    /// A peer has named operations in answer to a fetch. They get some time to come by themselves.
+    Missing {
+        fetch: Fetch,
+        dots: Clock,
+        delay_ms: u64,
+    },
+    /// A repair stream has brought all that a peer had.
+    Repaired {
+        peer: NodeId,
+        stream: StreamId,
+    },
+    /// A peer's log no longer has what this node lacks of a shard.
+    LogTruncated {
+        peer: NodeId,
+        shard: u16,
     },
     /// The operations that a peer has named in answer to a fetch have come, or will not.
     Fetched {
@@ -129,10 +145,11 @@ pub(crate) struct Write {
     pub(crate) parts: Parts,
     pub(crate) kind: ReplicaKind,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
-    /// Operations that are unacknowledged by then become hints.
-    /// A background write has none: the exchange repairs its lost messages.
+    /// Until when its call waits. A background write has none.
     pub(crate) deadline: Option<Instant>,
     pub(crate) need: Need,
+    /// Whether its level may need owners in other datacenters.
+    pub(crate) counts_remote_owners: bool,
     /// About how many bytes its operations have.
     pub(crate) size: usize,
 }
@@ -182,7 +199,15 @@ impl Write {
     pub(crate) fn background(parts: Parts) -> Self {
         let size = parts.iter().map(ShardOps::size).sum();
         let kind = ReplicaKind::Owned;
-        Self { parts, kind, fallback_nodes: Vec::new(), deadline: None, need: Need::Nothing, size }
+        Self {
+            parts,
+            kind,
+            fallback_nodes: Vec::new(),
+            deadline: None,
+            need: Need::Nothing,
+            counts_remote_owners: false,
+            size,
+        }
     }
 
     /// The request of the call that waits for it.

@@ -21,6 +21,7 @@ use replica::{Replica, ReplicaError, Settings};
 use sorted::{VecMap, VecSet};
 use storage::{Entry, Store};
 
+use crate::cluster::topology::Topology;
 use crate::config::Config;
 use crate::error::OpenError;
 use actor::{fallback_actor, is_fallback_actor};
@@ -76,7 +77,7 @@ impl Fallbacks {
     /// every owner again, because deliveries are not persisted.
     pub(crate) fn open(
         config: &Config,
-        owners: impl Fn(u16) -> Vec<NodeId>,
+        topology: &Topology,
         store: &mut dyn Store,
         entries: &[Entry],
         now: Millis,
@@ -97,8 +98,8 @@ impl Fallbacks {
                 replica.replay(store, now, entry).map_err(damaged)?;
             }
             for op in logged_ops(replica, store).map_err(damaged)? {
-                let (to, op_ref) =
-                    (owners(shard), OpRef::of(&op.borrow(), shard, ReplicaKind::Fallback));
+                let op_ref = OpRef::of(&op.borrow(), shard);
+                let to = Vec::from_iter(topology.owners(shard).iter().map(|owner| owner.node));
                 hints.extend(to.iter().map(|owner| (*owner, op_ref)));
                 fallbacks.owe(op_ref, to, None);
             }
@@ -222,7 +223,7 @@ impl Fallbacks {
                 let new = owners.iter().copied().filter(|owner| !owed.to.contains(owner));
                 let new: Vec<NodeId> = new.collect();
                 let (shard, dot, size) = (*shard, *dot, owed.size);
-                let op_ref = OpRef { shard, dot, kind: ReplicaKind::Fallback, size };
+                let op_ref = OpRef { shard, dot, size };
                 hints.extend(new.iter().map(|owner| (*owner, op_ref)));
                 owed.to.extend(new);
             }
@@ -329,15 +330,14 @@ pub(crate) enum ReplicaKind {
 pub(crate) struct OpRef {
     pub(crate) shard: u16,
     pub(crate) dot: Dot,
-    pub(crate) kind: ReplicaKind,
     pub(crate) size: u32,
 }
 
 impl OpRef {
     #[inline]
-    pub(crate) fn of(op: &cells::Op<'_>, shard: u16, kind: ReplicaKind) -> Self {
+    pub(crate) fn of(op: &cells::Op<'_>, shard: u16) -> Self {
         let size = op.payload().len() + op.cell.key.key.len() + op.cell.column.len();
         let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(HINT_SIZE);
-        Self { shard, dot: op.dot, kind, size }
+        Self { shard, dot: op.dot, size }
     }
 }

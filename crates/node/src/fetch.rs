@@ -1,7 +1,7 @@
 //! Requests for the operations that a peer has and this node lacks.
 //!
 //! The exchange, reads of several owners, read repair and new primaries all send them. The answer
-//! names the operations, which then come in the order of the peer's log; only a replica that cannot
+//! names the operations, which then come by a stream of a log; only a replica that cannot
 //! keep that order gets them at once, by cell. The component that asked learns how far it got:
 //! [`Fetched`].
 
@@ -105,4 +105,9 @@ pub(crate) fn fetch_keys(
     let (shard, timeout_ms) = (ShardId(shard), deadline.since(cx.now));
     let message = Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query };
     cx.send(peer, message);
+}
+
+/// Whether a replica has the dots that a peer has named.
+pub(crate) fn is_here(cx: &Context, shard: u16, dots: &Clock) -> bool {
+    cx.replicas.get(shard).is_some_and(|replica| replica.covers_except_retired(dots))
 }

@@ -20,9 +20,12 @@ pub(crate) mod report;
 pub(crate) mod sample;
 pub(crate) mod tracking;
 
+use std::collections::VecDeque;
+
 use causality::{Actor, Clock, HybridTime, Millis, NodeId};
 use sorted::{VecMap, VecSet};
 
+use crate::shard_set::ShardSet;
 use histogram::{Histogram, Micros};
 use incarnations::Incarnations;
 use lag::Lag;
@@ -31,6 +34,9 @@ use report::Reads;
 
 /// The most writes that a node tracks individually; more are tracked as ranges.
 const WATCHED_MAX: usize = 262_144;
+
+/// The most requests whose shards are remembered. Clocks confirm the writes of earlier ones.
+const SPANS_COUNT_MAX: usize = 16_384;
 
 /// What is measured of one peer.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +55,10 @@ pub(crate) struct Ledger {
     /// The open writes, by shard and minting actor.
     open: Incarnations,
     peers: VecMap<NodeId, PeerStats>,
+    /// The shards of the latest requests that have written to several, in the order of requests.
+    spans: VecDeque<(wire::RequestId, ShardSet)>,
+    /// How many operations had arrived other than live when their writers were last told.
+    replayed_count: u64,
     watched: usize,
     open_count: u64,
     minted: u64,
@@ -103,14 +113,28 @@ impl Ledger {
         self.everywhere.record_many(0, count);
     }
 
-    /// Records that an owner has acknowledged the operations of a request.
-    pub(crate) fn acknowledged(
-        &mut self,
-        now: Micros,
-        shard: u16,
-        request: wire::RequestId,
-        owner: NodeId,
-    ) {
+    /// Notes the shards of a request: its acknowledgements name only the last.
+    pub(crate) fn note_span(&mut self, request: wire::RequestId, shards: ShardSet) {
+        if self.spans.len() == SPANS_COUNT_MAX {
+            self.spans.pop_front();
+        }
+        self.spans.push_back((request, shards));
+    }
+
+    /// Records that an owner has acknowledged a request in all its shards.
+    pub(crate) fn acknowledged_all(&mut self, now: Micros, batch: wire::Batch, owner: NodeId) {
+        let wire::Batch { shard, request } = batch;
+        match self.spans.binary_search_by_key(&request, |(request, _)| *request) {
+            Ok(index) => {
+                let shards = self.spans[index].1.clone();
+                shards.iter().for_each(|shard| self.acknowledged(now, shard, request, owner));
+            }
+            Err(_) => self.acknowledged(now, shard.0, request, owner),
+        }
+    }
+
+    /// Records that an owner has acknowledged the operations of a request in one shard.
+    fn acknowledged(&mut self, now: Micros, shard: u16, request: wire::RequestId, owner: NodeId) {
         let acknowledged = self.open.incarnations_mut(shard).find_map(|open| {
             let closed = open.acknowledged(request, owner)?;
             Some((closed, open.forget_closed()))
@@ -182,6 +206,9 @@ impl Ledger {
     /// Frees the entries without open writes.
     pub(crate) fn tidy_up(&mut self) {
         self.open.tidy_up();
+        if self.open_count == 0 {
+            self.spans = VecDeque::new();
+        }
     }
 
     /// The actors with open writes, by shard.

@@ -18,6 +18,8 @@ pub struct Limits {
     pub queued_proposals_size_max: usize,
     /// The most units of one origin that wait for their causes.
     pub waiting_units_count_max: usize,
+    /// The most bytes of streams that queue on a link. Its send queue must have room for more.
+    pub stream_queue_size_max: usize,
     /// How many keys the reaper takes in a turn, at the beginning of a pass.
     pub reaped_keys_per_turn: usize,
     /// How long after its deadline a key is deleted: a generous bound on clock skew.
@@ -37,6 +39,7 @@ impl Limits {
         tail_size_max: 32 << 20,
         queued_proposals_size_max: 64 << 20,
         waiting_units_count_max: 4_096,
+        stream_queue_size_max: 8 << 20,
         reaped_keys_per_turn: 256,
         reaping_margin_ms: 10_000,
         reaping_patience_ms: 30_000,

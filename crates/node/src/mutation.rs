@@ -33,6 +33,10 @@ pub enum Mutation {
     OwnPredecessorOmitted,
     /// A page of the log has only the operations that its source has minted.
     OwnOperationsOnly,
+    /// A page does not name the skipped operations that precede its own.
+    SkippedCausesUnnamed,
+    /// A write that a remote owner has not acknowledged in time is sent to it again.
+    WritesResent,
     /// A page that lacks truncated operations counts as whole.
     SkippedTakenForWhole,
     /// The log does not set a transaction apart, so what a crash leaves of it is replayed.

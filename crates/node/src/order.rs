@@ -22,10 +22,6 @@ use crate::trial::is_group_actor;
 /// How long a cause is waited for that another node of this datacenter has minted.
 const NEAR_MS: u64 = 10;
 
-/// How long one is waited for that should have come first on the same link between datacenters.
-/// Another relay may be passing it on.
-const OVERTAKEN_MS: u64 = 20;
-
 /// After how long a fetch is asked for again.
 pub(crate) const AGAIN_MS: u64 = 100;
 
@@ -281,7 +277,7 @@ pub(crate) fn patience_ms(cx: &Context, sender: NodeId, cause: Dot) -> u64 {
     match (cx.topology.is_near(sender), is_on_its_way) {
         (true, true) if cx.topology.is_near(minter) => NEAR_MS,
         (true, _) => 0,
-        (false, true) => cx.ledger.lag.lag_ms(),
-        (false, false) => OVERTAKEN_MS,
+        // A stream is probably bringing it, here or to a neighbour.
+        (false, _) => cx.ledger.lag.lag_ms(),
     }
 }

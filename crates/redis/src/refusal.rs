@@ -122,6 +122,7 @@ pub fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         CallError::SessionAhead
         | CallError::HomeAway
         | CallError::NoMajority
+        | CallError::Backlog { .. }
         | CallError::AfterUnanswered
         | CallError::Text(TextError::ContextAhead) => {
             writer.error_fmt(format_args!("TRYAGAIN {error}"));

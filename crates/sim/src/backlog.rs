@@ -10,12 +10,10 @@ use std::collections::BTreeSet;
 use causality::{Clock, Dot};
 use cells::OwnedBody;
 use fastrand::Rng;
-use storage::Crash;
 use wire::shard::OpsResponse;
 use wire::{Message, ShardId};
 
 use crate::check::Observed;
-use crate::defects::{Defect, Finding};
 use crate::setup::Setup;
 use crate::workload::Workload;
 use crate::world::World;
@@ -35,9 +33,8 @@ const CONTROL_BYTES_PER_MS: u64 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Crossings {
     seen: BTreeSet<Crossing>,
-    /// The bytes of their first crossings, and of all later ones.
+    /// The bytes of their first crossings.
     first_size: u64,
-    repeated_size: u64,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,8 +70,6 @@ impl World<'_> {
             let crossings = &mut self.crossings;
             if crossings.seen.insert(Crossing { to_datacenter, shard: shard.0, dot }) {
                 crossings.first_size += size as u64;
-            } else {
-                crossings.repeated_size += size as u64;
             }
         };
         for (shard, ops) in message.op_lists() {
@@ -97,22 +92,12 @@ impl World<'_> {
         self.end_faults();
         self.machines.iter_mut().for_each(crate::machine::Machine::disarm);
         self.network.end_stalls();
-        let repeated_before = self.crossings.repeated_size;
         match self.write_until_drained(rng) {
             Ok(()) => marks::hit!(backlog_drained_under_load),
             Err(_)
                 if self.data_loss_count > 0
                     || self.machines.iter().any(|it| !it.has_honest_disk()) => {}
-            Err(text) => {
-                let repeated_size = self.crossings.repeated_size - repeated_before;
-                // At the highest load, the cable has room to repeat only a quarter of the writes.
-                let is_resent = 10 * repeated_size > self.crossings.first_size;
-                let defect = is_resent.then_some(Defect::WritesResent);
-                self.report(CHECKER, Finding { text, defect });
-                // What is queued would only make the rest of the run long.
-                self.wan_bytes_per_ms = None;
-                (0..self.machines.len()).for_each(|at| self.power_cut(at, Crash::Process));
-            }
+            Err(text) => self.fail(CHECKER, text),
         }
     }
 

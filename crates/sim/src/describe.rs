@@ -4,7 +4,7 @@ use causality::{Actor, Clock, Counters};
 use cells::OpList;
 use node::Event;
 use wire::shard::OpsResponse;
-use wire::{LogPage, Message, ShardOps};
+use wire::{LogPage, Message, Payload, ShardOps, StreamFrame};
 
 use crate::process::Output;
 
@@ -46,9 +46,25 @@ fn describe(message: &Message) -> String {
         Message::Proposal { step, parts: all, .. } => format!("{kind:?} {step:?} {}", parts(all)),
         Message::Held(bytes) => format!("{kind:?} {bytes:?}"),
         Message::Unit(unit) => format!("{kind:?} {}", parts(&unit.parts)),
-        Message::LogResponse { page, .. } => {
-            let LogPage { end, skipped, .. } = page;
-            format!("{kind:?} to {end:?}, {} skipped: {}", skipped.len(), parts(&page.parts))
+        Message::Frame(frame) => {
+            let StreamFrame { stream, number, payload, .. } = &**frame;
+            let what = match payload {
+                Payload::Unit(_) => "live".to_owned(),
+                Payload::Page(LogPage { end, truncated, .. }) => {
+                    format!("to {end:?}, {} truncated", truncated.len())
+                }
+                Payload::Chunk(bytes) => format!("chunk of {}", bytes.len()),
+                other => format!("{other:?}"),
+            };
+            format!(
+                "{kind:?} {number} of {:?} {}, {what}: {}",
+                stream.kind,
+                stream.request.0,
+                parts(message.parts())
+            )
+        }
+        Message::Subscribe(it) => {
+            format!("{kind:?} {:?} {}, skip {:?}", it.stream.kind, it.stream.request.0, it.skip)
         }
         Message::Acknowledged { shard, outcome, .. } => {
             format!("{kind:?} shard {}: {outcome:?}", shard.0)
@@ -92,6 +108,7 @@ fn groups(response: &OpsResponse) -> String {
             let dots: Vec<String> = members.map(|member| member.dot.to_string()).collect();
             format!("{}, then {rest:?}", dots.join(" "))
         }
+        OpsResponse::SnapshotOffered => "snapshot offered".into(),
         OpsResponse::SnapshotNeeded => "snapshot needed".into(),
         OpsResponse::SealedNeeded => "sealed needed".into(),
     }

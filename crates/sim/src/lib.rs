@@ -18,7 +18,6 @@ mod churn;
 mod clients;
 mod clock;
 mod connections;
-mod defects;
 #[cfg(test)]
 mod demonstrations;
 mod describe;
@@ -52,7 +51,6 @@ mod workload;
 mod world;
 
 pub use actions::Mix;
-pub use defects::Defect;
 pub use load::Loaded;
 pub use measures::{Measures, Moment, Path, Sent, percentile};
 #[cfg(test)]

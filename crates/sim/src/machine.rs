@@ -658,7 +658,7 @@ impl Machine {
                 read_at_start_max: self.scaled(setup, verification.read_at_start_max, 0),
                 ..verification
             },
-            limits: setup.limits,
+            limits: setup.node_limits(),
         }
     }
 }

@@ -6,7 +6,7 @@ use api::Outcome;
 use causality::{Dot, Millis};
 use node::{Event, Introspection};
 use wire::shard::OpsResponse;
-use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion};
+use wire::{Encoder, FrameLimit, Kind, Message, Payload, ProtocolVersion, StreamKind};
 
 use crate::history::Record;
 use crate::network::{ByLink, Link};
@@ -14,10 +14,10 @@ use crate::network::{ByLink, Link};
 /// How an operation came to an owner that did not mint it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Path {
-    /// Sent by the coordinator of the write.
-    Write,
-    /// Passed on by an owner of the same datacenter, to which the coordinator had sent it.
-    Relay,
+    /// Sent when it was written.
+    Live,
+    /// Replayed from a log.
+    Backlog,
     /// Stored as a hint while the owner was unreachable, and delivered later.
     Hint,
     /// Fetched for a read that compared clocks.
@@ -31,14 +31,14 @@ pub enum Path {
 impl Path {
     /// Every path, in report order.
     pub const ALL: [Self; 6] =
-        [Self::Write, Self::Relay, Self::Hint, Self::Read, Self::Exchange, Self::SnapshotSync];
+        [Self::Live, Self::Backlog, Self::Hint, Self::Read, Self::Exchange, Self::SnapshotSync];
 
     /// Returns the name used in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Write => "write",
-            Self::Relay => "relay",
+            Self::Live => "live",
+            Self::Backlog => "backlog",
             Self::Hint => "hint",
             Self::Read => "read",
             Self::Exchange => "exchange",
@@ -183,9 +183,13 @@ impl Meter {
         let Event::Received { message, .. } = event else { return Vec::new() };
         let by = |path| message.ops().map(|(shard, op)| ((shard.0, op.dot), path)).collect();
         match message {
-            Message::Unit(unit) if unit.origin.is_some() => by(Path::Relay),
-            Message::Unit(_) | Message::Piece { .. } | Message::Proposal { .. } => by(Path::Write),
-            Message::LogResponse { .. } => by(Path::Exchange),
+            Message::Unit(unit) if unit.path != wire::Path::Live => by(Path::Backlog),
+            Message::Frame(frame) if frame.stream.kind == StreamKind::Repair => by(Path::Exchange),
+            Message::Frame(frame) if matches!(frame.payload, Payload::Page(_)) => by(Path::Backlog),
+            Message::Unit(_)
+            | Message::Piece { .. }
+            | Message::Proposal { .. }
+            | Message::Frame(_) => by(Path::Live),
             Message::Hints { .. } => by(Path::Hint),
             Message::OpsResponse {
                 shard,
@@ -214,7 +218,7 @@ impl Meter {
             return;
         }
         *self.measures.paths.entry(path).or_default() += 1;
-        open.is_late |= !matches!(path, Path::Write | Path::Relay);
+        open.is_late |= path != Path::Live;
         if open.lacking.is_empty() {
             let took = now.0 - open.minted.0;
             let rounds = if open.is_late { took.div_ceil(self.round_ms) } else { 0 };

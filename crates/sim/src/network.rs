@@ -209,11 +209,11 @@ impl Network {
         let slow_ms = self.slow_ms.get(&link).copied().unwrap_or(0);
         let delay = if self.has_stalls { *delay } else { Delay { late_permille: 0, ..*delay } };
         let mut at = now.plus(delay.draw(&mut self.rng) + slow_ms);
-        // A snapshot sync relies on the order of real links for its speed: it takes a page or a
-        // request that comes early for a lost one, and stalls until its next resend.
+        // Snapshot syncs and streams rely on the order of real links for their speed: they take a
+        // page or a frame that comes early for the sign of a lost one.
         let is_paging = matches!(
             arrival.message.kind(),
-            Kind::Page | Kind::PageRequest | Kind::PageHashes | Kind::HashesRequest
+            Kind::Frame | Kind::Page | Kind::PageRequest | Kind::PageHashes | Kind::HashesRequest
         );
         let keeps_order = !self.is_drawn(self.noise.overtaking_permille)
             || !self.has_stalls && (is_paging || is_piece(&arrival.message));

@@ -328,6 +328,7 @@ fn draw_resources(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         let value_size = bytes_per_ms * Workload::CACHE_EVERY_MS * rng.u64(30..=80) / 100;
         setup.cached_value_size = usize::try_from(value_size).expect("it is some kilobytes");
         resources.wan_bytes_per_ms = Some(bytes_per_ms);
+        setup.coordination.replication_lag_max_ms = pick(rng, &[0, 0, 0, 1_000]);
         resources.lan_bytes_per_ms = None;
         resources.disk_bytes_per_ms = resources.disk_bytes_per_ms.max(Some(5_000));
     }
@@ -377,6 +378,7 @@ fn draw_limits(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         tail_size_max: pick(rng, &[usual.tail_size_max, usual.tail_size_max, 2_000]),
         queued_proposals_size_max: pick(rng, &[usual.queued_proposals_size_max, 500]),
         waiting_units_count_max: pick(rng, &[usual.waiting_units_count_max, 3]),
+        stream_queue_size_max: usual.stream_queue_size_max,
         reaped_keys_per_turn: pick(rng, &[usual.reaped_keys_per_turn, 1]),
         reaping_margin_ms: margin_ms(pick(rng, &[1_000, 2_000])),
         reaping_patience_ms: pick(rng, &[usual.reaping_patience_ms, 0, 2_000]),

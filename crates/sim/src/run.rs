@@ -1,10 +1,8 @@
 //! One run: the workload with faults, recovery, perhaps a fault that stays, and the final checks.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::check;
-use crate::defects::Defect;
 use crate::measures::Measures;
 use crate::operator::Change;
 use crate::plan::Plan;
@@ -26,8 +24,6 @@ pub struct Violation {
 /// The summary of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The known defects that have shown, each with its first violation.
-    pub defects: BTreeMap<Defect, Violation>,
     /// Commands that were answered with success.
     pub promised_count: usize,
     /// Commands that were sent.
@@ -157,7 +153,6 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     let verdict = world.check_order();
     world.verdict()?;
     Ok(Report {
-        defects: std::mem::take(&mut world.defects),
         ordered_count: verdict.ordered_count,
         open_count: verdict.open_count,
         excused_count: verdict.excused_count,

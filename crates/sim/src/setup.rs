@@ -187,6 +187,15 @@ impl Setup {
     /// In a run of this length, a partition heals for a moment.
     pub(crate) const TWO_PARTITIONS_MS: u64 = 19_000;
 
+    /// The limits of a node. As on a server, streams leave room in the send queue of a link.
+    pub(crate) fn node_limits(&self) -> Limits {
+        let share = usize::try_from(self.resources.send_queue_size / 4).unwrap_or(usize::MAX);
+        Limits {
+            stream_queue_size_max: share.min(self.limits.stream_queue_size_max),
+            ..self.limits
+        }
+    }
+
     /// Returns the same world with the configuration that ships: every setting is the default, and
     /// the default levels are among those of the calls.
     ///

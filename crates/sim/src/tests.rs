@@ -4,7 +4,6 @@
 
 mod aims;
 pub(crate) mod budget;
-mod defects;
 mod fresh;
 mod growth;
 mod mutations;

@@ -2,6 +2,7 @@
 //! over a slow link, and behind large values and long commands.
 
 mod bundles;
+mod busy_link;
 mod cache;
 mod conflicts;
 mod healing;

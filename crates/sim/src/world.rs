@@ -17,7 +17,6 @@ use crate::check::{self, Checkers, Observed, Order};
 use crate::clients::Open;
 use crate::clock::Clock;
 use crate::connections::Connections;
-use crate::defects::{Defect, Finding};
 use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
@@ -96,8 +95,6 @@ pub(crate) struct World<'a> {
     pub(crate) meter: Option<Meter>,
     /// The first violation.
     pub(crate) violation: Option<Violation>,
-    /// The known defects that have shown, each with its first violation.
-    pub(crate) defects: BTreeMap<Defect, Violation>,
     /// The bandwidth between datacenters.
     pub(crate) wan_bytes_per_ms: Option<u64>,
     /// The limit that processes run with.
@@ -154,7 +151,6 @@ impl<'a> World<'a> {
             event_count: 0,
             meter: None,
             violation: None,
-            defects: BTreeMap::new(),
             wan_bytes_per_ms: setup.resources.wan_bytes_per_ms,
             memory_limit: setup.resources.memory,
             has_had_slow_date: false,
@@ -289,14 +285,6 @@ impl<'a> World<'a> {
     /// Records a violation, unless there is one already. No event is handled after it.
     pub(crate) fn fail(&mut self, checker: &'static str, text: String) {
         self.violation = self.violation.take().or(Some(self.violation(checker, text)));
-    }
-
-    /// Records a violation, or notes the known defect that explains it and goes on.
-    pub(crate) fn report(&mut self, checker: &'static str, finding: Finding) {
-        let Some(defect) = finding.defect else { return self.fail(checker, finding.text) };
-        let violation = self.violation(checker, finding.text);
-        self.trace.log(self.now, "defect", || format!("{defect}: {violation}"));
-        self.defects.entry(defect).or_insert(violation);
     }
 
     /// Ends a machine's process; the fault that keeps it down restarts it.

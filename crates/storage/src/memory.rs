@@ -21,7 +21,8 @@ pub struct MemoryStore {
     shards: VecMap<u16, Shard>,
     pins: BTreeMap<Pin, Arc<VecMap<u16, Shard>>>,
     last_pin: u64,
-    do_reads_fail: bool,
+    /// How many more reads of single rows succeed; `None` for all.
+    good_reads_count: Option<u32>,
     do_log_reads_fail: bool,
     has_ranks: bool,
     is_log_too_large: bool,
@@ -90,10 +91,15 @@ impl MemoryStore {
 
     /// Makes reads of single rows fail, as on a bad sector, or succeed again.
     pub const fn fail_reads(&mut self, do_reads_fail: bool) {
-        self.do_reads_fail = do_reads_fail;
+        self.good_reads_count = if do_reads_fail { Some(0) } else { None };
     }
 
-    /// The same for entries of the log.
+    /// Lets so many reads of single rows succeed first.
+    pub const fn fail_reads_after(&mut self, count: u32) {
+        self.good_reads_count = Some(count);
+    }
+
+    /// Makes reads of entries of the log fail, or succeed again.
     pub const fn fail_log_reads(&mut self, do_reads_fail: bool) {
         self.do_log_reads_fail = do_reads_fail;
     }
@@ -187,9 +193,10 @@ impl LogOrder for MemoryStore {
 impl Store for MemoryStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
         self.effort.rows_count += 1;
-        if self.do_reads_fail {
+        if let Some(count) = &mut self.good_reads_count {
             let source = std::io::ErrorKind::Other.into();
-            return Err(StoreError::Disk { doing: "reading a row", source });
+            let error = StoreError::Disk { doing: "reading a row", source };
+            *count = count.checked_sub(1).ok_or(error)?;
         }
         Ok(columns_of(&self.shards, row)
             .and_then(|columns| columns.get(row.column))

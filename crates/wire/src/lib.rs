@@ -34,6 +34,7 @@ mod link;
 mod message;
 mod ops;
 pub mod shard;
+mod stream;
 mod unit;
 mod version;
 
@@ -49,5 +50,9 @@ pub use link::{Batch, Decoder, Encoder};
 pub use message::{Hello, Message, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
 pub use ops::Ops;
 pub use shard::Repair;
-pub use unit::{After, LogPage, PageEnd, Parts, ShardDot, ShardOps, ShardQuery, Unit};
+pub use stream::{
+    Credit, Demand, LogPage, PageEnd, Payload, ShardQuery, StreamFrame, StreamId, StreamKind,
+    Subscription,
+};
+pub use unit::{After, Parts, Path, ShardDot, ShardOps, Unit};
 pub use version::{ProtocolRange, ProtocolVersion, VersionError};

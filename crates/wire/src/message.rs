@@ -14,7 +14,8 @@ use crate::shard::{
     CellsRequest, Comparison, FarSync, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate,
     Repair, Sealing, SnapshotId, Summary, VersionList,
 };
-use crate::unit::{LogPage, Parts, ShardOps, ShardQuery, Unit};
+use crate::stream::{Credit, LogPage, Payload, StreamFrame, StreamId, Subscription};
+use crate::unit::{Parts, ShardDot, ShardOps, Unit};
 use crate::version::ProtocolRange;
 
 /// A message between two nodes.
@@ -97,9 +98,10 @@ pub enum Message {
         request: RequestId,
         /// The result.
         outcome: Outcome,
-        /// Whether the sender is the shard's primary in its datacenter, and so the best relay.
-        is_primary: bool,
     },
+    /// The last of the receiver's operations that the sender has applied without a gap. It stands
+    /// in for the acknowledgements of writes that have not arrived live.
+    Applied(Vec<ShardDot>),
     /// Asks "are we equal?" for all shared shards at once.
     RootDigest {
         /// The sender's current time.
@@ -150,20 +152,15 @@ pub enum Message {
         /// The operations that the requester is missing.
         response: OpsResponse,
     },
-    /// Asks for the first operations in the receiver's log that the sender lacks, of some shards.
-    LogRequest {
-        /// Identifies the request.
-        request: RequestId,
-        /// What the sender has.
-        shards: Vec<ShardQuery>,
-    },
-    /// The answer to [`Message::LogRequest`].
-    LogResponse {
-        /// The request that this answers.
-        request: RequestId,
-        /// The operations.
-        page: LogPage,
-    },
+    /// Opens a stream of the receiver's log.
+    Subscribe(Subscription),
+    /// A part of a stream.
+    Frame(Box<StreamFrame>),
+    /// Lets a stream go on.
+    Credit(Credit),
+    /// The sender is primary of the scopes that begin with these shards, and the receiver's
+    /// datacenter has not subscribed to it.
+    Invitation(Vec<ShardId>),
     /// Asks the receiver to pin a snapshot of a shard. It may be repeated.
     SnapshotRequest {
         /// The shard.
@@ -233,11 +230,8 @@ pub enum Message {
         /// How far that is.
         state: FarSync,
     },
-    /// Tells an owner nearby that the sender reads a backlog from the log of another datacenter.
-    FarFetch {
-        /// The shards that it asks for, all of one scope.
-        shards: Vec<ShardId>,
-    },
+    /// Tells an owner nearby that this stream brings the sender a backlog from another datacenter.
+    FarBacklog(StreamId),
     /// Releases a snapshot.
     SnapshotClosed {
         /// The shard.
@@ -439,9 +433,11 @@ impl Message {
     #[inline]
     pub fn parts(&self) -> &[ShardOps] {
         match self {
-            Self::Unit(Unit { parts, .. })
-            | Self::LogResponse { page: LogPage { parts, .. }, .. } => parts,
-            Self::Proposal { parts, .. } => parts,
+            Self::Unit(Unit { parts, .. }) | Self::Proposal { parts, .. } => parts,
+            Self::Frame(frame) => match &frame.payload {
+                Payload::Unit(Unit { parts, .. }) | Payload::Page(LogPage { parts, .. }) => parts,
+                _ => &[],
+            },
             Self::Piece { part, .. } => std::slice::from_ref(part),
             _ => &[],
         }

@@ -93,6 +93,8 @@ pub enum OpsResponse {
     },
     /// The log no longer has the missing operations: a snapshot sync is needed.
     SnapshotNeeded,
+    /// The log has them, but a snapshot is much smaller.
+    SnapshotOffered,
     /// The hashes of the sealed clocks differ: ask again with the full sealed clock.
     SealedNeeded,
 }

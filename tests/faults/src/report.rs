@@ -61,7 +61,7 @@ impl Report {
                 "diverged": outcome.findings.diverged,
                 "unavailable_seconds": outcome.unavailable.as_secs_f64(),
                 "converged_seconds": outcome.findings.converged_after.as_secs_f64(),
-                "by_exchange": outcome.by_exchange,
+                "from_logs": outcome.from_logs,
                 "shards_taken_over": outcome.snapshot_syncs,
             }),
         }
@@ -88,9 +88,9 @@ impl Report {
 
 /// Describes how missed writes were repaired.
 fn path(outcome: &Outcome) -> String {
-    match (outcome.by_exchange, outcome.snapshot_syncs) {
+    match (outcome.from_logs, outcome.snapshot_syncs) {
         (0, 0) => "replication".into(),
-        (operations, 0) => format!("exchange of {operations} operations"),
+        (operations, 0) => format!("{operations} operations from logs"),
         (operations, shards) => format!("{operations} operations, {shards} snapshot syncs"),
     }
 }

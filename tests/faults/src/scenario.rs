@@ -107,8 +107,8 @@ pub(crate) struct Outcome {
     pub(crate) in_doubt: u64,
     pub(crate) unavailable: Duration,
     pub(crate) findings: verify::Findings,
-    /// Operations delivered by anti-entropy.
-    pub(crate) by_exchange: u64,
+    /// Operations that were replayed from a log.
+    pub(crate) from_logs: u64,
     pub(crate) snapshot_syncs: u64,
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<O
         });
     played?;
     let findings = verify::check(&cluster.addresses(), &load.promises)?;
-    let sum = |path: &str| {
+    let sum = |path: &str| -> u64 {
         let statuses = (1..=cluster.nodes_count()).filter_map(|node| cluster.status(node));
         statuses.filter_map(|status| status["delivered"][path].as_u64()).sum()
     };
@@ -141,7 +141,7 @@ pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<O
         in_doubt: load.promises.iter().map(|one| one.in_doubt_count).sum(),
         unavailable: load.unavailable,
         findings,
-        by_exchange: sum("exchange"),
+        from_logs: ["backlog", "exchange", "read_repair"].map(sum).iter().sum(),
         snapshot_syncs: sum("snapshot_sync"),
     })
 }

@@ -5,7 +5,7 @@ use cells::Keyspace;
 use futures_lite::future::zip;
 use http::documents::cluster::{Basics, ClusterStatus, Node, NodeStatus, Peer, PeerRow, Report};
 use node::{
-    ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
+    BacklogStatus, ClockStatus, Coverage, Introspection, MemberStatus, PeerStatus, Status,
     VerificationStatus,
 };
 use serde_json::{Value, json};
@@ -132,7 +132,7 @@ impl Shared {
                 .map(|(reason, count)| (reason.into(), count))
                 .collect(),
             delivered: delivered(status),
-            handoff: describe_handoff(&status.handoff),
+            handoff: describe_handoff(status),
             verification: describe_verification(&status.verification, self.platform.now()),
             clock: describe_clock(node.clock_status()),
             coverage: describe_coverage(&node.coverage()),
@@ -215,8 +215,20 @@ impl Shared {
 }
 
 /// Hints and fallback replicas.
-fn describe_handoff(handoff: &HandoffStatus) -> Value {
+fn describe_handoff(Status { handoff, backlogs, .. }: &Status) -> Value {
+    let describe = |backlog: &BacklogStatus| {
+        json!({
+            "datacenter": backlog.datacenter,
+            "subscriber": backlog.subscriber.0,
+            "operations": backlog.ops_count,
+            "bytes": backlog.size,
+            "write_bytes_per_second": backlog.write_bytes_per_second,
+            "link_bytes_per_second": backlog.link_bytes_per_second,
+            "wait_ms": backlog.wait_ms,
+        })
+    };
     json!({
+        "backlogs": Vec::from_iter(backlogs.iter().map(describe)),
         "hints": handoff.hint_count,
         "hint_bytes": handoff.hint_bytes,
         "fallback_shards": handoff.fallback_count,
@@ -225,7 +237,6 @@ fn describe_handoff(handoff: &HandoffStatus) -> Value {
         "replayed": handoff.hints.replayed,
         "covered": handoff.hints.covered,
         "expired": handoff.hints.expired,
-        "dropped": handoff.hints.dropped,
     })
 }
 
@@ -265,7 +276,7 @@ fn describe_verification(status: &VerificationStatus, now: Instant) -> Value {
     })
 }
 
-/// Read repair, hedged reads, relays and late requests.
+/// Read repair, hedged reads and late requests.
 fn describe_requests(status: &Status) -> Value {
     json!({
         "reads_sampled": status.repairs.sampled,
@@ -273,8 +284,6 @@ fn describe_requests(status: &Status) -> Value {
         "repaired": status.repairs.moved,
         "hedged": status.hedges.asked,
         "hedges_won": status.hedges.won,
-        "copies_saved": status.relays.saved,
-        "copies_resent": status.relays.resent,
         "late_requests": status.late_count,
     })
 }
@@ -292,10 +301,7 @@ fn describe_primaries(status: &Status) -> Value {
 
 /// Remote operations that were applied here, by delivery path.
 fn delivered(status: &Status) -> Value {
-    json!({
-        "write": status.delivered.by_write,
-        "hint": status.delivered.by_hint,
-        "exchange": status.delivered.by_exchange,
-        "snapshot_sync": status.delivered.snapshot_syncs,
-    })
+    let syncs = [("snapshot_sync", status.delivered.snapshot_syncs)];
+    let counts = status.delivered.by_path().into_iter().chain(syncs);
+    Value::Object(counts.map(|(path, count)| (path.into(), count.into())).collect())
 }

@@ -22,6 +22,7 @@ fn describe(shared: &Shared, task: &BackgroundTask, now: Instant) -> Task {
     let (kind, unit) = match task.kind {
         node::TaskKind::Fetching => (TaskKind::Fetching, TaskUnit::Shards),
         node::TaskKind::Exchange => (TaskKind::Exchange, TaskUnit::Shards),
+        node::TaskKind::Backlog => (TaskKind::Backlog, TaskUnit::Operations),
         node::TaskKind::Hints => (TaskKind::Hints, TaskUnit::Operations),
     };
     let until = task.ended.unwrap_or(now);

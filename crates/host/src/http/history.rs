@@ -152,8 +152,7 @@ impl Rings {
     fn sample(&mut self, shared: &Shared) {
         let (seen, reports) = (shared.introspect(), shared.peer_reports());
         let sum = |number: fn(&PeerReport) -> u64| float(reports.iter().map(number).sum());
-        let delivered = seen.status.delivered;
-        let delivered = delivered.by_write + delivered.by_hint + delivered.by_exchange;
+        let delivered = seen.status.delivered.total();
         let totals = [seen.ledger.minted, delivered];
         let before = self.totals.replace(totals).unwrap_or(totals);
         let rate = |index: usize| Some(float(totals[index].saturating_sub(before[index])));

@@ -117,11 +117,14 @@ families! { |it|
     Gauge "starling_calls_waiting" "Requests that are waiting, by reason."
         => by("reason", it.status.waiting.by_reason().map(|(name, count)| (name, count as u64)));
     Counter "starling_delivered" "Replicated operations applied, by delivery path."
-        => by("path", [
-            ("write", it.status.delivered.by_write),
-            ("hint", it.status.delivered.by_hint),
-            ("exchange", it.status.delivered.by_exchange),
-        ]);
+        => by("path", it.status.delivered.by_path());
+    Gauge "starling_backlog_bytes" "The writes that wait for the links to other datacenters."
+        => count(it.status.backlogs.iter().map(|backlog| backlog.size).sum());
+    Gauge "starling_backlog_wait_seconds"
+        "How long a new write waits for the slowest link to another datacenter."
+        => value(Some(seconds(
+            it.status.backlogs.iter().filter_map(|it| it.wait_ms).max().unwrap_or(0)
+        )));
     Gauge "starling_hints" "Operations kept here for unreachable replicas."
         => count(it.status.handoff.hint_count as u64);
     Gauge "starling_hint_bytes" "The size of the hints kept here."
@@ -132,7 +135,6 @@ families! { |it|
             ("replayed", it.status.handoff.hints.replayed),
             ("covered", it.status.handoff.hints.covered),
             ("expired", it.status.handoff.hints.expired),
-            ("dropped", it.status.handoff.hints.dropped),
         ]);
     Counter "starling_read_repairs" "Read repair activity, by step."
         => by("step", [
@@ -198,9 +200,6 @@ families! { |it|
             ("forwarded", it.status.primaries.forwarded),
             ("unordered", it.status.primaries.unordered),
         ]);
-    Counter "starling_relayed_copies"
-        "Copies of writes for remote replicas: passed on by a relay, or sent after all."
-        => by("outcome", [("saved", it.status.relays.saved), ("resent", it.status.relays.resent)]);
     Counter "starling_snapshot_syncs" "Shards copied from another replica by snapshot sync."
         => count(it.status.delivered.snapshot_syncs);
     Counter "starling_verifications"

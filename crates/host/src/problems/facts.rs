@@ -58,6 +58,7 @@ impl Shared {
                 0
             },
             keyspaces: homes,
+            backlogs: status.backlogs.clone(),
             disk_low: usage.is_disk_low.then_some(usage.disk_free_bytes),
             disk_lasts_ms: self.space.full_in_ms(self.config.disk_free_min),
             damaged_count: verification.damaged_count,
@@ -173,9 +174,7 @@ impl Shared {
         let is_full = trends.has_grown(("rejected", 0), rejected, (now, REJECTED_MS))
             || self.clients_count.get() >= self.hub.clients_max();
         facts.clients_max = is_full.then(|| self.hub.clients_max());
-        let delivered = status.delivered;
-        let writes =
-            seen.ledger.minted + delivered.by_write + delivered.by_hint + delivered.by_exchange;
+        let writes = seen.ledger.minted + status.delivered.total();
         let mut growth = |name, value| trends.growth(name, value, now);
         facts.conflicts = (growth("conflicts", seen.conflicts), growth("writes", writes));
         facts.stale_reads = (growth("stale", reads.stale), growth("compared", reads.compared));

@@ -132,6 +132,9 @@ kinds! {
         "Reads on that node may show part of a transaction, or an effect before its cause."
         "This clears automatically. If all replicas are affected, bring back or remove those that \
          are down.";
+    LINK_TOO_SLOW "link-too-slow" Warning 0
+        "That datacenter falls ever further behind, and commands that need it get TRYAGAIN."
+        "Write less, or add bandwidth. `replication_lag_max_ms` slows writes down automatically.";
     REPLICATION_LAG "replication-lag" Warning 3
         "Reads on that node may be stale, and those writes have fewer copies."
         "Check the node's load, disk and network.";

@@ -2,13 +2,15 @@
 
 use api::{Away, Level, keyspace_name};
 use causality::NodeId;
-use node::{ClockAgreement, HomeState, KeyspaceStatus, LossKind, LossRecord};
+use node::{BacklogStatus, ClockAgreement, HomeState, KeyspaceStatus, LossKind, LossRecord};
 use sorted::{VecMap, VecSet};
 
 use super::kinds::{self, Kind};
 
 /// A peer that lacks a write for longer than this lags.
 const LAG_MS: u64 = 5_000;
+/// A backlog that has grown for this long is no burst.
+const GROWING_MS: u64 = 60_000;
 /// A smaller log is not worth a word.
 const LOG_SIZE_USUAL: u64 = 16 << 20;
 const CALLS_WAITING_MAX: usize = 10_000;
@@ -56,6 +58,7 @@ pub(super) struct Facts {
     pub(super) under_replicated_count: usize,
     pub(super) leaderless_count: usize,
     pub(super) keyspaces: Vec<KeyspaceStatus>,
+    pub(super) backlogs: Vec<BacklogStatus>,
     /// The free bytes, if they are too few.
     pub(super) disk_low: Option<u64>,
     /// The size of the expired keys, and the datacenters that they wait for, if the disk is low.
@@ -299,8 +302,32 @@ impl Found<'_> {
         }
     }
 
+    fn slow_links(&mut self) {
+        let me = self.0.me;
+        for backlog in self.0.backlogs.iter().filter(|it| it.growing_ms >= GROWING_MS) {
+            let BacklogStatus { datacenter, subscriber, wait_ms: Some(wait_ms), .. } = backlog
+            else {
+                continue;
+            };
+            let [written, carried] =
+                [backlog.write_bytes_per_second, backlog.link_bytes_per_second]
+                    .map(|rate| rate.div_ceil(1 << 10));
+            let mut what = format!(
+                "Node {me} writes {written} KiB/s, and its link to {datacenter} carries {carried} \
+                 KiB/s. A new write waits {}",
+                span(*wait_ms)
+            );
+            if let Some(ms) = self.0.disk_lasts_ms {
+                what += &format!(", and the backlog fills the disk in {}", span(ms));
+            }
+            let subject = format!("node {me} to {datacenter}");
+            self.add(kinds::LINK_TOO_SLOW, subject, vec![me, subscriber.0], what);
+        }
+    }
+
     fn replication(&mut self) {
         let me = self.0.me;
+        self.slow_links();
         for peer in self.0.peers.iter().filter(|peer| peer.reach != Reach::Silent) {
             let Peer { id, behind: (count, ms), .. } = *peer;
             if ms > LAG_MS {

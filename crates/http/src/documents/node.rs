@@ -158,6 +158,7 @@ pub enum TaskKind {
     Fetching,
     Exchange,
     Hints,
+    Backlog,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -1,7 +1,7 @@
 //! The steps of a group's leader: taking over, and deciding a batch.
 
 use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SetCondition};
-use causality::{Clock, Counters, Dot, HybridTime};
+use causality::{Clock, Counters, Dot, HybridTime, NodeId};
 use cells::{Keyspace, OwnedOp};
 use codec::Coded;
 use replica::{decode_op, encode_op};
@@ -312,8 +312,15 @@ impl Leader<'_> {
 }
 
 fn check_majority(cx: &Context, group: &Group) -> Result<(), Setback> {
-    let is_met = meet_level(group.level, cx.write_sets(group.id.1), |node| cx.is_reachable(node));
-    if is_met { Ok(()) } else { Err(Setback::Refused(CallError::NoMajority)) }
+    let is_met = |is_in_time: &dyn Fn(NodeId) -> bool| {
+        meet_level(group.level, cx.write_sets(group.id.1), |it| {
+            cx.is_reachable(it) && is_in_time(it)
+        })
+    };
+    if !is_met(&|_| true) {
+        return Err(Setback::Refused(CallError::NoMajority));
+    }
+    cx.backlog_refusal(is_met).map_or(Ok(()), |error| Err(Setback::Refused(error)))
 }
 
 /// Whether something in the keyspace has expired between the record's time and that of the batch.

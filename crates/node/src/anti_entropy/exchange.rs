@@ -33,23 +33,11 @@ use unlinked::probe_unlinked;
 /// How many times `ops_given_max` a peer must lack in all shards together to be far behind.
 const FAR_BEHIND_FACTOR: u64 = 1_024;
 
-/// Statistics of the exchange.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ExchangeCounts {
-    /// Missing operations that were fetched and applied.
-    pub applied: u64,
-    /// Fetched operations that had already been applied.
-    pub duplicates: u64,
-    /// Rounds in which the clock of some shard differed.
-    pub rounds_differing: u64,
-}
-
-/// The open fetches, snapshot offers and statistics of the exchange.
+/// The open fetches and snapshot offers of the exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     pub(crate) fetches: OpenFetches,
     offers: Offers,
-    pub(crate) counts: ExchangeCounts,
 }
 
 impl Exchange {
@@ -67,7 +55,7 @@ impl Exchange {
             let list = if hash == shard.hash { &mut equal } else { &mut differing };
             list.push(shard.shard.0);
         }
-        self.counts.rounds_differing += u64::from(!differing.is_empty());
+        cx.counts.exchange.rounds_differing += u64::from(!differing.is_empty());
         note_equal(cx, from, equal, at.millis());
         if let Some(peer) = cx.peers.get_mut(&from) {
             peer.shards_differing = differing.len();
@@ -126,7 +114,7 @@ impl Exchange {
         // The request's clock shows what the peer has; the log is pruned by it.
         replica.report(from, query.applied.clone());
         if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, query) {
-            return rpc.send_ops(cx, OpsResponse::SnapshotNeeded);
+            return rpc.send_ops(cx, OpsResponse::SnapshotOffered);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         let response = if query.budget == OpsRequest::DOTS_ONLY {

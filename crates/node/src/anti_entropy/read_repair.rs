@@ -112,7 +112,7 @@ impl ReadRepairs {
         note_covered(cx, from, shard.0, &query.applied);
         // Finding a key's operations would read the peer's whole backlog from the log.
         if exchange.offers_snapshot(cx, from, shard.0, query) {
-            return rpc.send_ops(cx, OpsResponse::SnapshotNeeded);
+            return rpc.send_ops(cx, OpsResponse::SnapshotOffered);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };

@@ -149,7 +149,7 @@ impl SnapshotSyncs {
 
     /// Asks a peer for its state of a shard. One in this datacenter takes the place of a source
     /// afar: an election may be waiting for what it has.
-    pub(super) fn request_snapshot(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
+    pub(crate) fn request_snapshot(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
         let gives_way = |open: &SnapshotSync| {
             cx.topology.is_near(source)
                 && !cx.topology.is_near(open.source)
@@ -437,7 +437,9 @@ impl SnapshotSyncs {
             }
             let time = cx.time();
             let Some(replica) = cx.replicas.get_mut(shard) else { continue };
+            let known = replica.whole_clock();
             let progress = replica.advance_snapshot_sync(&mut cx.store, time);
+            cx.counts.delivered.by_snapshot += replica.whole_clock().count_beyond(&known);
             // The next checkpoint installs it, some turns before that is known here.
             if replica.is_installing() && !cx.is_mutated(Mutation::DisorderSaidLate) {
                 cx.note_unordered();

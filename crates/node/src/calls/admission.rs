@@ -98,7 +98,7 @@ fn are_followers_cramped(cx: &Context, call: &Call<impl Bytes>) -> bool {
     !cx.cramped_followers.is_empty() && shard_of_call(cx, call).is_some_and(is_cramped)
 }
 
-/// Returns an error if too few nodes are reachable for a write's level.
+/// Returns an error if too few nodes are reachable for a write's level, or cannot get it in time.
 pub(crate) fn refusal(
     cx: &Context,
     shard: u16,
@@ -111,8 +111,15 @@ pub(crate) fn refusal(
             || cx.is_mutated(Mutation::HintCountsAsOwner)
             || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
     };
-    let is_met = meet_level(level, sets, participates);
-    (!is_met).then(|| Requirement::across(level, sets).missed(participates))
+    if !meet_level(level, sets, participates) {
+        return Some(Requirement::across(level, sets).missed(participates));
+    }
+    if cx.backlogs.is_empty() {
+        return None;
+    }
+    cx.backlog_refusal(|is_in_time| {
+        meet_level(level, sets, |it| participates(it) && is_in_time(it))
+    })
 }
 
 /// What a primary's write at a level needs of its followers.

@@ -363,6 +363,7 @@ const fn is_unavailable(outcome: &Outcome) -> bool {
                 | CallError::NotFounded
                 | CallError::HomeAway
                 | CallError::NoMajority
+                | CallError::Backlog { .. }
                 | CallError::SessionAhead
                 | CallError::TooStale { .. }
         )

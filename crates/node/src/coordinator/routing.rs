@@ -173,6 +173,10 @@ impl Coordinator {
             Route::Here if self.awaits_followers(cx, incoming.shard, &incoming.call) => {
                 Route::Later
             }
+            Route::Here if cx.backlogs.is_throttling(cx.now) && is_throttled(&incoming.call) => {
+                marks::hit!(write_throttled);
+                Route::Later
+            }
             route => route,
         }
     }
@@ -275,6 +279,7 @@ impl Coordinator {
             let must_run_unordered = || {
                 cx.due(since.plus(FAILOVER_MS)) <= cx.now
                     && cx.serves(incoming.shard)
+                    && !cx.backlogs.is_throttling(cx.now)
                     && !needs_primary(cx, incoming.shard, &incoming.call)
                     && self.forwards.fenced(incoming.requester).is_none()
                     && self.may_run_unordered(cx, &incoming)
@@ -499,6 +504,11 @@ impl Coordinator {
         self.retry_parked(cx);
         self.primaries.schedule(cx.now, !self.parked.is_empty());
     }
+}
+
+/// Whether a call waits while `replication_lag_max_ms` slows writes down. An operator's does not.
+pub(super) fn is_throttled(call: &Call) -> bool {
+    call.operation.is_write() && call.keyspace != cells::Keyspace::OWN
 }
 
 /// Whether this node serves all that a call for any owner may use.

@@ -76,7 +76,7 @@ impl Coordinator {
         let owners = cx.topology.owners(shard);
         let nodes: Vec<NodeId> = owners.iter().map(|owner| owner.node).collect();
         for op in &ops {
-            let op_ref = OpRef::of(&op, shard, ReplicaKind::Fallback);
+            let op_ref = OpRef::of(&op, shard);
             cx.fallbacks.owe(op_ref, nodes.clone(), None);
         }
         let mut requirement = Requirement::new(level, &owners);

@@ -7,6 +7,7 @@ use wire::RequestId;
 use super::Coordinator;
 use super::finishing::Ran;
 use super::routing::RELEASE_WORK_MAX;
+use super::routing::is_throttled;
 use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase};
 use crate::calls::envelope::LONG_SIZE_MIN;
 use crate::calls::next::Next;
@@ -71,6 +72,12 @@ impl Coordinator {
             WaitingFor::Primary | WaitingFor::Batch if self.is_in_transaction() => {
                 incoming.deadline = cx.deadline();
                 return self.calls.queue_as(id, incoming, reason);
+            }
+            WaitingFor::Primary
+                if is_throttled(&incoming.call)
+                    && let Some(error) = cx.throttling_error() =>
+            {
+                error
             }
             WaitingFor::Primary => {
                 incoming.timeout_error(routing_error(cx, incoming.shard, &incoming.call))

@@ -1,14 +1,14 @@
 //! Runs calls on the local replica, and has the minted operations replicated.
 //!
 //! Invariants: a write whose level cannot be met by the reachable nodes is refused before anything
-//! is minted; an operation that was minted is on its way to every owner, or hinted for it.
+//! is minted; an operation that was minted is on its way to every owner, or kept for it.
 
 use api::{Bytes, Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
 use cells::{Family, KeyAddress, Keyspace, OpList};
 use smallvec::SmallVec;
 use storage::ReadId;
-use wire::{After, Batch, Message, Ops, Parts, ShardId, ShardOps};
+use wire::{After, Batch, Message, Ops, Parts, Path, ShardId, ShardOps, StreamKind};
 
 use super::Coordinator;
 use super::disk_reads::attempt;
@@ -199,8 +199,7 @@ impl Coordinator {
             if kind == ReplicaKind::Owned {
                 track(cx, shard, request, &ops);
             }
-            waiting.size +=
-                ops.iter().map(|op| OpRef::of(&op, shard, kind).size as usize).sum::<usize>();
+            waiting.size += ops.iter().map(|op| OpRef::of(&op, shard).size as usize).sum::<usize>();
             let batch = Batch { shard: ShardId(shard), request };
             parts.push(ShardOps::new(batch, std::mem::take(&mut after), ops.into()));
         }
@@ -213,12 +212,16 @@ impl Coordinator {
             fallback_nodes: waiting.fallback_nodes.clone(),
             deadline: Some(waiting.reply_to.deadline),
             need: if is_ordered { need_of(cx, waiting.shard, level) } else { Need::Nothing },
+            counts_remote_owners: !matches!(
+                level,
+                Level::Any | Level::One | Level::LocalOne | Level::LocalQuorum
+            ),
             size: waiting.size,
         }));
         self.wait(cx, request, waiting);
     }
 
-    /// Returns whether a message holds only what this node has written as primary, or relays. It
+    /// Returns whether a message holds only what this node has written as primary, or passes on. It
     /// need not wait for the disk: no later process uses these dots, and no reply leaves before
     /// the flush.
     pub(crate) fn is_written_as_primary(
@@ -232,13 +235,17 @@ impl Coordinator {
             self.primaries.leads(now, shard) && ops.heads().all(|op| Some(op.dot.actor) == actor)
         };
         match message {
-            // What a relay passes on must not be overtaken by its own writes, which may rest on it.
+            // The frames of a stream must stay in order, and most are a primary's writes.
+            Message::Frame(frame) => frame.stream.kind == StreamKind::Standing,
+            // What a subscriber passes on must not be overtaken by its own writes.
             Message::Unit(unit) => {
-                unit.origin.is_some() || unit.parts.iter().all(|one| is_own(one.shard, &one.ops))
+                unit.origin.is_some()
+                    || unit.path != Path::Live
+                    || unit.parts.iter().all(|one| is_own(one.shard, &one.ops))
             }
             Message::Piece { part, .. } => is_own(part.shard, &part.ops),
             Message::Proposal { step, .. } => may_leave_unlogged(step),
-            Message::Receipts(_) => true,
+            Message::Receipts(_) | Message::Credit(_) => true,
             _ => false,
         }
     }

@@ -1,10 +1,10 @@
 //! Feeds the ledger: minted writes, peers' clocks, restarts and changes of owners.
 
-use causality::{Actor, Clock, Dot, NodeId};
+use causality::{Actor, Clock, Counters, Dot, NodeId};
 use cells::OpList;
 use replica::Replica;
 use sorted::VecMap;
-use wire::RequestId;
+use wire::{Message, RequestId, ShardDot, ShardId};
 
 use super::histogram::Micros;
 use super::open::Minted;
@@ -66,6 +66,35 @@ pub(crate) fn note_level_met(cx: &mut Context, shard: u16, request: RequestId) {
 pub(crate) fn note_covered(cx: &mut Context, from: NodeId, shard: u16, clock: &Clock) {
     let now = cx.steady_time();
     cx.ledger.covered(now, shard, from, clock);
+}
+
+/// Tells the writers in other datacenters how far this node has come, if operations have arrived in
+/// pages since the last round. Those are not acknowledged, and the exchange compares each shard
+/// with each remote owner only every few seconds.
+pub(crate) fn report_replayed(cx: &mut Context) {
+    let count = cx.counts.delivered.total() - cx.counts.delivered.live;
+    if std::mem::replace(&mut cx.ledger.replayed_count, count) == count {
+        return;
+    }
+    let mut lasts: VecMap<NodeId, Vec<ShardDot>> = VecMap::new();
+    for (shard, replica) in cx.replicas.iter().filter(|(shard, _)| cx.is_complete(*shard)) {
+        for (actor, counters) in replica.clock().iter() {
+            let writer = actor.node();
+            if counters.base() > 0 && cx.is_reachable(writer) && !cx.topology.is_near(writer) {
+                let dot = Dot::new(actor, counters.base());
+                lasts.entry(writer).or_default().push(ShardDot { shard: ShardId(shard), dot });
+            }
+        }
+    }
+    lasts.into_iter().for_each(|(writer, lasts)| cx.send(writer, Message::Applied(lasts)));
+}
+
+pub(crate) fn on_replayed(cx: &mut Context, from: NodeId, lasts: &[ShardDot]) {
+    for ShardDot { shard, dot } in lasts {
+        let mut clock = Clock::new();
+        clock.insert_all(dot.actor, &Counters::up_to(dot.counter));
+        note_covered(cx, from, shard.0, &clock);
+    }
 }
 
 /// Closes the writes of a dropped replica by its owners' reported clocks: no exchange will cover

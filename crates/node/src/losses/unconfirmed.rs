@@ -26,8 +26,8 @@ pub(crate) struct UnconfirmedRemovals {
 pub(crate) struct Filter(Vec<u64>);
 
 impl UnconfirmedRemovals {
-    pub(crate) fn resumed(saved: Filter) -> Self {
-        Self { newer: saved, ..Self::default() }
+    pub(crate) fn resumed(saved: Option<&Filter>) -> Self {
+        Self { newer: saved.cloned().unwrap_or_default(), ..Self::default() }
     }
 
     /// Returns what the next process must remember.

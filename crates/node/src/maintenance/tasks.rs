@@ -1,4 +1,4 @@
-//! The progress of background tasks, for operators: bootstraps, exchanges and pending hints.
+//! The progress of background tasks, for operators: bootstraps, exchanges and handoffs.
 //!
 //! Tasks are sampled every round and control nothing. Bound: only the latest finished ones are
 //! kept, and none that ended within two rounds, since a busy cluster has many of those.
@@ -18,8 +18,10 @@ pub enum TaskKind {
     Fetching,
     /// Shards whose clocks differ from a peer's.
     Exchange,
-    /// Operations that wait for an owner.
+    /// Operations that a fallback node holds for an owner.
     Hints,
+    /// Operations that wait in the log for an owner that is away or far behind.
+    Backlog,
 }
 
 /// A running or finished background task.

@@ -38,7 +38,7 @@ impl Node<dyn Store> {
             node.coordinator.proposals.begin_transaction();
             node.coordinator.commit(&mut node.cx, &command, reply);
             node.run_effects();
-            node.replication.end_unit(&mut node.cx);
+            node.replication.end_unit(&mut node.cx, &node.coordinator.primaries);
             node.coordinator.proposals.end_transaction(&mut node.cx);
             node.coordinator.proposals.tick(
                 &mut node.cx,

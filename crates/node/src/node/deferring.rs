@@ -8,7 +8,7 @@
 
 use causality::{Instant, NodeId};
 use storage::Store;
-use wire::{ControlMessage, Message};
+use wire::{ControlMessage, Message, Payload};
 
 use super::Node;
 
@@ -99,6 +99,7 @@ impl Node<dyn Store> {
 pub(super) fn leaves_replicas_alone(message: &Message) -> bool {
     match message {
         Message::Acknowledged { .. }
+        | Message::Applied(_)
         | Message::Forward { .. }
         | Message::Forwarded { .. }
         | Message::Taken { .. }
@@ -125,7 +126,7 @@ const fn brings_operations(message: &Message) -> bool {
         Message::Unit(_)
             | Message::Proposal { .. }
             | Message::Piece { .. }
-            | Message::LogResponse { .. }
+            | Message::Frame(_)
             | Message::Hints { .. }
     )
 }
@@ -144,6 +145,7 @@ fn may_change_view(message: &Message) -> bool {
 pub(super) fn size_of_message(message: &Message) -> usize {
     match message {
         Message::OpsResponse { .. } | Message::Page { .. } => RESPONSE_SIZE,
+        Message::Frame(frame) if let Payload::Chunk(bytes) = &frame.payload => bytes.len(),
         _ => MESSAGE_SIZE + message.op_lists().map(|(_, ops)| ops.size()).sum::<usize>(),
     }
 }

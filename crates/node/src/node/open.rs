@@ -13,6 +13,7 @@ use super::Node;
 use super::deferring::Deferred;
 use super::eviction::Evictor;
 use crate::anti_entropy::AntiEntropy;
+use crate::backlogs::Backlogs;
 use crate::cache::Cache;
 use crate::changes::Changes;
 use crate::cluster::bootstrap::{open_replica, resume_transfers};
@@ -34,7 +35,7 @@ use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
-use crate::fallbacks::Fallbacks;
+use crate::fallbacks::{Fallbacks, OpRef};
 use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::tracking::track_after_restart;
@@ -65,8 +66,7 @@ impl<S: Store + 'static> Node<S> {
         let incomplete = incomplete_shards(&mut store, &held, trusted)?;
         let mut replicas = open_replicas(&config, &mut store, held)?;
         let at = started.max(latest(&replicas).unwrap_or_default());
-        let removals = saved.as_ref().map(|it| it.removals.clone()).unwrap_or_default();
-        let mut removals = UnconfirmedRemovals::resumed(removals);
+        let mut removals = UnconfirmedRemovals::resumed(saved.as_ref().map(|it| &it.removals));
         let fallback = replay(&mut replicas, &mut store, &config, at, &mut removals)?;
         if fallback.is_empty() && is_corrected_founder(&configured, view, &replicas) {
             SavedMembership::erase(&mut store, config.shard_count)?;
@@ -74,8 +74,7 @@ impl<S: Store + 'static> Node<S> {
         }
         check_stated(&configured, view)?;
         let round_ms = config.exchange_interval_ms;
-        let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
-        let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
+        let (fallbacks, hints) = Fallbacks::open(&config, &topology, &mut store, &fallback, at)?;
         let cx = Context {
             now,
             out: Outbox::default(),
@@ -110,6 +109,7 @@ impl<S: Store + 'static> Node<S> {
             overlay: None,
             not_before: Millis(0),
             ledger: Ledger::default(),
+            backlogs: Backlogs::default(),
             losses: Losses::resumed(removals),
             superseded: Superseded::default(),
             undecided_since: VecMap::new(),
@@ -122,14 +122,19 @@ impl<S: Store + 'static> Node<S> {
             store,
         };
         let mut node = Self::around(cx);
-        left_over.into_iter().for_each(|(to, op)| node.replication.hints.hint(&node.cx, to, op));
-        node.resume(&incomplete, saved.map(|saved| saved.ranks));
+        node.resume(&incomplete, saved.map(|saved| saved.ranks), hints);
         Ok(node)
     }
 
     /// Takes up what the previous process has left.
-    fn resume(&mut self, incomplete: &VecMap<u16, Lack>, ranks: Option<VecMap<ShardId, Rank>>) {
+    fn resume(
+        &mut self,
+        incomplete: &VecMap<u16, Lack>,
+        ranks: Option<VecMap<ShardId, Rank>>,
+        hints: Vec<(NodeId, OpRef)>,
+    ) {
         let cx: &mut Context = &mut self.cx;
+        hints.into_iter().for_each(|(to, op)| self.replication.hints.store(cx.now, to, op));
         // Without a saved state to trust, all shards count as forgotten, whatever they hold.
         let is_trusted = ranks.is_some() && !cx.config.is_old_copy;
         if is_trusted && incomplete.values().any(|lack| *lack == Lack::Forgotten) {
@@ -147,6 +152,7 @@ impl<S: Store + 'static> Node<S> {
         }
         self.anti_entropy.verification.scrub_quarantined(cx);
         self.coordinator.primaries.on_view_changed(cx);
+        self.replication.review_streams(cx.now);
     }
 
     fn around(cx: Context<S>) -> Self {

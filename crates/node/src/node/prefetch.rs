@@ -78,7 +78,9 @@ impl Node<dyn Store> {
             _ => None,
         };
         let first = match event {
-            Event::Received { message: Message::Unit(unit), .. } => unit.parts.first(),
+            Event::Received {
+                message: message @ (Message::Unit(_) | Message::Frame(_)), ..
+            } => message.parts().first(),
             _ => None,
         };
         let (shard, runs) = first.map_or((0, &[][..]), |part| (part.shard.0, part.ops.runs()));

@@ -13,6 +13,7 @@ use crate::event::Requester;
 use crate::handouts::review_handouts;
 use crate::ledger::tracking;
 use crate::maintenance::tasks::TaskKind;
+use crate::replication::stream::incoming::Incoming;
 
 type Task = fn(&mut Node<dyn Store>);
 type Due = fn(&Node<dyn Store>) -> Option<Instant>;
@@ -40,6 +41,7 @@ const EACH_ROUND: &[Task] = &[
     },
     |Node { pins, cx, .. }| pins.time_out(cx),
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
+    |Node { cx, .. }| tracking::report_replayed(cx),
     |Node { cx, .. }| cx.restore_order(),
     |Node { cx, .. }| cx.advance_settling(),
     |Node { cx, .. }| review_handouts(cx),
@@ -106,10 +108,8 @@ const TIMERS: &[Timer] = &[
     )
     .in_transaction(),
     Timer::new(
-        |node| node.replication.relays.next_deadline(),
-        |Node { replication, cx, .. }| {
-            replication.relays.replace_slow_relays(cx, &replication.hints);
-        },
+        |node| node.replication.questions.next_deadline(),
+        |Node { replication, cx, .. }| replication.questions.ask_again(cx),
     ),
     Timer::new(
         |node| node.coordinator.calls.forward_hedges.first().map(|(at, _)| at),
@@ -137,13 +137,17 @@ const TIMERS: &[Timer] = &[
     ),
     Timer::new(
         |node| node.replication.waiting.next_deadline(),
-        |Node { replication, cx, .. }| replication.waiting.time_out(cx),
+        |Node { replication, cx, .. }| replication.waiting.time_out(cx, &mut replication.outgoing),
     ),
     Timer::new(
-        |node| node.anti_entropy.log_fetches.next_deadline(),
-        |Node { anti_entropy, coordinator, cx, .. }| {
-            anti_entropy.log_fetches.note_oldest_proposed(coordinator.proposals.oldest_proposed());
-            anti_entropy.log_fetches.time_out(cx, &coordinator.primaries);
+        |node| node.replication.awaited.next_deadline(),
+        |Node { replication, cx, .. }| replication.awaited.time_out(cx, &mut replication.incoming),
+    ),
+    Timer::new(Node::incoming_deadline, Node::tick_incoming),
+    Timer::new(
+        |node| node.replication.outgoing.next_deadline(),
+        |Node { replication, coordinator, cx, .. }| {
+            replication.outgoing.tick(cx, &coordinator.primaries);
         },
     ),
     Timer::new(
@@ -285,9 +289,21 @@ impl Node<dyn Store> {
         }
     }
 
+    /// No write of another node is applied while a transaction is open.
+    fn incoming_deadline(&self) -> Option<Instant> {
+        self.replication.incoming.next_deadline().filter(|_| !self.coordinator.is_in_transaction())
+    }
+
+    fn tick_incoming(&mut self) {
+        if self.incoming_deadline().is_some_and(|due| due <= self.cx.now) {
+            self.with_incoming(Incoming::tick);
+        }
+    }
+
     fn finish_startup(&mut self) {
         if self.startup.try_finish(&mut self.cx) {
             self.run_effects();
+            self.replication.review_streams(self.cx.now);
             let Self { coordinator, startup, cx, .. } = self;
             if startup.is_confirmed {
                 coordinator.proposals.on_disk_confirmed();
@@ -316,7 +332,10 @@ impl Node<dyn Store> {
         let exchanges = differing.map(|(peer, count)| (TaskKind::Exchange, peer, count));
         let hints = self.replication.hints.waiting_for();
         let hints = hints.map(|(owner, count)| (TaskKind::Hints, Some(owner), count as u64));
+        let backlogs =
+            cx.peers.keys().map(|id| (TaskKind::Backlog, Some(*id), cx.backlog_count(*id)));
         let all = [(TaskKind::Fetching, None, left)].into_iter().chain(exchanges).chain(hints);
+        let all = all.chain(backlogs);
         self.maintenance.tasks.note_all(cx.now, cx.config.exchange_interval_ms, all);
     }
 }

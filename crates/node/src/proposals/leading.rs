@@ -356,6 +356,7 @@ impl Leading {
         commit_held(cx, self.term.node, &parts);
         self.update_proposing(cx);
         primaries.open(cx, self.scope.shards(), self.predecessor.take().as_ref());
+        cx.emit(Effect::Opened);
     }
 
     /// Commits a write. It has a number if the followers were sent it as a proposal.
@@ -951,7 +952,9 @@ fn shows_proposal(cx: &Context, message: &Message) -> Option<u16> {
             groups.iter().flat_map(|group| &group.members).any(|it| replica.is_proposed(it.dot))
         }
         OpsResponse::Dots { dots, .. } => dots.lasts().any(|dot| replica.is_proposed(dot)),
-        OpsResponse::SealedNeeded | OpsResponse::SnapshotNeeded => false,
+        OpsResponse::SealedNeeded | OpsResponse::SnapshotNeeded | OpsResponse::SnapshotOffered => {
+            false
+        }
     };
     shows.then_some(shard.0)
 }

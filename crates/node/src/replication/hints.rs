@@ -1,16 +1,14 @@
-//! Hinted handoff: records the operations that an owner has not acknowledged.
+//! Hinted handoff: a fallback node holds writes for owners that were out of reach, and delivers
+//! them when those are back.
 //!
-//! A hint holds only a dot. The operation is in the log of an owned or a [fallback
-//! replica](crate::fallbacks), and survives a restart there. The hints of fallback replicas are
-//! then rebuilt; for owned shards the exchange finds the same operations. A hint of an owned shard
-//! only tells the owner what to fetch, which it does in the order of this node's log.
+//! A hint holds only a dot. The operation is in the log of a [fallback replica](crate::fallbacks),
+//! and survives a restart there; the hints are then rebuilt.
 //!
-//! Invariants: each owner's queue is bounded, and the excess is counted and left to the exchange;
-//! an operation that no owner is known to hold is never dropped and never expires; one batch at a
-//! time is in flight to an owner, at a bounded rate, with exponential backoff if the owner is busy
-//! or does not respond.
+//! Invariants: an operation that no owner is known to hold never expires; one batch at a time is in
+//! flight to an owner, at a bounded rate, with exponential backoff if the owner is busy or does not
+//! respond.
 
-pub(crate) mod replay;
+mod replay;
 
 use std::collections::VecDeque;
 
@@ -20,7 +18,7 @@ use sorted::{VecMap, VecSet};
 use wire::RequestId;
 
 use crate::cluster::levels::Nodes;
-use crate::fallbacks::{OpRef, ReplicaKind};
+use crate::fallbacks::OpRef;
 use crate::requests::{ByRequest, Deadlines};
 
 /// The most batches of operations whose acknowledgements are waited for at once.
@@ -41,8 +39,6 @@ pub struct HintCounts {
     pub covered: u64,
     /// Given up after their time to live; other owners have the operation.
     pub expired: u64,
-    /// Not stored, because the owner's bound was reached; other owners have the operation.
-    pub dropped: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -143,8 +139,8 @@ impl Queue {
 }
 
 impl Hints {
-    /// Notes that a batch was sent to owners. When too many are waited for already, operations of
-    /// fallback replicas are hinted at once; the rest is left to the exchange.
+    /// Notes that a batch was sent to owners. When too many are waited for already, its operations
+    /// are hinted at once.
     pub(crate) fn sent(
         &mut self,
         request: RequestId,
@@ -157,34 +153,16 @@ impl Hints {
         }
         if self.unacked.len() >= UNACKED_MAX {
             let each = owners.iter().flat_map(|to| op_refs.iter().map(|op_ref| (*to, *op_ref)));
-            each.for_each(|(to, op_ref)| self.store(deadline, to, op_ref, 0, 0));
+            each.for_each(|(to, op_ref)| self.store(deadline, to, op_ref));
             return;
         }
         self.deadlines.insert(deadline, request);
         self.unacked.insert(request, Box::new(Unacked { op_refs, owners, deadline }));
     }
 
-    /// Stores a hint, unless the owner's bound is reached. Hints of owned shards are replayed only
-    /// after `delay_ms`, by when the exchange has made most of them unnecessary.
-    pub(crate) fn store(
-        &mut self,
-        now: Instant,
-        to: NodeId,
-        op_ref: OpRef,
-        bytes_max: u64,
-        delay_ms: u64,
-    ) {
-        let queue = self.queues.entry(to).or_default();
-        let is_bounded = op_ref.kind == ReplicaKind::Owned;
-        if is_bounded && queue.hints.is_empty() {
-            queue.not_before = queue.not_before.max(now.plus(delay_ms));
-        }
-        if is_bounded && queue.bytes + u64::from(op_ref.size) > bytes_max {
-            self.counts.dropped += 1;
-        } else {
-            self.counts.stored += 1;
-            queue.push(Hint { op_ref, since: now });
-        }
+    pub(crate) fn store(&mut self, now: Instant, to: NodeId, op_ref: OpRef) {
+        self.counts.stored += 1;
+        self.queues.entry(to).or_default().push(Hint { op_ref, since: now });
     }
 
     /// Drops the hints for a removed member.
@@ -192,23 +170,8 @@ impl Hints {
         self.queues.remove(&owner);
     }
 
-    /// Whether the acknowledgements of one more batch can be waited for.
-    pub(crate) fn has_room(&self) -> bool {
-        self.unacked.len() < UNACKED_MAX
-    }
-
-    /// Whether a request is a write that some owner has not acknowledged.
-    pub(super) fn is_unacknowledged(&self, request: RequestId) -> bool {
-        self.unacked.get(request).is_some()
-    }
-
-    /// The owners that have not acknowledged a batch; `None` if all have.
-    pub(crate) fn lacking(&self, request: RequestId) -> Option<&[NodeId]> {
-        Some(&self.unacked.get(request)?.owners)
-    }
-
     /// Notes that an owner has applied a batch; returns its operations.
-    pub(crate) fn acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
+    fn acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(unacked) = self.unacked.get_mut(request) else {
             return self.replay_acknowledged(from, request);
         };
@@ -238,7 +201,7 @@ impl Hints {
     }
 
     /// Takes the batches that have timed out, with the owners that have not acknowledged them.
-    pub(crate) fn overdue(&mut self, now: Instant) -> Vec<(OpRefs, Nodes)> {
+    fn overdue(&mut self, now: Instant) -> Vec<(OpRefs, Nodes)> {
         let mut overdue = Vec::new();
         while let Some((deadline, request)) = self.deadlines.first()
             && deadline <= now
@@ -251,12 +214,12 @@ impl Hints {
         overdue
     }
 
-    /// Schedules a reconnected owner's replay after `delay_ms`, so that the exchange runs first.
-    pub(crate) fn link_up(&mut self, now: Instant, owner: NodeId, delay_ms: u64) {
+    /// Schedules the replay to an owner that has reconnected.
+    pub(crate) fn link_up(&mut self, now: Instant, owner: NodeId) {
         if let Some(queue) = self.queues.get_mut(&owner) {
             queue.flight = None;
             queue.pause_ms = 0;
-            queue.not_before = now.plus(delay_ms);
+            queue.not_before = now;
         }
     }
 
@@ -291,7 +254,7 @@ mod tests {
         let mut queue = Queue::default();
         for (counter, shard) in (1..).zip([7, 8, 7, 7, 8]) {
             let dot = Dot::new(Actor::new(NodeId(1), Incarnation(1)), counter);
-            let op_ref = OpRef { shard, dot, kind: ReplicaKind::Fallback, size: 10 };
+            let op_ref = OpRef { shard, dot, size: 10 };
             queue.push(Hint { op_ref, since: Instant(0) });
         }
         let delivered = queue.end_batch(3, &VecSet::from([7]));

@@ -9,7 +9,7 @@ use super::apply::{apply_hints, has_room_for};
 use super::waiting::note_dependencies;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fallbacks::{OpRef, ReplicaKind};
+use crate::fallbacks::OpRef;
 
 impl Replication {
     /// Applies hints that are for this node, or stores operations for `target` as a fallback node.
@@ -59,10 +59,10 @@ impl Replication {
             if replica.apply(&mut cx.store, time, &op).is_err() {
                 return Outcome::Busy;
             }
-            let op_ref = OpRef::of(&op, shard, ReplicaKind::Fallback);
+            let op_ref = OpRef::of(&op, shard);
             let minter = (op.dot.actor.node(), op.dot.actor.incarnation());
             cx.fallbacks.owe(op_ref, vec![target], is_owner(minter.0).then_some(minter));
-            self.hints.hint(cx, target, op_ref);
+            self.hints.store(cx.now, target, op_ref);
         }
         Outcome::Applied
     }

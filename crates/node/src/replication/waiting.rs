@@ -1,7 +1,7 @@
 //! Holds the units that arrive before their causes.
 //!
 //! Such a unit waits, unacknowledged. Usually its causes are in flight on another path. If they do
-//! not come soon, this node fetches from the sender's log, which has them and the unit too.
+//! not come soon, this node repairs from the sender's log, which has them and the unit too.
 //!
 //! Invariants: the queues are bounded, and no unit waits longer than the request timeout. One that
 //! does not fit or times out is refused as busy, never applied, and comes later with a fetch. A
@@ -10,14 +10,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::trial::is_group_actor;
 use causality::{Clock, Dot, Instant, NodeId};
 use sorted::VecMap;
-use wire::{Outcome, RequestId, ShardDot, ShardOps, Unit};
+use wire::{Outcome, Path, RequestId, ShardDot, ShardOps, Unit};
 
 use super::apply::apply_unit;
-use super::relays::relay;
+use super::stream::outgoing::Outgoing;
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::fallbacks::actor::is_fallback_actor;
 use crate::mutation::Mutation;
 use crate::order::{AGAIN_MS, Cause, patience_ms};
 
@@ -61,18 +63,32 @@ impl WaitingUnits {
 
     /// Applies a unit, now or when its causes are here.
     #[inline]
-    pub(crate) fn receive(&mut self, cx: &mut Context, sender: NodeId, unit: Unit) {
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        outgoing: &mut Outgoing,
+        sender: NodeId,
+        unit: Unit,
+    ) {
         let origin = unit.origin.unwrap_or(sender);
         unit.parts.iter().for_each(|part| note_dependencies(cx, part));
         let Some(cause) = awaited_cause(cx, &unit.parts, |_, _| false) else {
-            return take(cx, origin, &unit);
+            return take(cx, outgoing, origin, &unit);
         };
         let (shard, request) = (unit.parts[0].shard.0, unit.parts[0].request);
         let queue = self.queues.entry((cx.scope(shard).start, origin)).or_default();
         let at = queue.partition_point(|one| one.request() < request);
-        if queue.get(at).is_some_and(|one| one.request() == request) {
+        // A question has the request of the write that it asks after.
+        let is_same = |one: &Waiting| {
+            one.request() == request && is_question(&one.unit) == is_question(&unit)
+        };
+        if queue.range(at..).take(2).any(is_same) {
             return;
         }
+        let at = at
+            + usize::from(
+                is_question(&unit) && queue.get(at).is_some_and(|one| one.request() == request),
+            );
         let size = size_of::<Waiting>() + unit.parts.iter().map(ShardOps::size).sum::<usize>();
         let (asks_at, deadline) = (cx.now.plus(patience_ms(cx, sender, cause)), cx.deadline());
         queue.insert(at, Waiting { sender, unit, size, arrived: cx.now, asks_at, deadline });
@@ -90,7 +106,7 @@ impl WaitingUnits {
 
     /// Applies the units whose causes have arrived.
     #[inline]
-    pub(crate) fn apply_ready(&mut self, cx: &mut Context) {
+    pub(crate) fn apply_ready(&mut self, cx: &mut Context, outgoing: &mut Outgoing) {
         if self.queues.is_empty() {
             return;
         }
@@ -99,14 +115,14 @@ impl WaitingUnits {
                 .pop_front_if(|first| awaited_cause(cx, &first.unit.parts, |_, _| false).is_none())
             {
                 self.size -= first.size;
-                take(cx, *origin, &first.unit);
+                take(cx, outgoing, *origin, &first.unit);
             }
         }
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
     /// Fetches overdue causes, and refuses the units that have timed out.
-    pub(crate) fn time_out(&mut self, cx: &mut Context) {
+    pub(crate) fn time_out(&mut self, cx: &mut Context, outgoing: &mut Outgoing) {
         if self.next_deadline().is_none_or(|deadline| cx.now < deadline) {
             return;
         }
@@ -117,7 +133,7 @@ impl WaitingUnits {
                 refuse(cx, *origin, &first.unit);
             }
         }
-        self.apply_ready(cx);
+        self.apply_ready(cx, outgoing);
         for first in self.queues.values_mut().filter_map(VecDeque::front_mut) {
             first.deadline = cx.due(first.deadline);
             // It may have waited for the unit before it, and now for a cause on another path.
@@ -140,15 +156,25 @@ impl Waiting {
     }
 }
 
-#[inline]
-fn take(cx: &mut Context, origin: NodeId, unit: &Unit) {
-    if !unit.targets.is_empty() {
-        relay(cx, origin, unit);
-    }
-    apply_unit(cx, origin, &unit.parts);
+fn is_question(unit: &Unit) -> bool {
+    unit.parts[0].ops.is_empty()
 }
 
-fn refuse(cx: &mut Context, origin: NodeId, unit: &Unit) {
+/// Applies a unit. A live write also goes to the datacenters that get it through this node.
+#[inline]
+pub(super) fn take(cx: &mut Context, outgoing: &mut Outgoing, origin: NodeId, unit: &Unit) {
+    let is_live = |op: &cells::OwnedOp| {
+        let actor = op.dot.actor;
+        actor.node() == origin && !is_fallback_actor(actor) || is_group_actor(actor)
+    };
+    let first = unit.parts.first().and_then(|part| part.ops.first());
+    if unit.path == Path::Live && first.is_some_and(is_live) {
+        outgoing.offer(cx, origin, &unit.parts);
+    }
+    apply_unit(cx, origin, unit);
+}
+
+pub(super) fn refuse(cx: &mut Context, origin: NodeId, unit: &Unit) {
     let requests = unit.parts.chunk_by(|one, next| one.request == next.request);
     for part in requests.filter_map(<[ShardOps]>::last) {
         cx.emit(Effect::Acknowledge { origin, batch: part.batch(), outcome: Outcome::Busy });

@@ -4,18 +4,17 @@ use causality::{Actor, Clock, Dot, Instant, NodeId};
 use storage::Store;
 use wire::shard::Summary;
 
-use crate::anti_entropy::exchange::ExchangeCounts;
 use crate::anti_entropy::read_repair::RepairCounts;
 use crate::anti_entropy::verification::report::VerificationStatus;
+use crate::backlogs::BacklogStatus;
 use crate::calls::WaitingCounts;
 use crate::cluster::liveness::Liveness;
-use crate::context::{Delivered, LeftoverCounts};
+use crate::context::{Delivered, ExchangeCounts, LeftoverCounts};
 use crate::forwarding::HedgeCounts;
 use crate::node::Node;
 use crate::order::CausalOrder;
 use crate::primaries::PrimaryCounts;
 use crate::replication::hints::HintCounts;
-use crate::replication::relays::RelayCounts;
 
 /// The hints and fallback replicas that a node holds for other owners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,12 +50,12 @@ pub struct Status {
     pub delivered: Delivered,
     /// Statistics of the exchange.
     pub exchange: ExchangeCounts,
+    /// The writes that wait for the links to other datacenters.
+    pub backlogs: Vec<BacklogStatus>,
     /// Hints and fallback replicas.
     pub handoff: HandoffStatus,
     /// The status of verification.
     pub verification: VerificationStatus,
-    /// Statistics of relayed writes.
-    pub relays: RelayCounts,
     /// Reads that were hedged to a second owner.
     pub hedges: HedgeCounts,
     /// Statistics of primaries.
@@ -120,10 +119,10 @@ impl Node<dyn Store> {
             waiting: self.coordinator.calls.counts(),
             causal_order: self.causal_order(),
             delivered: self.cx.counts.delivered,
-            exchange: self.anti_entropy.exchange.counts,
+            exchange: self.cx.counts.exchange,
+            backlogs: self.cx.backlog_statuses(),
             handoff: self.handoff(),
             verification: self.anti_entropy.verification.verification(&self.cx),
-            relays: self.replication.relays.counts,
             hedges: self.coordinator.forwards.counts,
             primaries: self.coordinator.primaries.counts,
             primary_count: self.coordinator.primaries.primary_count(),

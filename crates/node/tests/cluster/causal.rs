@@ -8,9 +8,12 @@ use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondit
 use causality::{Clock, Millis, NodeId, Sealed};
 use node::{CausalOrder, Event, Outbox, RunTime};
 use wire::shard::{OpsRequest, SealedPart};
-use wire::{Kind, Message, RequestId, ShardId, ShardQuery};
+use wire::{
+    Kind, LogPage, Message, Payload, RequestId, ShardId, ShardQuery, StreamId, StreamKind,
+    Subscription, Unit,
+};
 
-use crate::net::{Net, call, id};
+use crate::net::{Net, call, id, is_page, is_repair};
 
 fn set(key: &str, value: &str) -> Call {
     let (value, lifetime) = (value.into(), Lifetime::Forever);
@@ -84,6 +87,11 @@ fn writes(message: &Message, key: &str) -> bool {
     message.ops().any(|(_, op)| op.cell.key.key == key.as_bytes())
 }
 
+fn page_of(message: &mut Message) -> Option<&mut LogPage> {
+    let Message::Frame(frame) = message else { return None };
+    if let Payload::Page(page) = &mut frame.payload { Some(page) } else { None }
+}
+
 fn has(net: &mut Net, at: NodeId, key: &str) -> bool {
     net.look(at, Call { read: Level::One, ..call(key, Operation::Get) }) != Outcome::Nothing
 }
@@ -91,11 +99,11 @@ fn has(net: &mut Net, at: NodeId, key: &str) -> bool {
 #[test]
 fn a_unit_whose_cause_does_not_come_is_never_applied() {
     marks::check!(unit_without_causes_refused);
-    let mut net = Net::start(&[1, 1], 1);
+    let mut net = Net::start(&[3], 1);
     net.run(2_000);
     net.tap = Some(Box::new(|_, _, message| writes(message, "cause")));
     for key in ["cause", "effect"] {
-        net.ask(id(1), set(key, "v"));
+        net.ask(id(1), Call { order: CallOrder::Near, write: Level::One, ..set(key, "v") });
     }
     net.run(5_000);
     assert!(!has(&mut net, id(2), "effect"));
@@ -139,7 +147,7 @@ fn a_page_that_a_primary_passes_on_waits_for_what_that_primary_had() {
     assert_eq!(net.nodes[&id(1)].primary_of(net.instant(), 0), Some(id(1)));
     // Node 3 never gets the cause, and only the primary gets the effect, by a fetch.
     net.tap = Some(Box::new(|from, to, message| {
-        let is_fetched = to == id(1) && message.kind() == Kind::LogResponse;
+        let is_fetched = to == id(1) && is_page(message);
         to == id(3) && writes(message, "cause")
             || from == id(4) && writes(message, "effect") && !is_fetched
     }));
@@ -185,7 +193,7 @@ fn on_healthy_links_nothing_is_fetched() {
     }
     net.run(1_000);
     assert!(net.is_converged());
-    assert!(!net.sizes.contains_key(&Kind::LogRequest));
+    assert!(!net.sizes.contains_key(&Kind::Subscribe));
 }
 
 #[test]
@@ -273,12 +281,12 @@ fn what_was_logged_before_a_snapshot_sync_is_still_served() {
         budget: 1_000,
     };
     let shards = vec![ShardQuery { shard: ShardId(net.shard_of("k")), query }];
-    let message = Message::LogRequest { request: RequestId(1), shards };
+    let shard = shards[0].shard;
+    let stream = StreamId { shard, kind: StreamKind::Repair, request: RequestId(u64::MAX) };
+    let subscription = Subscription { stream, last_shard: shard, skip: Vec::new(), shards };
+    let message = Message::Subscribe(subscription);
     net.event(id(3), Event::Received { from: id(2), message });
-    let Message::LogResponse { page, .. } = net.take_in_flight(Kind::LogResponse) else {
-        unreachable!("it is of that kind");
-    };
-    assert_eq!(page.parts.iter().map(|part| part.ops.len()).sum::<usize>(), 1);
+    assert_eq!(net.take_in_flight(Kind::Frame).ops().count(), 1);
 }
 
 /// Node 2 is ordered again, and its log has an effect before its cause. Nodes 4 and 5 are cut off.
@@ -322,15 +330,19 @@ fn having_equalled_an_ordered_owner_does_not_vouch_for_a_later_page() {
     net.tap = Some(Box::new(move |from, to, message| {
         let place = match message {
             _ if to != id(4) => return false,
-            Message::LogResponse { page, .. } if from == id(5) => {
-                page.unordered_at = now;
+            Message::RootDigest { .. } if from == id(5) => 0,
+            Message::Frame(_) if from == id(5) => {
+                page_of(message).into_iter().for_each(|page| page.unordered_at = now);
                 return false;
             }
-            Message::RootDigest { .. } if from == id(5) => 0,
-            // That only answers whether the page is still on its way.
-            Message::LogResponse { page, .. } if page.parts.is_empty() => return true,
-            Message::LogResponse { .. } => 1,
-            _ => return message.kind() == Kind::Unit,
+            Message::Frame(frame)
+                if frame.number == 0
+                    && frame.stream.kind == StreamKind::Standing
+                    && matches!(frame.payload, Payload::Page(_)) =>
+            {
+                1
+            }
+            _ => return matches!(message.kind(), Kind::Unit | Kind::Frame),
         };
         kept.borrow_mut()[place] = Some(Event::Received { from, message: message.clone() });
         true
@@ -354,7 +366,7 @@ fn a_page_of_more_than_its_sources_scope_is_unordered() {
     let seen = Rc::new(RefCell::new(None));
     let kept = Rc::clone(&seen);
     unsharded.tap = Some(Box::new(move |_, to, message| {
-        if message.kind() == Kind::LogRequest {
+        if message.kind() == Kind::Subscribe && is_repair(message) {
             kept.replace(Some(message.clone()));
         }
         to == id(3) && writes(message, "a")
@@ -368,10 +380,7 @@ fn a_page_of_more_than_its_sources_scope_is_unordered() {
             Net::start_with(&[3], 1, |config| config.coordination.spreads_primaries = is_sharded);
         net.run(5_000);
         net.event(id(1), Event::Received { from: id(3), message: request.clone() });
-        net.in_flight().find_map(|(.., message)| match message {
-            Message::LogResponse { page, .. } => Some(page.unordered_at.0 > 0),
-            _ => None,
-        })
+        page_of(&mut net.take_in_flight(Kind::Frame)).map(|page| page.unordered_at.0 > 0)
     };
     assert_eq!(is_unordered(false), Some(false));
     assert_eq!(is_unordered(true), Some(true));
@@ -387,7 +396,11 @@ fn a_unit_of_more_than_its_receivers_scope_is_unordered() {
     let seen = Rc::new(RefCell::new(Vec::new()));
     let kept = Rc::clone(&seen);
     unsharded.tap = Some(Box::new(move |_, _, message| {
-        kept.borrow_mut().extend((message.kind() == Kind::Unit).then(|| message.clone()));
+        if let Message::Frame(frame) = message
+            && let Payload::Unit(unit) = &frame.payload
+        {
+            kept.borrow_mut().push(Message::Unit(Unit::direct(unit.parts.clone())));
+        }
         false
     }));
     assert_ne!(unsharded.shard_of("a"), unsharded.shard_of("b"));

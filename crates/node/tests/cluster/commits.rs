@@ -900,9 +900,7 @@ fn so_does_one_that_holds_a_write_without_its_cause() {
         net.run(100);
         net.tap = Some(Box::new(|_, to, it| match it {
             Message::Proposal { step, .. } => to == id(3) && step[0] == 5,
-            Message::Unit(_) | Message::LogResponse { .. } | Message::OpsResponse { .. } => {
-                to == id(3)
-            }
+            Message::Unit(_) | Message::Frame(_) | Message::OpsResponse { .. } => to == id(3),
             _ => false,
         }));
         net.config_mut(id(3)).is_old_copy = true;

@@ -296,6 +296,23 @@ fn a_unit_that_the_disk_has_interrupted_leaves_its_replica_unordered() {
 }
 
 #[test]
+fn a_command_that_meets_damage_halfway_leaves_nothing() {
+    marks::check!(half_minted_draft_undone);
+    for good_reads_count in 0..10 {
+        let mut net = crate::commits::start(&[3]);
+        let fields = ["a", "b", "c"].map(|name| (name.into(), "x".into())).into();
+        net.nodes.get_mut(&id(1)).unwrap().store_mut().fail_reads_after(good_reads_count);
+        let outcome = net.ask(id(1), call("h", Operation::MapSet { fields }));
+        net.nodes.get_mut(&id(1)).unwrap().store_mut().fail_reads(false);
+        net.run(10_000);
+        let counts = [1, 2, 3].map(|it| net.look(id(it), at(Level::One, "h", Operation::MapCount)));
+        let is_everywhere = |count| counts.iter().all(|it| *it == Outcome::Integer(count));
+        let has_failed = matches!(outcome, Outcome::Failed(_));
+        assert!(is_everywhere(3) || has_failed && is_everywhere(0), "{outcome:?}, {counts:?}");
+    }
+}
+
+#[test]
 fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
     let mut net = start(1);
     let fail_reads =

@@ -172,7 +172,10 @@ fn a_lagging_node_serves_clients_during_its_snapshot_sync() {
         assert!(net.is_converged(), "seed {seed}");
         let delivered = net.nodes[&id(3)].status().delivered;
         assert!(delivered.snapshot_syncs > 0, "seed {seed}: {delivered:?}");
-        assert!(delivered.by_exchange < 3_000, "seed {seed}: {delivered:?}");
+        assert!(
+            delivered.by_exchange + delivered.by_read_repair + delivered.by_backlog < 3_000,
+            "seed {seed}: {delivered:?}"
+        );
     }
 }
 

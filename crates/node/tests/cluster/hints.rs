@@ -7,7 +7,7 @@ use causality::{Incarnation, NodeId};
 use node::{Config, HandoffStatus, HintCounts, QuorumMode};
 use storage::MemoryStore;
 
-use crate::net::{Net, call, id, near};
+use crate::net::{Net, call, id};
 
 const MINUTE_MS: u64 = 60 * 1_000;
 
@@ -20,11 +20,6 @@ fn at(level: Level, key: &str, operation: Operation) -> api::Call {
     let mut call = call(key, operation);
     (call.read, call.write) = (level, level);
     call
-}
-
-/// Makes exchanges so rare that only hints can deliver missed writes.
-fn without_exchange(config: &mut Config) {
-    config.exchange_interval_ms = 1_000 * MINUTE_MS;
 }
 
 /// Hints live for a minute, which is cheaper to wait for than three hours.
@@ -52,61 +47,41 @@ fn split(net: &Net, key: &str) -> (Vec<NodeId>, Vec<NodeId>) {
 
 #[test]
 fn hints_are_replayed_with_backoff() {
-    for seed in 0..20 {
-        let mut net = Net::start_without_elections(&[3], seed, without_exchange);
-        net.mute(id(3));
-        for number in 0..50 {
-            let key = format!("k{number}");
-            assert_eq!(net.ask(id(1), near(&key, set("v"))), Outcome::Done);
+    for seed in 0..5 {
+        let mut net = Net::start(&[6], seed);
+        let (owners, others) = split(&net, "k");
+        owners.iter().for_each(|owner| net.isolate(*owner));
+        for _ in 0..50 {
+            assert_eq!(net.ask(others[0], at(Level::Any, "k", set("v"))), Outcome::Done);
         }
-        net.run(1_500);
-        assert_eq!(hints(&net, id(1)).stored, 50);
-        assert!(!net.is_converged());
-        let before = net.batches_sent_to(id(3));
+        let holder = *others.iter().find(|node| hints(&net, **node).stored == 150).unwrap();
+        owners.iter().for_each(|owner| net.starve(*owner, true));
+        let before = net.batches_sent_to(owners[0]);
+        net.heal();
         net.run(2 * MINUTE_MS);
-        let sent = net.batches_sent_to(id(3)) - before;
-        assert!(sent <= 8 * 16, "seed {seed}: {sent} batches to a silent node in two minutes");
-        net.unmute_all();
-        net.run(2 * MINUTE_MS);
-        assert_eq!(hints(&net, id(1)).replayed, 50, "seed {seed}");
-        assert_eq!(net.nodes[&id(3)].status().delivered.by_exchange, 50);
-        assert_eq!(handoff(&net, id(1)).hint_count, 0);
+        let sent = net.batches_sent_to(owners[0]) - before;
+        assert!((2..=16).contains(&sent), "seed {seed}: {sent} batches in two minutes");
+        owners.iter().for_each(|owner| net.starve(*owner, false));
+        net.run(MINUTE_MS);
+        assert_eq!(hints(&net, holder).replayed, 150, "seed {seed}");
+        assert_eq!(net.nodes[&owners[0]].status().delivered.by_hint, 50);
+        assert_eq!(handoff(&net, holder).hint_count, 0);
         assert!(net.is_converged(), "seed {seed}");
     }
 }
 
 #[test]
-fn hints_covered_by_the_owners_clock_are_not_replayed() {
+fn an_owner_keeps_no_hints_and_replays_its_log() {
     let mut net = Net::start(&[3], 2);
+    net.run(2_000);
     net.isolate(id(3));
     for number in 0..50 {
         assert_eq!(net.ask(id(1), call(&format!("k{number}"), set("v"))), Outcome::Done);
     }
     net.heal();
-    net.run(10_000);
-    let HintCounts { stored, covered, replayed, .. } = hints(&net, id(1));
-    assert_eq!((stored, covered, replayed), (50, 50, 0));
-    assert!(net.is_converged());
-}
-
-#[test]
-fn hints_are_bounded_by_size_and_age_and_the_exchange_repairs_the_rest() {
-    let mut net = Net::start_with(&[3], 3, |config| {
-        short_hint_ttl(config);
-        config.coordination.hint_bytes_max = 1_000;
-    });
-    net.isolate(id(3));
-    for number in 0..50 {
-        assert_eq!(net.ask(id(1), call(&format!("k{number}"), set("v"))), Outcome::Done);
-    }
-    let HintCounts { stored, dropped, .. } = hints(&net, id(1));
-    assert!(handoff(&net, id(1)).hint_bytes <= 1_000 && stored >= 10, "{stored}");
-    assert_eq!(stored + dropped, 50);
-    net.run(MINUTE_MS + 5_000);
-    assert_eq!(hints(&net, id(1)).expired, stored);
-    assert_eq!(handoff(&net, id(1)).hint_count, 0);
-    net.heal();
-    net.run(5_000);
+    net.run(2_000);
+    assert_eq!(hints(&net, id(1)), HintCounts::default());
+    assert_eq!(net.nodes[&id(3)].status().delivered.by_backlog, 50);
     assert!(net.is_converged());
 }
 

@@ -201,10 +201,13 @@ fn a_batch_is_checked_only_when_a_majority_has_it() {
 fn deliver_only_records(net: &mut Net) {
     net.tap = Some(Box::new(|_, _, message| {
         // As after a repair out of order. Otherwise a record would wait for the batch before it.
-        if let Message::Unit(unit) = message {
-            unit.parts.iter_mut().for_each(|part| part.after.clear());
-        }
-        message.ops().any(|(_, op)| node::is_group_actor(op.dot.actor))
+        let is_decided = message.ops().any(|(_, op)| node::is_group_actor(op.dot.actor));
+        let Message::Frame(frame) = message else { return is_decided };
+        let wire::Payload::Unit(unit) = &mut frame.payload else { return is_decided };
+        unit.parts.iter_mut().for_each(|part| part.after.clear());
+        // The frame arrives, or the stream would begin again.
+        unit.parts.retain(|_| !is_decided);
+        false
     }));
 }
 

@@ -6,7 +6,7 @@
 use api::{Call, CallOrder, Level, Operation, SessionId};
 use fastrand::Rng;
 use node::Event;
-use wire::{LogPage, Message, Outcome, PageEnd, RequestId, ShardId};
+use wire::{Credit, Message, Outcome, PageEnd, Payload, RequestId, ShardId};
 
 use crate::net::{Net, call, id};
 
@@ -53,7 +53,6 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
             shard: if rng.bool() { *shard } else { ShardId(rng.u16(0..20)) },
             request: near(request),
             outcome: if rng.bool() { Outcome::Applied } else { Outcome::Refused },
-            is_primary: false,
         },
         Message::Unit(unit) => {
             let mut unit = unit.clone();
@@ -64,9 +63,26 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
             }
             Message::Unit(unit)
         }
-        Message::LogResponse { request, page } => {
-            let end = PageEnd::ALL[rng.usize(..PageEnd::ALL.len())];
-            Message::LogResponse { request: near(request), page: LogPage { end, ..page.clone() } }
+        Message::Frame(frame) => {
+            let mut frame = frame.clone();
+            frame.number = frame.number.wrapping_add(rng.u64(0..2));
+            match &mut frame.payload {
+                Payload::Page(page) => page.end = PageEnd::ALL[rng.usize(..PageEnd::ALL.len())],
+                Payload::Unit(unit) => unit.parts.truncate(rng.usize(0..2)),
+                other => *other = Payload::Chunk(garble(&[0; 20], rng)),
+            }
+            Message::Frame(frame)
+        }
+        Message::Subscribe(subscription) => {
+            let mut forged = subscription.clone();
+            forged.stream.request = near(&subscription.stream.request);
+            forged.stream.shard.0 += rng.u16(0..20);
+            forged.last_shard.0 = rng.u16(0..20);
+            forged.shards.iter_mut().for_each(|it| it.shard.0 += rng.u16(0..2));
+            Message::Subscribe(forged)
+        }
+        Message::Credit(credit) => {
+            Message::Credit(Credit { taken_count: rng.u64(..), receipt: rng.u64(..), ..*credit })
         }
         _ => return None,
     })

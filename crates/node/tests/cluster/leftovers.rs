@@ -282,7 +282,7 @@ fn keys_that_are_born_in_a_cut_still_wait_for_their_own_datacenter() {
             Message::Proposal { .. }
                 | Message::Unit(_)
                 | Message::OpsResponse { .. }
-                | Message::LogResponse { .. }
+                | Message::Frame(_)
         );
         to == lagging && has_data
     }));

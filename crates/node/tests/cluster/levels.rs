@@ -379,7 +379,7 @@ fn read_at_a_primary_that_was_left_out(
     net.run(10_000);
     let elsewhere = (datacenters[0] + 1..=datacenters.iter().sum()).chain([writer]);
     elsewhere.for_each(|node| net.drop_between(id(1), id(node)));
-    // Nor does a relay pass the write on in time.
+    // Nor does it pass the write on in time, as the subscriber.
     net.freeze(id(1));
     let add = call("k", Operation::SetAdd { members: vec![b"m".to_vec()] });
     assert_eq!(net.ask(id(writer), Call { write, order, ..add }), Outcome::Integer(1));

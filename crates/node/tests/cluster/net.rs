@@ -10,7 +10,7 @@ use causality::{Actor, ContextKey, Dot, Incarnation, Instant, Millis, NodeId};
 use cells::{Keyspace, OwnedOp};
 use node::{Clocks, Config, Event, MemberConfig, Mutation, Node, Notice, Outbox, RequestId};
 use storage::{EntryRange, MemoryStore, Proposal, Store};
-use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
+use wire::{Encoder, FrameLimit, Kind, Message, Payload, ProtocolVersion, ShardId, StreamKind};
 
 /// Orders in-flight messages by arrival time, then by send order.
 type Flight = (Millis, u64);
@@ -71,7 +71,7 @@ pub struct Net {
     walls_ahead_ms: BTreeMap<NodeId, u64>,
     /// The fraction of messages that are duplicated.
     repeats: f64,
-    /// Whether messages other than forwarded calls and proposals may overtake each other.
+    /// Whether messages other than forwarded calls, proposals and frames may overtake each other.
     pub reorders: bool,
     /// When the latest message arrives on each connection.
     last_arrivals: BTreeMap<Connection, Millis>,
@@ -132,9 +132,25 @@ pub fn near(key: &str, operation: Operation) -> Call {
     Call { order: CallOrder::Near, ..call(key, operation) }
 }
 
-/// Whether a message carries a write, directly or through a relay.
+/// Whether a message carries a live write, or passes a page on.
 fn is_batch(message: &Message) -> bool {
-    matches!(message, Message::Unit(_) | Message::Proposal { .. }) && message.ops().next().is_some()
+    matches!(message, Message::Unit(_) | Message::Proposal { .. } | Message::Frame(_))
+        && !is_page(message)
+        && message.ops().next().is_some()
+}
+
+/// Whether a message is a page of a log.
+pub fn is_page(message: &Message) -> bool {
+    matches!(message, Message::Frame(frame) if matches!(frame.payload, Payload::Page(_)))
+}
+
+/// Whether a message opens a repair stream, or is a frame of one.
+pub fn is_repair(message: &Message) -> bool {
+    match message {
+        Message::Subscribe(subscription) => subscription.stream.kind == StreamKind::Repair,
+        Message::Frame(frame) => frame.stream.kind == StreamKind::Repair,
+        _ => false,
+    }
 }
 
 impl Net {
@@ -337,18 +353,16 @@ impl Net {
         self.silent.clear();
     }
 
-    /// Runs until a write is on its way to a relay, and returns that relay.
-    pub fn await_relay(&mut self) -> NodeId {
+    /// Runs until a write is on its way to another datacenter, and returns the subscriber there.
+    pub fn await_subscriber(&mut self) -> NodeId {
         for _ in 0..100 {
-            let relayed = self.flights.values().rev().find(
-                |(.., message)| matches!(message, Message::Unit(unit) if !unit.targets.is_empty()),
-            );
-            if let Some((_, relay, _)) = relayed {
-                return *relay;
+            let is_live = |message: &Message| message.kind() == Kind::Frame && is_batch(message);
+            if let Some((_, to, _)) = self.flights.values().rev().find(|(.., it)| is_live(it)) {
+                return *to;
             }
             self.run(1);
         }
-        panic!("no write is relayed");
+        panic!("no write crosses");
     }
 
     /// Drops a fraction of the writes that coordinators send.
@@ -674,7 +688,7 @@ impl Net {
     fn record_size(&mut self, message: &Message) {
         let kind = message.kind();
         let kinds = [Kind::RootDigest, Kind::ShardDigests, Kind::OpsRequest, Kind::KeyOpsRequest];
-        if kinds.contains(&kind) || kind == Kind::LogRequest {
+        if kinds.contains(&kind) || kind == Kind::Subscribe {
             let mut bytes = Vec::new();
             let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::USUAL);
             encoder.message(message, &mut bytes).unwrap();
@@ -757,9 +771,7 @@ impl Net {
             if is_batch(&message) && self.datacenter_of(to) != self.datacenter_of(peer) {
                 self.cross_datacenter_batches += 1;
             }
-            if message.kind() == Kind::LogResponse
-                && self.datacenter_of(to) != self.datacenter_of(peer)
-            {
+            if is_page(&message) && self.datacenter_of(to) != self.datacenter_of(peer) {
                 self.fetched_from_afar += message.ops().count();
             }
             self.record_dots(&message);
@@ -776,7 +788,7 @@ impl Net {
             if matches!(message, Message::Forward { .. }) {
                 *self.forwards_sent_to.entry(peer).or_default() += 1;
             }
-            let is_answer = matches!(message.kind(), Kind::OpsResponse | Kind::LogResponse);
+            let is_answer = message.kind() == Kind::OpsResponse || is_page(&message);
             let is_bringing = is_answer
                 || matches!(message.kind(), Kind::Unit | Kind::Hints)
                 || is_batch(&message);
@@ -812,8 +824,9 @@ impl Net {
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
         let delay = delay + if message.is_heartbeat() { 0 } else { self.data_delay_ms };
         let mut arrives = self.now.plus(delay);
-        // Pipelines and proposals rely on the order of a connection.
-        if !self.reorders || matches!(message, Message::Forward { .. } | Message::Proposal { .. }) {
+        // Pipelines, proposals and streams rely on the order of a connection.
+        let is_in_order = matches!(message.kind(), Kind::Forward | Kind::Proposal | Kind::Frame);
+        if !self.reorders || is_in_order {
             let connection = Connection { from, to, is_for_heartbeats: message.is_heartbeat() };
             let last = self.last_arrivals.entry(connection).or_default();
             arrives = arrives.max(*last);

@@ -119,7 +119,7 @@ pub fn a_moved_session_reads_all_its_writes(seed: u64) -> Result<(), String> {
 
 /// Two owners agree on the first page of a key; only one has a member beyond it.
 pub fn a_large_key_is_read_to_its_end(seed: u64) -> Result<(), String> {
-    marks::check!(next_log_page_fetched);
+    marks::check!(backlog_took_several_pages);
     let mut net = without_exchange(seed);
     let add = |members| at(Level::One, "large", Operation::SetAdd { members });
     net.mute(id(1));

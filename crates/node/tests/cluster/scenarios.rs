@@ -5,7 +5,7 @@ use node::{Mutation, QuorumMode};
 use wire::Kind;
 
 use crate::net::{Net, call, near};
-use crate::relays;
+use crate::streams;
 
 /// Makes a test of each scenario, which runs one seed, and one test for CI that runs five more.
 macro_rules! scenarios {
@@ -39,9 +39,6 @@ scenarios! {
     pipelines::calls_keep_their_order,
     reads::a_large_key_is_read_to_its_end,
     reads::a_moved_session_reads_all_its_writes,
-    relays::a_lost_relay_is_replaced_at_once,
-    relays::a_relay_acknowledges_only_for_itself,
-    relays::a_relay_forwards_the_write,
     repairs::a_frozen_owner_does_not_block_a_read,
     repairs::a_matching_owner_is_reread_after_a_fetch,
     repairs::quorum_reads_are_monotonic,
@@ -54,6 +51,9 @@ scenarios! {
     views::a_new_owner_gives_the_last_copy,
     views::a_view_is_acted_on_when_all_have_it,
     views::partitioned_old_owners_still_count,
+    streams::a_lost_source_is_replaced_at_once,
+    streams::a_subscriber_acknowledges_only_for_itself,
+    streams::a_subscriber_passes_the_write_on,
 }
 
 fn at(level: Level, operation: Operation) -> api::Call {
@@ -132,7 +132,6 @@ pub fn hints_are_kept_until_they_are_acknowledged(seed: u64) -> Result<(), Strin
     owners.iter().for_each(|owner| net.isolate(*owner));
     expect(&net.ask(other, at(Level::Any, set())), &Outcome::Done)?;
     net.heal();
-    net.run(3_800);
     owners.iter().for_each(|owner| net.mute(*owner));
     net.run(2_500);
     net.unmute_all();
@@ -141,18 +140,22 @@ pub fn hints_are_kept_until_they_are_acknowledged(seed: u64) -> Result<(), Strin
     expect(&net.look(owners[1], at(Level::One, Operation::Get)), &value)
 }
 
-/// Messages to an owner are dropped while its links stay up and no exchange runs.
+/// Messages to the owners are dropped while their links stay up.
 pub fn a_timed_out_write_is_hinted(seed: u64) -> Result<(), String> {
     marks::check!(overdue_write_hinted);
-    let mut net =
-        Net::start_without_elections(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
+    let mut net = Net::start(&[6], seed);
     let owners = net.owners("k");
-    net.mute(owners[2]);
-    expect(&net.ask(owners[0], near_at(Level::Quorum, set())), &Outcome::Done)?;
-    net.run(1_500);
-    net.unmute_all();
+    let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    net.tap = Some(Box::new(|_, _, message| message.ops().next().is_some()));
+    owners.iter().for_each(|owner| net.isolate(*owner));
+    let request = net.ask_later(other, at(Level::Any, set()));
+    net.heal();
+    net.run(5_000);
+    net.tap = None;
     net.run(60_000);
-    if net.is_converged() { Ok(()) } else { Err("an owner still lacks the write".into()) }
+    let value = Outcome::Value(b"v".to_vec());
+    assert!(net.has_reply(request));
+    expect(&net.look(owners[1], at(Level::One, Operation::Get)), &value)
 }
 
 /// The same node is a fallback node of the same shard again and again.
@@ -200,7 +203,7 @@ fn a_delete_removes_the_versions_of_a_quorum() {
 
 #[test]
 fn a_missed_write_makes_no_sibling() {
-    check(relays::a_write_waits_for_its_dependencies, Mutation::DependenciesIgnored);
+    check(streams::a_write_waits_for_its_dependencies, Mutation::DependenciesIgnored);
 }
 
 /// Regression: a restored fallback node reused dots. Owners discarded those writes as duplicates,
@@ -272,7 +275,7 @@ fn an_owner_learns_of_seals_from_a_peer_that_fetches() {
     net.run(30_000);
     assert!(!tracks_first(&net));
     net.tap = Some(Box::new(move |from, _, it| {
-        from == restored && matches!(it.kind(), Kind::OpsRequest | Kind::LogRequest)
+        from == restored && matches!(it.kind(), Kind::OpsRequest | Kind::Subscribe)
     }));
     net.restore(restored, backup);
     net.run(5_000);

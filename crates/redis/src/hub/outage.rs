@@ -63,6 +63,7 @@ pub(crate) const fn is_put_off(outcome: &Outcome) -> bool {
         | CallError::NoPrimary
         | CallError::NotFounded
         | CallError::HomeAway
+        | CallError::Backlog { .. }
         | CallError::NoMajority => true,
         _ => false,
     }

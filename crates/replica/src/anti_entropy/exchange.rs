@@ -358,7 +358,7 @@ pub enum SealedDetail {
     Whole,
 }
 
-fn sealed_hash(sealed: &Sealed) -> u64 {
+pub(super) fn sealed_hash(sealed: &Sealed) -> u64 {
     xxh3_64(&sealed.to_bytes())
 }
 

@@ -7,9 +7,9 @@
 use causality::{Actor, Clock, Dot, Millis};
 use cells::{Op, OwnedOp};
 use storage::Store;
-use wire::shard::{OpsRequest, OpsResponse};
+use wire::shard::{OpsRequest, OpsResponse, SealedPart};
 
-use super::exchange::{Missed, first_dots};
+use super::exchange::{Missed, first_dots, sealed_hash};
 use crate::error::ReplicaError;
 use crate::read::inspect::entry_id;
 use crate::replica::Replica;
@@ -45,14 +45,23 @@ impl Replica {
         Ok(OpsResponse::Dots { dots, oldest: None, horizon: self.state.horizon, sealed })
     }
 
-    /// Returns the committed dots that a requester lacks; `None` if it must list its retired
-    /// actors.
+    /// Returns all that a requester has, with its retired actors; `None` if it must list those.
     #[must_use]
-    pub fn lacking_at(&self, query: &OpsRequest) -> Option<Clock> {
-        match self.missed(query) {
-            Missed::These { dots, .. } => Some(self.without_proposed(dots)),
-            Missed::Unknown => None,
-        }
+    pub fn cursor_of(&self, query: &OpsRequest) -> Option<Clock> {
+        let sealed = match &query.sealed {
+            SealedPart::Whole(sealed) => sealed,
+            SealedPart::Hash(hash) if *hash == sealed_hash(self.sealed()) => self.sealed(),
+            SealedPart::Hash(_) => return None,
+        };
+        let mut cursor = query.applied.clone();
+        sealed.add_to(&mut cursor);
+        Some(cursor)
+    }
+
+    /// Returns the committed dots that a cursor lacks.
+    #[must_use]
+    pub fn beyond(&self, cursor: &Clock) -> Clock {
+        self.without_proposed(self.whole_clock().difference(cursor))
     }
 
     /// Returns where the store's log has an operation; `None` if it is truncated.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use causality::{Actor, Clock, Dot, Incarnation, NodeId};
-use wire::{Message, Unit};
+use wire::{Message, Path, Payload, Unit};
 
 use crate::describe;
 use crate::machine::SimStore;
@@ -88,10 +88,11 @@ impl Causal {
 
     /// Notes what a node has written together.
     pub(super) fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) {
-        let (Message::Unit(Unit { origin: None, parts, .. }) | Message::Proposal { parts, .. }) =
-            message
-        else {
-            return;
+        let parts = match message {
+            Message::Unit(Unit { origin: None, path: Path::Live, parts })
+            | Message::Proposal { parts, .. } => parts,
+            Message::Frame(frame) if let Payload::Unit(unit) = &frame.payload => &unit.parts,
+            _ => return,
         };
         if matches!(message, Message::Proposal { step, .. } if step.first() == Some(&ACCEPT)) {
             return;

@@ -25,8 +25,7 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
     if fallback_bytes > kept_max {
         return Err(format!("{fallback_bytes} fallback bytes at n{node}, limit {kept_max}"));
     }
-    let peers = world.machines.len() as u64;
-    let hinted_max = limits.hint_bytes_max * peers + kept_max * owners;
+    let hinted_max = kept_max * owners;
     if hint_bytes > hinted_max {
         return Err(format!("{hint_bytes} bytes of hints at n{node}, limit {hinted_max}"));
     }

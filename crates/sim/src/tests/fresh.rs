@@ -13,12 +13,12 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{fs, thread};
 
 use super::number;
-use crate::{Defect, Plan, Profile, Report, run_plan};
+use crate::{Plan, Profile, Report, run_plan};
 
 /// The marks that only staged tests reach, each with the reason.
 const STAGED_MARKS: &str = include_str!("staged_marks.txt");
 
-/// So many seeds must reach every other mark, and show every known defect.
+/// So many seeds must reach every other mark.
 const LONG_RUN_COUNT: u64 = 5_000;
 /// A run of so many minutes goes on until it has those seeds, however slow its machine is.
 const LONG_RUN_MINUTES: u64 = 30;
@@ -31,8 +31,6 @@ pub(super) struct Tally {
     pub(super) failures: BTreeMap<u64, String>,
     /// The seeds that have hit each mark.
     marks: BTreeMap<&'static str, Vec<u64>>,
-    /// The seeds that have shown each known defect.
-    defects: BTreeMap<Defect, BTreeSet<u64>>,
 }
 
 impl Tally {
@@ -59,12 +57,7 @@ impl Tally {
             self.marks.entry(mark).or_default().push(seed);
         }
         match outcome {
-            Ok(report) => {
-                for defect in report.defects.keys() {
-                    self.defects.entry(*defect).or_default().insert(seed);
-                }
-                self.reports.push(report);
-            }
+            Ok(report) => self.reports.push(report),
             Err(failure) => {
                 println!("seed {seed}: {failure:.600}");
                 self.failures.insert(seed, failure);
@@ -76,7 +69,7 @@ impl Tally {
         (self.reports.len() + self.failures.len()) as u64
     }
 
-    /// Prints how many seeds have reached each mark, and which have shown each known defect.
+    /// Prints how many seeds have reached each mark.
     pub(super) fn print(&self) {
         println!("of {} seeds, so many have reached each mark:", self.seeds_count());
         let seeds_of = |mark: &str| self.marks.get(mark).map_or(&[][..], Vec::as_slice);
@@ -88,12 +81,6 @@ impl Tally {
             let first = seeds.first().map_or(String::new(), |seed| format!(", first {seed}"));
             let note = if staged_marks().any(|it| it == mark) { " (staged)" } else { "" };
             println!("{:>7}  {mark}{note}{first}", seeds.len());
-        }
-        println!("so many have shown each known defect:");
-        for defect in Defect::ALL {
-            let seeds = self.defects.get(&defect).cloned().unwrap_or_default();
-            let first = Vec::from_iter(seeds.iter().take(3));
-            println!("{:>7}  {defect}, first {first:?}", seeds.len());
         }
     }
 
@@ -179,8 +166,5 @@ fn fresh_seeds() {
         missed.retain(|mark| !tally.marks.contains_key(mark.as_str()));
         missed.retain(|mark| !staged_marks().any(|staged| staged == mark));
         assert!(missed.is_empty(), "no seed has reached these marks: {missed:?}");
-        let unseen =
-            Vec::from_iter(Defect::ALL.iter().filter(|it| !tally.defects.contains_key(it)));
-        assert!(unseen.is_empty(), "no seed has shown {unseen:?}: delete what is mended");
     }
 }

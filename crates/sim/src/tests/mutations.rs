@@ -27,7 +27,13 @@ fn world(name: &str, seed: u64) -> Setup {
         "behind" => near(&[F::Snapshots, F::LostDisks], seed),
         "truncated" => near(&[F::Truncation], seed),
         "partition" => Setup::with_only(&[F::Partition], seed).shipped(),
-        "resynced" => Setup::with_only(&[F::Partition, F::Snapshots], seed).shipped(),
+        // While the log is there, the stream replays it in order.
+        "resynced" => Setup {
+            log_bytes_max: 0,
+            ..Setup::with_only(&[F::Partition, F::Snapshots, F::Truncation], seed).shipped()
+        },
+        "busy link" => Setup::with_only(&[F::BusyWan, F::Outages], seed).shipped(),
+        "three datacenters" => Setup { datacenters: vec![1, 1, 1], ..near(&[F::Noise], seed) },
         "homes" => only(&[F::Homes], seed),
         "applications" => only(&[F::Workload(W::Applications), F::Noise], seed),
         "backups" => Setup { shards: 4, ..Profile::named(name).unwrap().setup(seed) },
@@ -77,6 +83,8 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     add("calls", causal, &[M::FetchedByCell, M::KeyFetchedEarly, M::PageByShard]);
     add("calls", causal, &[M::OwnPredecessorOmitted, M::OwnOperationsOnly]);
     add("applications", causal, &[M::PageCutAnywhere]);
+    add("three datacenters", causal, &[M::SkippedCausesUnnamed]);
+    add("busy link", "the backlog drains", &[M::WritesResent]);
     add("truncated", causal, &[M::DisorderUnsaid, M::SkippedTakenForWhole]);
     add("truncated", Mutant::ASSERTION, &[M::DisorderSaidLate]);
     all

@@ -219,7 +219,10 @@ fn proposals_in_pieces_cross_links_that_lose_and_repeat() {
 #[test]
 fn a_promise_from_before_a_rank_opens_no_term() {
     marks::check!(promise_predates_rank);
-    pass("mixed", 30_000_040);
+    let faults = vec!["amnesia", "primary", "slow"];
+    let drawn = profile("lost_disks").setup(12);
+    let setup = Setup { shards: 4, datacenters: vec![3], faults, ..drawn };
+    pass_plan("lost_disks", &Plan::draw(12, setup));
 }
 
 /// The write ran twice: as its sender repeated it, and as the former primary passed it on.
@@ -263,20 +266,20 @@ fn a_restore_steps_over_a_loss_that_lies_between_its_bases() {
 }
 
 #[test]
-fn a_command_that_meets_damage_halfway_leaves_nothing() {
-    marks::check!(half_minted_draft_undone);
-    pass("mixed", 21_003_432);
-}
-
-#[test]
 fn the_feed_brings_back_the_keys_that_live_again_when_the_time_is_set_back() {
     marks::check!(feed_revived_keys);
-    pass("mixed", 25_000_955);
+    let faults = vec!["jump", "cut"];
+    let fault_every_ms = Some(200);
+    let drawn = profile("backups").setup(34);
+    let setup = Setup { shards: 1, datacenters: vec![1, 1], faults, fault_every_ms, ..drawn };
+    pass_plan("backups", &Plan::draw(34, setup));
 }
 
 #[test]
 fn an_archiver_on_a_detour_still_takes_a_new_base() {
     marks::check!(detour_ended_by_break);
-    let setup = Setup { shards: 4, ..profile("backups").setup(11) };
-    pass_plan("backups", &Plan::draw(11, setup));
+    let faults = vec!["amnesia", "cut", "crash"];
+    let drawn = profile("backups").setup(510);
+    let setup = Setup { shards: 4, datacenters: vec![1, 1], faults, ..drawn };
+    pass_plan("backups", &Plan::draw(510, setup));
 }

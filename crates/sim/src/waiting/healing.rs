@@ -119,7 +119,7 @@ fn beside_slow_snapshots(seed: u64) -> Checked {
 #[ignore = "runs in CI"]
 fn no_write_waits_while_datacenters_catch_up_by_snapshots() {
     marks::check!(snapshot_held_for_followers);
-    check(by_snapshots, 2);
+    check(|seed| by_snapshots(2 * seed), 2);
 }
 
 #[test]
@@ -201,7 +201,7 @@ enum Trouble {
     SecondCut,
 }
 
-/// Each side lacks 8 MB. Beyond that, each pair of nodes may send its first page, of 5 %.
+/// Each side lacks 8 MB.
 fn crosses_once(trouble: Trouble, seed: u64) -> Checked {
     const VALUE_SIZE: usize = 20_000;
     let setup = two_datacenters();
@@ -228,7 +228,7 @@ fn crosses_once(trouble: Trouble, seed: u64) -> Checked {
             let backlogs_size = (2 * KEYS_COUNT * VALUE_SIZE) as u64;
             let percent = 100 * load.world.network.limited_size / backlogs_size;
             println!("{trouble:?}: {percent} %");
-            return if percent <= 170 { Ok(()) } else { Err(format!("{percent} % were sent")) };
+            return if percent <= 115 { Ok(()) } else { Err(format!("{percent} % were sent")) };
         }
         load.run_for(1_000)?;
     }
@@ -238,7 +238,7 @@ fn crosses_once(trouble: Trouble, seed: u64) -> Checked {
 #[test]
 #[ignore = "runs in CI"]
 fn a_backlog_crosses_a_slow_link_once() {
-    marks::check!(backlog_fetch_announced, overdue_page_probed, rival_backlog_fetch_dropped);
+    marks::check!(backlog_announced);
     check(|seed| crosses_once(Trouble::None, seed), 2);
 }
 

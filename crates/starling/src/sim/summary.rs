@@ -1,10 +1,9 @@
 //! The results of simulation runs as text, JSON or HTML.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use sim::{Defect, Measures, Path, Plan, Report, Violation, percentile};
+use sim::{Measures, Path, Plan, Report, Violation, percentile};
 
 use crate::table::Table;
 
@@ -24,8 +23,6 @@ pub(crate) struct Summary {
     equal_ms: u64,
     wall_seconds: f64,
     violations: Vec<(u64, Violation)>,
-    /// The seeds that have shown each known defect.
-    defects: BTreeMap<Defect, Vec<u64>>,
 }
 
 impl Summary {
@@ -44,9 +41,6 @@ impl Summary {
         self.measures.add(measures);
         match outcome {
             Ok(report) => {
-                for defect in report.defects.keys() {
-                    self.defects.entry(*defect).or_default().push(seed);
-                }
                 self.attempted += report.attempted_count;
                 self.promised += report.promised_count;
                 self.events += report.event_count;
@@ -83,9 +77,6 @@ impl Summary {
         let bytes: u64 = measures.sent.values().map(|sent| sent.bytes).sum();
         let seed_count = self.seeds.len();
         let promises = match &self.violations[..] {
-            [] if !self.defects.is_empty() => {
-                format!("passed but for known defects, over {seed_count} seed(s)")
-            }
             [] => format!("all passed, over {seed_count} seed(s)"),
             broken => format!("FAILED at {} of {seed_count} seed(s)", broken.len()),
         };
@@ -127,10 +118,7 @@ impl Summary {
             facts.iter().map(|(name, fact)| format!("{name:<20}{fact}")).collect();
         let broken = self.violations.iter();
         let failures = broken.map(|(seed, violation)| format!("seed {seed}: {violation}"));
-        let defects = self.defects.iter().map(|(defect, seeds)| {
-            format!("known defect in {} seed(s), first {}: {defect}", seeds.len(), seeds[0])
-        });
-        lines.splice(2..2, failures.chain(defects).map(|line| format!("{:<20}{line}", "")));
+        lines.splice(2..2, failures.map(|line| format!("{:<20}{line}", "")));
         if !self.measures.failures.is_empty() {
             let mut table = Table::new(&["failed", "because"]);
             for (error, count) in &self.measures.failures {
@@ -157,12 +145,7 @@ impl Summary {
                 "text": violation.text,
             })
         });
-        let defects = self
-            .defects
-            .iter()
-            .map(|(defect, seeds)| json!({ "defect": defect.to_string(), "seeds": seeds }));
         json!({
-            "known_defects": Vec::from_iter(defects),
             "cluster": self.what,
             "seeds": self.seeds,
             "violations": violations.collect::<Vec<_>>(),

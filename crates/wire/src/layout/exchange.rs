@@ -19,6 +19,7 @@ const SEALED_WHOLE: u8 = 1;
 
 const GROUPS: u8 = 0;
 const SNAPSHOT_NEEDED: u8 = 1;
+const SNAPSHOT_OFFERED: u8 = 5;
 const SEALED_NEEDED: u8 = 2;
 const DOTS: u8 = 3;
 const HAS_MORE: u8 = 1 << 2;
@@ -103,6 +104,7 @@ impl Layout for OpsResponse {
                 dots.write(writer);
             }
             Self::SnapshotNeeded => writer.byte(SNAPSHOT_NEEDED),
+            Self::SnapshotOffered => writer.byte(SNAPSHOT_OFFERED),
             Self::SealedNeeded => writer.byte(SEALED_NEEDED),
         }
     }
@@ -111,6 +113,7 @@ impl Layout for OpsResponse {
         let form = reader.bytes.byte()?;
         match form {
             SNAPSHOT_NEEDED => return Ok(Self::SnapshotNeeded),
+            SNAPSHOT_OFFERED => return Ok(Self::SnapshotOffered),
             SEALED_NEEDED => return Ok(Self::SealedNeeded),
             _ if form & !(HAS_MORE | HAS_SEALED) == GROUPS || form & !HAS_SEALED == DOTS => {}
             _ => return Err(DecodeError::Unknown("form of an ops response")),

@@ -5,10 +5,11 @@
 
 use codec::{Coded, DecodeError};
 
-use super::{BodyReader, BodyWriter, Layout, fields};
+use super::{BodyReader, BodyWriter, Layout, fields, variants};
 use crate::clients::ClientMessage;
 use crate::message::Message;
-use crate::unit::{LogPage, ShardDot, ShardOps, ShardQuery, Unit};
+use crate::stream::{Credit, LogPage, Payload, ShardQuery, StreamFrame, StreamId, Subscription};
+use crate::unit::{ShardDot, ShardOps, Unit};
 
 /// Defines [`Kind`], and lays each message out as the listed fields.
 macro_rules! messages {
@@ -60,7 +61,7 @@ messages! {
     3 => Gossip(bytes),
     4 => Forward { request, user, bytes },
     5 => Forwarded { request, bytes },
-    7 => Acknowledged { shard, request, outcome, is_primary },
+    7 => Acknowledged { shard, request, outcome },
     8 => RootDigest { now, root, is_ordered },
     9 => ShardDigests { now, shards },
     10 => OpsRequest { shard, request, query },
@@ -93,21 +94,46 @@ messages! {
     41 => PageRequest { shard, session, number, omitted },
     42 => SnapshotRefused { shard, session },
     43 => Unit(unit),
-    44 => LogRequest { request, shards },
-    45 => LogResponse { request, page },
     46 => Proposal { series, parts, step },
     47 => Held(bytes),
     48 => HashesRequest { shard, session, number },
     49 => PageHashes { shard, session, number, hashes },
     50 => FarSync { shard, state },
-    51 => FarFetch { shards },
+    52 => Subscribe(subscription),
+    53 => Frame(frame),
+    54 => Credit(credit),
+    55 => Invitation(shards),
+    56 => FarBacklog(stream),
+    57 => Applied(lasts),
 }
 
-fields!(Unit { origin, targets, parts });
+fields!(Unit { origin, path, parts });
 fields!(ShardOps { shard, request, after, ops } at least 4);
 fields!(ShardDot { shard, dot } at least 3);
 fields!(ShardQuery { shard, query } at least 6);
-fields!(LogPage { end, incarnation, unordered_at, skipped, parts });
+fields!(LogPage { end, unordered_at, truncated, parts });
+fields!(StreamId { shard, kind, request });
+fields!(Subscription { stream, last_shard, skip, shards });
+fields!(StreamFrame { stream, number, receipt, payload });
+fields!(Credit { stream, arrived_count, taken_count, receipt, arrived_ms, demand });
+variants!(Payload {
+    0 => Unit(unit),
+    1 => Page(page),
+    2 => Chunk(bytes),
+    3 => Probe,
+    4 => Unknown,
+    5 => SealedNeeded,
+});
+
+impl Layout for Box<StreamFrame> {
+    fn write(&self, writer: &mut BodyWriter<'_>) {
+        StreamFrame::write(self, writer);
+    }
+
+    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
+        StreamFrame::read(reader).map(Self::new)
+    }
+}
 
 impl Layout for ClientMessage {
     fn write(&self, writer: &mut BodyWriter<'_>) {

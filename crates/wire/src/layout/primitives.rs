@@ -8,7 +8,8 @@ use super::{BodyReader, BodyWriter, Layout};
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::message::{Hello, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
 use crate::shard::{Repair, SnapshotId};
-use crate::unit::PageEnd;
+use crate::stream::{Demand, PageEnd, StreamKind};
+use crate::unit::Path;
 use crate::version::{ProtocolRange, ProtocolVersion};
 
 const LOGICAL_MAX: u64 = (1 << 16) - 1;
@@ -30,7 +31,7 @@ macro_rules! as_coded {
 }
 
 as_coded!(bool, u32, u64, Millis, NodeId, ShardId, RequestId, SnapshotId, RootHash);
-as_coded!(Outcome, PageEnd, Reason, Repair, api::UserTag);
+as_coded!(Demand, Outcome, PageEnd, Path, Reason, Repair, StreamKind, api::UserTag);
 
 /// Fixed width, since digests are effectively random and a varint would not be shorter.
 impl Layout for u128 {

@@ -52,7 +52,11 @@ impl Generator {
             Kind::Gossip => Message::Gossip(self.bytes(300)),
             Kind::Heartbeat => Message::Heartbeat(self.bytes(300)),
             Kind::FarSync => Message::FarSync { shard, state: wire::shard::FarSync::Running },
-            Kind::FarFetch => Message::FarFetch { shards: vec![shard] },
+            Kind::Subscribe | Kind::Frame | Kind::Credit | Kind::FarBacklog => {
+                self.of_stream(kind, shard, request)
+            }
+            Kind::Invitation => Message::Invitation(vec![shard]),
+            Kind::Applied => Message::Applied(self.after(shard).into_iter().collect()),
             Kind::Busy => Message::Busy,
             Kind::Primaries => Message::Primaries(self.bytes(300)),
             Kind::Receipts => Message::Receipts(self.bytes(300)),
@@ -79,29 +83,15 @@ impl Generator {
             Kind::StatusResponse => Message::StatusResponse { request, bytes: self.bytes(300) },
             Kind::Unit => Message::Unit(wire::Unit {
                 origin: self.rng.bool().then(|| NodeId(self.rng.u32(..))),
-                targets: (0..self.small()).map(|_| NodeId(self.rng.u32(..))).collect(),
+                path: wire::Path::ALL[self.rng.usize(..wire::Path::ALL.len())],
                 parts: (0..self.rng.u8(1..3)).map(|_| self.part(shard, request)).collect(),
             }),
             Kind::Piece => {
                 Message::Piece { transaction: request, count: 2, part: self.part(shard, request) }
             }
-            Kind::LogRequest => {
-                let query = |_| wire::ShardQuery { shard, query: self.ops_request() };
-                Message::LogRequest { request, shards: (0..2).map(query).collect() }
-            }
-            Kind::LogResponse => {
-                let page = wire::LogPage {
-                    end: wire::PageEnd::ALL[self.rng.usize(..wire::PageEnd::ALL.len())],
-                    incarnation: self.rng.u32(..),
-                    unordered_at: self.millis(),
-                    skipped: self.after(shard),
-                    parts: (0..self.rng.u8(..3)).map(|_| self.part(shard, request)).collect(),
-                };
-                Message::LogResponse { request, page }
-            }
             Kind::Acknowledged => {
                 let outcome = Outcome::ALL[self.rng.usize(..Outcome::ALL.len())];
-                Message::Acknowledged { shard, request, outcome, is_primary: self.rng.bool() }
+                Message::Acknowledged { shard, request, outcome }
             }
             Kind::RootDigest => {
                 let root = RootHash(self.rng.u64(..));
@@ -254,6 +244,46 @@ impl Generator {
         };
         let (applied, horizon) = (self.clock(), self.millis());
         OpsRequest { applied, sealed, horizon, budget: self.rng.u32(..) }
+    }
+
+    fn of_stream(&mut self, kind: Kind, shard: ShardId, request: RequestId) -> Message {
+        let stream_kind = wire::StreamKind::ALL[self.rng.usize(..wire::StreamKind::ALL.len())];
+        let stream = wire::StreamId { shard, kind: stream_kind, request };
+        let receipt = self.rng.u64(..);
+        match kind {
+            Kind::Subscribe => {
+                let skip = vec![NodeId(self.rng.u32(..))];
+                let query = |_| wire::ShardQuery { shard, query: self.ops_request() };
+                let shards = (0..2).map(query).collect();
+                Message::Subscribe(wire::Subscription { stream, last_shard: shard, skip, shards })
+            }
+            Kind::Frame => {
+                let payload = match self.rng.u8(..5) {
+                    0 => wire::Payload::Unit(self.part(shard, request).into()),
+                    1 => wire::Payload::Chunk(self.bytes(300)),
+                    2 => wire::Payload::Probe,
+                    _ => wire::Payload::Page(wire::LogPage {
+                        end: wire::PageEnd::ALL[self.rng.usize(..wire::PageEnd::ALL.len())],
+                        unordered_at: self.millis(),
+                        truncated: self.after(shard),
+                        parts: (0..self.rng.u8(..3)).map(|_| self.part(shard, request)).collect(),
+                    }),
+                };
+                Message::Frame(wire::StreamFrame { stream, number: 7, receipt, payload }.into())
+            }
+            Kind::Credit => {
+                let demand = wire::Demand::ALL[self.rng.usize(..wire::Demand::ALL.len())];
+                Message::Credit(wire::Credit {
+                    stream,
+                    arrived_count: 7,
+                    taken_count: 5,
+                    receipt,
+                    arrived_ms: self.rng.u64(..),
+                    demand,
+                })
+            }
+            _ => Message::FarBacklog(stream),
+        }
     }
 
     fn after(&mut self, shard: ShardId) -> wire::After {

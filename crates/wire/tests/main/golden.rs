@@ -24,6 +24,9 @@ use wire::{
 use crate::links::{encoded, encoder, frame};
 
 const GOLDEN: &str = include_str!("golden.txt");
+
+const STREAM: wire::StreamId =
+    wire::StreamId { shard: ShardId(2), kind: wire::StreamKind::Repair, request: RequestId(9) };
 const OF_0_1: &str = include_str!("../../../../tests/compatibility/releases/0.1.0/messages.txt");
 const OF_0_2: &str = include_str!("../../../../tests/compatibility/releases/0.2.0/messages.txt");
 const NOW: Millis = Millis(1_760_000_000_000);
@@ -148,23 +151,41 @@ fn sample(kind: Kind) -> Message {
         Kind::StatusRequest => Message::StatusRequest { request, bytes: Box::from(*b"you?") },
         Kind::StatusResponse => Message::StatusResponse { request, bytes: Box::from(*b"{}") },
         Kind::Unit => {
-            let (origin, targets) = (Some(NodeId(5)), vec![NodeId(6), NodeId(300)]);
-            Message::Unit(wire::Unit { origin, targets, ..part().into() })
+            let origin = Some(NodeId(5));
+            Message::Unit(wire::Unit { origin, path: wire::Path::Backlog, ..part().into() })
         }
         Kind::Piece => Message::Piece { transaction: request, count: 2, part: part() },
-        Kind::LogRequest => {
+        Kind::Subscribe => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
-            Message::LogRequest { request, shards: vec![wire::ShardQuery { shard, query }] }
+            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 0 };
+            let shards = vec![wire::ShardQuery { shard, query }];
+            let skip = vec![NodeId(6), NodeId(300)];
+            Message::Subscribe(wire::Subscription {
+                stream: STREAM,
+                last_shard: shard,
+                skip,
+                shards,
+            })
         }
-        Kind::LogResponse => {
-            let (end, skipped, parts) = (wire::PageEnd::Mark, part().after, [part()].into());
-            let page = wire::LogPage { end, incarnation: 6, unordered_at: NOW, skipped, parts };
-            Message::LogResponse { request, page }
+        Kind::Frame => {
+            let (end, truncated, parts) = (wire::PageEnd::Mark, part().after, [part()].into());
+            let payload =
+                wire::Payload::Page(wire::LogPage { end, unordered_at: NOW, truncated, parts });
+            Message::Frame(
+                wire::StreamFrame { stream: STREAM, number: 7, receipt: 300, payload }.into(),
+            )
         }
-        Kind::Acknowledged => {
-            Message::Acknowledged { shard, request, outcome: Outcome::Busy, is_primary: true }
-        }
+        Kind::Credit => Message::Credit(wire::Credit {
+            stream: STREAM,
+            arrived_count: 8,
+            taken_count: 6,
+            receipt: 300,
+            arrived_ms: 1_000,
+            demand: wire::Demand::Probe,
+        }),
+        Kind::Invitation => Message::Invitation(vec![shard]),
+        Kind::Applied => Message::Applied(part().after.into_iter().collect()),
+        Kind::Acknowledged => Message::Acknowledged { shard, request, outcome: Outcome::Busy },
         Kind::RootDigest => {
             let now = HybridTime::at(LATER).next();
             Message::RootDigest { now, root: RootHash(0x0102_0304_0506_0708), is_ordered: true }
@@ -209,7 +230,7 @@ fn sample(kind: Kind) -> Message {
         Kind::HashesRequest => Message::HashesRequest { shard, session, number: 300 },
         Kind::PageHashes => Message::PageHashes { shard, session, number: 300, hashes: [7].into() },
         Kind::FarSync => Message::FarSync { shard, state: wire::shard::FarSync::Installed },
-        Kind::FarFetch => Message::FarFetch { shards: vec![shard] },
+        Kind::FarBacklog => Message::FarBacklog(STREAM),
         Kind::Page => {
             Message::Page { shard, session, number: 300, is_last: true, rows: (*b"rows").into() }
         }
@@ -323,6 +344,7 @@ fn rare_variants_match_their_golden_bytes() {
     let (shard, request) = (ShardId(1), RequestId(2));
     let response = |response| Message::OpsResponse { shard, request, response };
     check(response(OpsResponse::SnapshotNeeded), "010201");
+    check(response(OpsResponse::SnapshotOffered), "010205");
     check(response(OpsResponse::SealedNeeded), "010202");
     let (dots, horizon) = (Clock::new(), Millis(5));
     check(
@@ -356,5 +378,5 @@ fn rare_variants_match_their_golden_bytes() {
     check(compared(Comparison::Different), "010203");
     check(compared(Comparison::Unable), "010204");
     let outcome = Outcome::Applied;
-    check(Message::Acknowledged { shard, request, outcome, is_primary: false }, "01020000");
+    check(Message::Acknowledged { shard, request, outcome }, "010200");
 }

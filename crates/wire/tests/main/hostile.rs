@@ -35,7 +35,11 @@ fn assert_round_trips(message: &Message, note: &str) {
     assert_eq!(again.as_ref(), Ok(message), "{note}");
 }
 
-fn is_opaque(kind: Kind) -> bool {
+fn is_opaque(message: &Message) -> bool {
+    if let Message::Frame(frame) = message {
+        return matches!(frame.payload, wire::Payload::Chunk(_));
+    }
+    let kind = message.kind();
     let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
     let of_primaries = [Kind::Primaries, Kind::Heartbeat, Kind::Receipts, Kind::Inquiry];
     [Kind::Gossip, Kind::SnapshotOpened, Kind::Page, Kind::Proposal, Kind::Held].contains(&kind)
@@ -50,7 +54,9 @@ fn no_strict_prefix_is_a_message() {
         let mut generator = Generator::new(seed);
         let (encoder, decoder) = warm_link(&mut generator);
         for kind in Kind::ALL {
-            let bytes = encoded(&mut encoder.clone(), &generator.message_of(kind));
+            let message = generator.message_of(kind);
+            let bytes = encoded(&mut encoder.clone(), &message);
+            let is_opaque = is_opaque(&message);
             for end in 0..bytes.len() {
                 let scanned = scan(&bytes[..end], FrameLimit::USUAL);
                 assert!(matches!(scanned, Ok(Scan::Incomplete { .. })), "seed {seed}, {kind:?}");
@@ -60,12 +66,12 @@ fn no_strict_prefix_is_a_message() {
                 let cut = with_true_length(bytes[..end].to_vec());
                 let decoded = decoder.clone().message(&frame(&cut));
                 let note = format!("seed {seed}, {kind:?}, {end} of {}", bytes.len());
-                assert!(decoded.is_err() || is_opaque(kind), "{note}: {decoded:?}");
+                assert!(decoded.is_err() || is_opaque, "{note}: {decoded:?}");
             }
             let mut longer = bytes;
             longer.push(0);
             let decoded = decoder.clone().message(&frame(&with_true_length(longer)));
-            assert!(decoded.is_err() || is_opaque(kind), "seed {seed}, {kind:?}: {decoded:?}");
+            assert!(decoded.is_err() || is_opaque, "seed {seed}, {kind:?}: {decoded:?}");
         }
     }
 }
@@ -188,7 +194,7 @@ fn broken_clocks_are_refused() {
     let full_actor = |tail: &[u8]| [&[0, 0, 1, 0, 0, 0, 1, 0, 0, 0], tail].concat();
     let one = |tail: &[u8]| clock(&[&[1][..], &full_actor(tail)].concat());
     assert!(decode(Kind::OpsResponse, &one(&[40])).is_ok(), "valid baseline");
-    check(Kind::Acknowledged, &[0, 0, 3, 0], Unknown("Outcome"));
+    check(Kind::Acknowledged, &[0, 0, 3], Unknown("Outcome"));
     let check = |body: &[u8], expected| check(Kind::OpsResponse, body, expected);
     check(&one(&[0]), Inconsistent("clock"));
     check(&clock(&[&[2][..], &full_actor(&[40, 1, 40])].concat()), Inconsistent("clock"));
@@ -240,7 +246,7 @@ fn unknown_forms_are_refused() {
     check(Kind::TreeRequest, &[0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
     check(Kind::TreeRequest, &[0, 0, 2], Unknown("WalkRequest"));
     check(Kind::OpsRequest, &[0, 0, 2], Unknown("form of a sealed clock"));
-    check(Kind::OpsResponse, &[0, 0, 5], Unknown("form of an ops response"));
+    check(Kind::OpsResponse, &[0, 0, 6], Unknown("form of an ops response"));
     check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("Sealing"));
     check(Kind::CellsRequest, &[[0; 4].as_slice(), &[2]].concat(), Unknown("Detail"));
     check(Kind::SnapshotClosed, &[0, 0, 0, 0], Trailing);

@@ -7,8 +7,8 @@ use replica::{Applied, KnownRows, Page, Replica, SealedDetail, Settings};
 use storage::{MemoryStore, Store};
 use wire::shard::{CellsRequest, Detail, OpsRequest, OpsResponse, SnapshotId};
 use wire::{
-    After, Batch, Encoder, FrameLimit, LogPage, Message, PageEnd, Parts, ProtocolVersion,
-    RequestId, ShardId, ShardOps, ShardQuery,
+    After, Batch, Encoder, FrameLimit, LogPage, Message, PageEnd, Parts, Payload, ProtocolVersion,
+    RequestId, ShardId, ShardOps, ShardQuery, StreamFrame, StreamId, StreamKind, Subscription,
 };
 
 use super::Cost;
@@ -169,8 +169,11 @@ impl Pair {
         }
         assert!(count > 0, "a page has some of the named operations");
         let shards = vec![ShardQuery { shard: SHARD, query }];
-        self.receiver.send(&Message::LogRequest { request: REQUEST, shards });
-        self.source.send(&Message::LogResponse { request: REQUEST, page });
+        let stream = StreamId { shard: SHARD, kind: StreamKind::Repair, request: REQUEST };
+        let subscription = Subscription { stream, last_shard: SHARD, skip: Vec::new(), shards };
+        let frame = StreamFrame { stream, number: 0, receipt: 0, payload: Payload::Page(page) };
+        self.receiver.send(&Message::Subscribe(subscription));
+        self.source.send(&Message::Frame(frame.into()));
         count
     }
 
@@ -229,10 +232,10 @@ impl Side {
         self.replica.mint(&mut self.store, NOW, key, change).expect("it is minted").dot
     }
 
-    /// Builds a page as the node's `log_pages` does. With one writer the dots are in the order of
+    /// Builds a page as the node's `cursor` does. With one writer the dots are in the order of
     /// the log, and with one write in a unit the page may end after any.
     fn read_page(&mut self, query: &OpsRequest) -> LogPage {
-        let dots = self.replica.lacking_at(query).expect("no actor is retired");
+        let dots = self.replica.beyond(&query.applied);
         let (mut ops, mut size, mut end) = (Vec::new(), 0, PageEnd::Log);
         for dot in dots.dots() {
             if size >= query.budget as usize {
@@ -246,8 +249,7 @@ impl Side {
         }
         let batch = Batch { shard: SHARD, request: UNAWAITED };
         let parts = Parts::from_iter([ShardOps::new(batch, After::new(), ops.into())]);
-        let (incarnation, skipped) = (INCARNATION.0, After::new());
-        LogPage { end, incarnation, unordered_at: Millis(0), skipped, parts }
+        LogPage { end, unordered_at: Millis(0), truncated: After::new(), parts }
     }
 
     fn send(&mut self, message: &Message) {

@@ -71,8 +71,8 @@ pub(super) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "away-for-long",
-        what: "one node down for longer than hints are kept",
-        shape: Shape { settings: "hint_ttl_ms = 500\n", ..Shape::THREE },
+        what: "one node down for most of the run",
+        shape: Shape::THREE,
         during: |stage| {
             let node = stage.any_node();
             kill_for_a_while(stage, &[node], 0.1, 0.7, 0.2)

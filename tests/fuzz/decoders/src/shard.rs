@@ -40,7 +40,7 @@ fn take(
         Message::Unit(_) => {
             message.ops().for_each(|(_, op)| _ = replica.apply(store, NOW, &op));
         }
-        Message::LogResponse { .. } => {
+        Message::Frame(_) => {
             message.ops().for_each(|(_, op)| _ = replica.apply_log_entry(store, NOW, &op));
         }
         Message::OpsRequest { query, .. } => {

@@ -81,6 +81,7 @@ impl Verification {
             Ok(()) => {
                 marks::hit!(lost_version_reinstated);
                 self.counts.restored += 1;
+                cx.counts.delivered.by_verification += 1;
                 *self.restored.entry((shard, from)).or_default() += 1;
                 self.wake = cx.now;
             }

@@ -3,25 +3,19 @@
 use causality::{Instant, NodeId};
 use cells::OpList;
 use sorted::{VecMap, VecSet};
-use wire::{After, Batch, Message, Outcome, ShardDot, ShardId, ShardOps};
+use wire::{Message, Outcome, RequestId, ShardId};
 
 use super::{Flight, Hint, Hints, PAUSE_MS};
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fallbacks::{OpRef, ReplicaKind};
+use crate::fallbacks::OpRef;
 use crate::mutation::Mutation;
+use crate::observations::Observation;
 use crate::replication::apply::apply_hints;
 
 /// The most bytes of operations in flight to one owner.
 const BATCH_SIZE_MAX: u64 = 256 * 1024;
-
-/// The duration of an exchange, beyond its interval: clocks are compared with a lag, and sent again
-/// when the operations have arrived.
-const EXCHANGE_MS: u64 = 2_000;
-
-/// How long hints wait at most for clocks to be compared.
-const DELAY_MS_MAX: u64 = 10_000;
 
 /// The most operations in flight to one owner.
 const BATCH_COUNT_MAX: usize = 1_024;
@@ -63,7 +57,7 @@ impl Hints {
         for (op_refs, owners) in self.overdue(cx.now) {
             for owner in owners {
                 marks::hit!(overdue_write_hinted);
-                op_refs.iter().for_each(|op_ref| self.hint(cx, owner, *op_ref));
+                op_refs.iter().for_each(|op_ref| self.store(cx.now, owner, *op_ref));
             }
         }
         for owner in self.due(cx) {
@@ -76,10 +70,23 @@ impl Hints {
         }
     }
 
-    /// Stores a hint for an owner.
-    pub(crate) fn hint(&mut self, cx: &Context, owner: NodeId, op_ref: OpRef) {
-        let bytes_max = cx.config.coordination.hint_bytes_max;
-        self.store(cx.now, owner, op_ref, bytes_max, hint_delay_ms(cx));
+    /// Notes that an owner has applied a write of a fallback replica, or replayed hints.
+    #[inline]
+    pub(crate) fn settle_acknowledged(
+        &mut self,
+        cx: &mut Context,
+        owner: NodeId,
+        request: RequestId,
+    ) {
+        let is_replay = self.unacked.get(request).is_none();
+        for op_ref @ OpRef { shard, dot, .. } in self.acknowledged(owner, request) {
+            let holder = (owner, cx.incarnation_of(owner));
+            cx.fallbacks.note_held(shard, dot, holder);
+            settle(cx, owner, op_ref);
+            if is_replay {
+                cx.observe(|_| Observation::HintSettled { owner, shard, dot });
+            }
+        }
     }
 
     /// Drops expired and unnecessary hints, also for owners that are down.
@@ -114,7 +121,6 @@ impl Hints {
     fn replay_to(&mut self, cx: &mut Context, owner: NodeId) {
         let (mut count, mut size) = (0, 0);
         let mut by_shard: VecMap<u16, OpList> = VecMap::new();
-        let mut named: VecMap<u16, After> = VecMap::new();
         let mut unread = VecSet::new();
         while size < BATCH_SIZE_MAX
             && count < BATCH_COUNT_MAX
@@ -122,22 +128,12 @@ impl Hints {
         {
             count += 1;
             size += u64::from(op_ref.size);
-            let OpRef { shard, dot, kind, .. } = op_ref;
-            if kind == ReplicaKind::Fallback {
-                let op = cx.fallbacks.replica(shard).map(|it| it.logged(&mut cx.store, dot));
-                match op {
-                    Some(Ok(Some(op))) => by_shard.entry(shard).or_default().push(op),
-                    // It may be the only copy, and the disk may answer next time.
-                    Some(Err(_)) => _ = unread.insert(shard),
-                    Some(Ok(None)) | None => settle(cx, owner, op_ref),
-                }
-            } else if cx
-                .replicas
-                .get(shard)
-                .and_then(|it| it.log_position(&cx.store, dot))
-                .is_some()
-            {
-                named.entry(shard).or_default().push(ShardDot { shard: ShardId(shard), dot });
+            let OpRef { shard, dot, .. } = op_ref;
+            match cx.fallbacks.replica(shard).map(|it| it.logged(&mut cx.store, dot)) {
+                Some(Ok(Some(op))) => by_shard.entry(shard).or_default().push(op),
+                // It may be the only copy, and the disk may answer next time.
+                Some(Err(_)) => _ = unread.insert(shard),
+                Some(Ok(None)) | None => settle(cx, owner, op_ref),
             }
         }
         if owner == cx.config.me {
@@ -152,17 +148,12 @@ impl Hints {
             let (shard, target, ops) = (ShardId(shard), owner, ops.into());
             cx.send(owner, Message::Hints { shard, request, target, ops });
         }
-        for (shard, after) in named {
-            let batch = Batch { shard: ShardId(shard), request: cx.new_request() };
-            requests.insert(batch.request, shard);
-            cx.send(owner, Message::Unit(ShardOps::new(batch, after, Vec::new().into()).into()));
-        }
         let rate = cx.config.coordination.hint_bytes_per_second.max(1);
 
         let Some(queue) = self.queues.get_mut(&owner) else { return };
         queue.not_before = cx.now.plus(size * 1_000 / rate);
         if requests.is_empty() {
-            // All are pruned from the log: every owner has them, or will take a snapshot.
+            // Their fallback replicas are gone: every owner has them.
             for _ in 0..count {
                 queue.pop();
             }
@@ -204,36 +195,22 @@ impl Hints {
         }
     }
 
-    /// Redirects fallback hints for former owners to the current ones. The exchange covers the
-    /// operations of owned shards.
+    /// Redirects fallback hints for former owners to the current ones.
     pub(crate) fn retarget_hints(&mut self, cx: &mut Context) {
         let topology = &cx.topology;
         let hints = cx.fallbacks.retarget(|shard| topology.everyone(shard).to_vec());
-        hints.into_iter().for_each(|(owner, op_ref)| self.hint(cx, owner, op_ref));
+        hints.into_iter().for_each(|(owner, op_ref)| self.store(cx.now, owner, op_ref));
     }
 }
 
-/// How long hints are delayed: the time that the exchange usually needs to deliver the same data.
-pub(crate) fn hint_delay_ms(cx: &Context) -> u64 {
-    (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(DELAY_MS_MAX)
-}
-
 fn replay_action(cx: &Context, owner: NodeId, hint: &Hint) -> ReplayAction {
-    let OpRef { shard, dot, kind, .. } = hint.op_ref;
     let has_expired = hint.since.plus(cx.config.coordination.hint_ttl_ms) <= cx.now;
-    match kind {
-        ReplicaKind::Owned => match cx.replicas.get(shard) {
-            _ if !cx.topology.is_owner(shard, owner) => ReplayAction::Covered,
-            Some(replica) if replica.is_reported(owner, dot) => ReplayAction::Covered,
-            // The replica has been rebuilt since.
-            Some(replica) if !replica.is_applied(dot) => ReplayAction::Covered,
-            Some(_) if has_expired => ReplayAction::Expired,
-            Some(_) => ReplayAction::Send,
-            None => ReplayAction::Covered,
-        },
-        ReplicaKind::Fallback if !cx.fallbacks.owes(shard, dot, owner) => ReplayAction::Covered,
-        ReplicaKind::Fallback if has_expired && may_expire(cx, hint) => ReplayAction::Expired,
-        ReplicaKind::Fallback => ReplayAction::Send,
+    if !cx.fallbacks.owes(hint.op_ref.shard, hint.op_ref.dot, owner) {
+        ReplayAction::Covered
+    } else if has_expired && may_expire(cx, hint) {
+        ReplayAction::Expired
+    } else {
+        ReplayAction::Send
     }
 }
 
@@ -252,17 +229,7 @@ fn may_expire(cx: &Context, Hint { op_ref, since }: &Hint) -> bool {
         || cx.is_mutated(Mutation::LastCopyHintExpires)
 }
 
-/// Records that an owner has an operation of a fallback replica.
-pub(crate) fn note_held(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
-    if op_ref.kind == ReplicaKind::Fallback {
-        let holder = (owner, cx.incarnation_of(owner));
-        cx.fallbacks.note_held(op_ref.shard, op_ref.dot, holder);
-    }
-}
-
-/// Records that an owner no longer needs an operation of a fallback replica.
-pub(crate) fn settle(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
-    if op_ref.kind == ReplicaKind::Fallback {
-        cx.fallbacks.settle(op_ref.shard, op_ref.dot, owner);
-    }
+/// Records that an owner no longer needs an operation.
+fn settle(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
+    cx.fallbacks.settle(op_ref.shard, op_ref.dot, owner);
 }

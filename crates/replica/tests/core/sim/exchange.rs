@@ -54,7 +54,7 @@ impl Sim {
                 self.apply_groups(receiver, source, horizon, &groups, is_cut)?;
                 self.nodes[receiver].is_bootstrapping &= is_cut || self.rng.u8(0..4) > 0;
             }
-            OpsResponse::SnapshotNeeded => {
+            OpsResponse::SnapshotNeeded | OpsResponse::SnapshotOffered => {
                 // A proposal or an election does not wait for that, and takes what the log has.
                 if is_ordered && self.rng.bool() {
                     self.fetch_log(receiver, source, is_cut)?;
@@ -117,7 +117,8 @@ impl Sim {
     ) -> Result<Backlog, String> {
         let lacking = |detail| {
             let wanted = self.nodes[receiver].replica.groups_request(BUDGET, detail);
-            self.nodes[source].replica.lacking_at(&wanted)
+            let source = &self.nodes[source].replica;
+            source.cursor_of(&wanted).map(|cursor| source.beyond(&cursor))
         };
         let dots = lacking(SealedDetail::Hash).or_else(|| lacking(SealedDetail::Whole));
         let dots = dots.ok_or("the sealed set was requested twice")?;

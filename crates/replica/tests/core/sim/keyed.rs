@@ -41,7 +41,9 @@ impl Sim {
                 let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
                 *rest == Remaining::Nothing && is_taken
             }
-            OpsResponse::SnapshotNeeded | OpsResponse::SealedNeeded => false,
+            OpsResponse::SnapshotNeeded
+            | OpsResponse::SnapshotOffered
+            | OpsResponse::SealedNeeded => false,
         };
         if self.profile.lossy || !is_whole || !self.is_serving(receiver) {
             return Ok(());

@@ -135,7 +135,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
         Message::PageHashes { shard, session, number, hashes: page.hashes(session) },
         Message::Page { shard, session, number, is_last: page.is_last, rows: page.rows },
         Message::Summary { shard, request, summary: one.replica.summary() },
-        Message::Acknowledged { shard, request, outcome: Outcome::Applied, is_primary: true },
+        Message::Acknowledged { shard, request, outcome: Outcome::Applied },
         Message::SnapshotClosed { shard, session, is_damaged: false },
     ];
     said.retain(|_| rng.u8(..4) > 0);
