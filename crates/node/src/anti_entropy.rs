@@ -10,15 +10,14 @@ pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
 use causality::{Clock, Instant, Millis, NodeId};
-use wire::shard::{OpsResponse, Remaining};
-use wire::{Message, Path, RequestId, ShardId};
+use wire::shard::OpsResponse;
+use wire::{Message, RequestId, ShardId};
 
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, is_here};
 use crate::mutation::Mutation;
-use crate::mutation::calls::taken_groups;
 use exchange::{Exchange, on_root_digest};
 use read_repair::{KeyRequest, ReadRepairs};
 use snapshot_sync::SnapshotSyncs;
@@ -120,8 +119,7 @@ impl AntiEntropy {
         (dots, horizon): (Clock, Millis),
     ) -> Option<Fetched> {
         let (Fetch { peer, shard, request, .. }, time) = (fetch, cx.time());
-        // The horizon is the evidence for versions that the peer has logged as dead.
-        if cx.replicas.get_mut(shard)?.apply_groups(&mut cx.store, time, horizon, &[]).is_err() {
+        if cx.replicas.get_mut(shard)?.take_horizon(&mut cx.store, time, horizon).is_err() {
             return Some(Fetched::Failed);
         }
         cx.unstable.insert(shard);
@@ -130,10 +128,11 @@ impl AntiEntropy {
         if is_here(cx, shard, &dots) || is_ignored {
             return Some(Fetched::Completely { was_empty: dots.is_empty() });
         }
-        if !cx.takes_in_order(shard) {
-            return Some(Fetched::Partly);
-        }
         let is_near = cx.topology.is_near(peer);
+        if !is_near {
+            // It counts as compared: a node must become ready however slow the link to afar is.
+            cx.peers.entry(peer).and_modify(|it| it.note_caught_up(shard, Millis(1)));
+        }
         // If no read waits, the operations are probably in flight. From afar they may be anyway.
         let delay_ms = if self.repairs.is_in_background(request) || request == UNAWAITED && !is_near
         {
@@ -144,76 +143,37 @@ impl AntiEntropy {
             OVERTAKEN_MS
         };
         cx.emit(Effect::Missing { fetch, dots, delay_ms });
-        (request == UNAWAITED).then_some(Fetched::Completely { was_empty: false })
+        // The exchange goes on to the next shard meanwhile.
+        (request == UNAWAITED).then_some(Fetched::Failed)
     }
 
-    /// Applies the response to a fetch. Returns how far it got and how many operations were new;
-    /// `None` if the replica is gone, or [`Effect::Fetched`] will tell.
-    pub(crate) fn apply_ops_response(
+    /// Takes the response to a fetch. Returns how far it got; `None` if the replica is gone, or
+    /// [`Effect::Fetched`] will tell.
+    pub(crate) fn on_ops_response(
         &mut self,
         cx: &mut Context,
         fetch: Fetch,
         response: OpsResponse,
-    ) -> Option<(Fetched, u64)> {
-        let Fetch { peer, shard, request, .. } = fetch;
+    ) -> Option<Fetched> {
+        let Fetch { peer, shard, .. } = fetch;
         cx.replicas.get(shard)?;
-        let (groups, remaining, horizon) = match response {
-            OpsResponse::SealedNeeded => return Some((Fetched::Partly, 0)),
+        match response {
+            OpsResponse::SealedNeeded => Some(Fetched::Partly),
             OpsResponse::SnapshotNeeded => {
                 self.exchange.fetches.forget_shard(shard);
                 cx.emit(Effect::LogTruncated { peer, shard });
-                return Some((Fetched::SnapshotNeeded, 0));
+                Some(Fetched::SnapshotNeeded)
             }
             OpsResponse::SnapshotOffered => {
                 self.exchange.fetches.forget_shard(shard);
                 self.snapshot_syncs.request_snapshot(cx, shard, peer);
-                return Some((Fetched::SnapshotNeeded, 0));
+                Some(Fetched::SnapshotNeeded)
             }
             OpsResponse::Dots { dots, horizon, sealed, .. } => {
                 sealed.inspect(|sealed| learn_sealed(cx, peer, shard, sealed));
-                return Some((self.fetch_dots(cx, fetch, (dots, horizon))?, 0));
+                self.fetch_dots(cx, fetch, (dots, horizon))
             }
-            OpsResponse::Groups { groups, rest, horizon, sealed } => {
-                if let Some(sealed) = &sealed {
-                    learn_sealed(cx, peer, shard, sealed);
-                }
-                (taken_groups(cx, request, groups), rest, horizon)
-            }
-        };
-        let time = cx.time();
-        let result =
-            cx.replicas.get_mut(shard)?.apply_groups(&mut cx.store, time, horizon, &groups);
-        // A read must not count this peer if some of its operations were refused.
-        let is_applied = result.as_ref().is_ok_and(|result| !result.is_refused);
-        let is_mutated =
-            [Mutation::FetchedByCell, Mutation::KeyFetchedEarly].map(|it| cx.is_mutated(it));
-        if !groups.is_empty() && is_mutated == [false; 2] {
-            cx.note_unordered();
         }
-        let members = groups.iter().flat_map(|group| &group.members);
-        for member in members.filter(|member| cx.replicas[shard].is_applied(member.dot)) {
-            cx.order.note(shard, member.dot);
-        }
-        let result = result.unwrap_or_default();
-        let count = result.applied.len() as u64;
-        let path = if request == UNAWAITED { Path::Exchange } else { Path::ReadRepair };
-        cx.counts.delivered.add(path, count);
-        cx.counts.exchange.applied += count;
-        cx.counts.exchange.duplicates += result.known_count as u64;
-        cx.unstable.insert(shard);
-        cx.emit(Effect::Applied { shard });
-        // Operations that were known are progress too: another peer may have sent them meanwhile.
-        let has_moved = count > 0 || result.known_count > 0;
-        let is_more = remaining == Remaining::More;
-        let fetched = if is_more && has_moved {
-            self.exchange.fetches.extend_deadline(shard, peer, cx.now);
-            Fetched::Partly
-        } else if is_applied && !is_more {
-            Fetched::Completely { was_empty: groups.is_empty() }
-        } else {
-            Fetched::Failed
-        };
-        Some((fetched, count))
     }
 }
 

@@ -66,10 +66,11 @@ pub(crate) enum Effect {
         dots: Clock,
         delay_ms: u64,
     },
-    /// A repair stream has brought all that a peer had.
+    /// A repair stream has brought all that a peer had of some shards.
     Repaired {
         peer: NodeId,
         stream: StreamId,
+        shards: Vec<u16>,
     },
     /// A peer's log no longer has what this node lacks of a shard.
     LogTruncated {

@@ -1,9 +1,8 @@
 //! Requests for the operations that a peer has and this node lacks.
 //!
 //! The exchange, reads of several owners, read repair and new primaries all send them. The answer
-//! names the operations, which then come by a stream of a log; only a replica that cannot
-//! keep that order gets them at once, by cell. The component that asked learns how far it got:
-//! [`Fetched`].
+//! names the operations, which then come by a stream of a log. The component that asked learns how
+//! far it got: [`Fetched`].
 
 use causality::{Clock, Instant, NodeId};
 use replica::SealedDetail;
@@ -11,18 +10,10 @@ use wire::shard::{KeySum, OpsRequest};
 use wire::{Message, Repair, RequestId, ShardId};
 
 use crate::context::Context;
-use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
 /// The request id of messages whose answer no call waits for.
 pub(crate) const UNAWAITED: RequestId = RequestId(0);
-
-/// How many bytes of operations the exchange takes at a time for a shard. It is large, because the
-/// peer scans all missing operations for each request.
-const EXCHANGE_BUDGET: u32 = 1024 * 1024;
-
-/// How many bytes of operations any other request takes at a time.
-const CALL_BUDGET: u32 = 256 * 1024;
 
 /// One request for missing operations.
 #[derive(Clone, Copy, Debug)]
@@ -43,11 +34,11 @@ impl Fetch {
 /// The result of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fetched {
-    /// The peer has more, and must be asked again.
+    /// It is not complete: the peer must be asked again, or a stream has more.
     Partly,
     /// Everything that the peer had is applied here.
     Completely { was_empty: bool },
-    /// Some of it could not be applied.
+    /// Some of it is not here.
     Failed,
     /// The peer offers a snapshot instead.
     SnapshotNeeded,
@@ -78,18 +69,14 @@ impl Backlog {
     }
 }
 
-/// Asks a peer for all missing operations of a shard.
+/// Asks a peer which operations of a shard are missing here.
 pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
-    let Fetch { peer, shard, request, sealed } = fetch;
-    let Some(replica) = cx.replicas.get(shard) else { return };
-    let budget = if request == UNAWAITED { EXCHANGE_BUDGET } else { CALL_BUDGET };
-    let is_ordered = cx.takes_in_order(shard) && !cx.is_mutated(Mutation::FetchedByCell);
-    let budget = if is_ordered { OpsRequest::DOTS_ONLY } else { budget };
-    let query = replica.groups_request(budget, sealed);
+    let Fetch { peer, shard, request, .. } = fetch;
+    let Some(query) = query_of(cx, fetch) else { return };
     cx.send(peer, Message::OpsRequest { shard: ShardId(shard), request, query });
 }
 
-/// Asks a peer for the missing operations on some keys; `repair` is what it does if it is stale.
+/// The same for the operations on some keys; `repair` is what the peer does if it is stale.
 pub(crate) fn fetch_keys(
     cx: &mut Context,
     fetch: Fetch,
@@ -97,14 +84,16 @@ pub(crate) fn fetch_keys(
     repair: Repair,
     deadline: Instant,
 ) {
-    let Fetch { peer, shard, request, sealed } = fetch;
-    let Some(replica) = cx.replicas.get(shard) else { return };
-    let is_ordered = cx.takes_in_order(shard) && !cx.is_mutated(Mutation::KeyFetchedEarly);
-    let budget = if is_ordered { OpsRequest::DOTS_ONLY } else { CALL_BUDGET };
-    let query = replica.groups_request(budget, sealed);
+    let Fetch { peer, shard, request, .. } = fetch;
+    let Some(query) = query_of(cx, fetch) else { return };
     let (shard, timeout_ms) = (ShardId(shard), deadline.since(cx.now));
     let message = Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query };
     cx.send(peer, message);
+}
+
+fn query_of(cx: &Context, Fetch { shard, sealed, .. }: Fetch) -> Option<OpsRequest> {
+    let query = cx.replicas.get(shard)?.ops_request(sealed);
+    Some(OpsRequest { is_ordered: cx.takes_in_order(shard), ..query })
 }
 
 /// Whether a replica has the dots that a peer has named.

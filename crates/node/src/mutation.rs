@@ -17,10 +17,6 @@ pub enum Mutation {
     AfterPerShard,
     /// A write waits only for the earlier ones of its own node.
     OwnOrderOnly,
-    /// The exchange fetches by cell.
-    FetchedByCell,
-    /// A read fetches its keys ahead of their causes.
-    KeyFetchedEarly,
     /// A page of the log is applied although it ends within a unit.
     PageCutAnywhere,
     /// A page of the log has one shard after the other.

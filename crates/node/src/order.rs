@@ -164,7 +164,7 @@ impl Context {
     }
 
     /// Whether a replica takes operations only in causal order. One that is being rebuilt, or has
-    /// room only for removals, takes what it can get.
+    /// room only for removals, takes live writes without their causes.
     pub(crate) fn takes_in_order(&self, shard: u16) -> bool {
         // A primary that is killed often loses the last writes that it has sent ahead. It is then
         // refilled like an old backup, and both hold the beginning of a log in causal order.
@@ -172,6 +172,11 @@ impl Context {
         (self.will_serve(shard) || is_only_behind())
             && self.store.has_room_for_copies()
             && !(self.topology.is_one_scope() && self.transfers.is_syncing(shard))
+    }
+
+    /// Whether a replica can take a peer's log, be it out of order.
+    pub(crate) fn takes_log(&self, shard: u16) -> bool {
+        self.is_writable(shard) && self.store.has_room_for_copies()
     }
 
     /// Whether a replica has a snapshot sync, and could take a peer's log otherwise.

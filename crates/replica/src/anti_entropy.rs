@@ -5,5 +5,6 @@ pub(crate) mod exchange;
 pub(crate) mod key_exchange;
 mod log_order;
 pub(crate) mod log_truncation;
+pub(crate) mod overwrites;
 pub(crate) mod tree_resize;
 mod tree_walk;

@@ -41,12 +41,11 @@ pub enum ReplicaError {
         /// The dot.
         dot: Dot,
     },
-    /// A version arrived as dead, but no known operation or expiry removed it: the sender lost it.
-    /// The rest of its group was applied; the dot is still missing.
-    #[error("no evidence for the removal of {}", .dots[0])]
+    /// A version arrived as dead, but no known operation or expiry removed it.
+    #[error("no evidence for the removal of {dot}")]
     NoEvidence {
-        /// The dots left missing.
-        dots: Vec<Dot>,
+        /// The dot, which is still missing.
+        dot: Dot,
     },
     /// The replica is in a snapshot sync, during which it begins no other and seals no actor.
     #[error("the replica is receiving a snapshot")]

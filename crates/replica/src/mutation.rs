@@ -25,7 +25,7 @@ pub enum Mutation {
     DeadNeedsNoEvidence,
     /// Operations missing from the log are treated as superseded.
     TruncatedMeansSuperseded,
-    /// The clock is joined when a session ends, not with each group.
+    /// The clock is joined when a session ends, not with each operation.
     ClockJoinedAtEnd,
     /// A session marks everything its source had as applied, also when it was cut short.
     ClockJoinedUnseen,
@@ -33,8 +33,6 @@ pub enum Mutation {
     LoserDropped,
     /// Clears are forgotten at once, although covered versions may still arrive.
     ClearForgotten,
-    /// Clears are shipped after what they cover.
-    ClearsLast,
     /// Expired versions are dropped by the local clock, without moving the horizon.
     ExpiredDroppedEarly,
     /// A join ignores the snapshot's pending clears.
@@ -104,7 +102,7 @@ pub enum Mutation {
 #[cfg(feature = "mutation")]
 impl Mutation {
     /// The wrong rules that the model of replicas catches; those of counters have scenes.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 27] = [
         Self::ContextCountsAsApplied,
         Self::GoneForgotten,
         Self::DeadNeedsNoEvidence,
@@ -113,7 +111,6 @@ impl Mutation {
         Self::ClockJoinedUnseen,
         Self::LoserDropped,
         Self::ClearForgotten,
-        Self::ClearsLast,
         Self::ExpiredDroppedEarly,
         Self::JoinIgnoresClears,
         Self::JoinIgnoresGone,

@@ -8,10 +8,8 @@
 use std::collections::BTreeSet;
 
 use causality::{Clock, Dot};
-use cells::OwnedBody;
 use fastrand::Rng;
-use wire::shard::OpsResponse;
-use wire::{Message, ShardId};
+use wire::ShardId;
 
 use crate::check::Observed;
 use crate::setup::Setup;
@@ -74,16 +72,6 @@ impl World<'_> {
         };
         for (shard, ops) in message.op_lists() {
             ops.runs().iter().for_each(|run| cross(&shard, run.head().dot, run.size()));
-        }
-        if let Message::OpsResponse {
-            shard, response: OpsResponse::Groups { groups, .. }, ..
-        } = message
-        {
-            for member in groups.iter().flat_map(|group| &group.members) {
-                if let OwnedBody::Insert { payload, .. } = &member.body {
-                    cross(shard, member.dot, payload.len());
-                }
-            }
         }
     }
 

@@ -77,7 +77,7 @@ fn describe(message: &Message) -> String {
             format!("{kind:?} shard {}: {}", shard.0, keys.join(" "))
         }
         Message::OpsResponse { shard, response, .. } => {
-            format!("{kind:?} shard {}: {}", shard.0, groups(response))
+            format!("{kind:?} shard {}: {}", shard.0, lacking(response))
         }
         Message::RootDigest { root, .. } => format!("{kind:?} {root:?}"),
         Message::Page { shard, number, rows, .. } => {
@@ -100,14 +100,9 @@ fn dots(ops: &OpList) -> String {
     dots.join(" ")
 }
 
-fn groups(response: &OpsResponse) -> String {
+fn lacking(response: &OpsResponse) -> String {
     match response {
         OpsResponse::Dots { dots, .. } => format!("lacks {}", clock(dots)),
-        OpsResponse::Groups { groups, rest, .. } => {
-            let members = groups.iter().flat_map(|group| &group.members);
-            let dots: Vec<String> = members.map(|member| member.dot.to_string()).collect();
-            format!("{}, then {rest:?}", dots.join(" "))
-        }
         OpsResponse::SnapshotOffered => "snapshot offered".into(),
         OpsResponse::SnapshotNeeded => "snapshot needed".into(),
         OpsResponse::SealedNeeded => "sealed needed".into(),

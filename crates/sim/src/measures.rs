@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Outcome;
 use causality::{Dot, Millis};
 use node::{Event, Introspection};
-use wire::shard::OpsResponse;
 use wire::{Encoder, FrameLimit, Kind, Message, Payload, ProtocolVersion, StreamKind};
 
 use crate::history::Record;
@@ -20,9 +19,7 @@ pub enum Path {
     Backlog,
     /// Stored as a hint while the owner was unreachable, and delivered later.
     Hint,
-    /// Fetched for a read that compared clocks.
-    Read,
-    /// Fetched by the periodic anti-entropy exchange.
+    /// Brought by a repair stream, after the exchange or a read had found it missing.
     Exchange,
     /// Part of a snapshot sync.
     SnapshotSync,
@@ -30,8 +27,8 @@ pub enum Path {
 
 impl Path {
     /// Every path, in report order.
-    pub const ALL: [Self; 6] =
-        [Self::Live, Self::Backlog, Self::Hint, Self::Read, Self::Exchange, Self::SnapshotSync];
+    pub const ALL: [Self; 5] =
+        [Self::Live, Self::Backlog, Self::Hint, Self::Exchange, Self::SnapshotSync];
 
     /// Returns the name used in reports.
     #[must_use]
@@ -40,7 +37,6 @@ impl Path {
             Self::Live => "live",
             Self::Backlog => "backlog",
             Self::Hint => "hint",
-            Self::Read => "read",
             Self::Exchange => "exchange",
             Self::SnapshotSync => "snapshot_sync",
         }
@@ -191,16 +187,6 @@ impl Meter {
             | Message::Proposal { .. }
             | Message::Frame(_) => by(Path::Live),
             Message::Hints { .. } => by(Path::Hint),
-            Message::OpsResponse {
-                shard,
-                request,
-                response: OpsResponse::Groups { groups, .. },
-                ..
-            } => {
-                let path = if request.0 == 0 { Path::Exchange } else { Path::Read };
-                let members = groups.iter().flat_map(|group| &group.members);
-                members.map(|member| ((shard.0, member.dot), path)).collect()
-            }
             Message::Page { shard, .. } => {
                 let first = (shard.0, Dot::default());
                 let of_shard = self.open.range(first..).take_while(|((of, _), _)| *of == shard.0);

@@ -118,17 +118,16 @@ pub enum Message {
         /// One hash per shared shard, by shard.
         shards: Vec<ShardHash>,
     },
-    /// Asks for the operations that the sender misses.
+    /// Asks which operations the sender misses.
     OpsRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// The sender's clock, and the budget for the answer.
+        /// The sender's clock.
         query: OpsRequest,
     },
-    /// Asks for the operations on some keys that the sender misses, ahead of all others; answered
-    /// like [`Message::OpsRequest`].
+    /// The same for the operations on some keys; answered like [`Message::OpsRequest`].
     KeyOpsRequest {
         /// The shard.
         shard: ShardId,
@@ -140,7 +139,7 @@ pub enum Message {
         timeout_ms: u64,
         /// The keys.
         keys: Vec<KeySum>,
-        /// The sender's clock, and the budget for the answer.
+        /// The sender's clock.
         query: OpsRequest,
     },
     /// The answer to [`Message::OpsRequest`].

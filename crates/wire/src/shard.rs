@@ -1,9 +1,9 @@
 //! Messages between two replicas of one shard.
 
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Millis, Sealed};
-use cells::{KeyAddress, Keyspace, OwnedBody, OwnedCellAddress};
+use cells::{KeyAddress, Keyspace, OwnedCellAddress};
 
-/// Asks a replica for the operations that the sender misses.
+/// Asks a replica which operations the sender misses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpsRequest {
     /// The sender's applied clock, excluding retired actors.
@@ -12,13 +12,8 @@ pub struct OpsRequest {
     pub sealed: SealedPart,
     /// The sender has dropped versions that expired up to this time.
     pub horizon: Millis,
-    /// Roughly how many bytes the answer may take; [`Self::DOTS_ONLY`] asks for no operations.
-    pub budget: u32,
-}
-
-impl OpsRequest {
-    /// The budget of a sender that takes operations only in the order of a log.
-    pub const DOTS_ONLY: u32 = 0;
+    /// Whether the sender keeps causal order, which a snapshot would suspend.
+    pub is_ordered: bool,
 }
 
 /// A replica's sealed clock (the dots of retired actors), which usually equals its peer's.
@@ -69,18 +64,7 @@ numbered! {
 /// The answer to [`OpsRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpsResponse {
-    /// Operations, grouped by cell; clears come first.
-    Groups {
-        /// One group per cell; each holds every missing operation on its cell.
-        groups: Vec<Group>,
-        /// Are there more than the budget allowed?
-        rest: Remaining,
-        /// The sender has dropped versions that expired up to this time.
-        horizon: Millis,
-        /// The sender's retired actors, when the receiver's differ.
-        sealed: Option<Sealed>,
-    },
-    /// Only the names of the operations, which the receiver fetches in the order of the log.
+    /// The names of the operations, which a stream then brings in the order of the log.
     Dots {
         /// The missing dots.
         dots: Clock,
@@ -97,39 +81,6 @@ pub enum OpsResponse {
     SnapshotOffered,
     /// The hashes of the sealed clocks differ: ask again with the full sealed clock.
     SealedNeeded,
-}
-
-/// Whether an answer was complete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Remaining {
-    /// Everything missing was sent.
-    Nothing,
-    /// Ask again: the answer was cut at the budget.
-    More,
-}
-
-/// Every operation on one cell that the receiver misses: it is applied as one batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
-    /// The cell.
-    pub cell: OwnedCellAddress,
-    /// The operations, ascending by dot.
-    pub members: Vec<Member>,
-}
-
-/// One operation of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// Its dot.
-    pub dot: Dot,
-    /// When it was minted.
-    pub time: HybridTime,
-    /// The dots that it supersedes.
-    pub removed: Dots,
-    /// See [`cells::Op::totals`].
-    pub totals: Box<[u8]>,
-    /// What it does; `Dead` when the version it inserted is no longer live at the sender.
-    pub body: OwnedBody,
 }
 
 /// What two replicas compare to know whether they are equal.

@@ -61,15 +61,9 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     // The first cell has the key and the actor in full; the others refer back to them.
     let first_cell = [&[2][..], &key, &[1, 3]].concat();
     let ops = [&first_cell[..], &[0], &stamp, &[3, 1, 3, 0xc0, 0].repeat(COUNT - 1)].concat();
-    let first_group = [&head(2, 1)[..], &key, &[1, 3, 0], &stamp].concat();
-    let groups = [&first_group[..], &[7, 1, 3, 0xc0, 0].repeat(COUNT - 1)].concat();
-    let members = |body: &[u8], column: u8, first: &[u8]| {
-        let cell = [&head(2, COUNT as u64)[..], &key, &[1, column]].concat();
-        [&[0, 0, 0, 0, 1][..], &cell, first, &body.repeat(COUNT - 1)].concat()
-    };
-    let plain = [&[0][..], &stamp].concat();
     // Each a clear that covers a clock of one dot.
-    let clear = [&[3][..], &stamp, &[1, 1, 4]].concat();
+    let first_clear = [&[2][..], &key, &[1, 1, 3], &stamp, &[1, 1, 4]].concat();
+    let clears = [&first_clear[..], &[3, 1, 1, 0xc3, 0, 1, 1, 4].repeat(COUNT - 1)].concat();
     let cells = [&[0; 3][..], &count, &first_cell, &[3, 1, 3].repeat(COUNT - 1)].concat();
     let versions = [&[0; 3][..], &[1], &head(2, (COUNT as u64) << 1), &key, &[1, 3, 0], &stamp];
     let versions = [&versions.concat()[..], &[0xc0, 0].repeat(COUNT - 1)].concat();
@@ -78,9 +72,7 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     vec![
         ("operations", Kind::Unit, prefix(&[&[0, 0, 1, 0, 0, 0][..], &count].concat(), ops)),
         ("parts", Kind::Unit, [&[0, 0][..], &count, &[0; 4].repeat(COUNT)].concat()),
-        ("groups", Kind::OpsResponse, prefix(&[&[0; 4][..], &count].concat(), groups)),
-        ("members", Kind::OpsResponse, members(&[0xc0, 0], 3, &plain)),
-        ("clears", Kind::OpsResponse, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
+        ("clears", Kind::Unit, prefix(&[&[0, 0, 1, 0, 0, 0][..], &count].concat(), clears)),
         ("cells", Kind::VersionList, prefix(&[0, 0], cells)),
         ("versions", Kind::VersionList, prefix(&[0, 0], versions)),
         ("runs", Kind::OpsResponse, runs),

@@ -117,13 +117,8 @@ impl Exchange {
             return rpc.send_ops(cx, OpsResponse::SnapshotOffered);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        let response = if query.budget == OpsRequest::DOTS_ONLY {
-            replica.serve_dots(&mut cx.store, query, (request == UNAWAITED).then_some(moment))
-        } else if request == UNAWAITED {
-            replica.serve_settled_groups(&mut cx.store, query, moment)
-        } else {
-            replica.serve_groups(&mut cx.store, query)
-        };
+        let response =
+            replica.serve_dots(&mut cx.store, query, (request == UNAWAITED).then_some(moment));
         match response {
             Ok(response) => rpc.send_ops(cx, response),
             Err(error) if error.is_damage() => cx.emit(Effect::DamageSuspected { shard: shard.0 }),
@@ -143,7 +138,7 @@ impl Exchange {
         let missing_count = replica.clock().count_beyond(&query.applied);
         let is_smaller = missing_count > cx.config.coordination.ops_given_max
             && missing_count > replica.summary().element_count;
-        let keeps_order = query.budget == OpsRequest::DOTS_ONLY && cx.topology.is_one_scope();
+        let keeps_order = query.is_ordered && cx.topology.is_one_scope();
         // After a long partition this node first fetches what the peer has. A peer that took the
         // snapshot could not tell which increments in it had raced its own clears.
         is_smaller

@@ -115,8 +115,8 @@ impl ReadRepairs {
             return rpc.send_ops(cx, OpsResponse::SnapshotOffered);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };
-        let has_ops = matches!(response, OpsResponse::Groups { .. } | OpsResponse::Dots { .. });
+        let Ok(response) = replica.serve_key_dots(&mut cx.store, query, keys) else { return };
+        let has_ops = matches!(response, OpsResponse::Dots { .. });
         let is_behind = has_ops && asked.repair != Repair::No && replica.is_behind(query, keys);
         let is_first = asked.repair == Repair::First;
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
@@ -181,7 +181,6 @@ impl ReadRepairs {
             OpsResponse::Dots { dots, oldest, .. } if dots.is_empty() || oldest.is_some() => {
                 *oldest
             }
-            OpsResponse::Groups { groups, .. } if groups.is_empty() => None,
             OpsResponse::SealedNeeded => return,
             _ => {
                 sample.unsure.push(peer);

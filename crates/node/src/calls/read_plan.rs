@@ -1,9 +1,7 @@
 //! Plans a read: which owners to ask, and whether for the call's keys or the whole shard.
 //!
-//! A call fetches only what is missing on its keys, so it never waits for the backlog of an outage;
-//! the exchange fetches that. Responses are groups, as in the exchange, never merged state: each
-//! cell comes with all its missing operations, after the clears that affect its key. Fetching out
-//! of order leaves gaps in the local clock, which peers can see.
+//! A call waits only for what is missing on its keys. The owners name those operations, and a stream
+//! brings them with their causes.
 //!
 //! No more owners are asked than the level needs, the nearest first. When one of them exceeds its
 //! 99th percentile, or cannot answer, the others are asked as well: at once for a few percent of

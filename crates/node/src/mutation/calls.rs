@@ -5,7 +5,6 @@ use api::{Bytes, Call, ChangeKind, Level, Lifetime, ListOperation, Operation, St
 use causality::Millis;
 use cells::OwnedBody;
 use wire::Ops;
-use wire::shard::Group;
 
 use super::Mutation;
 use crate::context::Context;
@@ -40,23 +39,6 @@ pub(crate) fn sent_ops(cx: &Context, ops: &Ops) -> Ops {
     let inserts =
         ops.runs().iter().filter(|run| matches!(run.head().body, OwnedBody::Insert { .. }));
     inserts.cloned().collect()
-}
-
-/// Returns the groups of a peer's response that are applied.
-pub(crate) fn taken_groups(
-    cx: &Context,
-    request: wire::RequestId,
-    groups: Vec<Group>,
-) -> Vec<Group> {
-    if cx.is_mutated(Mutation::ReadResponsesIgnored) && request.0 > 0 {
-        return Vec::new();
-    }
-    if !cx.is_mutated(Mutation::FetchedRemovalDropped) {
-        return groups;
-    }
-    let is_removal =
-        |group: &Group| group.members.iter().any(|one| matches!(one.body, OwnedBody::Remove));
-    groups.into_iter().filter(|group| !is_removal(group)).collect()
 }
 
 /// Returns the parts of a page of a peer's log that are applied.

@@ -9,7 +9,6 @@ use causality::{Instant, NodeId};
 use replica::Prefetch;
 use storage::{ReadId, Store};
 use wire::Message;
-use wire::shard::OpsResponse;
 
 use super::Node;
 use super::deferring::{leaves_replicas_alone, size_of_message};
@@ -118,10 +117,6 @@ fn read_ahead(cx: &mut Context, message: &Message) -> Option<ReadId> {
     let mut read = |(shard, access): (wire::ShardId, _)| cx.read_ahead(shard.0, access);
     match message {
         Message::Hints { .. } => None,
-        Message::OpsResponse { shard, response: OpsResponse::Groups { groups, .. }, .. } => {
-            let cells = groups.iter().map(|group| (*shard, Prefetch::Cell(group.cell.borrow())));
-            cells.take(ROWS_COUNT_MAX).filter_map(&mut read).max()
-        }
         _ => {
             let cells = message.ops().map(|(shard, op)| (shard, Prefetch::Cell(op.cell)));
             cells.take(ROWS_COUNT_MAX).filter_map(&mut read).max()

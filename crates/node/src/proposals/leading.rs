@@ -943,18 +943,12 @@ fn rewind_proposals(cx: &mut Context, shards: &[u16]) {
     advance_incarnation(cx);
 }
 
-/// The shard of an answer to a fetch, if it has or names a proposal.
+/// The shard of an answer to a fetch, if it names a proposal.
 fn shows_proposal(cx: &Context, message: &Message) -> Option<u16> {
-    let Message::OpsResponse { shard, response, .. } = message else { return None };
-    let replica = cx.replicas.get(shard.0).filter(|replica| replica.is_ahead())?;
-    let shows = match response {
-        OpsResponse::Groups { groups, .. } => {
-            groups.iter().flat_map(|group| &group.members).any(|it| replica.is_proposed(it.dot))
-        }
-        OpsResponse::Dots { dots, .. } => dots.lasts().any(|dot| replica.is_proposed(dot)),
-        OpsResponse::SealedNeeded | OpsResponse::SnapshotNeeded | OpsResponse::SnapshotOffered => {
-            false
-        }
+    let Message::OpsResponse { shard, response: OpsResponse::Dots { dots, .. }, .. } = message
+    else {
+        return None;
     };
-    shows.then_some(shard.0)
+    let replica = cx.replicas.get(shard.0).filter(|replica| replica.is_ahead())?;
+    dots.lasts().any(|dot| replica.is_proposed(dot)).then_some(shard.0)
 }

@@ -278,7 +278,7 @@ fn what_was_logged_before_a_snapshot_sync_is_still_served() {
         applied: Clock::new(),
         sealed: SealedPart::Whole(Sealed::default()),
         horizon: Millis(0),
-        budget: 1_000,
+        is_ordered: true,
     };
     let shards = vec![ShardQuery { shard: ShardId(net.shard_of("k")), query }];
     let shard = shards[0].shard;

@@ -1,11 +1,9 @@
-//! Fetches the missing operations of specific keys, ahead of the rest of the shard.
+//! Names the missing operations of specific keys.
 //!
 //! A read that consults other owners needs one key, not the shard. The requester sends the keys,
 //! its clock, and the digest of each key's hash tree leaf. If the digests are equal, both sides
-//! hold the same versions of the key, and nothing is sent. Otherwise the source sends all
-//! operations that the requester lacks on the key's cells, as ordinary exchange groups, preceded by
-//! the clears that apply to the key. This leaves gaps in the requester's clock, which the regular
-//! exchange fills.
+//! hold the same versions of the key, and nothing is named. Otherwise the source names all
+//! operations that the requester lacks on the key's cells, and the clears that apply to the key.
 //!
 //! The operations on a key are found in the log. While few are missing they are read one by one;
 //! after an outage, an index is built on the first request and kept up to date.
@@ -14,7 +12,7 @@ use causality::{Actor, Clock, Counters, Dot, HybridTime};
 use cells::{CellAddress, Family, KeyAddress};
 use merkle::Depth;
 use storage::Store;
-use wire::shard::{KeySum, OpsRequest, OpsResponse, Remaining};
+use wire::shard::{KeySum, OpsRequest, OpsResponse};
 
 use crate::anti_entropy::exchange::{Missed, Missing, first_dots};
 use crate::error::ReplicaError;
@@ -24,7 +22,7 @@ use crate::replica::Replica;
 /// After how many rounds without a request the index is dropped.
 const IDLE_ROUNDS_MAX: u8 = 10;
 
-/// The longest backlog that is indexed for a requester that takes operations in order.
+/// The longest backlog that is indexed for a requester.
 const INDEXED_COUNT_MAX: u64 = 32_768;
 
 /// The time of the oldest missed write, if all are to cells that were not read.
@@ -136,11 +134,11 @@ impl Replica {
         digests.fold(u128::from(depth.get()), |sum, one| sum.rotate_left(1).wrapping_add(one.0))
     }
 
-    /// Like [`Replica::serve_groups`], but sends only the operations that touch `keys`.
+    /// Like [`Replica::serve_dots`], but names only the operations that touch `keys`.
     ///
     /// # Errors
-    /// As [`Replica::serve_groups`].
-    pub fn serve_key_groups(
+    /// The store failed.
+    pub fn serve_key_dots(
         &mut self,
         store: &mut dyn Store,
         query: &OpsRequest,
@@ -153,31 +151,30 @@ impl Replica {
         let differing: Vec<KeyAddress<'_>> =
             keys.iter().filter(differs).map(KeySum::address).collect();
         if differing.is_empty() {
-            let (groups, rest, sealed) = (Vec::new(), Remaining::Nothing, None);
-            return Ok(OpsResponse::Groups { groups, rest, horizon, sealed });
+            return Ok(OpsResponse::Dots {
+                dots: Clock::new(),
+                oldest: None,
+                horizon,
+                sealed: None,
+            });
         }
         let (missing, sealed) = match self.missed(query) {
             Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
-        // A requester that keeps the order will need most of a long backlog anyway.
-        let is_ordered = query.budget == OpsRequest::DOTS_ONLY;
-        if is_ordered && missing.dot_count() > INDEXED_COUNT_MAX {
+        // The requester will need most of a long backlog anyway.
+        if missing.dot_count() > INDEXED_COUNT_MAX {
             return self.serve_dots(store, query, None);
         }
         let Some(found) = self.group_by_key(store, &missing, &differing)? else {
             return Ok(OpsResponse::SnapshotNeeded);
         };
-        if is_ordered {
-            let read = found.iter().filter(|((_, cell), _)| may_be_read(keys, cell.borrow()));
-            let read: Clock = read.flat_map(|(_, dots)| dots).copied().collect();
-            let times = first_dots(&read).filter_map(|dot| self.time_of(store, dot).ok()?);
-            let oldest = if read.is_empty() { Some(NEVER) } else { times.min() };
-            let dots = found.into_values().flatten().collect();
-            return Ok(OpsResponse::Dots { oldest, dots, horizon, sealed });
-        }
-        let (groups, rest) = self.build_groups(store, found, query.budget)?;
-        Ok(OpsResponse::Groups { groups, rest, horizon, sealed })
+        let read = found.iter().filter(|(cell, _)| may_be_read(keys, cell.borrow()));
+        let read: Clock = read.flat_map(|(_, dots)| dots).copied().collect();
+        let times = first_dots(&read).filter_map(|dot| self.time_of(store, dot).ok()?);
+        let oldest = if read.is_empty() { Some(NEVER) } else { times.min() };
+        let dots = found.into_values().flatten().collect();
+        Ok(OpsResponse::Dots { oldest, dots, horizon, sealed })
     }
 
     /// Returns whether the requester may have operations on the keys that are missing here.

@@ -1,50 +1,22 @@
 //! Anti-entropy in the order of the log, which is causal: the node merges the logs of its shards.
 //!
-//! Unlike the groups of [`super::exchange`], operations travel as they were logged, with values
-//! that have been overwritten since. So a receiver that stops anywhere has seen no effect without
-//! its cause.
+//! Operations travel as they were logged, so a receiver that stops between two units has seen no
+//! effect without its cause.
 
 use causality::{Actor, Clock, Dot, Millis};
-use cells::{Op, OwnedOp};
+use cells::{Body, Op, OwnedOp};
 use storage::Store;
-use wire::shard::{OpsRequest, OpsResponse, SealedPart};
+use wire::shard::{OpsRequest, SealedPart};
 
-use super::exchange::{Missed, first_dots, sealed_hash};
+use super::exchange::sealed_hash;
+use super::overwrites::Successors;
 use crate::error::ReplicaError;
+use crate::mutation::Mutation;
 use crate::read::inspect::entry_id;
 use crate::replica::Replica;
 use crate::write::apply::Applied;
 
 impl Replica {
-    /// Names the operations that a requester lacks. If all were minted at or after `moment` they
-    /// are probably in flight, and none is named.
-    ///
-    /// # Errors
-    /// The store failed.
-    pub fn serve_dots(
-        &self,
-        store: &mut dyn Store,
-        query: &OpsRequest,
-        moment: Option<Millis>,
-    ) -> Result<OpsResponse, ReplicaError> {
-        let Missed::These { dots, sealed } = self.missed(query) else {
-            return Ok(OpsResponse::SealedNeeded);
-        };
-        let mut dots = self.without_proposed(dots);
-        if moment.is_some_and(|moment| !first_dots(&dots).any(|dot| self.is_before(dot, moment))) {
-            dots = Clock::new();
-        }
-        let mut record = Vec::new();
-        for dot in first_dots(&dots) {
-            if self.log_position(store, dot).is_none()
-                || self.logged_cell(store, dot, &mut record)?.is_none()
-            {
-                return Ok(OpsResponse::SnapshotNeeded);
-            }
-        }
-        Ok(OpsResponse::Dots { dots, oldest: None, horizon: self.state.horizon, sealed })
-    }
-
     /// Returns all that a requester has, with its retired actors; `None` if it must list those.
     #[must_use]
     pub fn cursor_of(&self, query: &OpsRequest) -> Option<Clock> {
@@ -83,7 +55,7 @@ impl Replica {
         store.log_order().is_some_and(|order| order.is_ascending(self.shard, actor.bits()))
     }
 
-    /// Returns an operation of the log. One that came in a group may be a dead version.
+    /// Returns an operation of the log. It may be a dead version.
     ///
     /// # Errors
     /// The record is malformed or the store failed.
@@ -95,7 +67,8 @@ impl Replica {
         self.read_logged(store, dot, |op| OwnedOp::from(op))
     }
 
-    /// Applies an entry of a peer's log. The evidence for a dead version precedes it there.
+    /// Applies an entry of a peer's log. The evidence for a dead version precedes it there, or is
+    /// among the `successors` that are applied with it.
     ///
     /// # Errors
     /// As [`Replica::apply`], and `NoEvidence`.
@@ -104,18 +77,29 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         op: &Op<'_>,
+        successors: &Successors<'_>,
     ) -> Result<Applied, ReplicaError> {
         if self.state.is_applied(op.dot) {
             return Ok(Applied::Before);
         }
         self.check_serving()?;
-        self.check_form(op)?;
-        if !self.may_be_fetched(op.dot) {
-            self.check_actor(op.dot)?;
-        }
-        if !self.has_evidence(store, op.cell, op.dot, &op.body)? {
-            return Err(ReplicaError::NoEvidence { dots: vec![op.dot] });
+        self.check_log_entry(op)?;
+        if !self.has_evidence(store, op)? && !successors.supersede(op) {
+            return Err(ReplicaError::NoEvidence { dot: op.dot });
         }
         self.apply_new(store, now, op).map(|()| Applied::Now)
+    }
+
+    pub(super) fn check_log_entry(&self, op: &Op<'_>) -> Result<(), ReplicaError> {
+        self.check_form(op)?;
+        if self.may_be_fetched(op.dot) { Ok(()) } else { self.check_actor(op.dot) }
+    }
+
+    /// Returns false for a dead version that nothing here has superseded, cleared or expired.
+    fn has_evidence(&self, store: &mut dyn Store, op: &Op<'_>) -> Result<bool, ReplicaError> {
+        let Body::Dead { expiry } = op.body else { return Ok(true) };
+        Ok(self.is_mutated(Mutation::DeadNeedsNoEvidence)
+            || op.cell.is_dropped(expiry, self.state.horizon)
+            || self.is_superseded(store, op.cell, op.dot)?)
     }
 }

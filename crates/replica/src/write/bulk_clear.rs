@@ -180,7 +180,7 @@ impl Replica {
             cell.key == key && !self.is_mutated(Mutation::BulkClearDropsUnseen)
         };
         let Some(newer) = self.group_by_cell(store, &unseen, is_wanted)? else { return Ok(None) };
-        let newer = newer.into_keys().map(|(_, cell)| cell.column.into_vec());
+        let newer = newer.into_keys().map(|cell| cell.column.into_vec());
         let raced = self.valueless_fields(store, key)?.into_iter().map(|it| it.cell.column.into());
         for column in self.columns_with_gone(store, key)?.into_iter().chain(newer).chain(raced) {
             let row = self.read_row(store, CellAddress { key, column: &column })?;

@@ -7,6 +7,8 @@ use replica::{CUT_GRID_MS, Mutation, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
 use wire::shard::OpsResponse;
 
+use crate::common::{apply_backlog, read_backlog};
+
 const KEY_COUNT: u64 = 50;
 
 struct Side {
@@ -39,7 +41,6 @@ struct Compared {
     differing: u32,
     /// Comparisons that still differed right after the exchange.
     differing_after: u32,
-    shipped_known: usize,
     shipped: usize,
 }
 
@@ -77,15 +78,14 @@ fn exchange(sides: &mut [Side; 2], now: Millis, moment: Millis, compared: &mut C
     }
     compared.differing += 1;
     for (to, from) in [(0, 1), (1, 0)] {
-        let wanted = sides[to].replica.groups_request(u32::MAX, SealedDetail::Hash);
-        let source = &mut sides[from];
-        let given = source.replica.serve_settled_groups(&mut source.store, &wanted, moment);
-        let OpsResponse::Groups { groups, horizon, .. } = given.unwrap() else { panic!("groups") };
-        let receiver = &mut sides[to];
-        let taken =
-            receiver.replica.apply_groups(&mut receiver.store, now, horizon, &groups).unwrap();
-        compared.shipped_known += taken.known_count;
-        compared.shipped += taken.applied.len();
+        let [receiver, source] = sides.get_disjoint_mut([to, from]).unwrap();
+        let wanted = receiver.replica.ops_request(SealedDetail::Hash);
+        let given = source.replica.serve_dots(&mut source.store, &wanted, Some(moment));
+        let OpsResponse::Dots { dots, horizon, .. } = given.unwrap() else { panic!("no dots") };
+        let mut ops = read_backlog(&receiver.replica, &source.replica, &mut source.store);
+        ops.retain(|op| dots.contains(op.dot));
+        apply_backlog(&mut receiver.replica, &mut receiver.store, now, horizon, &ops);
+        compared.shipped += ops.len();
     }
     let [left, right] = sides;
     let (left, right) = (left.replica.clock_before(moment), right.replica.clock_before(moment));

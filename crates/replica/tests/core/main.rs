@@ -7,6 +7,8 @@
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests panic and print")]
 
 mod checks;
+#[path = "../common/mod.rs"]
+mod common;
 mod cutoffs;
 mod models;
 mod mutations;

@@ -38,13 +38,11 @@ caught! {
     ContextCountsAsApplied in OPLOG;
     GoneForgotten in OPLOG;
     DeadNeedsNoEvidence in OPLOG;
-    DeadNeedsNoEvidence in LOSS;
     TruncatedMeansSuperseded in MIX;
     ClockJoinedAtEnd in OPLOG;
     ClockJoinedUnseen in OPLOG;
     LoserDropped in OPLOG;
     ClearForgotten in CLEAR;
-    ClearsLast in CLEAR;
     ExpiredDroppedEarly in EXPIRY;
     JoinIgnoresClears in CLEAR;
     JoinIgnoresGone in MIX;

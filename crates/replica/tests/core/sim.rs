@@ -68,8 +68,6 @@ impl Sim {
         for _ in 0..3 {
             sim.add_node();
         }
-        // So that every profile has some groups, and logs with dead versions.
-        sim.nodes[2].is_bootstrapping = true;
         sim
     }
 

@@ -2,11 +2,14 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+#[path = "../common/mod.rs"]
+mod common;
+
 use causality::{Actor, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use replica::{Page, Replica, SealedDetail, Settings, SnapshotState, SyncProgress};
 use storage::MemoryStore;
-use wire::shard::{OpsResponse, Remaining, SnapshotId};
+use wire::shard::{OpsResponse, SnapshotId};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 const NOW: Millis = Millis(1_700_000_000_000);
@@ -57,27 +60,22 @@ fn key(number: u64) -> Vec<u8> {
     format!("{number:0KEY_SIZE$}").into_bytes()
 }
 
-/// Fetches all that `receiver` lacks. Returns bytes in both directions, applied operations and
-/// duplicates.
-fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize, usize) {
-    let (mut bytes, mut applied, mut known) = (0, 0, 0);
-    loop {
-        let query = receiver.replica.groups_request(1 << 20, SealedDetail::Hash);
-        let (shard, request) = (SHARD, REQUEST);
-        bytes += receiver.send(&Message::OpsRequest { shard, request, query: query.clone() });
-        let response = source.replica.serve_groups(&mut source.store, &query).unwrap();
-        bytes += source.send(&Message::OpsResponse { shard, request, response: response.clone() });
-        let OpsResponse::Groups { groups, rest, horizon, .. } = response else {
-            panic!("{response:?}")
-        };
-        let store = &mut receiver.store;
-        let taken = receiver.replica.apply_groups(store, NOW, horizon, &groups).unwrap();
-        applied += taken.applied.len();
-        known += taken.known_count;
-        if rest == Remaining::Nothing {
-            return (bytes, applied, known);
-        }
+/// Fetches all that `receiver` lacks. Returns bytes in both directions, and applied operations.
+fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize) {
+    let (shard, request) = (SHARD, REQUEST);
+    let query = receiver.replica.ops_request(SealedDetail::Hash);
+    let response = source.replica.serve_dots(&mut source.store, &query, None).unwrap();
+    let OpsResponse::Dots { horizon, .. } = response else { panic!("{response:?}") };
+    let mut bytes = receiver.send(&Message::OpsRequest { shard, request, query });
+    bytes += source.send(&Message::OpsResponse { shard, request, response });
+    let ops = common::read_backlog(&receiver.replica, &source.replica, &mut source.store);
+    for page in ops.chunks((1 << 20) / (KEY_SIZE + PAYLOAD_SIZE)) {
+        let batch = wire::Batch { shard, request };
+        let part = wire::ShardOps::new(batch, wire::After::new(), page.to_vec().into());
+        bytes += source.send(&Message::Unit(part.into()));
     }
+    common::apply_backlog(&mut receiver.replica, &mut receiver.store, NOW, horizon, &ops);
+    (bytes, ops.len())
 }
 
 /// A log exchange of m missing writes has at most 100 B + 24 B x m of overhead, and sends no
@@ -96,13 +94,12 @@ fn log_exchange_cost_is_proportional_to_the_difference() {
         for number in 0..missing {
             source.write(2_000_000 + number);
         }
-        let (bytes, applied, known) = pull(&mut receiver, &mut source);
+        let (bytes, applied) = pull(&mut receiver, &mut source);
         assert_eq!(applied as u64, missing);
-        assert_eq!(known, 0, "no duplicates");
         // The column of a string is its family byte alone.
         let data = (KEY_SIZE + 1 + PAYLOAD_SIZE) * usize::try_from(missing).unwrap();
         let overhead = bytes - data;
-        // A megabyte at a time: each further answer costs another request.
+        // A megabyte at a time: each further page has a header.
         let rounds = data / (1 << 20) + 1;
         let limit = 100 * rounds + 24 * usize::try_from(missing).unwrap();
         println!(
@@ -120,7 +117,7 @@ fn equal_replicas_need_one_small_round_trip() {
     let (mut source, mut receiver) = (Side::new(1), Side::new(2));
     (0..1_000).for_each(|number| source.write(number));
     pull(&mut receiver, &mut source);
-    let (bytes, applied, _) = pull(&mut receiver, &mut source);
+    let (bytes, applied) = pull(&mut receiver, &mut source);
     println!("nothing missing: {bytes} bytes, both ways");
     assert_eq!(applied, 0);
     assert!(bytes <= 100, "{bytes} bytes");

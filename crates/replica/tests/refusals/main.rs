@@ -2,6 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+#[path = "../common/mod.rs"]
+mod common;
+
 use std::assert_matches;
 
 use causality::{
@@ -10,9 +13,9 @@ use causality::{
 use cells::{
     Change, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp, ReadCells as _,
 };
-use replica::{Applied, Ballot, Replica, ReplicaError, SealedDetail, Settings};
+use replica::{Applied, Ballot, Replica, ReplicaError, Settings, Successors};
 use storage::{EntryId, MemoryStore, Row, Store};
-use wire::shard::{Group, Member, OpsResponse, Reinstate, Sealing, StateVersion};
+use wire::shard::{Reinstate, Sealing, StateVersion};
 
 const NOW: Millis = Millis(1_700_000_000_000);
 const SHARD: u16 = 3;
@@ -55,9 +58,12 @@ impl Side {
         self.replica.apply(&mut self.store, NOW, &op.borrow())
     }
 
-    fn groups(&mut self, groups: &[Group]) -> Result<usize, ReplicaError> {
-        let taken = self.replica.apply_groups(&mut self.store, NOW, Millis(0), groups);
-        taken.map(|taken| taken.applied.len())
+    /// Applies operations as a page of a log.
+    fn page(&mut self, ops: &[OwnedOp]) -> Result<(), ReplicaError> {
+        let successors = self.replica.successors(ops.iter());
+        ops.iter().try_for_each(|op| {
+            self.replica.apply_log_entry(&mut self.store, NOW, &op.borrow(), &successors).map(drop)
+        })
     }
 
     fn is_unchanged_by(&mut self, act: impl FnOnce(&mut Self) -> ReplicaError) -> ReplicaError {
@@ -84,51 +90,38 @@ fn two_operations_with_the_same_dot_are_refused_as_equivocation() {
     }
 }
 
-#[test]
-fn a_dead_version_without_evidence_stays_missing() {
-    let mut side = Side::new();
-    let dot = Dot::new(actor(2), 1);
-    let body = OwnedBody::Dead { expiry: None };
-    let member =
-        Member { dot, time: HybridTime::at(NOW), removed: Dots::new(), totals: [].into(), body };
-    let group = Group { cell: cell(), members: vec![member.clone()] };
-    let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
-    assert_matches!(error, ReplicaError::NoEvidence { dots } if dots == [dot]);
-
-    // With its remover in the group it is accepted, even if the remover is listed last.
-    let remover = Member {
-        dot: Dot::new(actor(2), 2),
-        time: HybridTime::at(NOW).next(),
-        removed: Dots::inline([dot]),
-        totals: [].into(),
-        body: OwnedBody::Remove,
-    };
-    let group = Group { cell: cell(), members: vec![member, remover] };
-    assert_eq!(side.groups(&[group]).unwrap(), 2);
+/// The second actor's operation with a counter, which supersedes the one before it.
+fn overwrite(counter: u64, body: OwnedBody) -> OwnedOp {
+    let removed = Dots::from_iter((counter > 1).then(|| Dot::new(actor(2), counter - 1)));
+    OwnedOp { removed, body, ..write(Dot::new(actor(2), counter), b"") }
 }
 
 #[test]
-fn a_dead_version_outside_a_group_is_refused() {
+fn a_dead_version_without_evidence_stays_missing() {
+    let dead = |counter| overwrite(counter, OwnedBody::Dead { expiry: None });
+    let last = overwrite(3, OwnedBody::Remove);
+    let mut elsewhere = last.clone();
+    elsewhere.cell.key = b"other"[..].into();
+    let mut too_large = last.clone();
+    too_large.body = write(last.dot, b"much too long").body;
+    let mut side = Side::new();
+    for end in [None, Some(elsewhere), Some(too_large)] {
+        let ops = Vec::from_iter([dead(1), dead(2)].into_iter().chain(end));
+        let error = side.is_unchanged_by(|side| side.page(&ops).unwrap_err());
+        assert_matches!(error, ReplicaError::NoEvidence { dot } if dot == ops[0].dot);
+    }
+    side.page(&[dead(1), dead(2), last.clone()]).unwrap();
+    // In a log of 0.2.0 the evidence comes first.
+    Side::new().page(&[last, dead(2), dead(1)]).unwrap();
+}
+
+#[test]
+fn a_dead_version_outside_a_page_is_refused() {
     let mut side = Side::new();
     let mut op = write(Dot::new(actor(2), 1), b"");
     op.body = OwnedBody::Dead { expiry: None };
     let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
     assert_matches!(error, ReplicaError::Unexpected(_));
-}
-
-#[test]
-fn group_members_in_a_supersession_cycle_are_skipped() {
-    let mut side = Side::new();
-    let (left, right) = (Dot::new(actor(2), 1), Dot::new(actor(2), 2));
-    let member = |dot, removed| Member {
-        dot,
-        time: HybridTime::at(NOW),
-        removed: Dots::inline([removed]),
-        totals: [].into(),
-        body: OwnedBody::Dead { expiry: None },
-    };
-    let members = vec![member(left, right), member(right, left)];
-    assert_eq!(side.groups(&[Group { cell: cell(), members }]).unwrap(), 0);
 }
 
 #[test]
@@ -158,7 +151,7 @@ fn a_frozen_replica_follows_a_log_and_then_takes_no_union_that_lacks_what_it_got
     let step = |side: &mut Side, step| side.replica.handle_sealing(&mut side.store, &step).unwrap();
     let fetch = |side: &mut Side, counter| {
         let op = write(Dot::new(retired, counter), b"a");
-        side.replica.apply_log_entry(&mut side.store, NOW, &op.borrow())
+        side.replica.apply_log_entry(&mut side.store, NOW, &op.borrow(), &Successors::default())
     };
     let allow =
         |ballot, last| Sealing::Allow { actor: retired, ballot, counters: Counters::up_to(last) };
@@ -241,12 +234,7 @@ fn oversized_input_is_refused_on_every_path() {
     for op in [long_key, long_column, write(dot, b"much too long")] {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
         assert_matches!(error, ReplicaError::TooLarge { .. });
-        let (time, removed, body) = (op.time, op.removed, op.body);
-        let group = Group {
-            cell: op.cell,
-            members: vec![Member { dot, time, removed, totals: [].into(), body }],
-        };
-        let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
+        let error = side.is_unchanged_by(|side| side.page(&[op]).unwrap_err());
         assert_matches!(error, ReplicaError::TooLarge { .. });
     }
     let insert = Some((b"much too long".to_vec(), None));
@@ -270,11 +258,8 @@ fn malformed_operations_are_refused_on_every_path() {
     for op in [supersedes_itself, supersedes_nothing, write(Dot::new(actor(2), 0), b"v")] {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
         assert_matches!(error, ReplicaError::Unexpected(_));
-        let OwnedOp { dot, time, cell, removed, body, .. } = op;
-        // It is not applied as part of a group either.
-        let members = vec![Member { dot, time, removed, totals: [].into(), body }];
-        let _ = side.groups(&[Group { cell, members }]);
-        assert!(side.replica.clock().is_empty());
+        let error = side.is_unchanged_by(|side| side.page(&[op]).unwrap_err());
+        assert_matches!(error, ReplicaError::Unexpected(_));
     }
 }
 
@@ -336,10 +321,9 @@ fn a_quarantined_replica_serves_only_its_log() {
     side.replica.scrub(&mut side.store).unwrap_err();
 
     let mut other = Side::new();
-    let wanted = other.replica.groups_request(u32::MAX, SealedDetail::Whole);
-    let given = side.replica.serve_groups(&mut side.store, &wanted).unwrap();
-    let OpsResponse::Groups { groups, .. } = given else { panic!("expected groups: {given:?}") };
-    assert_eq!(other.groups(&groups).unwrap(), 2);
+    let ops = common::read_backlog(&other.replica, &side.replica, &mut side.store);
+    common::apply_backlog(&mut other.replica, &mut other.store, NOW, Millis(0), &ops);
+    assert_eq!(ops.len(), 2);
     assert!(other.replica.covers(&side.replica.whole_clock()));
 
     side.store.put(row, &sound).unwrap();

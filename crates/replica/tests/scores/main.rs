@@ -2,13 +2,15 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+#[path = "../common/mod.rs"]
+mod common;
+
 use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
 use cells::types::{Draft, key};
 use cells::{KeyAddress, Keyspace, ReadControl};
-use replica::{Reader, Replica, SealedDetail, Settings};
+use replica::{Reader, Replica, Settings};
 use storage::MemoryStore;
-use wire::shard::OpsResponse;
 
 const KEY: KeyAddress<'_> = KeyAddress { keyspace: Keyspace(1), key: b"board" };
 
@@ -46,10 +48,14 @@ impl Side {
     }
 
     fn pull(&mut self, now: Millis, from: &mut Self) {
-        let wanted = self.replica.groups_request(u32::MAX, SealedDetail::Hash);
-        let given = from.replica.serve_groups(&mut from.store, &wanted).unwrap();
-        let OpsResponse::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
-        self.replica.apply_groups(&mut self.store, now, horizon, &groups).unwrap();
+        let ops = common::read_backlog(&self.replica, &from.replica, &mut from.store);
+        common::apply_backlog(
+            &mut self.replica,
+            &mut self.store,
+            now,
+            from.replica.horizon(),
+            &ops,
+        );
     }
 
     fn check(&mut self, seed: u64) {

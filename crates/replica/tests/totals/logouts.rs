@@ -5,6 +5,7 @@ use cells::types::{key, logins, string};
 use replica::{Mutation, Replica, Settings, SnapshotState, Suspected, SyncProgress};
 use storage::Store;
 
+use crate::common::{apply_backlog, read_backlog};
 use crate::{BUSY_KEY, Side};
 
 const NOW: Millis = Millis(1_000);
@@ -29,6 +30,15 @@ impl Side {
             let op = source.replica.logged(&mut source.store, dot).unwrap().unwrap();
             self.replica.apply(&mut self.store, NOW, &op.borrow()).unwrap();
         }
+        self.replica.settle_races(&mut self.store, NOW);
+    }
+
+    /// Fetches by cell: the last version first, and those that it supersedes as dead.
+    fn follow_as_in_0_2(&mut self, source: &mut Self) {
+        let mut ops = read_backlog(&self.replica, &source.replica, &mut source.store);
+        ops.reverse();
+        ops[1..].iter_mut().for_each(|op| op.body = cells::OwnedBody::Dead { expiry: None });
+        apply_backlog(&mut self.replica, &mut self.store, NOW, source.replica.horizon(), &ops);
         self.replica.settle_races(&mut self.store, NOW);
     }
 
@@ -179,7 +189,7 @@ fn replaying_dead_versions_into_a_snapshot_is_no_logout() {
         receiver.sync_from(&mut source);
         second.follow(&mut saver);
         second.save();
-        receiver.follow(&mut second);
+        receiver.follow_as_in_0_2(&mut second);
         receiver.sync_from(&mut source);
         receiver.replica.settle_races(&mut receiver.store, NOW);
         receiver.is_logged_in()

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+#[path = "../common/mod.rs"]
+mod common;
 mod expiry;
 mod large;
 mod logouts;
@@ -14,9 +16,8 @@ use cells::types::key::ReapLimits;
 use cells::types::{Draft, History, TypeError, key, map, set, string, zset};
 use cells::{CellAddress, KeyAddress, Keyspace, ReadCells};
 use fastrand::Rng;
-use replica::{Ended, Ending, Replica, SealedDetail, Settings, Suspected};
+use replica::{Ended, Ending, Replica, Settings, Suspected};
 use storage::{MemoryStore, Row, ScanControl, Store as _};
-use wire::shard::OpsResponse;
 
 const KEYSPACES: [Keyspace; 2] = [Keyspace(1), Keyspace(2)];
 const OWNERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -126,10 +127,14 @@ impl Side {
     }
 
     fn pull(&mut self, now: Millis, from: &mut Self) {
-        let wanted = self.replica.groups_request(u32::MAX, SealedDetail::Hash);
-        let given = from.replica.serve_groups(&mut from.store, &wanted).unwrap();
-        let OpsResponse::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
-        self.replica.apply_groups(&mut self.store, now, horizon, &groups).unwrap();
+        let ops = common::read_backlog(&self.replica, &from.replica, &mut from.store);
+        common::apply_backlog(
+            &mut self.replica,
+            &mut self.store,
+            now,
+            from.replica.horizon(),
+            &ops,
+        );
     }
 
     /// The visible keys.

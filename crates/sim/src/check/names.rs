@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Dot, HybridTime, NodeId};
 use cells::{OwnedBody, OwnedCellAddress};
-use wire::shard::OpsResponse;
 use wire::{Message, ShardId};
 
 use crate::world::World;
@@ -59,16 +58,6 @@ impl UniqueDots {
             let op = cells::OwnedOp::from(&op);
             let header = (op.time, op.cell, op.removed.to_vec());
             self.check(shard, op.dot, header, &op.body, holders)?;
-        }
-        if let Message::OpsResponse { shard, response, .. } = message
-            && let OpsResponse::Groups { groups, .. } = response
-        {
-            for group in groups {
-                for op in &group.members {
-                    let header = (op.time, group.cell.clone(), op.removed.to_vec());
-                    self.check(*shard, op.dot, header, &op.body, holders)?;
-                }
-            }
         }
         Ok(())
     }

@@ -80,7 +80,7 @@ fn mutants_of_the_node() -> Vec<Mutant> {
     // All these rules converge, so only the named check counts.
     let causal = "causal order";
     add("calls", causal, &[M::AfterPerShard, M::OwnOrderOnly, M::DependenciesIgnored]);
-    add("calls", causal, &[M::FetchedByCell, M::KeyFetchedEarly, M::PageByShard]);
+    add("calls", causal, &[M::PageByShard]);
     add("calls", causal, &[M::OwnPredecessorOmitted, M::OwnOperationsOnly]);
     add("applications", causal, &[M::PageCutAnywhere]);
     add("three datacenters", causal, &[M::SkippedCausesUnnamed]);

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use causality::{Clock, Millis};
-use node::{BacklogStatus, CoordinationConfig};
+use node::{BacklogStatus, CausalOrder, CoordinationConfig};
 use storage::Crash;
 
 use super::{Checked, Load, ask, check, setup};
@@ -24,6 +24,8 @@ const LASTING_MS: u64 = 1_000_000;
 struct Writers {
     connections: Vec<(Connection, bool)>,
     value: String,
+    /// Each writer chooses among so many keys.
+    keys_count: u32,
     written_size: u64,
     /// What each datacenter had at each write of the last second.
     recent: VecDeque<Vec<(u16, Clock)>>,
@@ -53,6 +55,7 @@ impl Writers {
         Self {
             connections: datacenters.iter().map(connect).collect(),
             value: "v".repeat(usize::try_from(size).expect("it is some kilobytes")),
+            keys_count: u32::MAX,
             written_size: 0,
             recent: VecDeque::new(),
             lagged_at: Millis(0),
@@ -64,7 +67,8 @@ impl Writers {
             for (connection, is_waiting) in &mut self.connections {
                 *is_waiting &= connection.reply().is_none();
                 if !std::mem::replace(is_waiting, true) {
-                    let line = format!("SET {}:{} {}", connection.at, load.rng.u8(..), self.value);
+                    let key = load.rng.u32(..self.keys_count);
+                    let line = format!("SET {}:{key} {}", connection.at, self.value);
                     load.world.send(connection, &[line]);
                     self.written_size += self.value.len() as u64;
                 }
@@ -175,6 +179,24 @@ fn one_large_write_delays_a_busy_link_only_by_its_own_size() {
     writers.write_for(&mut load, 20_000).unwrap();
     let bound_ms = 6_000_000 * 5 / 4 / (BYTES_PER_MS * 62 / 100) + 3_000;
     assert!(writers.lagged_at < written_at.plus(bound_ms), "{:?}", writers.lagged_at);
+}
+
+#[test]
+#[ignore = "runs in CI"]
+fn values_that_a_backlog_overwrites_do_not_cross() {
+    marks::check!(overwritten_values_left_out);
+    let setup = behind_a_link(2);
+    let mut load = Load::start(0, &setup);
+    let mut writers = Writers { keys_count: 20, ..Writers::new(&mut load, &[0], 40) };
+    load.world.inject(Fault::cut_off(&[3, 4, 5], &setup, 40_000).into());
+    writers.write_for(&mut load, 39_000).unwrap();
+    let carried_before = load.world.network.limited_size;
+    load.run_for(5_000).unwrap();
+    let carried_size = load.world.network.limited_size - carried_before;
+    assert!(carried_size < writers.written_size / 10, "{carried_size} bytes");
+    writers.write_for(&mut load, 1_200).unwrap();
+    assert!(writers.lagged_at.plus(4_000) < load.world.now, "all nodes have the backlog");
+    assert!(load.world.processes().all(|node| node.causal_order() == CausalOrder::Cluster));
 }
 
 fn backlog_of(load: &Load<'_>) -> BacklogStatus {

@@ -1,31 +1,28 @@
 //! Requests and responses of the log exchange, and the steps of retiring an actor.
 //!
 //! ```text
-//! request  = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | budget | clock
+//! request  = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | ordered | clock
 //! key      = keyspace | key length | key | depth 1 B | digest 16 B
-//! response = form 1 B (bits 0-1: 0 groups, 1 snapshot needed, 2 sealed needed, 3 dots;
-//!            bit 2 more groups to come; bit 3 sealed present)
-//!            | groups: horizon, [sealed], count, groups | dots: horizon, [sealed], oldest, clock
+//! response = form 1 B (1 snapshot needed, 2 sealed needed, 3 dots, 5 snapshot offered;
+//!            bit 3 sealed present) | dots: horizon, [sealed], oldest, clock
 //! ```
 
 use cells::Keyspace;
 use codec::DecodeError;
 
 use super::{BodyReader, BodyWriter, Layout, fields, variants};
-use crate::shard::{KeySum, OpsRequest, OpsResponse, Remaining, SealedPart, Sealing};
+use crate::shard::{KeySum, OpsRequest, OpsResponse, SealedPart, Sealing};
 
 const SEALED_HASH: u8 = 0;
 const SEALED_WHOLE: u8 = 1;
 
-const GROUPS: u8 = 0;
 const SNAPSHOT_NEEDED: u8 = 1;
 const SNAPSHOT_OFFERED: u8 = 5;
 const SEALED_NEEDED: u8 = 2;
 const DOTS: u8 = 3;
-const HAS_MORE: u8 = 1 << 2;
 const HAS_SEALED: u8 = 1 << 3;
 
-fields!(OpsRequest { sealed, horizon, budget, applied });
+fields!(OpsRequest { sealed, horizon, is_ordered, applied });
 variants!(Sealing {
     0 => Freeze { actor, ballot },
     1 => Frozen { actor, ballot, counters },
@@ -88,14 +85,6 @@ impl Layout for SealedPart {
 impl Layout for OpsResponse {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         match self {
-            Self::Groups { groups, rest, horizon, sealed } => {
-                let more = if *rest == Remaining::More { HAS_MORE } else { 0 };
-                let has_sealed = if sealed.is_some() { HAS_SEALED } else { 0 };
-                writer.byte(GROUPS | more | has_sealed);
-                horizon.write(writer);
-                writer.items(sealed.as_slice());
-                writer.list(groups);
-            }
             Self::Dots { dots, oldest, horizon, sealed } => {
                 writer.byte(DOTS | if sealed.is_some() { HAS_SEALED } else { 0 });
                 horizon.write(writer);
@@ -115,18 +104,13 @@ impl Layout for OpsResponse {
             SNAPSHOT_NEEDED => return Ok(Self::SnapshotNeeded),
             SNAPSHOT_OFFERED => return Ok(Self::SnapshotOffered),
             SEALED_NEEDED => return Ok(Self::SealedNeeded),
-            _ if form & !(HAS_MORE | HAS_SEALED) == GROUPS || form & !HAS_SEALED == DOTS => {}
+            _ if form & !HAS_SEALED == DOTS => {}
             _ => return Err(DecodeError::Unknown("form of an ops response")),
         }
         let horizon = Layout::read(reader)?;
         let has_sealed = form & HAS_SEALED != 0;
         let sealed = has_sealed.then(|| Layout::read(reader)).transpose()?;
-        if form & DOTS == DOTS {
-            let oldest = Layout::read(reader)?;
-            return Ok(Self::Dots { dots: Layout::read(reader)?, oldest, horizon, sealed });
-        }
-        let groups = Layout::read(reader)?;
-        let rest = if form & HAS_MORE == 0 { Remaining::Nothing } else { Remaining::More };
-        Ok(Self::Groups { groups, rest, horizon, sealed })
+        let oldest = Layout::read(reader)?;
+        Ok(Self::Dots { dots: Layout::read(reader)?, oldest, horizon, sealed })
     }
 }

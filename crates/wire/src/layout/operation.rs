@@ -1,8 +1,7 @@
-//! Operations: one by one with their cells, or grouped by cell.
+//! Operations, each with its cell.
 //!
 //! ```text
 //! operation = cell (extra 0) | member
-//! group     = cell (extra: the count of members) | members, ascending by dot
 //! member    = head 1 B | stamp | [removed count] | removed dots | [totals] | [expiry]
 //!           | [payload or clock]
 //! head      = body (bits 0-1: 0 remove, 1 insert, 2 dead, 3 clear) | has expiry (bit 2)
@@ -22,7 +21,6 @@ use codec::DecodeError;
 use super::writer::Stamp;
 use super::{BodyReader, BodyWriter, Layout};
 use crate::ops::Ops;
-use crate::shard::{Group, Member};
 
 const REMOVE: u8 = 0;
 const INSERT: u8 = 1;
@@ -37,7 +35,7 @@ const REMOVED_COUNTED: u8 = 3;
 /// A head byte and at least one byte of timestamp.
 const MEMBER_SIZE_MIN: usize = 2;
 
-/// A [`Member`] whose bytes are still those of the message.
+/// An operation without its cell, whose bytes are still those of the message.
 struct ReadMember<'a> {
     stamp: Stamp,
     removed: Dots,
@@ -61,11 +59,6 @@ impl ReadMember<'_> {
                 body,
             });
         }
-    }
-
-    fn into_owned(self) -> Member {
-        let Self { stamp: Stamp { dot, time }, removed, totals, body } = self;
-        Member { dot, time, removed, totals: totals.into(), body: owned(body) }
     }
 }
 
@@ -171,34 +164,6 @@ impl Layout for Ops {
         }
         ops.release_room();
         Ok(ops.into())
-    }
-}
-
-impl Layout for Group {
-    const SIZE_MIN: usize = OwnedCellAddress::SIZE_MIN + MEMBER_SIZE_MIN;
-
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        let Self { cell, members } = self;
-        assert!(!members.is_empty(), "a group has members");
-        assert!(members.is_sorted_by(|one, next| one.dot < next.dot), "members ascend by dot");
-        writer.cell(members.len(), cell.borrow());
-        for &Member { dot, time, ref removed, ref totals, ref body } in members {
-            let (cell, body) = (cell.borrow(), body.borrow());
-            writer.member(&Op { dot, time, cell, removed, totals, body });
-        }
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let (count, cell) = reader.cell()?;
-        let mut members: Vec<Member> =
-            Vec::with_capacity(reader.checked_count(count, MEMBER_SIZE_MIN)?);
-        for _ in 0..count {
-            members.push(reader.member(cell)?.into_owned());
-        }
-        if members.is_empty() || !members.is_sorted_by(|one, next| one.dot < next.dot) {
-            return Err(DecodeError::Inconsistent("group"));
-        }
-        Ok(Self { cell: cell.into(), members })
     }
 }
 

@@ -6,9 +6,8 @@ use causality::{
 use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
-    CellsRequest, Comparison, Detail, Group, KeySum, LostVersion, Member, OpsRequest, OpsResponse,
-    Reinstate, Remaining, SealedPart, Sealing, SnapshotId, StateCell, StateVersion, Summary,
-    VersionList,
+    CellsRequest, Comparison, Detail, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate,
+    SealedPart, Sealing, SnapshotId, StateCell, StateVersion, Summary, VersionList,
 };
 use wire::{
     Challenge, ClockHash, ClusterId, Hello, Kind, Message, Outcome, Proof, ProtocolRange,
@@ -243,7 +242,7 @@ impl Generator {
             SealedPart::Whole(self.sealed())
         };
         let (applied, horizon) = (self.clock(), self.millis());
-        OpsRequest { applied, sealed, horizon, budget: self.rng.u32(..) }
+        OpsRequest { applied, sealed, horizon, is_ordered: self.rng.bool() }
     }
 
     fn of_stream(&mut self, kind: Kind, shard: ShardId, request: RequestId) -> Message {
@@ -299,32 +298,14 @@ impl Generator {
         match self.rng.u8(..8) {
             0 => OpsResponse::SnapshotNeeded,
             1 => OpsResponse::SealedNeeded,
-            2 | 3 => OpsResponse::Dots {
+            2 => OpsResponse::SnapshotOffered,
+            _ => OpsResponse::Dots {
                 dots: self.clock(),
                 oldest: self.rng.bool().then(|| self.time()),
                 horizon: self.millis(),
                 sealed: self.rng.bool().then(|| self.sealed()),
             },
-            _ => OpsResponse::Groups {
-                groups: (0..self.small()).map(|_| self.group()).collect(),
-                rest: if self.rng.bool() { Remaining::Nothing } else { Remaining::More },
-                horizon: self.millis(),
-                sealed: self.rng.bool().then(|| self.sealed()),
-            },
         }
-    }
-
-    fn group(&mut self) -> Group {
-        let is_clear = self.rng.u8(..8) == 0;
-        let cell = if is_clear { self.clear_cell() } else { self.cell() };
-        let dots = self.dots();
-        let first = if dots.is_empty() { Dots::from_iter([self.dot()]) } else { dots };
-        let members = first.iter().map(|dot| {
-            let removed = self.removed(*dot);
-            let body = if is_clear { OwnedBody::Clear(self.clock()) } else { self.body() };
-            Member { dot: *dot, time: self.time(), removed, totals: self.totals(), body }
-        });
-        Group { cell, members: members.collect() }
     }
 
     fn cells_request(&mut self) -> CellsRequest {

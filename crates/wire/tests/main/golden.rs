@@ -11,9 +11,8 @@ use causality::{
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
-    CellsRequest, Comparison, Detail, Group, KeySum, LostVersion, Member, OpsRequest, OpsResponse,
-    Reinstate, Remaining, SealedPart, Sealing, SnapshotId, StateCell, StateVersion, Summary,
-    VersionList,
+    CellsRequest, Comparison, Detail, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate,
+    SealedPart, Sealing, SnapshotId, StateCell, StateVersion, Summary, VersionList,
 };
 use wire::{
     Challenge, ClockHash, ClusterId, Decoder, FrameLimit, Hello, Kind, Message, Outcome, Proof,
@@ -95,18 +94,6 @@ fn part() -> wire::ShardOps {
     wire::ShardOps { shard: SHARD, request: REQUEST, after, ops: ops().into() }
 }
 
-fn groups() -> Vec<Group> {
-    let member = |op: OwnedOp| Member {
-        dot: op.dot,
-        time: op.time,
-        removed: op.removed,
-        totals: op.totals,
-        body: op.body,
-    };
-    let members = ops().into_iter().take(2).map(member).collect();
-    vec![Group { cell: register(b"key"), members }]
-}
-
 fn version(payload: Option<&[u8]>, expiry: Option<Millis>) -> StateVersion {
     let (dot, time) = (Dot::new(actor(1), 44), HybridTime::at(NOW));
     StateVersion { dot, time, expiry, payload: payload.map(Box::from) }
@@ -157,7 +144,7 @@ fn sample(kind: Kind) -> Message {
         Kind::Piece => Message::Piece { transaction: request, count: 2, part: part() },
         Kind::Subscribe => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 0 };
+            let query = OpsRequest { applied: clock(), sealed, horizon, is_ordered: false };
             let shards = vec![wire::ShardQuery { shard, query }];
             let skip = vec![NodeId(6), NodeId(300)];
             Message::Subscribe(wire::Subscription {
@@ -197,20 +184,21 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::OpsRequest => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            let query = OpsRequest { applied: clock(), sealed, horizon, is_ordered: true };
             Message::OpsRequest { shard, request, query }
         }
         Kind::KeyOpsRequest => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            let query = OpsRequest { applied: clock(), sealed, horizon, is_ordered: true };
             let (keyspace, key) = (Keyspace(1), b"key".as_slice().into());
             let keys = vec![KeySum { keyspace, key, depth: 2, digest, read: vec![7] }];
             let (repair, timeout_ms) = (Repair::First, 2_000);
             Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
         }
         Kind::OpsResponse => {
-            let (groups, rest, sealed) = (groups(), Remaining::More, Some(sealed()));
-            let response = OpsResponse::Groups { groups, rest, horizon, sealed };
+            let oldest = Some(HybridTime::at(NOW));
+            let sealed = Some(sealed());
+            let response = OpsResponse::Dots { dots: clock(), oldest, horizon, sealed };
             Message::OpsResponse { shard, request, response }
         }
         Kind::SnapshotRequest => Message::SnapshotRequest { shard, request },
@@ -369,9 +357,9 @@ fn rare_variants_match_their_golden_bytes() {
         applied: Clock::new(),
         sealed: SealedPart::Whole(Sealed::default()),
         horizon: Millis(300),
-        budget: 9,
+        is_ordered: true,
     };
-    check(Message::OpsRequest { shard, request, query }, "01020100ac020900");
+    check(Message::OpsRequest { shard, request, query }, "01020100ac020100");
     let compared = |comparison| Message::SummaryResponse { shard, request, comparison };
     check(compared(Comparison::Equal), "010200");
     check(compared(Comparison::EqualWithLosses), "010201");

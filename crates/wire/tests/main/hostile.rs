@@ -213,11 +213,8 @@ fn broken_clocks_are_refused() {
 fn broken_lists_are_refused() {
     let full_actor = [0, 0, 1, 0, 0, 0, 1, 0, 0, 0];
     let join = |parts: &[&[u8]]| parts.concat();
-    // Two members, or versions, with one dot.
+    // Two versions with one dot.
     let twice = join(&[&[0], &full_actor, &[10, 0], &[1 << 6, 0, 0]]);
-    let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 1], cell, members]);
-    check(Kind::OpsResponse, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
-    check(Kind::OpsResponse, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));
     let cells = |cell: &[u8], rest: &[u8]| join(&[&[0; 5], &[1], cell, rest]);
     let versions = cells(&[2 << 3 | 2, 1, b'k', 1, 3], &twice);
     check(Kind::VersionList, &versions, Inconsistent("versions"));
@@ -229,7 +226,7 @@ fn broken_lists_are_refused() {
     check(Kind::TreeRequest, &[0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0x0f], Truncated);
     check(
         Kind::OpsResponse,
-        &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
+        &[0, 0, 3, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
         Truncated,
     );
 }

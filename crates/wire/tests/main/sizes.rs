@@ -3,9 +3,8 @@
 //! Exceeding a limit fails the test. Links are warm, as they are after their first second: each
 //! knows this shard's actors and three thousand others.
 
-use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run};
+use causality::{Actor, Clock, Counters, Dot, HybridTime, Incarnation, Millis, NodeId, Run};
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedOp};
-use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
 use wire::{ClockHash, Encoder, Message, RequestId, RootHash, ShardHash, ShardId};
 
 use crate::links::{encoded, encoder, naming};
@@ -204,106 +203,46 @@ fn an_operation_has_at_most_24_bytes_of_overhead() {
     }
 }
 
-/// The replies to a replica that lacks `count` writes of three actors, sorted by key and split at
-/// `budget` bytes.
-fn missing_groups(rng: &mut fastrand::Rng, count: usize, budget: usize) -> Vec<Vec<Group>> {
+/// Writes of three actors in turn, as a log may have them.
+fn missing_writes(rng: &mut fastrand::Rng, count: usize) -> Vec<OwnedOp> {
     let mut next = [1 << 29, 1 << 30, 1 << 31];
-    let mut groups: Vec<Group> = (0..count)
-        .map(|_| {
-            let writer = rng.usize(..3);
-            next[writer] += 1;
-            let key: [u8; 16] = rng.u128(..).to_le_bytes();
-            let column = Family::Register.column(&[]);
-            let payload = (0..100).map(|_| rng.u8(..)).collect();
-            let member = Member {
-                dot: Dot::new(actor(writer), next[writer]),
-                totals: [].into(),
-                time: random_time(rng),
-                removed: Dots::new(),
-                body: OwnedBody::Insert { payload, expiry: None },
-            };
-            let cell = CellAddress::new(Keyspace(1), &key, &column).into();
-            Group { cell, members: vec![member] }
-        })
-        .collect();
-    groups.sort_by(|one, other| one.cell.cmp(&other.cell));
-    let per_answer = (budget / 140).max(1);
-    groups.chunks(per_answer).map(<[Group]>::to_vec).collect()
-}
-
-fn query(budget: u32) -> Message {
-    let mut applied = Clock::new();
-    for (index, base) in [1 << 29, 1 << 30, 1 << 31].into_iter().enumerate() {
-        applied.insert_all(actor(index), &Counters::up_to(base));
+    let mut ops = writes(rng, count as u64, 0);
+    for op in &mut ops {
+        let writer = rng.usize(..3);
+        next[writer] += 1;
+        op.dot = Dot::new(actor(writer), next[writer]);
+        op.time = random_time(rng);
     }
-    let (sealed, horizon) = (SealedPart::Hash(u64::MAX), Millis(NOW));
-    let query = OpsRequest { applied, sealed, horizon, budget };
-    Message::OpsRequest { shard: SHARD, request: REQUEST, query }
+    ops
 }
 
-fn response(groups: Vec<Group>) -> Message {
-    let (rest, horizon) = (Remaining::More, Millis(NOW));
-    let response = OpsResponse::Groups { groups, rest, horizon, sealed: None };
-    Message::OpsResponse { shard: SHARD, request: REQUEST, response }
+/// The size of a message with some operations, on a warm link.
+fn sent_size(ops: &[OwnedOp]) -> usize {
+    let batch = wire::Batch { shard: SHARD, request: REQUEST };
+    let part = wire::ShardOps::new(batch, wire::After::new(), ops.to_vec().into());
+    encoded(&mut warm_encoder(3), &Message::Unit(part.into())).len()
 }
 
 #[test]
-fn a_log_exchange_costs_its_data_and_24_bytes_a_write() {
-    let data_size = 16 + 100;
-    for (count, budget) in
-        [(1, 1 << 20), (10, 1 << 20), (1000, 1 << 20), (100_000, 1 << 18), (100_000, 15 << 20)]
-    {
-        let mut rng = fastrand::Rng::with_seed(7);
-        let answers = missing_groups(&mut rng, count, budget);
-        let mut costs = [(warm_encoder(3), warm_encoder(3)), (encoder(), encoder())].map(
-            |(mut asking, mut answering)| {
-                let sizes = answers.iter().map(|groups| {
-                    let request = encoded(&mut asking, &query(u32::try_from(budget).unwrap()));
-                    request.len() + encoded(&mut answering, &response(groups.clone())).len()
-                });
-                sizes.sum::<usize>() - count * data_size
-            },
-        );
-        let [warm, cold] = &mut costs;
-        println!(
-            "{count:6} writes, {:3} answers: {warm:7} bytes beside the data ({cold} cold), \
-             {} allowed, {:.2} a write",
-            answers.len(),
-            100 + 24 * count,
-            *warm as f64 / count as f64
-        );
-        assert!(*warm <= 100 + 24 * count);
+fn a_backlog_costs_its_data_and_24_bytes_a_write() {
+    for count in [1, 10, 1_000, 50_000] {
+        let ops = missing_writes(&mut fastrand::Rng::with_seed(7), count);
+        let cost = sent_size(&ops) - sent_size(&[]) - count * (16 + 100);
+        println!("{count:6} writes: {:.2} bytes each beside the data", cost as f64 / count as f64);
+        assert!(cost <= 24 * count);
     }
-}
-
-#[test]
-fn a_group_of_one_write_costs_at_most_24_bytes() {
-    let mut rng = fastrand::Rng::with_seed(8);
-    let warm = warm_encoder(3);
-    let mut worst = 0;
-    for _ in 0..1000 {
-        // Encoded in its own frame, so that it cannot share bytes with an earlier group.
-        let mut encoder = warm.clone();
-        let groups = missing_groups(&mut rng, 1, 1).remove(0);
-        let empty = encoded(&mut encoder, &response(Vec::new())).len();
-        worst = worst.max(encoded(&mut encoder, &response(groups)).len() - empty - 116);
-    }
-    println!("a group alone in its frame costs {worst} bytes beside its data, 24 allowed");
-    assert!(worst <= 24);
 }
 
 #[test]
 fn keys_of_a_collection_are_sent_once() {
-    let mut rng = fastrand::Rng::with_seed(9);
     let key = [7; 40];
-    let mut groups = missing_groups(&mut rng, 1000, usize::MAX).remove(0);
-    for (index, group) in groups.iter_mut().enumerate() {
-        let member = u32::try_from(index).unwrap().to_be_bytes();
-        let column = Family::SetMember.column(&member);
-        group.cell = CellAddress::new(Keyspace(1), &key, &column).into();
-        group.members[0].body = OwnedBody::Insert { payload: Box::default(), expiry: None };
+    let mut ops = missing_writes(&mut fastrand::Rng::with_seed(9), 1000);
+    for (member, op) in (0_u32..).zip(&mut ops) {
+        let column = Family::SetMember.column(&member.to_be_bytes());
+        op.cell = CellAddress::new(Keyspace(1), &key, &column).into();
+        op.body = OwnedBody::Insert { payload: Box::default(), expiry: None };
     }
-    let size = encoded(&mut warm_encoder(3), &response(groups)).len();
+    let size = sent_size(&ops);
     println!("1000 members of one set: {:.2} bytes each, 4 of them data", size as f64 / 1000.0);
     assert!(size < 1000 * (4 + 24), "the 40-byte key must not be repeated");
 }

@@ -3,7 +3,7 @@
 use causality::{Actor, Dot, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
-use replica::{Applied, KnownRows, Page, Replica, SealedDetail, Settings};
+use replica::{Applied, KnownRows, Page, Replica, SealedDetail, Settings, Successors};
 use storage::{MemoryStore, Store};
 use wire::shard::{CellsRequest, Detail, OpsRequest, OpsResponse, SnapshotId};
 use wire::{
@@ -26,7 +26,7 @@ const INCARNATION: Incarnation = Incarnation(200_000_000);
 /// The byte budget of one list of cells.
 const BUDGET: u32 = 1 << 20;
 /// The byte budget of one page of the log, within a datacenter.
-const LOG_BUDGET: u32 = 256 << 10;
+const LOG_BUDGET: usize = 256 << 10;
 const PAGE_SIZE: usize = 256 << 10;
 
 /// Which rows of a snapshot are sent.
@@ -90,7 +90,7 @@ impl Pair {
     /// dots that it lacks, and then asks for pages of the source's log.
     pub(super) fn compare_clocks(&mut self, missing: u64) -> Cost {
         let (shard, request) = (SHARD, UNAWAITED);
-        let query = self.receiver.replica.groups_request(OpsRequest::DOTS_ONLY, SealedDetail::Hash);
+        let query = self.receiver.replica.ops_request(SealedDetail::Hash);
         let Side { replica, store, .. } = &mut self.source;
         let response = replica.serve_dots(store, &query, None).expect("the store is in memory");
         self.receiver.send(&Message::OpsRequest { shard, request, query });
@@ -158,12 +158,13 @@ impl Pair {
 
     /// Fetches and applies one page of the source's log; returns how many operations it had.
     fn fetch_page(&mut self) -> u64 {
-        let query = self.receiver.replica.groups_request(LOG_BUDGET, SealedDetail::Hash);
+        let query = self.receiver.replica.ops_request(SealedDetail::Hash);
         let page = self.source.read_page(&query);
         let Side { replica, store, .. } = &mut self.receiver;
         let mut count = 0;
         for op in page.parts.iter().flat_map(|part| part.ops.iter()) {
-            let applied = replica.apply_log_entry(store, NOW, &op).expect("the data is valid");
+            let applied = replica.apply_log_entry(store, NOW, &op, &Successors::default());
+            let applied = applied.expect("the data is valid");
             assert_eq!(applied, Applied::Now, "no duplicates are sent");
             count += 1;
         }
@@ -238,7 +239,7 @@ impl Side {
         let dots = self.replica.beyond(&query.applied);
         let (mut ops, mut size, mut end) = (Vec::new(), 0, PageEnd::Log);
         for dot in dots.dots() {
-            if size >= query.budget as usize {
+            if size >= LOG_BUDGET {
                 end = PageEnd::Mark;
                 break;
             }

@@ -41,23 +41,22 @@ fn take(
             message.ops().for_each(|(_, op)| _ = replica.apply(store, NOW, &op));
         }
         Message::Frame(_) => {
-            message.ops().for_each(|(_, op)| _ = replica.apply_log_entry(store, NOW, &op));
+            for (_, ops) in message.op_lists() {
+                let successors = replica.successors(ops.heads());
+                ops.iter().for_each(|op| _ = replica.apply_log_entry(store, NOW, &op, &successors));
+            }
         }
         Message::OpsRequest { query, .. } => {
             replica.serve_dots(store, &query, None)?;
-            replica.serve_groups(store, &query)?;
         }
         Message::KeyOpsRequest { keys, query, .. } => {
-            drop(replica.serve_key_groups(store, &query, &keys)?);
+            drop(replica.serve_key_dots(store, &query, &keys)?);
         }
-        Message::OpsResponse {
-            response: OpsResponse::Groups { groups, horizon, sealed, .. },
-            ..
-        } => {
+        Message::OpsResponse { response: OpsResponse::Dots { horizon, sealed, .. }, .. } => {
             if let Some(sealed) = sealed {
                 replica.learn_sealed(store, &sealed)?;
             }
-            drop(replica.apply_groups(store, NOW, horizon, &groups)?);
+            replica.take_horizon(store, NOW, horizon)?;
         }
         Message::SnapshotOpened { state, .. } => {
             if let Some(state) = SnapshotState::decode(&state) {

@@ -168,12 +168,15 @@ fn ignore_refusal<T>(outcome: Result<T, ReplicaError>) -> Result<(), ReplicaErro
 
 /// Serves an exchange to an empty peer.
 fn give_everything(replica: &Replica, store: &mut MemoryStore) {
-    let whole = replica.groups_request(1000, SealedDetail::Whole);
-    let hash = replica.groups_request(1000, SealedDetail::Hash);
+    let whole = replica.ops_request(SealedDetail::Whole);
+    let hash = replica.ops_request(SealedDetail::Hash);
     for sealed in [whole.sealed, hash.sealed, SealedPart::Hash(0)] {
         let (applied, horizon) = (Clock::new(), replica.horizon());
-        let wanted = OpsRequest { applied, sealed, horizon, budget: 100_000 };
-        let _ = replica.serve_groups(store, &wanted);
+        let wanted = OpsRequest { applied, sealed, horizon, is_ordered: true };
+        let _ = replica.serve_dots(store, &wanted, None);
+    }
+    for dot in replica.beyond(&Clock::new()).dots().take(1_000) {
+        let _ = replica.log_entry(store, dot);
     }
 }
 

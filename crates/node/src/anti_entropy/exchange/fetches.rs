@@ -1,11 +1,8 @@
-//! Which peer is being asked for a shard's missing operations: one at a time.
+//! Which peer is being asked what a shard lacks: one at a time.
 //!
-//! Two peers asked at once would send the same operations twice. The second waits until the first
-//! has sent everything, and is then asked with the updated clock.
-//!
-//! A node that was down lacks operations in every shard. It fetches a few shards at a time: the
-//! responses share one queue with all other input, and new writes, client calls and liveness probes
-//! must not wait behind the whole backlog.
+//! The answer only names operations, so asking another peer after a timeout sends no data twice. A
+//! node that was down lacks operations in every shard. It asks for a few shards at a time, since
+//! each answer may open a stream.
 //!
 //! Fetches begin in the order in which they were wanted. A shard with an undecided proposal differs
 //! in every round, and must not keep out the shard that the decision waits for.
@@ -73,13 +70,6 @@ impl OpenFetches {
         self.open
             .insert(wanted.shard, OpenFetch { peer: wanted.peer, since: moment.now, deadline });
         Some(wanted)
-    }
-
-    /// Extends the deadline, because the peer has more to send.
-    pub(crate) fn extend_deadline(&mut self, shard: u16, peer: NodeId, now: Instant) {
-        if let Some(fetch) = self.open.get_mut(&shard).filter(|fetch| fetch.peer == peer) {
-            fetch.deadline = now.plus(TIMEOUT_MS);
-        }
     }
 
     /// Ends the fetch from a peer, if one is open.
@@ -151,12 +141,11 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_ends_on_timeout_or_link_loss_and_responses_extend_it() {
+    fn a_fetch_ends_on_timeout_or_link_loss() {
         let fetches = &mut OpenFetches::default();
         begin(fetches, [from(1, 1), from(2, 1), from(3, 1), from(4, 1)], at(10));
-        fetches.extend_deadline(1, NodeId(1), Instant(11));
-        assert_eq!(fetches.begin_next(at(10 + TIMEOUT_MS)), None);
-        let late = at(11 + TIMEOUT_MS);
+        assert_eq!(fetches.begin_next(at(9 + TIMEOUT_MS)), None);
+        let late = at(10 + TIMEOUT_MS);
         assert_eq!(fetches.begin_next(Moment { waited_ms: 1, ..late }), None, "it may be queued");
         assert_eq!(fetches.begin_next(late), Some(from(2, 1)));
         fetches.forget(NodeId(2));

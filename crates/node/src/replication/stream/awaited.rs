@@ -1,6 +1,6 @@
 //! The dots that a peer has named in answer to a fetch, until some stream brings them.
 
-use causality::{Clock, Instant, NodeId};
+use causality::{Clock, Instant, Millis, NodeId};
 use sorted::VecMap;
 use wire::{RequestId, StreamId};
 
@@ -10,6 +10,9 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, is_here};
 use crate::order::AGAIN_MS;
+
+/// For how long the dots that the exchange has found missing are waited for.
+const EXCHANGE_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct AwaitedDots {
@@ -25,6 +28,8 @@ struct Awaited {
     dots: Clock,
     /// Streams from this request on were opened after the peer had those dots.
     named_at: RequestId,
+    /// As of this time the peer had nothing else that is missing here.
+    as_of: Millis,
     /// Until then they are left to come by themselves.
     repair_at: Instant,
     deadline: Instant,
@@ -51,7 +56,10 @@ impl AwaitedDots {
         }
         let named_at = cx.new_request();
         let repair_at = cx.now.plus(delay_ms);
-        let mut awaited = Awaited { fetch, dots, named_at, repair_at, deadline: cx.deadline() };
+        let as_of = cx.ledger.lag.moment(cx.time());
+        let is_awaited = fetch.request != UNAWAITED;
+        let deadline = if is_awaited { cx.deadline() } else { cx.now.plus(EXCHANGE_MS) };
+        let mut awaited = Awaited { fetch, dots, named_at, as_of, repair_at, deadline };
         if awaited.goes_on(cx, incoming) {
             wake_at(&mut self.due, awaited.repair_at.min(awaited.deadline));
             all.push(awaited);
@@ -70,13 +78,21 @@ impl AwaitedDots {
     }
 
     /// Ends the waits for dots that a peer has named before a repair, and has not sent with it.
-    /// Those that it has named since get another repair at once.
-    pub(crate) fn on_repaired(&mut self, cx: &mut Context, peer: NodeId, stream: StreamId) {
-        for (_, all) in self.by_shard.range_mut(cx.scope(stream.shard.0)) {
+    /// A read whose dots it has named since gets another repair at once.
+    pub(crate) fn on_repaired(
+        &mut self,
+        cx: &mut Context,
+        peer: NodeId,
+        stream: StreamId,
+        shards: &[u16],
+    ) {
+        for shard in shards {
+            let Some(all) = self.by_shard.get_mut(shard) else { continue };
             let is_over = |it: &mut Awaited| it.fetch.peer == peer && it.named_at < stream.request;
             all.extract_if(.., is_over).for_each(|awaited| awaited.end(cx));
             let is_near = cx.topology.is_near(peer);
-            for awaited in all.iter_mut().filter(|it| is_near && it.fetch.peer == peer) {
+            let is_read = |it: &Awaited| it.fetch.peer == peer && it.fetch.request != UNAWAITED;
+            for awaited in all.iter_mut().filter(|it| is_near && is_read(it)) {
                 awaited.repair_at = cx.now;
                 self.due = Some(cx.now);
             }
@@ -99,20 +115,17 @@ impl Awaited {
     /// Does what is due; returns false if the wait has ended.
     fn goes_on(&mut self, cx: &mut Context, incoming: &mut Incoming) -> bool {
         let Fetch { peer, shard, request, .. } = self.fetch;
-        if request == UNAWAITED {
-            // The exchange names them again in a later round.
-            self.deadline = self.repair_at;
-            let is_due = self.repair_at <= cx.now;
-            if is_due {
-                incoming.repair(cx, peer, shard, Want::Exchange);
-            }
-            return !is_due;
-        }
+        let (want, again_ms) = if request == UNAWAITED {
+            (Want::Exchange, cx.config.exchange_interval_ms)
+        } else {
+            (Want::Read, AGAIN_MS)
+        };
         self.deadline = cx.due(self.deadline);
-        let mut is_over = self.deadline <= cx.now;
+        let awaits_snapshot = request == UNAWAITED && cx.transfers.is_syncing(shard);
+        let mut is_over = self.deadline <= cx.now || awaits_snapshot;
         if !is_over && self.repair_at <= cx.now {
-            self.repair_at = cx.now.plus(AGAIN_MS);
-            is_over = incoming.repair(cx, peer, shard, Want::Read) == Repairing::Impossible;
+            self.repair_at = cx.now.plus(again_ms);
+            is_over = incoming.repair(cx, peer, shard, want) == Repairing::Impossible;
         }
         if is_over {
             self.end(cx);
@@ -122,16 +135,17 @@ impl Awaited {
 
     fn end(&self, cx: &mut Context) {
         let fetch = self.fetch;
-        let (fetched, count) = if is_here(cx, fetch.shard, &self.dots) {
-            (Fetched::Completely { was_empty: false }, self.dots.dot_count())
-        } else if cx.takes_in_order(fetch.shard) {
-            (Fetched::Failed, 0)
-        } else {
-            // A snapshot sync has begun meanwhile. The next request is for cells.
-            (Fetched::Partly, 0)
-        };
+        let has_all = is_here(cx, fetch.shard, &self.dots);
         if fetch.request != UNAWAITED {
+            let (fetched, count) = if has_all {
+                (Fetched::Completely { was_empty: false }, self.dots.dot_count())
+            } else {
+                (Fetched::Failed, 0)
+            };
             cx.emit(Effect::Fetched { fetch, fetched, count });
+        } else if has_all {
+            let as_of = self.as_of.min(cx.time());
+            cx.peers.entry(fetch.peer).and_modify(|it| it.note_caught_up(fetch.shard, as_of));
         }
     }
 }

@@ -12,6 +12,7 @@ use std::collections::BinaryHeap;
 
 use causality::{Actor, Clock, Counters, Dot, Millis, NodeId, Run};
 use cells::OwnedOp;
+use replica::leave_out_overwritten;
 use sorted::{VecMap, VecSet};
 use wire::{After, Batch, LogPage, PageEnd, Parts, ShardDot, ShardId, ShardOps, ShardQuery};
 
@@ -28,7 +29,7 @@ const OVERRUN_FACTOR: usize = 8;
 const SKIPPED_SIZE: usize = 4;
 
 /// What a subscriber has, or has been sent.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Cursor {
     /// Of the shards whose backlog it wants. Skipped operations count once they are passed.
     clocks: VecMap<u16, Clock>,
@@ -71,6 +72,15 @@ struct Draft {
     writer: Option<usize>,
     /// The first position at which the receiver may stop, unless that is the end of the log.
     first_cut: Option<u64>,
+    /// Set if overwritten values are left out.
+    saving: Option<Saving>,
+}
+
+/// The bytes of the values in a page, and of those among them that were left out.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Saving {
+    pub(super) values_size: usize,
+    pub(super) left_out_size: usize,
 }
 
 impl Cursor {
@@ -175,10 +185,24 @@ impl Cursor {
 
     /// Reads the next page, and advances past it.
     pub(super) fn next_page(&mut self, cx: &mut Context, budget: usize) -> LogPage {
+        self.fill(cx, &mut Draft::default(), budget)
+    }
+
+    /// The same without the values that the page overwrites.
+    pub(super) fn next_compact_page(
+        &mut self,
+        cx: &mut Context,
+        budget: usize,
+    ) -> (LogPage, Saving) {
+        let mut draft = Draft { saving: Some(Saving::default()), ..Draft::default() };
+        let page = self.fill(cx, &mut draft, budget);
+        (page, draft.saving.unwrap_or_default())
+    }
+
+    fn fill(&mut self, cx: &mut Context, draft: &mut Draft, budget: usize) -> LogPage {
         let missing = self.missing(cx);
         let mut merge = self.begin_merge(cx, &missing);
-        let mut draft = Draft::default();
-        let end = self.read_page(cx, &mut merge, &mut draft, budget.max(1));
+        let end = self.read_page(cx, &mut merge, draft, budget.max(1));
         draft.end_stretch();
         let unordered_at = if self.is_one_scope(cx) {
             cx.log_unordered_at(draft.first_cut.unwrap_or(u64::MAX)).unwrap_or_default()
@@ -186,7 +210,8 @@ impl Cursor {
             marks::hit!(page_wider_than_scope);
             cx.time().max(Millis(1))
         };
-        LogPage { end, unordered_at, truncated: merge.truncated, parts: draft.parts }
+        let parts = std::mem::take(&mut draft.parts);
+        LogPage { end, unordered_at, truncated: merge.truncated, parts }
     }
 
     fn begin_merge<'a>(&mut self, cx: &Context, missing: &'a VecMap<u16, Clock>) -> Merge<'a> {
@@ -345,7 +370,11 @@ impl Cursor {
 
 impl Draft {
     fn end_stretch(&mut self) {
-        for (shard, ops) in std::mem::take(&mut self.stretch) {
+        for (shard, mut ops) in std::mem::take(&mut self.stretch) {
+            if let Some(Saving { values_size, left_out_size }) = &mut self.saving {
+                *values_size += ops.iter().map(|op| op.borrow().payload().len()).sum::<usize>();
+                *left_out_size += leave_out_overwritten(&mut ops);
+            }
             let batch = Batch { shard: ShardId(shard), request: UNAWAITED };
             self.parts.push(ShardOps::new(batch, std::mem::take(&mut self.after), ops.into()));
         }

@@ -11,7 +11,7 @@ use replica::SealedDetail;
 use sorted::VecMap;
 use wire::{Batch, Credit, Demand, Message, Path, ShardId, StreamFrame, StreamId, StreamKind};
 
-use super::receiving::{Course, POLL_MS, Receiving, Terms, Wait};
+use super::receiving::{Course, POLL_MS, Receiving, Terms, Wait, Wanted};
 use super::roles::{choose_source, far_datacenters, is_heard, is_subscriber, neighbours, scopes};
 use super::{REVIEW_MS, StreamKey, wake_at};
 use crate::context::Context;
@@ -155,20 +155,27 @@ impl Incoming {
         want: Want,
     ) -> Repairing {
         let key = StreamKey { scope: cx.scope(shard).start, peer, kind: StreamKind::Repair };
-        let (path, mut needed) = match want {
-            Want::Exchange => (Path::Exchange, ShardSet::default()),
-            Want::Read => (Path::ReadRepair, ShardSet::default()),
-            Want::Causes => (Path::Backlog, ShardSet::default()),
-            Want::Needed(shards) => (Path::Backlog, shards),
+        let mut wanted = Wanted::default();
+        let path = match want {
+            Want::Exchange => Path::Exchange,
+            Want::Read => Path::ReadRepair,
+            Want::Causes | Want::Needed(_) => Path::Backlog,
         };
+        match want {
+            Want::Exchange | Want::Read if !cx.takes_log(shard) => return Repairing::Impossible,
+            Want::Exchange | Want::Read => wanted.named.insert(shard),
+            Want::Causes => {}
+            Want::Needed(shards) => wanted.needed = shards,
+        }
         if let Some(Receiving { terms, .. }) = self.streams.get_mut(&key) {
-            terms.needed.insert_all(&needed);
+            terms.wanted.needed.insert_all(&wanted.needed);
+            terms.wanted.named.insert_all(&wanted.named);
             let is_left_out =
                 |shard| cx.only_awaits_snapshot(shard) && !terms.shards.contains(&shard);
-            if !needed.iter().any(is_left_out) {
+            if !wanted.needed.iter().any(is_left_out) {
                 return Repairing::Yes;
             }
-            needed = terms.needed.clone();
+            wanted = terms.wanted.clone();
         } else if self.is_coming(cx, key, path) {
             marks::hit!(repair_awaits_stream);
             return Repairing::NotYet;
@@ -176,7 +183,7 @@ impl Incoming {
         if !cx.topology.is_near(peer) {
             self.poll_silent(cx, key.scope);
         }
-        let terms = terms_for(cx, key.scope, path, needed);
+        let terms = terms_for(cx, key.scope, path, wanted);
         if self.open(cx, key, terms) { Repairing::Yes } else { Repairing::Impossible }
     }
 
@@ -256,7 +263,7 @@ impl Incoming {
     /// Subscribes again from what is applied by now.
     fn restart(&mut self, cx: &mut Context, key: StreamKey) {
         let Some(Receiving { terms, .. }) = self.streams.get(&key) else { return };
-        let fresh = terms_for(cx, key.scope, terms.path, terms.needed.clone());
+        let fresh = terms_for(cx, key.scope, terms.path, terms.wanted.clone());
         let terms = Terms { skip: terms.skip.clone(), sealed: terms.sealed, ..fresh };
         self.open(cx, key, terms);
     }
@@ -336,7 +343,14 @@ impl Incoming {
 
     fn complete(&mut self, cx: &mut Context, with: &mut Surroundings<'_>, key: StreamKey) {
         let Some(repair) = self.streams.remove(&key) else { return };
-        cx.emit(Effect::Repaired { peer: key.peer, stream: repair.id });
+        let Terms { shards, path, wanted: Wanted { mut named, .. }, .. } = repair.terms;
+        shards.iter().for_each(|shard| named.remove(*shard));
+        cx.emit(Effect::Repaired { peer: key.peer, stream: repair.id, shards });
+        if named.iter().any(|shard| cx.takes_log(shard)) {
+            marks::hit!(repair_followed_by_another);
+            let terms = terms_for(cx, key.scope, path, Wanted { named, ..Wanted::default() });
+            self.open(cx, key, terms);
+        }
         // The source lacks the causes too, or its standing stream would have been let go on.
         let standing = StreamKey { kind: StreamKind::Standing, ..key };
         let is_older =
@@ -412,7 +426,7 @@ impl Incoming {
         }
         for (key, skip) in wanted {
             let terms =
-                Terms { skip, ..terms_for(cx, key.scope, Path::Backlog, ShardSet::default()) };
+                Terms { skip, ..terms_for(cx, key.scope, Path::Backlog, Wanted::default()) };
             let is_kept = |stream: &Receiving| {
                 let is_young = cx.now < stream.opened_at.plus(LASTS_MS_MIN);
                 stream.terms.skip == terms.skip
@@ -461,14 +475,16 @@ impl Incoming {
     }
 }
 
-fn terms_for(cx: &Context, first: u16, path: Path, needed: ShardSet) -> Terms {
+fn terms_for(cx: &Context, first: u16, path: Path, wanted: Wanted) -> Terms {
     let scope = cx.scope(first);
     let is_asked = |shard: &u16| {
-        cx.takes_in_order(*shard) || needed.contains(*shard) && cx.only_awaits_snapshot(*shard)
+        cx.takes_in_order(*shard)
+            || wanted.needed.contains(*shard) && cx.only_awaits_snapshot(*shard)
+            || wanted.named.contains(*shard) && cx.takes_log(*shard)
     };
     let shards = scope.clone().filter(is_asked).collect();
     let is_partial = !scope.clone().all(|shard| cx.takes_in_order(shard));
-    Terms { scope, shards, is_partial, skip: Vec::new(), path, needed, sealed: SealedDetail::Hash }
+    Terms { scope, shards, is_partial, skip: Vec::new(), path, wanted, sealed: SealedDetail::Hash }
 }
 
 fn due_of(cx: &Context, stream: &Receiving) -> Option<Instant> {

@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use causality::{Dot, Instant, Millis, NodeId};
-use replica::{Applied, Replica, ReplicaError, SealedDetail};
+use cells::OwnedBody;
+use replica::{Applied, Replica, ReplicaError, SealedDetail, Successors};
+use sorted::VecMap;
 use wire::{
     After, Batch, Credit, Decoder, Demand, FrameLimit, LogPage, Message, PageEnd, Parts, Path,
     Payload, RequestId, Scan, ShardDot, ShardId, ShardOps, ShardQuery, StreamFrame, StreamId,
@@ -55,9 +57,18 @@ pub(super) struct Terms {
     pub(super) skip: Vec<NodeId>,
     /// How its operations are counted.
     pub(super) path: Path,
-    /// The shards for which a proposal or an election waits.
-    pub(super) needed: ShardSet,
+    pub(super) wanted: Wanted,
     pub(super) sealed: SealedDetail,
+}
+
+/// The shards whose backlog is asked for even if they cannot take it in causal order.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Wanted {
+    /// A proposal or an election waits for these.
+    pub(super) needed: ShardSet,
+    /// A peer has named operations that these lack. A replica that is being rebuilt asks only then,
+    /// since a log seldom has all that it needs.
+    pub(super) named: ShardSet,
 }
 
 /// What the other components lend to a stream while it applies its frames.
@@ -165,7 +176,7 @@ impl Receiving {
 
     fn subscribe(&self, cx: &mut Context) {
         let query = |shard: &u16| {
-            let query = cx.replicas.get(*shard)?.groups_request(0, self.terms.sealed);
+            let query = cx.replicas.get(*shard)?.ops_request(self.terms.sealed);
             Some(ShardQuery { shard: ShardId(*shard), query })
         };
         let subscription = Subscription {
@@ -440,7 +451,7 @@ impl Receiving {
             let is_same = |it: &ShardDot| it.shard == hole.shard && it.dot.actor == hole.dot.actor;
             let is_lacking = cx.find_cause(hole) != Cause::Here;
             // The exchange would find that out too, but writes are waiting.
-            if is_lacking && self.terms.needed.contains(hole.shard.0) {
+            if is_lacking && self.terms.wanted.needed.contains(hole.shard.0) {
                 cx.emit(Effect::LogTruncated { peer: self.source, shard: hole.shard.0 });
             }
             if (is_lacking || has(cx, &hole)) && !self.holes.iter().any(is_same) {
@@ -463,9 +474,12 @@ impl Receiving {
         let has_all = self.holes.is_empty() || cx.is_mutated(Mutation::SkippedTakenForWhole);
         let mut is_whole = has_all && !self.terms.is_partial;
         let before = (cx.counts.delivered.total(), cx.counts.exchange.duplicates);
+        let successors = successors_by_shard(cx, &parts);
+        let none = Successors::default();
         for part in &parts {
+            let successors = successors.get(&part.shard.0).unwrap_or(&none);
             is_whole &= part.after.iter().all(|cause| cx.find_cause(*cause) == Cause::Here);
-            is_whole &= apply_part(cx, part, self.terms.path);
+            is_whole &= apply_part(cx, part, successors, self.terms.path);
         }
         let new_count = cx.counts.delivered.total() - before.0;
         if self.id.kind == StreamKind::Repair {
@@ -495,7 +509,8 @@ impl Receiving {
     }
 
     /// Gives the other owners in this datacenter what was applied, after all that was here before.
-    /// What is too large or out of order is only named, and they repair from this node's log.
+    /// What is too large, out of order or without its values is only named, and they repair from
+    /// this node's log.
     fn pass_on(&mut self, cx: &mut Context, mut parts: Parts, mut after: After) {
         let nodes = neighbours(cx, self.id.shard.0);
         let request = cx.new_request();
@@ -505,7 +520,10 @@ impl Receiving {
         if missing_count > 0 {
             self.passed.push_back(Passed { request, size, at: cx.now, missing_count });
         }
-        if size > cx.config.limits.message_size_max || cx.order.unordered_at().is_some() {
+        if size > cx.config.limits.message_size_max
+            || cx.order.unordered_at().is_some()
+            || parts.iter().any(has_dead)
+        {
             let batch = Batch { shard: self.id.shard, request };
             let lasts = lasts_of(&parts);
             nodes.into_iter().for_each(|node| ask(cx, node, batch, &lasts));
@@ -521,6 +539,22 @@ impl Receiving {
             cx.send(node, Message::Unit(unit.clone()));
         }
     }
+}
+
+fn has_dead(part: &ShardOps) -> bool {
+    part.ops.heads().any(|op| matches!(op.body, OwnedBody::Dead { .. }))
+}
+
+/// The evidence for the dead versions in some parts.
+fn successors_by_shard<'a>(cx: &Context, parts: &'a Parts) -> VecMap<u16, Successors<'a>> {
+    let mut by_shard = VecMap::new();
+    for shard in parts.iter().filter(|part| has_dead(part)).map(|part| part.shard.0) {
+        let Some(replica) = cx.replicas.get(shard) else { continue };
+        let of_shard = parts.iter().filter(|part| part.shard.0 == shard);
+        let ops = of_shard.flat_map(|part| part.ops.heads());
+        by_shard.entry(shard).or_insert_with(|| replica.successors(ops));
+    }
+    by_shard
 }
 
 fn has_applied(cx: &Context, part: &ShardOps) -> bool {
@@ -542,14 +576,14 @@ fn may_be_deposed(cx: &Context, primaries: &Primaries, scope: u16) -> bool {
 }
 
 /// Applies the operations of a page on one shard; returns whether that left none out.
-fn apply_part(cx: &mut Context, part: &ShardOps, path: Path) -> bool {
+fn apply_part(cx: &mut Context, part: &ShardOps, successors: &Successors<'_>, path: Path) -> bool {
     let shard = part.shard.0;
     let time = cx.time();
     let Some(replica) = cx.replicas.get_mut(shard) else { return false };
     let mut is_whole = true;
     let mut has_store_failed = false;
     for op in part.ops.iter() {
-        match replica.apply_log_entry(&mut cx.store, time, &op) {
+        match replica.apply_log_entry(&mut cx.store, time, &op, successors) {
             Ok(Applied::Now) => {
                 cx.counts.delivered.add(path, 1);
                 cx.order.note(shard, op.dot);

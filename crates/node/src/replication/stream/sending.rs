@@ -5,11 +5,11 @@ use std::ops::RangeInclusive;
 
 use causality::{Instant, NodeId};
 use wire::{
-    Credit, Encoder, FrameLimit, Message, PageEnd, Parts, Path, Payload, ProtocolVersion,
+    Credit, Encoder, FrameLimit, LogPage, Message, PageEnd, Parts, Path, Payload, ProtocolVersion,
     StreamFrame, StreamId, StreamKind, Subscription, Unit,
 };
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, Saving};
 use super::window::{Traffic, Window};
 use super::{CREDIT_SIZE, size_on_link};
 use crate::context::Context;
@@ -23,6 +23,12 @@ const WAITING_SIZE: u64 = 4 << 20;
 
 /// The size of a backlog is estimated from that of about so many operations before it.
 const AVERAGED_COUNT: u64 = 10_000;
+
+/// A page without overwritten values covers so many ordinary pages of the log.
+const COMPACT_FACTOR: usize = 16;
+
+/// If one would not have saved half, so many times its size is sent before the next is tried.
+const PLAIN_FACTOR: usize = 4;
 
 /// After how long frames without credit are asked after. The wait doubles up to the second value.
 const PROBE_MS: u64 = 200;
@@ -46,6 +52,8 @@ pub(super) struct Sending {
     /// The operations that were sent lately, and their bytes.
     ops_count: u64,
     ops_size: u64,
+    /// How many bytes are still sent before overwritten values are looked for again.
+    plain_size: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +79,7 @@ impl Sending {
             probe_ms: PROBE_MS,
             ops_count: 0,
             ops_size: 0,
+            plain_size: 0,
         }
     }
 
@@ -139,7 +148,7 @@ impl Sending {
             return true;
         }
         let budget = budget.min(cx.config.coordination.page_size);
-        let page = self.cursor.next_page(cx, budget);
+        let page = self.next_page(cx, budget);
         if page.end == PageEnd::Log {
             self.stage = Stage::Level;
         }
@@ -147,6 +156,27 @@ impl Sending {
         self.count(&page.parts, size);
         self.send_or_chunk(cx, window, Payload::Page(page), size, Traffic::Backlog);
         true
+    }
+
+    /// Reads the next page. To another datacenter that is a much longer one instead, if most of its
+    /// values can be left out.
+    fn next_page(&mut self, cx: &mut Context, budget: usize) -> LogPage {
+        let may_be_compact = self.plain_size == 0 && !cx.topology.is_near(self.peer);
+        let ahead = may_be_compact.then(|| self.cursor.clone());
+        let page = self.cursor.next_page(cx, budget);
+        self.plain_size = self.plain_size.saturating_sub(size_on_link(&page.parts));
+        let (Some(mut ahead), PageEnd::Mark | PageEnd::Unit) = (ahead, page.end) else {
+            return page;
+        };
+        let budget = COMPACT_FACTOR * cx.config.coordination.page_size;
+        let (compact, Saving { values_size, left_out_size }) = ahead.next_compact_page(cx, budget);
+        if 2 * left_out_size <= values_size {
+            self.plain_size = PLAIN_FACTOR * (size_on_link(&compact.parts) + left_out_size);
+            return page;
+        }
+        marks::hit!(overwritten_values_left_out);
+        self.cursor = ahead;
+        compact
     }
 
     fn count(&mut self, parts: &Parts, size: usize) {

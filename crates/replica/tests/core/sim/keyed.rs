@@ -3,9 +3,8 @@
 use causality::{Clock, Dot};
 use cells::KeyAddress;
 use replica::{Condition, SealedDetail};
-use wire::shard::{OpsRequest, OpsResponse, Remaining};
+use wire::shard::OpsResponse;
 
-use super::exchange::BUDGET;
 use super::{CheckResult, Sim};
 use crate::checks::{Live, live_by_history, touches};
 
@@ -15,14 +14,12 @@ impl Sim {
         let cell = self.random_cell();
         let key = cell.borrow().key;
         let before = self.nodes[receiver].replica.whole_clock();
-        let mut given = self.request_key(receiver, source, key)?;
-        if let OpsResponse::Dots { sealed: Some(sealed), .. }
-        | OpsResponse::Groups { sealed: Some(sealed), .. } = &given
-        {
+        let given = self.request_key(receiver, source, key)?;
+        if let OpsResponse::Dots { sealed: Some(sealed), .. } = &given {
             self.learn_sealed(receiver, sealed)?;
         }
         let expected = self.expected(receiver, source, key, before);
-        let is_whole = match &mut given {
+        let is_whole = match &given {
             OpsResponse::Dots { dots, horizon, .. } => {
                 if dots.dots().any(|dot| !touches(self.ops[&dot].cell.borrow(), key)) {
                     return Err(format!("asked for {key:?}, told {dots:?}"));
@@ -30,16 +27,6 @@ impl Sim {
                 self.take_horizon(receiver, *horizon)?;
                 self.fetch_named(receiver, source, dots)?;
                 self.nodes[receiver].replica.whole_clock().covers(dots)
-            }
-            OpsResponse::Groups { groups, rest, horizon, .. } => {
-                if groups.iter().any(|group| !touches(group.cell.borrow(), key)) {
-                    return Err(format!("asked for {key:?}, given {groups:?}"));
-                }
-                self.mutate_groups(groups);
-                self.apply_groups(receiver, source, *horizon, groups, true)?;
-                let now = self.nodes[receiver].replica.whole_clock();
-                let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
-                *rest == Remaining::Nothing && is_taken
             }
             OpsResponse::SnapshotNeeded
             | OpsResponse::SnapshotOffered
@@ -69,16 +56,14 @@ impl Sim {
         source: usize,
         key: KeyAddress<'_>,
     ) -> Result<OpsResponse, String> {
-        let budget = if self.takes_in_order(receiver) { OpsRequest::DOTS_ONLY } else { BUDGET };
         for detail in [SealedDetail::Hash, SealedDetail::Whole] {
             let requester = &self.nodes[receiver].replica;
-            let (wanted, keys) =
-                (requester.groups_request(budget, detail), requester.key_sums([key]));
+            let (wanted, keys) = (requester.ops_request(detail), requester.key_sums([key]));
             let node = &mut self.nodes[source];
-            match node.replica.serve_key_groups(&mut node.store, &wanted, &keys) {
+            match node.replica.serve_key_dots(&mut node.store, &wanted, &keys) {
                 Ok(OpsResponse::SealedNeeded) => {}
                 Ok(given) => return Ok(given),
-                Err(error) => return Err(format!("serve key groups: {error}")),
+                Err(error) => return Err(format!("serve key dots: {error}")),
             }
         }
         Err("the sealed set was requested twice".into())

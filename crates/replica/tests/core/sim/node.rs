@@ -32,8 +32,6 @@ pub struct Node {
     pub store: RecordingStore,
     pub skew_ms: u64,
     pub is_alive: bool,
-    /// Whether it is new, and has not yet caught up with enough owners to take their logs.
-    pub is_bootstrapping: bool,
     pub mutation: Option<Mutation>,
 }
 
@@ -44,16 +42,7 @@ impl Node {
         let me = Actor::new(id, Incarnation(1));
         let mut replica = Replica::open(SHARD, me, SETTINGS, &mut store).unwrap();
         replica.mutate(mutation);
-        Self {
-            id,
-            incarnation: 1,
-            replica,
-            store,
-            skew_ms,
-            is_alive: true,
-            is_bootstrapping: false,
-            mutation,
-        }
+        Self { id, incarnation: 1, replica, store, skew_ms, is_alive: true, mutation }
     }
 
     /// Makes rows, log and state durable.

@@ -229,7 +229,6 @@ impl Sim {
         let sealed = self.nodes[contact].replica.retired();
         self.add_node();
         let at = self.nodes.len() - 1;
-        self.nodes[at].is_bootstrapping = true;
         self.note(|| format!("node {at} joins"));
         self.abandon_rounds();
         self.learn_sealed(at, &sealed)?;

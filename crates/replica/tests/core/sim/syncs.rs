@@ -63,10 +63,6 @@ impl Sim {
         }
     }
 
-    pub(super) fn is_syncing(&self, node: usize) -> bool {
-        self.syncs.iter().any(|sync| sync.receiver == node)
-    }
-
     fn begin_sync(&mut self, receiver: usize, source: usize) {
         if self.nodes[receiver].replica.expect_snapshot().is_err() {
             return;

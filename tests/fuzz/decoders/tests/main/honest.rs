@@ -88,8 +88,8 @@ pub(crate) fn pair(rng: &mut Rng) -> (Honest, Honest) {
 pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let (one, mut other) = pair(rng);
     let (shard, request, actor) = (ShardId(SHARD), REQUEST, other.replica.actor());
-    let query = one.replica.groups_request(10_000, SealedDetail::Whole);
-    let response = other.replica.serve_groups(&mut other.store, &query).unwrap();
+    let query = one.replica.ops_request(SealedDetail::Whole);
+    let response = other.replica.serve_dots(&mut other.store, &query, None).unwrap();
     let keys = one.replica.key_sums([KEY]);
     let pin = other.replica.pin_snapshot(&mut other.store).unwrap();
     let mut snapshot = other.replica.open_snapshot(&other.store, pin, 10_000).unwrap().unwrap();
