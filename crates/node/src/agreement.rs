@@ -19,7 +19,7 @@ mod record;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Home, Level, Outcome};
+use api::{CallError, Home, Level, Outcome};
 use causality::{Actor, Counters, HybridTime, Instant, Millis};
 use cells::types::deadline::NEVER;
 use cells::types::string;
@@ -28,11 +28,11 @@ use replica::describe_record;
 use sorted::VecMap;
 use wire::{HomeChoice, RequestId};
 
-use crate::calls::call::{IncomingCall, Needs};
+use crate::calls::call::IncomingCall;
 use crate::calls::next::Next;
 use crate::calls::{Calls, WaitingFor};
 use crate::context::Context;
-use crate::event::{ReplyTo, Requester};
+use crate::event::Requester;
 use crate::homes::Homing;
 use crate::primaries::Primaries;
 use crate::primaries::route::Route;
@@ -219,16 +219,15 @@ impl Leader<'_> {
         std::iter::from_fn(|| group.waiting.pop_front()).find_map(|id| self.calls.take(id))
     }
 
+    /// Has the waiting calls routed anew, in the order of their pipelines.
+    fn park_waiting(&mut self, cx: &mut Context, group: &mut Group) {
+        while let Some(incoming) = self.next_call(group) {
+            cx.then(Next::Park(incoming));
+        }
+    }
+
     /// Makes a call wait for the next batch of its group.
-    pub(crate) fn join_group(
-        &mut self,
-        cx: &mut Context,
-        id: GroupId,
-        reply_to: ReplyTo,
-        call: &Call,
-    ) {
-        let ReplyTo { requester, deadline, .. } = reply_to;
-        let incoming = IncomingCall::new(requester, id.1, call.clone(), Needs::Nothing, deadline);
+    pub(crate) fn join_group(&mut self, cx: &mut Context, id: GroupId, incoming: IncomingCall) {
         let mut group = self.groups.open.remove(&id).unwrap_or_else(|| Group::new(cx, id).into());
         group.waiting.push_back(self.calls.queue(cx, incoming, WaitingFor::Batch));
         let due = if group.request.is_none() { cx.now } else { cx.now.plus(LOOK_EVERY_MS) };
@@ -310,9 +309,7 @@ impl Leader<'_> {
             let record = cx.membership.roster.homes.get(&group.id.0);
             if !self.should_lead(cx, group.id) || record.is_none_or(|it| it.choice != group.choice)
             {
-                while let Some(incoming) = self.next_call(group) {
-                    cx.then(Next::Park(incoming));
-                }
+                self.park_waiting(cx, group);
                 return false;
             }
             if let Err(refusal) = self.begin_step(cx, group) {

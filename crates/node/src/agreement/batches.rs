@@ -206,9 +206,10 @@ impl Leader<'_> {
     }
 
     /// Ends a batch that is not known to be decided. The next leader may still decide the writes
-    /// that were proposed; all other calls wait again.
-    pub(super) fn abandon_batch(&mut self, cx: &mut Context, group: &mut Group) {
+    /// that were proposed; all other calls wait again. Returns whether any write is in doubt.
+    pub(super) fn abandon_batch(&mut self, cx: &mut Context, group: &mut Group) -> bool {
         let Batch { tried, is_proposed, .. } = std::mem::take(&mut group.batch);
+        let has_doubt = is_proposed && tried.iter().any(|it| it.size > 0);
         for Tried { incoming, size, .. } in tried.into_iter().rev() {
             match is_proposed && size > 0 {
                 true => self.calls.fail(incoming.requester, CallError::Unanswered),
@@ -217,6 +218,7 @@ impl Leader<'_> {
                 }
             }
         }
+        has_doubt
     }
 }
 

@@ -291,12 +291,16 @@ impl Leader<'_> {
     }
 
     pub(super) fn step_down(&mut self, cx: &mut Context, group: &mut Group, setback: &Setback) {
-        self.abandon_batch(cx, group);
+        let has_doubt = self.abandon_batch(cx, group);
         group.unconfirmed.clear();
         if let Setback::Refused(error) = setback {
             while let Some(incoming) = self.next_call(group) {
                 self.calls.fail(incoming.requester, error.clone());
             }
+        } else if has_doubt {
+            // What a client has sent behind such a write must not run, and a read before it must
+            // not see it. Only the pipelines know which calls those are.
+            self.park_waiting(cx, group);
         }
         // Two nodes that both take themselves for the leader must not keep step.
         let seed = (cx.config.actor(), cx.new_request().0).to_bytes();

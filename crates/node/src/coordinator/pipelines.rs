@@ -9,6 +9,10 @@
 //! If the primary cannot run one of them at once, it holds the rest back in the same way. If it
 //! cannot run one at all, it refuses the rest, and the sender retries those in order.
 //!
+//! The calls on one shard of a linearizable keyspace do not wait for each other either: they join
+//! the queue of its leader in order, and are decided in one *batch*. If one has to leave that queue,
+//! all are retried like a sequence.
+//!
 //! A call that has run and changed nothing is refused too, if the proposals that it has seen stay
 //! undecided. The calls behind it have run by then, so it is *overtaken*, and is not retried.
 
@@ -17,6 +21,7 @@ use std::ops::Range;
 
 use api::{CallError, Outcome, SessionId};
 use causality::{Instant, NodeId};
+use cells::Keyspace;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 use wire::RequestId;
@@ -93,11 +98,30 @@ struct Group {
     last_written: u64,
     /// Its calls that are held for a retry.
     refused: Vec<InFlight>,
+    /// It has begun as a batch, which a retry does not change.
+    is_batch: bool,
+    /// Its last call is not in the leader's queue yet, and could be overtaken there.
+    is_joining: bool,
 }
 
 impl Group {
     const fn new(access: Access, id: u64, last_write: u64) -> Self {
-        Self { access, count: 1, id, last_write, last_run: 0, last_written: 0, refused: Vec::new() }
+        let is_batch = matches!(access.mode, Mode::Batch(..));
+        Self {
+            access,
+            count: 1,
+            id,
+            last_write,
+            last_run: 0,
+            last_written: 0,
+            refused: Vec::new(),
+            is_batch,
+            is_joining: is_batch,
+        }
+    }
+
+    fn holds_up(&self, access: Access) -> bool {
+        self.access.conflicts_with(access) || self.is_joining && self.access == access
     }
 
     /// The position numbers of its refused calls that would take effect out of order.
@@ -132,6 +156,8 @@ pub(super) enum Mode {
     Sequence(NodeId),
     /// Part of a sequence through this proxy, or to the home of its keyspace.
     ProxiedSequence(NodeId),
+    /// Part of a batch on this shard of a linearizable keyspace, which this node leads.
+    Batch(Keyspace, u16),
 }
 
 impl Access {
@@ -148,7 +174,7 @@ impl Pipeline {
     fn holds_up(&self, position: Position, access: Access) -> bool {
         let is_behind =
             self.held.first_key_value().is_some_and(|(first, _)| *first < position.number);
-        is_behind || self.groups.iter().any(|group| group.access.conflicts_with(access))
+        is_behind || self.groups.iter().any(|group| group.holds_up(access))
     }
 }
 
@@ -212,12 +238,40 @@ impl Pipelines {
         pipeline.needs_backoff = false;
         if let Some(group) = pipeline.groups.iter_mut().find(|group| group.access == access) {
             group.count += 1;
+            group.is_joining = group.is_batch;
             group.last_write = group.last_write.max(last_write);
             return group.id;
         }
         self.last_number += 1;
         pipeline.groups.push(Group::new(access, self.last_number, last_write));
         self.last_number
+    }
+
+    /// Whether a call is in flight as a part of a batch.
+    pub(super) fn is_in_batch(&self, requester: Requester) -> bool {
+        self.in_flight.get(&requester).is_some_and(|InFlight { position, shard, .. }| {
+            let mut groups = self.open[&position.sender].groups.iter();
+            groups.any(|group| group.access.shard == *shard && group.is_batch)
+        })
+    }
+
+    /// Records that a call joins the queue of a leader, so that the next may follow it. Returns
+    /// false if it must not: an earlier call has left that queue meanwhile.
+    pub(super) fn join_batch(&mut self, requester: Requester) -> bool {
+        let Some(&InFlight { position, shard, .. }) = self.in_flight.get(&requester) else {
+            return true;
+        };
+        let pipeline = self.open.get_mut(&position.sender).expect("it has a call in flight");
+        let is_its = |group: &&mut Group| group.access.shard == shard && group.is_batch;
+        let Some(group) = pipeline.groups.iter_mut().find(is_its) else { return true };
+        if !group.refused.is_empty() || pipeline.cancelled.contains(&position.number) {
+            return false;
+        }
+        group.is_joining = false;
+        if !pipeline.held.is_empty() {
+            self.ready.insert(position.sender);
+        }
+        true
     }
 
     /// Records that a call has run, so that those behind it may start before it is answered.
@@ -305,7 +359,7 @@ impl Pipelines {
         })
     }
 
-    /// Holds a sequence's call for a retry, because it had no effect, and closes the sequence.
+    /// Holds a call of a sequence or a batch for a retry, because it had no effect, and closes that.
     pub(super) fn retry(&mut self, cx: &mut Context, calls: &mut Calls, incoming: IncomingCall) {
         let requester = incoming.requester;
         let call @ InFlight { position, shard, .. } = self.in_flight[&requester];

@@ -104,7 +104,7 @@ impl Coordinator {
             }
             let route = if needs_backoff { Route::Later } else { self.route(cx, incoming) };
             let access = match (position.sender, route) {
-                (Sender::Peer(..), _) => Access::ALONE,
+                (Sender::Peer(..), _) => peer_access(cx, incoming, route),
                 // Only for held calls: a proxy retries a single call itself.
                 (_, Route::ViaProxy(node))
                     if cx.topology.is_near(node) && may_join_sequence(cx, incoming) =>
@@ -146,6 +146,9 @@ impl Coordinator {
         if let Mode::Sequence(_) | Mode::ProxiedSequence(_) = access.mode {
             let sequence = self.pipelines.begin(requester, position, access, is_write);
             self.dispatch(cx, incoming, route, Some(sequence));
+        } else if let Mode::Batch(..) = access.mode {
+            self.pipelines.begin(requester, position, access, is_write);
+            self.dispatch(cx, incoming, route, None);
         } else if !self.dispatch(cx, incoming, route, None) || is_atomic {
             self.pipelines.begin(requester, position, access, is_write);
         }
@@ -259,6 +262,10 @@ impl Coordinator {
     pub(super) fn park(&mut self, cx: &mut Context, incoming: IncomingCall) {
         if self.is_full(cx) {
             return self.fail(incoming.requester, CallError::Busy);
+        }
+        if self.pipelines.is_in_batch(incoming.requester) {
+            marks::hit!(call_left_its_batch);
+            return self.pipelines.retry(cx, &mut self.calls, incoming);
         }
         self.primaries.note_waiting(cx.now);
         let id = self.calls.queue(cx, incoming, WaitingFor::Primary);
@@ -422,8 +429,11 @@ impl Coordinator {
         role: Role,
     ) {
         let sender = role.sequence().map(|_| Sender::Peer(from, role));
+        let route = self.route(cx, &incoming);
         match sender.map(|sender| self.pipelines.next_position(sender)) {
-            Some(position) if self.pipelines.must_hold(position, Access::ALONE) => {
+            Some(position)
+                if self.pipelines.must_hold(position, peer_access(cx, &incoming, route)) =>
+            {
                 marks::hit!(forwarded_call_held_in_sequence);
                 if self.is_full(cx) {
                     self.forwards.pin_sequence(cx, from, role, incoming.requester, None);
@@ -432,10 +442,7 @@ impl Coordinator {
                 self.disk_reads.begin(cx, incoming.shard, &incoming.call);
                 self.pipelines.hold(cx, &mut self.calls, position, incoming);
             }
-            position => {
-                let route = self.route(cx, &incoming);
-                self.start_for_peer(cx, incoming, (from, role), route, position);
-            }
+            position => self.start_for_peer(cx, incoming, (from, role), route, position),
         }
     }
 
@@ -455,6 +462,16 @@ impl Coordinator {
             _ if self.forwards.could_overtake(from, role, route) => {
                 marks::hit!(rest_of_sequence_refused);
                 self.fail(requester, CallError::NoPrimary);
+            }
+            Route::Here
+                if let Some(position) = position
+                    && let access @ Access { mode: Mode::Batch(..), .. } =
+                        peer_access(cx, &incoming, route) =>
+            {
+                let is_write = incoming.call.operation.is_write();
+                self.pipelines.begin(requester, position, access, is_write);
+                self.coordinate(cx, incoming, RunAs::Primary);
+                return;
             }
             Route::Here => {
                 let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
@@ -529,10 +546,23 @@ fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
                 _ => Mode::Sequence(node),
             }
         }
+        Route::Here if let Place::Agreed(keyspace, _) = cx.place_of(call) => {
+            Mode::Batch(keyspace, shard)
+        }
         _ if spans_all || call.operation.is_write() => Mode::Exclusive,
         _ => Mode::Read,
     };
     Access { shard: (!spans_all).then_some(shard), mode }
+}
+
+/// The same for a call of a peer's sequence.
+fn peer_access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
+    match (route, cx.place_of(&incoming.call)) {
+        (Route::Here, Place::Agreed(keyspace, _)) => {
+            Access { shard: None, mode: Mode::Batch(keyspace, incoming.shard) }
+        }
+        _ => Access::ALONE,
+    }
 }
 
 /// Whether a call is kept in order with those of its session on all keys. With agreement, that

@@ -15,7 +15,7 @@ use super::disk_reads::attempt;
 use super::fast_path::execute_point;
 use super::finishing::Ran;
 use crate::calls::admission::{Target, admit, need_of};
-use crate::calls::call::{PendingCall, Phase, Touch};
+use crate::calls::call::{IncomingCall, Needs, PendingCall, Phase, Touch};
 use crate::calls::fallback_nodes::fallback_nodes;
 use crate::cluster::homes::Place;
 use crate::cluster::levels::{Requirement, RunAs};
@@ -51,7 +51,14 @@ impl Coordinator {
                 self.fail(reply_to.requester, CallError::Storage(text));
                 return Ok(true);
             }
-            self.leader().join_group(cx, (keyspace, shard), reply_to, call);
+            let ReplyTo { requester, deadline, .. } = reply_to;
+            let incoming =
+                IncomingCall::new(requester, shard, call.clone(), Needs::Nothing, deadline);
+            if self.pipelines.join_batch(requester) {
+                self.leader().join_group(cx, (keyspace, shard), incoming);
+            } else {
+                self.park(cx, incoming);
+            }
             return Ok(false);
         }
         let admitted = admit(cx, call, Target::Owned(shard));

@@ -175,6 +175,64 @@ fn a_write_takes_two_round_trips_and_a_read_one() {
     assert_eq!(round_trips(call("k", Operation::Get)), 1);
 }
 
+/// Sends a pipeline of commands on one key.
+fn send_pipeline(net: &mut Net, at: NodeId, operations: &[Operation]) {
+    for operation in operations {
+        net.ask_later(
+            at,
+            Call { session: Some(api::SessionId(1)), ..call("k", operation.clone()) },
+        );
+    }
+}
+
+fn take_outcomes(net: &mut Net) -> Vec<Outcome> {
+    net.take_replies().into_iter().map(|(_, outcome, _)| outcome).collect()
+}
+
+#[test]
+fn a_pipeline_is_decided_in_batches_from_every_node() {
+    for at in [1, 2, 4, 5].map(id) {
+        let mut net = start(&[3, 3], 1, true);
+        (1..=6).for_each(|node| net.slow_down(id(node), 25));
+        net.run(2_000);
+        let mut total = 0;
+        let mut time_of = |count: i64| {
+            let before = net.now;
+            let increments = Vec::from_iter((0..count).map(|_| Operation::Increment { by: 1 }));
+            send_pipeline(&mut net, at, &increments);
+            let mut replies = Vec::new();
+            while replies.len() < increments.len() {
+                net.run(1);
+                replies.extend(net.take_replies());
+            }
+            replies.sort_by_key(|(request, ..)| *request);
+            for (_, outcome, _) in replies {
+                total += 1;
+                assert_eq!(outcome, Outcome::Integer(total));
+            }
+            net.now.0 - before.0
+        };
+        let [one_ms, forty_ms] = [1, 40].map(&mut time_of);
+        assert!(forty_ms <= 3 * one_ms, "at {at:?}: {forty_ms} ms against {one_ms} ms");
+    }
+}
+
+#[test]
+fn nothing_runs_behind_a_write_whose_batch_is_in_doubt() {
+    marks::check!(call_left_its_batch);
+    let mut net = start(&[1, 1, 1], 1, true);
+    [2, 3].into_iter().for_each(|node| net.starve(id(node), true));
+    send_pipeline(&mut net, id(1), &[Operation::Increment { by: 1 }]);
+    net.run(1_000);
+    send_pipeline(&mut net, id(1), &[Operation::Get, Operation::Increment { by: 10 }]);
+    net.run(1_000);
+    [2, 3].into_iter().for_each(|node| net.starve(id(node), false));
+    net.run(3_000);
+    let errors = [CallError::Unanswered, CallError::AfterUnanswered, CallError::AfterUnanswered];
+    assert_eq!(take_outcomes(&mut net), errors.map(Outcome::Failed));
+    assert_eq!(get(&mut net, id(1)), Outcome::Value(b"1".into()));
+}
+
 #[test]
 fn an_owner_flushes_what_it_agrees_to() {
     marks::check!(agreement_record_flushed);
