@@ -26,6 +26,7 @@ use std::ops::Range;
 
 use causality::{Instant, Millis, NodeId};
 use codec::{Coded, coded_struct};
+use sorted::VecMap;
 use wire::{Parts, RequestId};
 
 use crate::context::Context;
@@ -34,13 +35,16 @@ use crate::primaries::{HighWater, Primaries, Term, has_one_primary, is_valid_ter
 use following::Following;
 use held::Waiters;
 use leading::Leading;
-use opening::Candidacy;
+use opening::{Candidacy, LargePromise};
 pub use steps::SentPromise;
 use steps::{Arrived, Pieces, Step};
 use terms::Terms;
 pub use terms::saved_promise;
 
 pub(crate) use steps::may_leave_unlogged;
+
+/// From this many bytes on, sending a tail again costs more than waiting for it.
+const LARGE_TAIL_SIZE: usize = 1 << 20;
 
 /// The shards that have one primary, and one order of proposals: all, or a single one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +72,8 @@ pub(crate) struct Proposals {
     high_water: HighWater,
     waiters: Waiters,
     pieces: Pieces,
+    /// By the first shard of a scope.
+    large_promises: VecMap<u16, LargePromise>,
     /// The writes of the transaction that is being submitted, which become one proposal.
     transaction: Option<Vec<crate::effect::Write>>,
     /// No role has anything due before this.

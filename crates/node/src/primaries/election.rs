@@ -159,7 +159,8 @@ impl Primaries {
             let state = &mut self.shards[usize::from(shard)];
             let is_over = match &state.role {
                 Role::Candidate { since, .. } => since.plus(timeout_ms) <= now,
-                Role::CatchingUp { since, .. } => since.plus(opening_ms) <= now,
+                Role::CatchingUp { since, .. } if gives_way => since.plus(opening_ms) <= now,
+                Role::CatchingUp { since, .. } => cx.due(since.plus(opening_ms)) <= now,
                 Role::Owner | Role::Primary { .. } => false,
             };
             let was_elected = is_over && matches!(state.role, Role::CatchingUp { .. });

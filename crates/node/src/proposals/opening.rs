@@ -14,7 +14,7 @@ use super::leading::Leading;
 use super::lineage::{Assurance, Lineage};
 use super::steps::{Cut, Report, Step};
 use super::terms::Opening;
-use super::{Proposals, Role, Scope};
+use super::{LARGE_TAIL_SIZE, Proposals, Role, Scope};
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -22,6 +22,7 @@ use crate::fetch::Backlog;
 use crate::mutation::Mutation;
 use crate::order::AGAIN_MS;
 use crate::primaries::{Predecessor, Primaries, Term};
+use crate::timing::STUCK_MS;
 
 /// A term whose promises are being collected.
 #[derive(Debug)]
@@ -42,6 +43,14 @@ struct Promise {
     reports: VecMap<u16, Report>,
     held: Parts,
     is_fetched: bool,
+}
+
+/// A promise with a large tail that this node has sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LargePromise {
+    term: Term,
+    /// Until then it is taken to be on its way.
+    until: Instant,
 }
 
 impl Promise {
@@ -252,11 +261,21 @@ impl Proposals {
             let refusal = Step::Refuse { scope, count, promised: promised.count };
             return refusal.send(cx, from, Parts::new());
         }
+        // The requests that were repeated while the tail was read would each read it again.
+        self.large_promises.retain(|_, sent| cx.now < sent.until);
+        if self.large_promises.get(&scope.first).is_some_and(|sent| sent.term == term) {
+            marks::hit!(large_promise_not_repeated);
+            return;
+        }
         // A repeated request must not end what has followed its first answer.
         if term > promised && !cx.is_mutated(Mutation::OldTermHeld) && !self.vacate(scope, term) {
             return;
         }
         let Promise { reports, held, .. } = self.promise(cx, scope, term);
+        if is_large(&held) {
+            let until = cx.now.plus(STUCK_MS);
+            self.large_promises.insert(scope.first, LargePromise { term, until });
+        }
         let reports = reports.into_values().collect();
         cx.tell_who_has_forgotten(from);
         let cut = Cut::here(cx, scope);
@@ -288,6 +307,7 @@ impl Proposals {
                 promise.held.extend(parts);
             }
         }
+        allow_for(cx, &promise.held);
         promise
     }
 
@@ -303,6 +323,7 @@ impl Proposals {
         if candidacy.scope != scope || candidacy.term.count != count {
             return;
         }
+        allow_for(cx, &held);
         let reports = reports.into_iter().filter(|report| scope.shards().contains(&report.shard));
         let reports: VecMap<u16, Report> = reports.map(|report| (report.shard, report)).collect();
         commit_within(cx, cut, reports.iter().map(|(shard, report)| (*shard, &report.clock)));
@@ -371,5 +392,17 @@ impl Proposals {
             }
         }
         self.roles.insert(first, Role::Candidate(candidacy));
+    }
+}
+
+fn is_large(tail: &Parts) -> bool {
+    tail.iter().map(ShardOps::size).sum::<usize>() >= LARGE_TAIL_SIZE
+}
+
+/// Gives an opening more time if it inherits a large tail. Each attempt reads, sends and applies
+/// all of it, so one that timed out would only make the next take as long.
+fn allow_for(cx: &mut Context, tail: &Parts) {
+    if is_large(tail) {
+        cx.note_busy(cx.now);
     }
 }

@@ -2,7 +2,9 @@
 //! it. A transaction that the node stops leaves nothing.
 
 use std::assert_matches;
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
@@ -1002,4 +1004,27 @@ fn a_long_tail_is_committed_over_a_link_that_loses_some_messages() {
     let replies = net.take_replies();
     let done = replies.iter().filter(|(_, outcome, _)| matches!(outcome, Outcome::Integer(_)));
     assert_eq!(done.count(), 50);
+}
+
+/// Reading and sending the tail takes longer than an opening usually may, and than the pause after
+/// which a `Prepare` is repeated.
+#[test]
+fn a_large_tail_is_promised_once_and_inherited_at_the_first_attempt() {
+    marks::check!(large_promise_not_repeated);
+    let mut net = start(&[3]);
+    let promises_count = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&promises_count);
+    net.tap = Some(Box::new(move |_, _, message| {
+        counted.update(|count| count + usize::from(node::SentPromise::of(message).is_some()));
+        false
+    }));
+    net.mute(id(1));
+    net.ask_later(id(1), set("large", &"v".repeat(2 << 20)));
+    net.run(50);
+    net.data_delay_ms = 200;
+    net.kill(id(1));
+    net.run(2_200);
+    assert_eq!(net.nodes[&id(2)].primary_of(net.instant(), 0), Some(id(2)));
+    assert_eq!(promises_count.get(), 1);
+    assert_matches!(net.ask(id(2), call("large", Operation::Get)), Outcome::Value(_));
 }
