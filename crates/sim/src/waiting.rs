@@ -7,6 +7,7 @@ mod cache;
 mod conflicts;
 mod healing;
 mod one_server;
+mod refill;
 mod users;
 
 use causality::Millis;

@@ -385,7 +385,12 @@ impl Proposals {
             for shard in following.progress.lacking.iter() {
                 self.terms.note_gap(cx, shard);
             }
-            let may_count = following.progress.lacking.iter().any(|shard| cx.is_writable(shard));
+            // A write to some shards that it counts for, and some that it lacks, is sent twice. So
+            // it waits for the end of a refill, unless its primary has no majority without it.
+            let lacking = &following.progress.lacking;
+            let is_copied = |shard| cx.transfers.lacks(shard) && cx.transfers.is_syncing(shard);
+            let may_count =
+                lacking.iter().any(|shard| cx.is_writable(shard)) && !lacking.iter().any(is_copied);
             if following.retry_at.take_if(|due| *due <= cx.now).is_some() && may_count {
                 stream = Stream::Broken;
             }

@@ -270,7 +270,11 @@ impl Leading {
             let count = self.term.count;
             let high_water = high_water.clone();
             let step = Step::Propose { scope: self.scope, count, position, high_water };
-            let parts = proposal.parts_for(cx, follower.node);
+            // A follower that is being refilled would drop it, and is sent the committed write.
+            let is_dropped = matches!(follower.state, State::Accepted(_))
+                && proposal.parts().all(|part| follower.progress_in(part.shard.0).is_none());
+            let parts =
+                if is_dropped { Parts::new() } else { proposal.parts_for(cx, follower.node) };
             step.send(cx, follower.node, parts);
         }
         self.announced = self.committed;
@@ -438,17 +442,39 @@ impl Leading {
         accept.send(cx, follower.node, parts);
     }
 
+    /// Whether a shard has no majority without a follower that has left it out. One that is being
+    /// refilled may have it by now, and does not say so by itself.
+    fn is_missed(&self, cx: &Context, follower: &Follower) -> bool {
+        let State::Accepted(Progress { lacking, .. }) = &follower.state else { return false };
+        let is_missed_in =
+            |shard| cx.topology.is_owner(shard, follower.node) && !self.has_majority_in(cx, shard);
+        follower.accept_at.is_none_or(|at| at.plus(LACKING_MS) <= cx.now)
+            && lacking.iter().any(is_missed_in)
+    }
+
+    /// Whether a majority takes the proposals of a shard.
+    #[inline]
+    fn has_majority_in(&self, cx: &Context, shard: u16) -> bool {
+        let takes = |node: NodeId| {
+            let mut followers = self.followers.iter();
+            node == cx.config.me
+                || followers.any(|it| it.node == node && it.progress_in(shard).is_some())
+        };
+        meet_level(Level::LocalQuorum, cx.write_sets(shard), takes)
+    }
+
     /// Sends the `Accept`s that are due, and asks the followers that owe an answer: a message may
     /// have been lost.
     fn contact_followers(&mut self, cx: &mut Context, high_water: &HighWater) {
         for index in 0..self.followers.len() {
             let last = self.last();
-            let follower = &mut self.followers[index];
-            if follower.next_deadline(cx, last).is_none_or(|due| cx.now < due) {
+            if self.followers[index].next_deadline(cx, last).is_none_or(|due| cx.now < due) {
                 continue;
             }
+            let is_missed = self.is_missed(cx, &self.followers[index]);
+            let follower = &mut self.followers[index];
             follower.heard_at = cx.now;
-            if matches!(follower.state, State::Lost) {
+            if matches!(follower.state, State::Lost) || is_missed {
                 follower.attempt = cx.new_request().0;
                 follower.accept_at = Some(cx.now);
                 follower.state = State::CatchingUp;
@@ -759,14 +785,9 @@ impl Proposals {
     /// since it would hold up all that follow.
     pub(crate) fn may_propose(&self, cx: &Context, shard: u16) -> bool {
         let Some(Role::Primary(leading)) = self.role_of(shard) else { return false };
-        let takes = |node: NodeId| {
-            let mut followers = leading.followers.iter();
-            node == cx.config.me
-                || followers.any(|it| it.node == node && it.progress_in(shard).is_some())
-        };
         leading.size < cx.config.limits.tail_size_max
             && leading.scope == Scope::of(cx, shard)
-            && meet_level(Level::LocalQuorum, cx.write_sets(shard), takes)
+            && leading.has_majority_in(cx, shard)
     }
 
     /// The writer of this primary's increments at a level, if they need a majority. Any others may
