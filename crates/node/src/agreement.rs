@@ -81,6 +81,8 @@ struct Group {
     answer: Option<Outcome>,
     due: Option<Instant>,
     stepped_down_at: Option<Instant>,
+    /// How many ballots have logged a batch and failed, since the last decision.
+    failed_count: u32,
     ballot: Ballot,
     /// How many operations are decided, and the time of the last batch.
     end: u64,
@@ -151,6 +153,7 @@ impl Group {
             answer: None,
             due: Some(cx.now),
             stepped_down_at: None,
+            failed_count: 0,
             ballot: Ballot::default(),
             end: 0,
             time: HybridTime::default(),

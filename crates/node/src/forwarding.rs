@@ -298,6 +298,9 @@ impl Forwards {
                 .attempts
                 .iter()
                 .for_each(|(to, sent)| self.latencies.answered(*to, *sent, now));
+            for (to, sent) in forwarded.attempts.iter().filter(|(to, _)| *to == from) {
+                self.latencies.note_progress(*to, *sent, now);
+            }
         }
         let is_second = forwarded.attempts.get(1).is_some_and(|(to, _)| *to == from);
         self.counts.won += u64::from(is_second);

@@ -24,6 +24,9 @@ const AGAIN_MS: u64 = 3_000;
 const PAUSE_MS: u64 = 50;
 const JITTER_MS: u64 = 250;
 
+/// That wait doubles up to so many times while ballots fail after they have logged a batch.
+const DOUBLINGS_MAX: u32 = 2;
+
 /// No batch begins while more bytes of decided operations must stay in the record.
 const UNCONFIRMED_SIZE_MAX: usize = 1 << 20;
 
@@ -206,6 +209,7 @@ impl Leader<'_> {
         self.apply_batch(cx, group)?;
         self.answer_batch(cx, group);
         group.stage = Stage::Leading;
+        group.failed_count = 0;
         Ok(())
     }
 
@@ -291,6 +295,7 @@ impl Leader<'_> {
     }
 
     pub(super) fn step_down(&mut self, cx: &mut Context, group: &mut Group, setback: &Setback) {
+        let has_logged = group.batch.is_proposed && !group.batch.ops.is_empty();
         let has_doubt = self.abandon_batch(cx, group);
         group.unconfirmed.clear();
         if let Setback::Refused(error) = setback {
@@ -305,6 +310,8 @@ impl Leader<'_> {
         // Two nodes that both take themselves for the leader must not keep step.
         let seed = (cx.config.actor(), cx.new_request().0).to_bytes();
         let pause_ms = PAUSE_MS + xxhash_rust::xxh3::xxh3_64(&seed) % JITTER_MS;
+        let pause_ms = pause_ms << group.failed_count.min(DOUBLINGS_MAX);
+        group.failed_count += u32::from(has_logged && *setback == Setback::Failed);
         let is_again =
             group.stepped_down_at.replace(cx.now).is_some_and(|at| cx.now < at.plus(AGAIN_MS));
         let not_before = cx.now.plus(if is_again { pause_ms } else { 0 });

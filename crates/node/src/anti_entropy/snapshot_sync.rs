@@ -77,10 +77,14 @@ pub(crate) struct SnapshotSyncs {
 #[derive(Debug)]
 struct SnapshotSync {
     source: NodeId,
+    request: RequestId,
     session: Option<SnapshotId>,
     /// Since when the source owes an answer, and when it was last asked again.
     silent_since: Instant,
     asked_at: Instant,
+    /// The request was repeated, and nothing has come since. The answer follows the pages that are
+    /// on their way, and so tells a lost page from a slow one.
+    is_probed: bool,
     step: Step,
     /// How many pages the snapshot has, by an estimate from its size.
     pages_expected: u64,
@@ -95,7 +99,7 @@ struct SnapshotSync {
 #[derive(Debug)]
 enum Step {
     /// The source was asked for a snapshot.
-    Asked(RequestId),
+    Asked,
     /// Pages from `next` on are in flight.
     Copying { next: u64, in_flight: VecDeque<AskedPage> },
     /// The replica installs the snapshot, or cleans up.
@@ -184,13 +188,14 @@ impl SnapshotSyncs {
                 continue;
             }
             let (request, now) = (cx.new_request(), cx.now);
-            let step = Step::Asked(request);
             let sync = SnapshotSync {
                 source,
+                request,
                 session: None,
                 silent_since: now,
                 asked_at: now,
-                step,
+                is_probed: false,
+                step: Step::Asked,
                 pages_expected: 0,
                 known: None,
                 brought: None,
@@ -292,8 +297,17 @@ impl SnapshotSyncs {
         let Some(sync) = self.open.get_mut(&shard).filter(|sync| sync.source == from) else {
             return;
         };
-        if !matches!(sync.step, Step::Asked(asked) if asked == request) {
-            return;
+        match &mut sync.step {
+            _ if sync.request != request => return,
+            Step::Asked => sync.is_probed = false,
+            Step::Copying { in_flight, .. } if sync.is_probed => {
+                marks::hit!(snapshot_page_lost);
+                sync.is_probed = false;
+                in_flight.clear();
+                self.window_of(cx, from).lost();
+                return self.ask_for_pages(cx);
+            }
+            Step::Copying { .. } | Step::Finishing => return,
         }
         (sync.session, sync.silent_since) = (Some(session), cx.now);
         sync.step = Step::Copying { next: 0, in_flight: VecDeque::new() };
@@ -329,6 +343,7 @@ impl SnapshotSyncs {
             && (*next..*next + in_flight.len() as u64).contains(&number);
         let Some(replica) = cx.replicas.get(shard.0).filter(|_| is_awaited) else { return };
         cx.transfers.fetched(hashes.len() as u64);
+        sync.is_probed = false;
         // The rows here may have changed since an earlier request, whose answer may yet come.
         if let Entry::Vacant(vacant) = known.entry(number) {
             let size = SEARCHED_FACTOR * cx.config.coordination.page_size;
@@ -361,6 +376,7 @@ impl SnapshotSyncs {
             return;
         }
         *next += 1;
+        sync.is_probed = false;
         (sync.silent_since, sync.asked_at) = (cx.now, cx.now);
         if let Some(AskedPage { at, ahead_count }) = in_flight.pop_front() {
             let window = if cx.topology.is_near(from) {
@@ -385,6 +401,10 @@ impl SnapshotSyncs {
             failed => self.abort(cx, shard, failed.and_then(Result::err)),
         }
         self.ask_for_pages(cx);
+    }
+
+    fn window_of(&mut self, cx: &Context, source: NodeId) -> &mut Window {
+        if cx.topology.is_near(source) { &mut self.near_window } else { &mut self.far_window }
     }
 
     fn ask_for_pages(&mut self, cx: &mut Context) {
@@ -470,17 +490,13 @@ impl SnapshotSyncs {
         }
     }
 
-    /// Repeats what was not answered, and gives up on silent sources; the exchange finds others.
+    /// Asks after what was not answered, and gives up on silent sources; the exchange finds others.
     pub(crate) fn retry_or_time_out(&mut self, cx: &mut Context) {
         self.sources.time_out(cx);
         let mut hopeless = Vec::new();
         let [near_ms, far_ms] = [&self.near_window, &self.far_window].map(Window::patience_ms);
         for (shard, sync) in &mut self.open {
-            let (window, patience_ms) = if cx.topology.is_near(sync.source) {
-                (&mut self.near_window, near_ms)
-            } else {
-                (&mut self.far_window, far_ms)
-            };
+            let patience_ms = if cx.topology.is_near(sync.source) { near_ms } else { far_ms };
             let resend_ms = RESEND_MS.max(patience_ms);
             // On a full disk it may wait for a checkpoint for ever, and must hold up no neighbour.
             if cx.store.has_room_for_copies() && sync.held_since.is_none() {
@@ -496,14 +512,12 @@ impl SnapshotSyncs {
                 Step::Finishing => {}
                 _ if is_silent || !cx.store.has_room_for_copies() => hopeless.push(*shard),
                 _ if !is_due => {}
-                Step::Asked(request) => {
+                Step::Copying { in_flight, .. } if in_flight.is_empty() => {}
+                Step::Asked | Step::Copying { .. } => {
                     sync.asked_at = cx.now;
-                    let (shard, request) = (ShardId(*shard), *request);
+                    sync.is_probed = true;
+                    let (shard, request) = (ShardId(*shard), sync.request);
                     cx.send(sync.source, Message::SnapshotRequest { shard, request });
-                }
-                Step::Copying { in_flight, .. } => {
-                    in_flight.clear();
-                    window.lost();
                 }
             }
         }
@@ -529,7 +543,7 @@ impl SnapshotSyncs {
         for (shard, sync) in self.open.iter_mut().filter(|(_, sync)| sync.source == peer) {
             match &mut sync.step {
                 Step::Copying { next: PAGES_WORTH_WAITING.., in_flight } => in_flight.clear(),
-                Step::Asked(_) | Step::Copying { .. } => short.push(*shard),
+                Step::Asked | Step::Copying { .. } => short.push(*shard),
                 Step::Finishing => {}
             }
         }

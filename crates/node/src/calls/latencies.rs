@@ -34,6 +34,14 @@ struct Latency {
     /// The bit length of the larger median of both windows, as last computed.
     median_bits: u32,
     p99_ms: Option<u64>,
+    /// The latest request that the peer has answered.
+    latest: Option<Answered>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Answered {
+    asked: Micros,
+    at: Micros,
 }
 
 impl Latency {
@@ -56,6 +64,19 @@ impl Latencies {
         if count.is_multiple_of(every) {
             latency.update_percentiles();
         }
+    }
+
+    /// Notes how far a peer has got in its queue of requests.
+    pub(crate) fn note_progress(&mut self, peer: NodeId, asked: Micros, now: Micros) {
+        let latest = &mut self.by_peer.entry(peer).or_default().latest;
+        *latest = Some(Answered { asked: latest.map_or(asked, |it| it.asked.max(asked)), at: now });
+    }
+
+    /// Whether a request still waits in a peer's queue: the peer has answered an earlier one within
+    /// `span_ms`, and no later one. The others are then probably as busy, and a hedge adds to that.
+    pub(crate) fn is_queued(&self, peer: NodeId, asked: Micros, now: Micros, span_ms: u64) -> bool {
+        let latest = self.by_peer.get(&peer).and_then(|latency| latency.latest);
+        latest.is_some_and(|it| it.asked < asked && now.since(it.at) < span_ms * 1_000)
     }
 
     /// Starts a new window when it is due.

@@ -82,15 +82,24 @@ impl Calls {
         Some((self.pending.get(request)?.shard, reserve))
     }
 
-    /// Postpones a hedge; false if it was postponed before.
+    /// Postpones a hedge; false if it was postponed before, and an owner has been silent since.
     pub(crate) fn postpone_hedge(
         &mut self,
         request: wire::RequestId,
         due: Instant,
+        now: Micros,
         wait_ms: u64,
     ) -> bool {
-        let Some(plan) = self.plan(request) else { return false };
-        if std::mem::replace(&mut plan.is_postponed, true) {
+        let Some(PendingCall { phase: Phase::Reading { plan, .. }, requirement, .. }) =
+            self.pending.get_mut(request)
+        else {
+            return false;
+        };
+        let mut awaited =
+            plan.asked.iter().filter(|it| !requirement.is_answered_by(**it)).peekable();
+        let is_queued = awaited.peek().is_some()
+            && awaited.all(|it| self.latencies.is_queued(*it, plan.asked_at, now, wait_ms));
+        if std::mem::replace(&mut plan.is_postponed, true) && !is_queued {
             return false;
         }
         let later = due.plus(wait_ms);
@@ -129,6 +138,7 @@ impl Calls {
         let (asked_at, is_first) = (plan.asked_at, plan.first().contains(&from));
         if is_first {
             self.latencies.answered(from, asked_at, now);
+            self.latencies.note_progress(from, asked_at, now);
         }
     }
 

@@ -5,7 +5,7 @@
 //!
 //! No more owners are asked than the level needs, the nearest first. When one of them exceeds its
 //! 99th percentile, or cannot answer, the others are asked as well: at once for a few percent of
-//! calls, and for the others after a further quarter of the request timeout.
+//! calls, and for the others once that owner has been silent for a quarter of the request timeout.
 //!
 //! An owner that has the same versions of a key sends nothing. If other versions arrive here before
 //! the call runs, that owner may have superseded them long ago, so it is asked again, this time for
@@ -120,7 +120,7 @@ impl Calls {
     pub(crate) fn hedge_reads(&mut self, cx: &mut Context) {
         let wait_ms = last_resort_ms(cx);
         while let Some((due, request)) = self.next_hedge().filter(|(due, _)| *due <= cx.now) {
-            if self.budget.take() || !self.postpone_hedge(request, due, wait_ms) {
+            if self.budget.take() || !self.postpone_hedge(request, due, cx.steady_time(), wait_ms) {
                 marks::hit!(read_hedged);
                 self.request_from_reserve(cx, request);
             }
@@ -150,7 +150,7 @@ pub(crate) fn leaf_hash(cx: &Context, shard: u16, call: &Call) -> u128 {
     found.map_or(0, |(replica, keys)| replica.leaf_hash(keys))
 }
 
-/// How long a hedge may be postponed; then all owners are asked, regardless of the hedge budget.
+/// For how long an owner may be silent; then all owners are asked, regardless of the hedge budget.
 pub(crate) const fn last_resort_ms(cx: &Context) -> u64 {
     cx.config.request_timeout_ms / LAST_RESORT_PART
 }

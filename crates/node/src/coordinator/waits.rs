@@ -20,8 +20,11 @@ use crate::cluster::levels::Nodes;
 use crate::context::Context;
 use crate::event::WaitProgress;
 
-/// The longest pause between two requests; the first is one millisecond.
-const PAUSE_MS_MAX: u64 = 50;
+/// The pause between two requests doubles from one millisecond to this.
+const PAUSE_MS: u64 = 50;
+
+/// Later it is the time so far divided by this, so a backlog is not asked after twenty times a second.
+const WAITED_PART: u64 = 8;
 
 /// An owner that has not answered is asked again only after this long, or many waits would flood a
 /// node that is already slow.
@@ -46,6 +49,7 @@ struct Wait {
     reported: Option<u64>,
     /// When each outstanding request was sent, by owner.
     unanswered: VecMap<NodeId, Instant>,
+    since: Instant,
     due: Instant,
     pause_ms: u64,
 }
@@ -82,6 +86,7 @@ impl Waits {
             shards,
             reported: None,
             unanswered: VecMap::new(),
+            since: cx.now,
             due,
             pause_ms: 1,
         };
@@ -104,7 +109,8 @@ impl Waits {
                 return true;
             }
             wait.due = cx.now.plus(wait.pause_ms);
-            wait.pause_ms = (wait.pause_ms * 2).min(PAUSE_MS_MAX);
+            let pause_ms_max = (cx.now.since(wait.since) / WAITED_PART).clamp(PAUSE_MS, RESEND_MS);
+            wait.pause_ms = (wait.pause_ms * 2).min(pause_ms_max);
             wait.ask(cx, *request);
             !wait.report(cx, sessions, *request)
         });

@@ -16,6 +16,7 @@ use crate::primaries::{ForwardId, Term};
 use api::CallError;
 use causality::{Instant, NodeId};
 use codec::{Coded, coded_enum, coded_struct};
+use sorted::VecMap;
 use wire::{Message, RequestId};
 
 use super::Forwarder;
@@ -33,8 +34,9 @@ use crate::timing::{AFAR_MS, SEARCH_MS, UNANSWERED_MS, VERDICT_MS};
 /// The least time for which a receipt is looked for.
 const SEARCH_MS_MIN: u64 = 100;
 
-/// How often questions are repeated.
+/// How often questions are repeated, and after how long if the last ones have not been answered.
 const ASK_EVERY_MS: u64 = 20;
+const RESEND_MS: u64 = 150;
 
 /// The questions about writes that ran at a `former` primary, and their answers. Each write is
 /// named by the asking node's request.
@@ -90,6 +92,8 @@ coded_struct!(FencedWrite { request, shard, fence });
 pub(crate) struct Doubts {
     open: BTreeMap<u64, Doubt>,
     next_ask: Instant,
+    /// When each peer was asked that has not answered since.
+    unanswered: VecMap<NodeId, Instant>,
 }
 
 #[derive(Debug)]
@@ -232,14 +236,27 @@ impl Forwarder<'_> {
             }
         }
         unknown.into_iter().for_each(|request| self.end_doubt(cx, request, None));
+        let mut questions = Vec::new();
         for ((to, former, is_final), requests) in wanted {
-            self.send_inquiry(cx, to, Inquiry::Wanted { former, is_final, requests });
+            questions.push((to, Inquiry::Wanted { former, is_final, requests }));
         }
         for ((to, former), writes) in fenced {
-            self.send_inquiry(cx, to, Inquiry::Discarded { former, writes });
+            questions.push((to, Inquiry::Discarded { former, writes }));
         }
         for ((to, former), writes) in writes {
-            self.send_inquiry(cx, to, Inquiry::Inherited { former, writes });
+            questions.push((to, Inquiry::Inherited { former, writes }));
+        }
+        self.ask(cx, questions);
+    }
+
+    /// Sends questions, except to the peers that have yet to answer the last ones.
+    fn ask(&mut self, cx: &mut Context, mut questions: Vec<(NodeId, Inquiry)>) {
+        let unanswered = &mut self.forwards.doubts.unanswered;
+        unanswered.retain(|_, asked_at| cx.now < asked_at.plus(RESEND_MS));
+        questions.retain(|(to, _)| !unanswered.contains_key(to));
+        for (to, question) in questions {
+            self.forwards.doubts.unanswered.insert(to, cx.now);
+            self.send_inquiry(cx, to, question);
         }
     }
 
@@ -259,6 +276,9 @@ impl Forwarder<'_> {
     }
 
     fn handle_inquiry(&mut self, cx: &mut Context, from: NodeId, inquiry: Inquiry) {
+        if let Inquiry::Found { .. } | Inquiry::Verdicts { .. } | Inquiry::Proofs { .. } = inquiry {
+            self.forwards.doubts.unanswered.remove(&from);
+        }
         match inquiry {
             Inquiry::Wanted { former, is_final, requests } => {
                 let receipts = self.forwards.receipts.find((former, from), &requests);

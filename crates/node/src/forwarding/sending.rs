@@ -2,7 +2,7 @@
 //!
 //! A call is retried at another owner if it is a read, or if the first owner is known to have done
 //! nothing. A read that exceeds its owner's 99th percentile is hedged to a second owner, for a few
-//! percent of calls at most, and any other read as a last resort; the first answer counts.
+//! percent of calls at most, and any other read if that owner is silent; the first answer counts.
 //! Invariant: a write takes effect at most once, and does not run once it is known to be given up.
 
 use api::{CallError, CallOrder, Outcome};
@@ -79,8 +79,12 @@ impl Forwarder<'_> {
             let next =
                 self.forwards.next_owner(cx, self.calls, &forwarded.incoming, &forwarded.tried);
             let next = next.filter(|_| cx.now < forwarded.incoming.deadline);
-            let waited_ms = cx.steady_time().since(forwarded.attempts[0].1) / 1_000;
-            let left_ms = last_resort_ms(cx).saturating_sub(waited_ms);
+            let (first, asked) = forwarded.attempts[0];
+            let now = cx.steady_time();
+            let silence_ms = last_resort_ms(cx);
+            let is_queued = self.forwards.latencies.is_queued(first, asked, now, silence_ms);
+            let waited_ms = if is_queued { 0 } else { now.since(asked) / 1_000 };
+            let left_ms = silence_ms.saturating_sub(waited_ms);
             if next.is_some() && left_ms > 0 && !self.forwards.budget.take() {
                 forwarded.hedge_at = Some(cx.now.plus(left_ms));
             } else if let Some(to) = next {

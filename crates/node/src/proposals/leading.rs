@@ -24,7 +24,7 @@ use super::held::commit_held;
 use super::lineage::{Assurance, Lineage};
 use super::steps::{Cut, Held, Position, Progress, Step};
 use super::terms::Opening;
-use super::{Proposals, Role, Scope};
+use super::{LARGE_TAIL_SIZE, Proposals, Role, Scope};
 use crate::calls::admission::need_of;
 use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{Nodes, meet_level};
@@ -45,6 +45,9 @@ const RECORD_MS: u64 = 100;
 /// After how long a follower that owes an answer is asked for it, and the least time between two
 /// `Accept`s to one follower.
 const PROBE_MS: u64 = 200;
+
+/// That least time doubles up to so many times while `Accept`s with a large tail are repeated.
+const DOUBLINGS_MAX: u32 = 3;
 
 /// The most committed writes for which it is noted when the followers apply them.
 const UNAPPLIED_COUNT_MAX: usize = 4_096;
@@ -101,6 +104,9 @@ struct Follower {
     /// How many `Accept`s it has been sent, and when the last.
     attempt: u64,
     accept_at: Option<Instant>,
+    /// How often in a row it has been sent a large tail again, and when it was last sent one.
+    repeats_count: u32,
+    large_at: Option<Instant>,
     state: State,
     /// When it last answered, or was asked to.
     heard_at: Instant,
@@ -116,7 +122,27 @@ enum State {
 
 impl Follower {
     const fn new(node: NodeId, now: Instant) -> Self {
-        Self { node, attempt: 0, accept_at: None, state: State::Lost, heard_at: now }
+        Self {
+            node,
+            attempt: 0,
+            accept_at: None,
+            repeats_count: 0,
+            large_at: None,
+            state: State::Lost,
+            heard_at: now,
+        }
+    }
+
+    /// Notes an `Accept` with a tail of some size.
+    fn begin_attempt(&mut self, cx: &mut Context, tail_size: usize) {
+        self.attempt = cx.new_request().0;
+        self.accept_at = Some(cx.now);
+        self.state = State::CatchingUp;
+        let is_large = tail_size >= LARGE_TAIL_SIZE;
+        let is_recent = |at: Instant| cx.now < at.plus(2 * (PROBE_MS << DOUBLINGS_MAX));
+        let is_repeat = is_large && self.large_at.is_some_and(is_recent);
+        self.repeats_count = if is_repeat { DOUBLINGS_MAX.min(self.repeats_count + 1) } else { 0 };
+        self.large_at = is_large.then_some(cx.now);
     }
 
     /// Its progress, if it takes the proposals of a shard.
@@ -138,7 +164,9 @@ impl Follower {
                 // It asks for another `Accept` by itself, but that message may be lost.
                 self.heard_at.plus(2 * LACKING_MS)
             }
-            State::Lost => self.accept_at.map_or(Instant(0), |at| at.plus(PROBE_MS)),
+            State::Lost => {
+                self.accept_at.map_or(Instant(0), |at| at.plus(PROBE_MS << self.repeats_count))
+            }
             State::CatchingUp | State::Accepted(_) => self.heard_at.plus(PROBE_MS),
         };
         cx.is_reachable(self.node).then_some(due)
@@ -475,9 +503,7 @@ impl Leading {
             let follower = &mut self.followers[index];
             follower.heard_at = cx.now;
             if matches!(follower.state, State::Lost) || is_missed {
-                follower.attempt = cx.new_request().0;
-                follower.accept_at = Some(cx.now);
-                follower.state = State::CatchingUp;
+                follower.begin_attempt(cx, self.size);
                 self.send_accept(cx, &self.followers[index], high_water.clone());
             } else {
                 self.send_commit(cx, &self.followers[index]);
@@ -494,7 +520,9 @@ impl Leading {
         follower.heard_at = cx.now;
         let Some(progress) = held.progress else {
             // One that has only lost a message need not wait.
-            follower.accept_at.take_if(|_| matches!(follower.state, State::Accepted(_)));
+            if matches!(follower.state, State::Accepted(_)) && follower.repeats_count == 0 {
+                follower.accept_at = None;
+            }
             follower.state = State::Lost;
             return;
         };

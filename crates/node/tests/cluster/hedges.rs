@@ -89,6 +89,23 @@ fn at_most_five_percent_of_reads_are_hedged() {
 }
 
 #[test]
+fn the_budget_holds_while_all_owners_are_slow() {
+    let (mut net, other, owners) = warm(1);
+    owners.iter().for_each(|owner| net.slow_down(*owner, 200));
+    let mut hedges_in = |reads_count| {
+        let before = hedges(&net, other).asked;
+        for _ in 0..reads_count {
+            net.ask_later(other, at_one(Operation::Get));
+            net.run(5);
+        }
+        hedges(&net, other).asked - before
+    };
+    hedges_in(200);
+    let count = hedges_in(400);
+    assert!(count <= 400 / 20, "{count} of 400");
+}
+
+#[test]
 fn calls_avoid_a_slow_owner_until_it_recovers() {
     for seed in 0..4 {
         let mut net = Net::start(&[6], seed);
